@@ -24,7 +24,7 @@ use operations::{Exit, escape};
 use runtime::secret::without_secrets;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::cli::args::{Args, CliCommand, FleetAction};
+use crate::cli::args::{Args, Command, FleetAction};
 use crate::cli::{Cli, help, usage, values};
 use crate::terminal::{Console, console};
 
@@ -102,20 +102,20 @@ fn explain_arguments(error: clap::Error) -> Exit {
 
 /// Returns whether the exit code of a command reports the state of the cluster. It stays the same if output is lost,
 /// because the journal has all events.
-fn executes_a_run(command: &CliCommand) -> bool {
-    if let CliCommand::Upgrade(args) = command {
+fn executes_a_run(command: &Command) -> bool {
+    if let Command::Upgrade(args) = command {
         let is_list = args.run.args.options().file.is_none() && !args.needs_version();
         return !args.dry_run && !args.form.is_set() && !is_list;
     }
     matches!(
         command,
-        CliCommand::Run(_)
-            | CliCommand::Resume(_)
-            | CliCommand::Rollback { .. }
-            | CliCommand::Approve(_)
-            | CliCommand::Retry { .. }
-            | CliCommand::Takeover { .. }
-            | CliCommand::Fleet { action: FleetAction::Run { .. } | FleetAction::Apply { .. } }
+        Command::Run(_)
+            | Command::Resume(_)
+            | Command::Rollback { .. }
+            | Command::Approve(_)
+            | Command::Retry { .. }
+            | Command::Takeover { .. }
+            | Command::Fleet { action: FleetAction::Run { .. } | FleetAction::Apply { .. } }
     )
 }
 

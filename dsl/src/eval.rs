@@ -10,7 +10,7 @@ use indexmap::{IndexMap, IndexSet};
 
 use crate::check::batch_size;
 use crate::diagnostic::Diagnostic;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::node_command::for_node;
 use crate::printed::look_equal;
 use crate::program::{Expr, ExprKind, Func, Op, Set};
@@ -97,11 +97,11 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
         ExprKind::Here => match env.here {
             Some(node) => Value::Node(node.to_string()),
             None if matches!(expr.ty, Type::Optional(_)) => Value::None,
-            None => return Err(PlaybookProblem::HereOutsideEach.at(expr.span)),
+            None => return Err(Problem::HereOutsideEach.at(expr.span)),
         },
         ExprKind::It => match env.it {
             Some(node) => Value::Node(node.to_string()),
-            None => return Err(PlaybookProblem::LabelOutsideWhere.at(expr.span)),
+            None => return Err(Problem::LabelOutsideWhere.at(expr.span)),
         },
         ExprKind::Set(set) => return convert(env.facts.nodes(*set), &expr.ty, expr),
         ExprKind::Fact(of, fact) if let Some(version) = hidden_apiserver(of, fact, env) => version,
@@ -158,7 +158,7 @@ fn slot<'v>(values: &'v [Value], id: u32, expr: &Expr) -> Result<&'v Value, Diag
 }
 
 fn not_yet(expr: &Expr) -> Diagnostic {
-    PlaybookProblem::OutOfRange("this value is only known at run time").at(expr.span)
+    Problem::OutOfRange("this value is only known at run time").at(expr.span)
 }
 
 fn truth(expr: &Expr, env: &Env<'_>) -> Result<bool, Diagnostic> {
@@ -207,13 +207,12 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
                 Ok(filled) => Ok(Value::Text(filled)),
                 Err(why) => {
                     let why = format!("this command {why}");
-                    Err(PlaybookProblem::OutOfRange(&why).at(line.span).label("the command"))
+                    Err(Problem::OutOfRange(&why).at(line.span).label("the command"))
                 }
             }
         }
         (Func::Groups | Func::Contains | Func::ForNode, _) | (_, [] | [_, _, ..]) => {
-            let problem =
-                PlaybookProblem::WrongArguments { func: func.entry().name, takes: func.entry().takes };
+            let problem = Problem::WrongArguments { func: func.entry().name, takes: func.entry().takes };
             Err(problem.at(expr.span))
         }
         (_, [arg]) => call_with_one(func, arg, expr, env),
@@ -238,7 +237,7 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
                 Value::Nodes(names) => names.first().cloned().map(Value::Node),
                 _ => elements(value.into_owned(), &arg.ty).into_iter().next(),
             };
-            first.ok_or_else(|| PlaybookProblem::EmptySet.at(arg.span))?
+            first.ok_or_else(|| Problem::EmptySet.at(arg.span))?
         }
         Func::Rest => {
             let rest = elements(value.into_owned(), &arg.ty).into_iter().skip(1);
@@ -277,15 +276,14 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
         Func::Groups | Func::Nodes | Func::Contains | Func::ForNode => Value::None,
         Func::Hops => match &*value {
             Value::Version(to) => {
-                let hops =
-                    env.facts.hops(to).map_err(|why| PlaybookProblem::NoUpgradePath(&why).at(expr.span))?;
+                let hops = env.facts.hops(to).map_err(|why| Problem::NoUpgradePath(&why).at(expr.span))?;
                 Value::List(hops)
             }
             _ => Value::List(Vec::new()),
         },
         Func::Env | Func::File | Func::Command => {
             let text = value.as_text().unwrap_or_default().to_string();
-            let is_empty = || PlaybookProblem::OutOfRange("the secret's source is empty").at(arg.span);
+            let is_empty = || Problem::OutOfRange("the secret's source is empty").at(arg.span);
             Value::Secret(Secret::of(func.entry().name, text).ok_or_else(is_empty)?)
         }
         Func::Label => match (env.it, value.as_text()) {
@@ -302,7 +300,7 @@ fn named_nodes(names: &[Expr], env: &Env<'_>) -> Result<Value, Diagnostic> {
     for written in names {
         let name = eval_ref(written, env)?.to_string();
         if env.facts.fact(&name, "name").is_none() {
-            let problem = PlaybookProblem::UnknownNode(&name).at(written.span);
+            let problem = Problem::UnknownNode(&name).at(written.span);
             let known = env.facts.set(Set::Nodes);
             let problem = problem.suggest(&name, known.iter().map(String::as_str));
             return Err(Diagnostic { patch: None, ..problem });
@@ -380,7 +378,7 @@ fn sum(op: Op, left: Value, right: Value, expr: &Expr) -> Result<Value, Diagnost
         }
     };
     let why = if add { "the sum is too large" } else { "the difference is negative" };
-    value.ok_or_else(|| PlaybookProblem::OutOfRange(why).at(expr.span))
+    value.ok_or_else(|| Problem::OutOfRange(why).at(expr.span))
 }
 
 /// Compares two values. Strings, words, paths and node names are equal if their texts look equal.

@@ -8,7 +8,7 @@ use crate::parse::parse_expr;
 use crate::quantity::quantity;
 use crate::span::Span;
 use crate::value::{Batch, BatchSize, Secret, Type, Value};
-use crate::written::{self, WantedVersion};
+use crate::written::{self, Desired};
 
 /// Parses the value of a parameter from text without quotes, as in `--set NAME=TEXT`. The error message
 /// describes the expected type and shows an example.
@@ -45,7 +45,7 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
         Type::Path => Ok(Value::Path(text.to_string())),
         Type::Version => written::version(text).map(Value::Version).map_err(|_| wrong_type()),
         Type::Minor => {
-            WantedVersion::read(text).map(|release| Value::Minor(release.minor())).map_err(|_| wrong_type())
+            Desired::read(text).map(|release| Value::Minor(release.minor())).map_err(|_| wrong_type())
         }
         Type::Batch => parse_batch(text, &items(trimmed)?),
         Type::Word(words) if words.iter().any(|word| word == trimmed) => Ok(Value::Word(trimmed.to_string())),

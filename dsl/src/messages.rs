@@ -19,7 +19,7 @@ pub(crate) const END_OF_LINE: &str = "the end of the line";
 
 /// A problem in a playbook or a module. It borrows its texts until it becomes a diagnostic.
 #[derive(Debug)]
-pub(crate) enum PlaybookProblem<'t> {
+pub(crate) enum Problem<'t> {
     // A consequence of another error that is already reported. It is never shown.
     Consequence,
     // K01: syntax
@@ -195,20 +195,20 @@ pub(crate) enum PlaybookProblem<'t> {
 /// The code of the error that a file is a module. Such a file is then checked as a module.
 pub(crate) const NO_PLAYBOOK: &str = code::K0401;
 
-impl PlaybookProblem<'_> {
+impl Problem<'_> {
     /// Reports syntax of another language, and what to write instead.
     pub(crate) fn foreign(what: &'static str, instead: impl Into<String>) -> Self {
-        PlaybookProblem::ForeignSyntax { what, instead: instead.into() }
+        Problem::ForeignSyntax { what, instead: instead.into() }
     }
 
     /// Reports a literal that is not valid. `why` continues a sentence that starts with its text.
     pub(crate) fn invalid(text: &str, why: impl Into<String>) -> Self {
-        PlaybookProblem::InvalidQuantity { text: text.to_string(), why: why.into() }
+        Problem::InvalidQuantity { text: text.to_string(), why: why.into() }
     }
 
     /// Reports that something else was found than the syntax requires.
     pub(crate) fn expected(expected: impl Into<String>, found: impl Into<String>) -> Self {
-        PlaybookProblem::Expected { expected: expected.into(), found: found.into() }
+        Problem::Expected { expected: expected.into(), found: found.into() }
     }
 
     /// Creates a diagnostic with a position.

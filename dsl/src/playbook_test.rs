@@ -99,7 +99,7 @@ pub struct TestLeave {
 #[derive(Clone, Debug)]
 pub struct Expectation {
     /// The condition to check.
-    pub condition: ExpectedCondition,
+    pub condition: Predicate,
     /// The position in the source.
     pub span: Span,
     /// The expectation as written, on one line.
@@ -108,7 +108,7 @@ pub struct Expectation {
 
 /// The condition of an expectation.
 #[derive(Clone, Debug, PartialEq)]
-pub enum ExpectedCondition {
+pub enum Predicate {
     /// The plan is equal to this text. The span covers the text with its quotes.
     Plan(String, Span),
     /// This number of steps made changes.

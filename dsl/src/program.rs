@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 pub use self::attachment::{Attachment, Point, RecordingSteps};
 pub use self::expr::{Expr, ExprKind, Func, Read, Set};
 pub use self::hook::{Hook, HookEvent, HookSubject};
-pub use self::traits::{ArgumentRole, Property, Traits};
+pub use self::traits::{Property, Role, Traits};
 use crate::aliases;
 pub use crate::ast::Op;
 use crate::law::Law;
@@ -144,7 +144,7 @@ pub struct Task {
     pub params: Vec<TaskParam>,
     /// The declared effects. A task written in kup has only claims and a result, because its steps define
     /// its effects.
-    pub header: VerbHeader,
+    pub header: Header,
     /// The implementation.
     pub body: TaskBody,
     /// The position of the header in the source.
@@ -207,8 +207,8 @@ pub enum TaskBody {
 /// | `long` | that the verb runs detached, and is polled |
 /// | `undo itself`, `undo none "reason" if ...`, `undo VERB ...` | the [`UndoClass`] |
 /// | `timeout`, `retry` | the default policy |
-/// | `kind WORD` | the [`VerbKind`], in snake case |
-/// | `argument command(line), guard(unless)` | a [`ArgumentRole`] for each parameter that the planner reads |
+/// | `kind WORD` | the [`Kind`], in snake case |
+/// | `argument command(line), guard(unless)` | a [`Role`] for each parameter that the planner reads |
 /// | `property WORD` | a [`Property`]; the clause can be repeated |
 /// | `takes 23s`, `takes 7s on control_plane` | the duration to estimate with, until a run has measured it |
 /// | `rights "get patch nodes", ...`, `rights none` | RBAC verbs and a resource, optionally `in NAMESPACE` |
@@ -219,7 +219,7 @@ pub enum TaskBody {
 /// In a claim, `any` stands for any node. Ensuring a node fact, as in `ensures kubelet(node)`, means that
 /// the verb changes that fact.
 #[derive(Clone, Debug, Default)]
-pub struct VerbHeader {
+pub struct Header {
     /// The things that the verb reads or changes.
     pub effect: Effect,
     /// The facts that must hold before the step.
@@ -247,7 +247,7 @@ pub struct VerbHeader {
     /// The default timeout and retry.
     pub policy: Policy,
     /// The special role of the verb for the planner and the laws, if it has one.
-    pub kind: VerbKind,
+    pub kind: Kind,
     /// The roles of its arguments, and its properties. All steps with the verb share them.
     pub traits: Arc<Traits>,
     /// The usual duration of a step, in milliseconds.
@@ -267,7 +267,7 @@ pub struct VerbHeader {
 /// The special roles of verbs. With them, the planner and the laws know no verb by its name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum VerbKind {
+pub enum Kind {
     /// The other clauses say everything.
     #[default]
     Ordinary,
@@ -601,13 +601,11 @@ impl Task {
 
     /// Returns whether the first argument is a command line of the user.
     pub(crate) fn has_command_line(&self) -> bool {
-        self.params
-            .first()
-            .is_some_and(|first| self.header.traits.param(ArgumentRole::Command) == Some(&first.name))
+        self.params.first().is_some_and(|first| self.header.traits.param(Role::Command) == Some(&first.name))
     }
 }
 
-impl VerbHeader {
+impl Header {
     /// Returns the expressions in all claims.
     pub(crate) fn claim_parts(&self) -> impl Iterator<Item = &Expr> {
         let claims = [&self.needs, &self.ensures, &self.follows, &self.ends].into_iter().flatten();
@@ -739,7 +737,7 @@ impl Program {
 
     /// Returns whether the playbook returns what earlier runs have taken. It then accepts the extensions of any playbook.
     pub fn releases(&self) -> bool {
-        self.called().any(|task| task.header.kind == VerbKind::Release)
+        self.called().any(|task| task.header.kind == Kind::Release)
     }
 
     /// Returns some tasks, and all tasks that they call.

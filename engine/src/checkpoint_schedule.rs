@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use dsl::law::Law;
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 
 use crate::checkpoint::{CheckpointNotes, is_change, node_in_turn};
 use crate::inventory::Inventory;
@@ -27,7 +27,7 @@ impl Schedule {
     pub fn of(plan: &Plan, inventory: &Inventory) -> Option<Schedule> {
         let is_on = plan.workloads.as_ref().is_some_and(|settings| settings.checkpoints);
         // A restore replaces all objects on purpose.
-        let restores = plan.steps.iter().any(|step| step.kind == VerbKind::Restore);
+        let restores = plan.steps.iter().any(|step| step.kind == Kind::Restore);
         if !is_on || restores || inventory.cluster.is_empty() {
             return None;
         }
@@ -147,22 +147,23 @@ fn is_cluster_wide(plan: &Plan, inventory: &Inventory, id: StepId) -> bool {
     }
     match node_in_turn(plan, id) {
         Some(node) => inventory.nodes.get(node).is_some_and(is_server),
-        None => step.kind == VerbKind::Object || service::upgraded_server(step).is_some(),
+        None => step.kind == Kind::Object || service::upgraded_server(step).is_some(),
     }
 }
 
 fn is_wait(plan: &Plan, id: StepId) -> bool {
     let step = plan.step(id);
-    let reads_cluster = step.kind == VerbKind::Ordinary && step.node.is_none() && step.gives.is_none();
-    let waits = reads_cluster || matches!(step.kind, VerbKind::Wait | VerbKind::Recovery);
+    let reads_cluster = step.kind == Kind::Ordinary && step.node.is_none() && step.gives.is_none();
+    let waits = reads_cluster || matches!(step.kind, Kind::Wait | Kind::Recovery);
     waits && step.effect == Effect::Reads && !step.preflight
 }
 
 /// A soak in each lane would make the cost grow with workloads times nodes.
 fn is_soak(plan: &Plan, id: StepId) -> bool {
-    plan.step(id).kind == VerbKind::Soak && each_around(plan, id).is_none()
+    plan.step(id).kind == Kind::Soak && each_around(plan, id).is_none()
 }
 
-fn each_around(plan: &Plan, id: StepId) -> Option<ScopeId> {
+/// Returns the outermost `each` over nodes that contains a step.
+pub fn each_around(plan: &Plan, id: StepId) -> Option<ScopeId> {
     plan.each_of(plan.outer_lane(plan.step(id).scope)?)
 }

@@ -13,7 +13,7 @@ pub const ANY: &str = "*";
 /// A fact about a node, a group of nodes or the cluster. It dereferences to its text.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize)]
 #[serde(from = "String")]
-pub struct PlanClaim {
+pub struct Claim {
     text: String,
     /// The meaning of the word before the bracket.
     pub name: Name,
@@ -75,7 +75,7 @@ pub enum Name {
 
 /// A way in which a node stays out of service after a step, until another step ends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum LastingOutage {
+pub(crate) enum Absence {
     /// Until `uncordon`.
     Cordoned,
     /// Until `start static pods`.
@@ -84,7 +84,7 @@ pub(crate) enum LastingOutage {
     OutOfRotation,
 }
 
-impl PlanClaim {
+impl Claim {
     /// Returns the word before the bracket, and the subject: `drained` and `w1`.
     pub fn parts(&self) -> (&str, &str) {
         self.strip_suffix(')').and_then(|text| text.split_once('(')).unwrap_or((&self.text, ""))
@@ -103,17 +103,17 @@ impl PlanClaim {
 
 impl Name {
     /// Returns the subject of the first claim with this name.
-    pub fn subject_in(self, claims: &[PlanClaim]) -> Option<&str> {
+    pub fn subject_in(self, claims: &[Claim]) -> Option<&str> {
         self.subjects_in(claims).next()
     }
 
     /// Returns the subjects of all claims with this name.
-    pub fn subjects_in(self, claims: &[PlanClaim]) -> impl Iterator<Item = &str> {
-        claims.iter().filter(move |claim| claim.name == self).map(PlanClaim::subject)
+    pub fn subjects_in(self, claims: &[Claim]) -> impl Iterator<Item = &str> {
+        claims.iter().filter(move |claim| claim.name == self).map(Claim::subject)
     }
 
     /// Returns whether one of the claims has this name.
-    pub fn is_in(self, claims: &[PlanClaim]) -> bool {
+    pub fn is_in(self, claims: &[Claim]) -> bool {
         claims.iter().any(|claim| claim.name == self)
     }
 
@@ -123,11 +123,11 @@ impl Name {
     }
 
     /// Returns how the node is out of service while the claim holds.
-    pub(crate) fn absence(self) -> Option<LastingOutage> {
+    pub(crate) fn absence(self) -> Option<Absence> {
         match self {
-            Name::Stopped => Some(LastingOutage::Stopped),
-            Name::OutOfRotation => Some(LastingOutage::OutOfRotation),
-            other => other.is_cordoned().then_some(LastingOutage::Cordoned),
+            Name::Stopped => Some(Absence::Stopped),
+            Name::OutOfRotation => Some(Absence::OutOfRotation),
+            other => other.is_cordoned().then_some(Absence::Cordoned),
         }
     }
 
@@ -137,23 +137,23 @@ impl Name {
     }
 }
 
-impl From<String> for PlanClaim {
-    fn from(text: String) -> PlanClaim {
+impl From<String> for Claim {
+    fn from(text: String) -> Claim {
         let word = StrDeserializer::<Error>::new(text.split('(').next().unwrap_or_default());
-        PlanClaim { name: Name::deserialize(word).unwrap_or(Name::Other), text }
+        Claim { name: Name::deserialize(word).unwrap_or(Name::Other), text }
     }
 }
 
-like_text!(PlanClaim, text);
+like_text!(Claim, text);
 
 /// The hash of a plan contains this form.
-impl fmt::Debug for PlanClaim {
+impl fmt::Debug for Claim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.text.fmt(f)
     }
 }
 
-impl Serialize for PlanClaim {
+impl Serialize for Claim {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self)
     }
@@ -165,19 +165,19 @@ mod tests {
 
     #[test]
     fn a_claim_has_a_name_and_a_subject() {
-        assert!(PlanClaim::from("apiserver(cp1)").is(Name::ApiServer, "cp1"));
-        assert!(PlanClaim::from("kubelet_installed(w1)").is(Name::KubeletInstalled, "w1"));
-        assert!(PlanClaim::from("kernel(w1)").is(Name::Kernel, "w1"));
-        assert!(PlanClaim::from("interrupted(w1)").is(Name::Other, "w1"), "only the laws use this name");
-        assert_eq!(PlanClaim::from("linked(w1, w2)").parts(), ("linked", "w1, w2"));
+        assert!(Claim::from("apiserver(cp1)").is(Name::ApiServer, "cp1"));
+        assert!(Claim::from("kubelet_installed(w1)").is(Name::KubeletInstalled, "w1"));
+        assert!(Claim::from("kernel(w1)").is(Name::Kernel, "w1"));
+        assert!(Claim::from("interrupted(w1)").is(Name::Other, "w1"), "only the laws use this name");
+        assert_eq!(Claim::from("linked(w1, w2)").parts(), ("linked", "w1, w2"));
     }
 
     #[test]
     fn files_and_hashes_contain_only_the_text() {
-        let claim = PlanClaim::from("drained(w1)");
+        let claim = Claim::from("drained(w1)");
         let text = r#""drained(w1)""#;
         assert_eq!(serde_json::to_string(&claim).unwrap(), text);
-        assert_eq!(serde_json::from_str::<PlanClaim>(text).unwrap(), claim);
+        assert_eq!(serde_json::from_str::<Claim>(text).unwrap(), claim);
         assert_eq!(format!("{claim:?}"), text);
     }
 }

@@ -2,7 +2,7 @@
 
 use dsl::value::Version;
 
-use crate::claim::{Name, PlanClaim};
+use crate::claim::{Claim, Name};
 use crate::plan::Step;
 
 /// The name of a component that belongs to no single node: the API server of a managed control plane, and the
@@ -14,18 +14,18 @@ pub const CLUSTER: &str = "cluster";
 pub const KUBELET_SKEW: u32 = 3;
 
 /// Returns the allowed skew for a kubelet's minor version. It was two before v1.25.
-pub fn kubelet_skew(minor: u32) -> u32 {
+pub fn max_skew(minor: u32) -> u32 {
     if minor < 25 { 2 } else { KUBELET_SKEW }
 }
 
 /// The names of the claims about versions, with their components.
-const COMPONENTS: [(Name, ComponentKind); 5] = [
-    (Name::ApiServer, ComponentKind::ApiServer),
-    (Name::Controllers, ComponentKind::Controllers),
-    (Name::Kubelet, ComponentKind::Kubelet),
+const COMPONENTS: [(Name, Kind); 5] = [
+    (Name::ApiServer, Kind::ApiServer),
+    (Name::Controllers, Kind::Controllers),
+    (Name::Kubelet, Kind::Kubelet),
     // An installed kubelet counts, because it also starts after a crash.
-    (Name::KubeletInstalled, ComponentKind::Kubelet),
-    (Name::Proxy, ComponentKind::KubeProxy),
+    (Name::KubeletInstalled, Kind::Kubelet),
+    (Name::Proxy, Kind::KubeProxy),
 ];
 
 /// The vendor suffixes of distributions in which a server runs its API server and its kubelet in one version.
@@ -33,7 +33,7 @@ const COMBINED: [&str; 2] = ["+k3s", "+rke2"];
 
 /// A kind of component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum ComponentKind {
+pub(crate) enum Kind {
     ApiServer,
     /// The controller manager and the scheduler, if a step upgrades them without the API server.
     Controllers,
@@ -41,18 +41,18 @@ pub(crate) enum ComponentKind {
     KubeProxy,
 }
 
-impl ComponentKind {
+impl Kind {
     /// Returns the kind of component that a fact is about.
-    pub(crate) fn of(fact: Name) -> Option<ComponentKind> {
+    pub(crate) fn of(fact: Name) -> Option<Kind> {
         COMPONENTS.iter().find(|(name, _)| *name == fact).map(|(_, kind)| *kind)
     }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
-            ComponentKind::ApiServer => "API server",
-            ComponentKind::Controllers => "controller manager or scheduler",
-            ComponentKind::Kubelet => "kubelet",
-            ComponentKind::KubeProxy => "kube-proxy",
+            Kind::ApiServer => "API server",
+            Kind::Controllers => "controller manager or scheduler",
+            Kind::Kubelet => "kubelet",
+            Kind::KubeProxy => "kube-proxy",
         }
     }
 
@@ -61,11 +61,11 @@ impl ComponentKind {
         let newer = own.saturating_sub(server);
         let older = server.saturating_sub(own);
         match self {
-            ComponentKind::ApiServer => (newer + older).saturating_sub(1),
-            ComponentKind::Controllers => newer + older.saturating_sub(1),
-            ComponentKind::Kubelet => newer + older.saturating_sub(kubelet_skew(own)),
+            Kind::ApiServer => (newer + older).saturating_sub(1),
+            Kind::Controllers => newer + older.saturating_sub(1),
+            Kind::Kubelet => newer + older.saturating_sub(max_skew(own)),
             // kubeadm upgrades it together with the control plane, so it does not become too old.
-            ComponentKind::KubeProxy => newer,
+            Kind::KubeProxy => newer,
         }
     }
 
@@ -79,8 +79,8 @@ impl ComponentKind {
 }
 
 /// Returns the components whose versions change according to some claims, each with its node or its group.
-pub(crate) fn components(claims: &[PlanClaim]) -> impl Iterator<Item = (ComponentKind, &str)> {
-    claims.iter().filter_map(|claim| Some((ComponentKind::of(claim.name)?, claim.subject())))
+pub(crate) fn components(claims: &[Claim]) -> impl Iterator<Item = (Kind, &str)> {
+    claims.iter().filter_map(|claim| Some((Kind::of(claim.name)?, claim.subject())))
 }
 
 /// Returns the nodes, the node groups or [`CLUSTER`] whose versions a step changes. A control plane that still behaves like the old

@@ -1,6 +1,8 @@
 //! The downtime of a run, as the run itself has measured it: when the API and the user's addresses did not answer, and how few ready
 //! pods each workload had. The journal has only the changes. All times are in milliseconds since the start of the run.
 
+use std::cmp::Reverse;
+
 use indexmap::{IndexMap, IndexSet};
 use serde::{Deserialize, Serialize};
 
@@ -94,7 +96,7 @@ pub struct Downtime {
 
 /// The totals of the API or of an address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OutageTotals {
+pub struct Outages {
     /// The time in which requests failed.
     pub failed: u64,
     /// The time in which kup sent requests, and could judge them.
@@ -255,19 +257,19 @@ impl Downtime {
     }
 
     /// Returns the totals of the API and of each address.
-    pub fn outages(&self) -> impl Iterator<Item = (&str, OutageTotals)> {
+    pub fn outages(&self) -> impl Iterator<Item = (&str, Outages)> {
         let is_address = |name: &str| name == API || name.contains("://");
         let addresses = self.periods.keys().filter(move |name| is_address(name));
         addresses.map(|name| (name.as_str(), self.outages_of(name)))
     }
 
     /// Returns the totals of one subject.
-    pub fn outages_of(&self, name: &str) -> OutageTotals {
+    pub fn outages_of(&self, name: &str) -> Outages {
         let periods = self.periods.get(name).map_or(&[][..], Vec::as_slice);
         let seen = periods.iter().filter(|period| period.state != Reading::NotMeasured);
         let measured = seen.map(|period| self.length(period)).sum();
         let failed = || periods.iter().filter(|period| period.state == Reading::Failed);
-        OutageTotals {
+        Outages {
             failed: failed().map(|period| self.length(period)).sum(),
             measured,
             not_measured: self.end.saturating_sub(measured),
@@ -300,7 +302,7 @@ impl Downtime {
             // One pod of three that is missing for an hour matters more than one of two for some seconds.
             let missing =
                 u64::from(low.before.saturating_sub(low.ready)) * 1000 / u64::from(low.before.max(1));
-            let size = std::cmp::Reverse(missing.saturating_mul(low.lasted.max(1)));
+            let size = Reverse(missing.saturating_mul(low.lasted.max(1)));
             (self.missing(name).is_none(), low.ready > 0, low.before == 1, size)
         });
         all
@@ -347,9 +349,9 @@ fn end_last(periods: &mut [StatePeriod], at: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkpoint::CheckpointRecord;
+    use crate::checkpoint::Checked;
     use crate::event::Outcome;
-    use crate::node_test::NodeFacts;
+    use crate::node_test::Facts;
 
     fn downtime(events: impl IntoIterator<Item = (u64, Event)>) -> Downtime {
         let mut downtime = Downtime::default();
@@ -372,7 +374,7 @@ mod tests {
             (60_000, Event::RunFinished { outcome: Outcome::Done }),
         ]);
         let wanted =
-            OutageTotals { failed: 6000, measured: 60_000, not_measured: 0, longest: Some((10_000, 5000)) };
+            Outages { failed: 6000, measured: 60_000, not_measured: 0, longest: Some((10_000, 5000)) };
         assert_eq!(downtime.outages().collect::<Vec<_>>(), [(API, wanted)]);
     }
 
@@ -387,7 +389,7 @@ mod tests {
             (50_000, measured(API, Reading::Ok, 0)),
             (60_000, Event::RunFinished { outcome: Outcome::Done }),
         ]);
-        let OutageTotals { failed, measured, not_measured, .. } = downtime.outages_of(API);
+        let Outages { failed, measured, not_measured, .. } = downtime.outages_of(API);
         assert_eq!((failed, measured, not_measured, downtime.gaps), (1000, 16_000, 44_000, 1));
     }
 
@@ -395,10 +397,9 @@ mod tests {
     fn the_baseline_shows_whether_a_resumed_run_has_lost_the_missing_pods() {
         const OPERATOR: &str = "kafka/Deployment/operator";
         for (fact, inherited, harmed) in [("1 1", false, 1), ("0 1", false, 0), ("1 1", true, 0)] {
-            let mut facts = NodeFacts::new();
+            let mut facts = Facts::new();
             facts.entry(WORKLOAD.to_string()).or_default().insert(OPERATOR.to_string(), fact.to_string());
-            let checked =
-                CheckpointRecord { baseline: Some(facts), inherited, ..CheckpointRecord::default() };
+            let checked = Checked { baseline: Some(facts), inherited, ..Checked::default() };
             let downtime = downtime([
                 (0, Event::ClusterChecked(Box::new(checked))),
                 (5, Event::RunResumed { by: String::new(), why: String::new() }),

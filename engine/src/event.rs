@@ -12,14 +12,15 @@
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::checkpoint::CheckpointRecord;
+use crate::checkpoint::Checked;
 use crate::default_fields::omits;
 use crate::downtime::Measured;
 use crate::keys::known_hook;
 use crate::node_test::Tested;
 use crate::plan::{Gate, NewSettings, ScopeId, StepId};
-use crate::problem::{Accepted, Failure, WaitReason};
+use crate::problem::{Accepted, Failure, Reason};
 use crate::sent_commands::Sent;
+use crate::soak::Report;
 use crate::stop::{StopAction, StopCause};
 use crate::workloads::Noted;
 
@@ -141,7 +142,7 @@ pub enum Event {
         attempt: u32,
         /// The reason. `causes` lists its chain of causes, if any.
         #[serde(flatten)]
-        reason: WaitReason,
+        reason: Reason,
     },
     /// An attempt or undo attempt has used half of its timeout. Emitted once per attempt.
     /// `{"type":"step_slow","step":"workers/w1/drain","attempt":1,"until":690000}`
@@ -373,11 +374,11 @@ pub enum Event {
     /// The run recorded its cluster `baseline`, or passed a checkpoint. `inherited` is true if the baseline includes regressions
     /// from an earlier run. `updated` lists the workloads that completed a rollout.
     /// `{"type":"cluster_checked","baseline":{"api-service":{"v1beta1.metrics.k8s.io":"ok"},"test":{"dns":"ok"}}}`
-    ClusterChecked(Box<CheckpointRecord>),
+    ClusterChecked(Box<Checked>),
     /// Progress after the canaries. `phase` is `moving` (kup will evict `pods`), `started`, `waiting`, `passed` or `failed`
     /// (with a `failure`). `message` describes it.
     /// `{"type":"canary_soak","scope":"workers/each","phase":"started","message":"soaking for 30m"}`
-    CanarySoak(Box<crate::soak::SoakReport>),
+    CanarySoak(Box<Report>),
     /// kup sent a `command` that may change a host, or an API write. `RUN` is a placeholder for the run ID. `port` is
     /// `ssh`, `local` or `api`. `root` is true if it ran as root. `result` is `ok`, `failed`, `unknown` (no response), or
     /// `started` if the command continues in a systemd `unit`. `code` is the exit code or HTTP status.

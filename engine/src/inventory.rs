@@ -113,7 +113,7 @@ pub struct Node {
     pub etcd_service: bool,
     /// The programs of Kubernetes that are plain files, by their names. Empty if they come from packages.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub programs: BTreeMap<String, InstalledBinary>,
+    pub programs: BTreeMap<String, Program>,
     /// The tool that has set up the node and keeps its own record of the version, such as `Kubespray`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installer: Option<String>,
@@ -127,7 +127,7 @@ pub struct Node {
 
 /// A program of Kubernetes that is a plain file on its host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct InstalledBinary {
+pub struct Program {
     /// The path of the file.
     pub path: String,
     /// The systemd unit that starts it; `None` for a tool such as kubeadm.

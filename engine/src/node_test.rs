@@ -3,18 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::{ArgumentRole, VerbKind};
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
+use crate::checkpoint::CheckpointNotes;
 use crate::claim::Name;
 use crate::default_fields::omits;
 use crate::event::Event;
-use crate::plan::{Plan, StepId, Work, service};
+use crate::plan::{Plan, Step, StepId, Work, service};
 
 /// The facts of a node: the value of each name in each group, such as the limits of its pods. A group that kup could not read is
 /// missing. The standard library knows their meaning.
-pub type NodeFacts = BTreeMap<String, BTreeMap<String, String>>;
+pub type Facts = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The group with the result of each test. A test that could not run is missing.
 pub const TEST: &str = "test";
@@ -29,7 +30,7 @@ pub struct Tested {
     pub node: String,
     /// Its facts, if this is the test before its first change, or adds to that test.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub before: Option<NodeFacts>,
+    pub before: Option<Facts>,
     /// The differences after the change, except those that an earlier node has shown.
     #[serde(skip_serializing_if = "omits")]
     pub differences: Vec<String>,
@@ -45,7 +46,7 @@ pub struct Tested {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeBaseline {
     /// Its facts.
-    pub facts: NodeFacts,
+    pub facts: Facts,
     /// Whether a person has had the time to edit its settings: the run has stopped between the change and the test.
     pub may_be_edited: bool,
     /// Whether a change of the node has begun since.
@@ -60,7 +61,7 @@ pub struct NodeTestNotes {
     /// The nodes from their first test until they pass the second one.
     pub before: BTreeMap<String, NodeBaseline>,
     /// The same for the whole cluster.
-    pub cluster: crate::checkpoint::CheckpointNotes,
+    pub cluster: CheckpointNotes,
     /// The nodes that have passed their second test.
     pub passed: BTreeSet<String>,
     /// The differences that the run has shown.
@@ -75,7 +76,7 @@ pub struct NodeTestNotes {
     last_tests: BTreeMap<String, StepId>,
     excluded: BTreeSet<String>,
     /// The baselines of the nodes that have passed, for the test after the undo of the user's changes.
-    for_rollback: BTreeMap<String, NodeFacts>,
+    for_rollback: BTreeMap<String, Facts>,
     /// The nodes that have this baseline again, until they are uncordoned.
     restored: BTreeSet<String>,
     /// The baselines for the test at the end of a canary soak.
@@ -245,15 +246,15 @@ impl NodeTestNotes {
     }
 }
 
-impl crate::plan::Step {
+impl Step {
     /// Returns the node that the step tests.
     pub fn tested_node(&self) -> Option<&str> {
-        self.node.as_deref().filter(|_| self.kind == VerbKind::NodeTest)
+        self.node.as_deref().filter(|_| self.kind == Kind::NodeTest)
     }
 
     /// Returns whether the step is a test that `turn_off` leaves out.
     pub fn is_turned_off(&self) -> bool {
-        self.kind == VerbKind::NodeTest && self.arg(ArgumentRole::Tests) == Some(&Value::Bool(false))
+        self.kind == Kind::NodeTest && self.arg(Role::Tests) == Some(&Value::Bool(false))
     }
 
     /// Returns the node that the step changes, unless it only downloads, or returns the node to service.

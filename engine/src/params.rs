@@ -7,10 +7,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use dsl::eval::{ClusterFacts, Data, Env, eval, parse_value, read_data};
-use dsl::nearest;
 use dsl::program::{Expr, Param, ParamRole, Program, Set};
 use dsl::value::{LOCAL, Secret, Type, Value};
 use dsl::window::Window;
+use dsl::{aliases, nearest};
 use indexmap::IndexMap;
 
 use crate::local_path;
@@ -285,7 +285,7 @@ fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamErro
             None => related_params(program, name),
         },
     };
-    let name = dsl::aliases::current(name);
+    let name = aliases::current(name);
     let file = if let Origin::Values(file) = &given.origin { format!("{file}: ") } else { String::new() };
     ParamError { message: format!("{file}unknown parameter `{name}`"), hint, missing: None }
 }

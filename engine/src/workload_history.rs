@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::is_change;
@@ -217,7 +217,7 @@ impl RunChanges {
         if step.is_custom() {
             self.custom_hosts.insert(step.node.clone());
         }
-        if matches!(step.kind, VerbKind::Recovery | VerbKind::Soak) {
+        if matches!(step.kind, Kind::Recovery | Kind::Soak) {
             self.finish(plan.subject(id));
         }
         if !is_change(step) {
@@ -227,7 +227,7 @@ impl RunChanges {
         self.has_begun = true;
         self.has_new_server |= service::upgraded_server(step).is_some();
         self.replaces_nodes |= step.upgraded_group().or(service::deleted(step)).is_some();
-        self.edits_objects |= step.kind == VerbKind::Object;
+        self.edits_objects |= step.kind == Kind::Object;
         if !step.prepares {
             self.changing.extend(step.changed_node().map(str::to_string));
         }

@@ -26,7 +26,7 @@ pub trait PasswordSource: Send + Sync {
 
 /// The options and callbacks that the caller gives to each operation.
 #[derive(Clone)]
-pub struct CommandContext {
+pub struct Context {
     /// The options that lead to the cluster, the nodes and the runs.
     pub global: GlobalOptions,
     /// Receives the notices.
@@ -35,7 +35,7 @@ pub struct CommandContext {
     pub passwords: Arc<dyn PasswordSource>,
 }
 
-impl CommandContext {
+impl Context {
     /// Returns the store with all runs. Its folder may not exist yet.
     pub fn store(&self) -> Result<Store> {
         let from_environment = std::env::var_os("KUP_STATE_DIR").filter(|dir| !dir.is_empty());
@@ -51,8 +51,8 @@ impl CommandContext {
     }
 
     /// Returns the same context with other options, for example those of another cluster.
-    pub(crate) fn with_options(&self, global: GlobalOptions) -> CommandContext {
-        CommandContext { global, listener: self.listener.clone(), passwords: self.passwords.clone() }
+    pub(crate) fn with_options(&self, global: GlobalOptions) -> Context {
+        Context { global, listener: self.listener.clone(), passwords: self.passwords.clone() }
     }
 
     /// Passes a notice to the listener.

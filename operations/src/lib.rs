@@ -1,6 +1,6 @@
 //! The work of kup's commands: planning, records, execution, rehearsals, packages and fleets. A function takes a request and
 //! returns a result. It neither prints nor asks: what happens on the way goes to the caller as a [`Notice`], through the
-//! [`CommandContext`].
+//! [`Context`].
 //!
 //! Each folder uses only those above it:
 //!
@@ -49,7 +49,7 @@ mod testing;
 pub mod upgrade;
 pub mod wording;
 
-pub use crate::context::{CommandContext, Listener, PasswordSource};
+pub use crate::context::{Context, Listener, PasswordSource};
 pub use crate::error::{Error, Result};
 pub use crate::escape::{one_line, printable, shell_word};
 pub use crate::exit::Exit;

@@ -1,6 +1,6 @@
 //! What an operation reports before it returns. The caller chooses the words, and whether to show it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use dsl::diagnostic::Diagnostic;
 use dsl::source::Sources;
@@ -109,7 +109,7 @@ pub enum Notice<'a> {
     /// A fleet has windows, but its playbook has no parameter for them.
     NoWindowParameter,
     /// A playbook runs without these extensions of its values file.
-    ExtensionsExcluded(&'a [std::path::PathBuf]),
+    ExtensionsExcluded(&'a [PathBuf]),
     /// The patch that a fleet has chosen may lack fixes.
     PatchMayBeOld { why: &'a str },
     /// A fleet cannot read a file from its address `releases`.

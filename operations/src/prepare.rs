@@ -1,6 +1,7 @@
 //! The way from a request to a reviewed plan: connects, plans and reviews.
 
 use runtime::download::Download;
+use runtime::driver;
 use runtime::port::Ports;
 use stdlib::sudo::NodeWithoutRoot;
 
@@ -8,12 +9,12 @@ use crate::environment::{Environment, sudo};
 use crate::options::RunOptions;
 use crate::plan::estimate::Durations;
 use crate::plan::params::Given;
-use crate::plan::planning::{PlanRefusal, Planned};
+use crate::plan::planning::{Planned, Refusal};
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::record::cluster_name::ClusterName;
 use crate::review::review;
-use crate::{CommandContext, Error, Result};
+use crate::{Context, Error, Result, library};
 
 /// Opens the connection of a command. The choice of a version and the plan share it, so that kup logs in and prompts only once.
 pub struct Connector {
@@ -31,7 +32,7 @@ impl Connector {
     #[runtime::boxed(?Send)]
     pub async fn connect(
         &mut self,
-        cx: &CommandContext,
+        cx: &Context,
         environment: &Environment,
         args: &RunOptions,
     ) -> Result<Connection> {
@@ -52,7 +53,7 @@ impl Connector {
 /// A connection to a cluster and its nodes. Several plans can share it.
 pub struct Connection {
     /// The context for all that follows. Its options have `--ask-sudo-password` as soon as kup has had to ask.
-    pub context: CommandContext,
+    pub context: Context,
     pub(crate) ports: Ports,
     cluster: ClusterName,
     may_ask: bool,
@@ -82,7 +83,7 @@ impl Connection {
                 Err(refusal) => refusal,
             };
 
-            let PlanRefusal::Sudo(closed) = &refusal else {
+            let Refusal::Sudo(closed) = &refusal else {
                 return Err(request.error(&self.context, refusal));
             };
             if !self.prompt(&request.environment, closed).await? {
@@ -109,7 +110,7 @@ impl Connection {
     #[runtime::boxed(?Send)]
     pub async fn downloads(&mut self, request: &RunRequest, given: &Given) -> Result<Vec<Download>> {
         let planned = self.plan(request, given).await?;
-        let actions = crate::library::actions();
-        runtime::driver::downloads(&planned.plan, &actions, &planned.session).await.map_err(Error::of_failure)
+        let actions = library::actions();
+        driver::downloads(&planned.plan, &actions, &planned.session).await.map_err(Error::of_failure)
     }
 }

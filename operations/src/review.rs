@@ -2,20 +2,21 @@
 
 use std::sync::{Arc, OnceLock};
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use engine::plan::Plan;
+use runtime::driver;
 use stdlib::finding::{REHEARSAL_FAILURE, UNJUDGED_STEPS};
 use stdlib::node::own_steps::{self, Surroundings};
-use stdlib::preflight::of_plan::{StepFinding, certificates, rehearsal};
+use stdlib::preflight::of_plan::{Issue, certificates, rehearsal};
 
-use crate::CommandContext;
+use crate::Context;
 use crate::environment::simulation::Simulation;
 use crate::plan::checks::{data_loss, drains, local_node, stopped_runs};
 use crate::plan::estimate::Durations;
 use crate::plan::forecast::Forecast;
 use crate::plan::names::step_name;
 use crate::plan::planning::Planned;
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 use crate::plan::request::RunRequest;
 use crate::plan::review::{PlanReview, Rehearsed};
 use crate::plan::verdict::PlanVerdict;
@@ -26,7 +27,7 @@ use crate::rehearsal::judge;
 /// Rehearses and forecasts a plan, and judges all that was found. `durations` are those of an earlier run.
 #[runtime::boxed(?Send)]
 pub async fn review(
-    cx: &CommandContext,
+    cx: &Context,
     request: &RunRequest,
     planned: Planned,
     durations: Durations,
@@ -46,7 +47,7 @@ pub async fn review(
     }
     for (key, finding) in &drains.stopped {
         let step = plan.ids().find(|id| plan.step(*id).key == *key);
-        found.extend(step.map(|step| StepFinding { step, refuses: true, finding: finding.clone() }));
+        found.extend(step.map(|step| Issue { step, refuses: true, finding: finding.clone() }));
     }
     found.extend(drains::certain_failures(plan, &session.inventory, drains));
     found.extend(stopped_runs::findings(cx, &request.args, &planned));
@@ -58,12 +59,8 @@ pub async fn review(
     if request.environment.is_real() {
         early_warnings.extend(local_node::warning(&planned).await);
     }
-    for (step, why) in runtime::driver::unsendable(plan, &session.secrets).await {
-        early_warnings.push(VerdictReason::new(
-            Topic::Risk,
-            step,
-            format!("its request will not be sent: {why}"),
-        ));
+    for (step, why) in driver::unsendable(plan, &session.secrets).await {
+        early_warnings.push(Concern::new(Topic::Risk, step, format!("its request will not be sent: {why}")));
     }
     let around = Surroundings {
         address_holder,
@@ -105,12 +102,12 @@ pub async fn review(
 }
 
 /// Returns the findings of a rehearsal. Those of a shipped playbook become its warnings.
-fn of_rehearsal(plan: &Plan, rehearsed: &mut Rehearsed, is_shipped: bool) -> Vec<StepFinding> {
+fn of_rehearsal(plan: &Plan, rehearsed: &mut Rehearsed, is_shipped: bool) -> Vec<Issue> {
     let hint = "confirm that these steps violate no safety rule, for example that they need no drain";
     let mut found = Vec::new();
     for (step, why) in &rehearsed.unjudged {
         let finding = UNJUDGED_STEPS.here(format!("unverified: {why}")).with_hint(hint);
-        found.push(StepFinding { step: *step, refuses: true, finding });
+        found.push(Issue { step: *step, refuses: true, finding });
     }
     if is_shipped {
         let broken =
@@ -123,29 +120,28 @@ fn of_rehearsal(plan: &Plan, rehearsed: &mut Rehearsed, is_shipped: bool) -> Vec
 }
 
 /// Returns the first failure of one of kup's verbs in the rehearsal. It blocks the plan if the real cluster confirms its cause.
-async fn predicted_failure(planned: &Planned, rehearsed: &Rehearsed) -> Option<StepFinding> {
+async fn predicted_failure(planned: &Planned, rehearsed: &Rehearsed) -> Option<Issue> {
     let plan = &planned.plan;
     let mut doubt = None;
     let mut has_assumed_change = false;
     for (id, failure) in &rehearsed.failures {
         // The model lacks the user's commands, files and objects, so their failures predict nothing.
         let step = plan.step(*id);
-        let is_users =
-            step.is_custom() || matches!(step.kind, VerbKind::Query | VerbKind::Condition | VerbKind::Object);
+        let is_users = step.is_custom() || matches!(step.kind, Kind::Query | Kind::Condition | Kind::Object);
         if !is_users && !plan.scripts.contains_key(&step.action) {
             let finding = |text| REHEARSAL_FAILURE.at(&step.action, text).with_hint(&failure.hint);
             if !has_assumed_change
                 && let Some(step) = rehearsal::confirm(plan, planned.session.for_probes(), *id).await
             {
                 let text = format!("the run will stop here, as its rehearsal did: {}", failure.message);
-                return Some(StepFinding { step, refuses: true, finding: finding(text) });
+                return Some(Issue { step, refuses: true, finding: finding(text) });
             }
             let gap = match rehearsal::doubt(plan, &planned.session.playbook_dir, *id) {
                 Some(other) => format!("cannot tell what `{}` does", other.text),
                 None => "cannot simulate everything".to_string(),
             };
             let text = format!("the run may stop here; its rehearsal did, but {gap}: {}", failure.message);
-            doubt.get_or_insert(StepFinding { step: *id, refuses: false, finding: finding(text) });
+            doubt.get_or_insert(Issue { step: *id, refuses: false, finding: finding(text) });
         }
         has_assumed_change |= step.changes();
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::options::GlobalOptions;
-use crate::{CommandContext, Error, Listener, Notice, PasswordSource, Result};
+use crate::{Context, Error, Listener, Notice, PasswordSource, Result};
 
 /// A caller without a person.
 struct Unattended;
@@ -28,8 +28,8 @@ impl PasswordSource for Unattended {
 }
 
 /// Returns a context with the default options.
-pub(crate) fn context() -> CommandContext {
-    CommandContext {
+pub(crate) fn context() -> Context {
+    Context {
         global: GlobalOptions::default(),
         listener: Arc::new(Unattended),
         passwords: Arc::new(Unattended),

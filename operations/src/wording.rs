@@ -2,31 +2,28 @@
 
 use std::path::Path;
 
-use dsl::program::VerbKind;
+use dsl::aliases;
+use dsl::program::Kind;
 use engine::plan::{Plan, Step};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use stdlib::args;
 
 use crate::files::paths::{normalized, short};
 
-/// Writes a count with its noun: `1 step`, `3 steps`.
-pub fn count(n: usize, noun: &str) -> String {
-    if n == 1 { format!("1 {noun}") } else { format!("{n} {noun}s") }
-}
+pub use stdlib::verb::count;
 
 /// Returns the first three names, and how many more there are.
 pub fn first_of(names: &[String]) -> String {
-    let (named, rest) = names.split_at(names.len().min(3));
-    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-    named.join(", ") + &more
+    stdlib::verb::first_of(names, 3)
 }
 
 /// Returns the short name of a step for screens. It uses the manual's term where only playbook authors know the verb.
 pub fn step_label(step: &Step) -> String {
     let text = step.short_text();
     let is_baseline = step.prepares && step.ensures.iter().any(|claim| claim.parts().0 == "workloads");
-    match text.strip_prefix(dsl::aliases::current(&step.action)).or(text.strip_prefix(&step.action)) {
-        Some(rest) if step.kind == VerbKind::NodeTest => format!("node test{rest}"),
+    match text.strip_prefix(aliases::current(&step.action)).or(text.strip_prefix(&step.action)) {
+        Some(rest) if step.kind == Kind::NodeTest => format!("node test{rest}"),
         Some("") if is_baseline => "workload baseline".to_string(),
         Some(_) | None => text,
     }
@@ -34,12 +31,12 @@ pub fn step_label(step: &Step) -> String {
 
 /// Returns the name that sets a parameter: the stored one, if the user's own parameter has the current name.
 pub fn setting_name<'n>(plan: &Plan, name: &'n str) -> &'n str {
-    if plan.params.contains_key(dsl::aliases::current(name)) { name } else { plan.shown_name(name) }
+    if plan.params.contains_key(aliases::current(name)) { name } else { plan.shown_name(name) }
 }
 
 /// Returns the directory of a step's snapshot, as seen from the working directory.
 pub fn snapshot_place(step: &Step, playbook_dir: &Path) -> Option<String> {
-    let written = stdlib::args::snapshot_directory(step)?;
+    let written = args::snapshot_directory(step)?;
     let real = normalized(&engine::local_path(playbook_dir, &written).ok()?);
     let is_right = written.starts_with('~') || real == normalized(Path::new(&written));
     Some(if is_right { written } else { Path::new(".").join(short(real)).display().to_string() })

@@ -304,7 +304,7 @@ fn expr(kind: ExprKind, ty: Type) -> Expr {
     Expr { kind, ty, span: SPAN }
 }
 
-fn task(name: &str, params: &[&str], header: VerbHeader) -> Task {
+fn task(name: &str, params: &[&str], header: Header) -> Task {
     let params = params.iter().map(|name| TaskParam {
         name: name.to_string(),
         ty: Type::Node,
@@ -354,7 +354,7 @@ fn program(tasks: Vec<Task>, stages: Vec<Stage>) -> Program {
 /// Creates a program of stages with one step each. They form layers of 100, and each stage comes after three
 /// stages of the previous layer.
 fn layers(number: u32) -> Program {
-    let header = VerbHeader { effect: Effect::ChangesHere, ..VerbHeader::default() };
+    let header = Header { effect: Effect::ChangesHere, ..Header::default() };
     let line = || expr(ExprKind::Literal(Value::Text("true".into())), Type::Text);
     let before = |i: u32| -> Vec<StageId> {
         let layer = i / 100;
@@ -367,7 +367,7 @@ fn layers(number: u32) -> Program {
 
 /// Creates a program of stages with one step each, without an order.
 fn side_by_side(number: u32) -> Program {
-    let header = VerbHeader { effect: Effect::ChangesHere, ..VerbHeader::default() };
+    let header = Header { effect: Effect::ChangesHere, ..Header::default() };
     let line = || expr(ExprKind::Literal(Value::Text("true".into())), Type::Text);
     let stages = (0..number).map(|i| stage(format!("s{i}"), vec![], vec![call(0, vec![line()])]));
     program(vec![task("run command", &["line"], header)], stages.collect())
@@ -377,16 +377,16 @@ fn side_by_side(number: u32) -> Program {
 fn fleet(workers: usize) -> Program {
     let node = || expr(ExprKind::Local(0), Type::Node);
     let claim = |fact: &str| vec![Claim { fact: fact.into(), of: vec![node()], when: None }];
-    let changes = VerbHeader { effect: Effect::ChangesNode, ..VerbHeader::default() };
+    let changes = Header { effect: Effect::ChangesNode, ..Header::default() };
     let tasks = vec![
         task(
             "install",
             &["node"],
-            VerbHeader { needs: claim("drained"), ensures: claim("installed"), ..changes.clone() },
+            Header { needs: claim("drained"), ensures: claim("installed"), ..changes.clone() },
         ),
-        task("drain", &["node"], VerbHeader { ensures: claim("drained"), prepares: true, ..changes.clone() }),
-        task("restart", &["node"], VerbHeader { follows: claim("installed"), ..changes.clone() }),
-        task("wait healthy", &["node"], VerbHeader { follows: claim("changed"), ..VerbHeader::default() }),
+        task("drain", &["node"], Header { ensures: claim("drained"), prepares: true, ..changes.clone() }),
+        task("restart", &["node"], Header { follows: claim("installed"), ..changes.clone() }),
+        task("wait healthy", &["node"], Header { follows: claim("changed"), ..Header::default() }),
     ];
     let here = || vec![expr(ExprKind::Here, Type::Node)];
     let body = (0..3).flat_map(|_| [1, 0, 2, 3]).map(|task| call(task, here())).collect();

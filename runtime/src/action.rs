@@ -7,8 +7,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
+use engine::check::UnfinishedChange;
+use engine::inventory::{Inventory, Node};
+use engine::law::LiveCluster;
+use engine::plan::{Plan, ResultUse, Step, StepId};
+use engine::problem::{Failure, Note, Reason};
 use indexmap::IndexMap;
 
+use crate::credentials;
 use crate::download::Download;
 use crate::logs::{FindLogs, LogFile};
 use crate::node_tests::{NewNodeTests, NodeTests};
@@ -17,12 +23,8 @@ use crate::preview::Preview;
 use crate::session::Session;
 use crate::soak::Soaker;
 use crate::workloads::{NewWorkloads, Workloads};
+
 pub use engine::check::Check;
-use engine::check::UnfinishedChange;
-use engine::inventory::{Inventory, Node};
-use engine::law::LiveCluster;
-use engine::plan::{Plan, Step, StepId};
-use engine::problem::{Failure, Note, WaitReason};
 
 /// The arguments of a step by parameter.
 pub type Arguments = IndexMap<String, Value>;
@@ -75,7 +77,7 @@ pub trait Action: Send + Sync {
     }
 
     /// Returns what a finished undo still needs to take effect, such as a rollout. This is polled if a step is undone alone.
-    async fn poll_undo(&self, _cx: &Context, _before: &Value) -> Result<Option<WaitReason>, Failure> {
+    async fn poll_undo(&self, _cx: &Context, _before: &Value) -> Result<Option<Reason>, Failure> {
         Ok(None)
     }
 
@@ -116,7 +118,7 @@ pub enum Progress {
         /// The handle that identifies the work. It is written to the journal when it first appears.
         handle: Value,
         /// The reason for waiting, with its causes.
-        reason: WaitReason,
+        reason: Reason,
         /// How long to wait before the next poll. After `start`, kup waits only in a large cluster. See [`LONG_WAIT`].
         again: Duration,
     },
@@ -146,7 +148,7 @@ pub struct Context {
     /// Whether other steps can use the result.
     pub gives: bool,
     /// What they do with it.
-    pub result_use: engine::plan::ResultUse,
+    pub result_use: ResultUse,
     /// Whether a user wants the work to start again although its outcome is unknown.
     pub again: bool,
     /// Whether the run may have changed the settings of the service that the step restarts. `check` must then find work, even
@@ -312,7 +314,7 @@ pub fn parse_record(text: &str, id: StepId, key: &str) -> Vec<UnfinishedChange> 
 
 /// Returns a step's `undo` block as a record has it.
 pub fn recorded_undos(step: &Step) -> Vec<String> {
-    step.written_undos().map(|undo| crate::credentials::mask(&undo.text).to_string()).collect()
+    step.written_undos().map(|undo| credentials::mask(&undo.text).to_string()).collect()
 }
 
 /// Names the steps in the `undo` block of a pending change that its adopter lacks, because the playbook has replaced the command.

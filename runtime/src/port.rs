@@ -10,8 +10,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use thiserror::Error;
 
-use crate::script::ScriptAnswer;
-pub use crate::ssh_obstacle::{SshObstacle, advice};
+use crate::file;
+use crate::script::Reply;
+
+pub use crate::ssh_obstacle::{SshFault, advice};
 
 /// Marks a request to the API that the client must not repeat, because its sender measures the answers.
 #[derive(Clone, Copy)]
@@ -37,7 +39,7 @@ pub struct Ports {
 /// The HTTP responses that a test supplies.
 pub trait HttpMock: Send + Sync {
     /// Returns the response to a request, if there is one. `node` is the node that the script runs for.
-    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<ScriptAnswer>;
+    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<Reply>;
 }
 
 /// Sends HTTP requests: those of scripts, and those of kup to the monitoring of its user.
@@ -45,7 +47,7 @@ pub trait HttpMock: Send + Sync {
 pub trait HttpClient: Send + Sync {
     /// Sends a request and waits for the answer. The implementation sets a timeout. Redirects are not
     /// followed, because they may lead to a host that the playbook does not list.
-    async fn send(&self, method: &str, url: &str, headers: &[(String, String)], body: &str) -> ScriptAnswer;
+    async fn send(&self, method: &str, url: &str, headers: &[(String, String)], body: &str) -> Reply;
 }
 
 /// Provides the shells of nodes.
@@ -78,7 +80,7 @@ pub trait Shell: Send + Sync {
     /// Like [`Shell::write`], but with the content of a local file. The real shells stream it, so after an error, `path` can be
     /// incomplete.
     async fn upload(&self, from: &Path, path: &str, mode: u32) -> Result<(), ShellError> {
-        let content = crate::file::read(from).map_err(|error| ShellError::unreadable(from, &error))?;
+        let content = file::read(from).map_err(|error| ShellError::unreadable(from, &error))?;
         self.write(path, &content, mode).await
     }
 
@@ -228,7 +230,7 @@ pub enum ShellError {
         /// A command with which the user can try the same connection; may be empty.
         by_hand: String,
         /// The cause of the failed connection.
-        obstacle: SshObstacle,
+        obstacle: SshFault,
     },
     /// The connection was lost while the command ran, so its result is unknown.
     #[error("lost the connection to {host} while running a command: {reason}")]

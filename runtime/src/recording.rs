@@ -14,10 +14,11 @@ use http::{Method, Request};
 use kube::client::Body;
 
 use crate::command_line::{cleaned, describe, quoted};
-use crate::logs::{CommandLog, LogEntry};
+use crate::logs::{CommandLog, Entry};
 use crate::port::{Command, Encryption, OnceOutput, Output, Ports, Shell, ShellError, Shells};
 use crate::readonly::only_reads;
 use crate::session::Session;
+use crate::step_warnings;
 
 /// A command that takes longer also gets an entry for its start, so that a follower or a kill does not hide it.
 const SLOW: Duration = Duration::from_secs(1);
@@ -75,12 +76,12 @@ impl Recorder {
             unit: String::new(),
             result: SentResult::Unknown,
             code: None,
-            step: crate::step_warnings::current_step(),
+            step: step_warnings::current_step(),
         }
     }
 
     /// Records a change. `output` is the part of its log entry that the record lacks.
-    fn record(&self, sent: Sent, output: LogEntry) {
+    fn record(&self, sent: Sent, output: Entry) {
         if let Some(log) = &self.log {
             log.change(entry(&sent, output));
         }
@@ -89,8 +90,8 @@ impl Recorder {
 }
 
 /// Returns the log entry for a record and its output.
-fn entry(sent: &Sent, output: LogEntry) -> LogEntry {
-    LogEntry {
+fn entry(sent: &Sent, output: Entry) -> Entry {
+    Entry {
         host: Some(sent.place().to_string()),
         text: sent.command.clone(),
         result: sent.outcome(),
@@ -109,12 +110,12 @@ struct Open<'r> {
     recorder: &'r Recorder,
     /// `None` if the command has not started.
     sent: Option<Sent>,
-    output: LogEntry,
+    output: Entry,
 }
 
 impl Open<'_> {
     fn new(recorder: &Recorder, sent: Option<Sent>) -> Open<'_> {
-        Open { recorder, sent, output: LogEntry::default() }
+        Open { recorder, sent, output: Entry::default() }
     }
 
     /// Awaits the end of a shell command.
@@ -128,10 +129,10 @@ impl Open<'_> {
         let ended = match tokio::time::timeout(SLOW, &mut work).await {
             Ok(ended) => ended,
             Err(_) => {
-                log.change(LogEntry {
+                log.change(Entry {
                     result: "started".to_string(),
                     failed: false,
-                    ..entry(sent, LogEntry::default())
+                    ..entry(sent, Entry::default())
                 });
                 work.await
             }
@@ -152,7 +153,7 @@ impl Open<'_> {
 
     fn exited(mut self, command: &Command, output: &Output) {
         if self.sent.is_some() && self.recorder.log.is_some() {
-            self.output = LogEntry::of_output(output, command.sensitive);
+            self.output = Entry::of_output(output, command.sensitive);
         }
 
         let code = output.code;
@@ -268,7 +269,7 @@ impl Shells for RecordingShells {
         };
         let sent = self.recorder.of_shell(Some(ssh), command);
         let sent = Sent { root: true, unit, result: result_of(output.code), code: Some(output.code), ..sent };
-        self.recorder.record(sent, LogEntry::of_output(output, false));
+        self.recorder.record(sent, Entry::of_output(output, false));
     }
 }
 
@@ -295,7 +296,7 @@ impl RecordingShell {
             return;
         }
         let sent = Sent { result: SentResult::Failed, code: Some(output.code), ..self.sent(command) };
-        log.failed_read(entry(&sent, LogEntry::of_output(output, command.sensitive)));
+        log.failed_read(entry(&sent, Entry::of_output(output, command.sensitive)));
     }
 
     /// Reports a call to the debug log. The text is built only if that log is enabled.

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use engine::plan::Plan;
 use engine::problem::Failure;
-use engine::soak::{SoakReport, SoakTask};
+use engine::soak::{Report, Task};
 
 use crate::action::Context;
 use crate::session::Session;
@@ -17,9 +17,9 @@ pub trait Soaker: Send + Sync {
         &self,
         cx: &Context,
         plan: &Plan,
-        task: &SoakTask,
+        task: &Task,
         waiting: OnWait<'_>,
-    ) -> Result<SoakReport, Failure>;
+    ) -> Result<Report, Failure>;
 
     /// Removes the taints that an interrupted part has left.
     async fn stop_steering(&self, session: &Session) -> Result<(), Failure>;

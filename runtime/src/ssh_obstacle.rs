@@ -4,7 +4,7 @@ use indexmap::IndexMap;
 
 /// The reason why kup has no connection to a host.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum SshObstacle {
+pub enum SshFault {
     /// The host does not answer, for example because it reboots.
     NoAnswer,
     /// The name of the host does not resolve.
@@ -30,24 +30,24 @@ pub enum SshObstacle {
 /// The option with which ssh asks about a new key, also if its configuration is strict.
 const ASK: &str = "-o StrictHostKeyChecking=ask";
 
-impl SshObstacle {
+impl SshFault {
     /// Returns whether there is a host that answers, but no login. Waiting for the host does not help.
     pub fn is_refusal(&self) -> bool {
         match self {
-            SshObstacle::NoAnswer | SshObstacle::UnknownName => false,
-            SshObstacle::Login { .. }
-            | SshObstacle::UnknownKey
-            | SshObstacle::DiscardedKey
-            | SshObstacle::CShell
-            | SshObstacle::ChangedKey { .. } => true,
+            SshFault::NoAnswer | SshFault::UnknownName => false,
+            SshFault::Login { .. }
+            | SshFault::UnknownKey
+            | SshFault::DiscardedKey
+            | SshFault::CShell
+            | SshFault::ChangedKey { .. } => true,
         }
     }
 }
 
 /// Returns what a user can do about hosts that kup cannot reach: one hint for each obstacle. Each host has the command with
 /// which a user connects to it, such as `ssh -F config ops@w1`, or an empty text.
-pub fn advice(hosts: &[(&SshObstacle, &str)]) -> Vec<String> {
-    let mut alike: IndexMap<&SshObstacle, Vec<&str>> = IndexMap::new();
+pub fn advice(hosts: &[(&SshFault, &str)]) -> Vec<String> {
+    let mut alike: IndexMap<&SshFault, Vec<&str>> = IndexMap::new();
     for &(obstacle, by_hand) in hosts {
         if !by_hand.is_empty() {
             alike.entry(obstacle).or_default().push(by_hand);
@@ -57,33 +57,33 @@ pub fn advice(hosts: &[(&SshObstacle, &str)]) -> Vec<String> {
 }
 
 /// Returns the hint for hosts with the same obstacle. There is at least one.
-fn hint(obstacle: &SshObstacle, commands: &[&str]) -> String {
+fn hint(obstacle: &SshFault, commands: &[&str]) -> String {
     let first = commands[0];
     match obstacle {
-        SshObstacle::NoAnswer => format!("try `{first} true` from this machine"),
-        SshObstacle::UnknownName => {
+        SshFault::NoAnswer => format!("try `{first} true` from this machine"),
+        SshFault::UnknownName => {
             "add the name to DNS, or set a `HostName` for it in your SSH config".to_string()
         }
-        SshObstacle::Login { takes_password: true } => {
+        SshFault::Login { takes_password: true } => {
             let install = for_each(commands, "ssh-copy-id", "");
             format!("kup supports only key-based SSH authentication; install your key: `{install}`")
         }
-        SshObstacle::Login { takes_password: false } => {
+        SshFault::Login { takes_password: false } => {
             format!("load this user's SSH key with `ssh-add FILE`; `{first} true` must work without a prompt")
         }
-        SshObstacle::UnknownKey => {
+        SshFault::UnknownKey => {
             let connect = for_each(commands, &format!("ssh {ASK}"), " true");
             format!("connect once and verify the host key fingerprint: `{connect}`")
         }
-        SshObstacle::DiscardedKey => format!(
+        SshFault::DiscardedKey => format!(
             "kup always verifies host keys, so set `UserKnownHostsFile` to a real file in your SSH config; then {}",
-            hint(&SshObstacle::UnknownKey, commands)
+            hint(&SshFault::UnknownKey, commands)
         ),
-        SshObstacle::CShell => {
+        SshFault::CShell => {
             let change = for_each(commands, "ssh -t", " chsh -s /bin/bash");
             format!("use another SSH user, or change this one's login shell: `{change}`")
         }
-        SshObstacle::ChangedKey { forget } => {
+        SshFault::ChangedKey { forget } => {
             let connect = for_each(commands, &format!("ssh {ASK}"), " true");
             format!("replace the host key only if the host was reinstalled: `{forget} && {connect}`")
         }
@@ -108,12 +108,12 @@ mod tests {
 
     #[test]
     fn hosts_with_the_same_obstacle_get_one_command() {
-        let login = SshObstacle::Login { takes_password: true };
+        let login = SshFault::Login { takes_password: true };
         let hosts = [
             (&login, "ssh -F 'my config' ops@a"),
-            (&SshObstacle::NoAnswer, "ssh -F 'my config' ops@b"),
+            (&SshFault::NoAnswer, "ssh -F 'my config' ops@b"),
             (&login, "ssh -F 'my config' ops@c"),
-            (&SshObstacle::UnknownKey, ""),
+            (&SshFault::UnknownKey, ""),
         ];
 
         let expected = [

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use engine::event::Event;
 use engine::plan::{Plan, StepId};
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 use engine::workloads::WorkloadNotes;
 
 use crate::action::Context;
 use crate::session::Session;
 
 /// Receives each new reason for waiting.
-pub type OnWait<'a> = &'a (dyn Fn(WaitReason) + Sync);
+pub type OnWait<'a> = &'a (dyn Fn(Reason) + Sync);
 
 /// Watches the workloads for one process of a run. All steps share it.
 #[async_trait]

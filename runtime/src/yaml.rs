@@ -9,6 +9,7 @@ use serde_saphyr::granit_parser::{ErrorKind, ScanError};
 use serde_saphyr::{DuplicateKeyPolicy, Error, ExternalMessageSource, Options};
 
 use crate::hinted_error::Hinted;
+use crate::syntax;
 
 /// The maximum number of documents in a file.
 const DOCUMENTS: usize = 100_000;
@@ -270,10 +271,10 @@ fn mistake(text: &str, error: &Error) -> Hinted {
         _ if near().any(|line| line.contains('\u{a0}')) => {
             "this line or the one before it has a no-break space; replace it with a plain space"
         }
-        _ if near().any(|line| line.contains(crate::syntax::is_odd_space)) => {
+        _ if near().any(|line| line.contains(syntax::is_odd_space)) => {
             "this line or the one before it has an invisible character; replace it with a plain space, or remove it"
         }
-        _ if near().any(|line| line.contains(crate::syntax::is_typographic_quote)) => {
+        _ if near().any(|line| line.contains(syntax::is_typographic_quote)) => {
             "this line or the one before it has typographic quotes; use plain quotes: `\"`"
         }
         _ => "check the quotes, brackets and indentation on and before this line",

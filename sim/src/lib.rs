@@ -48,9 +48,9 @@ pub mod world;
 pub use cluster::{Cluster, runtime, runtime_without_io};
 pub use observer::{Availability, Breach, Observer, ObserverBaseline, Shortage};
 pub use shape::{
-    Budget, CommandAnswer, Components, Distribution, EtcdHosts, EtcdLayout, EtcdPlace, HelmRelease, Join,
-    Leave, PackageManager, PodCount, Pool, Provider, Shape, ShapeError, Spread, System, VirtualAddress,
-    Workload, WorkloadKind,
+    Answer, Budget, Components, Distribution, EtcdHosts, EtcdLayout, EtcdPlace, HelmRelease, Join, Leave,
+    PackageManager, PodCount, Pool, Provider, Shape, ShapeError, Spread, System, VirtualAddress, Workload,
+    WorkloadKind,
 };
 pub use world::Fault;
 pub use world::layout::is_simulated_address;

@@ -12,7 +12,7 @@ use clap::{Arg, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::reviewed::Reviewed;
-use operations::{CommandContext, Exit};
+use operations::{Context, Exit};
 
 use self::approved::ApprovedPlan;
 pub(crate) use self::plan::PlanForm;
@@ -30,7 +30,7 @@ pub(crate) struct Args {
     pub(crate) global: GlobalArgs,
     /// The command.
     #[command(subcommand)]
-    pub(crate) command: CliCommand,
+    pub(crate) command: Command,
 }
 
 /// Reads the number of an option. Such an option needs `allow_negative_numbers`, or clap reads `-4` as another option.
@@ -89,7 +89,7 @@ pub(crate) struct GlobalArgs {
 
 impl GlobalArgs {
     /// Returns the options for the operations of a command.
-    pub(crate) fn options(&self, command: &CliCommand) -> GlobalOptions {
+    pub(crate) fn options(&self, command: &Command) -> GlobalOptions {
         GlobalOptions {
             kubeconfig: self.kubeconfig.clone(),
             context: self.context.clone(),
@@ -116,7 +116,7 @@ pub(crate) enum Color {
 
 /// A command with its options.
 #[derive(Debug, Subcommand)]
-pub(crate) enum CliCommand {
+pub(crate) enum Command {
     /// Upgrade the cluster, or list the available versions.
     Upgrade(UpgradeArgs),
     /// Convert an Ansible inventory to a hosts file.
@@ -403,14 +403,14 @@ pub(crate) enum CliCommand {
     },
 }
 
-impl CliCommand {
+impl Command {
     /// Chooses the cluster of a `--sim` without a shape, so that all messages and proposed commands name it.
-    pub(crate) fn choose_shape(&mut self, cx: &CommandContext) {
+    pub(crate) fn choose_shape(&mut self, cx: &Context) {
         match self {
-            CliCommand::Plan { args, .. }
-            | CliCommand::Rbac { args, .. }
-            | CliCommand::Rehearse(RehearseArgs { run: args, .. }) => args.choose_shape(cx, None),
-            CliCommand::Run(run) | CliCommand::Upgrade(UpgradeArgs { run, .. }) => {
+            Command::Plan { args, .. }
+            | Command::Rbac { args, .. }
+            | Command::Rehearse(RehearseArgs { run: args, .. }) => args.choose_shape(cx, None),
+            Command::Run(run) | Command::Upgrade(UpgradeArgs { run, .. }) => {
                 run.args.choose_shape(cx, run.key.as_deref());
             }
             _ => {}
@@ -420,13 +420,11 @@ impl CliCommand {
     /// Returns the options that choose the cluster of a new run, if the command has them.
     fn cluster(&self) -> String {
         match self {
-            CliCommand::Plan { args, .. }
-            | CliCommand::Rbac { args, .. }
-            | CliCommand::Rehearse(RehearseArgs { run: args, .. }) => args.options().cluster(),
-            CliCommand::Run(run) | CliCommand::Upgrade(UpgradeArgs { run, .. }) => {
-                run.args.options().cluster()
-            }
-            CliCommand::Capture { sim, .. } => {
+            Command::Plan { args, .. }
+            | Command::Rbac { args, .. }
+            | Command::Rehearse(RehearseArgs { run: args, .. }) => args.options().cluster(),
+            Command::Run(run) | Command::Upgrade(UpgradeArgs { run, .. }) => run.args.options().cluster(),
+            Command::Capture { sim, .. } => {
                 RunOptions { sim: sim.clone(), ..RunOptions::default() }.cluster()
             }
             _ => String::new(),

@@ -10,7 +10,7 @@ use std::io::IsTerminal;
 use std::sync::Arc;
 
 use anstream::ColorChoice;
-use operations::CommandContext;
+use operations::Context;
 use operations::options::GlobalOptions;
 
 use self::args::{Color, GlobalArgs};
@@ -20,7 +20,7 @@ use crate::terminal::Console;
 /// What each command gets: the context for its operations, and the console for their results.
 #[derive(Clone)]
 pub(crate) struct Cli {
-    pub(crate) context: CommandContext,
+    pub(crate) context: Context,
     pub(crate) console: Console,
 }
 
@@ -45,7 +45,7 @@ impl Cli {
     pub(crate) fn with_style(style: Style, quiet: bool, verbose: bool, global: GlobalOptions) -> Cli {
         let console = Console::new(style, quiet, verbose, &global);
         Cli {
-            context: CommandContext { global, listener: Arc::new(console), passwords: Arc::new(console) },
+            context: Context { global, listener: Arc::new(console), passwords: Arc::new(console) },
             console,
         }
     }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use dsl::program::TARGET;
-use operations::options::connection::ConnectionSettings;
+use operations::options::connection::AccessFlags;
 use operations::options::run::is_same_extension;
 use operations::options::sets;
 use operations::plan::values_connection::{self, Receiver};
@@ -12,30 +12,30 @@ use operations::upgrade::parameter;
 use operations::{Error, Result, one_line};
 
 use super::Cli;
-use super::args::{CliCommand, GlobalArgs, RehearseArgs, RunArgs, RunsAction, UpgradeArgs};
+use super::args::{Command, GlobalArgs, RehearseArgs, RunArgs, RunsAction, UpgradeArgs};
 
 /// Fills in the connection options that the command line omits.
-pub(crate) fn apply(cli: &Cli, global: &mut GlobalArgs, command: &mut CliCommand) -> Result<()> {
+pub(crate) fn apply(cli: &Cli, global: &mut GlobalArgs, command: &mut Command) -> Result<()> {
     let Some(file) = global.values.clone() else { return Ok(()) };
     fill_version(command)?;
     match command {
-        CliCommand::Plan { args, .. } | CliCommand::Rbac { args, .. } => with_nodes(cli, &file, global, args),
-        CliCommand::Run(run) | CliCommand::Upgrade(UpgradeArgs { run, .. }) => {
+        Command::Plan { args, .. } | Command::Rbac { args, .. } => with_nodes(cli, &file, global, args),
+        Command::Run(run) | Command::Upgrade(UpgradeArgs { run, .. }) => {
             with_nodes(cli, &file, global, &mut run.args)
         }
         // A rehearsal copies the cluster through its API.
-        CliCommand::Rehearse(RehearseArgs { run, .. }) => for_new_run(cli, &file, global, run).map(drop),
-        CliCommand::Fleet { .. } => Err(Error::usage("`--values` cannot be used with a fleet")
+        Command::Rehearse(RehearseArgs { run, .. }) => for_new_run(cli, &file, global, run).map(drop),
+        Command::Fleet { .. } => Err(Error::usage("`--values` cannot be used with a fleet")
             .hint("use `set` and `[cluster.NAME]` in the fleet file; see `kup doc fleets`")),
-        CliCommand::Runs { action: Some(RunsAction::Prune { .. }) }
-        | CliCommand::Check(_)
-        | CliCommand::CheckApis { .. }
-        | CliCommand::Fmt { .. }
-        | CliCommand::Test { .. }
-        | CliCommand::Add { .. }
-        | CliCommand::Update(_)
-        | CliCommand::Remove { .. }
-        | CliCommand::Tables { .. } => {
+        Command::Runs { action: Some(RunsAction::Prune { .. }) }
+        | Command::Check(_)
+        | Command::CheckApis { .. }
+        | Command::Fmt { .. }
+        | Command::Test { .. }
+        | Command::Add { .. }
+        | Command::Update(_)
+        | Command::Remove { .. }
+        | Command::Tables { .. } => {
             Err(Error::usage("`--values` has no effect on this command").hint("remove the option"))
         }
         _ => {
@@ -48,12 +48,12 @@ pub(crate) fn apply(cli: &Cli, global: &mut GlobalArgs, command: &mut CliCommand
 
 /// Uses the file's `target` if a command needs a version and has none. `kup run` is excluded: a forgotten playbook must not
 /// start an upgrade.
-fn fill_version(command: &mut CliCommand) -> Result<()> {
+fn fill_version(command: &mut Command) -> Result<()> {
     let args = match command {
-        CliCommand::Upgrade(upgrade) if upgrade.needs_version() => &mut upgrade.run.args,
-        CliCommand::Plan { args, .. }
-        | CliCommand::Rbac { args, .. }
-        | CliCommand::Rehearse(RehearseArgs { run: args, .. }) => args,
+        Command::Upgrade(upgrade) if upgrade.needs_version() => &mut upgrade.run.args,
+        Command::Plan { args, .. }
+        | Command::Rbac { args, .. }
+        | Command::Rehearse(RehearseArgs { run: args, .. }) => args,
         _ => return Ok(()),
     };
     let options = args.options();
@@ -67,12 +67,7 @@ fn fill_version(command: &mut CliCommand) -> Result<()> {
 }
 
 /// Selects the cluster of a new run. Returns the file's connection, which is empty for a simulation.
-fn for_new_run(
-    cli: &Cli,
-    file: &Path,
-    global: &mut GlobalArgs,
-    args: &mut RunArgs,
-) -> Result<ConnectionSettings> {
+fn for_new_run(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunArgs) -> Result<AccessFlags> {
     // The file belongs to the new run, and does not select a stored one.
     global.values = None;
     let mut options = args.options();
@@ -87,7 +82,7 @@ fn for_new_run(
     with.retain(|extension| !args.with.iter().any(|other| is_same_extension(extension, other)));
     args.with.splice(..0, with);
     if args.sim.is_some() {
-        return Ok(ConnectionSettings::default());
+        return Ok(AccessFlags::default());
     }
     for warning in warnings {
         cli.console.warn_always(&one_line(&warning));
@@ -98,7 +93,7 @@ fn for_new_run(
 
 /// Selects the cluster of a new run, and the way to its nodes.
 fn with_nodes(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunArgs) -> Result<()> {
-    let ConnectionSettings { kubeconfig, context, ssh, hosts, .. } = for_new_run(cli, file, global, args)?;
+    let AccessFlags { kubeconfig, context, ssh, hosts, .. } = for_new_run(cli, file, global, args)?;
 
     // `--no-cluster` takes its nodes from only one of the two options.
     if args.no_cluster {
@@ -123,7 +118,7 @@ fn with_nodes(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunArg
     Ok(())
 }
 
-fn fill(global: &mut GlobalArgs, connection: ConnectionSettings) {
+fn fill(global: &mut GlobalArgs, connection: AccessFlags) {
     global.kubeconfig = global.kubeconfig.take().or(connection.kubeconfig);
     global.context = global.context.take().or(connection.context);
     global.ssh_config = global.ssh_config.take().or(connection.ssh_config);

@@ -4,17 +4,19 @@
 use engine::plan::Gate;
 use engine::scheduler::Input;
 use operations::identity::{timestamp, whoami};
-use operations::record::control_socket::ControlRequest;
+use operations::record::control_socket::Request;
 use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
 use operations::run::approval::{Codes, answer};
 use operations::run::decision::reason;
-use operations::run::launch::{self, LockClaim};
+use operations::run::launch::{self, Claim};
 use operations::{Error, Exit, Result, one_line};
 
+use super::resume;
 use crate::cli::Cli;
 use crate::cli::args::ApproveArgs;
 use crate::commands::control::hand_over;
+use crate::run::downgrades;
 use crate::run::next_steps::report_changed_files;
 use crate::style::{RESET, YELLOW};
 use crate::terminal::Console;
@@ -32,29 +34,24 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     }
     LaterRuns::of(&cli.context, &saved).must_allow(Direction::Forward(&[]))?;
 
-    super::resume::check_values(cli, &saved, "approve", &[])?;
+    resume::check_values(cli, &saved, "approve", &[])?;
     print_approvals(cli.console, &saved);
     report_changed_files(cli, &saved);
-    crate::run::downgrades::print(cli, &saved, &[])?;
+    downgrades::print(cli, &saved, &[])?;
     let approvals = authorized(cli.console, args, &saved)?;
 
     if saved.has_other_process() {
         let mut requests = Vec::new();
         for gate in approvals {
             let gate = saved.plan().gate_key(gate).to_string();
-            requests.push(ControlRequest::Approve {
-                gate,
-                by: whoami(),
-                when: timestamp(),
-                why: why.clone(),
-            });
+            requests.push(Request::Approve { gate, by: whoami(), when: timestamp(), why: why.clone() });
         }
         return hand_over(cli, &saved, &requests, "approved");
     }
 
     let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
     inputs.push(Input::StartRun { by: whoami(), why: String::new() });
-    launch::resume(&cli.context, cli, saved, inputs, LockClaim::Own)
+    launch::resume(&cli.context, cli, saved, inputs, Claim::Own)
 }
 
 /// Returns the open approvals that the user may give: with a code, with the name of the run, or after a question.

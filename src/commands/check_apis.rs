@@ -6,7 +6,7 @@ use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::source::Sources;
 use dsl::span::Span;
 use dsl::value::Minor;
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
 use operations::playbook::compile;
 use operations::playbook::position::place;
 use operations::wording::count;
@@ -63,7 +63,7 @@ pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) 
 
 /// Reads a minor release, or a version of it.
 fn release(text: &str) -> Result<Minor> {
-    WantedVersion::read(text).map(|release| release.minor()).map_err(|_| {
+    Desired::read(text).map(|release| release.minor()).map_err(|_| {
         Error::usage(format!("`{text}` is not a Kubernetes version")).hint("use the form `--to v1.36`")
     })
 }

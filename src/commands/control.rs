@@ -7,16 +7,17 @@ use engine::plan::StepId;
 use engine::scheduler::{Input, Mode};
 use engine::stop::StopCause;
 use operations::identity::whoami;
-use operations::record::control_socket::{ControlRequest, PAUSED, send};
-use operations::record::run_location::RunLocation;
+use operations::record::control_socket::{PAUSED, Request, send};
+use operations::record::run_location::Place;
 use operations::record::run_record::RunRecord;
 use operations::record::state::waits_for_a_person;
-use operations::run::cluster_notes;
 use operations::run::decision::{is_idle, must_be_open, open_step, reason};
-use operations::run::launch::{self, LockClaim};
-use operations::run::released_pods;
+use operations::run::launch::{self, Claim};
+use operations::run::{cluster_notes, released_pods};
 use operations::{Error, Exit, Result, one_line};
+use runtime::soak;
 
+use super::resume;
 use crate::cli::Cli;
 use crate::run::next_steps::{print_with_nodes, propose, report_changed_playbook};
 use crate::terminal::Console;
@@ -41,7 +42,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
     }
 
     // A process that stays answers this itself, because the pause also replaces the decisions that it has just received.
-    if matches!(saved.place, RunLocation::Elsewhere(_)) && waits_for_a_person(&saved) {
+    if matches!(saved.place, Place::Elsewhere(_)) && waits_for_a_person(&saved) {
         return Err(Error::usage(PAUSED).see_status(saved.id()));
     }
     let only_ends_process =
@@ -51,7 +52,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
     }
 
     let text = "pause requested: running steps will finish, and no new ones will start";
-    hand_over(cli, &saved, &[ControlRequest::Pause { by, why, cause }], text)
+    hand_over(cli, &saved, &[Request::Pause { by, why, cause }], text)
 }
 
 /// Ends a run permanently.
@@ -74,7 +75,7 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
 
     if saved.has_other_process() {
         let text = "abort requested: running steps will finish, and no new ones will start";
-        return hand_over(cli, &saved, &[ControlRequest::Abort { by, why }], text);
+        return hand_over(cli, &saved, &[Request::Abort { by, why }], text);
     }
 
     saved.append(Input::Abort { by, why }, too_late)?;
@@ -83,7 +84,7 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
     console.say(&format!("run {name} was aborted and cannot be resumed"));
     print_released_pods(cli, &saved);
     if saved.state().soaks.may_steer() {
-        console.say(runtime::soak::LEFT_TAINTS);
+        console.say(soak::LEFT_TAINTS);
     }
     print_with_nodes(cli, &saved);
     Ok(Exit::Done)
@@ -118,7 +119,7 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
 
     console.say(&saved.cluster_line());
     if saved.has_other_process() {
-        send(&saved, &[ControlRequest::Skip { step: key.clone(), by, why }])?;
+        send(&saved, &[Request::Skip { step: key.clone(), by, why }])?;
     } else {
         saved.append(Input::Skip { step: id, by, why }, "the step has already finished or been skipped")?;
         if is_undo {
@@ -162,17 +163,17 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
         return Ok(Exit::Done);
     }
 
-    super::resume::check_values(cli, &saved, &format!("retry {}", operations::shell_word(&key)), &[])?;
+    resume::check_values(cli, &saved, &format!("retry {}", operations::shell_word(&key)), &[])?;
     report_changed_playbook(cli, &saved);
     if saved.has_other_process() {
-        return hand_over(cli, &saved, &[ControlRequest::Retry { step: key, by, why }], &text);
+        return hand_over(cli, &saved, &[Request::Retry { step: key, by, why }], &text);
     }
     let inputs = vec![Input::Retry { step: id, by, why }];
-    launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, LockClaim::Own)
+    launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)
 }
 
 /// Sends requests to the process that works on a run, and then prints a text.
-pub(super) fn hand_over(cli: &Cli, run: &RunRecord, requests: &[ControlRequest], text: &str) -> Result<Exit> {
+pub(super) fn hand_over(cli: &Cli, run: &RunRecord, requests: &[Request], text: &str) -> Result<Exit> {
     cli.console.say(&run.cluster_line());
     send(run, requests)?;
     cli.console.say(text);

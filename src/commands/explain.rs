@@ -1,7 +1,7 @@
 //! `kup explain [CODE]`: prints the documentation of a diagnostic code, or lists all codes.
 
 use dsl::explanation::{Explanation, explanations};
-use operations::{Error, Exit, Result};
+use operations::{Error, Exit, Result, library};
 
 use crate::style::{BOLD, GREEN, RED, RESET};
 use crate::terminal::Console;
@@ -36,7 +36,7 @@ pub(crate) fn explain(console: Console, code: Option<&str>) -> Result<Exit> {
 /// Returns whether a text is the name of a finding, such as `disk-space` or `disk-space@w3`.
 fn is_finding(text: &str) -> bool {
     let name = text.split('@').next().unwrap_or_default().trim();
-    operations::library::finding_kinds().iter().any(|kind| kind.name == name)
+    library::finding_kinds().iter().any(|kind| kind.name == name)
 }
 
 /// Returns the most similar codes. Codes with more matching digits come first, and then those with the

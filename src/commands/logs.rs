@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use dsl::value::LOCAL;
-use operations::record::run_location::RunLocation;
+use operations::record::run_location::Place;
 use operations::record::run_record::RunRecord;
 use operations::{Error, Exit, Result, one_line};
-use runtime::logs::{DIRECTORY, EntryKind, LogEntry, Reader};
+use runtime::logs::{DIRECTORY, Entry, EntryKind, Reader};
 
 use super::run_and_node::{run_and_node, unknown_node};
 use crate::cli::Cli;
@@ -28,7 +28,7 @@ pub(crate) fn logs(cli: &Cli, words: &[String], follow: bool) -> Result<Exit> {
     {
         return Err(unknown_node(&saved, node));
     }
-    if follow && matches!(saved.place, RunLocation::Elsewhere(_)) {
+    if follow && matches!(saved.place, Place::Elsewhere(_)) {
         return Err(Error::usage("`kup logs -f` does not work with `--journal`")
             .hint("omit `--journal` on the machine that executes the run"));
     }
@@ -93,11 +93,11 @@ pub(crate) fn logs(cli: &Cli, words: &[String], follow: bool) -> Result<Exit> {
 }
 
 fn is_in_secrets(saved: &RunRecord) -> bool {
-    !matches!(saved.place, RunLocation::Here)
+    !matches!(saved.place, Place::Here)
 }
 
 /// Returns whether a command ran on a node or for it. Gaps and pauses concern every node.
-fn is_about(entry: &LogEntry, node: &str) -> bool {
+fn is_about(entry: &Entry, node: &str) -> bool {
     matches!(entry.kind, EntryKind::Gap | EntryKind::Run)
         || [&entry.node, &entry.host].iter().any(|name| name.as_deref() == Some(node))
 }

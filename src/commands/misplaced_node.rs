@@ -4,10 +4,10 @@ use operations::advice::next_command::verb_for_person;
 use operations::record::run_record::RunRecord;
 use operations::run::decision::{find_node, must_be_excludable, must_be_open, must_keep_work};
 use operations::run::rollback::{is_rolled_back, node_must_allow_rollback};
-use operations::{CommandContext, Error, Exit, one_line, shell_word};
+use operations::{Context, Error, Exit, one_line, shell_word};
 
 use super::run_and_node::has_node;
-use crate::cli::args::{ApproveArgs, CliCommand, ResumeArgs};
+use crate::cli::args::{ApproveArgs, Command, ResumeArgs};
 
 /// The word that a command has in the place of its run.
 pub(super) struct RunArgument {
@@ -31,43 +31,43 @@ enum Intent {
 
 impl RunArgument {
     /// Returns the run that a command names. `kup why` and `kup logs` accept a node themselves.
-    pub(super) fn of(command: &CliCommand) -> Option<RunArgument> {
+    pub(super) fn of(command: &Command) -> Option<RunArgument> {
         let reason =
             |why: Option<&String>| why.map_or(String::new(), |why| format!(" --why {}", shell_word(why)));
         let as_step = |step: &String, verb, options| {
             Some(RunArgument { word: step.clone(), intent: Intent::FailedStep { verb, options } })
         };
         let (run, intent) = match command {
-            CliCommand::Retry { step, run: None, why } => {
+            Command::Retry { step, run: None, why } => {
                 return as_step(step, "retry", reason(why.as_ref()));
             }
-            CliCommand::Skip { step, run: None, why } => return as_step(step, "skip", reason(Some(why))),
-            CliCommand::Rollback { run, node: None, step: None, why, yes, .. } => {
+            Command::Skip { step, run: None, why } => return as_step(step, "skip", reason(Some(why))),
+            Command::Rollback { run, node: None, step: None, why, yes, .. } => {
                 (run, Intent::RollBack { options: reason(why.as_ref()) + if *yes { " --yes" } else { "" } })
             }
-            CliCommand::Resume(ResumeArgs { run, .. }) => (run, Intent::Resume),
-            CliCommand::Retry { step, run, why } => {
+            Command::Resume(ResumeArgs { run, .. }) => (run, Intent::Resume),
+            Command::Retry { step, run, why } => {
                 (run, Intent::Step { verb: "retry", step: step.clone(), options: reason(why.as_ref()) })
             }
-            CliCommand::Skip { step, run, why } => {
+            Command::Skip { step, run, why } => {
                 (run, Intent::Step { verb: "skip", step: step.clone(), options: reason(Some(why)) })
             }
-            CliCommand::Rollback { run, .. }
-            | CliCommand::Approve(ApproveArgs { run, .. })
-            | CliCommand::Pause { run, .. }
-            | CliCommand::Abort { run, .. }
-            | CliCommand::Takeover { run, .. }
-            | CliCommand::Status { run }
-            | CliCommand::Report { run }
-            | CliCommand::Watch { run, .. }
-            | CliCommand::Show { run } => (run, Intent::Other),
+            Command::Rollback { run, .. }
+            | Command::Approve(ApproveArgs { run, .. })
+            | Command::Pause { run, .. }
+            | Command::Abort { run, .. }
+            | Command::Takeover { run, .. }
+            | Command::Status { run }
+            | Command::Report { run }
+            | Command::Watch { run, .. }
+            | Command::Show { run } => (run, Intent::Other),
             _ => return None,
         };
         Some(RunArgument { word: run.clone()?, intent })
     }
 
     /// Returns a better error than `error`, if the word is no run but a node of the last run.
-    pub(super) fn explain(&self, cx: &CommandContext, error: &Error) -> Option<Error> {
+    pub(super) fn explain(&self, cx: &Context, error: &Error) -> Option<Error> {
         let node = self.word.as_str();
         if error.exit != Exit::Usage || RunRecord::open(cx, Some(node)).is_ok() {
             return None;
@@ -83,7 +83,7 @@ impl RunArgument {
         Some(explained)
     }
 
-    fn hints(&self, cx: &CommandContext, saved: &RunRecord) -> Vec<String> {
+    fn hints(&self, cx: &Context, saved: &RunRecord) -> Vec<String> {
         let node = self.word.as_str();
         let quoted = shell_word(node);
         let mut hints = vec![format!("omit `{node}` to apply the command to all of run {}", saved.id())];

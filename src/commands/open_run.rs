@@ -8,12 +8,12 @@ use operations::plan::accept;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
 use operations::record::later_runs::{Direction, LaterRuns};
-use operations::record::run_location::RunLocation;
+use operations::record::run_location::Place;
 use operations::record::run_record::RunRecord;
 use operations::record::state::{final_exit, waits_for_a_person};
-use operations::run::decision::ResumeChanges;
+use operations::run::decision::Changes;
 use operations::run::key::RunKey;
-use operations::run::launch::{self, LockClaim};
+use operations::run::launch::{self, Claim};
 use operations::run::open_run::{self, abort_command, cost_of_starting_over};
 use operations::run::stay_paused;
 use operations::wording::{count, first_of};
@@ -30,7 +30,7 @@ pub(super) fn choose(
     cli: &Cli,
     request: &mut RunRequest,
     plan: Option<&str>,
-) -> Result<Option<(RunRecord, ResumeChanges)>> {
+) -> Result<Option<(RunRecord, Changes)>> {
     let mut newest = None;
     for saved in open_run::find(&cli.context, &request.args) {
         match compare(cli, &saved, request, plan) {
@@ -64,12 +64,12 @@ fn compare(
     saved: &RunRecord,
     request: &RunRequest,
     plan: Option<&str>,
-) -> Result<ResumeChanges, String> {
+) -> Result<Changes, String> {
     let changes = open_run::compare(saved, request)?;
     let state = saved.state();
     let why = if plan.is_some_and(|wanted| !saved.stored.digest.starts_with(wanted)) {
         "it has a different plan"
-    } else if saved.has_other_process() || !matches!(saved.place, RunLocation::Here) {
+    } else if saved.has_other_process() || !matches!(saved.place, Place::Here) {
         "it has a key"
     } else if state.goes_back() || state.node_rollback.is_some() || state.step_rollback.is_some() {
         "its rollback has not finished"
@@ -118,7 +118,7 @@ pub(super) fn continue_run(
     request: &RunRequest,
     key: Option<&RunKey>,
     mut saved: RunRecord,
-    mut changes: ResumeChanges,
+    mut changes: Changes,
 ) -> Result<Exit> {
     let console = cli.console;
     let run = saved.id().to_string();
@@ -173,10 +173,8 @@ pub(super) fn continue_run(
     let (saved, start, claim) = match key {
         Some(key) => (saved, Input::Continue { by: whoami() }, key.claim()),
         // A killed process has not finished its abort.
-        None if saved.state().stops.abort.is_some() => {
-            (saved, Input::Continue { by: whoami() }, LockClaim::Own)
-        }
-        None => (saved.with_repaired_files(), Input::StartRun { by: whoami(), why }, LockClaim::Own),
+        None if saved.state().stops.abort.is_some() => (saved, Input::Continue { by: whoami() }, Claim::Own),
+        None => (saved.with_repaired_files(), Input::StartRun { by: whoami(), why }, Claim::Own),
     };
     let inputs = accepted.into_iter().map(Input::Accept).chain([start]).collect();
     let only = saved.stored.inventory.only.join(",");
@@ -217,7 +215,7 @@ fn report_end(cli: &Cli, saved: &RunRecord, exit: Exit) -> Result<Exit> {
     Ok(exit)
 }
 
-fn print_pause(cli: &Cli, saved: &RunRecord, changes: &ResumeChanges) {
+fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
     let why = one_line(saved.summary().pause().unwrap_or("requested by a user"));
     cli.console.alarm(&format!("run {} is paused: {why}", saved.id()));
     if !changes.is_empty() {
@@ -227,12 +225,7 @@ fn print_pause(cli: &Cli, saved: &RunRecord, changes: &ResumeChanges) {
 }
 
 /// Shows what a repeated command would do: its changes, and the rest of the stored plan.
-pub(super) fn preview(
-    cli: &Cli,
-    args: &RunOptions,
-    saved: &RunRecord,
-    changes: &ResumeChanges,
-) -> Result<Exit> {
+pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: &Changes) -> Result<Exit> {
     let console = cli.console;
     let is_paused = saved.state().stops.is_paused_on_request();
     let mut scheduler = saved.scheduler().clone();
@@ -264,7 +257,7 @@ pub(super) fn preview(
             }
         }
     }
-    let total = lanes.iter().map(|(_, steps)| steps.len()).sum();
+    let total: usize = lanes.iter().map(|(_, steps)| steps.len()).sum();
     lanes.dedup_by(|next, first| {
         let is_same = next.1 == first.1;
         if is_same {

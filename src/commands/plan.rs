@@ -14,7 +14,7 @@ use crate::cli::args::PlanForm;
 use crate::report::plan::summary::Depth;
 use crate::report::plan::{diffs, nothing};
 use crate::report::plan_line;
-use crate::run::findings::{Entered, ReviewPrinter, shows_summary};
+use crate::run::findings::{Entered, Printer, shows_summary};
 use crate::style::{DIM, RESET, Style};
 use crate::terminal::questions;
 
@@ -64,7 +64,7 @@ pub(crate) fn plan(
         }
 
         let has_summary = shows_summary(console) && !form.markdown && !form.steps;
-        let findings = ReviewPrinter { cli, request: &request, review: &review };
+        let findings = Printer { cli, request: &request, review: &review };
         let entered = Entered { name: "plan", ..Entered::default() };
         if has_summary {
             findings.print_summary(&entered);
@@ -109,13 +109,7 @@ pub(crate) fn plan(
 }
 
 /// Prints the command that runs a plan. An intermediate version that a warning advises comes first.
-fn print_next(
-    cli: &Cli,
-    args: &RunOptions,
-    review: &PlanReview,
-    findings: &ReviewPrinter<'_>,
-    has_summary: bool,
-) {
+fn print_next(cli: &Cli, args: &RunOptions, review: &PlanReview, findings: &Printer<'_>, has_summary: bool) {
     let console = cli.console;
     if has_summary {
         let more = format!("{DIM}Use `--verbose` for details, or `--steps` to list every step.{RESET}");

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use dsl::program::TaskBody;
 use operations::library::access::{RequiredAccess, Right, access};
 use operations::options::RunOptions;
 use operations::plan::default_cluster;
@@ -35,7 +36,7 @@ pub(crate) fn rbac(cli: &Cli, args: &RunArgs, user: &str) -> Result<Exit> {
     for note in &access.notes {
         console.say(&format!("note: {note}"));
     }
-    if program.tasks.iter().any(|task| matches!(task.body, dsl::program::TaskBody::Script(_))) {
+    if program.tasks.iter().any(|task| matches!(task.body, TaskBody::Script(_))) {
         console.say("note: the roles do not cover what the playbook's scripts read from the cluster");
     }
     Ok(Exit::Done)

@@ -10,13 +10,14 @@ use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::default_cluster;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
-use operations::plan::verdict::{PlanVerdict, VerdictReason};
+use operations::plan::verdict::{Concern, PlanVerdict};
 use operations::prepare::Connector;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::rehearsal::cluster_copy::{copy_cluster, no_kubeconfig, save_copy, shape_file};
 use operations::rehearsal::{Build, Rehearsal, Rehearsals, choose, obstacle, side_by_side};
 use operations::wording::count;
 use operations::{Exit, Result, one_line};
+use sim::Fault;
 
 use super::capture::print_differences;
 use super::upgrade::version;
@@ -24,7 +25,7 @@ use crate::cli::Cli;
 use crate::cli::args::{FaultCount, RehearseArgs};
 use crate::report::rehearsal::{Summary, details, forecast_lines};
 use crate::report::{EstimateLine, typed_line};
-use crate::run::findings::{Entered, ReviewPrinter};
+use crate::run::findings::{Entered, Printer};
 use crate::style::{CYAN, RESET, Style};
 use crate::terminal::questions;
 
@@ -115,7 +116,7 @@ impl Job<'_> {
         simulation.warn_of_unused_answers(&cli.context, &planned.plan);
         if obstacle(&planned).is_some() {
             let review = rehearsals.review(&cli.context, &start, planned);
-            ReviewPrinter { cli, request: &request, review: &review }
+            Printer { cli, request: &request, review: &review }
                 .print(&Entered { name: "rehearse", ..Entered::default() });
             self.print_preparations(&findings(&review.verdict));
             return Ok(Exit::Blocked);
@@ -196,7 +197,7 @@ impl Job<'_> {
     }
 
     /// Returns the faults of the rehearsal with a seed.
-    fn faults(&self, rehearsals: &Rehearsals<'_>, seed: u64) -> Vec<sim::Fault> {
+    fn faults(&self, rehearsals: &Rehearsals<'_>, seed: u64) -> Vec<Fault> {
         choose(rehearsals.simulation.shape(), seed, self.args.faults.map(FaultCount::number))
     }
 
@@ -216,10 +217,5 @@ impl Job<'_> {
 
 /// Returns the blockers and the warnings of the plan.
 fn findings(verdict: &PlanVerdict) -> Vec<String> {
-    verdict
-        .blockers
-        .iter()
-        .map(VerdictReason::refusal)
-        .chain(verdict.warnings.iter().map(VerdictReason::line))
-        .collect()
+    verdict.blockers.iter().map(Concern::refusal).chain(verdict.warnings.iter().map(Concern::line)).collect()
 }

@@ -4,11 +4,11 @@ use engine::event::Outcome;
 use engine::scheduler::{Input, Mode};
 use operations::environment::reachability::Required;
 use operations::identity::whoami;
-use operations::record::control_socket::ControlRequest;
+use operations::record::control_socket::Request;
 use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
 use operations::run::decision::{find_node, reason};
-use operations::run::launch::{self, LockClaim};
+use operations::run::launch::{self, Claim};
 use operations::run::rollback::{
     is_rolled_back, kept_changes, must_allow_rollback, node_must_allow_rollback, open_for_node,
 };
@@ -55,18 +55,11 @@ pub(crate) fn rollback(
 
     if saved.has_other_process() {
         let text = "rollback requested: running steps will finish, then all steps will be undone";
-        return hand_over(cli, &saved, &[ControlRequest::Rollback { by: whoami(), why }], text);
+        return hand_over(cli, &saved, &[Request::Rollback { by: whoami(), why }], text);
     }
     let inputs = vec![Input::Rollback { by: whoami(), why }];
     let required = Required::AllNodes { except: unreachable };
-    launch::resume_if_reachable(
-        &cli.context,
-        cli,
-        saved.with_repaired_files(),
-        inputs,
-        LockClaim::Own,
-        &required,
-    )
+    launch::resume_if_reachable(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own, &required)
 }
 
 /// Rolls back one node of a run. The run is paused afterwards, but the command has succeeded if the node is back.
@@ -102,13 +95,13 @@ pub(crate) fn rollback_node(
         let text = format!(
             "rollback of {node} requested: running steps will finish first, and the run will pause afterward"
         );
-        let request = ControlRequest::RollbackNode { node: node.to_string(), by: whoami(), why };
+        let request = Request::RollbackNode { node: node.to_string(), by: whoami(), why };
         return hand_over(cli, &saved, &[request], &text);
     }
     let inputs = vec![Input::RollbackNode { node: node.to_string(), by: whoami(), why }];
     let required = Required::Node(node.to_string());
     let saved = saved.with_repaired_files();
-    let exit = launch::resume_if_reachable(&cli.context, cli, saved, inputs, LockClaim::Own, &required)?;
+    let exit = launch::resume_if_reachable(&cli.context, cli, saved, inputs, Claim::Own, &required)?;
 
     let saved = RunRecord::open(&cli.context, Some(&name))?;
     Ok(if is_rolled_back(&saved, node) { Exit::Done } else { exit })

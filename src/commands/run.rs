@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use engine::plan::Plan;
+use engine::plan::{self, Plan};
 use operations::options::RunOptions;
 use operations::plan::request::RunRequest;
 use operations::plan::reviewed::Reviewed;
@@ -19,7 +19,7 @@ use crate::cli::Cli;
 use crate::cli::args::RunCommandArgs;
 use crate::report::plan::nothing;
 use crate::report::plan::summary::Depth;
-use crate::run::findings::{Entered, ReviewPrinter, shows_summary};
+use crate::run::findings::{Entered, Printer, shows_summary};
 use crate::run::offers::Offers;
 use crate::run::signal;
 use crate::style::{CYAN, RESET, Style};
@@ -45,7 +45,7 @@ impl From<RunCommandArgs> for NewRun {
 }
 
 /// Runs a playbook, or continues its run.
-pub(super) fn run(cli: &Cli, command: &NewRun, mut connector: Connector) -> Result<Exit> {
+pub(super) fn run(cli: &Cli, mut connector: Connector, command: &NewRun) -> Result<Exit> {
     let mut request = version::request(cli, &command.args, command.key.as_deref(), &mut connector)?;
     cli.console.must_be_able_to_ask(command.yes, "kup plan")?;
     if command.key.is_none() && cli.context.global.journal.is_some() {
@@ -119,7 +119,7 @@ fn begin(
             let (needed, optional) = offers.open(&review, &given);
             let mut accepted = offers.ask(needed);
             if accepted.is_empty() {
-                let findings = ReviewPrinter { cli, request, review: &review };
+                let findings = Printer { cli, request, review: &review };
                 must_be_ready(console, command, &findings, &entered)?;
                 show(console, &findings, &entered);
                 accepted = offers.ask(optional);
@@ -146,7 +146,7 @@ fn begin(
 }
 
 /// Says how to fix a disruption budget of a simulated cluster. The command in its hint would reach the real cluster of the user.
-fn explain_simulated_fix(console: Console, findings: &ReviewPrinter<'_>, entered: &Entered) {
+fn explain_simulated_fix(console: Console, findings: &Printer<'_>, entered: &Entered) {
     let view = findings.view();
     let has_budget =
         view.review.failed.blockers.iter().flat_map(|(_, failure)| &failure.findings).any(blocks_drains);
@@ -167,7 +167,7 @@ fn explain_simulated_fix(console: Console, findings: &ReviewPrinter<'_>, entered
 fn must_be_ready(
     console: Console,
     command: &NewRun,
-    findings: &ReviewPrinter<'_>,
+    findings: &Printer<'_>,
     entered: &Entered,
 ) -> Result<()> {
     if findings.review.verdict.is_blocked() {
@@ -192,7 +192,7 @@ fn must_be_ready(
 }
 
 /// Shows a plan that can run.
-fn show(console: Console, findings: &ReviewPrinter<'_>, entered: &Entered) {
+fn show(console: Console, findings: &Printer<'_>, entered: &Entered) {
     let view = findings.view();
     let review = view.review;
     let asks = review.plan.has_work() && !entered.yes;
@@ -223,7 +223,7 @@ fn show(console: Console, findings: &ReviewPrinter<'_>, entered: &Entered) {
 }
 
 /// Fails unless the user agrees to the changes of a plan, or has given `--yes`.
-fn confirm(console: Console, findings: &ReviewPrinter<'_>, entered: &Entered) -> Result<()> {
+fn confirm(console: Console, findings: &Printer<'_>, entered: &Entered) -> Result<()> {
     let view = findings.view();
     let review = view.review;
     if entered.yes || !review.plan.has_work() {
@@ -256,7 +256,7 @@ fn confirm(console: Console, findings: &ReviewPrinter<'_>, entered: &Entered) ->
 
 /// Prints the value and the source of each given parameter on one line.
 fn print_parameters(console: Console, plan: &Plan) {
-    let given = engine::plan::params(plan);
+    let given = plan::params(plan);
     if !given.is_empty() {
         console.say(&format!("{CYAN}with{RESET} {}", one_line(&given)));
     }

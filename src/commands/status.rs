@@ -9,7 +9,7 @@ use operations::advice::{next_command, remaining};
 use operations::plan::estimate::{Durations, about};
 use operations::plan::names::step_name;
 use operations::record::later_runs::LaterRuns;
-use operations::record::run_location::RunLocation;
+use operations::record::run_location::Place;
 use operations::record::run_record::RunRecord;
 use operations::run::cluster_notes;
 use operations::wording::{count, first_of, said_by, step_label, took, utc_time};
@@ -173,7 +173,7 @@ fn print_for_person(
 /// Warns that this machine may not know the newest state of a run.
 fn note_about_copy(run: &RunSnapshot<'_>) -> Option<String> {
     match &run.saved.place {
-        RunLocation::Copy { namespace, .. } if !run.alive => Some(format!(
+        Place::Copy { namespace, .. } if !run.alive => Some(format!(
             "this machine has only a copy of the run; add `--journal {namespace}` for its current state"
         )),
         _ => None,

@@ -1,6 +1,7 @@
 //! `kup test [FILE...]`: runs the tests of playbooks and modules, each on a separate simulated cluster. With
 //! `--update`, replaces the expected plans with the actual ones.
 
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use dsl::playbook_test::Test;
@@ -173,7 +174,7 @@ fn run_one(cli: &Cli, file: &Path, sources: &Sources, test: &Test, update: bool)
 /// Writes the new expected plans into their file. There must be at least one.
 fn replace_plans(file: &Path, sources: &Sources, mut plans: Vec<(Span, String)>) -> Result<()> {
     let mut text = sources.text(plans[0].0.file).to_string();
-    plans.sort_by_key(|(span, _)| std::cmp::Reverse(span.start));
+    plans.sort_by_key(|(span, _)| Reverse(span.start));
     for (span, plan) in plans {
         text.replace_range(span.start as usize..span.end as usize, &plan);
     }

@@ -8,9 +8,10 @@ use operations::diff::diff;
 use operations::package::change::ProjectChange;
 use operations::package::files::{self, Difference};
 use operations::package::update::{accept_files, fetch_locked, fetch_next};
-use operations::package::{LockedPackage, Project, tables};
+use operations::package::{Locked, Project, tables};
 use operations::wording::count;
 use operations::{Error, Exit, Result, one_line, printable, shell_word};
+use runtime::file;
 use serde_json::json;
 
 use crate::cli::args::UpdateArgs;
@@ -158,10 +159,10 @@ pub(super) fn review(console: Console, change: &ProjectChange, libraries: &[Path
 fn describe(change: &ProjectChange, name: &str) -> Result<String> {
     let folder = change.old.folder(name);
     let new = change.new.packages.get(name);
-    let version = new.map_or("removed".to_string(), LockedPackage::version);
+    let version = new.map_or("removed".to_string(), Locked::version);
     let mut text = format!("{name}: {} -> {version}\n", change.old.package(name)?.version());
 
-    let read = |file: &Path| runtime::file::read_text(file).unwrap_or_default();
+    let read = |file: &Path| file::read_text(file).unwrap_or_default();
     let after = new.map(|new| new.files.clone()).unwrap_or_default();
     for (file, difference) in files::compare(&files::hashes(&folder)?, &after) {
         let path = folder.join(&file);

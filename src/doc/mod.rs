@@ -13,8 +13,10 @@ use std::path::Path;
 use dsl::program::{self, Effect, TaskBody};
 use dsl::source::{LoadError, Loader, Sources};
 use dsl::value::{Type, Value};
+use dsl::vocabulary::Word;
+use dsl::{CheckedModule, CheckedProgram};
 use operations::library::settings::USUAL;
-use operations::library::shipped;
+use operations::library::{self, shipped};
 use operations::playbook::compile;
 use pulldown_cmark::{CodeBlockKind, Event};
 use serde::{Deserialize, Serialize};
@@ -130,8 +132,8 @@ impl From<&pages::ManualPage> for PageLine {
     }
 }
 
-impl From<&dsl::vocabulary::Word> for WordDoc {
-    fn from(word: &dsl::vocabulary::Word) -> WordDoc {
+impl From<&Word> for WordDoc {
+    fn from(word: &Word) -> WordDoc {
         let name = word.name.to_string();
         let is = word.kind.to_string();
         let doc = word.doc.clone();
@@ -142,8 +144,7 @@ impl From<&dsl::vocabulary::Word> for WordDoc {
 impl FullReference {
     /// Builds the reference. A test ensures that everything that is shipped has no errors.
     pub(crate) fn shipped() -> FullReference {
-        let modules =
-            operations::library::modules().iter().map(|(name, text)| Module::read(name, text)).collect();
+        let modules = library::modules().iter().map(|(name, text)| Module::read(name, text)).collect();
         let mut playbooks: Vec<PlaybookDoc> = shipped::all().map(PlaybookDoc::read).collect();
         playbooks.sort_by_key(|playbook| shipped::status(playbook.text).is_some());
         FullReference { modules, playbooks }
@@ -177,7 +178,7 @@ impl Module {
 }
 
 impl VerbDoc {
-    fn of(task: &program::Task, module: &str, text: &str, checked: &dsl::CheckedModule) -> VerbDoc {
+    fn of(task: &program::Task, module: &str, text: &str, checked: &CheckedModule) -> VerbDoc {
         let native = matches!(task.body, TaskBody::Native);
         let start = text[..task.span.start as usize].rfind('\n').map_or(0, |at| at + 1);
         let mut lines = text[start..].lines();
@@ -219,7 +220,7 @@ impl PlaybookDoc {
     }
 
     /// Returns the title, the parameters and the settings of any playbook.
-    pub(crate) fn of(name: String, checked: &dsl::CheckedProgram) -> PlaybookDoc {
+    pub(crate) fn of(name: String, checked: &CheckedProgram) -> PlaybookDoc {
         let program = checked.program.as_ref();
         let param = |p: &program::Param| Param {
             shown_name: p.shown_name().to_string(),
@@ -230,9 +231,8 @@ impl PlaybookDoc {
             doc: p.doc.clone(),
         };
         let mut params: Vec<&program::Param> = program.iter().flat_map(|program| &program.params).collect();
-        let is_shipped = |param: &program::Param| {
-            operations::library::module(checked.sources.path(param.span.file)).is_some()
-        };
+        let is_shipped =
+            |param: &program::Param| library::module(checked.sources.path(param.span.file)).is_some();
         let rank =
             |param: &program::Param| USUAL.iter().position(|name| *name == param.name).unwrap_or(USUAL.len());
         params.sort_by_key(|param| is_shipped(param).then(|| rank(param)));

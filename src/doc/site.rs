@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use dsl::aliases;
 use dsl::explanation::explanations;
+use dsl::vocabulary::{self, Word};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
 
 use super::links::target;
@@ -217,11 +218,11 @@ fn verbs(reference: &FullReference) -> String {
 }
 
 fn words() -> String {
-    let row = |word: &dsl::vocabulary::Word| {
+    let row = |word: &Word| {
         format!("<li><code>{}</code> <span>{}</span></li>\n", escaped(word.name), inline(&word.doc))
     };
     let mut out = String::new();
-    for words in dsl::vocabulary::words().chunk_by(|one, next| one.kind == next.kind) {
+    for words in vocabulary::words().chunk_by(|one, next| one.kind == next.kind) {
         let title = format!("{}s", words[0].kind);
         out += &(heading(2, &title, &title) + &list(words.iter().map(row)));
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use ls_types::Uri;
 use operations::files::atomic_write;
+use operations::library;
 
 use super::uri;
 
@@ -25,12 +26,12 @@ impl ModuleCache {
     pub(crate) fn module(&self, path: &str) -> Option<&'static str> {
         let inside = Path::new(path).strip_prefix(self.folder.as_ref()?).ok()?;
         let named = |module: &str| inside == Path::new(module).with_extension("kup");
-        operations::library::modules().iter().map(|(module, _)| *module).find(|module| named(module))
+        library::modules().iter().map(|(module, _)| *module).find(|module| named(module))
     }
 
     /// Writes the file of a module if necessary, and returns its URI.
     pub(crate) fn uri(&self, module: &str) -> Option<Uri> {
-        let text = operations::library::module(module)?;
+        let text = library::module(module)?;
         let file = self.folder.as_ref()?.join(module).with_extension("kup");
         if fs::read_to_string(&file).ok().as_deref() != Some(text) {
             write(&file, text).ok()?;

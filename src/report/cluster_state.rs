@@ -6,7 +6,7 @@ use operations::record::open_runs;
 use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
 use operations::run::leftovers;
-use operations::{CommandContext, one_line};
+use operations::{Context, one_line};
 
 /// The other open runs and the leftovers.
 pub(crate) struct ClusterState {
@@ -17,7 +17,7 @@ pub(crate) struct ClusterState {
 }
 
 impl ClusterState {
-    pub(crate) fn of(cx: &CommandContext, saved: &RunRecord) -> ClusterState {
+    pub(crate) fn of(cx: &Context, saved: &RunRecord) -> ClusterState {
         ClusterState {
             open_runs: open_runs::beside(cx, saved),
             leftovers: leftovers::of_cluster(cx, saved),

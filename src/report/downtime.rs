@@ -1,6 +1,8 @@
 //! The downtime that a run has measured, as lines for people and as JSON.
 
-use engine::downtime::{API, Downtime, Lowest, MissingPods, OutageTotals, Reading, WORKLOADS};
+use std::collections::HashSet;
+
+use engine::downtime::{API, Downtime, Lowest, MissingPods, Outages, Reading, WORKLOADS};
 use engine::plan::{Plan, Step};
 use engine::workload_history::UnrelatedCause;
 use indexmap::IndexMap;
@@ -184,14 +186,8 @@ impl DowntimeLine {
 }
 
 impl AddressLine {
-    fn new(
-        plan: &Plan,
-        run: &RunSummary,
-        name: &str,
-        outages: OutageTotals,
-        budget: Option<u64>,
-    ) -> AddressLine {
-        let OutageTotals { failed, measured, not_measured, longest } = outages;
+    fn new(plan: &Plan, run: &RunSummary, name: &str, outages: Outages, budget: Option<u64>) -> AddressLine {
+        let Outages { failed, measured, not_measured, longest } = outages;
         AddressLine {
             address: name.to_string(),
             failed: if measured > 0 { Some(failed) } else { None },
@@ -406,7 +402,7 @@ pub(super) fn health_sentence(run: &RunSummary, is_over: bool, past: Option<&str
     // These are no worse than when kup first counted them. The cause is unknown: it can be a rollout that this run has started.
     let mut earlier = Vec::new();
     let unrelated = downtime.unrelated();
-    let own: std::collections::HashSet<&str> = downtime.lowest().into_iter().map(|(name, _)| name).collect();
+    let own: HashSet<&str> = downtime.lowest().into_iter().map(|(name, _)| name).collect();
     for name in downtime
         .periods
         .keys()
@@ -429,11 +425,8 @@ pub(super) fn health_sentence(run: &RunSummary, is_over: bool, past: Option<&str
         return Some(format!("{YELLOW}The cluster failed its last checkpoint.{RESET}"));
     }
 
-    let sees_now = downtime
-        .periods
-        .get(WORKLOADS)
-        .and_then(|all| all.last())
-        .is_some_and(|last| last.state == Reading::Ok);
+    let last = downtime.periods.get(WORKLOADS).and_then(|all| all.last());
+    let sees_now = last.is_some_and(|last| last.state == Reading::Ok);
     if !sees_now
         || !downtime.crashes().is_empty()
         || downtime.periods.keys().any(|name| downtime.missing(name).is_some())

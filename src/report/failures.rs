@@ -1,6 +1,6 @@
 //! The failures of a run with their causes, for its last screen and for `kup status`.
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use engine::plan::StepId;
 use engine::problem::Failure;
 use engine::scheduler::{Scheduler, StepState};
@@ -85,7 +85,7 @@ impl FailureRows<'_> {
         // kup knows the decisive line of its own tools, but not that of a user's command.
         let output: Vec<&str> =
             failed.failure.output.lines().filter(|line| !line.trim().is_empty()).collect();
-        let is_custom = matches!(self.scheduler.plan().step(step).kind, VerbKind::Command | VerbKind::Query);
+        let is_custom = matches!(self.scheduler.plan().step(step).kind, Kind::Command | Kind::Query);
         let shown = if self.has_output {
             output.len()
         } else if is_custom && output.len() > 1 {

@@ -1,7 +1,7 @@
 //! The progress of a fleet in the text format of Prometheus: <https://prometheus.io/docs/instrumenting/exposition_formats/>
 
 use jiff::tz::TimeZone;
-use operations::fleet::FleetProgress;
+use operations::fleet::Rollout;
 use operations::fleet::progress::{ClusterLine, word};
 
 /// Returns the further labels and the value of a gauge, if a cluster has one.
@@ -20,7 +20,7 @@ const CLUSTER_GAUGES: [(&str, &str, Sample); 4] = [
 ];
 
 /// Returns the metrics. Names and versions have no characters that a label must escape.
-pub(crate) fn metrics(fleet: &str, progress: &FleetProgress) -> String {
+pub(crate) fn metrics(fleet: &str, progress: &Rollout) -> String {
     let mut lines = vec![heading("wave_state", "The state of a wave.")];
     for wave in &progress.waves {
         let labels = format!("fleet=\"{fleet}\",wave=\"{}\",state=\"{}\"", wave.wave, word(wave.state));

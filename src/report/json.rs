@@ -8,21 +8,25 @@ use dsl::span::Span;
 use dsl::value::Value;
 use engine::law::{self, Violation};
 use engine::plan::{OwnValue, Plan, PlanAttachment, Step, StepId, Undo, Work};
-use engine::problem::Failure;
+use engine::problem::{Failure, Remedy};
 use indexmap::IndexMap;
+use operations::escape;
+use operations::package::tables::TableLine;
 use operations::plan::laws;
 use operations::plan::review::PlanReview;
 use operations::plan::reviewed::Reviewed;
 use operations::plan::timetable::Timetable;
-use operations::plan::verdict::VerdictReason;
+use operations::plan::verdict::Concern;
 use operations::playbook::fix::AppliedFix;
 use operations::playbook::position::{SourcePosition, place};
 use operations::record::cluster_name::ClusterName;
 use serde::{Deserialize, Serialize};
 use stdlib::drain_forecast::{BetterOrder, Danger, DrainForecast, Impact};
+use stdlib::tables::Tables;
 
 use super::annotation::level;
 use super::finding::{AcceptedLine, FindingLine};
+use super::plan::commands::{self, Commands};
 use crate::report::diagnostics::errors;
 
 /// The version of the format, which is part of every line. It increases when a field is removed or changes
@@ -75,7 +79,7 @@ struct PlanLine {
     unjudged: Vec<UnjudgedLine>,
     /// The dated tables that are not built in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    tables: Vec<operations::package::tables::TableLine>,
+    tables: Vec<TableLine>,
     /// The nodes that the run leaves out.
     #[serde(rename = "left_out")]
     excluded: Vec<String>,
@@ -91,7 +95,7 @@ struct PlanLine {
     verdict: String,
     /// The warnings, the most urgent one first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<VerdictReason>,
+    warnings: Vec<Concern>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
     /// How long the run will take, if it changes something.
@@ -122,7 +126,7 @@ struct PlanLine {
     extras: Vec<String>,
     /// The commands of its rehearsal, for each kind of node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    commands: Vec<super::plan::commands::Commands>,
+    commands: Vec<Commands>,
     steps: Vec<StepLine>,
 }
 
@@ -173,7 +177,7 @@ struct Blocker {
     hint: String,
     /// The proposals of the hint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    remedies: Vec<engine::problem::Remedy>,
+    remedies: Vec<Remedy>,
     /// The individual findings of the check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     findings: Vec<FindingLine>,
@@ -279,7 +283,7 @@ pub(crate) fn plan_line(review: &PlanReview, sources: &Sources, continues: Optio
         violations: violations.iter().map(|broken| violation_line(plan, sources, broken)).collect(),
         allowed,
         unjudged: law::unjudged(plan).iter().map(|id| unjudged_line(sources, plan.step(*id))).collect(),
-        tables: stdlib::tables::Tables::in_use().newer.values().map(Into::into).collect(),
+        tables: Tables::in_use().newer.values().map(Into::into).collect(),
         excluded: session.inventory.excluded.clone(),
         only: session.inventory.only.clone(),
         questions,
@@ -310,7 +314,7 @@ pub(crate) fn plan_line(review: &PlanReview, sources: &Sources, continues: Optio
         better_order: review.forecast.drains.order.clone(),
         attachments: plan.attachments.iter().map(attachment_line).collect(),
         extras: review.own_steps.clone(),
-        commands: super::plan::commands::all(review),
+        commands: commands::all(review),
         steps: plan.ids().map(|id| step_line(plan, id)).collect(),
     };
     typed_line("plan", &fields)
@@ -552,7 +556,7 @@ pub(crate) fn line<T: Serialize>(object: &T) -> String {
 
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
-        if operations::escape::is_unsafe(c) {
+        if escape::is_unsafe(c) {
             out.push_str(&format!("\\u{:04x}", c as u32));
         } else {
             out.push(c);
@@ -585,7 +589,7 @@ mod tests {
                 "playbook" => line(&serde_json::from_str::<PlaybookDoc>(example).unwrap()),
                 "word" => line(&serde_json::from_str::<WordDoc>(example).unwrap()),
                 "page" => line(&serde_json::from_str::<PageLine>(example).unwrap()),
-                "log" => line(&serde_json::from_str::<Typed<runtime::logs::LogEntry>>(example).unwrap()),
+                "log" => line(&serde_json::from_str::<Typed<runtime::logs::Entry>>(example).unwrap()),
                 "why" => line(&serde_json::from_str::<Typed<WhyLine>>(example).unwrap()),
                 "status" => line(&serde_json::from_str::<Typed<StatusLine>>(example).unwrap()),
                 "rehearsal" => line(&serde_json::from_str::<Typed<Summary>>(example).unwrap()),

@@ -12,7 +12,7 @@ use operations::wording::utc_time;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json, json};
 
-use super::EventPrinter;
+use super::Report;
 use super::finding::FindingLine;
 use super::json::{VERSION, line, plain};
 use super::text::node_of_hook;
@@ -26,7 +26,7 @@ pub(super) struct JsonEvents {
     pub(super) except: Exceptions,
 }
 
-impl EventPrinter for JsonEvents {
+impl Report for JsonEvents {
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
         self.except.add(plan, event);
 
@@ -166,8 +166,8 @@ fn failure(failure: &Failure) -> Json {
     {
         object["causes"] = json!(causes);
     }
-    if let Some(root_cause) = &failure.root_cause {
-        object["culprit"] = json!(root_cause);
+    if let Some(cause) = &failure.cause {
+        object["culprit"] = json!(cause);
     }
     if !findings.is_empty() {
         object["findings"] = findings.iter().map(|finding| json!(FindingLine::from(finding))).collect();

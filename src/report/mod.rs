@@ -52,7 +52,7 @@ use crate::layout::Layout;
 use crate::style::{RESET, Style, YELLOW};
 
 /// Converts events to lines of text for stdout.
-pub(crate) trait EventPrinter {
+pub(crate) trait Report {
     /// Returns the lines to print for an event. `at` is the time since the start of the run in milliseconds, and
     /// `time` is the clock time, if the run has one. An empty string means that nothing is printed.
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String;
@@ -62,7 +62,7 @@ pub(crate) trait EventPrinter {
 }
 
 /// Returns the reporter that shows only the results of a run.
-pub(crate) fn short_reporter(saved: &RunRecord) -> Box<dyn EventPrinter + Send> {
+pub(crate) fn short_reporter(saved: &RunRecord) -> Box<dyn Report + Send> {
     Box::new(results::Results::new(saved))
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn reporter(
     is_verbose: bool,
     saved: &RunRecord,
     is_replay: bool,
-) -> Box<dyn EventPrinter + Send> {
+) -> Box<dyn Report + Send> {
     match style {
         Style::Human => Box::new(text::Text::terminal(is_replay).with_commands(is_verbose)),
         Style::Plain => Box::new(text::Text::log(saved.exceptions()).with_commands(is_verbose)),

@@ -3,8 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::ArgumentRole;
-use dsl::program::Effect;
+use dsl::program::{Effect, Role};
 use dsl::value::Value;
 use engine::component::versioned;
 use engine::event::Outcome;
@@ -18,6 +17,7 @@ use operations::record::root_causes;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::RunSummary;
 use operations::wording::{count, first_of};
+use stdlib::packages;
 
 /// The changes that a rollback has not undone.
 #[derive(Default)]
@@ -45,7 +45,7 @@ pub(super) fn unfinished_pairs(scheduler: &Scheduler) -> Vec<String> {
 /// Describes what the playbook has switched off, and how to switch it on again. Nodes with the same commands share a line.
 pub(super) fn switched_off(scheduler: &Scheduler) -> Vec<String> {
     let plan = scheduler.plan();
-    let command = |id| plan.step(id).text_arg(ArgumentRole::Command).unwrap_or(&plan.step(id).text);
+    let command = |id| plan.step(id).text_arg(Role::Command).unwrap_or(&plan.step(id).text);
     let mut groups: IndexMap<(&str, &str), BTreeSet<String>> = IndexMap::new();
     for (start, end) in scheduler.switched_off() {
         groups.entry((command(start), command(end))).or_default().extend(plan.step(end).node.clone());
@@ -156,7 +156,7 @@ fn released_holds(saved: &RunRecord) -> Vec<String> {
             continue;
         }
 
-        let held = stdlib::packages::released_holds(before);
+        let held = packages::released_holds(before);
         if !held.is_empty() {
             texts.push(format!("{} on {node}; std/release restores the package hold", held.join(" and ")));
         }
@@ -407,6 +407,6 @@ fn out_of_rotation(scheduler: &Scheduler) -> String {
 
 /// Returns the static pods that a step names.
 fn static_pods(step: &Step) -> BTreeSet<&str> {
-    let Some(Value::List(pods)) = step.arg(ArgumentRole::StaticPods) else { return BTreeSet::new() };
+    let Some(Value::List(pods)) = step.arg(Role::StaticPods) else { return BTreeSet::new() };
     pods.iter().filter_map(Value::as_text).collect()
 }

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
+use dsl::CheckedProgram;
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::value::{Value, duration};
 use engine::plan::{self, Plan, Step};
@@ -17,6 +18,7 @@ use operations::package::{Project, root_of};
 use operations::plan::example_clusters::{self, Example};
 use operations::playbook::compile::{self, own_digest};
 use operations::{Result, one_line, printable};
+use runtime::local_files;
 
 use crate::report::diagnostics::draw;
 
@@ -24,7 +26,7 @@ use crate::report::diagnostics::draw;
 struct Side<'p> {
     project: &'p Project,
     file: &'p Path,
-    checked: dsl::CheckedProgram,
+    checked: CheckedProgram,
     /// Its mistakes, and the laws that it breaks.
     errors: Vec<Diagnostic>,
 }
@@ -149,7 +151,7 @@ impl<'p> Side<'p> {
 
         // The files of a package that the step or its undo reads.
         let values = step.args.values().chain(step.undo.steps().iter().flat_map(|undo| undo.args.values()));
-        for path in values.flat_map(runtime::local_files::items).filter_map(Value::as_text) {
+        for path in values.flat_map(local_files::items).filter_map(Value::as_text) {
             let file = self.file.parent().unwrap_or(self.file).join(path);
             let Some((name, inner)) = self.project.package_of(&file) else { continue };
             let files = self.project.packages.get(name).into_iter().flat_map(|package| &package.files);

@@ -4,7 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use engine::claim::Name;
 use engine::component::versioned;
 use engine::downtime::{Measured, Reading, WORKLOADS};
@@ -22,10 +22,10 @@ use operations::record::run_record::RunRecord;
 use operations::record::summary::{RunSummary, StepResult};
 use operations::wording::{count, snapshot_place, step_label, took, without_node};
 
-use super::EventPrinter;
+use super::Report;
 use super::downtime::without_kind;
 use super::failures::{FailureRows, root_cause};
-use super::row_steps::{Form, Parts, RowSteps, is_own_work};
+use super::row_steps::{Form, Part, Parts, is_own_work};
 use super::rows::{Mark, Rows};
 use super::text::Text;
 use crate::layout::{Layout, width_of};
@@ -65,7 +65,7 @@ pub(super) struct Results {
     failed: Vec<(StepId, u64)>,
 }
 
-impl EventPrinter for Results {
+impl Report for Results {
     fn fit(&mut self, layout: Layout) {
         self.layout = layout;
     }
@@ -97,8 +97,8 @@ impl Results {
         let parts = Parts::of(saved.plan(), &saved.stored.inventory);
         // The tests of all nodes share one row.
         let plan = saved.plan();
-        let is_test = |id: &StepId| plan.step(*id).kind == VerbKind::NodeTest;
-        let rows_of = |part: &RowSteps| part.steps.iter().filter(|id| !is_test(id)).count();
+        let is_test = |id: &StepId| plan.step(*id).kind == Kind::NodeTest;
+        let rows_of = |part: &Part| part.steps.iter().filter(|id| !is_test(id)).count();
         let is_small =
             matches!(&parts.all[..], [one] if one.form == Form::Stage && rows_of(one) <= MOST_STEPS);
         Results {
@@ -134,7 +134,7 @@ impl Results {
             }
 
             Event::StepDone { step, .. } if self.shows_steps => {
-                let is_test = plan.step(*step).kind == VerbKind::NodeTest;
+                let is_test = plan.step(*step).kind == Kind::NodeTest;
                 if is_test { self.row_of_tests(*step) } else { Some(self.step_row(plan, *step)) }
             }
             Event::StepDone { step, .. } => {
@@ -294,7 +294,7 @@ impl Results {
     }
 
     /// Returns the row of a part: its changes, or else what it has found. Returns `None` if it has nothing to report.
-    fn result(&self, plan: &Plan, part: &RowSteps) -> Option<String> {
+    fn result(&self, plan: &Plan, part: &Part) -> Option<String> {
         let state = self.scheduler.state();
         let changed = self.steps_with(part, StepResult::Changed);
         let read_only = self.read_only_steps(plan, part);
@@ -327,18 +327,18 @@ impl Results {
     }
 
     /// Returns the completed steps of a part that only read, and whose results are worth a row.
-    fn read_only_steps(&self, plan: &Plan, part: &RowSteps) -> Vec<StepId> {
+    fn read_only_steps(&self, plan: &Plan, part: &Part) -> Vec<StepId> {
         let mut steps = self.steps_with(part, StepResult::Unchanged);
         steps.retain(|id| !plan.step(*id).can_change());
 
         // In and around lanes, the checks of kup only guard the work.
         if part.encloses || part.form != Form::Stage {
-            steps.retain(|id| plan.step(*id).kind == VerbKind::Query);
+            steps.retain(|id| plan.step(*id).kind == Kind::Query);
         }
         steps
     }
 
-    fn steps_with(&self, part: &RowSteps, result: StepResult) -> Vec<StepId> {
+    fn steps_with(&self, part: &Part, result: StepResult) -> Vec<StepId> {
         let mut steps = part.steps.clone();
         steps.retain(|id| self.summary.steps.get(id).is_some_and(|step| step.result == result));
         steps
@@ -408,7 +408,7 @@ impl Results {
             let name = one_line(&step_label(plan.step(*id)));
             outcomes.insert(match self.outcome(*id) {
                 outcome if outcome.is_empty() => name,
-                outcome if plan.step(*id).kind == VerbKind::Query => format!("{name}: {outcome}"),
+                outcome if plan.step(*id).kind == Kind::Query => format!("{name}: {outcome}"),
                 outcome => outcome,
             });
         }

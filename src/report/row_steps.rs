@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
 use engine::scheduler::RunState;
@@ -33,7 +33,7 @@ pub(crate) enum Form {
 
 /// The steps that share a row.
 #[derive(Debug)]
-pub(crate) struct RowSteps {
+pub(crate) struct Part {
     pub(crate) form: Form,
     /// The node, the pool or the stage. It is escaped.
     pub(crate) name: String,
@@ -47,7 +47,7 @@ pub(crate) struct RowSteps {
 /// The parts of a plan. Each step belongs to one of them.
 #[derive(Debug)]
 pub(crate) struct Parts {
-    pub(crate) all: Vec<RowSteps>,
+    pub(crate) all: Vec<Part>,
     /// The width of the longest name.
     pub(crate) longest_name: usize,
     /// The index of the part of each step.
@@ -66,7 +66,7 @@ impl Parts {
         let pools = pools_of_lanes(plan, inventory, &lanes);
 
         // Steps with the same key share a part. The key is the stage and the name of a pool, or else only a scope.
-        let mut parts: IndexMap<(ScopeId, &str), RowSteps> = IndexMap::new();
+        let mut parts: IndexMap<(ScopeId, &str), Part> = IndexMap::new();
         let mut of_steps = Vec::new();
         let mut of_scopes: HashMap<ScopeId, usize> = HashMap::new();
         for id in plan.ids() {
@@ -84,13 +84,7 @@ impl Parts {
             let index = entry.index();
             let part = entry.or_insert_with(|| {
                 let name = if form == Form::Pool { key.1 } else { name_of(plan, scope) };
-                RowSteps {
-                    form,
-                    name: one_line(name),
-                    scopes: Vec::new(),
-                    steps: Vec::new(),
-                    encloses: false,
-                }
+                Part { form, name: one_line(name), scopes: Vec::new(), steps: Vec::new(), encloses: false }
             });
             if of_scopes.insert(scope, index).is_none() {
                 part.scopes.push(scope);
@@ -100,7 +94,7 @@ impl Parts {
         }
 
         // Mark the parts that have the lane of another part within them.
-        let mut all: Vec<RowSteps> = parts.into_values().collect();
+        let mut all: Vec<Part> = parts.into_values().collect();
         for lane in &lanes {
             for outer in plan.around(*lane).skip(1) {
                 if let Some(index) = of_scopes.get(&outer) {
@@ -130,7 +124,7 @@ impl Parts {
     }
 }
 
-impl RowSteps {
+impl Part {
     /// Returns whether it gets a row. A stage that only waits between its lanes gets none.
     fn has_row(&self, plan: &Plan) -> bool {
         !self.encloses || self.steps.iter().any(|id| is_own_work(plan.step(*id)))
@@ -149,7 +143,7 @@ pub(crate) fn is_done(plan: &Plan, state: &RunState, scope: ScopeId) -> bool {
 
 /// Returns whether a step changes something, or reads something for the user.
 pub(super) fn is_own_work(step: &Step) -> bool {
-    step.can_change() || step.kind == VerbKind::Query
+    step.can_change() || step.kind == Kind::Query
 }
 
 /// Returns the outermost lane of a node around a scope, and then the outermost lane of another value.

@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 use super::cluster_state::ClusterState;
 use super::downtime::DowntimeLine;
 use super::finding::AcceptedLine;
-use super::node_lines::{switched_off, unfinished_pairs};
+use super::node_lines::{self, switched_off, unfinished_pairs};
 use super::{RunSnapshot, mode_word, typed_line};
-use crate::report::why::WhyNode;
+use crate::report::why::Cause;
 
 /// The status of a run.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -91,7 +91,7 @@ pub(super) struct StatusLine {
     #[serde(rename = "culprits", default, skip_serializing_if = "Vec::is_empty")]
     root_causes: Vec<RootCause>,
     /// The causes of waits and failures, as in `kup why --json`.
-    causes: Vec<WhyNode>,
+    causes: Vec<Cause>,
     /// The next commands.
     next: Vec<String>,
 }
@@ -113,7 +113,7 @@ pub(super) struct WhyLine {
     /// The node that was requested.
     node: Option<String>,
     /// The causes of waits and failures.
-    causes: Vec<WhyNode>,
+    causes: Vec<Cause>,
     /// The next commands.
     next: Vec<String>,
 }
@@ -197,7 +197,7 @@ pub(crate) fn status_line(
             .flat_map(|list| list(saved.scheduler()))
             .collect(),
         cordoned: saved.summary().cordoned.iter().cloned().collect(),
-        marked: super::node_lines::marks(saved),
+        marked: node_lines::marks(saved),
         later_runs: later.iter().flat_map(|later| &later.all).map(|other| other.run.clone()).collect(),
         overtaken_by: later.and_then(|later| Some(later.overtaken_by(later.own_direction())?.run.clone())),
         closed_by: later.and_then(|later| Some(later.finished_by()?.run.clone())),
@@ -215,7 +215,7 @@ pub(crate) fn status_line(
 pub(crate) fn why_line(
     of: &RunSnapshot<'_>,
     node: Option<&str>,
-    roots: Vec<WhyNode>,
+    roots: Vec<Cause>,
     next: Vec<String>,
 ) -> String {
     let causes =

@@ -1,13 +1,13 @@
 //! All events of a run as text, in two styles. With `--verbose` and in `kup show`, a person at a terminal gets a heading for each
 //! stage and a row for each step that ended, waits or failed. Pipes and CI get one line for each event.
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 use engine::downtime::{Measured, Reading};
 use engine::event::{Event, Fired, HookEnd, Outcome};
 use engine::exceptions::Exceptions;
 use engine::plan::{Gate, Plan, StepId};
-use engine::problem::{Accepted, Failure, WaitReason};
-use engine::scheduler::{Mode, StepState};
+use engine::problem::{Accepted, Failure, Reason};
+use engine::scheduler::{self, Mode, StepState};
 use engine::soak::SoakPhase;
 use operations::plan::names::stage;
 use operations::record::run_record::RunRecord;
@@ -18,7 +18,7 @@ use operations::{one_line, printable};
 use stdlib::host::log_cause::{continuation, decisive_line};
 
 use super::rows::{Mark, Rows};
-use super::{EventPrinter, for_people, mode_word};
+use super::{Report, for_people, mode_word};
 use crate::style::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
 
 /// A shorter wait without a cause needs no attention.
@@ -40,7 +40,7 @@ pub(super) struct Text {
     rows: Option<Rows>,
 }
 
-impl EventPrinter for Text {
+impl Report for Text {
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
         let lines = self.lines(plan, at, &stamp(at, time), event);
         let Some(time) = time else { return lines };
@@ -187,7 +187,7 @@ impl Text {
 
             // The decisions of people.
             Event::StepWaived { step, by, why, .. } => {
-                let is_person = by != engine::scheduler::POSTPONER;
+                let is_person = by != scheduler::POSTPONER;
                 let said = one_line(&format!("{by}: {why}"));
                 let row = if is_person {
                     format!("skipped by {said}")
@@ -376,7 +376,7 @@ impl Text {
         }
     }
 
-    fn waiting(&self, out: &Writer<'_>, step: StepId, reason: &WaitReason) -> String {
+    fn waiting(&self, out: &Writer<'_>, step: StepId, reason: &Reason) -> String {
         let waited = self.summary.time_of(step);
         // Almost each step waits for a moment. In yellow, these rows would hide the warnings.
         let is_routine = reason.causes().is_empty() && waited < ROUTINE_WAIT_MS;
@@ -444,8 +444,7 @@ impl Writer<'_> {
         // A log has the whole command line where the step begins or fails.
         let repeats =
             matches!(word, "waits" | "slow" | "retries") || (self.is_log && matches!(word, "done" | "ok"));
-        let is_long =
-            matches!(step.kind, VerbKind::Command | VerbKind::Query) && step.text.chars().count() > 120;
+        let is_long = matches!(step.kind, Kind::Command | Kind::Query) && step.text.chars().count() > 120;
         let shown = if repeats && is_long { &format!("{:.60}...", step.text) } else { &step.text };
         let name = one_line(shown);
 

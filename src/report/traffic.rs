@@ -42,7 +42,7 @@ pub(crate) fn traffic_warnings(saved: &RunRecord) -> Vec<String> {
 fn failed_nodes(saved: &RunRecord) -> BTreeSet<String> {
     let mut nodes = BTreeSet::new();
     for (id, failed) in saved.unsolved_failures() {
-        if let Some(node) = failed.failure.root_cause.as_ref().and_then(|root_cause| root_cause.as_node()) {
+        if let Some(node) = failed.failure.cause.as_ref().and_then(|cause| cause.as_node()) {
             nodes.insert(node.to_string());
         }
         if let Some(node) = saved.plan().subject(id)

@@ -9,7 +9,7 @@ use operations::plan::names::step_name;
 use operations::plan::other_upgrades::around_skew;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
-use operations::plan::verdict::{NoteKind, Topic, VerdictReason, only_checks};
+use operations::plan::verdict::{Concern, NoteKind, Topic, only_checks};
 use operations::{one_line, printable};
 
 use crate::cli::Cli;
@@ -38,16 +38,16 @@ pub(crate) fn shows_summary(console: Console) -> bool {
 }
 
 /// Prints the review of a plan.
-pub(crate) struct ReviewPrinter<'a> {
+pub(crate) struct Printer<'a> {
     pub(crate) cli: &'a Cli,
     pub(crate) request: &'a RunRequest,
     pub(crate) review: &'a PlanReview,
 }
 
-impl ReviewPrinter<'_> {
+impl Printer<'_> {
     /// Returns the plan for its texts.
     pub(crate) fn view(&self) -> PlanView<'_> {
-        let ReviewPrinter { cli, request, review } = self;
+        let Printer { cli, request, review } = self;
         PlanView {
             global: &cli.context.global,
             args: &request.args,
@@ -97,7 +97,7 @@ impl ReviewPrinter<'_> {
 
     /// Prints what blocks the run, and the commands that help.
     fn print_obstacles(&self, command: &Entered) {
-        let ReviewPrinter { cli, request, review } = self;
+        let Printer { cli, request, review } = self;
         print_broken_laws(cli.console, request, review);
         print_budget_changes(cli, review);
         print_blockers(cli.console, review);
@@ -151,7 +151,7 @@ impl ReviewPrinter<'_> {
         &self,
         command: &Entered,
         notes: &[String],
-        warnings: impl Iterator<Item = &'w VerdictReason>,
+        warnings: impl Iterator<Item = &'w Concern>,
     ) {
         let console = self.cli.console;
         for note in notes {
@@ -220,7 +220,7 @@ fn print_blockers(console: Console, review: &PlanReview) {
 }
 
 /// Prints each warning after the first word that scripts know for its topic.
-fn print_warnings<'w>(console: Console, warnings: impl Iterator<Item = &'w VerdictReason>) {
+fn print_warnings<'w>(console: Console, warnings: impl Iterator<Item = &'w Concern>) {
     let mut last = "";
     for warning in warnings {
         let sentence = format!("{}: {}", one_line(&warning.about), printable(&warning.text));

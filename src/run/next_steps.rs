@@ -223,7 +223,7 @@ fn node_for_logs(saved: &RunRecord) -> Option<String> {
 
     let mut nodes = BTreeSet::new();
     for (step, failed) in failures {
-        let cause = failed.failure.root_cause.as_ref().and_then(|root_cause| root_cause.as_node());
+        let cause = failed.failure.cause.as_ref().and_then(|root_cause| root_cause.as_node());
         let cause = cause.filter(|node| saved.stored.inventory.nodes.contains_key(*node));
         nodes.insert(cause.or(saved.plan().subject(step)));
         nodes.extend(saved.plan().subject(step).map(Some));
@@ -252,8 +252,7 @@ fn simulated_repair(saved: &RunRecord) -> Option<String> {
     }
 
     let faulty = simulation::faulty_nodes(saved);
-    let mut blamed =
-        root_causes::of_run(saved).into_iter().flat_map(|root_cause| [root_cause.name, root_cause.blocks]);
+    let mut blamed = root_causes::of_run(saved).into_iter().flat_map(|cause| [cause.name, cause.blocks]);
     let node = blamed.find(|node| faulty.contains(node))?;
     Some(format!("to simulate the repair, run `kup runs repair {node}`"))
 }

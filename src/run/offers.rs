@@ -3,7 +3,7 @@
 use operations::one_line;
 use operations::plan::offers::{self, OpenOffer};
 use operations::plan::params::Given;
-use operations::plan::reasons::ReasonEntry;
+use operations::plan::reasons::Affected;
 use operations::plan::review::PlanReview;
 use operations::wording::count;
 
@@ -108,7 +108,7 @@ fn is_accepted(console: Console, open: &mut OpenOffer) -> bool {
 }
 
 /// Returns all entries if they are few, or else the first ones that stand out.
-fn first_entries(entries: &[ReasonEntry]) -> &[ReasonEntry] {
+fn first_entries(entries: &[Affected]) -> &[Affected] {
     if entries.len() <= MOST_ENTRIES {
         return entries;
     }
@@ -117,7 +117,7 @@ fn first_entries(entries: &[ReasonEntry]) -> &[ReasonEntry] {
 }
 
 /// Returns a table of some entries, and a sentence about the others.
-fn entry_rows(layout: Layout, shown: &[ReasonEntry], others: &[ReasonEntry]) -> String {
+fn entry_rows(layout: Layout, shown: &[Affected], others: &[Affected]) -> String {
     let mut lines = vec![String::new()];
     if !shown.is_empty() {
         let rows: Vec<[String; 2]> =

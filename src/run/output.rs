@@ -17,7 +17,7 @@ use operations::{printable, shell_word};
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
 use crate::report::{
-    EventPrinter, downtime_lines, ending, open_waits, reporter, short_reporter, state_text, traffic_warnings,
+    Report, downtime_lines, ending, open_waits, reporter, short_reporter, state_text, traffic_warnings,
     warning_lines,
 };
 use crate::run::next_steps::{how_to_accept, print_exceptions, print_unfinished_run, print_with_nodes};
@@ -30,7 +30,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// Prints events as they happen, and collects the figures for the summary.
 pub(crate) struct RunOutput {
     console: Console,
-    reporter: Box<dyn EventPrinter + Send>,
+    reporter: Box<dyn Report + Send>,
     /// Whether the reporter prints only results, and fits them to the terminal.
     is_short: bool,
     /// Whether the lines of some waits are printed later than their events.
@@ -261,12 +261,7 @@ fn explain_backups(console: Console, saved: &RunRecord) {
 }
 
 /// Prints the events of a journal, from the one with the index `first`.
-pub(crate) fn print_events(
-    console: Console,
-    reporter: &mut dyn EventPrinter,
-    saved: &RunRecord,
-    first: usize,
-) {
+pub(crate) fn print_events(console: Console, reporter: &mut dyn Report, saved: &RunRecord, first: usize) {
     let events = saved.recorded.events.iter().enumerate().skip(first);
     let lines = events
         .map(|(index, (at, event))| reporter.event(saved.plan(), *at, saved.recorded.time(index), event));

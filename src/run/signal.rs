@@ -7,8 +7,8 @@
 //! for an answer.
 
 use std::process::exit;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use engine::scheduler::Input;
@@ -71,7 +71,7 @@ impl Interrupts {
     /// Starts to handle signals.
     pub(crate) fn listen(&self) {
         let this = self.clone();
-        let (ready, listens) = std::sync::mpsc::channel();
+        let (ready, listens) = mpsc::channel();
         let handler = HANDLER.fetch_add(1, Ordering::Relaxed) + 1;
 
         std::thread::spawn(move || {

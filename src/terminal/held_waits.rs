@@ -8,7 +8,7 @@ use std::time::Instant;
 use engine::event::Event;
 use engine::plan::Gate;
 use indexmap::IndexMap;
-use operations::record::run_record::millis;
+use runtime::driver::millis;
 
 use crate::report::stamp;
 
@@ -64,7 +64,7 @@ impl HeldWaits {
                 if !lines.is_empty()
                     && !waits.is_verbose
                     && reason.causes().is_empty()
-                    && reason.root_cause.is_none()
+                    && reason.cause.is_none()
                     && reason.awaited.is_none() =>
             {
                 let due = waits.lines.get(&Gate::Step(*step)).map_or(at + A_WHILE_MS, |(due, _)| *due);

@@ -12,14 +12,14 @@ pub struct Kind {
     /// The part before the `@`.
     pub name: String,
     /// The meaning of the part after the `@`.
-    pub place: FindingSubject,
+    pub place: About,
     /// Why the finding cannot be accepted; empty if it can.
     pub never: &'static str,
 }
 
 /// The subject of a kind of finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FindingSubject {
+pub enum About {
     /// The cluster as a whole. The name has no `@`.
     Cluster,
     /// A node.
@@ -34,7 +34,7 @@ pub enum FindingSubject {
 #[derive(Clone, Copy, Debug)]
 pub struct FindingKind {
     name: &'static str,
-    place: FindingSubject,
+    place: About,
     never: &'static str,
 }
 
@@ -42,13 +42,13 @@ pub struct FindingKind {
 pub const ALL_MACHINES: &str = "all machines";
 
 /// Stands in for a kind until a finding gets the name of its check.
-pub(crate) const UNNAMED: FindingKind = FindingKind { name: "", place: FindingSubject::Cluster, never: "" };
+pub(crate) const UNNAMED: FindingKind = FindingKind { name: "", place: About::Cluster, never: "" };
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $id:ident: $name:literal, $place:ident $(, never $never:literal)?;)*) => {
         $($(#[$doc])* pub const $id: FindingKind = FindingKind {
             name: $name,
-            place: FindingSubject::$place,
+            place: About::$place,
             never: concat!($($never)?),
         };)*
         const ALL: &[FindingKind] = &[$($id),*];
@@ -199,9 +199,7 @@ pub fn kinds<'v>(verbs: impl Iterator<Item = &'v str>) -> Vec<Kind> {
     let named =
         ALL.iter().map(|kind| Kind { name: kind.name.to_string(), place: kind.place, never: kind.never });
     let checks = verbs.filter(|verb| verb.starts_with("check "));
-    named
-        .chain(checks.map(|verb| Kind { name: whole(verb), place: FindingSubject::Cluster, never: "" }))
-        .collect()
+    named.chain(checks.map(|verb| Kind { name: whole(verb), place: About::Cluster, never: "" })).collect()
 }
 
 /// Returns whether a finding names budgets that never release a pod. Its place is one budget, or their namespace.

@@ -111,6 +111,11 @@ impl<'p> Workload<'p> {
     }
 }
 
+/// Returns the namespace in the name of a workload.
+pub(crate) fn namespace_of(workload: &str) -> &str {
+    workload.split('/').next().unwrap_or_default()
+}
+
 impl fmt::Display for Workload<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}/{}", self.namespace, self.kind, self.name)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dsl::value::Value;
-use engine::problem::{Failure, Note, WaitReason};
+use engine::problem::{Failure, Note, Reason};
 use indexmap::IndexMap;
 use jiff::Timestamp;
 use runtime::action::{Check, Context, Progress};
@@ -12,7 +12,7 @@ use runtime::action::{Check, Context, Progress};
 pub type Result<T, E = Failure> = std::result::Result<T, E>;
 
 /// A problem that a check found, with its causes; `None` if everything is healthy.
-pub type Problem = Option<WaitReason>;
+pub type Trouble = Option<Reason>;
 
 /// Returns the answer of a check that found no work, with the evidence.
 pub fn done(note: impl Into<Note>) -> Check {
@@ -30,7 +30,7 @@ pub fn needs_with(current: impl Into<String>, desired: impl Into<String>, undo_s
 }
 
 /// Returns the progress of work that is still running.
-pub fn pending(handle: &Value, reason: impl Into<WaitReason>, again: Duration) -> Progress {
+pub fn pending(handle: &Value, reason: impl Into<Reason>, again: Duration) -> Progress {
     Progress::Pending { handle: handle.clone(), reason: reason.into(), again }
 }
 
@@ -90,17 +90,17 @@ pub(crate) fn duration_value(time: Duration) -> Value {
 }
 
 /// Adds a text to the end of the last cause of a reason.
-pub(crate) fn ending_with(reason: &WaitReason, end: &str) -> WaitReason {
+pub(crate) fn ending_with(reason: &Reason, end: &str) -> Reason {
     let last = reason.parts().len().saturating_sub(1);
     reason.map(|index, part| if index == last { format!("{part}{end}") } else { part.to_string() })
 }
 
 /// Returns a failure whose message is a reason with its causes. `new` is for example [`Failure::last`].
-pub(crate) fn failure_of(reason: &WaitReason, new: fn(String) -> Failure) -> Failure {
+pub(crate) fn failure_of(reason: &Reason, new: fn(String) -> Failure) -> Failure {
     let mut parts = reason.parts().into_iter();
     let first = new(parts.next().unwrap_or_default().to_string());
     let hint = reason.advice.as_deref().cloned().unwrap_or_default();
-    Failure { root_cause: reason.root_cause.clone(), hint, ..parts.fold(first, Failure::because) }
+    Failure { cause: reason.cause.clone(), hint, ..parts.fold(first, Failure::because) }
 }
 
 /// Returns the first names of a list, and how many more there are: `a, b and 3 more`.
@@ -131,7 +131,7 @@ pub fn count(number: impl TryInto<u64>, thing: &str) -> String {
 /// what this check still waits for, `holds` describes the state, and `result` is the result of the step.
 pub(crate) fn steady(
     passes: &Value,
-    missing: Problem,
+    missing: Trouble,
     holds: &str,
     result: &str,
     again: Duration,

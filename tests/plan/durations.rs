@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use dsl::program::{Effect, TaskBody, VerbKind};
+use dsl::program::{Effect, Kind, TaskBody};
 use operations::plan::estimate::Durations;
 use serde_json::{Value, json};
 use stdlib::drain_forecast::Pace;
@@ -25,8 +25,7 @@ fn every_built_in_verb_has_a_duration() {
 
     for task in program.tasks.iter().filter(|task| matches!(task.body, TaskBody::Native)) {
         let header = &task.header;
-        let depends_on_arguments =
-            matches!(header.kind, VerbKind::Command | VerbKind::Query | VerbKind::Soak);
+        let depends_on_arguments = matches!(header.kind, Kind::Command | Kind::Query | Kind::Soak);
         let is_instant = header.preflight || header.effect == Effect::Decides;
         assert!(
             header.takes.is_some() || depends_on_arguments || is_instant,

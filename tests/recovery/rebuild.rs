@@ -13,7 +13,7 @@ use operations::plan::request::RunRequest;
 use operations::record::run_record::RunRecord;
 use operations::run::caller::{Attendance, RunCaller};
 use operations::run::launch;
-use operations::{CommandContext, Error, Exit, Listener, Notice, PasswordSource};
+use operations::{Context, Error, Exit, Listener, Notice, PasswordSource};
 use sim::faults::FaultKind;
 use sim::world::lock;
 use tokio::sync::mpsc::Sender;
@@ -99,7 +99,7 @@ fn state(request: &RunRequest) -> BTreeSet<String> {
 fn differences(shape: &str, fault: &str) -> Vec<String> {
     let folder = tempfile::tempdir().unwrap();
     let global = GlobalOptions { state_dir: Some(folder.path().into()), ..GlobalOptions::default() };
-    let cx = CommandContext { global, listener: Arc::new(Unattended), passwords: Arc::new(Unattended) };
+    let cx = Context { global, listener: Arc::new(Unattended), passwords: Arc::new(Unattended) };
     let args = RunOptions {
         file: Some("std/kubeadm-minor".into()),
         set: vec!["target=v1.34.2".into(), format!("snapshots={}", folder.path().display())],
@@ -176,10 +176,10 @@ fn a_broken_kubelet_stays_broken_until_it_is_repaired() {
 #[test]
 fn a_repair_ends_each_fault_that_pauses_an_upgrade() {
     let cases = [("F16@cp2", "cp3"), ("F25@w1", "w1"), ("F29@w2", "w2"), ("F34@w2", "w2"), ("F56@w2", "w2")];
-    let wrong = side_by_side(&cases, |(fault, root_cause)| {
+    let wrong = side_by_side(&cases, |(fault, cause)| {
         let kup = Kup::new();
         kup.run(&format!("{UPGRADE} --sim 3+2@v1.33.4 --fault {fault}")).exits(3);
-        kup.run(&format!("runs repair {root_cause}")).exits(0);
+        kup.run(&format!("runs repair {cause}")).exits(0);
         let resumed = kup.run("resume --yes");
         Vec::from_iter((resumed.code != 0).then(|| format!("{fault}: {}", resumed.stderr)))
     });

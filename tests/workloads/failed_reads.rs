@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use engine::params::GivenValue;
 use operations::plan::hash;
 use operations::plan::planning::{self, PlanRequest};
-use operations::plan::verdict::{PlanVerdict, Topic, VerdictReason};
+use operations::plan::verdict::{Concern, PlanVerdict, Topic};
 use sim::Observer;
 use sim::world::{ActiveFault, FaultKind};
 
@@ -199,7 +199,7 @@ async fn plan_upgrade(
 /// Returns what the probes have found.
 fn verdict(planned: &planning::Planned) -> PlanVerdict {
     let failed = &planned.failed;
-    let reason = |text: String| VerdictReason::new(Topic::Other, "", text);
+    let reason = |text: String| Concern::new(Topic::Other, "", text);
     let failures = failed.blockers.iter().chain(&failed.fails_now).chain(&failed.risks);
     let findings = planned.plan.steps.iter().flat_map(|step| step.work.findings());
     PlanVerdict {

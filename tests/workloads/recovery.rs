@@ -233,8 +233,8 @@ async fn a_drain_that_a_budget_blocks_blames_the_workload() {
     assert_eq!(trial.begin().await, Outcome::Paused);
 
     let status = trial.kup.run("status --json").json().remove(0);
-    let root_cause = &status["culprits"][0];
-    assert_eq!((&root_cause["name"], &root_cause["blocks"]), (&json!("shop/Deployment/web"), &json!("w1")));
+    let cause = &status["culprits"][0];
+    assert_eq!((&cause["name"], &cause["blocks"]), (&json!("shop/Deployment/web"), &json!("w1")));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use super::step::{one_line, word};
 use super::{Checker, Meaning};
 use crate::aliases;
 use crate::ast::{self, Arg, PolicyKind};
-use crate::messages::{PlaybookProblem, name_list};
+use crate::messages::{Problem, name_list};
 use crate::program::{Attachment, Block, Expr, ExprKind, ParamRole, Point, Program, Step, Stmt, TaskBody};
 use crate::similar_names::nearest;
 use crate::span::Span;
@@ -121,7 +121,7 @@ impl<'a> Checker<'a> {
                     }
                     // A line with a syntax error was reported already.
                     None if stmt.step().is_some_and(|step| step.args.is_empty()) => {}
-                    None => self.report(PlaybookProblem::StepInAttachment, stmt.span()),
+                    None => self.report(Problem::StepInAttachment, stmt.span()),
                 }
                 continue;
             };
@@ -147,7 +147,7 @@ impl<'a> Checker<'a> {
                 | PolicyKind::Name(_)
                 | PolicyKind::Long
                 | PolicyKind::Hosts(_) => {
-                    self.report(PlaybookProblem::NotInAnAttachment(first_word), stmt.span());
+                    self.report(Problem::NotInAnAttachment(first_word), stmt.span());
                     false
                 }
             };
@@ -161,7 +161,7 @@ impl<'a> Checker<'a> {
     /// Only the run knows which nodes are canaries, but the plan has the policies and the values of each step.
     fn refuse_at_canary(&mut self, point: &Point, word: &str, line: Span) {
         if *point == Point::Canary {
-            self.report(PlaybookProblem::PolicyAtCanary(word), line);
+            self.report(Problem::PolicyAtCanary(word), line);
         }
     }
 
@@ -181,7 +181,7 @@ impl<'a> Checker<'a> {
     fn node_filter(&mut self, frame: &Frame<'a>, point: &Point, written: &ast::Expr) -> Option<Expr> {
         let span = written.span;
         if !point.has_node() {
-            self.report(PlaybookProblem::PointWithoutNode, span);
+            self.report(Problem::PointWithoutNode, span);
             return None;
         }
         let condition = self.condition(&Frame { it: true, ..frame.clone() }, written)?;
@@ -217,7 +217,7 @@ impl<'a> Checker<'a> {
         let mut read_anywhere = self.read_by(program, of_scripts.map(|param| param.id).collect());
         read_anywhere.extend(self.canary_setting(program));
         for (_, name) in assigned.iter().filter(|(id, _)| !read_anywhere.contains(id)) {
-            self.report(PlaybookProblem::UnreadSetting { of: "the playbook", name: self.text(*name) }, *name);
+            self.report(Problem::UnreadSetting { of: "the playbook", name: self.text(*name) }, *name);
         }
 
         // Find the steps at the point of each attachment, and collect the settings that they read.
@@ -268,7 +268,7 @@ impl<'a> Checker<'a> {
     fn unread_setting(&mut self, attachment: &Attachment, id: u32, span: Span) {
         let param = &self.params[id as usize];
         let of = format!("`{}`", attachment.text);
-        let mut problem = PlaybookProblem::UnreadSetting { of: &of, name: &param.name }.at(span);
+        let mut problem = Problem::UnreadSetting { of: &of, name: &param.name }.at(span);
         if param.role == Some(ParamRole::Window) {
             problem.hints = vec!["write `window \"DAYS FROM-TO ZONE\"` instead of `set`".to_string()];
         } else if param.ty == Type::Batch && matches!(attachment.point, Point::Verb(_)) {
@@ -297,10 +297,7 @@ impl<'a> Checker<'a> {
         let playbook = self.loaded.modules[self.loaded.playbook].path.as_str();
         let playbook =
             playbook.strip_suffix(".kup").filter(|name| name.starts_with("std/")).unwrap_or(playbook);
-        self.report(
-            PlaybookProblem::NoMatch { text: &attachment.text, playbook, hint: &hint },
-            attachment.span,
-        );
+        self.report(Problem::NoMatch { text: &attachment.text, playbook, hint: &hint }, attachment.span);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks blocks: their statements, conditions and the failure handler.
 
 use crate::ast::{self, PolicyKind, Stmt as Written};
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::{Block, Effect, ExprKind, If, OnFailure, ParamRole, Policy, Step, Stmt};
 use crate::span::Span;
 use crate::value::Value;
@@ -61,9 +61,7 @@ impl<'a> Checker<'a> {
         let mut has_step = false;
         for stmt in &block.stmts {
             match stmt {
-                Written::Policy(policy) if has_step => {
-                    self.report(PlaybookProblem::PolicyNotFirst, policy.span)
-                }
+                Written::Policy(policy) if has_step => self.report(Problem::PolicyNotFirst, policy.span),
                 Written::Policy(policy) if matches!(policy.kind, PolicyKind::After(_)) => after.push(policy),
                 Written::Policy(policy) => policies.push(policy),
                 _ => has_step = true,
@@ -93,7 +91,7 @@ impl<'a> Checker<'a> {
         for stmt in &block.stmts {
             match stmt {
                 Written::Policy(policy) => policies.push(policy),
-                stmt => self.report(PlaybookProblem::StepInStepBlock, stmt.span()),
+                stmt => self.report(Problem::StepInStepBlock, stmt.span()),
             }
         }
         if policies.len() < block.stmts.len() {
@@ -167,7 +165,7 @@ impl<'a> Checker<'a> {
 
     pub(super) fn no_policy(&mut self, block: &ast::Block) {
         for policy in block.stmts.iter().filter_map(Written::policy) {
-            self.report(PlaybookProblem::PolicyNotAllowed, policy.span);
+            self.report(Problem::PolicyNotAllowed, policy.span);
         }
     }
 
@@ -218,7 +216,7 @@ impl<'a> Checker<'a> {
     /// Checks an `if`, or a `when`, which is evaluated during the run.
     fn choice(&mut self, frame: &mut Frame<'a>, choice: &'a ast::If, is_when: bool) -> Option<Stmt> {
         if choice.arms.len() > 64 {
-            self.report(PlaybookProblem::TooLong, choice.arms[64].0.span);
+            self.report(Problem::TooLong, choice.arms[64].0.span);
             return None;
         }
         let mut arms = Vec::with_capacity(choice.arms.len());
@@ -244,7 +242,7 @@ impl<'a> Checker<'a> {
     pub(super) fn handler(&mut self, module: usize, event: Span, block: &'a ast::Block) -> Option<OnFailure> {
         let mut frame = Frame { handler: true, ..Frame::of(module) };
         let [Written::Step(written)] = block.stmts.as_slice() else {
-            self.report(PlaybookProblem::HandlerNeedsDecision, event);
+            self.report(Problem::HandlerNeedsDecision, event);
             // The statements can have other errors, too.
             self.block(&mut lenient(&frame, block), block, true);
             return None;
@@ -254,7 +252,7 @@ impl<'a> Checker<'a> {
         let (step, _) = self.whole_step(&mut frame, written)?;
         let task = &self.tasks[step.task.0 as usize];
         if task.header.effect != Effect::Decides {
-            self.report(PlaybookProblem::HandlerNeedsDecision, written.span);
+            self.report(Problem::HandlerNeedsDecision, written.span);
             return None;
         }
 
@@ -273,7 +271,7 @@ impl<'a> Checker<'a> {
             ("abort", _) => Some(OnFailure::Abort),
             (_, argument) => {
                 let span = argument.map_or(written.span, |(_, span)| span);
-                self.report(PlaybookProblem::NotLiteral("a handler argument"), span);
+                self.report(Problem::NotLiteral("a handler argument"), span);
                 None
             }
         }

@@ -1,9 +1,9 @@
 //! Warns about mistakes in a command line: characters that web pages and word processors insert, a name of kup that is written as a
 //! variable of the shell, and whatever the shell itself cannot parse.
 
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::node_command::{declares, shell_variables};
-use crate::program::{Expr, ExprKind, VerbKind};
+use crate::program::{Expr, ExprKind, Kind};
 use crate::span::Span;
 use crate::value::{Type, Value};
 
@@ -15,7 +15,7 @@ impl<'a> Checker<'a> {
     /// Checks the command lines that are written in a step.
     pub(super) fn command_lines(&mut self, frame: &Frame<'a>, verb: u32, args: &[Expr]) {
         let task = &self.tasks[verb as usize];
-        if !matches!(task.header.kind, VerbKind::Command | VerbKind::Query) {
+        if !matches!(task.header.kind, Kind::Command | Kind::Query) {
             return;
         }
 
@@ -25,7 +25,7 @@ impl<'a> Checker<'a> {
             self.odd_character(line.span);
             self.names_for_the_shell(frame, line.span);
             if let Err(why) = self.loader.command_line(&text) {
-                self.report(PlaybookProblem::InvalidCommandLine(&why), line.span);
+                self.report(Problem::InvalidCommandLine(&why), line.span);
             }
         }
     }
@@ -52,7 +52,7 @@ impl<'a> Checker<'a> {
             };
             // A string cannot contain a secret, and a line that sets the variable itself means that of the shell.
             if is_of_playbook && !variable.ty.is_secret() && !declares(text, name) {
-                self.report(PlaybookProblem::NotReplaced { written, name, is_raw }, line.range(at));
+                self.report(Problem::NotReplaced { written, name, is_raw }, line.range(at));
             }
         }
 
@@ -65,7 +65,7 @@ impl<'a> Checker<'a> {
             if is_alone && frame.locals.get(name).is_some_and(|(ty, _)| *ty == Type::Node) {
                 let at = at..at + length + 2;
                 self.report(
-                    PlaybookProblem::NotReplaced { written: &text[at.clone()], name, is_raw },
+                    Problem::NotReplaced { written: &text[at.clone()], name, is_raw },
                     line.range(at),
                 );
             }
@@ -83,9 +83,9 @@ impl<'a> Checker<'a> {
             let begins_option =
                 || begins_word() && body[at + c.len_utf8()..].starts_with(char::is_alphanumeric);
             let problem = match c {
-                c if is_odd_space(c) => PlaybookProblem::OddSpace,
-                '\u{2018}'..='\u{201e}' if begins_word() => PlaybookProblem::OddQuotes,
-                '\u{2013}' | '\u{2014}' if begins_option() => PlaybookProblem::OddDash,
+                c if is_odd_space(c) => Problem::OddSpace,
+                '\u{2018}'..='\u{201e}' if begins_word() => Problem::OddQuotes,
+                '\u{2013}' | '\u{2014}' if begins_option() => Problem::OddDash,
                 _ => return None,
             };
             let start = text.len() - body.len() + at;

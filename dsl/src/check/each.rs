@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use crate::ast;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::{Each, Expr, OrderKey};
 use crate::value::Type;
 use crate::vocabulary::options::{BATCH, CANARY, SOAK};
@@ -82,7 +82,7 @@ impl<'a> Checker<'a> {
             Type::Nodes => Some(Type::Node),
             Type::List(of) => Some((**of).clone()),
             other => {
-                let mut problem = PlaybookProblem::NotIterable(&other.describe()).at(each.over.span);
+                let mut problem = Problem::NotIterable(&other.describe()).at(each.over.span);
                 if matches!(other, Type::Record(fields) if fields.iter().any(|(name, _)| name == "nodes")) {
                     problem.hints = vec![format!("write `{}.nodes`", self.text(each.over.span))];
                 }
@@ -101,10 +101,10 @@ impl<'a> Checker<'a> {
             if fact(name).is_some() {
                 self.references.add(*span, Meaning::Fact);
                 if element.is_some_and(|e| *e != Type::Node) {
-                    self.report(PlaybookProblem::NotASet("a list"), each.over.span);
+                    self.report(Problem::NotASet("a list"), each.over.span);
                 }
             } else {
-                let problem = PlaybookProblem::UnknownFact(name).at(*span);
+                let problem = Problem::UnknownFact(name).at(*span);
                 let problem = match self.scopes[frame.module].contains_key(name) {
                     true => problem.did_you_mean(&format!("order by {name}({variable}) last")),
                     false => problem.suggest(name, fact_names()),

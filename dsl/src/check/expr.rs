@@ -1,19 +1,20 @@
 //! Checks expressions: resolves names, determines types and adds implicit conversions.
 
-use crate::ast;
-use crate::diagnostic::Diagnostic;
-use crate::given_value::parse_value;
-use crate::messages::{PlaybookProblem, name_list};
-use crate::program::{Expr, ExprKind, Func, Op, Set};
-use crate::quantity::quantity;
-use crate::scope::NameScope;
-use crate::span::Span;
-use crate::value::{Batch, BatchSize, CHANGED, LOCAL, Type, Value};
-use crate::vocabulary::{CONSTANTS, Function, LATER_FACTS, fact, fact_names, function_names, is_taken};
-use crate::written::WantedVersion;
+use std::collections::BTreeSet;
 
 use super::settings::setting_of_slot;
 use super::{Checker, Fallible, Meaning};
+use crate::ast;
+use crate::diagnostic::Diagnostic;
+use crate::given_value::parse_value;
+use crate::messages::{Problem, name_list};
+use crate::program::{Expr, ExprKind, Func, Op, Set};
+use crate::quantity::quantity;
+use crate::scope::Names;
+use crate::span::Span;
+use crate::value::{Batch, BatchSize, CHANGED, LOCAL, Type, Value};
+use crate::vocabulary::{CONSTANTS, Function, LATER_FACTS, fact, fact_names, function_names, is_taken};
+use crate::written::Desired;
 
 /// The `task` of a [`Frame`] in the header of a task. The undo step of a header is not a call from a body.
 pub(super) const HEADER: u32 = u32::MAX;
@@ -28,13 +29,13 @@ pub(super) struct Frame<'a> {
     /// The task that contains the expression, if any, or [`HEADER`].
     pub(super) task: Option<u32>,
     /// Task parameters, loop variables and results, each with its type and slot.
-    pub(super) locals: NameScope<'a, (Type, u32)>,
+    pub(super) locals: Names<'a, (Type, u32)>,
     /// The number of slots that are in use.
     pub(super) slots: u32,
     /// The slots of results, which are known only during the run.
-    pub(super) results: std::collections::BTreeSet<u32>,
+    pub(super) results: BTreeSet<u32>,
     /// Those of them that have `.changed` in addition to their value.
-    pub(super) changes: std::collections::BTreeSet<u32>,
+    pub(super) changes: BTreeSet<u32>,
     /// The meaning of `here`.
     pub(super) here: Here,
     /// Whether the expression is in the condition of a `where`.
@@ -106,7 +107,7 @@ impl<'a> Checker<'a> {
         let expr = self.expr(frame, written, None)?;
         match &expr.ty {
             Type::Bool => Ok(expr),
-            other => Err(PlaybookProblem::NotACondition(&other.describe()).at(expr.span)),
+            other => Err(Problem::NotACondition(&other.describe()).at(expr.span)),
         }
     }
 
@@ -115,7 +116,7 @@ impl<'a> Checker<'a> {
         let span = written.span;
         let expr = match &written.kind {
             ast::ExprKind::Word => self.word(frame, span, want)?,
-            ast::ExprKind::Endless => return Err(PlaybookProblem::TooLong.at(span)),
+            ast::ExprKind::Endless => return Err(Problem::TooLong.at(span)),
             ast::ExprKind::Quantity => self.quantity(span, want)?,
             ast::ExprKind::Version => self.version(frame, span, want)?,
             // A path in a module means the file next to this module, if there is one.
@@ -129,7 +130,7 @@ impl<'a> Checker<'a> {
                 let parts = parts.iter().map(|p| self.expr(frame, p, None)).collect();
                 let parts = self.all(parts)?;
                 if let Some(secret) = parts.iter().find(|part| part.ty.is_secret()) {
-                    return Err(PlaybookProblem::SecretInString.at(secret.span));
+                    return Err(Problem::SecretInString.at(secret.span));
                 }
                 Expr { kind: ExprKind::Text(parts), ty: Type::Text, span }
             }
@@ -159,7 +160,7 @@ impl<'a> Checker<'a> {
             let version = format!("v{text}");
             let wanted = want.map(Type::bare).filter(|want| matches!(want, Type::Version | Type::Minor));
             let is_version = wanted.is_some_and(|want| parse_value(&version, want).is_ok());
-            PlaybookProblem::invalid(text, why).at(span).replace(is_version.then_some(&version))
+            Problem::invalid(text, why).at(span).replace(is_version.then_some(&version))
         })?;
         let ty = [Type::Share, Type::Size, Type::Duration].into_iter().find(|ty| ty.holds(&value));
         Ok(literal(value, ty.unwrap_or(Type::Number), span))
@@ -177,8 +178,7 @@ impl<'a> Checker<'a> {
             return Ok(Expr { kind: ExprKind::Field(Box::new(of), text.to_string()), ty, span });
         }
         self.in_time(frame, &of, "the node of a fact")?;
-        let ty = fact(text)
-            .ok_or_else(|| PlaybookProblem::UnknownFact(text).at(name).suggest(text, fact_names()))?;
+        let ty = fact(text).ok_or_else(|| Problem::UnknownFact(text).at(name).suggest(text, fact_names()))?;
         self.references.add(name, Meaning::Fact);
         if *of.ty.bare() != Type::Node {
             return Err(wrong(&Type::Node, &of.ty, of.span));
@@ -236,9 +236,7 @@ impl<'a> Checker<'a> {
             "true" | "false" => Ok(literal(Value::Bool(name == "true"), Type::Bool, span)),
             "none" if is_optional => Ok(none(want.unwrap_or(&Type::Bool), span)),
             "local" => Ok(literal(Value::Node(LOCAL.to_string()), Type::Node, span)),
-            "here" => {
-                here(frame.here, span, is_optional).ok_or_else(|| PlaybookProblem::HereOutsideEach.at(span))
-            }
+            "here" => here(frame.here, span, is_optional).ok_or_else(|| Problem::HereOutsideEach.at(span)),
             _ => Err(self.unknown_name(frame, span, bare_want)),
         }
     }
@@ -274,24 +272,24 @@ impl<'a> Checker<'a> {
             return Ok(ty.clone());
         }
         let names = || fields.iter().map(|(field, _)| field.as_str());
-        let problem = PlaybookProblem::UnknownField { name: text, known: &name_list(names()) };
+        let problem = Problem::UnknownField { name: text, known: &name_list(names()) };
         Err(problem.at(name).suggest(text, names()))
     }
 
     fn version(&mut self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Checked {
         let text = self.text(span);
-        match WantedVersion::read(text) {
-            Ok(WantedVersion::Patch(version)) => {
+        match Desired::read(text) {
+            Ok(Desired::Patch(version)) => {
                 return Ok(literal(Value::Version(version), Type::Version, span));
             }
-            Ok(WantedVersion::Minor(minor)) => return Ok(literal(Value::Minor(minor), Type::Minor, span)),
+            Ok(Desired::Minor(minor)) => return Ok(literal(Value::Minor(minor), Type::Minor, span)),
             Err(_) => {}
         }
         if text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-')) {
             return self.word(frame, span, want);
         }
         let why = "is not a version; expected a version like `v1.34.2` or a minor version like `v1.34`";
-        Err(PlaybookProblem::invalid(text, why).at(span))
+        Err(Problem::invalid(text, why).at(span))
     }
 
     fn list(&mut self, frame: &Frame<'a>, items: &[ast::Expr], span: Span, want: Option<&Type>) -> Checked {
@@ -317,7 +315,7 @@ impl<'a> Checker<'a> {
         }
         let parts = self.all(parts)?;
         if parts.is_empty() {
-            return Err(PlaybookProblem::EmptyList.at(span));
+            return Err(Problem::EmptyList.at(span));
         }
 
         // The sizes can be checked now only if all of them are literals.
@@ -350,7 +348,7 @@ impl<'a> Checker<'a> {
         }
 
         let parts = self.all(parts)?;
-        let Some(item_type) = item_type else { return Err(PlaybookProblem::EmptyList.at(span)) };
+        let Some(item_type) = item_type else { return Err(Problem::EmptyList.at(span)) };
         Ok(list_of(parts, Type::List(Box::new(item_type)), span))
     }
 
@@ -368,7 +366,7 @@ impl<'a> Checker<'a> {
     fn call(&mut self, frame: &Frame<'a>, name: Span, args: &[ast::Expr], span: Span) -> Checked {
         let text = self.text(name);
         let Some(func) = Func::named(text) else {
-            return Err(PlaybookProblem::UnknownFunction(text).at(name).suggest(text, function_names()));
+            return Err(Problem::UnknownFunction(text).at(name).suggest(text, function_names()));
         };
         let Function { takes, argument, result, .. } = func.entry();
         self.references.add(name, Meaning::Function);
@@ -386,7 +384,7 @@ impl<'a> Checker<'a> {
                 return Ok(call);
             }
             (Func::Groups | Func::Contains | Func::ForNode, _) | (_, [] | [_, _, ..]) => {
-                return Err(PlaybookProblem::WrongArguments { func: text, takes }.at(span));
+                return Err(Problem::WrongArguments { func: text, takes }.at(span));
             }
             (_, [arg]) => arg,
         };
@@ -395,10 +393,8 @@ impl<'a> Checker<'a> {
         let mut node = None;
         if func == Func::Label && !frame.it {
             let is_optional = false;
-            node = Some(
-                here(frame.here, span, is_optional)
-                    .ok_or_else(|| PlaybookProblem::LabelOutsideWhere.at(span))?,
-            );
+            node =
+                Some(here(frame.here, span, is_optional).ok_or_else(|| Problem::LabelOutsideWhere.at(span))?);
         }
 
         // `first` and `rest` of a list get their types from this list.
@@ -432,7 +428,7 @@ impl<'a> Checker<'a> {
         let known = if func == Func::Hops { "only `to` by name" } else { "no named arguments" };
         let of = &format!("`{text}`");
         let hint = &format!("`{text}` takes {known}");
-        Err(PlaybookProblem::UnknownArgument { name: self.text(name), of, hint }.at(name))
+        Err(Problem::UnknownArgument { name: self.text(name), of, hint }.at(name))
     }
 
     /// Checks a call with a text and a second argument.
@@ -484,7 +480,7 @@ impl<'a> Checker<'a> {
             let expected = "a node fact or label";
             let found = &key.ty.describe();
             let example = "groups(workers, label(\"rack\"))";
-            return Err(PlaybookProblem::WrongType { expected, found, example }.at(key.span));
+            return Err(Problem::WrongType { expected, found, example }.at(key.span));
         }
         let ty = Func::Groups.entry().result;
         Ok(Expr { kind: ExprKind::Call(Func::Groups, vec![set, key]), ty, span })
@@ -527,7 +523,7 @@ impl<'a> Checker<'a> {
         let Some(ty) = op.result(left.ty.bare(), right.ty.bare()) else {
             let is_kernel = matches!(&left.kind, ExprKind::Fact(_, fact) if fact == "kernel");
             let (left, right) = (&left.ty.describe(), &right.ty.describe());
-            let problem = PlaybookProblem::WrongOperands { op: op.sign(), left, right }.at(span);
+            let problem = Problem::WrongOperands { op: op.sign(), left, right }.at(span);
             if is_kernel {
                 return Err(problem.only_hint(
                     "`kernel` is a string; use `kernel_version` to compare with a version like `v5.13`",
@@ -547,7 +543,7 @@ impl<'a> Checker<'a> {
             Err(_) if is_text => {
                 let hint =
                     format!("to test for a substring, write `contains({whole}, {})`", self.text(left.span));
-                return Err(PlaybookProblem::NotASet(&Type::Text.describe()).at(right.span).hint(hint));
+                return Err(Problem::NotASet(&Type::Text.describe()).at(right.span).hint(hint));
             }
             right => right?,
         };
@@ -567,7 +563,7 @@ impl<'a> Checker<'a> {
         let expr = self.expr(&Frame { it: frame.it && is_list_fact, ..frame.clone() }, written, None)?;
         match &expr.ty {
             Type::Nodes | Type::List(_) => Ok(expr),
-            other => Err(PlaybookProblem::NotASet(&other.describe()).at(expr.span)),
+            other => Err(Problem::NotASet(&other.describe()).at(expr.span)),
         }
     }
 
@@ -658,7 +654,7 @@ fn wrong(want: &Type, found: &Type, span: Span) -> Diagnostic {
 }
 
 fn wrong_value(want: &Type, found: &str, span: Span) -> Diagnostic {
-    PlaybookProblem::WrongType { expected: &want.describe(), found, example: &want.example() }.at(span)
+    Problem::WrongType { expected: &want.describe(), found, example: &want.example() }.at(span)
 }
 
 /// Converts a count or a share to the size of a batch.
@@ -667,7 +663,7 @@ pub(crate) fn batch_size(value: &Value, span: Span) -> Result<BatchSize, Diagnos
         Value::Number(n) if *n > i64::from(u32::MAX) => "this number is too large for a batch",
         _ => "a batch must be at least 1",
     };
-    BatchSize::from_value(value).ok_or_else(|| PlaybookProblem::OutOfRange(why).at(span))
+    BatchSize::from_value(value).ok_or_else(|| Problem::OutOfRange(why).at(span))
 }
 
 /// Converts an expression to the type `want` if an implicit conversion exists. An expression that is not a

@@ -2,7 +2,7 @@
 
 use crate::ast::{Expr, ExprKind};
 use crate::diagnostic::Diagnostic;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::span::Span;
 use crate::vocabulary::{LATER_FACTS, fact};
 
@@ -33,7 +33,7 @@ impl<'a> Checker<'a> {
             })
         };
         let span = hides(right, left).or_else(|| hides(left, right))?;
-        Some(PlaybookProblem::HiddenByFact(self.text(span)).at(span))
+        Some(Problem::HiddenByFact(self.text(span)).at(span))
     }
 }
 

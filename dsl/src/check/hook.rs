@@ -1,7 +1,7 @@
 //! Checks hooks: their event, and that their steps do not change anything. The same applies to the task of an order.
 
 use crate::ast;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::{Block, Effect, Hook, HookEvent, HookSubject, Stage, StageId, Step, TaskBody};
 use crate::similar_names::nearest;
 use crate::span::Span;
@@ -32,7 +32,7 @@ impl<'a> Checker<'a> {
         let text = words.join(" ");
         let (Some(on), Some(when)) = (on, when) else {
             let near = similar_event(&words).map(|near| format!("on {near}"));
-            self.found.push(PlaybookProblem::UnknownEvent(&text).at(event).or_did_you_mean(near.as_deref()));
+            self.found.push(Problem::UnknownEvent(&text).at(event).or_did_you_mean(near.as_deref()));
             return None;
         };
 
@@ -92,7 +92,7 @@ impl<'a> Checker<'a> {
     fn no_changes(&mut self, block: &Block) {
         for step in block.steps() {
             if let Some(verb) = self.changes(step, 0) {
-                self.report(PlaybookProblem::ChangeInHook(&verb), step.span);
+                self.report(Problem::ChangeInHook(&verb), step.span);
             }
         }
     }
@@ -116,7 +116,7 @@ impl<'a> Checker<'a> {
         };
         let expected = &Type::Bool.describe();
         let example = "gives role == \"leader\"";
-        self.report(PlaybookProblem::WrongType { expected, found: &found, example }, written.span);
+        self.report(Problem::WrongType { expected, found: &found, example }, written.span);
         None
     }
 
@@ -124,7 +124,7 @@ impl<'a> Checker<'a> {
     pub(super) fn changes_in_orders(&mut self) {
         for step in std::mem::take(&mut self.orders) {
             if let Some(verb) = self.changes(&step, 0) {
-                self.report(PlaybookProblem::ChangeInOrder(&verb), step.span);
+                self.report(Problem::ChangeInOrder(&verb), step.span);
             }
         }
     }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::aliases;
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::parse::parse;
 use crate::program::TARGET;
 use crate::source::{BadScript, LoadError, Loader, Sources};
@@ -74,10 +74,10 @@ pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Load
     let mut loaded = Loaded { shipped: loader.shipped(), ..Loaded::default() };
     if let Err(error) = loaded.open(root, loader) {
         let problem = match error {
-            LoadError::NotUtf8 => PlaybookProblem::Binary,
-            LoadError::TooLarge { bytes, limit } => PlaybookProblem::TooLarge { bytes, limit },
+            LoadError::NotUtf8 => Problem::Binary,
+            LoadError::TooLarge { bytes, limit } => Problem::TooLarge { bytes, limit },
             LoadError::NotFound | LoadError::Io(_) => {
-                PlaybookProblem::Unreadable { path: root, why: &error.to_string() }
+                Problem::Unreadable { path: root, why: &error.to_string() }
             }
         };
         loaded.found.push(problem.of_file());
@@ -175,7 +175,7 @@ impl Loaded {
             if self.chain.contains(&base) {
                 let names =
                     self.chain.iter().chain([&base]).map(|module| self.modules[*module].path.as_str());
-                let problem = PlaybookProblem::ModuleCycle(&names.collect::<Vec<_>>().join(" -> ")).of_file();
+                let problem = Problem::ModuleCycle(&names.collect::<Vec<_>>().join(" -> ")).of_file();
                 return self.found.push(Diagnostic { span, ..problem });
             }
             self.is_tried |= self.playbook == 0 && self.modules[0].ast.bases().next().is_none();
@@ -204,10 +204,8 @@ impl Loaded {
             LoadError::NotFound if path.starts_with("std/") => "no such built-in playbook".to_string(),
             error => error.to_string(),
         };
-        let problem = PlaybookProblem::UnknownPlaybook {
-            path: span.map_or(path, |span| self.sources.slice(span)),
-            why: &why,
-        };
+        let problem =
+            Problem::UnknownPlaybook { path: span.map_or(path, |span| self.sources.slice(span)), why: &why };
         self.found.push(Diagnostic { span, ..problem.of_file() });
     }
 
@@ -262,7 +260,7 @@ impl Loaded {
     fn add_unnamed(&mut self, paths: &[&str], loader: &dyn Loader) -> Vec<usize> {
         for path in paths {
             if let Err(why) = self.open(path, loader) {
-                self.found.push(PlaybookProblem::UnknownModule { path, why: &why.to_string() }.of_file());
+                self.found.push(Problem::UnknownModule { path, why: &why.to_string() }.of_file());
             }
         }
         paths.iter().filter_map(|path| self.indexes.get(*path).copied()).collect()
@@ -274,7 +272,7 @@ impl Loaded {
             LoadError::NotFound if path.starts_with("std/") => "no such built-in module".to_string(),
             error => error.to_string(),
         };
-        let problem = PlaybookProblem::UnknownModule { path, why: &why }.at(span);
+        let problem = Problem::UnknownModule { path, why: &why }.at(span);
         self.found.push(problem.suggest(path, self.shipped.iter().copied()));
     }
 
@@ -286,7 +284,7 @@ impl Loaded {
             let names: Vec<&str> = task.params.iter().map(|(p, _)| self.sources.slice(p.name)).collect();
             if let Err(BadScript { at, message }) = loader.script(text, &names) {
                 let span = underlined(*within, text, at);
-                let mut problem = PlaybookProblem::InvalidScript(&message).at(span);
+                let mut problem = Problem::InvalidScript(&message).at(span);
                 let name = self.sources.slice(span);
                 let is_param = |item: &ast::Item| matches!(item, ast::Item::Param(param) if self.sources.slice(param.name) == name);
                 let mut files =
@@ -300,8 +298,7 @@ impl Loaded {
                 continue;
             }
             for BadScript { at, message } in loader.unknown_functions(text) {
-                self.found
-                    .push(PlaybookProblem::UnknownScriptFunction(&message).at(underlined(*within, text, at)));
+                self.found.push(Problem::UnknownScriptFunction(&message).at(underlined(*within, text, at)));
             }
         }
     }
@@ -311,7 +308,7 @@ impl Loaded {
         let uses = |module: usize| self.modules[module].used();
         for (cycle, span) in cycles(self.modules.len(), uses) {
             let names: Vec<&str> = cycle.iter().map(|module| self.modules[*module].path.as_str()).collect();
-            self.found.push(PlaybookProblem::ModuleCycle(&names.join(" -> ")).at(span));
+            self.found.push(Problem::ModuleCycle(&names.join(" -> ")).at(span));
         }
     }
 }

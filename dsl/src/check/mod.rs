@@ -37,7 +37,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use crate::ast;
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::lint::{Subject, lint};
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::playbook_test::Test;
 use crate::program::{Param, Program, Step, Task};
 use crate::source::{Loader, Sources};
@@ -263,13 +263,13 @@ impl<'a> Checker<'a> {
         self.found.iter().any(|d| d.severity == Severity::Error)
     }
 
-    fn report(&mut self, problem: PlaybookProblem<'_>, span: Span) {
+    fn report(&mut self, problem: Problem<'_>, span: Span) {
         self.found.push(problem.at(span));
     }
 
     /// Reports a name that occurs a second time.
     fn duplicate(&mut self, what: &'static str, name: Span) {
-        self.report(PlaybookProblem::Duplicate { what, name: self.text(name) }, name);
+        self.report(Problem::Duplicate { what, name: self.text(name) }, name);
     }
 
     fn text(&self, span: Span) -> &'a str {
@@ -363,6 +363,6 @@ impl<'a> Checker<'a> {
 
     /// Returns the text of a string literal without interpolation.
     fn plain(&mut self, text: &ast::Expr, what: &'static str) -> Option<String> {
-        self.keep(text.literal_text().ok_or_else(|| PlaybookProblem::NotLiteral(what).at(text.span)))
+        self.keep(text.literal_text().ok_or_else(|| Problem::NotLiteral(what).at(text.span)))
     }
 }

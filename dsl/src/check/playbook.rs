@@ -8,7 +8,7 @@ use super::expr::Frame;
 use super::{Checker, Meaning};
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::{PlaybookProblem, name_list};
+use crate::messages::{Problem, name_list};
 use crate::program::{Block, Hook, Policy, Program, Stage, StageId};
 use crate::span::Span;
 
@@ -68,7 +68,7 @@ impl<'a> Checker<'a> {
                 ast::Item::Playbook { title: text, block, span } => {
                     if title.is_some() {
                         let keyword = Span { end: span.start + "playbook".len() as u32, ..*span };
-                        self.found.push(PlaybookProblem::TwoPlaybooks.at(keyword));
+                        self.found.push(Problem::TwoPlaybooks.at(keyword));
                         continue;
                     }
                     title = Some(self.plain(text, "the title").unwrap_or_default());
@@ -118,8 +118,8 @@ impl<'a> Checker<'a> {
         match title {
             _ if is_broken || lacks_base => {}
             None if loaded.playbook > 0 => self.not_a_playbook(),
-            None => self.found.push(PlaybookProblem::NoPlaybook.of_file()),
-            Some(_) if stages.is_empty() => self.found.push(PlaybookProblem::NoStages.of_file()),
+            None => self.found.push(Problem::NoPlaybook.of_file()),
+            Some(_) if stages.is_empty() => self.found.push(Problem::NoStages.of_file()),
             Some(_) => {}
         }
     }
@@ -136,10 +136,8 @@ impl<'a> Checker<'a> {
     /// Reports that a file is based on a module.
     fn not_a_playbook(&mut self) {
         let loaded = self.loaded;
-        let problem = PlaybookProblem::UnknownPlaybook {
-            path: &loaded.modules[loaded.playbook].path,
-            why: "it is a module",
-        };
+        let problem =
+            Problem::UnknownPlaybook { path: &loaded.modules[loaded.playbook].path, why: "it is a module" };
         let span = loaded.chain.iter().rev().find_map(|module| loaded.modules[*module].ast.bases().next());
         self.found.push(Diagnostic { span, ..problem.of_file() });
     }
@@ -187,7 +185,7 @@ impl<'a> Checker<'a> {
     pub(super) fn unknown_stage(&mut self, span: Span, known: &[&str]) {
         let name = self.text(span);
         if !self.broken_names.contains(name) {
-            let problem = PlaybookProblem::UnknownStage { name, known: &name_list(known.iter().copied()) };
+            let problem = Problem::UnknownStage { name, known: &name_list(known.iter().copied()) };
             self.found.push(problem.at(span).suggest(name, self.compared(known).iter().copied()));
         }
     }
@@ -199,7 +197,7 @@ impl<'a> Checker<'a> {
         };
         if let Some((cycle, _)) = cycles(stages.len(), earlier).first() {
             let names: Vec<&str> = cycle.iter().rev().map(|stage| stages[*stage].name.as_str()).collect();
-            self.found.push(PlaybookProblem::StageCycle(&names.join(" -> ")).at(stages[cycle[0]].span));
+            self.found.push(Problem::StageCycle(&names.join(" -> ")).at(stages[cycle[0]].span));
         }
     }
 

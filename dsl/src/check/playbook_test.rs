@@ -7,9 +7,9 @@ use std::sync::Arc;
 use crate::aliases;
 use crate::ast::{self, Arg, Expect, TestCluster};
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::playbook_test::{
-    Expectation, ExpectedCondition, ExpectedMessage, SHAPE, SelectedArgument, StepSelector, Test, TestAnswer,
+    Expectation, ExpectedMessage, Predicate, SHAPE, SelectedArgument, StepSelector, Test, TestAnswer,
     TestJoin, TestLeave, is_http_request,
 };
 use crate::program::{Expr, ExprKind, Func, Program, Stage, Task, TaskBody, TaskParam};
@@ -75,7 +75,7 @@ impl<'a> Checker<'a> {
             let ast::Item::Test(test) = item else { continue };
             let name = self.plain(&test.name, "a test name").unwrap_or_default();
             if names.contains(&name) {
-                self.report(PlaybookProblem::Duplicate { what: "test", name: &name }, test.name.span);
+                self.report(Problem::Duplicate { what: "test", name: &name }, test.name.span);
             }
             names.push(name.clone());
             let test = self.test(test, name, is_playbook);
@@ -95,7 +95,7 @@ impl<'a> Checker<'a> {
         // An `expect` with a syntax error was reported already.
         let is_expect = |line: &str| line.trim_start().starts_with("expect");
         if lines.expected.is_empty() && !self.text(written.block.span).lines().any(is_expect) {
-            self.report(PlaybookProblem::NothingExpected, span);
+            self.report(Problem::NothingExpected, span);
         }
 
         let (joins, leaves) = self.joins_and_leaves(&lines.nodes);
@@ -136,22 +136,22 @@ impl<'a> Checker<'a> {
         let root = &self.root().path;
         let has_steps = !test.block.stmts.is_empty();
         let subject = match test.lines.playbook {
-            Some(span) if has_steps => Err(PlaybookProblem::TwoSubjects.at(span)),
+            Some(span) if has_steps => Err(Problem::TwoSubjects.at(span)),
             Some(span) => {
                 let path = playbook_path(root, self.text(span));
                 let checked = self.tested?.get(&path)?;
                 let broken = || {
                     let first =
                         checked.diagnostics.iter().find(|found| found.severity == Severity::Error).cloned();
-                    let why = first.unwrap_or_else(|| PlaybookProblem::NoPlaybook.of_file()).message;
-                    PlaybookProblem::BrokenPlaybook { path: self.text(span), why: &why }.at(span)
+                    let why = first.unwrap_or_else(|| Problem::NoPlaybook.of_file()).message;
+                    Problem::BrokenPlaybook { path: self.text(span), why: &why }.at(span)
                 };
                 let other = checked.program.clone().ok_or_else(broken);
                 other.map(|other| (Subject::Other(Arc::new(other)), path))
             }
             None if has_steps => Ok((Subject::Steps(Box::new(stage)), root.clone())),
             None if is_playbook => Ok((Subject::File, root.clone())),
-            None => Err(PlaybookProblem::NothingToTest.at(test.name.span)),
+            None => Err(Problem::NothingToTest.at(test.name.span)),
         };
         self.keep(subject)
     }
@@ -163,9 +163,9 @@ impl<'a> Checker<'a> {
             let Some(name) = self.plain(host, "a hostname") else { continue };
             let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
             if names.contains(&name) {
-                self.report(PlaybookProblem::Duplicate { what: "host", name: &name }, host.span);
+                self.report(Problem::Duplicate { what: "host", name: &name }, host.span);
             } else if name.is_empty() || !name.chars().all(fits) {
-                self.report(PlaybookProblem::invalid(&name, "is not a valid hostname"), host.span);
+                self.report(Problem::invalid(&name, "is not a valid hostname"), host.span);
             }
             names.push(name);
         }
@@ -178,10 +178,7 @@ impl<'a> Checker<'a> {
         let options = self.options("answer", &answer.options);
         let exit = match options.get(EXIT.name) {
             Some(Value::Number(n)) => u8::try_from(*n).unwrap_or_else(|_| {
-                self.report(
-                    PlaybookProblem::OutOfRange("the exit code must be between 0 and 255"),
-                    answer.line.span,
-                );
+                self.report(Problem::OutOfRange("the exit code must be between 0 and 255"), answer.line.span);
                 0
             }),
             _ => 0,
@@ -193,7 +190,7 @@ impl<'a> Checker<'a> {
             }
             Some(_) => {
                 let rule = "`status` must be between 100 and 599, and only applies to a URL";
-                self.report(PlaybookProblem::OutOfRange(rule), answer.line.span);
+                self.report(Problem::OutOfRange(rule), answer.line.span);
                 0
             }
         };
@@ -238,7 +235,7 @@ impl<'a> Checker<'a> {
                         self.duplicate("argument", *name);
                     }
                 }
-                Some(value) => self.report(PlaybookProblem::NotLiteral("an option in a test"), value.span),
+                Some(value) => self.report(Problem::NotLiteral("an option in a test"), value.span),
             }
         }
         options
@@ -275,7 +272,7 @@ impl<'a> Checker<'a> {
                 let value = self.joined(&Frame::default(), written, &params[index].ty);
                 let Some(value) = self.keep(value) else { continue };
                 if !is_constant(&value) {
-                    self.report(PlaybookProblem::NotLiteral("a parameter value in a test"), whole);
+                    self.report(Problem::NotLiteral("a parameter value in a test"), whole);
                 }
             }
 
@@ -290,7 +287,7 @@ impl<'a> Checker<'a> {
                 if is_required && !values.iter().any(|(name, _)| self.text(*name) == param.name) {
                     let ty = &param.ty.describe();
                     let example = &param.ty.example();
-                    self.report(PlaybookProblem::MissingTestParam { name: &param.name, ty, example }, test);
+                    self.report(Problem::MissingTestParam { name: &param.name, ty, example }, test);
                 }
             }
         }
@@ -300,9 +297,9 @@ impl<'a> Checker<'a> {
     /// Checks an `expect` line of a test.
     fn expected(&mut self, expect: &'a Expect, span: Span, subject: &Subject) -> Option<Expectation> {
         let condition = match expect {
-            Expect::Plan(text) => ExpectedCondition::Plan(self.plain(text, "a plan")?, text.span),
-            Expect::Changes(number) => ExpectedCondition::Changes(self.number(*number)),
-            Expect::Failure(text) => ExpectedCondition::Failure(self.plain(text, "a failure message")?),
+            Expect::Plan(text) => Predicate::Plan(self.plain(text, "a plan")?, text.span),
+            Expect::Changes(number) => Predicate::Changes(self.number(*number)),
+            Expect::Failure(text) => Predicate::Failure(self.plain(text, "a failure message")?),
             Expect::RunOutcome(word, message) => {
                 let message = match message {
                     None => ExpectedMessage::Anything,
@@ -311,19 +308,19 @@ impl<'a> Checker<'a> {
                     }
                     Some(text) => ExpectedMessage::Text(self.plain(text, "an outcome message")?),
                 };
-                ExpectedCondition::RunOutcome(variant(self.text(*word))?, message)
+                Predicate::RunOutcome(variant(self.text(*word))?, message)
             }
-            Expect::Planned(steps) => ExpectedCondition::Planned(self.selector(steps, subject)?),
+            Expect::Planned(steps) => Predicate::Planned(self.selector(steps, subject)?),
             Expect::NoStep(steps, word) => {
                 let outcome = word.and_then(|word| variant(self.text(word)));
-                ExpectedCondition::NoStep(self.selector(steps, subject)?, outcome)
+                Predicate::NoStep(self.selector(steps, subject)?, outcome)
             }
             Expect::StepOutcome(steps, word) => {
-                ExpectedCondition::StepOutcome(self.selector(steps, subject)?, variant(self.text(*word))?)
+                Predicate::StepOutcome(self.selector(steps, subject)?, variant(self.text(*word))?)
             }
             Expect::Before(first, second) => {
                 let first = self.selector(first, subject);
-                ExpectedCondition::Before(first?, self.selector(second, subject)?)
+                Predicate::Before(first?, self.selector(second, subject)?)
             }
         };
         Some(Expectation { condition, span, text: one_line(self.text(span)) })
@@ -348,7 +345,7 @@ impl<'a> Checker<'a> {
             let words = words.join(" ");
             let names = tasks.iter().map(|task| task.shown(&task.name));
             let outcomes = ["done", "paused", "undone", "failed", "refused"];
-            let problem = PlaybookProblem::UnknownVerb(&words).at(steps.step.span);
+            let problem = Problem::UnknownVerb(&words).at(steps.step.span);
             self.found.push(
                 problem.suggest(&words, names.chain(outcomes)).hint(
                     "valid outcomes are `done`, `paused`, `undone` (rolled back), `failed` or `refused`",
@@ -408,7 +405,7 @@ impl<'a> Checker<'a> {
                     Some(_) | None => {
                         let expected = "`on NODE`, `ran`, `skipped`, `failed`, `undone` or `before`";
                         let found = format!("`{}`", self.text(values[0].span));
-                        self.report(PlaybookProblem::expected(expected, found), arg.span());
+                        self.report(Problem::expected(expected, found), arg.span());
                         return None;
                     }
                 },
@@ -487,10 +484,7 @@ impl<'a> Checker<'a> {
         match quantity(text) {
             Ok(Value::Number(n)) if n >= 0 => n as u64,
             _ => {
-                self.report(
-                    PlaybookProblem::invalid(text, "is not a count; expected a number such as `3`"),
-                    span,
-                );
+                self.report(Problem::invalid(text, "is not a count; expected a number such as `3`"), span);
                 0
             }
         }
@@ -550,19 +544,19 @@ pub(super) fn absent_verbs(test: &Test) -> Vec<Diagnostic> {
     let called: HashSet<&str> = test.program.called().map(|task| task.name.as_str()).collect();
     let absent = |expected: &Expectation| {
         let (first, second) = match &expected.condition {
-            ExpectedCondition::Planned(steps)
-            | ExpectedCondition::StepOutcome(steps, _)
-            | ExpectedCondition::NoStep(steps, Some(_)) => (steps, None),
-            ExpectedCondition::Before(first, second) => (first, Some(second)),
-            ExpectedCondition::NoStep(_, None)
-            | ExpectedCondition::Plan(..)
-            | ExpectedCondition::Changes(_)
-            | ExpectedCondition::Failure(_)
-            | ExpectedCondition::RunOutcome(..) => return None,
+            Predicate::Planned(steps)
+            | Predicate::StepOutcome(steps, _)
+            | Predicate::NoStep(steps, Some(_)) => (steps, None),
+            Predicate::Before(first, second) => (first, Some(second)),
+            Predicate::NoStep(_, None)
+            | Predicate::Plan(..)
+            | Predicate::Changes(_)
+            | Predicate::Failure(_)
+            | Predicate::RunOutcome(..) => return None,
         };
         let mut verbs = std::iter::once(first).chain(second).map(|steps| &steps.verb);
         let verb = verbs.find(|verb| !called.contains(verb.as_str()))?;
-        Some(PlaybookProblem::AbsentVerb(verb).at(expected.span))
+        Some(Problem::AbsentVerb(verb).at(expected.span))
     };
     test.expected.iter().filter_map(absent).collect()
 }

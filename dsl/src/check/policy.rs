@@ -3,7 +3,7 @@
 use super::settings::setting_of_slot;
 use crate::ast::{self, PolicyKind};
 use crate::law::Law;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::{Block, Expr, ExprKind, ParamRole, Policy, Retry, Timeout, WindowPolicy};
 use crate::quantity::quantity;
 use crate::span::Span;
@@ -44,7 +44,7 @@ impl<'a> Checker<'a> {
                 }
                 PolicyKind::Window(text) => {
                     if frame.in_lane {
-                        self.report(PlaybookProblem::WindowInLane, line.span);
+                        self.report(Problem::WindowInLane, line.span);
                     }
                     let window = self.window(frame, text);
                     std::mem::replace(&mut policy.window, window).is_some()
@@ -81,13 +81,13 @@ impl<'a> Checker<'a> {
 
     fn add_hosts(&mut self, policy: &mut Policy, hosts: &[ast::Expr], line: Span) {
         if !self.outermost {
-            self.report(PlaybookProblem::MisplacedHosts, line);
+            self.report(Problem::MisplacedHosts, line);
         }
         for host in hosts {
             let Some(name) = self.plain(host, "a host") else { continue };
             match is_host(&name) {
                 true => policy.hosts.push(name),
-                false => self.report(PlaybookProblem::InvalidHost(&name), host.span),
+                false => self.report(Problem::InvalidHost(&name), host.span),
             }
         }
     }
@@ -100,7 +100,7 @@ impl<'a> Checker<'a> {
             name => name,
         };
         if !LAWS.contains(&name) {
-            let problem = PlaybookProblem::UnknownLaw(name).at(law);
+            let problem = Problem::UnknownLaw(name).at(law);
             self.found.push(problem.suggest(name, LAWS.iter().copied()));
         }
         name
@@ -109,7 +109,7 @@ impl<'a> Checker<'a> {
     /// Reports a line that occurs a second time. Its name is its first word.
     pub(super) fn duplicate_line(&mut self, what: &'static str, line: Span) {
         let name = self.text(line).split_whitespace().next().unwrap_or_default();
-        self.report(PlaybookProblem::Duplicate { what, name }, line);
+        self.report(Problem::Duplicate { what, name }, line);
     }
 
     /// Checks a maintenance window: a string literal, a parameter of the playbook, or `none`.
@@ -133,14 +133,14 @@ impl<'a> Checker<'a> {
         // The offsets in the string match the source only if the source has no escapes.
         let is_exact = self.text(text.span).get(1..=window.len()) == Some(window.as_str());
         let part = if is_exact { text.span.range(at.start + 1..at.end + 1) } else { text.span };
-        let problem = PlaybookProblem::InvalidWindow { why: &why, hint: &hint }.at(part);
+        let problem = Problem::InvalidWindow { why: &why, hint: &hint }.at(part);
         self.found.push(problem.replace(replacement.as_deref().filter(|_| is_exact)));
         None
     }
 
     fn undo(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> Block {
         if block.stmts.is_empty() {
-            self.report(PlaybookProblem::EmptyUndo, block.span);
+            self.report(Problem::EmptyUndo, block.span);
         }
         self.no_interruption(block);
         self.only_planned_steps(block);
@@ -155,8 +155,8 @@ impl<'a> Checker<'a> {
     pub(super) fn no_interruption(&mut self, block: &'a ast::Block) {
         for stmt in &block.stmts {
             match stmt.policy().map(|policy| &policy.kind) {
-                Some(PolicyKind::Approve(_)) => self.report(PlaybookProblem::ApproveNotAllowed, stmt.span()),
-                Some(PolicyKind::Window(_)) => self.report(PlaybookProblem::WindowNotAllowed, stmt.span()),
+                Some(PolicyKind::Approve(_)) => self.report(Problem::ApproveNotAllowed, stmt.span()),
+                Some(PolicyKind::Window(_)) => self.report(Problem::WindowNotAllowed, stmt.span()),
                 _ => {}
             }
             let step_block = stmt.step().and_then(|step| step.block.as_ref());
@@ -181,10 +181,7 @@ impl<'a> Checker<'a> {
             }
             None if name.starts_with(char::is_alphabetic) => {
                 self.report(
-                    PlaybookProblem::invalid(
-                        name,
-                        "must be a duration such as `30m`, or a duration parameter",
-                    ),
+                    Problem::invalid(name, "must be a duration such as `30m`, or a duration parameter"),
                     span,
                 );
                 Timeout::Fixed(1)
@@ -197,13 +194,11 @@ impl<'a> Checker<'a> {
     fn duration(&mut self, span: Span) -> u64 {
         let text = self.text(span);
         let problem = match quantity(text) {
-            Ok(Value::Duration(0)) => PlaybookProblem::OutOfRange("the duration must be greater than 0"),
+            Ok(Value::Duration(0)) => Problem::OutOfRange("the duration must be greater than 0"),
             Ok(Value::Duration(ms)) => return ms,
-            Ok(Value::Number(n)) => {
-                PlaybookProblem::invalid(text, format!("has no unit; write `{n}s` or `{n}m`"))
-            }
-            Ok(_) => PlaybookProblem::invalid(text, "is not a duration"),
-            Err(why) => PlaybookProblem::invalid(text, why),
+            Ok(Value::Number(n)) => Problem::invalid(text, format!("has no unit; write `{n}s` or `{n}m`")),
+            Ok(_) => Problem::invalid(text, "is not a duration"),
+            Err(why) => Problem::invalid(text, why),
         };
         self.report(problem, span);
         1
@@ -213,10 +208,8 @@ impl<'a> Checker<'a> {
         let text = self.text(times);
         let count = match quantity(text) {
             Ok(Value::Number(n)) if n <= 1000 => Ok(n as u32),
-            Ok(Value::Number(_)) => {
-                Err(PlaybookProblem::OutOfRange("a step can be retried at most 1000 times"))
-            }
-            _ => Err(PlaybookProblem::invalid(text, "is not a count; write `retry 3`")),
+            Ok(Value::Number(_)) => Err(Problem::OutOfRange("a step can be retried at most 1000 times")),
+            _ => Err(Problem::invalid(text, "is not a count; write `retry 3`")),
         };
         let times = self.keep(count.map_err(|problem| problem.at(times))).unwrap_or(0);
         let (min, max) = backoff.map_or(BACKOFF, |(first, last)| {
@@ -225,7 +218,7 @@ impl<'a> Checker<'a> {
         });
         if let Some((first, last)) = backoff.filter(|_| min > max) {
             self.report(
-                PlaybookProblem::OutOfRange("the initial delay is longer than the maximum delay"),
+                Problem::OutOfRange("the initial delay is longer than the maximum delay"),
                 first.to(last),
             );
         }

@@ -3,7 +3,7 @@
 use indexmap::IndexMap;
 
 use crate::ast;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::{Expr, ExprKind};
 use crate::span::Span;
 use crate::value::{Type, Value};
@@ -32,7 +32,7 @@ impl<'a> Checker<'a> {
         for (name, value) in fields {
             let text = self.text(*name).to_string();
             if given.iter().any(|(known, _)| *known == text) {
-                return Err(PlaybookProblem::Duplicate { what: "field", name: &text }.at(*name));
+                return Err(Problem::Duplicate { what: "field", name: &text }.at(*name));
             }
             let ty = match wanted {
                 Some(wanted) => Some(self.field(wanted, *name)?),
@@ -70,12 +70,9 @@ fn complete(mut given: Fields, wanted: &[(String, Type)], span: Span) -> Fallibl
             Some(at) => given.swap_remove(at),
             None if matches!(ty, Type::Optional(_)) => (name.clone(), none(ty, span)),
             None => {
-                return Err(PlaybookProblem::MissingField {
-                    name,
-                    ty: &ty.describe(),
-                    example: &ty.example(),
-                }
-                .at(span));
+                return Err(
+                    Problem::MissingField { name, ty: &ty.describe(), example: &ty.example() }.at(span)
+                );
             }
         });
     }

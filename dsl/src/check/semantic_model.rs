@@ -8,7 +8,7 @@ use super::{Checker, Verbs};
 use crate::aliases;
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::{NO_PLAYBOOK, PlaybookProblem};
+use crate::messages::{NO_PLAYBOOK, Problem};
 use crate::playbook_test::Test;
 use crate::program::{Param, Program, Task};
 use crate::source::{Loader, Sources};
@@ -90,7 +90,7 @@ impl SemanticModel {
         let mut loaded = load(files, loader, may_be_module);
         let is_module = kind == FileKind::Module;
         if !is_module && loaded.modules[0].ast.items.is_empty() && loaded.found.is_empty() {
-            loaded.found.push(PlaybookProblem::Empty.of_file());
+            loaded.found.push(Problem::Empty.of_file());
         }
 
         let mut model = SemanticModel::default();

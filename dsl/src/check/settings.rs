@@ -10,7 +10,7 @@ use super::{Checker, Meaning, cycles, task};
 use crate::aliases;
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::{PlaybookProblem, name_list};
+use crate::messages::{Problem, name_list};
 use crate::program::{
     Block, Expr, ExprKind, Param, ParamRole, Policy, Program, Step, Stmt, Task, TaskBody, Timeout,
     WindowPolicy,
@@ -103,7 +103,7 @@ impl<'a> Checker<'a> {
             return self.references.add(param.name, Meaning::Param(id));
         }
         if is_taken(name) && name != "none" {
-            return self.report(PlaybookProblem::ReservedName(name), param.name);
+            return self.report(Problem::ReservedName(name), param.name);
         }
 
         let default = match &param.default {
@@ -180,7 +180,7 @@ impl<'a> Checker<'a> {
             if !self.broken_names.contains(text) {
                 let known: Vec<&str> = self.params.iter().map(Param::shown_name).collect();
                 let problem =
-                    PlaybookProblem::UnknownSetting { name: text, known: &name_list(known.iter().copied()) };
+                    Problem::UnknownSetting { name: text, known: &name_list(known.iter().copied()) };
                 self.found.push(problem.at(*name).suggest(text, known));
             }
             return None;
@@ -226,7 +226,7 @@ impl<'a> Checker<'a> {
         };
         for (cycle, span) in cycles(self.params.len(), reads) {
             let names: Vec<&str> = cycle.iter().map(|id| self.params[*id].name.as_str()).collect();
-            self.found.push(PlaybookProblem::CircularValue(&names.join(" -> ")).at(span));
+            self.found.push(Problem::CircularValue(&names.join(" -> ")).at(span));
         }
     }
 
@@ -256,7 +256,7 @@ impl<'a> Checker<'a> {
                 && self.author(file_of(hider)) == Author::User
             {
                 let file = self.loaded.sources.path(param.span.file).trim_end_matches(".kup");
-                found.push(PlaybookProblem::HiddenSetting { name: &param.name, file }.at(hider.span));
+                found.push(Problem::HiddenSetting { name: &param.name, file }.at(hider.span));
             }
         }
 
@@ -304,7 +304,7 @@ impl<'a> Checker<'a> {
                 let is_theirs = self.loaded.is_shipped(file_of(param));
                 let (yours, theirs) = if is_theirs { (other, param) } else { (param, other) };
                 let file = self.loaded.sources.path(theirs.span.file);
-                found.push(PlaybookProblem::TwoDeclarations { name: &param.name, file }.at(yours.span));
+                found.push(Problem::TwoDeclarations { name: &param.name, file }.at(yours.span));
             }
         }
         found

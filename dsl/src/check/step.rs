@@ -5,8 +5,8 @@ use std::borrow::Cow;
 
 use crate::ast::{self, Arg, ExprKind as Written};
 use crate::diagnostic::Diagnostic;
-use crate::lexer::{TokenKind, plain_line_ends, tokens};
-use crate::messages::{PlaybookProblem, name_list};
+use crate::lexer::{Kind, plain_line_ends, tokens};
+use crate::messages::{Problem, name_list};
 use crate::parse::{EQUALS, SEPARATE_UNIT};
 use crate::program::{Effect, Expr, ExprKind, Policy, Step, Task, TaskId, TaskParam};
 use crate::span::Span;
@@ -38,7 +38,7 @@ impl<'a> Checker<'a> {
             self.command_lines(frame, id, &args);
         }
         if self.tasks[id as usize].header.effect == Effect::Decides && !frame.handler {
-            return Err(PlaybookProblem::OnlyInHandlers(&self.tasks[id as usize].name).at(step.span));
+            return Err(Problem::OnlyInHandlers(&self.tasks[id as usize].name).at(step.span));
         }
         match frame.task {
             Some(HEADER) => {}
@@ -84,7 +84,7 @@ impl<'a> Checker<'a> {
                     }
                     Err(_) if self.broken_tasks.contains(&id) => {
                         // The declaration of the task has an error, which is reported already.
-                        failure = Some(PlaybookProblem::Consequence.at(step.span));
+                        failure = Some(Problem::Consequence.at(step.span));
                         further_errors = Vec::new();
                     }
                     Err(why) if failure.is_none() => {
@@ -106,7 +106,7 @@ impl<'a> Checker<'a> {
         if let [(first, _), (second, _), ..] = fitting.as_slice() {
             let first = &name_with_module(&self.tasks[*first as usize]);
             let second = &name_with_module(&self.tasks[*second as usize]);
-            return Err(PlaybookProblem::Ambiguous { first, second }.at(step.span));
+            return Err(Problem::Ambiguous { first, second }.at(step.span));
         }
         if let Some(reading) = fitting.pop() {
             return Ok(reading);
@@ -191,8 +191,7 @@ impl<'a> Checker<'a> {
                 Arg::Plain(values) => {
                     let span = values[0].span;
                     if is_after_named {
-                        let problem =
-                            || self.misplaced(frame, PlaybookProblem::PositionalAfterNamed.at(span));
+                        let problem = || self.misplaced(frame, Problem::PositionalAfterNamed.at(span));
                         wrong.push(self.without_equals(id, arg, next).unwrap_or_else(problem));
                         misplaced = true;
                         break;
@@ -219,7 +218,7 @@ impl<'a> Checker<'a> {
                         continue;
                     };
                     if tried[slot] {
-                        wrong.push(PlaybookProblem::Duplicate { what: "argument", name: text }.at(*name));
+                        wrong.push(Problem::Duplicate { what: "argument", name: text }.at(*name));
                         continue;
                     }
                     if let Some(problem) = self.separate_unit(values, next) {
@@ -251,7 +250,7 @@ impl<'a> Checker<'a> {
         let is_param = self.tasks[id as usize].slot_of(self.text(name)).is_some();
         let value = ast::span_of(values);
         let instead = format!("write `{}={}`", self.text(name), one_line(self.text(value)));
-        is_param.then(|| PlaybookProblem::foreign(EQUALS, instead).at(name.to(value)))
+        is_param.then(|| Problem::foreign(EQUALS, instead).at(name.to(value)))
     }
 
     /// Recognizes a unit that is separated from its number: `grace=10 minutes`.
@@ -259,7 +258,7 @@ impl<'a> Checker<'a> {
         let number = values.last().filter(|v| matches!(v.kind, Written::Quantity))?;
         let word = next.and_then(word)?;
         let whole = format!("{}{}", self.text(number.span), synonyms::UNITS.translate(self.text(word))?);
-        let problem = PlaybookProblem::foreign(SEPARATE_UNIT, format!("write `{whole}`"));
+        let problem = Problem::foreign(SEPARATE_UNIT, format!("write `{whole}`"));
         Some(problem.at(number.span.to(word)).replace(Some(&whole)))
     }
 
@@ -282,8 +281,8 @@ impl<'a> Checker<'a> {
             takes => format!("only {takes} positional arguments"),
         };
         match open.as_slice() {
-            [name] => PlaybookProblem::NamedOnly { task: &task.name, name }.at(span),
-            _ => PlaybookProblem::TooManyArguments { task: &task.name, takes: &takes }.at(span),
+            [name] => Problem::NamedOnly { task: &task.name, name }.at(span),
+            _ => Problem::TooManyArguments { task: &task.name, takes: &takes }.at(span),
         }
     }
 
@@ -308,13 +307,13 @@ impl<'a> Checker<'a> {
     /// Reports an argument that does not exist. `of` describes the owner of the known arguments.
     pub(super) fn unknown_argument(&self, name: &str, span: Span, of: &str, known: &[&str]) -> Diagnostic {
         if let Some(hint) = instead_of_argument(name, known) {
-            return PlaybookProblem::UnknownArgument { name, of, hint: &hint }.at(span);
+            return Problem::UnknownArgument { name, of, hint: &hint }.at(span);
         }
         let hint = match known {
             [] => format!("{of} takes no arguments"),
             _ => format!("{of} takes {}", name_list(known.iter().copied())),
         };
-        let problem = PlaybookProblem::UnknownArgument { name, of, hint: &hint }.at(span);
+        let problem = Problem::UnknownArgument { name, of, hint: &hint }.at(span);
         problem.suggest(name, self.compared(known).iter().copied())
     }
 }
@@ -348,7 +347,7 @@ pub(super) fn one_line(text: &str) -> String {
         return text.to_string();
     }
     let mut out = String::with_capacity(text.len());
-    for token in tokens(text, 0..text.len()).into_iter().filter(|token| token.kind != TokenKind::Comment) {
+    for token in tokens(text, 0..text.len()).into_iter().filter(|token| token.kind != Kind::Comment) {
         if token.space && !out.is_empty() {
             out.push(' ');
         }
@@ -360,7 +359,7 @@ pub(super) fn one_line(text: &str) -> String {
 /// Returns the value of a parameter for which a step has no argument.
 fn default_argument(frame: &Frame<'_>, task: &Task, param: &TaskParam, step: Span) -> Fallible<Expr> {
     let Some(default) = &param.default else {
-        let problem = PlaybookProblem::MissingArgument {
+        let problem = Problem::MissingArgument {
             name: &param.name,
             ty: &param.ty.describe(),
             task: &task.name,
@@ -373,7 +372,7 @@ fn default_argument(frame: &Frame<'_>, task: &Task, param: &TaskParam, step: Spa
     }
     let optional = matches!(param.ty, Type::Optional(_));
     let Some(mut node) = here(frame.here, step, optional) else {
-        return Err(PlaybookProblem::MissingNode { name: &param.name, task: &task.name }.at(step));
+        return Err(Problem::MissingNode { name: &param.name, task: &task.name }.at(step));
     };
     // If it is not known yet whether there is a node, the type stays optional.
     if optional && matches!(node.kind, ExprKind::Here) {

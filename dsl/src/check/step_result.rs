@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use crate::ast::{self, Item, Stmt, TaskBody};
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::{self, Binding, Expr, Step, UndoClass};
 use crate::span::{FileId, Span};
 use crate::value::Type;
@@ -37,7 +37,7 @@ impl<'a> Checker<'a> {
         }
         let task = &self.tasks[step.task.0 as usize];
         let Some(ty) = task.result() else {
-            self.found.push(PlaybookProblem::NoResult(&task.name).at(written.span));
+            self.found.push(Problem::NoResult(&task.name).at(written.span));
             self.broken_names.insert(text);
             return Some(around.around_step(step));
         };
@@ -47,7 +47,7 @@ impl<'a> Checker<'a> {
         }
 
         if is_taken(text) {
-            self.report(PlaybookProblem::ReservedName(text), name);
+            self.report(Problem::ReservedName(text), name);
         }
         if frame.locals.named(text).any(|(_, slot)| frame.results.contains(slot)) {
             self.duplicate("result", name);
@@ -71,7 +71,7 @@ impl<'a> Checker<'a> {
         is_last: bool,
     ) {
         if frame.body != Some(block.span) || !is_last {
-            self.report(PlaybookProblem::MisplacedGives, value.span);
+            self.report(Problem::MisplacedGives, value.span);
         }
         if frame.body.is_some() {
             let value = self.expr(frame, value, None);
@@ -84,7 +84,7 @@ impl<'a> Checker<'a> {
     pub(super) fn in_time(&mut self, frame: &Frame<'a>, expr: &Expr, what: &str) -> Fallible<()> {
         for (slot, span) in expr.slots() {
             if frame.results.contains(&slot) {
-                return Err(PlaybookProblem::OnlyDuringTheRun { name: self.text(span), what }.at(span));
+                return Err(Problem::OnlyDuringTheRun { name: self.text(span), what }.at(span));
             }
             if let Some(task) = frame.task {
                 self.early.insert((task, slot));
@@ -150,22 +150,22 @@ impl<'a> Checker<'a> {
             if early.contains(&to) {
                 let task = &self.tasks[to.0 as usize];
                 let what = format!("`{}` of `{}`", task.params[to.1 as usize].name, task.name);
-                self.report(PlaybookProblem::OnlyDuringTheRun { name: self.text(span), what: &what }, span);
+                self.report(Problem::OnlyDuringTheRun { name: self.text(span), what: &what }, span);
             }
         }
     }
 
     /// Explains why a name is not in scope, if a `let` elsewhere in the file declares it.
-    pub(super) fn result_elsewhere<'n>(&self, name: &'n str, at: Span) -> Option<PlaybookProblem<'n>> {
+    pub(super) fn result_elsewhere<'n>(&self, name: &'n str, at: Span) -> Option<Problem<'n>> {
         let first = *self.lets.get_or_init(|| self.all_lets()).get(&(at.file, name))?;
         if at.start <= first.start {
-            return Some(PlaybookProblem::ResultOutOfScope { name, why: "its `let` comes later" });
+            return Some(Problem::ResultOutOfScope { name, why: "its `let` comes later" });
         }
         if at.end <= first.end {
-            return Some(PlaybookProblem::ResultInOwnBlock(name));
+            return Some(Problem::ResultInOwnBlock(name));
         }
         let why = "its `let` is in another block, lane or stage, or in a `when` that may be skipped";
-        Some(PlaybookProblem::ResultOutOfScope { name, why })
+        Some(Problem::ResultOutOfScope { name, why })
     }
 
     fn all_lets(&self) -> HashMap<(FileId, &'a str), Span> {
@@ -189,9 +189,9 @@ impl<'a> Checker<'a> {
     pub(super) fn only_planned_steps(&mut self, block: &ast::Block) {
         for stmt in &block.stmts {
             match stmt {
-                Stmt::Let(name, _) => self.report(PlaybookProblem::NotInAnUndo("`let`"), *name),
-                Stmt::When(_) => self.report(PlaybookProblem::NotInAnUndo("`when`"), stmt.span()),
-                Stmt::Gives(value) => self.report(PlaybookProblem::MisplacedGives, value.span),
+                Stmt::Let(name, _) => self.report(Problem::NotInAnUndo("`let`"), *name),
+                Stmt::When(_) => self.report(Problem::NotInAnUndo("`when`"), stmt.span()),
+                Stmt::Gives(value) => self.report(Problem::MisplacedGives, value.span),
                 Stmt::Step(_) | Stmt::Each(_) | Stmt::If(_) | Stmt::Parallel(_) | Stmt::Policy(_) => {
                     stmt.blocks().into_iter().for_each(|block| self.only_planned_steps(block))
                 }

@@ -6,12 +6,10 @@ use std::sync::Arc;
 use crate::aliases::ALIASES;
 use crate::ast;
 use crate::lexer::plain_line_ends;
-use crate::messages::PlaybookProblem;
-use crate::program::{
-    ArgumentRole, Claim, Effect, Expr, ExprKind, Task, TaskBody, TaskParam, UndoClass, VerbHeader,
-};
+use crate::messages::Problem;
+use crate::program::{Claim, Effect, Expr, ExprKind, Header, Role, Task, TaskBody, TaskParam, UndoClass};
 use crate::quantity::quantity;
-use crate::scope::NameScope;
+use crate::scope::Names;
 use crate::span::Span;
 use crate::value::{Type, Value};
 use crate::vocabulary::{KEYWORDS, RESERVED, variant};
@@ -81,7 +79,7 @@ impl<'a> Checker<'a> {
                 // An extension can name the playbook that it extends, but no other one.
                 ast::Item::Base(path) if !is_based => {
                     if !self.loaded.names_playbook(m, *path) {
-                        let mut problem = PlaybookProblem::NotInAModule("playbook").at(*path);
+                        let mut problem = Problem::NotInAModule("playbook").at(*path);
                         problem.hints =
                             vec!["remove this line to use the file with any playbook".to_string()];
                         self.found.push(problem);
@@ -97,9 +95,9 @@ impl<'a> Checker<'a> {
             };
 
             match (is_based, what) {
-                (true, "playbook") => self.report(PlaybookProblem::TwoPlaybooks, span),
-                (true, _) => self.report(PlaybookProblem::NotInABasedPlaybook(what), span),
-                (false, _) => self.report(PlaybookProblem::NotInAModule(what), span),
+                (true, "playbook") => self.report(Problem::TwoPlaybooks, span),
+                (true, _) => self.report(Problem::NotInABasedPlaybook(what), span),
+                (false, _) => self.report(Problem::NotInAModule(what), span),
             }
         }
         ids
@@ -121,7 +119,7 @@ impl<'a> Checker<'a> {
             let same_name = scope.entry(self.tasks[*id as usize].name.clone()).or_default();
             if is_own(id) && same_name.iter().any(is_own) {
                 let Task { name, span, .. } = &self.tasks[*id as usize];
-                self.found.push(PlaybookProblem::Duplicate { what: "task", name }.at(*span));
+                self.found.push(Problem::Duplicate { what: "task", name }.at(*span));
             } else {
                 same_name.push(*id);
             }
@@ -155,7 +153,7 @@ impl<'a> Checker<'a> {
         let name = self.declared_name(module, &name).to_string();
         let first = self.text(task.words[0]);
         if RESERVED.contains(&first) {
-            self.report(PlaybookProblem::KeywordAsVerb(first), task.words[0]);
+            self.report(Problem::KeywordAsVerb(first), task.words[0]);
         }
 
         let id = self.tasks.len() as u32;
@@ -169,7 +167,7 @@ impl<'a> Checker<'a> {
             module: self.loaded.modules[module].path.clone(),
             doc: comments_above(self.loaded.sources.text(task.name().file), task.start as usize, "##"),
             params,
-            header: VerbHeader::default(),
+            header: Header::default(),
             body: TaskBody::Native,
             span: task.name(),
         });
@@ -288,7 +286,7 @@ impl<'a> Checker<'a> {
     fn frame(&self, id: usize) -> Frame<'a> {
         let (module, declaration) = self.declarations[id];
         let task = &self.tasks[id];
-        let mut locals = NameScope::default();
+        let mut locals = Names::default();
         for name in declaration.params.iter().map(|(p, _)| self.text(p.name)) {
             if let Some(slot) = task.slot_of(name)
                 && locals.get(name).is_none()
@@ -310,8 +308,8 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the header of a native task with the clauses that contain no expressions.
-    fn plain_header(&mut self, id: usize, clauses: &[ast::Clause]) -> VerbHeader {
-        let mut header = VerbHeader { effect: self.effect(id, clauses), ..VerbHeader::default() };
+    fn plain_header(&mut self, id: usize, clauses: &[ast::Clause]) -> Header {
+        let mut header = Header { effect: self.effect(id, clauses), ..Header::default() };
         for clause in clauses {
             if let ast::Clause::Gives(word, ty) = clause {
                 if header.gives.is_some() {
@@ -339,12 +337,12 @@ impl<'a> Checker<'a> {
     fn invalid_clause(&mut self, word: Span, values: Span) {
         let word = self.text(word);
         let doc = KEYWORDS.doc(word).unwrap_or_default();
-        self.report(PlaybookProblem::InvalidClause { word, doc }, values);
+        self.report(Problem::InvalidClause { word, doc }, values);
     }
 
     /// Returns the parameters in `role(a, b)`, each with this role, or the position of the error.
-    fn roles(&self, id: usize, written: &ast::Claim) -> Result<Vec<(ArgumentRole, String)>, Span> {
-        let role: ArgumentRole = variant(self.text(written.fact)).ok_or(written.fact)?;
+    fn roles(&self, id: usize, written: &ast::Claim) -> Result<Vec<(Role, String)>, Span> {
+        let role: Role = variant(self.text(written.fact)).ok_or(written.fact)?;
         if written.of.is_empty() || written.when.is_some() {
             return Err(written.fact);
         }
@@ -379,7 +377,7 @@ impl<'a> Checker<'a> {
 
             let span = of.map_or(*word, |of| word.to(of));
             if parsed.is_none() {
-                self.report(PlaybookProblem::UnknownEffect, span);
+                self.report(Problem::UnknownEffect, span);
             } else if effect.is_some() {
                 self.duplicate("effect", span);
             }
@@ -388,13 +386,13 @@ impl<'a> Checker<'a> {
         }
 
         if effect.is_none() {
-            self.found.push(PlaybookProblem::NoEffect(&self.tasks[id].name).at(self.tasks[id].span));
+            self.found.push(Problem::NoEffect(&self.tasks[id].name).at(self.tasks[id].span));
         }
         effect.unwrap_or(Effect::Reads)
     }
 
     /// Adds a clause to a header. Returns `None` if it has the wrong values.
-    fn detail(&self, header: &mut VerbHeader, word: &str, values: &[ast::Expr]) -> Option<()> {
+    fn detail(&self, header: &mut Header, word: &str, values: &[ast::Expr]) -> Option<()> {
         let first = self.text(values[0].span);
         let texts = || values.iter().map(ast::Expr::literal_text).collect::<Option<Vec<_>>>();
         match word {
@@ -418,7 +416,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Completes the header of a task with the clauses that can refer to its parameters and to other verbs.
-    fn header(&mut self, id: usize, clauses: &'a [ast::Clause]) -> VerbHeader {
+    fn header(&mut self, id: usize, clauses: &'a [ast::Clause]) -> Header {
         let mut header = self.tasks[id].header.clone();
         let mut frame = Frame { task: Some(HEADER), ..self.frame(id) };
         let mut policies = Vec::new();
@@ -487,7 +485,7 @@ impl<'a> Checker<'a> {
         let calls = |task: usize| self.calls[task].iter().map(|(called, span)| (*called as usize, *span));
         for (cycle, span) in cycles(self.tasks.len(), calls) {
             let names: Vec<String> = cycle.iter().map(|t| format!("`{}`", self.tasks[*t].name)).collect();
-            self.report(PlaybookProblem::Recursion(&names.join(" -> ")), span);
+            self.report(Problem::Recursion(&names.join(" -> ")), span);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Warns about `{{ name }}` in a string: other tools replace it, but kup passes it on as it is.
 
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::{Expr, ExprKind};
 use crate::span::Span;
 use crate::value::Value;
@@ -47,7 +47,7 @@ impl<'a> Checker<'a> {
                 let variable = self.variable(frame, name, place);
                 // Do not propose `${name}` for a secret, because a string cannot contain one.
                 if variable.is_some_and(|found| !found.ty.is_secret()) && !GO_WORDS.contains(&name) {
-                    self.report(PlaybookProblem::TemplateInString(name), place);
+                    self.report(Problem::TemplateInString(name), place);
                 }
             }
             before = piece;

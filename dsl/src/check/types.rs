@@ -3,7 +3,7 @@
 use super::{Checker, Meaning};
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::span::Span;
 use crate::synonyms;
 use crate::value::Type;
@@ -52,7 +52,7 @@ impl Checker<'_> {
 
 /// Reports an unknown type. The type of another language has one equivalent, which is the fix.
 fn unknown_type(name: &str, span: Span) -> Diagnostic {
-    let problem = PlaybookProblem::UnknownType(name).at(span);
+    let problem = Problem::UnknownType(name).at(span);
     match synonyms::TYPES.translate(name) {
         Some(equivalent) => problem.did_you_mean(equivalent).replace(Some(equivalent)),
         None => problem.suggest(name, type_names()),

@@ -1,7 +1,7 @@
 //! Reports names that are not defined, with a hint about what was probably meant.
 
 use crate::diagnostic::Diagnostic;
-use crate::messages::{PlaybookProblem, alternatives};
+use crate::messages::{Problem, alternatives};
 use crate::similar_names::starts_with_words;
 use crate::span::Span;
 use crate::synonyms;
@@ -19,19 +19,19 @@ impl<'a> Checker<'a> {
         if let Some(Type::Word(members)) = want.map(Type::element) {
             let choices = alternatives(&members.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>());
             let problem =
-                PlaybookProblem::NotAMember { word: name, members: &members.join(" | "), choices: &choices };
+                Problem::NotAMember { word: name, members: &members.join(" | "), choices: &choices };
             return problem.at(span).suggest(name, members.iter().map(String::as_str));
         }
 
         // The name can have a meaning, but not at this place.
         if self.broken_names.contains(name) {
-            return PlaybookProblem::Consequence.at(span);
+            return Problem::Consequence.at(span);
         }
         if let Some(problem) = self.result_elsewhere(name, span) {
             return problem.at(span);
         }
         if let Some(hint) = self.meaning_elsewhere(frame, name) {
-            return PlaybookProblem::UnknownName { name, hint: &hint }.at(span);
+            return Problem::UnknownName { name, hint: &hint }.at(span);
         }
 
         // Otherwise it can be a mistyped form of a name in scope.
@@ -54,7 +54,7 @@ impl<'a> Checker<'a> {
             Some(_) | None if name.starts_with(|c: char| c.is_ascii_uppercase()) => keep_in_text(name),
             Some(_) | None => format!("declare it: `param {name}: TYPE`"),
         };
-        PlaybookProblem::UnknownName { name, hint: &hint }.at(span).suggest(name, known)
+        Problem::UnknownName { name, hint: &hint }.at(span).suggest(name, known)
     }
 
     /// Returns a hint if the name has a meaning in another place or in another language.

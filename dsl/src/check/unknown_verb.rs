@@ -1,18 +1,19 @@
 //! Explains a step that begins with no known verb, and finds the verb that was probably meant.
 
-use crate::ast::{self, Arg, ExprKind as Written};
-use crate::diagnostic::Diagnostic;
-use crate::messages::{PlaybookProblem, name_list};
-use crate::parse::program;
-use crate::similar_names::{begins_with, certain, nearest, starts_with_words};
-use crate::span::Span;
-use crate::synonyms;
-use crate::vocabulary::{POLICIES, TEST_LINES};
+use std::cmp::Reverse;
 
 use super::expr::Frame;
 use super::load::shipped_verbs;
 use super::step::word;
 use super::{Checker, Verbs};
+use crate::ast::{self, Arg, ExprKind as Written};
+use crate::diagnostic::Diagnostic;
+use crate::messages::{Problem, name_list};
+use crate::parse::program;
+use crate::similar_names::{begins_with, certain, nearest, starts_with_words};
+use crate::span::Span;
+use crate::synonyms;
+use crate::vocabulary::{POLICIES, TEST_LINES};
 
 /// The hint for `ignore_errors` of Ansible.
 pub(super) const IGNORE_ERRORS: &str =
@@ -40,7 +41,7 @@ impl<'a> Checker<'a> {
             let args: Vec<&str> = args.iter().map(|a| self.text(a.span)).collect();
             let whole = [&[verb], args.as_slice()].concat().join(" ");
             let instead = format!("write `{whole}`");
-            let problem = PlaybookProblem::foreign("steps are called without parentheses", instead);
+            let problem = Problem::foreign("steps are called without parentheses", instead);
             // With several arguments, it is not certain which of them need a name.
             let sure = args.len() <= 1 && self.scopes[frame.module].contains_key(verb);
             return problem.at(values[0].span).replace(sure.then_some(&whole));
@@ -49,10 +50,10 @@ impl<'a> Checker<'a> {
             Some(Arg::Plain(values)) => values[0].span,
             Some(Arg::Named(name, _)) => *name,
             // The text before the block could not be parsed.
-            None => return PlaybookProblem::Consequence.at(step.span),
+            None => return Problem::Consequence.at(step.span),
         };
         let found = format!("`{}`", self.text(span));
-        PlaybookProblem::expected("a verb such as `drain`", found).at(span)
+        Problem::expected("a verb such as `drain`", found).at(span)
     }
 
     /// Explains the first words of a step, which name no verb, and proposes what was probably meant. `spans` has the place of
@@ -71,7 +72,7 @@ impl<'a> Checker<'a> {
         // The message names the words that the similar verb would replace, or else all up to the wrong one.
         let named_words = near.map_or((good_words + 1).min(typed.len()), |near| width(typed, near));
         let span = spans[good_words.min(named_words - 1)].to(spans[named_words - 1]);
-        let unknown = |words: usize, at| PlaybookProblem::UnknownVerb(&typed[..words].join(" ")).at(at);
+        let unknown = |words: usize, at| Problem::UnknownVerb(&typed[..words].join(" ")).at(at);
 
         // The line can be a command of a program, or the consequence of another error.
         if good_words == 0
@@ -80,7 +81,7 @@ impl<'a> Checker<'a> {
             return problem.at(spans[0]);
         }
         if self.broken_names.contains(typed[0]) || (near.is_none() && self.lacks_module(frame)) {
-            return PlaybookProblem::Consequence.at(span);
+            return Problem::Consequence.at(span);
         }
 
         // The words can also be a synonym, or a verb of a shipped module.
@@ -153,7 +154,7 @@ impl<'a> Checker<'a> {
         let prefix = |verb: &str| typed[..width(typed, verb)].join(" ");
         let is_exact = |verb: &&str| begins_with(&prefix(verb), verb) && begins_with(verb, &prefix(verb));
         let verbs = || self.verbs_out_of_scope(frame.module).map(|(verb, _)| verb);
-        let exact = verbs().filter(is_exact).min_by_key(|verb| std::cmp::Reverse(verb.len()));
+        let exact = verbs().filter(is_exact).min_by_key(|verb| Reverse(verb.len()));
         exact.or_else(|| verbs().find(|verb| may_be_near && nearest(&prefix(verb), [*verb]).is_some()))
     }
 }
@@ -197,11 +198,10 @@ fn continuing<'v>(words: &[&str], verbs: &[&'v str]) -> Vec<&'v str> {
 }
 
 /// Recognizes a step that begins with the name of a program. There may be a verb for its command.
-fn command_of_program(scope: &Verbs, typed: &[&str]) -> Option<PlaybookProblem<'static>> {
+fn command_of_program(scope: &Verbs, typed: &[&str]) -> Option<Problem<'static>> {
     let problem = program(typed[0])?;
     let mut verbs = (1..typed.len()).rev().map(|end| typed[1..=end].join(" "));
-    let with_verb =
-        |verb| PlaybookProblem::foreign("kup has a verb for this command", format!("write `{verb}`"));
+    let with_verb = |verb| Problem::foreign("kup has a verb for this command", format!("write `{verb}`"));
     Some(verbs.find(|verb| scope.contains_key(verb)).map_or(problem, with_verb))
 }
 
@@ -230,7 +230,7 @@ fn foreign_statement(typed: &[&str], has_values: bool, first: Span) -> Option<Di
         ["ignore_errors", ..] => ("failed steps cannot be ignored", IGNORE_ERRORS, None),
         _ => return None,
     };
-    Some(PlaybookProblem::foreign(what, instead).at(first).replace(fix))
+    Some(Problem::foreign(what, instead).at(first).replace(fix))
 }
 
 /// Returns how many words of a step to compare with a verb. If `_` or `-` joins the words of the verb, they are one word.

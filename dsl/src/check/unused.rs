@@ -4,7 +4,7 @@ use super::Checker;
 use super::settings::file_of;
 use crate::ast::TaskBody;
 use crate::lint::deletion;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::WINDOW;
 
 impl Checker<'_> {
@@ -18,7 +18,7 @@ impl Checker<'_> {
                 && self.is_linted(file_of(param))
                 && !self.is_read_by_script(&param.name)
             {
-                self.found.push(PlaybookProblem::UnusedParam(&param.name).at(param.span));
+                self.found.push(Problem::UnusedParam(&param.name).at(param.span));
             }
         }
 
@@ -34,7 +34,7 @@ impl Checker<'_> {
             if self.used_tasks[i] {
                 used_modules[*module] = true;
             } else if *module == 0 {
-                self.found.push(PlaybookProblem::UnusedTask(&self.tasks[i].name).at(declaration.name()));
+                self.found.push(Problem::UnusedTask(&self.tasks[i].name).at(declaration.name()));
             }
         }
 
@@ -44,7 +44,7 @@ impl Checker<'_> {
             let was_needed = uses_window && self.text(span) == "std/schedule";
             if !used_modules[module] && module != 0 && !was_needed {
                 let deletion = deletion::module(&self.loaded.sources, &self.root().ast, span);
-                self.found.push(PlaybookProblem::UnusedModule(self.text(span)).at(span).delete(deletion));
+                self.found.push(Problem::UnusedModule(self.text(span)).at(span).delete(deletion));
             }
         }
     }

@@ -3,7 +3,7 @@
 
 use super::Checker;
 use super::settings::{Author, file_of};
-use crate::program::{Effect, Param, ParamRole, Program, Task, VerbKind, WINDOW, WindowPolicy};
+use crate::program::{Effect, Kind, Param, ParamRole, Program, Task, WINDOW, WindowPolicy};
 
 impl Checker<'_> {
     /// Adds them to a program that has its tasks.
@@ -30,8 +30,7 @@ impl Checker<'_> {
 
     fn add_downtime_limits(&self, program: &mut Program) {
         // These repair an outage, which a pause would prolong.
-        let repairs =
-            program.called().any(|task| matches!(task.header.kind, VerbKind::Restore | VerbKind::Release));
+        let repairs = program.called().any(|task| matches!(task.header.kind, Kind::Restore | Kind::Release));
         if repairs || !program.run_settings.is_empty() {
             return;
         }

@@ -5,7 +5,7 @@ use super::multiline_string::indented;
 use super::output::{Output, Position};
 use super::spacing::{Role, needs_space};
 use super::token_tree::{Block, Entry, Group, Line, Piece};
-use crate::lexer::{Token, TokenKind};
+use crate::lexer::{Kind, Token};
 
 /// The maximum line width. A line can be longer only if it cannot be broken.
 const WIDTH: usize = 120;
@@ -322,7 +322,7 @@ impl<'t> Layout<'t> {
         if self.before.is_some_and(|before| needs_space(before, token, role, self.depth)) {
             self.output.push(" ");
         }
-        match token.kind == TokenKind::Text && token.text.contains('\n') {
+        match token.kind == Kind::Text && token.text.contains('\n') {
             true => self.output.push(&indented(token.text, self.indent)),
             false => self.output.push(token.text),
         }
@@ -333,7 +333,7 @@ impl<'t> Layout<'t> {
 /// Returns whether the pieces start with `name=`.
 fn is_argument(pieces: &[Piece<'_>]) -> bool {
     matches!(pieces, [Piece::Token(name), Piece::Token(mark), ..]
-        if name.kind == TokenKind::Word && mark.kind == TokenKind::Mark && mark.is("=") && !mark.space)
+        if name.kind == Kind::Word && mark.kind == Kind::Mark && mark.is("=") && !mark.space)
 }
 
 /// Returns whether a group can contain line breaks. This is the case if it has several values or a comment.

@@ -9,7 +9,7 @@ mod spacing;
 mod token_tree;
 
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::lexer::{TokenKind, tokens};
+use crate::lexer::{Kind, tokens};
 use crate::parse::syntax_errors;
 use crate::source::Sources;
 use crate::vocabulary::ITEMS;
@@ -181,7 +181,7 @@ fn row<'t>(layout: &mut Layout<'t>, line: &Line<'t>) -> Option<Vec<String>> {
 
 fn word<'t>(line: &Line<'t>) -> &'t str {
     match line.pieces.first() {
-        Some(Piece::Token(token)) if token.kind == TokenKind::Word => token.text,
+        Some(Piece::Token(token)) if token.kind == Kind::Word => token.text,
         _ => "",
     }
 }
@@ -190,7 +190,7 @@ fn word<'t>(line: &Line<'t>) -> &'t str {
 fn has_body(line: &Line<'_>) -> bool {
     match line.pieces.last() {
         Some(Piece::Block(_)) => true,
-        Some(Piece::Token(token)) => token.kind == TokenKind::Text,
+        Some(Piece::Token(token)) => token.kind == Kind::Text,
         Some(Piece::Group(_) | Piece::Comment(_)) | None => false,
     }
 }

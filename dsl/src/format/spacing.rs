@@ -1,7 +1,7 @@
 //! Decides where spaces are placed between the tokens of a line. Spaces are added or removed only where this
 //! cannot change the meaning. All other spaces are kept.
 
-use crate::lexer::{Token, TokenKind};
+use crate::lexer::{Kind, Token};
 
 /// The kind of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,10 +36,7 @@ pub(super) fn needs_space(before: Token<'_>, token: Token<'_>, role: Role, depth
         (":", _) => return true,
         _ => {}
     }
-    if matches!(before.text, "," | ";" | "}")
-        || before.kind == TokenKind::Infix
-        || token.kind == TokenKind::Infix
-    {
+    if matches!(before.text, "," | ";" | "}") || before.kind == Kind::Infix || token.kind == Kind::Infix {
         return true;
     }
     // At this depth, `=` starts a default value. Inside further brackets, it names an argument:
@@ -53,7 +50,7 @@ pub(super) fn needs_space(before: Token<'_>, token: Token<'_>, role: Role, depth
         return true;
     }
     let head = token.is("(") && role == Role::Task && depth == 0;
-    let after_bracket = matches!(before.text, ")" | "]") && token.kind != TokenKind::Mark;
-    let operand = token.kind == TokenKind::Text || matches!(token.text, "(" | "[" | "{");
+    let after_bracket = matches!(before.text, ")" | "]") && token.kind != Kind::Mark;
+    let operand = token.kind == Kind::Text || matches!(token.text, "(" | "[" | "{");
     head || after_bracket || operand && OPERATORS.contains(&before.text) || token.space
 }

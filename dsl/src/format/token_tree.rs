@@ -1,7 +1,7 @@
 //! Groups tokens into lines, bracketed groups and blocks. All brackets match, because only text without
 //! syntax errors is formatted. This module knows very few keywords, so it also works for new syntax.
 
-use crate::lexer::{Token, TokenKind};
+use crate::lexer::{Kind, Token};
 use crate::vocabulary::CLAIMS;
 
 /// An entry of a file or a block.
@@ -102,7 +102,7 @@ pub(super) fn token_tree<'t>(tokens: &[Token<'t>]) -> Vec<Entry<'t>> {
 /// Returns whether a value or a type must follow a piece of a line.
 fn is_value(last: Option<&Piece<'_>>) -> bool {
     let before = ["=", ":", ",", "in", "if", "when", "and", "or", "not", "where", "gives"];
-    matches!(last, Some(Piece::Token(t)) if t.kind == TokenKind::Infix || before.iter().any(|word| t.is(word)))
+    matches!(last, Some(Piece::Token(t)) if t.kind == Kind::Infix || before.iter().any(|word| t.is(word)))
 }
 
 struct Reader<'r, 't> {
@@ -126,13 +126,13 @@ impl<'t> Reader<'_, 't> {
 
     /// Reads the comment at the end of the current line, if there is one.
     fn comment_after(&mut self) -> Option<&'t str> {
-        self.next_if(|token| token.kind == TokenKind::Comment && token.breaks == 0).map(|token| token.text)
+        self.next_if(|token| token.kind == Kind::Comment && token.breaks == 0).map(|token| token.text)
     }
 
     /// Reads lines up to a `}` or the end of the text.
     fn entries(&mut self, entries: &mut Vec<Entry<'t>>) {
         while let Some(token) = self.peek().filter(|token| !token.is("}")) {
-            if token.kind == TokenKind::Comment {
+            if token.kind == Kind::Comment {
                 self.at += 1;
                 entries.push(Entry::Comment { text: token.text, blank_above: token.breaks > 1 });
             } else {
@@ -150,11 +150,11 @@ impl<'t> Reader<'_, 't> {
             flush: first.flush,
         };
         while let Some(token) = self.peek().filter(|token| !token.is("}")) {
-            if token.kind == TokenKind::Comment {
-                let end = self.tokens[self.at..].iter().position(|t| t.kind != TokenKind::Comment);
+            if token.kind == Kind::Comment {
+                let end = self.tokens[self.at..].iter().position(|t| t.kind != Kind::Comment);
                 let next = end.map(|n| self.at + n);
                 if next.is_some_and(|next| self.continues(next, &line.pieces)) {
-                    while let Some(comment) = self.next_if(|t| t.kind == TokenKind::Comment) {
+                    while let Some(comment) = self.next_if(|t| t.kind == Kind::Comment) {
                         line.pieces.push(Piece::Comment(comment));
                     }
                     continue;
@@ -174,7 +174,7 @@ impl<'t> Reader<'_, 't> {
                 && mark.is("=")
             {
                 // This `=` assigns a result and does not name an argument.
-                mark.kind = TokenKind::Infix;
+                mark.kind = Kind::Infix;
             }
             line.pieces.push(piece);
         }
@@ -185,7 +185,7 @@ impl<'t> Reader<'_, 't> {
     fn continues(&self, next: usize, pieces: &[Piece<'t>]) -> bool {
         let token = self.tokens[next];
         let argument =
-            token.kind == TokenKind::Word && self.tokens.get(next + 1).is_some_and(|t| t.is("=") && !t.space);
+            token.kind == Kind::Word && self.tokens.get(next + 1).is_some_and(|t| t.is("=") && !t.space);
         match pieces.iter().rev().find(|p| !p.is_comment()) {
             Some(Piece::Token(last)) => last.is(",") || argument,
             Some(Piece::Block(_)) => token.is("else"),
@@ -207,10 +207,10 @@ impl<'t> Reader<'_, 't> {
 
     /// Returns whether the opening brace before a position starts a record: a field or a closing brace follows.
     fn begins_record(&self, at: usize) -> bool {
-        let mut next = self.tokens[at..].iter().filter(|t| t.kind != TokenKind::Comment);
+        let mut next = self.tokens[at..].iter().filter(|t| t.kind != Kind::Comment);
         match (next.next(), next.next()) {
             (Some(close), _) if close.is("}") => true,
-            (Some(name), Some(mark)) => name.kind == TokenKind::Word && mark.is(":"),
+            (Some(name), Some(mark)) => name.kind == Kind::Word && mark.is(":"),
             _ => false,
         }
     }
@@ -242,7 +242,7 @@ impl<'t> Reader<'_, 't> {
                     let end = group.pieces.iter().rposition(|p| !p.is_comment());
                     group.pieces.insert(end.map_or(0, |i| i + 1), Piece::Token(token));
                 }
-                _ if token.kind == TokenKind::Comment => {
+                _ if token.kind == Kind::Comment => {
                     self.at += 1;
                     group.commented = true;
                     group.pieces.push(Piece::Comment(token));

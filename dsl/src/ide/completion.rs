@@ -3,6 +3,7 @@
 
 use super::completion_context::{BlockKind, Context, POLICY, Purpose, context};
 use super::{Analysis, FILE};
+use crate::aliases;
 use crate::check::Meaning;
 use crate::program::{Effect, Func, Param, Set, Task, TaskBody};
 use crate::span::Span;
@@ -187,7 +188,7 @@ impl Analysis {
             .model
             .shipped_verbs
             .iter()
-            .filter(|(name, _)| name.starts_with(begin) && crate::aliases::current(name) == name)
+            .filter(|(name, _)| name.starts_with(begin) && aliases::current(name) == name)
         {
             list.add(name, CompletionKind::Verb, module, "");
         }

@@ -1,7 +1,8 @@
 //! Determines what can be typed at a position of an unfinished text. It uses the tokens of the current item
 //! before this position.
 
-use crate::lexer::{Token, TokenKind, tokens};
+use crate::lexer::{Kind, Token, tokens};
+use crate::parse;
 use crate::value::Type;
 use crate::vocabulary::{CLAIMS, CLAUSES, LAWS, options_of};
 
@@ -94,25 +95,25 @@ pub(super) fn context(text: &str, byte: usize) -> (Context<'_>, usize) {
     let mut start = byte;
     if let Some(last) = all.last().copied().filter(|last| !text[last.end()..byte].contains('\n')) {
         match last.kind {
-            TokenKind::Comment => return (Context::Nothing, byte),
+            Kind::Comment => return (Context::Nothing, byte),
             // `${` starts an expression. Everything else in a string is text.
-            TokenKind::OpenText => {
+            Kind::OpenText => {
                 let Some(at) = last.text.rfind("${").filter(|at| !last.text[*at..].contains('}')) else {
                     return (Context::Nothing, byte);
                 };
                 let mut inner = tokens(text, last.start + at + 2..byte);
-                let typed = inner.pop_if(|t| t.kind == TokenKind::Word && t.end() == byte);
+                let typed = inner.pop_if(|t| t.kind == Kind::Word && t.end() == byte);
                 return (expression(&inner, Purpose::Any), typed.map_or(byte, |t| t.start));
             }
-            TokenKind::Word | TokenKind::Quantity if last.end() == byte => {
+            Kind::Word | Kind::Quantity if last.end() == byte => {
                 start = last.start;
                 all.pop();
             }
-            TokenKind::Word | TokenKind::Quantity | TokenKind::Text | TokenKind::Infix | TokenKind::Mark => {}
+            Kind::Word | Kind::Quantity | Kind::Text | Kind::Infix | Kind::Mark => {}
         }
     }
     let is_new_line = all.last().is_some_and(|last| text[last.end()..start].contains('\n'));
-    all.retain(|t| t.kind != TokenKind::Comment);
+    all.retain(|t| t.kind != Kind::Comment);
     let context = context_after(text, begin, &all, start, is_new_line);
     // A path can contain characters that are separate tokens.
     if context == Context::Module {
@@ -126,7 +127,7 @@ pub(super) fn context(text: &str, byte: usize) -> (Context<'_>, usize) {
 pub(super) fn item_start(text: &str, byte: usize) -> usize {
     let mut end = text[..byte].rfind('\n').map_or(0, |at| at + 1);
     loop {
-        if crate::parse::starts_item(&text[end..]) || crate::parse::starts_outer_item(&text[end..]) {
+        if parse::starts_item(&text[end..]) || parse::starts_outer_item(&text[end..]) {
             return end;
         }
         match text[..end].strip_suffix('\n') {
@@ -152,7 +153,7 @@ fn context_after<'t>(
     let mut records: Vec<usize> = Vec::new();
     for (i, token) in all.iter().enumerate() {
         // A line that starts with `name=` continues the statement.
-        let is_argument = token.kind == TokenKind::Word && all.get(i + 1).is_some_and(|next| next.is("="));
+        let is_argument = token.kind == Kind::Word && all.get(i + 1).is_some_and(|next| next.is("="));
         if token.breaks > 0 && brackets == 0 && !is_argument {
             from = i;
         }
@@ -369,7 +370,7 @@ fn each<'t>(line: &[Token<'t>], words: &[&'t str]) -> Context<'t> {
 fn step<'t>(line: &[Token<'t>]) -> Context<'t> {
     let words = words(line);
     let last = words[words.len() - 1];
-    let plain = line.iter().take_while(|t| t.kind == TokenKind::Word).count();
+    let plain = line.iter().take_while(|t| t.kind == Kind::Word).count();
     // The name of the first argument is not part of the verb.
     let first = words.iter().position(|w| *w == "=");
     let verb = first.map_or(plain, |equals| plain.min(equals.saturating_sub(1)));

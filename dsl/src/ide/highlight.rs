@@ -3,7 +3,7 @@
 
 use super::{Analysis, FILE};
 use crate::check::Meaning;
-use crate::lexer::{TokenKind, is_version, tokens};
+use crate::lexer::{Kind, is_version, tokens};
 use crate::vocabulary::KEYWORDS;
 
 /// A part of the text with its class.
@@ -89,7 +89,7 @@ impl Analysis {
                 if start < at {
                     continue;
                 }
-                if matches!(token.kind, TokenKind::Text | TokenKind::OpenText) && at < start {
+                if matches!(token.kind, Kind::Text | Kind::OpenText) && at < start {
                     paint(at, start, TokenClass::String, false);
                 }
                 let is_declaration = self.declaration(reference.meaning) == Some(reference.span);
@@ -98,12 +98,12 @@ impl Analysis {
                 done = end;
             }
             let class = match token.kind {
-                TokenKind::Text | TokenKind::OpenText => TokenClass::String,
-                TokenKind::Comment => TokenClass::Comment,
-                TokenKind::Quantity => TokenClass::Number,
-                TokenKind::Word if is_version(token.text) => TokenClass::Number,
-                TokenKind::Word if KEYWORDS.doc(token.text).is_some() => TokenClass::Keyword,
-                TokenKind::Word | TokenKind::Infix | TokenKind::Mark => continue,
+                Kind::Text | Kind::OpenText => TokenClass::String,
+                Kind::Comment => TokenClass::Comment,
+                Kind::Quantity => TokenClass::Number,
+                Kind::Word if is_version(token.text) => TokenClass::Number,
+                Kind::Word if KEYWORDS.doc(token.text).is_some() => TokenClass::Keyword,
+                Kind::Word | Kind::Infix | Kind::Mark => continue,
             };
             if at < token.end() {
                 paint(at, token.end(), class, false);

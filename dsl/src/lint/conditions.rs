@@ -2,15 +2,15 @@
 
 use std::collections::HashSet;
 
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::{Expr, ExprKind, Func, Op, Stmt};
 use crate::value::Value;
 
 use super::visit::stmts;
-use super::{LintWarnings, Subject};
+use super::{Lints, Subject};
 
 /// K1006: a constant condition, which is always true or always false.
-pub(super) fn constant_condition(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn constant_condition(subject: &Subject<'_>, found: &mut Lints) {
     stmts(subject, &mut |stmt, _| {
         let cond = match stmt {
             Stmt::If(choice) | Stmt::When(choice) => &choice.cond,
@@ -21,11 +21,11 @@ pub(super) fn constant_condition(subject: &Subject<'_>, found: &mut LintWarnings
             Stmt::Step(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => return,
         };
         if !depends(cond) {
-            found.push(PlaybookProblem::ConstantCondition.at(cond.span));
+            found.push(Problem::ConstantCondition.at(cond.span));
         }
         cond.any(&mut |part| {
             if let Some(text) = impossible_runtime(part) {
-                found.push(PlaybookProblem::ImpossibleRuntime(text).at(part.span));
+                found.push(Problem::ImpossibleRuntime(text).at(part.span));
             }
             false
         });
@@ -75,7 +75,7 @@ fn depends(expr: &Expr) -> bool {
 
 /// K1020: a `when` that does not depend on any result. Its value is known before the run, so it should be an
 /// `if`.
-pub(super) fn when_without_result(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn when_without_result(subject: &Subject<'_>, found: &mut Lints) {
     // In a task, a parameter can hold a result, so only stages are checked.
     for stage in &subject.program.stages {
         let mut results = HashSet::new();
@@ -87,7 +87,7 @@ pub(super) fn when_without_result(subject: &Subject<'_>, found: &mut LintWarning
                     if depends(&choice.cond)
                         && !choice.cond.slots().iter().any(|(slot, _)| results.contains(slot)) =>
                 {
-                    found.push(PlaybookProblem::WhenWithoutResult.at(choice.cond.span));
+                    found.push(Problem::WhenWithoutResult.at(choice.cond.span));
                 }
                 Stmt::Each(_) | Stmt::If(_) | Stmt::When(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => {}
             }

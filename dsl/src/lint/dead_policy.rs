@@ -3,19 +3,19 @@
 use std::collections::HashMap;
 
 use crate::ast::{self, Item, PolicyKind};
-use crate::messages::PlaybookProblem;
-use crate::program::{Block, Stmt, TaskBody, VerbKind, WindowPolicy};
+use crate::messages::Problem;
+use crate::program::{Block, Kind, Stmt, TaskBody, WindowPolicy};
 use crate::value::LOCAL;
 
 use super::visit::{Owner, blocks, stmts};
-use super::{LintWarnings, Subject};
+use super::{Lints, Subject};
 
 const HANDLER: &str = "in `on failure`";
 const HOOK: &str = "in a hook";
 const UNDO: &str = "in an `undo` block";
 
 /// Reports the policy lines that the block around them ignores.
-pub(super) fn in_block(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn in_block(subject: &Subject<'_>, found: &mut Lints) {
     let mut places = HashMap::new();
     for item in &subject.tree.items {
         let Item::On { event, block } = item else { continue };
@@ -40,13 +40,13 @@ pub(super) fn in_block(subject: &Subject<'_>, found: &mut LintWarnings) {
                 _ => continue,
             };
             let word = subject.text(line.span).split([' ', '{', '"']).next().unwrap_or_default();
-            found.push(PlaybookProblem::DeadPolicy(word, place).at(line.span));
+            found.push(Problem::DeadPolicy(word, place).at(line.span));
         }
     });
 }
 
 /// Reports the policies that do not apply to the verb of their step.
-pub(super) fn on_step(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn on_step(subject: &Subject<'_>, found: &mut Lints) {
     subject.program.hooks.iter().for_each(|hook| skipped_gates(subject, &hook.body, HOOK, found));
     stmts(subject, &mut |stmt, around| {
         let Stmt::Step(step) = stmt else { return };
@@ -54,25 +54,23 @@ pub(super) fn on_step(subject: &Subject<'_>, found: &mut LintWarnings) {
         step.policy.undo.iter().for_each(|undo| skipped_gates(subject, undo, UNDO, found));
 
         let is_remote = || step.args.iter().all(|arg| subject.text(arg.span) != LOCAL);
-        if step.policy.long && !(task.header.long || task.header.kind == VerbKind::Command && is_remote()) {
-            found.push(
-                PlaybookProblem::DeadPolicy("long", "except on a command that changes a node").at(step.span),
-            );
+        if step.policy.long && !(task.header.long || task.header.kind == Kind::Command && is_remote()) {
+            found.push(Problem::DeadPolicy("long", "except on a command that changes a node").at(step.span));
         }
         if matches!(step.policy.window, Some(WindowPolicy::Text(_))) && !subject.program.can_change(stmt) {
-            found.push(PlaybookProblem::DeadPolicy("window", "on a step that changes nothing").at(step.span));
+            found.push(Problem::DeadPolicy("window", "on a step that changes nothing").at(step.span));
         }
         let inherited =
             around.policies.iter().rev().find_map(|policy| policy.retry).filter(|retry| retry.times > 0);
         let posts = matches!(&task.body, TaskBody::Script(text) if text.contains("http_post("));
         if posts && inherited.is_some() && step.policy.retry.is_none() && !around.in_task {
-            found.push(PlaybookProblem::InheritedRetry(&task.name).at(step.span));
+            found.push(Problem::InheritedRetry(&task.name).at(step.span));
         }
     });
 }
 
 /// Reports the calls of tasks with an approval or a window in a block that waits for neither.
-fn skipped_gates(subject: &Subject<'_>, block: &Block, place: &str, found: &mut LintWarnings) {
+fn skipped_gates(subject: &Subject<'_>, block: &Block, place: &str, found: &mut Lints) {
     for call in block.steps() {
         let TaskBody::Steps { policy, body, .. } = &subject.program.tasks[call.task.0 as usize].body else {
             continue;
@@ -81,7 +79,7 @@ fn skipped_gates(subject: &Subject<'_>, block: &Block, place: &str, found: &mut 
         if policies()
             .any(|policy| policy.approve.is_some() || matches!(policy.window, Some(WindowPolicy::Text(_))))
         {
-            found.push(PlaybookProblem::SkippedGate(place).at(call.span));
+            found.push(Problem::SkippedGate(place).at(call.span));
         }
     }
 }

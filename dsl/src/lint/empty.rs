@@ -1,15 +1,15 @@
 //! Lints about blocks and texts that contain too little.
 
 use crate::ast::{Expr, Item, PolicyKind, Stmt};
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::ExprKind;
 use crate::value::Value;
 
 use super::visit::{Owner, blocks, policy_lines, steps};
-use super::{LintWarnings, Subject};
+use super::{Lints, Subject};
 
 /// K1005: a block without steps.
-pub(super) fn empty_block(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Lints) {
     blocks(subject.tree, &mut |owner, block| {
         let has_step = block.stmts.iter().any(|stmt| !matches!(stmt, Stmt::Policy(_)));
         let (span, what) = match owner {
@@ -17,7 +17,7 @@ pub(super) fn empty_block(subject: &Subject<'_>, found: &mut LintWarnings) {
             // A policy can be a comment, until the user needs it.
             Owner::Playbook if subject.text(block.span).contains('#') => return,
             Owner::Playbook | Owner::Step if block.stmts.is_empty() => {
-                found.push(PlaybookProblem::EmptyBlock.at(block.span));
+                found.push(Problem::EmptyBlock.at(block.span));
                 return;
             }
             Owner::Playbook | Owner::Step | Owner::Undo | Owner::Handler => return,
@@ -30,50 +30,50 @@ pub(super) fn empty_block(subject: &Subject<'_>, found: &mut LintWarnings) {
             Owner::Else => (block.span, "this `else`".to_string()),
             Owner::Parallel => (block.span, "this `parallel`".to_string()),
         };
-        found.push(PlaybookProblem::BlockWithoutStep(&what).at(span));
+        found.push(Problem::BlockWithoutStep(&what).at(span));
     });
     empty_command_line(subject, found);
 }
 
 /// Reports the steps whose command line is blank.
-fn empty_command_line(subject: &Subject<'_>, found: &mut LintWarnings) {
+fn empty_command_line(subject: &Subject<'_>, found: &mut Lints) {
     steps(subject, &mut |step, task, _| {
         if task.has_command_line()
             && let ExprKind::Literal(Value::Text(text)) = &step.args[0].kind
             && text.trim().is_empty()
         {
-            found.push(PlaybookProblem::EmptyCommandLine.at(step.args[0].span));
+            found.push(Problem::EmptyCommandLine.at(step.args[0].span));
         }
     });
 }
 
 /// K1013: a `parallel` block with only one statement.
-pub(super) fn single_parallel(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn single_parallel(subject: &Subject<'_>, found: &mut Lints) {
     blocks(subject.tree, &mut |owner, block| {
         if matches!(owner, Owner::Parallel)
             && let [Stmt::Step(_) | Stmt::Let(..) | Stmt::Each(_)] = block.stmts.as_slice()
         {
-            found.push(PlaybookProblem::SingleParallel.at(block.span));
+            found.push(Problem::SingleParallel.at(block.span));
         }
     });
 }
 
 /// K1015: an empty title, reason or approval question.
-pub(super) fn empty_message(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn empty_message(subject: &Subject<'_>, found: &mut Lints) {
     let is_empty = |text: &Expr| text.literal_text().is_some_and(|text| text.trim().is_empty());
     for item in &subject.tree.items {
         if let Item::Playbook { title, .. } = item
             && is_empty(title)
         {
-            found.push(PlaybookProblem::EmptyTitle.at(title.span));
+            found.push(Problem::EmptyTitle.at(title.span));
         }
     }
     policy_lines(subject.tree, &mut |policy| match &policy.kind {
         PolicyKind::Allow(law, reason) if is_empty(reason) => {
-            found.push(PlaybookProblem::EmptyReason(subject.text(*law)).at(reason.span));
+            found.push(Problem::EmptyReason(subject.text(*law)).at(reason.span));
         }
         PolicyKind::Approve(question) if is_empty(question) => {
-            found.push(PlaybookProblem::EmptyQuestion.at(question.span));
+            found.push(Problem::EmptyQuestion.at(question.span));
         }
         _ => {}
     });

@@ -2,28 +2,26 @@
 
 use crate::ast::Item;
 use crate::law::Law;
-use crate::messages::PlaybookProblem;
-use crate::program::{
-    ArgumentRole, Block, HookEvent, HookSubject, OnFailure, Step, Stmt, Task, TaskBody, UndoClass,
-};
+use crate::messages::Problem;
+use crate::program::{Block, HookEvent, HookSubject, OnFailure, Role, Step, Stmt, Task, TaskBody, UndoClass};
 
 use super::visit::reached;
-use super::{LintWarnings, Subject};
+use super::{Lints, Subject};
 
 /// K1011: a handler above a stage, where it looks like a part of the sequence.
-pub(super) fn handler_before_stage(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn handler_before_stage(subject: &Subject<'_>, found: &mut Lints) {
     let items = &subject.tree.items;
     let last = items.iter().rposition(|item| matches!(item, Item::Stage { .. }));
     for item in &items[..last.unwrap_or(0)] {
         if let Item::On { event, .. } = item {
-            found.push(PlaybookProblem::HandlerBeforeStage(subject.text(*event)).at(*event));
+            found.push(Problem::HandlerBeforeStage(subject.text(*event)).at(*event));
         }
     }
 }
 
 /// K1018: a hook that never does anything, because its event never occurs or because it has no steps. Also a hook for
 /// the end of a run that misses a failure, because `on failure` ends the run in the other way.
-pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut Lints) {
     let pauses = matches!(subject.program.on_failure, OnFailure::Pause(_) | OnFailure::Continue(_));
     for item in &subject.tree.items {
         let Item::On { event, block } = item else { continue };
@@ -31,17 +29,17 @@ pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut LintWarnings) {
         let text = words.join(" ");
         let problem = match words.as_slice() {
             ["failure"] => continue,
-            _ if block.stmts.is_empty() => PlaybookProblem::EmptyHook(&text),
-            ["node", ..] if !has_loop(subject) => PlaybookProblem::NodeHookWithoutLoop(&text),
+            _ if block.stmts.is_empty() => Problem::EmptyHook(&text),
+            ["node", ..] if !has_loop(subject) => Problem::NodeHookWithoutLoop(&text),
             // An author who reacts to the other failures in another hook may want this one only for its own event.
             ["run", "failed"] if has_hook_for_failures(subject, "waiting") => continue,
-            ["run", "failed"] if pauses => PlaybookProblem::FailedHookOfPausedRun,
+            ["run", "failed"] if pauses => Problem::FailedHookOfPausedRun,
             ["run", "failed"] if subject.program.on_failure == OnFailure::Rollback => {
                 let Some(verb) = point_of_no_return(subject) else { continue };
-                PlaybookProblem::FailedHookPastNoReturn(verb)
+                Problem::FailedHookPastNoReturn(verb)
             }
             ["run", "waiting"] if !pauses && !has_hook_for_failures(subject, "failed") => {
-                PlaybookProblem::WaitingHookOfFailedRun
+                Problem::WaitingHookOfFailedRun
             }
             _ => continue,
         };
@@ -50,7 +48,7 @@ pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut LintWarnings) {
 }
 
 /// K1018: a hook for a failure or a pause that can fail before it has sent its first message.
-pub(super) fn lost_alert(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn lost_alert(subject: &Subject<'_>, found: &mut Lints) {
     for hook in &subject.program.hooks {
         if !matches!(hook.when, HookEvent::Failed | HookEvent::Waiting) {
             continue;
@@ -60,12 +58,12 @@ pub(super) fn lost_alert(subject: &Subject<'_>, found: &mut LintWarnings) {
         for (step, task) in reached(subject, vec![&hook.body]) {
             let name = task.shown(&task.name);
             let TaskBody::Script(script) = &task.body else {
-                fragile = fragile
-                    .or(is_in(&hook.body, step).then(|| PlaybookProblem::AlertAfterStep(name).at(step.span)));
+                fragile =
+                    fragile.or(is_in(&hook.body, step).then(|| Problem::AlertAfterStep(name).at(step.span)));
                 continue;
             };
             if hook.on != HookSubject::Node && task.slot_of("node").is_none() && needs_node(script) {
-                found.push(PlaybookProblem::AlertNeedsNode { event: &hook.text, task: name }.at(hook.span));
+                found.push(Problem::AlertNeedsNode { event: &hook.text, task: name }.at(hook.span));
             }
             if script.contains("http_post") {
                 found.extend(fragile.filter(|_| is_in(&hook.body, step)));
@@ -101,7 +99,7 @@ fn has_loop(subject: &Subject<'_>) -> bool {
 /// Returns a verb whose change has no undo, after which a failure pauses the run instead of rolling it back.
 fn point_of_no_return<'p>(subject: &Subject<'p>) -> Option<&'p str> {
     let is_one_way = |(step, task): &(&Step, &Task)| {
-        let kept = task.header.traits.param(ArgumentRole::KeptFiles).and_then(|name| task.slot_of(name));
+        let kept = task.header.traits.param(Role::KeptFiles).and_then(|name| task.slot_of(name));
         let keeps_files = kept.is_some_and(|slot| subject.text(step.args[slot].span) != "[]");
         let has_undo = step.policy.undo.is_some() || keeps_files || step.policy.allows(Law::UndoOrSaySo);
         !has_undo && matches!(task.header.undo.last(), Some((UndoClass::OneWay(_), _)))

@@ -1,13 +1,13 @@
 //! K1023: the result of a command that `unless=` can skip. A step that uses a missing result fails.
 
-use crate::messages::PlaybookProblem;
-use crate::program::{Block, Expr, ExprKind, Read, Step, Task, VerbKind};
+use crate::messages::Problem;
+use crate::program::{Block, Expr, ExprKind, Kind, Read, Step, Task};
 use crate::value::Value;
 
 use super::visit::bodies;
-use super::{LintWarnings, Subject};
+use super::{Lints, Subject};
 
-pub(super) fn check(subject: &Subject<'_>, found: &mut LintWarnings) {
+pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
     let program = subject.program;
     for (body, gives) in bodies(subject) {
         for step in body.steps() {
@@ -15,7 +15,7 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut LintWarnings) {
                 && has_unless(step, &program.tasks[step.task.0 as usize])
                 && reads_value(body, gives, result.slot)
             {
-                found.push(PlaybookProblem::MissingResult(&result.name).at(result.span));
+                found.push(Problem::MissingResult(&result.name).at(result.span));
             }
         }
     }
@@ -31,5 +31,5 @@ fn reads_value(body: &Block, gives: Option<&Expr>, slot: u32) -> bool {
 fn has_unless(step: &Step, verb: &Task) -> bool {
     let mut given =
         verb.params.iter().zip(&step.args).filter(|(_, arg)| arg.kind != ExprKind::Literal(Value::None));
-    verb.header.kind == VerbKind::Command && given.any(|(param, _)| param.name == "unless")
+    verb.header.kind == Kind::Command && given.any(|(param, _)| param.name == "unless")
 }

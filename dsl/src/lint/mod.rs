@@ -29,7 +29,7 @@ use crate::source::Sources;
 use crate::span::{FileId, Span};
 
 /// A function that finds one kind of mistake.
-type Lint = fn(&Subject<'_>, &mut LintWarnings);
+type Lint = fn(&Subject<'_>, &mut Lints);
 
 /// All lints, in the order of their codes. Add new lints here.
 const LINTS: &[Lint] = &[
@@ -78,11 +78,11 @@ pub(crate) struct Subject<'a> {
 }
 
 /// The warnings that the lints have found so far.
-type LintWarnings = Vec<Diagnostic>;
+type Lints = Vec<Diagnostic>;
 
 /// Runs all lints.
 pub(crate) fn lint(subject: &Subject<'_>) -> Vec<Diagnostic> {
-    let mut found = LintWarnings::new();
+    let mut found = Lints::new();
     for lint in LINTS {
         lint(subject, &mut found);
     }

@@ -1,15 +1,15 @@
 //! K1001: a loop variable or a result that hides another name, or a task parameter that hides a set.
 
 use crate::ast::{self, Item};
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::Set;
-use crate::scope::NameScope;
+use crate::scope::Names;
 use crate::span::Span;
 
-use super::{LintWarnings, Subject};
+use super::{Lints, Subject};
 
-pub(super) fn check(subject: &Subject<'_>, found: &mut LintWarnings) {
-    let mut scope = NameScope::default();
+pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
+    let mut scope = Names::default();
     for set in Set::ALL {
         scope.push(set.name(), "the set");
     }
@@ -40,12 +40,7 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut LintWarnings) {
     }
 }
 
-fn within<'s>(
-    subject: &'s Subject<'_>,
-    block: &ast::Block,
-    scope: &mut NameScope<'s, &str>,
-    found: &mut LintWarnings,
-) {
+fn within<'s>(subject: &'s Subject<'_>, block: &ast::Block, scope: &mut Names<'s, &str>, found: &mut Lints) {
     let outside = scope.len();
     for stmt in &block.stmts {
         let known = scope.len();
@@ -69,10 +64,10 @@ fn within<'s>(
     scope.truncate(outside);
 }
 
-fn report(subject: &Subject<'_>, span: Span, scope: &NameScope<'_, &str>, found: &mut LintWarnings) {
+fn report(subject: &Subject<'_>, span: Span, scope: &Names<'_, &str>, found: &mut Lints) {
     let name = subject.text(span);
     if let Some(what) = scope.get(name) {
-        found.push(PlaybookProblem::HiddenName { name, what }.at(span));
+        found.push(Problem::HiddenName { name, what }.at(span));
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use crate::diagnostic::Diagnostic;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::program::{Block, Expr, Policy, Program, Stmt, TaskBody, TaskId};
 
 /// Returns a warning at the first approval of a playbook that is run with `--yes`. `asks` is the part of the
@@ -15,7 +15,7 @@ pub fn unattended(program: &Program, asks: &str) -> Option<Diagnostic> {
     let asked = || stages.find_map(|stage| search.scope(&stage.policy, &stage.body));
     let attached = program.attachments.iter().find_map(|attachment| attachment.policy.approve.as_deref());
     let question = program.policy.approve.as_deref().or(attached).or_else(asked)?;
-    Some(PlaybookProblem::UnattendedApproval(asks).at(question.span))
+    Some(Problem::UnattendedApproval(asks).at(question.span))
 }
 
 /// Searches the stages, and the tasks that they call, for the first approval in the order of the steps.

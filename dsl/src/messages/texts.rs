@@ -1,20 +1,20 @@
-//! The code, the message, the label and the hint of each [`PlaybookProblem`]. A message is a lowercase fragment without
+//! The code, the message, the label and the hint of each [`Problem`]. A message is a lowercase fragment without
 //! a final period. The label is printed next to the underlined text.
 
-use super::{END_OF_LINE, PlaybookProblem, error, warning};
+use super::{END_OF_LINE, Problem, error, warning};
 use crate::code;
 use crate::diagnostic::Diagnostic;
 use crate::value::joined;
 use crate::vocabulary::{LAWS, fact, fact_names, function_names, type_names};
 
-impl PlaybookProblem<'_> {
+impl Problem<'_> {
     /// Creates a diagnostic about the whole file.
     #[expect(clippy::too_many_lines, reason = "one arm for each problem")]
     pub(crate) fn of_file(self) -> Diagnostic {
         match self {
-            PlaybookProblem::Consequence => error("", "this is a consequence of another error"),
+            Problem::Consequence => error("", "this is a consequence of another error"),
             // K01: syntax
-            PlaybookProblem::Expected { expected, found } => {
+            Problem::Expected { expected, found } => {
                 let problem = error(code::K0101, format!("expected {expected}, found {found}"))
                     .label(format!("expected {expected}"));
                 if expected == "`{`" && found == END_OF_LINE {
@@ -23,111 +23,111 @@ impl PlaybookProblem<'_> {
                     problem
                 }
             }
-            PlaybookProblem::MissingClose => error(code::K0102, "unclosed `{`")
+            Problem::MissingClose => error(code::K0102, "unclosed `{`")
                 .label("this block is never closed")
                 .hint("add a `}` where the block ends"),
-            PlaybookProblem::StrayClose => error(code::K0103, "unmatched `}`")
+            Problem::StrayClose => error(code::K0103, "unmatched `}`")
                 .label("no block is open here")
                 .hint("remove it, or add the `{` that is missing above"),
-            PlaybookProblem::UnclosedString => error(code::K0104, "unterminated string")
+            Problem::UnclosedString => error(code::K0104, "unterminated string")
                 .label("this string is never closed")
                 .hint("add a closing `\"` on this line, or use `\"\"\"` for a multi-line string"),
-            PlaybookProblem::StepAtTopLevel(word) => {
+            Problem::StepAtTopLevel(word) => {
                 error(code::K0105, format!("step `{word}` is not allowed at the top level of a file"))
                     .label("not inside a stage")
                     .hint("move it into a stage: `stage NAME { ... }`")
             }
-            PlaybookProblem::UnknownItem(word) => {
+            Problem::UnknownItem(word) => {
                 error(code::K0105, format!("unknown item `{word}`")).label("not a top-level keyword").hint(
                     "a file can contain `use`, `playbook`, `param`, `stage`, `task`, `on`, `at`, `set`, \
                      `hosts` and `test`",
                 )
             }
-            PlaybookProblem::UnknownClause(word) => error(code::K0106, format!("unknown clause `{word}`"))
+            Problem::UnknownClause(word) => error(code::K0106, format!("unknown clause `{word}`"))
                 .label("not a clause of a native task")
                 .hint(
                     "the clauses are reads, changes, disrupts, decides, needs, ensures, follows, \
                      ends, gives, prepares, preflight, undo, long, timeout, retry, kind, argument, \
                      property, takes, rights, root, note and source",
                 ),
-            PlaybookProblem::InvalidClause { word, doc } => error(code::K0106, format!("invalid value for `{word}`"))
+            Problem::InvalidClause { word, doc } => error(code::K0106, format!("invalid value for `{word}`"))
                 .label("invalid value")
                 .hint(format!("`{word}`: {doc}")),
-            PlaybookProblem::NotAClaim(word) => {
+            Problem::NotAClaim(word) => {
                 error(code::K0106, format!("the `{word}` clause is not allowed on a task with steps"))
                     .label("not allowed here")
                     .hint("only needs, ensures and ends are allowed; kup infers the rest from the steps")
             }
-            PlaybookProblem::InvalidQuantity { text, why } => {
+            Problem::InvalidQuantity { text, why } => {
                 error(code::K0107, format!("`{text}` {why}")).label("invalid value")
             }
-            PlaybookProblem::TooDeep => error(code::K0108, "brackets are nested too deeply")
+            Problem::TooDeep => error(code::K0108, "brackets are nested too deeply")
                 .label("nesting limit exceeded")
                 .hint("move the inner part into a task"),
-            PlaybookProblem::TooLong => error(code::K0109, "this expression is too long")
+            Problem::TooLong => error(code::K0109, "this expression is too long")
                 .label("too many parts")
                 .hint("split it into smaller parts"),
-            PlaybookProblem::UnknownEscape(text) => error(code::K0110, format!("unknown escape `\\{text}`"))
+            Problem::UnknownEscape(text) => error(code::K0110, format!("unknown escape `\\{text}`"))
                 .label("a backslash starts an escape")
                 .hint("valid escapes are `\\n`, `\\t`, `\\\"`, `\\\\` and `\\$`"),
-            PlaybookProblem::InvalidInterpolation(text) => {
+            Problem::InvalidInterpolation(text) => {
                 error(code::K0111, format!("invalid interpolation `{text}`"))
                     .label("`${` starts an expression")
                     .hint("write `${name}`, or `\\$` for a dollar sign")
             }
-            PlaybookProblem::ForeignSyntax { what, instead } => {
+            Problem::ForeignSyntax { what, instead } => {
                 error(code::K0112, what).label("not kup syntax").hint(instead)
             }
-            PlaybookProblem::OddSpace => warning(code::K0112, "this character is not an ASCII space")
+            Problem::OddSpace => warning(code::K0112, "this character is not an ASCII space")
                 .label("the shell treats this as an ordinary character")
                 .hint("replace it with an ASCII space, or remove it"),
-            PlaybookProblem::OddQuotes => warning(code::K0112, "these are typographic quotes")
+            Problem::OddQuotes => warning(code::K0112, "these are typographic quotes")
                 .label("the shell treats this as an ordinary character")
                 .hint("use straight quotes: `'`"),
-            PlaybookProblem::OddDash => warning(code::K0112, "this dash is not an ASCII hyphen")
+            Problem::OddDash => warning(code::K0112, "this dash is not an ASCII hyphen")
                 .label("the shell treats this as an ordinary character")
                 .hint("write `-` or `--`"),
-            PlaybookProblem::TemplateInString(name) => warning(code::K0112, "`{{ }}` is not interpolated in strings")
+            Problem::TemplateInString(name) => warning(code::K0112, "`{{ }}` is not interpolated in strings")
                 .label("not kup syntax")
                 .hint(format!("write `${{{name}}}`")),
-            PlaybookProblem::NotReplaced { written, name, is_raw } => {
+            Problem::NotReplaced { written, name, is_raw } => {
                 let place = if is_raw { " in a `\"` string; `\"\"\"` strings are raw" } else { "" };
                 warning(code::K0112, format!("`{written}` is not interpolated in this command"))
                     .label("passed to the shell unchanged")
                     .hint(format!("write `${{{name}}}`{place}"))
             }
-            PlaybookProblem::Binary => {
+            Problem::Binary => {
                 error(code::K0113, "this is not a text file").hint("pass the path to a `.kup` file")
             }
-            PlaybookProblem::TooLarge { bytes, limit } => {
+            Problem::TooLarge { bytes, limit } => {
                 error(code::K0114, format!("the file is too large ({bytes} bytes; the limit is {limit})"))
             }
-            PlaybookProblem::Empty => error(code::K0115, "the file is empty")
+            Problem::Empty => error(code::K0115, "the file is empty")
                 .hint("start with `playbook \"what it does\"` and a `stage`"),
-            PlaybookProblem::Unreadable { path, why } => error(code::K0116, format!("cannot read `{path}`: {why}"))
+            Problem::Unreadable { path, why } => error(code::K0116, format!("cannot read `{path}`: {why}"))
                 .hint("check the path and the file's permissions"),
             // K02: names
-            PlaybookProblem::UnknownVerb(verb) => error(code::K0201, format!("unknown verb `{verb}`"))
+            Problem::UnknownVerb(verb) => error(code::K0201, format!("unknown verb `{verb}`"))
                 .label("no such verb")
                 .hint("`kup doc verbs` lists all verbs; `use` imports a module's verbs"),
-            PlaybookProblem::UnknownName { name, hint } => {
+            Problem::UnknownName { name, hint } => {
                 error(code::K0202, format!("unknown name `{name}`")).label("not defined here").hint(hint)
             }
-            PlaybookProblem::UnknownArgument { name, of, hint } => {
+            Problem::UnknownArgument { name, of, hint } => {
                 error(code::K0203, format!("{of} has no argument `{name}`"))
                     .label("unknown argument")
                     .hint(hint)
             }
-            PlaybookProblem::UnknownType(name) => {
+            Problem::UnknownType(name) => {
                 error(code::K0204, format!("unknown type `{name}`")).label("not a type").hint(format!(
                     "valid types are {}, `a | b`, `[T]`, `{{ name: T }}` and `T?`",
                     joined(type_names(), str::to_string)
                 ))
             }
-            PlaybookProblem::UnknownStage { name, known } => error(code::K0205, format!("unknown stage `{name}`"))
+            Problem::UnknownStage { name, known } => error(code::K0205, format!("unknown stage `{name}`"))
                 .label("no such stage")
                 .hint(format!("the stages are {known}")),
-            PlaybookProblem::UnknownModule { path, why } => {
+            Problem::UnknownModule { path, why } => {
                 let problem = error(code::K0206, format!("cannot import `{path}`: {why}"))
                     .label("failed to load this module");
                 if path.starts_with("lib/") {
@@ -143,46 +143,46 @@ impl PlaybookProblem<'_> {
                     problem
                 }
             }
-            PlaybookProblem::UnknownNode(name) => error(code::K0603, format!("unknown node `{name}`"))
+            Problem::UnknownNode(name) => error(code::K0603, format!("unknown node `{name}`"))
                 .label("not in the inventory")
                 .hint("`kup plan` lists the nodes"),
-            PlaybookProblem::UnknownFact(name) => error(code::K0207, format!("unknown fact `{name}`"))
+            Problem::UnknownFact(name) => error(code::K0207, format!("unknown fact `{name}`"))
                 .label("not a node fact")
                 .hint(format!("the facts are {}", joined(fact_names(), str::to_string))),
-            PlaybookProblem::UnknownFunction(name) => error(code::K0208, format!("unknown function `{name}`"))
+            Problem::UnknownFunction(name) => error(code::K0208, format!("unknown function `{name}`"))
                 .label("not a function")
                 .hint(format!("the functions are {}", joined(function_names(), str::to_string))),
-            PlaybookProblem::UnknownLaw(name) => error(code::K0209, format!("unknown law `{name}`"))
+            Problem::UnknownLaw(name) => error(code::K0209, format!("unknown law `{name}`"))
                 .label("not a law")
                 .hint(format!("the laws are {}", joined(LAWS.iter().copied(), str::to_string))),
-            PlaybookProblem::UnknownField { name, known } => {
+            Problem::UnknownField { name, known } => {
                 error(code::K0218, format!("this record has no field `{name}`"))
                     .label("unknown field")
                     .hint(format!("available fields are {known}"))
             }
-            PlaybookProblem::UnknownEvent(event) => {
+            Problem::UnknownEvent(event) => {
                 error(code::K0210, format!("unknown event `{event}`")).label("not an event").hint(
                     "write `failure`, or `run`, `stage NAME`, `node`, `step` or `attempt` followed by \
                      `started`, `done`, `failed` or `waiting`",
                 )
             }
-            PlaybookProblem::Duplicate { what, name } => {
+            Problem::Duplicate { what, name } => {
                 error(code::K0211, format!("duplicate {what} `{name}`")).label("repeated here")
             }
-            PlaybookProblem::Ambiguous { first, second } => {
+            Problem::Ambiguous { first, second } => {
                 error(code::K0212, format!("ambiguous step: it could be {first} or {second}"))
                     .label("both verbs match")
                     .hint("rename one of the tasks, or remove one of the imports")
             }
-            PlaybookProblem::KeywordAsVerb(word) => {
+            Problem::KeywordAsVerb(word) => {
                 error(code::K0213, format!("a verb cannot start with the keyword `{word}`"))
                     .label("reserved keyword")
                     .hint("start the verb with a different word")
             }
-            PlaybookProblem::ReservedName(name) => error(code::K0214, format!("`{name}` is a reserved name"))
+            Problem::ReservedName(name) => error(code::K0214, format!("`{name}` is a reserved name"))
                 .label("cannot be redefined")
                 .hint("choose another name"),
-            PlaybookProblem::UnusedParam(name) => {
+            Problem::UnusedParam(name) => {
                 let problem = warning(code::K0215, format!("unused parameter `{name}`")).label("never used");
                 if fact(name).is_some() {
                     problem.hint(format!(
@@ -193,19 +193,19 @@ impl PlaybookProblem<'_> {
                     problem.hint("use it, or remove it")
                 }
             }
-            PlaybookProblem::UnusedTask(name) => warning(code::K0216, format!("unused task `{name}`"))
+            Problem::UnusedTask(name) => warning(code::K0216, format!("unused task `{name}`"))
                 .label("never used")
                 .hint("use it, or remove it"),
-            PlaybookProblem::UnusedModule(path) => warning(code::K0217, format!("unused module `{path}`"))
+            Problem::UnusedModule(path) => warning(code::K0217, format!("unused module `{path}`"))
                 .label("never used")
                 .hint("use it, or remove it"),
-            PlaybookProblem::HiddenByFact(name) => {
+            Problem::HiddenByFact(name) => {
                 error(code::K0219, format!("in a `where`, `{name}` always refers to the node fact"))
                     .label("the fact, not the parameter or variable")
                     .hint(format!("rename the parameter, for example to `only_{name}`"))
             }
             // K03: types
-            PlaybookProblem::WrongType { expected, found, example } => {
+            Problem::WrongType { expected, found, example } => {
                 let problem = error(code::K0301, format!("expected {expected}, found {found}"))
                     .label(format!("expected {expected}"));
                 if expected == "a version" && found == "a minor version" {
@@ -216,17 +216,17 @@ impl PlaybookProblem<'_> {
                     problem.hint(format!("try a value such as `{example}`"))
                 }
             }
-            PlaybookProblem::NotAMember { word, members, choices } => {
+            Problem::NotAMember { word, members, choices } => {
                 error(code::K0302, format!("`{word}` is not one of `{members}`"))
                     .label("invalid value")
                     .hint(format!("choose one of {choices}"))
             }
-            PlaybookProblem::MissingArgument { name, ty, task, example } => {
+            Problem::MissingArgument { name, ty, task, example } => {
                 error(code::K0303, format!("`{task}` requires `{name}` ({ty})"))
                     .label(format!("`{name}` is missing"))
                     .hint(format!("add `{name}={example}`"))
             }
-            PlaybookProblem::MissingNode { name, task } => {
+            Problem::MissingNode { name, task } => {
                 let problem =
                     error(code::K0303, format!("`{task}` requires `{name}` outside an `each` over nodes"))
                         .label("no node in scope");
@@ -240,18 +240,18 @@ impl PlaybookProblem<'_> {
                     ))
                 }
             }
-            PlaybookProblem::TooManyArguments { task, takes } => {
+            Problem::TooManyArguments { task, takes } => {
                 error(code::K0304, format!("`{task}` takes {takes}")).label("unexpected argument")
             }
-            PlaybookProblem::PositionalAfterNamed => error(code::K0305, "positional argument after a named argument")
+            Problem::PositionalAfterNamed => error(code::K0305, "positional argument after a named argument")
                 .label("positional argument")
                 .hint("move it before the first `name=value`; separate list items with commas"),
-            PlaybookProblem::NamedOnly { task, name } => {
+            Problem::NamedOnly { task, name } => {
                 error(code::K0306, format!("argument `{name}` of `{task}` must be passed by name"))
                     .label("name required")
                     .hint(format!("write `{name}=...`"))
             }
-            PlaybookProblem::WrongOperands { op, left, right } => {
+            Problem::WrongOperands { op, left, right } => {
                 let problem = error(code::K0307, format!("cannot apply `{op}` to {left} and {right}"))
                     .label("incompatible types");
                 if matches!(op, "==" | "!=") && lacks_conversion(left, right) {
@@ -260,7 +260,7 @@ impl PlaybookProblem<'_> {
                     problem
                 }
             }
-            PlaybookProblem::NotACondition(found) => {
+            Problem::NotACondition(found) => {
                 let problem =
                     error(code::K0308, format!("expected a condition, found {found}")).label("not a bool");
                 if found.starts_with("a record") {
@@ -269,26 +269,26 @@ impl PlaybookProblem<'_> {
                     problem.hint("add a comparison: `==`, `!=`, `<`, `in`")
                 }
             }
-            PlaybookProblem::NotASet(found) => error(code::K0309, format!("expected a set of nodes, found {found}"))
+            Problem::NotASet(found) => error(code::K0309, format!("expected a set of nodes, found {found}"))
                 .label("not a set of nodes"),
-            PlaybookProblem::HereOutsideEach => {
+            Problem::HereOutsideEach => {
                 error(code::K0310, "`here` is only available inside an `each` over nodes")
                     .label("no node in scope")
                     .hint("use it inside `each node in ... { }`, or name a node")
             }
-            PlaybookProblem::OutOfRange(why) => error(code::K0311, why).label("out of range"),
-            PlaybookProblem::WrongArguments { func, takes } => {
+            Problem::OutOfRange(why) => error(code::K0311, why).label("out of range"),
+            Problem::WrongArguments { func, takes } => {
                 error(code::K0312, format!("`{func}` takes {takes}")).label("wrong number of arguments")
             }
-            PlaybookProblem::NotIterable(found) => error(code::K0313, format!("`each` cannot iterate over {found}"))
+            Problem::NotIterable(found) => error(code::K0313, format!("`each` cannot iterate over {found}"))
                 .label("not a set or a list")
                 .hint("use a set such as `workers`, or a list such as `[a, b]`"),
-            PlaybookProblem::LabelOutsideWhere => {
+            Problem::LabelOutsideWhere => {
                 error(code::K0314, "`label` is only available inside a `where` or an `each`")
                     .label("no node in scope")
                     .hint("write `nodes where label(\"pool\") == \"gpu\"`")
             }
-            PlaybookProblem::SecretInString => {
+            Problem::SecretInString => {
                 error(code::K0319, "cannot interpolate a secret, because strings appear in plans and logs")
                     .label("this is a secret")
                     .hint("pass it to a verb: `run command \"...\" stdin=token`")
@@ -296,64 +296,64 @@ impl PlaybookProblem<'_> {
                         "in a file, write `\\${TOKEN}`, and add `secrets={ name: \"TOKEN\", value: token }`",
                     )
             }
-            PlaybookProblem::NoUpgradePath(why) => error(code::K0318, format!("no upgrade path: {why}"))
+            Problem::NoUpgradePath(why) => error(code::K0318, format!("no upgrade path: {why}"))
                 .label("no upgrade path to this version")
                 .hint("check the versions: `kubectl get nodes`, `kubectl version`"),
-            PlaybookProblem::MissingField { name, ty, example } => {
+            Problem::MissingField { name, ty, example } => {
                 error(code::K0320, format!("missing field `{name}` ({ty})"))
                     .label(format!("`{name}` is missing"))
                     .hint(format!("add `{name}: {example}`"))
             }
-            PlaybookProblem::EmptyList => error(code::K0315, "the list is empty").label("no elements"),
-            PlaybookProblem::EmptySet => {
+            Problem::EmptyList => error(code::K0315, "the list is empty").label("no elements"),
+            Problem::EmptySet => {
                 error(code::K0316, "this set of nodes is empty").label("matches no node in this cluster")
             }
-            PlaybookProblem::NotLiteral(what) => {
+            Problem::NotLiteral(what) => {
                 error(code::K0317, format!("{what} must be a literal")).label("not a literal")
             }
             // K04: structure
-            PlaybookProblem::NoPlaybook => {
+            Problem::NoPlaybook => {
                 error(code::K0401, "this file has no `playbook`, so it is a module and cannot run")
                     .hint("add `playbook \"what it does\"` before the stages")
             }
-            PlaybookProblem::TwoPlaybooks => error(code::K0402, "a file can have only one `playbook`")
+            Problem::TwoPlaybooks => error(code::K0402, "a file can have only one `playbook`")
                 .label("second `playbook`")
                 .hint("remove one, or split the file"),
-            PlaybookProblem::NotInAModule(word) => error(code::K0403, format!("`{word}` is not allowed in a module"))
+            Problem::NotInAModule(word) => error(code::K0403, format!("`{word}` is not allowed in a module"))
                 .label("allowed only in a playbook")
                 .hint("a module has no title, stages or `on failure`; add steps with `at stage NAME`"),
-            PlaybookProblem::PolicyNotFirst => error(code::K0404, "policies must come first in their block")
+            Problem::PolicyNotFirst => error(code::K0404, "policies must come first in their block")
                 .label("this comes after a step")
                 .hint("move it before the first step"),
-            PlaybookProblem::PolicyNotAllowed => error(code::K0416, "policies are not allowed in this block")
+            Problem::PolicyNotAllowed => error(code::K0416, "policies are not allowed in this block")
                 .label("it has no effect here")
                 .hint("move it to a stage, task, `each` or step block"),
-            PlaybookProblem::StepInStepBlock => {
+            Problem::StepInStepBlock => {
                 error(code::K0405, "a step cannot contain steps").label("nested step").hint(
                     "a step's block can only contain policies: timeout, retry, undo, name, \
                      long, allow, approve, window, before, after",
                 )
             }
-            PlaybookProblem::Recursion(cycle) => {
+            Problem::Recursion(cycle) => {
                 error(code::K0406, format!("recursive task: {cycle}")).label("this closes the cycle")
             }
-            PlaybookProblem::ModuleCycle(cycle) => error(code::K0407, format!("cyclic module import: {cycle}"))
+            Problem::ModuleCycle(cycle) => error(code::K0407, format!("cyclic module import: {cycle}"))
                 .label("this closes the cycle")
                 .hint("move the shared tasks into a third file"),
-            PlaybookProblem::StageCycle(cycle) => error(code::K0408, format!("cyclic stage dependency: {cycle}"))
+            Problem::StageCycle(cycle) => error(code::K0408, format!("cyclic stage dependency: {cycle}"))
                 .label("waits for itself")
                 .hint("order the stages with `after`"),
-            PlaybookProblem::OnlyInHandlers(verb) => {
+            Problem::OnlyInHandlers(verb) => {
                 error(code::K0409, format!("`{verb}` is only allowed in `on failure`"))
                     .label("not in a failure handler")
                     .hint("move it into `on failure { ... }`")
             }
-            PlaybookProblem::HandlerNeedsDecision => {
+            Problem::HandlerNeedsDecision => {
                 error(code::K0410, "`on failure` must contain exactly one action")
                     .label("expected a single action")
                     .hint("write one of `pause \"...\"`, `rollback`, `abort`, `continue failures=N`")
             }
-            PlaybookProblem::NoEffect(verb) => {
+            Problem::NoEffect(verb) => {
                 error(code::K0411, format!("the native task `{verb}` does not declare its effect"))
                     .label("no effect clause")
                     .hint(
@@ -361,15 +361,15 @@ impl PlaybookProblem<'_> {
                      or `decides`",
                     )
             }
-            PlaybookProblem::UnknownEffect => error(code::K0412, "unknown effect").label("not an effect").hint(
+            Problem::UnknownEffect => error(code::K0412, "unknown effect").label("not an effect").hint(
                 "write `reads`, `changes node`, `changes cluster`, `changes here`, `disrupts \
                      node` or `decides`",
             ),
-            PlaybookProblem::NoStages => {
+            Problem::NoStages => {
                 error(code::K0414, "the playbook has no stages").hint("add `stage NAME { ... }`")
             }
-            PlaybookProblem::EmptyUndo => error(code::K0415, "empty `undo` block").label("expected a step"),
-            PlaybookProblem::OnlyDuringTheRun { name, what } => {
+            Problem::EmptyUndo => error(code::K0415, "empty `undo` block").label("expected a step"),
+            Problem::OnlyDuringTheRun { name, what } => {
                 let problem = error(
                     code::K0417,
                     format!("`{name}` is only known at run time, but {what} must be known at plan time"),
@@ -381,100 +381,100 @@ impl PlaybookProblem<'_> {
                     problem.hint("results can only be used in arguments, strings and `when`")
                 }
             }
-            PlaybookProblem::ResultOutOfScope { name, why } => {
+            Problem::ResultOutOfScope { name, why } => {
                 error(code::K0418, format!("result `{name}` is not in scope: {why}"))
                     .label("not in scope")
                     .hint("a result is in scope from the line after its `let` to the end of that block")
             }
-            PlaybookProblem::ResultInOwnBlock(name) => {
+            Problem::ResultInOwnBlock(name) => {
                 error(code::K0418, format!("result `{name}` is not available in its own step's block"))
                     .label("the step can fail before it returns a result")
                     .hint("have the command save the value to a file, and read that file in the `undo`")
             }
-            PlaybookProblem::NoResult(verb) => error(code::K0419, format!("`{verb}` does not return a result"))
+            Problem::NoResult(verb) => error(code::K0419, format!("`{verb}` does not return a result"))
                 .label("nothing to bind")
                 .hint("remove `let`; `kup doc VERB` shows what a verb returns"),
-            PlaybookProblem::MisplacedGives => {
+            Problem::MisplacedGives => {
                 error(code::K0425, "`gives` must be the last line of a task, outside any nested block")
                     .label("not at the end of a task")
                     .hint("move it to the last line of the task: `gives { count: todo.count }`")
             }
-            PlaybookProblem::NotInAnUndo(what) => error(code::K0420, format!("{what} is not allowed in an `undo`"))
+            Problem::NotInAnUndo(what) => error(code::K0420, format!("{what} is not allowed in an `undo`"))
                 .label("only steps are allowed here")
                 .hint("move it before the step that has this `undo`"),
-            PlaybookProblem::ApproveNotAllowed => {
+            Problem::ApproveNotAllowed => {
                 error(code::K0421, "approvals are not allowed in an `undo`, a handler or a hook")
                     .label("not allowed here")
                     .hint("move it to the step that makes the change")
             }
-            PlaybookProblem::InvalidWindow { why, hint } => {
+            Problem::InvalidWindow { why, hint } => {
                 error(code::K0422, why).label("not a maintenance window").hint(hint)
             }
-            PlaybookProblem::WindowInLane => {
+            Problem::WindowInLane => {
                 error(code::K0423, "a window cannot apply partway through a node's steps")
                     .label("inside a node's lane")
                     .hint("move it to the top of the `each`, stage or playbook block")
             }
-            PlaybookProblem::WindowNotAllowed => {
+            Problem::WindowNotAllowed => {
                 error(code::K0424, "windows are not allowed in an `undo`, a handler or a hook")
                     .label("not allowed here")
                     .hint("move it to the top of a stage or `each` block")
             }
             // K05: tests
-            PlaybookProblem::NothingToTest => {
+            Problem::NothingToTest => {
                 error(code::K0501, "this test has no steps, and the file has no playbook")
                     .label("nothing to test")
                     .hint("add steps, or `playbook ./FILE`")
             }
-            PlaybookProblem::NothingExpected => error(code::K0502, "this test has no `expect`")
+            Problem::NothingExpected => error(code::K0502, "this test has no `expect`")
                 .label("nothing is checked")
                 .hint("add an expectation such as `expect done`"),
-            PlaybookProblem::TwoSubjects => error(code::K0503, "a test cannot have both steps and a playbook")
+            Problem::TwoSubjects => error(code::K0503, "a test cannot have both steps and a playbook")
                 .label("the test already has steps")
                 .hint("split it into two tests"),
-            PlaybookProblem::BrokenPlaybook { path, why } => {
+            Problem::BrokenPlaybook { path, why } => {
                 error(code::K0504, format!("cannot test `{path}`: {why}"))
                     .label("this playbook has errors")
                     .hint(format!("run `kup check {path}`"))
             }
-            PlaybookProblem::MissingTestParam { name, ty, example } => {
+            Problem::MissingTestParam { name, ty, example } => {
                 error(code::K0505, format!("the playbook requires `{name}` ({ty})"))
                     .label(format!("does not set `{name}`"))
                     .hint(format!("add `set {name}={example}`"))
             }
-            PlaybookProblem::AbsentVerb(verb) => warning(code::K0506, format!("the test has no step `{verb}`"))
+            Problem::AbsentVerb(verb) => warning(code::K0506, format!("the test has no step `{verb}`"))
                 .label("no such step")
                 .hint(format!("to assert that there is no such step, write `expect no {verb}`")),
             // K07: scripts and hooks
-            PlaybookProblem::InvalidScript(why) => {
+            Problem::InvalidScript(why) => {
                 error(code::K0701, format!("invalid script: {why}")).label("in this script")
             }
-            PlaybookProblem::InvalidHost(text) => {
+            Problem::InvalidHost(text) => {
                 error(code::K0702, format!("invalid host `{text}`")).label("expected a hostname").hint(
                     "write a hostname with an optional port: \
                      `prometheus.example:9090`",
                 )
             }
-            PlaybookProblem::MisplacedHosts => error(code::K0703, "`hosts` applies to the whole playbook")
+            Problem::MisplacedHosts => error(code::K0703, "`hosts` applies to the whole playbook")
                 .label("not in the playbook block")
                 .hint("move it to the playbook block: `playbook \"...\" { hosts ... }`"),
-            PlaybookProblem::ChangeInHook(verb) => {
+            Problem::ChangeInHook(verb) => {
                 error(code::K0704, format!("hooks are read-only, but `{verb}` makes changes"))
                     .label("not read-only")
                     .hint("move the step into a stage, `before { }` or `after { }`")
             }
-            PlaybookProblem::ChangeInOrder(verb) => {
+            Problem::ChangeInOrder(verb) => {
                 error(code::K0704, format!("`order by` tasks are read-only, but `{verb}` makes changes"))
                     .label("not read-only")
                     .hint("kup calls this task again before each lane, so it must be read-only")
             }
             // K09: settings and attachments
-            PlaybookProblem::NoMatch { text, playbook, hint } => {
+            Problem::NoMatch { text, playbook, hint } => {
                 error(code::K0901, format!("`{text}` matches nothing in {playbook}"))
                     .label("no such point")
                     .hint(hint)
             }
-            PlaybookProblem::PointWithoutNode => {
+            Problem::PointWithoutNode => {
                 error(code::K0903, "`where` is not allowed here, because this point has no node")
                     .label("node condition")
                     .hint(
@@ -482,16 +482,16 @@ impl PlaybookProblem<'_> {
                      \"web\"`",
                     )
             }
-            PlaybookProblem::NotInAnAttachment(word) => {
+            Problem::NotInAnAttachment(word) => {
                 error(code::K0904, format!("`{word}` is not allowed in `at`")).label("not allowed here").hint(
                     "an `at` block can contain `before`, `after`, `timeout`, `retry`, `approve`, `window`, \
                      `set` and `allow no-match`",
                 )
             }
-            PlaybookProblem::StepInAttachment => error(code::K0904, "a step in `at` must be in `before` or `after`")
+            Problem::StepInAttachment => error(code::K0904, "a step in `at` must be in `before` or `after`")
                 .label("not in `before` or `after`")
                 .hint("wrap it in `before { ... }` or `after { ... }`"),
-            PlaybookProblem::PolicyAtCanary(word) => {
+            Problem::PolicyAtCanary(word) => {
                 let problem = error(
                     code::K0904,
                     format!(
@@ -505,7 +505,7 @@ impl PlaybookProblem<'_> {
                     problem.hint("move it to `at outage` or `at workers`")
                 }
             }
-            PlaybookProblem::UnknownSetting { name, known } => {
+            Problem::UnknownSetting { name, known } => {
                 let problem = error(code::K0905, format!("unknown parameter or setting `{name}`"))
                     .label("not declared");
                 if known.is_empty() {
@@ -514,70 +514,70 @@ impl PlaybookProblem<'_> {
                     problem.hint(format!("available names are {known}"))
                 }
             }
-            PlaybookProblem::UnreadSetting { of, name } => {
+            Problem::UnreadSetting { of, name } => {
                 error(code::K0905, format!("no step in {of} uses `{name}`"))
                     .label("this would have no effect")
                     .hint("remove it, or set it at a point whose steps use it")
             }
-            PlaybookProblem::TwoDeclarations { name, file } => {
+            Problem::TwoDeclarations { name, file } => {
                 error(code::K0906, format!("`{name}` is also declared in {file}"))
                     .label("declared again here")
                     .hint("rename it, or remove this line to use the existing one")
             }
-            PlaybookProblem::NotInABasedPlaybook(word) => {
+            Problem::NotInABasedPlaybook(word) => {
                 error(code::K0907, format!("`{word}` is not allowed in a playbook that extends another"))
                     .label("defined by the base playbook")
                     .hint("add steps with `at stage NAME { after { ... } }`")
             }
-            PlaybookProblem::UnknownPlaybook { path, why } => {
+            Problem::UnknownPlaybook { path, why } => {
                 error(code::K0908, format!("cannot extend `{path}`: {why}"))
                     .label("not a playbook")
                     .hint("`kup doc playbooks` lists the built-in playbooks; local paths start with `./`")
             }
-            PlaybookProblem::CircularValue(cycle) => {
+            Problem::CircularValue(cycle) => {
                 error(code::K0909, format!("a parameter's value depends on itself: {cycle}"))
                     .label("this closes the cycle")
                     .hint("give one of them a value that does not depend on the others")
             }
             // K10: lints
-            PlaybookProblem::HiddenName { name, what } => {
+            Problem::HiddenName { name, what } => {
                 warning(code::K1001, format!("`{name}` shadows {what} `{name}`"))
                     .label("name already in use")
                     .hint("rename one of them")
             }
-            PlaybookProblem::BatchOfAll(nodes) => {
+            Problem::BatchOfAll(nodes) => {
                 warning(code::K1002, format!("this takes {nodes} out of service at the same time"))
                     .label("no node stays in service")
                     .hint("use a smaller batch, such as `batch=10%`")
             }
-            PlaybookProblem::BatchOfServers(nodes) => {
+            Problem::BatchOfServers(nodes) => {
                 warning(code::K1003, format!("{nodes} always run one at a time, so `batch` has no effect"))
                     .label("no effect")
                     .hint("remove `batch`")
             }
-            PlaybookProblem::TimeoutBelowGrace { timeout, grace } => warning(
+            Problem::TimeoutBelowGrace { timeout, grace } => warning(
                 code::K1004,
                 format!("the step times out after {timeout}, but pods may take {grace} to terminate"),
             )
             .label(format!("longer than {timeout}"))
             .hint("increase `timeout`, or reduce `grace`"),
-            PlaybookProblem::EmptyBlock => {
+            Problem::EmptyBlock => {
                 warning(code::K1005, "this block is empty").label("empty").hint("remove it, or add a policy")
             }
-            PlaybookProblem::BlockWithoutStep(what) => warning(code::K1005, format!("{what} has no steps"))
+            Problem::BlockWithoutStep(what) => warning(code::K1005, format!("{what} has no steps"))
                 .label("empty")
                 .hint("remove it, or add a step"),
-            PlaybookProblem::EmptyCommandLine => {
+            Problem::EmptyCommandLine => {
                 warning(code::K1005, "the command is empty, so the step does nothing")
                     .label("no command")
                     .hint("add a command, or remove the step")
             }
-            PlaybookProblem::ConstantCondition => {
+            Problem::ConstantCondition => {
                 warning(code::K1006, "this condition is always true or always false")
                     .label("constant condition")
                     .hint("compare a parameter, a fact or the loop variable, or remove the condition")
             }
-            PlaybookProblem::ImpossibleRuntime(text) => {
+            Problem::ImpossibleRuntime(text) => {
                 warning(code::K1006, format!("`runtime` includes the version, so it never equals `{text}`"))
                     .label("constant condition")
                     .hint(
@@ -585,53 +585,53 @@ impl PlaybookProblem<'_> {
                      `runtime_version`",
                     )
             }
-            PlaybookProblem::SoakWithoutCanary => warning(code::K1007, "`soak` has no effect without a canary")
+            Problem::SoakWithoutCanary => warning(code::K1007, "`soak` has no effect without a canary")
                 .label("no effect")
                 .hint("add `canary=1`, or end the block with the step `soak TIME` to wait after each lane"),
-            PlaybookProblem::ZeroCanary => warning(code::K1007, "`canary=0` has no effect")
+            Problem::ZeroCanary => warning(code::K1007, "`canary=0` has no effect")
                 .label("no effect")
                 .hint("write `canary=1`, or remove it"),
-            PlaybookProblem::MissingTimeout(verb) => warning(code::K1008, format!("`{verb}` has no timeout"))
+            Problem::MissingTimeout(verb) => warning(code::K1008, format!("`{verb}` has no timeout"))
                 .label("may run forever")
                 .hint("add `{ timeout 10m }`, or a `timeout` clause to the verb's header"),
-            PlaybookProblem::UnsafeRetry(verb) => {
+            Problem::UnsafeRetry(verb) => {
                 warning(code::K1009, format!("`{verb}` cannot be undone and is not safe to retry"))
                     .label("not safe to repeat")
                     .hint("remove `retry`, so that a failure pauses the run")
             }
-            PlaybookProblem::BackoffWithoutRetry => warning(code::K1010, "`backoff` has no effect with `retry 0`")
+            Problem::BackoffWithoutRetry => warning(code::K1010, "`backoff` has no effect with `retry 0`")
                 .label("no effect")
                 .hint("remove `backoff`, or increase the number of retries"),
-            PlaybookProblem::ZeroRetry => warning(code::K1010, "`retry 0` is already the default for this step")
+            Problem::ZeroRetry => warning(code::K1010, "`retry 0` is already the default for this step")
                 .label("no effect")
                 .hint("remove `retry 0`, or increase the number of retries"),
-            PlaybookProblem::HandlerBeforeStage(event) => warning(
+            Problem::HandlerBeforeStage(event) => warning(
                 code::K1011,
                 format!("`on {event}` applies to the whole playbook, but stages follow it"),
             )
             .label("there are stages below")
             .hint("move it after the last stage"),
-            PlaybookProblem::UndoAndAllow(law) => {
+            Problem::UndoAndAllow(law) => {
                 warning(code::K1012, format!("the step has an `undo`, so `allow {law}` has no effect"))
                     .label("has both")
                     .hint("remove the `undo` or the `allow`")
             }
-            PlaybookProblem::UndoOfSteps(verb) => {
+            Problem::UndoOfSteps(verb) => {
                 warning(code::K1012, format!("`{verb}` is undone step by step, so this `undo` never runs"))
                     .label("its `undo` never runs")
                     .hint("move the `undo` block to the step that it reverts")
             }
-            PlaybookProblem::UndoWithoutChange(verb) => {
+            Problem::UndoWithoutChange(verb) => {
                 warning(code::K1012, format!("`{verb}` changes nothing, so there is nothing to undo"))
                     .label("its `undo` never runs")
                     .hint("move the `undo` block to the step that it reverts")
             }
-            PlaybookProblem::UndoOfScript(verb) => {
+            Problem::UndoOfScript(verb) => {
                 warning(code::K1012, format!("`{verb}` is a script, so this `undo` never runs"))
                     .label("kup treats scripts as read-only")
                     .hint("make the change with `run command \"curl ...\" on=local`, and move the `undo` there")
             }
-            PlaybookProblem::ReplacedUndo(verb) => {
+            Problem::ReplacedUndo(verb) => {
                 warning(code::K1028, format!("this step's `undo` block replaces the built-in undo of `{verb}`"))
                     .label("a rollback runs only the block, and keeps this change")
                     .hint(
@@ -639,48 +639,48 @@ impl PlaybookProblem<'_> {
                          its undo: `run command \"LINE\" { undo { run command \"LINE\" } }`",
                     )
             }
-            PlaybookProblem::SingleParallel => warning(code::K1013, "this `parallel` has only one step")
+            Problem::SingleParallel => warning(code::K1013, "this `parallel` has only one step")
                 .label("only one step")
                 .hint("add a step that can run at the same time, or remove `parallel`"),
-            PlaybookProblem::UseOfPrelude(path) => {
+            Problem::UseOfPrelude(path) => {
                 warning(code::K1014, format!("`{path}` is imported automatically"))
                     .label("no effect")
                     .hint("remove it")
             }
-            PlaybookProblem::SecondUse(path) => warning(code::K1014, format!("`{path}` is already imported"))
+            Problem::SecondUse(path) => warning(code::K1014, format!("`{path}` is already imported"))
                 .label("no effect")
                 .hint("remove it"),
-            PlaybookProblem::EmptyTitle => warning(code::K1015, "the title is empty")
+            Problem::EmptyTitle => warning(code::K1015, "the title is empty")
                 .label("empty")
                 .hint("describe what the playbook does"),
-            PlaybookProblem::EmptyReason(law) => {
+            Problem::EmptyReason(law) => {
                 warning(code::K1015, format!("`{law}` is disabled without a reason"))
                     .label("empty")
                     .hint("add a reason; it appears in the plan and the report")
             }
-            PlaybookProblem::EmptyQuestion => warning(code::K1015, "this question is empty")
+            Problem::EmptyQuestion => warning(code::K1015, "this question is empty")
                 .label("empty")
                 .hint("say what the approver should check"),
-            PlaybookProblem::UnusedLoopVariable(name) => {
+            Problem::UnusedLoopVariable(name) => {
                 warning(code::K1016, format!("unused loop variable `{name}`"))
                     .label("every lane runs the same steps")
                     .hint("use the loop variable, or remove the loop")
             }
-            PlaybookProblem::UnusedTaskParam { task, name } => {
+            Problem::UnusedTaskParam { task, name } => {
                 warning(code::K1017, format!("`{task}` never uses its parameter `{name}`"))
                     .label("never used")
                     .hint("use it, or remove it")
             }
-            PlaybookProblem::EmptyHook(event) => warning(code::K1018, format!("`on {event}` has no steps"))
+            Problem::EmptyHook(event) => warning(code::K1018, format!("`on {event}` has no steps"))
                 .label("empty")
                 .hint("add a step, or remove the hook"),
-            PlaybookProblem::NodeHookWithoutLoop(event) => warning(
+            Problem::NodeHookWithoutLoop(event) => warning(
                 code::K1018,
                 format!("`on {event}` never fires, because there is no `each` over nodes"),
             )
             .label("never fires")
             .hint("write `on step`, or move the steps into `each node in ... { }`"),
-            PlaybookProblem::FailedHookOfPausedRun => warning(
+            Problem::FailedHookOfPausedRun => warning(
                 code::K1018,
                 "`on run failed` does not fire when a step fails, because the run pauses instead",
             )
@@ -689,38 +689,38 @@ impl PlaybookProblem<'_> {
                 "write `on run waiting`; `on run failed` fires only after `kup rollback`, or after `kup \
                  abort` on a run that is not paused",
             ),
-            PlaybookProblem::FailedHookPastNoReturn(verb) => warning(
+            Problem::FailedHookPastNoReturn(verb) => warning(
                 code::K1018,
                 format!("`on run failed` does not fire once `{verb}` has run, because the run pauses instead"),
             )
             .label("not triggered past the point of no return")
             .hint("add `on run waiting` with the same steps"),
-            PlaybookProblem::WaitingHookOfFailedRun => {
+            Problem::WaitingHookOfFailedRun => {
                 warning(code::K1018, "`on run waiting` does not fire when a failure rolls back or aborts the run")
                     .label("only triggered by a pause")
                     .hint("add `on run failed` with the same steps")
             }
-            PlaybookProblem::AlertNeedsNode { event, task } => {
+            Problem::AlertNeedsNode { event, task } => {
                 warning(code::K1018, format!("`{task}` fails if `on {event}` fires without a node"))
                     .label("its script reads a field of `node`")
                     .hint("write `node?.name` in the script, or test `node == ()` first")
             }
-            PlaybookProblem::AlertAfterStep(verb) => warning(code::K1018, format!("no message is sent if `{verb}` fails"))
+            Problem::AlertAfterStep(verb) => warning(code::K1018, format!("no message is sent if `{verb}` fails"))
                 .label("a failed step ends the hook")
                 .hint("send a message before this step"),
-            PlaybookProblem::UnusedResult(name) => warning(code::K1019, format!("unused result `{name}`"))
+            Problem::UnusedResult(name) => warning(code::K1019, format!("unused result `{name}`"))
                 .label("never used")
                 .hint("use it, or remove the `let`"),
-            PlaybookProblem::WhenWithoutResult => warning(code::K1020, "this condition is known at plan time")
+            Problem::WhenWithoutResult => warning(code::K1020, "this condition is known at plan time")
                 .label("uses no step result")
                 .hint("use `if`, so that the plan contains only the steps that run"),
-            PlaybookProblem::UnattendedApproval(asks) => warning(
+            Problem::UnattendedApproval(asks) => warning(
                 code::K1021,
                 format!("the playbook {asks} during the run, and `--yes` does not cover approvals"),
             )
             .label("asked during the run")
             .hint("stay at the terminal, or answer a paused run with `kup approve`"),
-            PlaybookProblem::DeadDrain { name, end } => warning(
+            Problem::DeadDrain { name, end } => warning(
                 code::K1022,
                 format!("`{name}` only evicts the pods, because no step runs before `{end}`"),
             )
@@ -729,7 +729,7 @@ impl PlaybookProblem<'_> {
                 "move the steps that need it in between; to only evict pods, add a check such as `check \
                  nodes ready`",
             ),
-            PlaybookProblem::MissingResult(name) => warning(
+            Problem::MissingResult(name) => warning(
                 code::K1023,
                 format!(
                     "`{name}` has no value if `unless=` skips this command, so steps that use it will fail"
@@ -737,27 +737,27 @@ impl PlaybookProblem<'_> {
             )
             .label("may be unset")
             .hint("get the value with `read command`, and guard the steps that use it with `when`"),
-            PlaybookProblem::HiddenSetting { name, file } => {
+            Problem::HiddenSetting { name, file } => {
                 warning(code::K1024, format!("`{name}` shadows the setting `{name}` in {file}"))
                     .label(format!("`--set {name}=...` changes only this parameter, not the setting"))
                     .hint("rename it, or remove this line to use the setting")
             }
-            PlaybookProblem::InvalidCommandLine(why) => warning(code::K1025, "shell syntax error in this command")
+            Problem::InvalidCommandLine(why) => warning(code::K1025, "shell syntax error in this command")
                 .label("this would fail at run time")
                 .hint(format!("`sh -n` reports: {why}")),
-            PlaybookProblem::DeadPolicy(word, place) => warning(code::K1029, format!("`{word}` has no effect {place}"))
+            Problem::DeadPolicy(word, place) => warning(code::K1029, format!("`{word}` has no effect {place}"))
                 .label("no effect")
                 .hint("remove it, or move it to a step in a stage that makes a change"),
-            PlaybookProblem::SkippedGate(place) => warning(code::K1029, format!("kup skips approvals and windows {place}"))
+            Problem::SkippedGate(place) => warning(code::K1029, format!("kup skips approvals and windows {place}"))
                 .label("this task has one")
                 .hint("move `approve` or `window` from the task to its calls in stages"),
-            PlaybookProblem::InheritedRetry(verb) => warning(code::K1029, format!("an outer `retry` does not repeat `{verb}`"))
+            Problem::InheritedRetry(verb) => warning(code::K1029, format!("an outer `retry` does not repeat `{verb}`"))
                 .label("it sends a POST request")
                 .hint("add `{ retry 3 }` to this step, or `{ retry 0 }` to send it once"),
-            PlaybookProblem::SpaceAfterQuotes => warning(code::K1027, "trailing whitespace after `\"\"\"`")
+            Problem::SpaceAfterQuotes => warning(code::K1027, "trailing whitespace after `\"\"\"`")
                 .label("the string starts with a blank line, and keeps its indentation")
                 .hint("remove the whitespace at the end of this line"),
-            PlaybookProblem::UnknownScriptFunction(message) => warning(code::K1026, message.to_string())
+            Problem::UnknownScriptFunction(message) => warning(code::K1026, message.to_string())
                 .label("the script fails when it gets here")
                 .hint("see `kup doc language` for the functions that scripts can call"),
         }

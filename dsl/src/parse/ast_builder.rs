@@ -17,7 +17,7 @@ use crate::ast::{
 };
 use crate::diagnostic::Diagnostic;
 use crate::lexer::{is_version, plain_line_ends, unindented_lines};
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::span::{FileId, Span};
 
 /// The operators from lowest to highest precedence.
@@ -294,7 +294,7 @@ impl<'t> Builder<'t> {
     pub(super) fn missing_close(&mut self, at: Span, block: Span) {
         if self.missing.replace(at.start) != Some(at.start) {
             let open = Span { end: block.start + 1, ..block };
-            self.found.push(PlaybookProblem::MissingClose.at(open));
+            self.found.push(Problem::MissingClose.at(open));
         }
     }
 
@@ -587,7 +587,7 @@ impl<'t> Builder<'t> {
     /// Reports `${{ name }}`, which is the syntax of CI systems.
     fn report_template(&mut self, name: &str, place: Span) {
         let instead = format!("write `${{{name}}}`");
-        let problem = PlaybookProblem::foreign(NO_TEMPLATES, instead).at(place);
+        let problem = Problem::foreign(NO_TEMPLATES, instead).at(place);
         self.found.push(problem.fix(place, format!("${{{name}}}")));
     }
 
@@ -599,7 +599,7 @@ impl<'t> Builder<'t> {
             '"' | '\\' | '$' => Some(escaped),
             other => {
                 let place = self.span(at, at + 1 + other.len_utf8());
-                self.found.push(PlaybookProblem::UnknownEscape(&other.escape_debug().to_string()).at(place));
+                self.found.push(Problem::UnknownEscape(&other.escape_debug().to_string()).at(place));
                 None
             }
         }
@@ -617,14 +617,14 @@ impl<'t> Builder<'t> {
         let inner = &*with_plain_quotes(closed.unwrap_or(&written[2..]));
         // Too many nested brackets would overflow the stack of the parser.
         if part_starts(self.file, inner).is_err() {
-            self.found.push(PlaybookProblem::TooDeep.at(place));
+            self.found.push(Problem::TooDeep.at(place));
             return None;
         }
         // The grammar would read the rest as a comment.
         if closed.is_some() && inner.contains('#') {
             let instead =
                 "write `${bare(target)}` for a version without its `v`, or `\\${` for a shell variable";
-            self.found.push(PlaybookProblem::foreign("`#` is not supported in `${ }`", instead).at(place));
+            self.found.push(Problem::foreign("`#` is not supported in `${ }`", instead).at(place));
             return None;
         }
 
@@ -644,7 +644,7 @@ impl<'t> Builder<'t> {
         // The syntax of another language has a better message.
         self.found.push(match foreign {
             Some(foreign) => foreign.diagnostic(Span { start: start as u32, ..place }),
-            None => PlaybookProblem::InvalidInterpolation(written).at(place),
+            None => Problem::InvalidInterpolation(written).at(place),
         });
         None
     }

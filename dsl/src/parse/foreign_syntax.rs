@@ -6,22 +6,22 @@ use std::ops::Range;
 
 use super::syntax_error::{first_word, is_line_end, is_word};
 use crate::diagnostic::{Diagnostic, Patch};
-use crate::lexer::{TokenKind, first};
-use crate::messages::PlaybookProblem;
+use crate::lexer::{Kind, first};
+use crate::messages::Problem;
 use crate::span::Span;
 use crate::synonyms;
 use crate::vocabulary::{ITEMS, POLICIES};
 
 /// Foreign syntax with its position, and a fix if it is certain.
 pub(super) struct ForeignSyntax {
-    problem: PlaybookProblem<'static>,
+    problem: Problem<'static>,
     at: Range<usize>,
     fix: Option<(Range<usize>, String)>,
 }
 
 impl ForeignSyntax {
     fn new(what: &'static str, instead: impl Into<String>, at: Range<usize>) -> ForeignSyntax {
-        ForeignSyntax { problem: PlaybookProblem::foreign(what, instead), at, fix: None }
+        ForeignSyntax { problem: Problem::foreign(what, instead), at, fix: None }
     }
 
     /// Adds a fix that replaces the reported text.
@@ -65,11 +65,11 @@ const PROGRAMS: [&str; 9] =
     ["apt", "apt-get", "crictl", "ctr", "dnf", "etcdctl", "kubectl", "systemctl", "yum"];
 
 /// Explains how to run a program, if a step starts with the name of a program.
-pub(crate) fn program(step: &str) -> Option<PlaybookProblem<'static>> {
+pub(crate) fn program(step: &str) -> Option<Problem<'static>> {
     let name = PROGRAMS.into_iter().find(|name| *name == first_word(step))?;
     let place = if name == "kubectl" { " on=local" } else { "" };
     let instead = format!("write `run command \"{name} ...\"{place}`, or `read command` if it is read-only");
-    Some(PlaybookProblem::foreign("a shell command is not a step", instead))
+    Some(Problem::foreign("a shell command is not a step", instead))
 }
 
 /// Recognizes foreign syntax at the position `at`, where parsing failed.
@@ -150,13 +150,9 @@ impl<'t> Place<'t> {
     /// Recognizes a string that is not closed, that stands at a wrong place, or that has single quotes.
     fn quotes(&self) -> Option<ForeignSyntax> {
         let Self { rest, at, .. } = *self;
-        if rest.starts_with('"') && first(rest, None).0 == TokenKind::OpenText {
+        if rest.starts_with('"') && first(rest, None).0 == Kind::OpenText {
             let end = rest.lines().next().map_or(1, |l| l.trim_end().len());
-            return Some(ForeignSyntax {
-                problem: PlaybookProblem::UnclosedString,
-                at: at..at + end,
-                fix: None,
-            });
+            return Some(ForeignSyntax { problem: Problem::UnclosedString, at: at..at + end, fix: None });
         }
 
         // A correct string can stand at a place that takes none.
@@ -478,7 +474,7 @@ pub(super) fn outside(line: &str) -> impl Iterator<Item = usize> {
         end += length;
         Some((kind, start))
     });
-    let is_text = |kind| matches!(kind, TokenKind::Text | TokenKind::OpenText | TokenKind::Comment);
+    let is_text = |kind| matches!(kind, Kind::Text | Kind::OpenText | Kind::Comment);
     tokens.filter(move |(kind, _)| !is_text(*kind)).map(|(_, start)| start)
 }
 

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::lexer::{TokenKind, first};
+use crate::lexer::{Kind, first};
 
 /// Finds the brackets that are neither in a string nor in a comment. If a quote is not closed on its line, also
 /// finds the further quotes on this line.
@@ -35,7 +35,7 @@ impl Iterator for Marks<'_> {
                     let rest = &self.text[at..];
                     let (kind, length) = first(rest, None);
                     // After a quote that is never closed, the rest of the text is not part of a string.
-                    if kind != TokenKind::OpenText {
+                    if kind != Kind::OpenText {
                         self.at = at + length;
                     } else if !rest.starts_with("\"\"\"") {
                         self.open_line = at + length;

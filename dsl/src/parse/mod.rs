@@ -19,7 +19,7 @@ pub(crate) use syntax_error::{starts_item, starts_outer_item};
 
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::PlaybookProblem;
+use crate::messages::Problem;
 use crate::source::LIMIT;
 use crate::span::{FileId, Span};
 use ast_builder::part;
@@ -96,10 +96,10 @@ fn parse_parts<T: Send>(file: FileId, text: &str, keep: fn((ast::File, Vec<Diagn
 /// alone or as a part of a longer text.
 fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Diagnostic> {
     if text.len() > LIMIT {
-        return Err(PlaybookProblem::TooLarge { bytes: text.len() as u64, limit: LIMIT as u64 }.of_file());
+        return Err(Problem::TooLarge { bytes: text.len() as u64, limit: LIMIT as u64 }.of_file());
     }
     if text.contains('\0') {
-        return Err(PlaybookProblem::Binary.of_file());
+        return Err(Problem::Binary.of_file());
     }
 
     // A `)` does not close a block, so braces are counted separately.
@@ -110,7 +110,7 @@ fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Dia
     for (at, mark) in Marks::new(text) {
         match mark {
             b'(' | b'[' | b'{' if braces + other_brackets == MAX_DEPTH => {
-                return Err(PlaybookProblem::TooDeep.at(Span { file, start: at as u32, end: at as u32 + 1 }));
+                return Err(Problem::TooDeep.at(Span { file, start: at as u32, end: at as u32 + 1 }));
             }
             b'{' => braces += 1,
             b'(' | b'[' => other_brackets += 1,

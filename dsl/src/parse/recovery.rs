@@ -10,7 +10,7 @@ use super::syntax_error::{begins_item, first_word};
 use super::{Grammar, Rule};
 use crate::ast::{Block, Item, Step, Stmt};
 use crate::code;
-use crate::lexer::{TokenKind, first, tokens};
+use crate::lexer::{Kind, first, tokens};
 use crate::span::Span;
 
 /// Statements that are not allowed at the top level of a file.
@@ -125,7 +125,7 @@ fn opening(text: &str, length: usize) -> Option<usize> {
         // The next line can be part of a string that begins on this line.
         let is_text = tokens(line, 0..line.len()).last().is_some_and(|last| {
             let (kind, length) = first(&text[last.start..], None);
-            kind == TokenKind::Text && last.start + length > line.len()
+            kind == Kind::Text && last.start + length > line.len()
         });
         (next.starts_with("{\n") && !is_text).then(|| text.len() - next.len())
     })

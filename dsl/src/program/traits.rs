@@ -10,7 +10,7 @@ use crate::value::Type;
 pub struct Traits {
     /// The parameters that have a role.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub roles: Vec<(ArgumentRole, String)>,
+    pub roles: Vec<(Role, String)>,
     /// The properties of the verb.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub properties: Vec<Property>,
@@ -23,12 +23,12 @@ impl Traits {
     }
 
     /// Returns the names of the parameters with a role.
-    pub fn params(&self, role: ArgumentRole) -> impl Iterator<Item = &str> {
+    pub fn params(&self, role: Role) -> impl Iterator<Item = &str> {
         self.roles.iter().filter(move |(own, _)| *own == role).map(|(_, name)| name.as_str())
     }
 
     /// Returns the name of the first parameter with a role.
-    pub fn param(&self, role: ArgumentRole) -> Option<&str> {
+    pub fn param(&self, role: Role) -> Option<&str> {
         self.params(role).next()
     }
 }
@@ -36,7 +36,7 @@ impl Traits {
 /// The meaning of an argument, as in `argument command(line)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ArgumentRole {
+pub enum Role {
     /// The user's command line.
     Command,
     /// The user's script file.
@@ -89,7 +89,7 @@ pub enum ArgumentRole {
     Emptydir,
 }
 
-impl ArgumentRole {
+impl Role {
     /// Returns whether a parameter of this type can have the role.
     pub(crate) fn accepts(self, ty: &Type) -> bool {
         let ty = ty.bare();
@@ -98,30 +98,28 @@ impl ArgumentRole {
             _ => false,
         };
         match self {
-            ArgumentRole::Command
-            | ArgumentRole::Replaced
-            | ArgumentRole::Guard
-            | ArgumentRole::File
-            | ArgumentRole::Service
-            | ArgumentRole::Object
-            | ArgumentRole::Namespace
-            | ArgumentRole::Key
-            | ArgumentRole::RuntimePackage
-            | ArgumentRole::Patches => *ty == Type::Text,
-            ArgumentRole::Script | ArgumentRole::KubeletConfiguration => *ty == Type::Path,
-            ArgumentRole::Content => *ty.element() == Type::Text,
-            ArgumentRole::KeptFiles => matches!(ty, Type::List(of) if **of == Type::Text),
-            ArgumentRole::Sensitive | ArgumentRole::Running | ArgumentRole::Force | ArgumentRole::Tests => {
-                *ty == Type::Bool
-            }
-            ArgumentRole::Interval => *ty == Type::Duration,
-            ArgumentRole::StaticPods | ArgumentRole::Packages => {
+            Role::Command
+            | Role::Replaced
+            | Role::Guard
+            | Role::File
+            | Role::Service
+            | Role::Object
+            | Role::Namespace
+            | Role::Key
+            | Role::RuntimePackage
+            | Role::Patches => *ty == Type::Text,
+            Role::Script | Role::KubeletConfiguration => *ty == Type::Path,
+            Role::Content => *ty.element() == Type::Text,
+            Role::KeptFiles => matches!(ty, Type::List(of) if **of == Type::Text),
+            Role::Sensitive | Role::Running | Role::Force | Role::Tests => *ty == Type::Bool,
+            Role::Interval => *ty == Type::Duration,
+            Role::StaticPods | Role::Packages => {
                 matches!(ty, Type::List(of) if matches!(**of, Type::Word(_)))
             }
-            ArgumentRole::IfStopped => has_words(&["skip"]),
-            ArgumentRole::HealthScope => has_words(&["node", "control_plane", "cluster"]),
-            ArgumentRole::Downgrade => has_words(&["only"]),
-            ArgumentRole::Emptydir => has_words(&["refuse"]),
+            Role::IfStopped => has_words(&["skip"]),
+            Role::HealthScope => has_words(&["node", "control_plane", "cluster"]),
+            Role::Downgrade => has_words(&["only"]),
+            Role::Emptydir => has_words(&["refuse"]),
         }
     }
 }

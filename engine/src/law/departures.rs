@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::ArgumentRole;
+use dsl::program::Role;
 
 use super::facts::Fact;
 use super::{Judge, Law, is_command};
@@ -102,7 +102,7 @@ pub(super) fn may_be_replaced(judge: &Judge<'_>, worker: &str, step: StepId) -> 
     let may_add = |id: StepId| {
         let other = plan.step(id);
         let is_elsewhere = other.node.as_deref().is_none_or(|node| !room.contains(node));
-        let is_own = is_command(other) || other.arg(ArgumentRole::Command).is_some();
+        let is_own = is_command(other) || other.arg(Role::Command).is_some();
         other.work.is_wanted()
             && (rejoined(other).is_some() || (is_own && is_elsewhere))
             && !judge.order.is_before(step, id)

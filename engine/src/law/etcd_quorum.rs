@@ -1,6 +1,8 @@
 //! Protects etcd's quorum during a run, as the law `one-control-plane-at-a-time`. A server is a control plane node, or an etcd host.
 //! A step may take one away only if all others work, or if it repairs the server with the worst problem.
 
+use std::cmp::Reverse;
+
 use dsl::program::Effect;
 
 use super::live::{Conflict, LiveCluster};
@@ -9,7 +11,7 @@ use crate::claim::Name;
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{kept_out, rotated_out, started, stopped, taken_out};
 use crate::plan::{Plan, Step, Undo};
-use crate::problem::{RootCause, WaitReason};
+use crate::problem::{Reason, RootCause};
 
 /// Why a server is out of service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,12 +19,12 @@ pub struct ServerProblem {
     /// How much of the server is out of service.
     pub severity: ServerSeverity,
     /// The problem with its causes, for example `cp2 is not ready`.
-    pub reason: WaitReason,
+    pub reason: Reason,
 }
 
 impl ServerProblem {
     /// Creates a problem.
-    pub fn new(severity: ServerSeverity, reason: impl Into<WaitReason>) -> ServerProblem {
+    pub fn new(severity: ServerSeverity, reason: impl Into<Reason>) -> ServerProblem {
         ServerProblem { severity, reason: reason.into() }
     }
 }
@@ -106,7 +108,7 @@ pub(super) fn etcd_quorum_conflict(
     // A server that has lost at least as much as the others can be repaired.
     let worse = problems.filter(|(other, problem)| Some(problem.severity) > lost && !is_ignored(other));
     // Report the worst problem, and the first one among equals.
-    let (other, problem) = worse.min_by_key(|(_, problem)| std::cmp::Reverse(problem.severity))?;
+    let (other, problem) = worse.min_by_key(|(_, problem)| Reverse(problem.severity))?;
 
     let fix = format!("repair {other}, then run `kup resume`");
     Some(Conflict::new(

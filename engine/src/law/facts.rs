@@ -4,7 +4,7 @@
 use dsl::program::Effect;
 
 use super::{interrupted, is_command};
-use crate::claim::{Name, PlanClaim};
+use crate::claim::{Claim, Name};
 use crate::plan::{Plan, StepId, Work};
 
 /// A fact of a step.
@@ -46,7 +46,7 @@ impl<'p> Facts<'p> {
             let disrupts = step.effect == Effect::DisruptsNode;
             let is_command = is_command(step);
             let new = |name, of, claim| Fact { step: id, name, of, claim, is_done, disrupts, is_command };
-            let read = |claim: &'p PlanClaim| new(claim.name, claim.subject(), &**claim);
+            let read = |claim: &'p Claim| new(claim.name, claim.subject(), &**claim);
             facts.ensured.extend(step.ensures.iter().map(read));
             facts.ensured.extend(interrupted(step).map(|node| new(Name::Interrupted, node, "")));
             if !is_done {

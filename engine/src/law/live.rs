@@ -5,7 +5,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use dsl::program::VerbKind;
+use dsl::program;
 use dsl::value::Version;
 
 use super::Law;
@@ -14,11 +14,11 @@ use super::etcd_quorum::{
 };
 use super::versions::{own_version, server_version};
 use crate::claim::Name;
-use crate::component::{ComponentKind, components};
+use crate::component::{Kind, components};
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{deleted, kept_out, rejoined, started, stopped, taken_out, upgraded_server};
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, Work};
-use crate::problem::{RootCause, WaitReason};
+use crate::problem::{Reason, RootCause};
 
 /// The state of the cluster at one moment of a run, as far as the laws need it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -89,7 +89,7 @@ impl Guard {
             servers: servers.map(|node| node.name.clone()).collect(),
             leaving,
             stops_and_starts: plan.ids().filter(stops_or_starts).collect(),
-            restores: plan.steps.iter().any(|step| step.kind == VerbKind::Restore),
+            restores: plan.steps.iter().any(|step| step.kind == program::Kind::Restore),
         }
     }
 
@@ -221,7 +221,7 @@ pub(crate) struct Places<'a> {
 pub(crate) struct Conflict {
     pub(crate) law: Law,
     /// The problem, with the name of the node and the law, and its causes.
-    pub(crate) reason: WaitReason,
+    pub(crate) reason: Reason,
     /// The suggestion for the user.
     pub(crate) fix: String,
     /// The node whose API server has another version than planned, if this is the problem.
@@ -229,7 +229,7 @@ pub(crate) struct Conflict {
 }
 
 impl Conflict {
-    pub(super) fn new(law: Law, reason: impl Into<WaitReason>, fix: String) -> Conflict {
+    pub(super) fn new(law: Law, reason: impl Into<Reason>, fix: String) -> Conflict {
         let with_law = |index, part: &str| match index {
             0 => format!("{part} (safety rule {})", law.name()),
             _ => part.to_string(),
@@ -325,7 +325,7 @@ fn newer_kubelet(step: &Step, to: u32, cluster: &LiveCluster) -> Option<Conflict
     let (worker, kubelet) = cluster.newest_kubelet.as_ref().filter(|(_, kubelet)| *kubelet > to)?;
     let reason = format!(
         "{} would move to v1.{to}, but the kubelet on {worker} runs v1.{kubelet}",
-        ComponentKind::ApiServer.describe(server)
+        Kind::ApiServer.describe(server)
     );
     let fix = format!("downgrade {worker} to v1.{to} with std/rollback-worker, then run `kup resume`");
     Some(Conflict::new(Law::NoSkew, reason, fix))
@@ -364,17 +364,14 @@ fn skew(step: &Step, from: Option<u32>, to: u32, cluster: &LiveCluster) -> Optio
             let Some(version) = server.version.as_ref().map(|version| version.minor) else { continue };
             let is_own = server.node == of;
             // On a control plane node, a kubelet uses the API server of that node.
-            if kind == ComponentKind::Kubelet && is_server && (!is_own || is_combined) {
+            if kind == Kind::Kubelet && is_server && (!is_own || is_combined) {
                 continue;
             }
 
             let law = match kind {
-                ComponentKind::ApiServer if is_own => Law::OneMinorAtATime,
-                ComponentKind::Kubelet if to > version && !is_server => Law::ControlPlaneFirst,
-                ComponentKind::ApiServer
-                | ComponentKind::Controllers
-                | ComponentKind::Kubelet
-                | ComponentKind::KubeProxy => Law::NoSkew,
+                Kind::ApiServer if is_own => Law::OneMinorAtATime,
+                Kind::Kubelet if to > version && !is_server => Law::ControlPlaneFirst,
+                Kind::ApiServer | Kind::Controllers | Kind::Kubelet | Kind::KubeProxy => Law::NoSkew,
             };
             // A step may reduce a skew that exists before it.
             let accepted = from.map_or(0, |from| kind.skew(from, version));
@@ -394,7 +391,7 @@ fn skew_conflict(law: Law, component: &str, to: u32, server: &LiveServer, versio
         server.problem.as_ref().map_or(String::new(), |problem| format!(", and {}", problem.reason));
     let reason =
         format!("{component} would move to v1.{to}, but the API server on {node} runs v1.{version}{problem}");
-    let reason = WaitReason::from(reason).blaming(RootCause::node(node));
+    let reason = Reason::from(reason).blaming(RootCause::node(node));
     let fix = format!("find out what changed {node} and fix it, then run `kup resume`");
     Conflict { server: Some(node.clone()), ..Conflict::new(law, reason, fix) }
 }
@@ -437,7 +434,7 @@ pub(crate) fn full_batch(step: &Step, places: &Places<'_>) -> Option<Conflict> {
         Some(all) => format!("`batch` allows only {all} out of service"),
         None => "without an `each`, only one worker may be out of service".to_string(),
     };
-    let reason = WaitReason::from(format!("{who}, and {limit}")).blaming(RootCause::node(*first));
+    let reason = Reason::from(format!("{who}, and {limit}")).blaming(RootCause::node(*first));
     let fix =
         format!("repair {first} and run `kup resume`, or exclude it with `kup resume --without {first}`");
     Some(Conflict::new(LAW, reason, fix))

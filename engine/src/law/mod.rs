@@ -28,7 +28,7 @@ mod versions;
 use std::collections::HashSet;
 
 pub use dsl::law::Law;
-use dsl::program::{Effect, OnFailure, VerbKind};
+use dsl::program::{Effect, Kind, OnFailure};
 use dsl::span::Span;
 
 pub use self::applies::applies_to;
@@ -121,7 +121,7 @@ pub(crate) fn server_names(inventory: &Inventory) -> HashSet<String> {
 }
 
 fn is_command(step: &Step) -> bool {
-    step.kind == VerbKind::Command
+    step.kind == Kind::Command
 }
 
 /// Returns the node on which a step can interrupt a service: it disrupts the node, runs a command on it, or writes the manifest
@@ -129,7 +129,7 @@ fn is_command(step: &Step) -> bool {
 pub fn interrupted(step: &Step) -> Option<&str> {
     // The kubelet restarts a static pod when its manifest changes.
     let writes_manifest = step.written_file().is_some_and(|path| path.starts_with(MANIFESTS));
-    let changes_services = matches!(step.kind, VerbKind::Command | VerbKind::Setup | VerbKind::Restart);
+    let changes_services = matches!(step.kind, Kind::Command | Kind::Setup | Kind::Restart);
     let interrupts = step.effect == Effect::DisruptsNode || changes_services || writes_manifest;
     step.node.as_deref().filter(|_| interrupts)
 }

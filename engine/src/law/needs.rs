@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::{ArgumentRole, Effect, VerbKind};
+use dsl::program::{Effect, Kind, Role};
 use dsl::value::Value;
 
 use super::facts::{Fact, Facts};
@@ -218,7 +218,7 @@ pub(super) fn judge_restores(judge: &mut Judge<'_>) {
         fact.name == Name::Interrupted
             && fact.disrupts
             && !fact.is_done
-            && plan.step(fact.step).kind == VerbKind::Restore
+            && plan.step(fact.step).kind == Kind::Restore
             && inventory.nodes.get(fact.of).is_some_and(|node| node.etcd)
     };
 
@@ -254,7 +254,7 @@ fn still_runs(plan: &Plan, earlier: &[&Fact<'_>], node: &str, pod: &str) -> bool
 }
 
 fn names_pod(step: &Step, pod: &str) -> bool {
-    let Some(Value::List(pods)) = step.arg(ArgumentRole::StaticPods) else { return false };
+    let Some(Value::List(pods)) = step.arg(Role::StaticPods) else { return false };
     pods.iter().any(|one| one.to_string() == pod)
 }
 

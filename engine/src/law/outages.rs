@@ -5,14 +5,14 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
 use super::conditions::Decision;
 use super::departures::{may_be_replaced, room};
 use super::facts::Fact;
 use super::order::Order;
 use super::{Judge, Law, Violation};
-use crate::claim::{LastingOutage, Name};
+use crate::claim::{Absence, Name};
 use crate::inventory::Node;
 use crate::plan::{Lanes, Plan, ScopeId, ScopeKind, StepId};
 
@@ -27,7 +27,7 @@ struct Outage<'p> {
     /// Whether the node stays out of service after the step.
     stays: bool,
     /// Which kind of step returns a node that stays out of service.
-    absence: LastingOutage,
+    absence: Absence,
 }
 
 /// The steps that take nodes out of service, and those that return them.
@@ -39,7 +39,7 @@ pub(super) struct Outages<'p> {
     etcd: Vec<Outage<'p>>,
     workers: Vec<Outage<'p>>,
     /// The steps that end each kind of absence of each node.
-    returns: HashMap<(&'p str, LastingOutage), Vec<StepId>>,
+    returns: HashMap<(&'p str, Absence), Vec<StepId>>,
 }
 
 /// The number of workers that each scope takes out of service.
@@ -57,7 +57,7 @@ struct Counts<'p> {
 
 /// Returns whether the plan restores etcd on a node.
 fn is_restored(plan: &Plan, node: &str) -> bool {
-    plan.steps.iter().any(|step| step.kind == VerbKind::Restore && step.node.as_deref() == Some(node))
+    plan.steps.iter().any(|step| step.kind == Kind::Restore && step.node.as_deref() == Some(node))
 }
 
 impl<'p> Outages<'p> {
@@ -74,10 +74,7 @@ impl<'p> Outages<'p> {
         // A command can also drain another node than the one on which it runs.
         for fact in facts.ensured.iter().filter(|fact| !fact.is_done) {
             // The start of its static pods returns a node to service.
-            if returns
-                .get(&(fact.of, LastingOutage::Stopped))
-                .is_some_and(|starts| starts.contains(&fact.step))
-            {
+            if returns.get(&(fact.of, Absence::Stopped)).is_some_and(|starts| starts.contains(&fact.step)) {
                 continue;
             }
 
@@ -102,7 +99,7 @@ impl<'p> Outages<'p> {
             // The kind of absence matters only if the node stays out of service.
             let absence = match fact.name.absence() {
                 Some(absence) if stays => absence,
-                _ => LastingOutage::Cordoned,
+                _ => Absence::Cordoned,
             };
             let outage = Outage { step: fact.step, node: fact.of, stays, absence };
             let is_worker = node.is_worker();
@@ -123,7 +120,7 @@ impl<'p> Outages<'p> {
     }
 
     /// Returns the steps that end each kind of absence of each node.
-    fn returns(ended: &[Fact<'p>]) -> HashMap<(&'p str, LastingOutage), Vec<StepId>> {
+    fn returns(ended: &[Fact<'p>]) -> HashMap<(&'p str, Absence), Vec<StepId>> {
         let mut returns: HashMap<_, Vec<StepId>> = HashMap::with_capacity(ended.len());
         for fact in ended {
             if let Some(absence) = fact.name.absence() {
@@ -173,13 +170,13 @@ impl<'p> Outages<'p> {
             let node = other.node;
             let fix = match (follows, other.absence) {
                 (false, _) => fix,
-                (true, LastingOutage::Cordoned) => {
+                (true, Absence::Cordoned) => {
                     &format!("uncordon {node} before this step, in the `each` that drains it")
                 }
-                (true, LastingOutage::Stopped) => {
+                (true, Absence::Stopped) => {
                     &format!("start the static pods on {node} before this step, in the same `each`")
                 }
-                (true, LastingOutage::OutOfRotation) => {
+                (true, Absence::OutOfRotation) => {
                     &format!("add `return to service` for {node} before this step, in the same `each`")
                 }
             };
@@ -250,8 +247,7 @@ impl<'p> Outages<'p> {
             |name: Name| facts.ensured.iter().filter(move |fact| fact.name == name && !fact.is_done);
         let mut cordons: HashMap<&str, Vec<Outage<'p>>> = HashMap::new();
         for fact in with_work(Name::Cordoned) {
-            let cordon =
-                Outage { step: fact.step, node: fact.of, stays: true, absence: LastingOutage::Cordoned };
+            let cordon = Outage { step: fact.step, node: fact.of, stays: true, absence: Absence::Cordoned };
             cordons.entry(fact.of).or_default().push(cordon);
         }
         if cordons.is_empty() {

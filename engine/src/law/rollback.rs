@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{self, Effect};
 
 use super::departures::{room, servers};
 use super::expected_rollback::{in_rollback_order, undoable};
@@ -13,8 +13,8 @@ use super::versions::{Versions, own_version};
 use super::{
     Judge, Law, Violation, can_run, drains, interrupted, is_command, is_repeatable, line, needs_drained,
 };
-use crate::claim::{LastingOutage, Name, PlanClaim};
-use crate::component::{ComponentKind, components};
+use crate::claim::{Absence, Claim, Name};
+use crate::component::{Kind, components};
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{cordoned, kept_out, rejoined, stopped, taken_out};
 use crate::plan::{Lanes, Plan, Step, StepId, Undo, UndoClaims, UndoStep, Work};
@@ -36,7 +36,7 @@ pub(super) fn judge<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>) {
 /// Returns whether the undo of a step can do something else than restore the state before it.
 fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
     let is_server = |name: &String| inventory.nodes.get(name).is_some_and(super::is_server);
-    let is_new = |claim: &PlanClaim| !step.ends.contains(claim) && claim.name != Name::Changed;
+    let is_new = |claim: &Claim| !step.ends.contains(claim) && claim.name != Name::Changed;
     let differs = |claims: &UndoClaims| {
         !claims.needs.is_empty() || !claims.ends.is_empty() || claims.ensures.iter().any(is_new)
     };
@@ -57,19 +57,19 @@ fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
 }
 
 /// Returns whether a step ensures or ends a claim, or `None` if it does neither.
-fn effect_on(ensures: &[PlanClaim], ends: &[PlanClaim], is_it: &dyn Fn(&PlanClaim) -> bool) -> Option<bool> {
-    let has = |claims: &[PlanClaim]| claims.iter().any(is_it);
+fn effect_on(ensures: &[Claim], ends: &[Claim], is_it: &dyn Fn(&Claim) -> bool) -> Option<bool> {
+    let has = |claims: &[Claim]| claims.iter().any(is_it);
     has(ensures).then_some(true).or_else(|| has(ends).then_some(false))
 }
 
 /// Returns whether kup does not know what a step of an `undo` block changes. It then believes that the block restores the
 /// state before its step.
-fn is_unknown(effect: Effect, ensures: &[PlanClaim], ends: &[PlanClaim]) -> bool {
+fn is_unknown(effect: Effect, ensures: &[Claim], ends: &[Claim]) -> bool {
     effect != Effect::Reads && ends.is_empty() && ensures.iter().all(|claim| claim.name == Name::Changed)
 }
 
 /// Returns whether a claim holds after the undo of a step, or `None` if the undo does not change this.
-fn after_undo(step: &Step, is_it: &dyn Fn(&PlanClaim) -> bool) -> Option<bool> {
+fn after_undo(step: &Step, is_it: &dyn Fn(&Claim) -> bool) -> Option<bool> {
     let said = step.undo_claims().rev().find_map(|claims| effect_on(&claims.ensures, &claims.ends, is_it));
     let restores = step.undo == Undo::Itself
         || step.undo_claims().any(|claims| is_unknown(claims.effect, &claims.ensures, &claims.ends));
@@ -122,7 +122,7 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                 let need = Need { claim: need, steps: &mentions[need], repeats_drain };
 
                 // An earlier step of the block decides about the need. Without one, the state at the start of the undo does.
-                let is_it = |claim: &PlanClaim| claim == need.claim;
+                let is_it = |claim: &Claim| claim == need.claim;
                 let mut earlier = block[..i].iter().rev();
                 let in_block =
                     earlier.find_map(|other| Some((effect_on(&other.ensures, &other.ends, &is_it)?, other)));
@@ -161,8 +161,8 @@ fn with_undo_block(plan: &Plan) -> impl Iterator<Item = StepId> {
 }
 
 /// Returns the steps that mention each claim that an undo needs, also in their `undo` blocks.
-fn mentions(plan: &Plan) -> HashMap<&PlanClaim, Vec<StepId>> {
-    let mut mentions: HashMap<&PlanClaim, Vec<StepId>> = HashMap::new();
+fn mentions(plan: &Plan) -> HashMap<&Claim, Vec<StepId>> {
+    let mut mentions: HashMap<&Claim, Vec<StepId>> = HashMap::new();
     for step in with_undo_block(plan).map(|id| plan.step(id)) {
         let needs = step.undo_claims().flat_map(|claims| &claims.needs).chain(&step.needs);
         mentions.extend(needs.map(|need| (need, Vec::new())));
@@ -202,7 +202,7 @@ fn describe(name: Name, claim: &str, is_ended: bool, is_uncordoned: bool) -> (St
 
 /// A claim that an `undo` block needs.
 struct Need<'a> {
-    claim: &'a PlanClaim,
+    claim: &'a Claim,
     /// The steps that mention it.
     steps: &'a [StepId],
     /// Whether it is about a drain that a rollback repeats for the steps that have needed it.
@@ -294,9 +294,9 @@ impl Need<'_> {
 }
 
 /// A node, and how it is out of service.
-type Outage<'p> = (&'p str, LastingOutage);
+type Outage<'p> = (&'p str, Absence);
 
-fn outage(claim: &PlanClaim) -> Option<Outage<'_>> {
+fn outage(claim: &Claim) -> Option<Outage<'_>> {
     Some((claim.subject(), claim.name.absence()?))
 }
 
@@ -334,7 +334,7 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId], undos: &[StepId]) {
         // Follow the steps of its `undo` block.
         let mut touched: Vec<Outage<'_>> = changed.iter().map(|(outage, _)| *outage).collect();
         let block = step.undo_block();
-        let restores = block.iter().any(|undo| undo.kind == VerbKind::Restore);
+        let restores = block.iter().any(|undo| undo.kind == program::Kind::Restore);
         for (undo, claims) in block.iter().zip(step.undo_claims()) {
             for ended in claims.ends.iter().filter_map(outage) {
                 out.remove(&ended);
@@ -342,7 +342,7 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId], undos: &[StepId]) {
             // A restore needs all members stopped. A command of the user can also stop them.
             if !restores {
                 judge_outage(judge, id, undo, &out);
-            } else if undo.kind == VerbKind::Restore && !block.iter().any(is_command) {
+            } else if undo.kind == program::Kind::Restore && !block.iter().any(is_command) {
                 judge_restore(judge, id, undo, &out);
             }
             for begun in claims.ensures.iter().filter_map(outage) {
@@ -396,7 +396,7 @@ fn run_outages<'p>(plan: &'p Plan, undoable: &[StepId]) -> RunOutages<'p> {
 
 /// Reports an undo that restores etcd while a member still runs.
 fn judge_restore(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<Outage<'_>, Cause>) {
-    let runs = |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), LastingOutage::Stopped));
+    let runs = |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), Absence::Stopped));
     if let Some(member) = judge.inventory.nodes.values().find(runs) {
         let text = format!("{} while etcd is still running on {}", can_run(undo), member.name);
         let schedule = vec![undo_line(undo)];
@@ -440,13 +440,13 @@ fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<O
 
     let other = &other.name;
     let fix = match (cause.is_extra, absence) {
-        (true, LastingOutage::OutOfRotation) => {
+        (true, Absence::OutOfRotation) => {
             format!("add `return to service` to the `undo` block that takes {other} out of service")
         }
-        (true, LastingOutage::Stopped) => {
+        (true, Absence::Stopped) => {
             format!("add `start static pods` to the `undo` block that stops them on {other}")
         }
-        (true, LastingOutage::Cordoned) => {
+        (true, Absence::Cordoned) => {
             format!("add `uncordon` to the `undo` block that leaves {other} drained")
         }
         (false, _) => {
@@ -471,7 +471,7 @@ fn judge_departures(judge: &mut Judge<'_>, undos: &[StepId]) {
     for id in undos.iter().copied() {
         let block = plan.step(id).undo_block();
         for (i, undo) in block.iter().enumerate() {
-            let leaves = undo.ensures.iter().find(|claim| claim.name.is_departure()).map(PlanClaim::subject);
+            let leaves = undo.ensures.iter().find(|claim| claim.name.is_departure()).map(Claim::subject);
             let stays_away = |node: &&str| !block[i..].iter().any(|later| rejoined(later) == Some(*node));
             let Some(node) = leaves.filter(stays_away) else { continue };
             for (all, too_few, left, law, what) in &mut groups {
@@ -487,10 +487,10 @@ fn judge_departures(judge: &mut Judge<'_>, undos: &[StepId]) {
 }
 
 /// The minor versions of the components. Those with an unknown version are missing.
-type Minors<'p> = BTreeMap<(ComponentKind, &'p str), u32>;
+type Minors<'p> = BTreeMap<(Kind, &'p str), u32>;
 
 /// Sets the minor version of a component, and returns the one before.
-fn set<'p>(minors: &mut Minors<'p>, component: (ComponentKind, &'p str), minor: Option<u32>) -> Option<u32> {
+fn set<'p>(minors: &mut Minors<'p>, component: (Kind, &'p str), minor: Option<u32>) -> Option<u32> {
     match minor {
         Some(minor) => minors.insert(component, minor),
         None => minors.remove(&component),
@@ -498,7 +498,7 @@ fn set<'p>(minors: &mut Minors<'p>, component: (ComponentKind, &'p str), minor: 
 }
 
 /// Brings back the versions before a step.
-fn restore<'p>(minors: &mut Minors<'p>, before: &mut Vec<((ComponentKind, &'p str), Option<u32>)>) {
+fn restore<'p>(minors: &mut Minors<'p>, before: &mut Vec<((Kind, &'p str), Option<u32>)>) {
     while let Some((component, minor)) = before.pop() {
         set(minors, component, minor);
     }
@@ -528,7 +528,7 @@ fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: 
     for (id, step) in undos.iter().map(|id| (*id, plan.step(*id))) {
         let mut before = changes.remove(&id).unwrap_or_default();
         for (undo, claims) in step.undo_block().iter().zip(step.undo_claims()) {
-            let components: Vec<(ComponentKind, &str)> = components(&claims.ensures)
+            let components: Vec<(Kind, &str)> = components(&claims.ensures)
                 .flat_map(|(kind, of)| versions.targets(kind, of).into_iter().map(move |node| (kind, node)))
                 .collect();
             let Some(to) = own_version(undo) else {
@@ -560,11 +560,11 @@ fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: 
 fn misfit(
     inventory: &Inventory,
     minors: &Minors<'_>,
-    (kind, node): (ComponentKind, &str),
+    (kind, node): (Kind, &str),
     from: Option<u32>,
     to: u32,
 ) -> Option<(Law, String)> {
-    let is_server = kind == ComponentKind::ApiServer;
+    let is_server = kind == Kind::ApiServer;
     if let Some(from) = from
         && is_server
         && from.abs_diff(to) > 1
@@ -575,7 +575,7 @@ fn misfit(
 
     // Compare an API server with all components, and any other component only with the API servers. These come first in
     // the map.
-    let others = minors.iter().take_while(|((other, _), _)| is_server || *other == ComponentKind::ApiServer);
+    let others = minors.iter().take_while(|((other, _), _)| is_server || *other == Kind::ApiServer);
     for ((other_kind, other), minor) in others {
         if (*other_kind, *other) == (kind, node) {
             continue;
@@ -585,7 +585,7 @@ fn misfit(
         let ((client_kind, client), server) =
             if is_server { ((*other_kind, *other), node) } else { ((kind, node), *other) };
         // On a control plane node, a kubelet uses the API server of that node.
-        let has_own_server = client_kind == ComponentKind::Kubelet
+        let has_own_server = client_kind == Kind::Kubelet
             && inventory.nodes.get(client).is_some_and(|node| node.control_plane);
         if has_own_server && client != server {
             continue;

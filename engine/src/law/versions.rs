@@ -15,7 +15,7 @@ use super::facts::Fact;
 use super::order::Order;
 use super::{Judge, Law, is_command};
 use crate::claim::Name;
-use crate::component::{CLUSTER, ComponentKind, components, is_combined};
+use crate::component::{CLUSTER, Kind, components, is_combined};
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Step, StepId, Work};
 
@@ -31,7 +31,7 @@ struct VersionChange {
 
 /// A claim about the version of a component.
 struct VersionClaim<'p> {
-    kind: ComponentKind,
+    kind: Kind,
     fact: &'p Fact<'p>,
     /// The version in the arguments of the step.
     own: Option<u32>,
@@ -40,7 +40,7 @@ struct VersionClaim<'p> {
 /// A component with the minor versions that it has during the run.
 struct Component<'p> {
     order: &'p Order<'p>,
-    kind: ComponentKind,
+    kind: Kind,
     node: &'p str,
     /// Whether it is the kubelet of a worker.
     is_worker: bool,
@@ -103,7 +103,7 @@ impl Component<'_> {
 pub(super) struct Versions<'p> {
     inventory: &'p Inventory,
     order: &'p Order<'p>,
-    components: IndexMap<(ComponentKind, &'p str), Component<'p>>,
+    components: IndexMap<(Kind, &'p str), Component<'p>>,
 }
 
 impl<'p> Versions<'p> {
@@ -111,11 +111,7 @@ impl<'p> Versions<'p> {
         let Judge { plan, inventory, order, facts, .. } = *judge;
         let mut versions = Versions { inventory, order, components: IndexMap::new() };
         let claim = |fact: &'p Fact<'p>| {
-            Some(VersionClaim {
-                kind: ComponentKind::of(fact.name)?,
-                fact,
-                own: own_version(plan.step(fact.step)),
-            })
+            Some(VersionClaim { kind: Kind::of(fact.name)?, fact, own: own_version(plan.step(fact.step)) })
         };
         let changes: Vec<VersionClaim<'p>> = facts.ensured.iter().filter_map(claim).collect();
         let mut undone =
@@ -134,17 +130,17 @@ impl<'p> Versions<'p> {
         let inventory = self.inventory;
         self.components.reserve(inventory.nodes.len());
         for node in inventory.nodes.values() {
-            self.component(ComponentKind::Kubelet, &node.name);
+            self.component(Kind::Kubelet, &node.name);
             if node.control_plane {
-                self.component(ComponentKind::ApiServer, &node.name);
+                self.component(Kind::ApiServer, &node.name);
             }
         }
         if inventory.nodes.values().all(|node| !node.control_plane) {
-            self.component(ComponentKind::ApiServer, CLUSTER);
+            self.component(Kind::ApiServer, CLUSTER);
         }
         // kubeadm keeps kube-proxy on the version of the control plane, so it must go back before the API servers.
         if inventory.nodes.values().any(|node| node.apiserver.is_some()) {
-            self.component(ComponentKind::KubeProxy, CLUSTER);
+            self.component(Kind::KubeProxy, CLUSTER);
         }
     }
 
@@ -180,7 +176,7 @@ impl<'p> Versions<'p> {
             // kup does not know what a command does, and many playbooks restart the kubelet with one.
             let is_command = fact.name == Name::Interrupted && fact.is_command;
             if (is_command || fact.name == Name::KubeletRestarted)
-                && let Some(kubelet) = self.components.get_mut(&(ComponentKind::Kubelet, fact.of))
+                && let Some(kubelet) = self.components.get_mut(&(Kind::Kubelet, fact.of))
             {
                 kubelet.restarts.push(fact.step);
             }
@@ -188,11 +184,11 @@ impl<'p> Versions<'p> {
     }
 
     /// Returns a component, and adds it if necessary.
-    fn component(&mut self, kind: ComponentKind, node: &'p str) -> &mut Component<'p> {
+    fn component(&mut self, kind: Kind, node: &'p str) -> &mut Component<'p> {
         let Versions { inventory, order, .. } = *self;
         self.components.entry((kind, node)).or_insert_with(|| {
             let of = inventory.nodes.get(node);
-            let is_worker = kind == ComponentKind::Kubelet && of.is_none_or(|node| !node.control_plane);
+            let is_worker = kind == Kind::Kubelet && of.is_none_or(|node| !node.control_plane);
             let start = first_version(kind, of, inventory).map(|version| version.minor);
             Component {
                 order,
@@ -209,22 +205,20 @@ impl<'p> Versions<'p> {
     }
 
     /// Returns the nodes whose components a claim is about: a node, the nodes of a group, or the whole cluster.
-    pub(super) fn targets(&self, kind: ComponentKind, of: &'p str) -> Vec<&'p str> {
+    pub(super) fn targets(&self, kind: Kind, of: &'p str) -> Vec<&'p str> {
         let nodes = self.inventory.nodes.values();
         match kind {
             _ if self.inventory.nodes.contains_key(of) => vec![of],
-            ComponentKind::Kubelet => {
-                nodes.filter(|node| node.group() == of).map(|node| node.name.as_str()).collect()
-            }
-            ComponentKind::ApiServer => self.servers().iter().map(|server| server.node).collect(),
-            ComponentKind::Controllers | ComponentKind::KubeProxy => vec![CLUSTER],
+            Kind::Kubelet => nodes.filter(|node| node.group() == of).map(|node| node.name.as_str()).collect(),
+            Kind::ApiServer => self.servers().iter().map(|server| server.node).collect(),
+            Kind::Controllers | Kind::KubeProxy => vec![CLUSTER],
         }
     }
 
     /// Returns the minor version of each component before the run, and after each step that changes it. `None` is unknown.
     pub(super) fn history(
         &self,
-    ) -> impl Iterator<Item = (Option<StepId>, (ComponentKind, &'p str), Option<u32>)> + '_ {
+    ) -> impl Iterator<Item = (Option<StepId>, (Kind, &'p str), Option<u32>)> + '_ {
         self.components.iter().filter(|(_, component)| !component.is_open).flat_map(|(key, component)| {
             let known = component.states().map(|(step, version)| (step, *key, Some(version)));
             known.chain(component.unknown.iter().map(|step| (Some(*step), *key, None)))
@@ -232,14 +226,13 @@ impl<'p> Versions<'p> {
     }
 
     fn servers(&self) -> Vec<&Component<'p>> {
-        self.components.values().filter(|component| component.kind == ComponentKind::ApiServer).collect()
+        self.components.values().filter(|component| component.kind == Kind::ApiServer).collect()
     }
 
     /// Returns whether the kubelet of a node certainly keeps its minor version until a step is completed.
     pub(super) fn keeps_kubelet_minor(&self, id: StepId, node: &str) -> bool {
         let running = self.inventory.nodes.get(node).and_then(|node| node.kubelet.as_ref());
-        let (Some(running), Some(kubelet)) = (running, self.components.get(&(ComponentKind::Kubelet, node)))
-        else {
+        let (Some(running), Some(kubelet)) = (running, self.components.get(&(Kind::Kubelet, node))) else {
             return false;
         };
         let is_later = |state: Option<StepId>| state.is_some_and(|change| self.order.is_before(id, change));
@@ -252,7 +245,7 @@ impl<'p> Versions<'p> {
         let servers = self.servers();
         for component in self.components.values() {
             // kubeadm upgrades one control plane node after the other, each with its kubelet.
-            let has_own_server = component.kind == ComponentKind::Kubelet && !component.is_worker;
+            let has_own_server = component.kind == Kind::Kubelet && !component.is_worker;
             for server in &servers {
                 let is_same = (component.kind, component.node) == (server.kind, server.node);
                 if is_same || (has_own_server && component.node != server.node) {
@@ -308,8 +301,7 @@ fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Jud
             let is_upgrade = is_newer && component.is_worker && state.is_some();
             let law = if is_upgrade { Law::ControlPlaneFirst } else { Law::NoSkew };
             // An API server that skips a minor version is always too new for the others.
-            let skips_minor =
-                component.kind == ComponentKind::ApiServer && !judge.is_new(step, Law::OneMinorAtATime);
+            let skips_minor = component.kind == Kind::ApiServer && !judge.is_new(step, Law::OneMinorAtATime);
             let states = [(component, state), (server, server_state)];
             if skips_minor || !judge.is_new(step, law) || !can_meet(states, judge.order) {
                 continue;
@@ -350,18 +342,18 @@ fn can_meet(states: [(&Component<'_>, Option<StepId>); 2], order: &Order<'_>) ->
     !order.always(&made, || a.steps().chain(b.steps()).collect(), &is_over)
 }
 
-fn fix(kind: ComponentKind, is_newer: bool, goes_back: bool) -> &'static str {
+fn fix(kind: Kind, is_newer: bool, goes_back: bool) -> &'static str {
     match (kind, is_newer) {
-        (ComponentKind::KubeProxy, _) if goes_back => {
+        (Kind::KubeProxy, _) if goes_back => {
             "in a downgrade, change kube-proxy before the API servers: `set kube-proxy version to=...`"
         }
         _ if goes_back => {
             "in a downgrade, change the API servers last, after all kubelets have restarted; to skip completed hops, use `hops(to=...)`"
         }
-        (ComponentKind::Kubelet, false) => {
+        (Kind::Kubelet, false) => {
             "upgrade the kubelets first, because they can be at most three minor versions older"
         }
-        (ComponentKind::ApiServer, _) => {
+        (Kind::ApiServer, _) => {
             "upgrade all API servers to the same minor version before starting the next one"
         }
         _ => "upgrade all API servers first; in a downgrade, change them last",
@@ -430,22 +422,12 @@ fn followed(judge: &Judge<'_>, id: StepId, installed: &Installed<'_>) -> Option<
 }
 
 /// Returns the version of a component before the run.
-fn first_version<'i>(
-    kind: ComponentKind,
-    node: Option<&'i Node>,
-    inventory: &'i Inventory,
-) -> Option<&'i Version> {
+fn first_version<'i>(kind: Kind, node: Option<&'i Node>, inventory: &'i Inventory) -> Option<&'i Version> {
     match (kind, node) {
-        (ComponentKind::Kubelet | ComponentKind::KubeProxy, Some(node)) => node.kubelet.as_ref(),
-        (ComponentKind::ApiServer | ComponentKind::Controllers, Some(node)) => {
-            server_version(node, inventory)
-        }
-        (ComponentKind::KubeProxy, None) => {
-            inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).max()
-        }
-        (ComponentKind::ApiServer | ComponentKind::Controllers | ComponentKind::Kubelet, None) => {
-            inventory.version.as_ref()
-        }
+        (Kind::Kubelet | Kind::KubeProxy, Some(node)) => node.kubelet.as_ref(),
+        (Kind::ApiServer | Kind::Controllers, Some(node)) => server_version(node, inventory),
+        (Kind::KubeProxy, None) => inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).max(),
+        (Kind::ApiServer | Kind::Controllers | Kind::Kubelet, None) => inventory.version.as_ref(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
 use super::{Plan, Step, StepId};
 use crate::claim::Name;
@@ -10,7 +10,7 @@ use crate::claim::Name;
 impl Step {
     /// Returns the node for whose workloads the step waits.
     pub fn recovered_node(&self) -> Option<&str> {
-        self.node.as_deref().filter(|_| self.kind == VerbKind::Recovery)
+        self.node.as_deref().filter(|_| self.kind == Kind::Recovery)
     }
 }
 

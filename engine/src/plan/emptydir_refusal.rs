@@ -1,6 +1,6 @@
 //! An `emptydir=refuse` that the user has written is stronger than an accepted loss of data. The default is not.
 
-use dsl::program::ArgumentRole;
+use dsl::program::Role;
 
 use super::{Plan, Step};
 use crate::problem::Accepted;
@@ -36,10 +36,9 @@ impl Plan {
 
 /// Returns the setting for emptyDirs, if a step refuses to delete them. The undo of a step can be a drain too.
 pub(super) fn refusing_setting(step: &Step) -> Option<&str> {
-    if step.text_arg(ArgumentRole::Emptydir) == Some(REFUSE) {
-        return step.traits.param(ArgumentRole::Emptydir);
+    if step.text_arg(Role::Emptydir) == Some(REFUSE) {
+        return step.traits.param(Role::Emptydir);
     }
-    let drain =
-        step.undo.steps().iter().find(|undo| undo.text_arg(ArgumentRole::Emptydir) == Some(REFUSE))?;
-    drain.traits.param(ArgumentRole::Emptydir)
+    let drain = step.undo.steps().iter().find(|undo| undo.text_arg(Role::Emptydir) == Some(REFUSE))?;
+    drain.traits.param(Role::Emptydir)
 }

@@ -13,7 +13,7 @@ mod wrapped_lanes;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 
 use self::attached::Blocks;
 use self::on_change::OnChange;
@@ -24,7 +24,7 @@ pub use self::wrapped_lanes::WrappedLane;
 use super::step::changes_node;
 use super::{Plan, Step, StepId, Work};
 use crate::check::{self, Check};
-use crate::claim::{ANY, Name, PlanClaim};
+use crate::claim::{ANY, Claim, Name};
 use crate::problem::Failure;
 
 /// The result of probing one step: the answer of the action. It is an error if the action could not be asked, or
@@ -152,7 +152,7 @@ fn late_checks(expectation: &Expectation<'_>, wanted: &[bool], counts: &[bool]) 
             .for_each(|i| later[i] = after_any[i] || !counts[i]);
     }
     for (step, is_later) in plan.steps.iter().zip(&mut later) {
-        *is_later &= step.kind != VerbKind::Condition;
+        *is_later &= step.kind != Kind::Condition;
     }
     (later, too_early)
 }
@@ -203,11 +203,11 @@ fn start_from(work: &mut Work, previous: &Work) {
 }
 
 /// Returns the facts that some step needs and that hold already, because a probe found their preparation done.
-fn holding(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<PlanClaim> {
+fn holding(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<Claim> {
     let done = plan.ids().filter(|id| plan.step(*id).prepares && is_done(probes.get(id)));
-    let done: HashSet<&PlanClaim> = done.flat_map(|id| &plan.step(id).ensures).collect();
+    let done: HashSet<&Claim> = done.flat_map(|id| &plan.step(id).ensures).collect();
     let needed = plan.steps.iter().flat_map(|step| &step.needs).filter(|fact| done.contains(fact));
-    let needed: BTreeSet<&PlanClaim> = needed.collect();
+    let needed: BTreeSet<&Claim> = needed.collect();
     needed.into_iter().cloned().collect()
 }
 
@@ -257,7 +257,7 @@ fn prepares_node(step: &Step) -> bool {
 /// Returns whether the step has work only if an earlier step has work. A wait always runs, because the cluster can have a
 /// problem that the run has not caused.
 fn only_follows(step: &Step) -> bool {
-    step.effect == Effect::Reads && !step.follows.is_empty() && step.kind != VerbKind::Wait
+    step.effect == Effect::Reads && !step.follows.is_empty() && step.kind != Kind::Wait
 }
 
 /// Returns whether an earlier change may create work for a step, but need not. `reboot`, for example, follows any change of
@@ -300,21 +300,21 @@ fn work_of(step: &Step, probe: Option<&ProbeResult>, wanted: bool) -> Work {
 }
 
 /// Returns whether a fact only records that a node was changed. Such a fact does not prepare the node.
-fn is_change(claim: &PlanClaim) -> bool {
+fn is_change(claim: &Claim) -> bool {
     claim.name == Name::Changed
 }
 
 /// Returns the facts that a step ensures, without those that only record a change.
-fn own_claims(step: &Step) -> impl Iterator<Item = &PlanClaim> {
+fn own_claims(step: &Step) -> impl Iterator<Item = &Claim> {
     step.ensures.iter().filter(|claim| !is_change(claim))
 }
 
 /// Describes the change that a skipped step would have followed: `changes w1`, or `ensures applied(cluster)`.
-fn changes(follows: &[PlanClaim]) -> String {
+fn changes(follows: &[Claim]) -> String {
     match follows {
         [one] if one.is(Name::Changed, ANY) => "changes anything".to_string(),
         [one] if is_change(one) => format!("changes {}", one.subject()),
-        all => format!("ensures {}", all.iter().map(PlanClaim::to_string).collect::<Vec<_>>().join(" or ")),
+        all => format!("ensures {}", all.iter().map(Claim::to_string).collect::<Vec<_>>().join(" or ")),
     }
 }
 
@@ -473,7 +473,7 @@ struct StepFacts<'f> {
 
 impl<'p> Facts<'p> {
     fn of(plan: &'p Plan) -> Facts<'p> {
-        let mut numbers: HashMap<&PlanClaim, usize> = HashMap::new();
+        let mut numbers: HashMap<&Claim, usize> = HashMap::new();
         let mut of_node: HashMap<&str, HashSet<usize>> = HashMap::new();
         let mut all = Vec::new();
         let mut first = Vec::with_capacity(plan.steps.len());

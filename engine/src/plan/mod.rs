@@ -45,14 +45,15 @@ pub(crate) mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 
-use dsl::program::{FIRST_WORKERS, HookEvent, HookSubject, OnFailure, TARGET};
+use dsl::aliases;
+use dsl::program::{self, FIRST_WORKERS, HookEvent, HookSubject, OnFailure, TARGET};
 use dsl::span::Span;
 use dsl::value::{Value, Version};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 use serde::{Deserialize, Serialize};
 
-use crate::claim::PlanClaim;
+use crate::claim::Claim;
 use crate::problem::Accepted;
 use crate::workloads::WorkloadSettings;
 
@@ -140,11 +141,11 @@ pub struct Plan {
     pub accepted: Vec<Accepted>,
     /// The facts that a preparation ensures and that hold before the run, for example `drained(w1)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub holds: Vec<PlanClaim>,
+    pub holds: Vec<Claim>,
     /// The facts that the calls of tasks ensure or end, by the key of their scope. One step of each task has them too. Empty in
     /// plans of kup 0.3.0 and older.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub task_claims: BTreeMap<String, Vec<PlanClaim>>,
+    pub task_claims: BTreeMap<String, Vec<Claim>>,
     /// The attachments of the playbook and of its extensions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attachments: Vec<PlanAttachment>,
@@ -322,7 +323,7 @@ impl Plan {
 
     /// Returns the name for messages, given the stored name of a parameter or a task.
     pub fn shown_name<'n>(&self, name: &'n str) -> &'n str {
-        if self.own_names.iter().any(|own| own == name) { name } else { dsl::aliases::current(name) }
+        if self.own_names.iter().any(|own| own == name) { name } else { aliases::current(name) }
     }
 
     /// Returns whether the setting `rollback_window` asks for a rollback window.
@@ -332,7 +333,7 @@ impl Plan {
 
     /// Returns whether the setting `turn_off` contains a word.
     pub fn turns_off(&self, word: &str) -> bool {
-        let Some(Value::List(words)) = self.params.get(dsl::program::TURN_OFF) else { return false };
+        let Some(Value::List(words)) = self.params.get(program::TURN_OFF) else { return false };
         words.iter().any(|other| other.as_text() == Some(word))
     }
 

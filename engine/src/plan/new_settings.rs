@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use dsl::program::VerbKind;
+use dsl::aliases;
+use dsl::program::Kind;
 use dsl::value::Value;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
@@ -76,7 +77,7 @@ impl NewSettings {
         let mut parts = Vec::new();
         for (name, value) in &self.settings {
             let was = self.was.get(name).map_or("none", String::as_str);
-            parts.push(format!("{}={value} (was {was})", dsl::aliases::current(name)));
+            parts.push(format!("{}={value} (was {was})", aliases::current(name)));
         }
         parts.join(", ")
     }
@@ -257,7 +258,7 @@ fn fixed_part(step: &Step, name: &str, new: &Value, only_own_settings: bool) -> 
     if let Some(what) = fixed_value(new).or_else(|| fixed_value(step.args.get(name)?)) {
         return Some(what);
     }
-    if step.kind == VerbKind::Soak {
+    if step.kind == Kind::Soak {
         return Some("the duration");
     }
     let is_free = !step.is_custom() && (only_own_settings || step.prepares);

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use dsl::program::{ArgumentRole, Property, Traits, VerbKind};
+use dsl::program::{Kind, Property, Role, Traits};
 use dsl::value::Value;
 use indexmap::IndexMap;
 use serde::{Deserialize, Deserializer, Serializer};
@@ -24,14 +24,14 @@ pub(super) fn read_steps<'de, D: Deserializer<'de>>(deserializer: D) -> Result<V
 /// Writes the steps without what [`read_steps`] adds, so that an old plan is written as it was read.
 pub(super) fn write_steps<S: Serializer>(steps: &[Step], to: S) -> Result<S::Ok, S::Error> {
     to.collect_seq(steps.iter().cloned().map(|mut step| {
-        replace_old_kinds(&mut step, |_| VerbKind::Ordinary);
+        replace_old_kinds(&mut step, |_| Kind::Ordinary);
         replace_old_traits(&mut step, |own, old| if *own == old { Some(Traits::default()) } else { None });
         step
     }))
 }
 
 /// Sets the kind of a step and of its undo steps, if the table has their verb. `new` gets the kind from the table.
-fn replace_old_kinds(step: &mut Step, new: fn(VerbKind) -> VerbKind) {
+fn replace_old_kinds(step: &mut Step, new: fn(Kind) -> Kind) {
     step.kind = old_kind(&step.action).map_or(step.kind, new);
     let Undo::Steps(block) = &mut step.undo else { return };
     for undo in block {
@@ -40,17 +40,17 @@ fn replace_old_kinds(step: &mut Step, new: fn(VerbKind) -> VerbKind) {
     }
 }
 
-fn old_kind(verb: &str) -> Option<VerbKind> {
+fn old_kind(verb: &str) -> Option<Kind> {
     Some(match verb {
-        "restart kubelet" | "restart component" | "k3s restart" | "rke2 restart" => VerbKind::Restart,
-        "run command" | "run script" => VerbKind::Command,
-        "read command" | "wait until" => VerbKind::Query,
-        "write file" => VerbKind::File,
-        "apply manifest" | "helm upgrade" | "etcd move leader" => VerbKind::Object,
-        "etcd restore" => VerbKind::Restore,
-        "drain" => VerbKind::Drain,
-        "soak" => VerbKind::Soak,
-        "check disruption budgets" => VerbKind::DrainCheck,
+        "restart kubelet" | "restart component" | "k3s restart" | "rke2 restart" => Kind::Restart,
+        "run command" | "run script" => Kind::Command,
+        "read command" | "wait until" => Kind::Query,
+        "write file" => Kind::File,
+        "apply manifest" | "helm upgrade" | "etcd move leader" => Kind::Object,
+        "etcd restore" => Kind::Restore,
+        "drain" => Kind::Drain,
+        "soak" => Kind::Soak,
+        "check disruption budgets" => Kind::DrainCheck,
         _ => return None,
     })
 }
@@ -71,10 +71,10 @@ fn replace_old_traits(step: &mut Step, new: fn(&Traits, Traits) -> Option<Traits
 
 /// Returns the traits of a verb, without the roles of arguments that a step is too old to have.
 fn old_traits(verb: &str, args: &IndexMap<String, Value>) -> Option<Traits> {
-    use ArgumentRole::*;
     use Property::*;
+    use Role::*;
 
-    let (roles, properties): (&[(ArgumentRole, &str)], &[Property]) = match verb {
+    let (roles, properties): (&[(Role, &str)], &[Property]) = match verb {
         "run command" => {
             (&[(Command, "line"), (Guard, "unless"), (KeptFiles, "keeps"), (Sensitive, "sensitive")], &[])
         }
@@ -160,10 +160,10 @@ mod tests {
     #[test]
     fn a_plan_stores_only_the_traits_that_differ_from_the_old_ones() {
         let mut plan = shipped_plan();
-        assert!(plan.steps.iter().any(|step| step.arg(ArgumentRole::Emptydir).is_some()));
+        assert!(plan.steps.iter().any(|step| step.arg(Role::Emptydir).is_some()));
         assert!(!serde_json::to_string(&plan).unwrap().contains("\"traits\""));
 
-        let drain = plan.steps.iter_mut().find(|step| step.kind == VerbKind::Drain).unwrap();
+        let drain = plan.steps.iter_mut().find(|step| step.kind == Kind::Drain).unwrap();
         Arc::make_mut(&mut drain.traits).properties.push(Property::AwaitsPods);
         let read: Plan = serde_json::from_str(&serde_json::to_string(&plan).unwrap()).unwrap();
         assert_eq!(read.steps, plan.steps);

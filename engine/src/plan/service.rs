@@ -4,7 +4,7 @@
 use dsl::program::Effect;
 
 use super::Step;
-use crate::claim::{Name, PlanClaim};
+use crate::claim::{Claim, Name};
 
 /// Returns the node that a step takes out of service.
 pub fn taken_out(step: &Step) -> Option<&str> {
@@ -47,8 +47,8 @@ pub fn upgraded_server(step: &Step) -> Option<&str> {
 }
 
 /// Returns the node that is cordoned or drained according to some claims.
-pub(crate) fn cordoned(claims: &[PlanClaim]) -> Option<&str> {
-    claims.iter().find(|claim| claim.name.is_cordoned()).map(PlanClaim::subject)
+pub(crate) fn cordoned(claims: &[Claim]) -> Option<&str> {
+    claims.iter().find(|claim| claim.name.is_cordoned()).map(Claim::subject)
 }
 
 /// Returns the node that a step deletes.

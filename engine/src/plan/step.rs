@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
+use dsl::aliases;
 use dsl::law::Law;
-use dsl::program::{ArgumentRole, Effect, Expr, Retry, Traits, VerbKind};
+use dsl::program::{Effect, Expr, Kind, Retry, Role, Traits};
 use dsl::span::Span;
 use dsl::value::{Type, Value};
 use indexmap::IndexMap;
@@ -11,7 +12,8 @@ use petgraph::stable_graph::NodeIndex;
 use serde::{Deserialize, Serialize};
 
 use super::{ScopeId, StepId, UndoClaims, serialize};
-use crate::claim::{Name, PlanClaim};
+use crate::claim::{Claim, Name};
+use crate::problem::{Finding, Note};
 
 /// One verb on one node, with all its values.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,7 +25,7 @@ pub struct Step {
     pub action: String,
     /// The special role of the verb, if it has one. The hash of the plan does not contain it.
     #[serde(default, skip_serializing_if = "serialize::is_ordinary")]
-    pub kind: VerbKind,
+    pub kind: Kind,
     /// The roles of the arguments, and the properties of the verb. The hash of the plan does not contain them.
     #[serde(default, skip_serializing_if = "Traits::is_empty")]
     pub traits: Arc<Traits>,
@@ -60,16 +62,16 @@ pub struct Step {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undo_after: Vec<StepId>,
     /// The facts that must hold before the step, for example `drained(w1)`.
-    pub needs: Vec<PlanClaim>,
+    pub needs: Vec<Claim>,
     /// The facts that hold after the step.
-    pub ensures: Vec<PlanClaim>,
+    pub ensures: Vec<Claim>,
     /// The step has work if an earlier step with work ensures one of these facts. A step that only reads runs
     /// only in that case.
-    pub follows: Vec<PlanClaim>,
+    pub follows: Vec<Claim>,
     /// The facts that no longer hold after the step. If a later step needs them, it is useless to prepare
     /// them before this step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub ends: Vec<PlanClaim>,
+    pub ends: Vec<Claim>,
     /// Whether the step only prepares for others, so that its probe alone does not decide whether it runs.
     pub prepares: bool,
     /// Whether the result of the check already counts when the plan is made.
@@ -139,7 +141,7 @@ impl Step {
     /// Returns the text for programs, which has the stored names of the verb and its arguments.
     pub fn stored_text(&self) -> String {
         let mut text = self.text.clone();
-        for (current, stored) in dsl::aliases::ALIASES {
+        for (current, stored) in aliases::ALIASES {
             if self.action == stored && text.starts_with(current) {
                 text.replace_range(..current.len(), stored);
             } else if self.args.contains_key(stored) {
@@ -152,8 +154,7 @@ impl Step {
     /// Returns the text without the named arguments, for example `helm upgrade cilium cilium/cilium`.
     pub fn short_text(&self) -> String {
         // The playbook can give the step a name, which has no arguments.
-        if !self.text.starts_with(&self.action) && !self.text.starts_with(dsl::aliases::current(&self.action))
-        {
+        if !self.text.starts_with(&self.action) && !self.text.starts_with(aliases::current(&self.action)) {
             return self.text.clone();
         }
         let mut is_quoted = false;
@@ -168,17 +169,17 @@ impl Step {
     /// Returns whether only the user knows the purpose of the step: it runs a command or a script, writes a file, or sets up a
     /// package or a service.
     pub fn is_custom(&self) -> bool {
-        matches!(self.kind, VerbKind::Command | VerbKind::File | VerbKind::Setup)
+        matches!(self.kind, Kind::Command | Kind::File | Kind::Setup)
     }
 
     /// Returns the namespace and the object that the step changes instead of its Node, if they are known before the run.
     pub(crate) fn named_object(&self) -> Option<String> {
-        Some(format!("{}/{}", self.arg(ArgumentRole::Namespace)?, self.text_arg(ArgumentRole::Object)?))
+        Some(format!("{}/{}", self.arg(Role::Namespace)?, self.text_arg(Role::Object)?))
     }
 
     /// Returns the path of the file that the step writes, if it is known before the run.
     pub fn written_file(&self) -> Option<&str> {
-        self.text_arg(ArgumentRole::File)
+        self.text_arg(Role::File)
     }
 }
 
@@ -208,7 +209,7 @@ pub enum Work {
         desired: String,
     },
     /// The work is already done, for this reason. The run probes the step again when its turn comes.
-    Done(crate::problem::Note),
+    Done(Note),
     /// The step would only prepare or follow another step, and no such step has work. This can change during the run.
     Unused(String),
     /// The step never runs, for example because the cluster has a newer version already.
@@ -222,7 +223,7 @@ impl Work {
     }
 
     /// Returns the same warnings as data.
-    pub fn findings(&self) -> &[crate::problem::Finding] {
+    pub fn findings(&self) -> &[Finding] {
         if let Work::Done(note) = self { note.findings() } else { &[] }
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::{ArgumentRole, VerbKind};
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
@@ -96,7 +96,7 @@ impl<'p> Index<'p> {
                 service::rotated_in(step).map(Key::RotatesIn),
                 target(step),
             ];
-            if step.kind == VerbKind::Command {
+            if step.kind == Kind::Command {
                 keys.extend([Some(Key::Line(line(&step.args))), Some(program(plan, id))]);
             }
             for key in keys.into_iter().flatten() {
@@ -133,7 +133,7 @@ impl<'p> Index<'p> {
             let last = plan.step(*id);
             first.action == last.action && first.node == last.node && first.args != last.args
         };
-        if first.kind != VerbKind::Command {
+        if first.kind != Kind::Command {
             return self.later(start, target(first)?).iter().copied().find(has_other_args);
         }
 
@@ -167,11 +167,11 @@ fn after(sorted: &[StepId], id: StepId) -> &[StepId] {
 }
 
 fn target(step: &Step) -> Option<Key<'_>> {
-    if step.arg(ArgumentRole::Running).is_none() && step.arg(ArgumentRole::Key).is_none() {
+    if step.arg(Role::Running).is_none() && step.arg(Role::Key).is_none() {
         return None;
     }
     Some(Key::Target(
-        [ArgumentRole::Service, ArgumentRole::Key, ArgumentRole::Object, ArgumentRole::Namespace]
+        [Role::Service, Role::Key, Role::Object, Role::Namespace]
             .map(|role| step.arg(role).map(Value::to_string)),
     ))
 }

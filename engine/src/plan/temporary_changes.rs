@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use dsl::partial_eval::display;
-use dsl::program::ArgumentRole;
+use dsl::program::Role;
 use dsl::span::Span;
 
 use super::{Pairs, Plan, Step, StepId};
@@ -93,9 +93,9 @@ impl Plan {
 
 /// Returns the command line of a step. A result in it looks like a variable.
 fn line(step: &Step) -> String {
-    match step.traits.param(ArgumentRole::Command).and_then(|name| step.later.get(name)) {
+    match step.traits.param(Role::Command).and_then(|name| step.later.get(name)) {
         Some(template) => display(template).trim_matches('"').to_string(),
-        None => step.text_arg(ArgumentRole::Command).unwrap_or_default().to_string(),
+        None => step.text_arg(Role::Command).unwrap_or_default().to_string(),
     }
 }
 

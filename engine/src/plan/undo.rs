@@ -1,26 +1,26 @@
 //! The undo of a step: its claims, and what a rollback repeats around it.
 
-use dsl::program::{ArgumentRole, Effect, Retry, VerbKind};
+use dsl::program::{Effect, Kind, Retry, Role};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use super::{Pairs, Plan, Step, StepId, Undo, UndoStep, Work};
-use crate::claim::{Name, PlanClaim};
+use crate::claim::{Claim, Name};
 
 /// The claims of a step in an `undo` block or a hook, and the policies that the playbook writes for it. [`Step`] describes the fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct UndoClaims {
     #[serde(default, skip_serializing_if = "super::serialize::is_ordinary")]
-    pub(crate) kind: VerbKind,
+    pub(crate) kind: Kind,
     pub(crate) effect: Effect,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) needs: Vec<PlanClaim>,
+    pub(crate) needs: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) ensures: Vec<PlanClaim>,
+    pub(crate) ensures: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) follows: Vec<PlanClaim>,
+    pub(crate) follows: Vec<Claim>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) ends: Vec<PlanClaim>,
+    pub(crate) ends: Vec<Claim>,
     /// The laws that the `undo` block itself lifts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) allow: Vec<(String, String)>,
@@ -101,14 +101,13 @@ impl Plan {
 impl Step {
     /// Returns whether the step waits for a node or the cluster to be healthy. Old plans have no kind for it.
     pub(crate) fn is_health_wait(&self) -> bool {
-        self.effect == Effect::Reads && self.text_arg(ArgumentRole::HealthScope).is_some()
+        self.effect == Effect::Reads && self.text_arg(Role::HealthScope).is_some()
     }
 
     /// Returns whether the step waits for a state, with a verb, with a script or by repeating a command.
     pub fn is_wait(&self) -> bool {
-        let polls =
-            self.kind == VerbKind::Query && (self.arg(ArgumentRole::Interval).is_some() || self.own_retry);
-        let waits = self.kind == VerbKind::Wait || self.is_health_wait() || self.script_gate.is_some();
+        let polls = self.kind == Kind::Query && (self.arg(Role::Interval).is_some() || self.own_retry);
+        let waits = self.kind == Kind::Wait || self.is_health_wait() || self.script_gate.is_some();
         self.undo == Undo::Nothing && (waits || polls)
     }
 }
@@ -116,15 +115,15 @@ impl Step {
 /// Returns whether only the user knows what a step affects.
 pub(super) fn is_users(plan: &Plan, step: &Step) -> bool {
     let restarts_service =
-        step.kind == VerbKind::Restart && step.follows.iter().all(|claim| claim.name == Name::Changed);
+        step.kind == Kind::Restart && step.follows.iter().all(|claim| claim.name == Name::Changed);
     let is_script = step.can_change() && plan.scripts.contains_key(&step.action);
-    step.is_custom() || step.kind == VerbKind::Object || restarts_service || is_script
+    step.is_custom() || step.kind == Kind::Object || restarts_service || is_script
 }
 
 /// Returns the paths that a step backs up, each up to its first wildcard.
 pub(super) fn saved_paths(step: &Step) -> Vec<&str> {
     let mut paths = Vec::from_iter(step.written_file());
-    if let Some(Value::List(kept)) = step.arg(ArgumentRole::KeptFiles) {
+    if let Some(Value::List(kept)) = step.arg(Role::KeptFiles) {
         paths.extend(kept.iter().filter_map(|path| path.as_text()?.split(['*', '?', '[']).next()));
     }
     paths
@@ -140,8 +139,7 @@ pub(super) fn has_undo(step: &Step) -> bool {
 }
 
 pub(super) fn does_the_same(undo: &UndoStep, step: &Step) -> bool {
-    let incidental =
-        [ArgumentRole::Force, ArgumentRole::IfStopped, ArgumentRole::Guard, ArgumentRole::Sensitive];
+    let incidental = [Role::Force, Role::IfStopped, Role::Guard, Role::Sensitive];
     let is_incidental = |name: &str| incidental.iter().any(|role| step.traits.param(*role) == Some(name));
     let is_same =
         |(name, value): (&String, &Value)| is_incidental(name) || undo.args.get(name) == Some(value);

@@ -57,7 +57,7 @@ pub struct Failure {
     pub changed_nothing: bool,
     /// The object that needs repair. The scheduler names it if the verb has not. `None` in the journals of older versions.
     #[serde(rename = "culprit", default, skip_serializing_if = "Option::is_none")]
-    pub root_cause: Option<Box<RootCause>>,
+    pub cause: Option<Box<RootCause>>,
 }
 
 /// Whether a retry can help. A step with an unknown outcome is never retried blindly.
@@ -97,7 +97,7 @@ impl Failure {
             pods_work: false,
             is_regression: false,
             changed_nothing: false,
-            root_cause: None,
+            cause: None,
         }
     }
 

@@ -126,8 +126,8 @@ impl Failure {
         let Failure { message, findings, hint, .. } = Failure::of(rest);
         let hint = if hint.is_empty() { self.hint } else { hint };
         let is_open = |name: &String| findings.iter().any(|finding| finding.places.contains(name));
-        let root_cause = self.root_cause.filter(|root_cause| is_open(&root_cause.name));
-        Err(Failure { message, findings, hint, root_cause, ..self })
+        let cause = self.cause.filter(|cause| is_open(&cause.name));
+        Err(Failure { message, findings, hint, cause, ..self })
     }
 }
 

@@ -18,6 +18,6 @@ pub mod root_cause;
 pub use self::advice::{Advice, as_fix};
 pub use self::failure::{Class, Failure};
 pub use self::finding::{Accepted, Finding, named};
-pub use self::reason::{Awaited, Note, WaitReason};
+pub use self::reason::{Awaited, Note, Reason};
 pub use self::remedy::{Remedy, Values, accepting};
 pub use self::root_cause::RootCause;

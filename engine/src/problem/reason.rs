@@ -21,14 +21,14 @@ const WARNING: &str = "; warning: ";
 /// It dereferences to this sentence. An empty reason means that the step does not wait.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "old::StoredReason", into = "old::StoredReason")]
-pub struct WaitReason {
+pub struct Reason {
     sentence: String,
     causes: Vec<String>,
     /// The thing that the step waits for, if kup acts on it.
     pub awaited: Option<Awaited>,
     /// The node or workload at the end of the causes, if it is known.
     #[serde(rename = "culprit")]
-    pub root_cause: Option<Box<RootCause>>,
+    pub cause: Option<Box<RootCause>>,
     /// The advice, if only a user can end the wait. The failure after the wait gets it.
     pub advice: Option<Box<Advice>>,
     /// Whether the next node could begin during this wait. Only the journals of kup 0.9.0 and older have it.
@@ -52,13 +52,13 @@ pub enum Awaited {
     Checkpoint,
 }
 
-impl WaitReason {
+impl Reason {
     /// Adds a cause, with its own causes, to the end of the chain. An empty one adds no text. The root cause of the last cause counts.
-    pub fn because(mut self, cause: impl Into<WaitReason>) -> WaitReason {
+    pub fn because(mut self, cause: impl Into<Reason>) -> Reason {
         let cause = cause.into();
         if self.is_empty() {
-            return WaitReason {
-                root_cause: cause.root_cause.or(self.root_cause),
+            return Reason {
+                cause: cause.cause.or(self.cause),
                 advice: cause.advice.or(self.advice),
                 ..cause
             };
@@ -67,29 +67,29 @@ impl WaitReason {
             self.sentence = format!("{}{BECAUSE}{part}", self.sentence);
             self.causes.push(part.to_string());
         }
-        self.root_cause = cause.root_cause.or(self.root_cause);
+        self.cause = cause.cause.or(self.cause);
         self.advice = cause.advice.or(self.advice);
         self
     }
 
     /// Says how a user can end the wait.
-    pub fn advising(self, advice: Advice) -> WaitReason {
-        WaitReason { advice: Some(Box::new(advice)), ..self }
+    pub fn advising(self, advice: Advice) -> Reason {
+        Reason { advice: Some(Box::new(advice)), ..self }
     }
 
     /// Names the root cause, unless a cause has named one.
-    pub fn blaming(self, root_cause: RootCause) -> WaitReason {
-        WaitReason { root_cause: self.root_cause.or_else(|| Some(Box::new(root_cause))), ..self }
+    pub fn blaming(self, cause: RootCause) -> Reason {
+        Reason { cause: self.cause.or_else(|| Some(Box::new(cause))), ..self }
     }
 
     /// Returns whether waiting cannot help.
     pub fn is_lasting(&self) -> bool {
-        self.root_cause.as_ref().is_some_and(|root_cause| !root_cause.waiting_helps)
+        self.cause.as_ref().is_some_and(|cause| !cause.waiting_helps)
     }
 
     /// Says what the step waits for.
-    pub fn awaiting(self, awaited: Awaited) -> WaitReason {
-        WaitReason { awaited: Some(awaited), ..self }
+    pub fn awaiting(self, awaited: Awaited) -> Reason {
+        Reason { awaited: Some(awaited), ..self }
     }
 
     /// Returns the reason itself, and then its causes, the most direct one first.
@@ -103,21 +103,21 @@ impl WaitReason {
     }
 
     /// Changes each part. The function also gets the index of the part.
-    pub fn map(&self, change: impl Fn(usize, &str) -> String) -> WaitReason {
+    pub fn map(&self, change: impl Fn(usize, &str) -> String) -> Reason {
         let parts = self.parts().into_iter().enumerate().map(|(index, part)| change(index, part));
-        WaitReason {
+        Reason {
             awaited: self.awaited,
             lets_next_begin: self.lets_next_begin,
-            root_cause: self.root_cause.clone(),
+            cause: self.cause.clone(),
             advice: self.advice.clone(),
             ..parts.collect()
         }
     }
 }
 
-impl<T: Into<WaitReason>> FromIterator<T> for WaitReason {
-    fn from_iter<I: IntoIterator<Item = T>>(chain: I) -> WaitReason {
-        chain.into_iter().fold(WaitReason::default(), WaitReason::because)
+impl<T: Into<Reason>> FromIterator<T> for Reason {
+    fn from_iter<I: IntoIterator<Item = T>>(chain: I) -> Reason {
+        chain.into_iter().fold(Reason::default(), Reason::because)
     }
 }
 
@@ -132,19 +132,18 @@ fn parts<'t>(sentence: &'t str, causes: &'t [String]) -> Vec<&'t str> {
 
 impl Failure {
     /// Adds a cause, with its own causes, to the end of the message.
-    pub fn because(self, cause: impl Into<WaitReason>) -> Failure {
+    pub fn because(self, cause: impl Into<Reason>) -> Failure {
         self.continued(BECAUSE, &cause.into())
     }
 
     /// Names the root cause, unless a cause has named one.
-    pub fn blaming(self, root_cause: RootCause) -> Failure {
-        Failure { root_cause: self.root_cause.or_else(|| Some(Box::new(root_cause))), ..self }
+    pub fn blaming(self, cause: RootCause) -> Failure {
+        Failure { cause: self.cause.or_else(|| Some(Box::new(cause))), ..self }
     }
 
     /// Returns whether a node does not answer, and can still come back.
     pub fn is_absence(&self) -> bool {
-        let is_away =
-            self.root_cause.as_ref().is_some_and(|root_cause| root_cause.is_down && root_cause.waiting_helps);
+        let is_away = self.cause.as_ref().is_some_and(|cause| cause.is_down && cause.waiting_helps);
         is_away && self.class != Class::Final
     }
 
@@ -159,7 +158,7 @@ impl Failure {
     }
 
     /// Adds the reason for which the step has waited to the end of the message.
-    pub fn waiting_for(self, reason: &WaitReason) -> Failure {
+    pub fn waiting_for(self, reason: &Reason) -> Failure {
         let subject = |index, part: &str| match part.strip_prefix("waiting for ") {
             Some(subject) if index == 0 => subject.to_string(),
             _ => part.to_string(),
@@ -175,14 +174,14 @@ impl Failure {
         }
     }
 
-    fn continued(mut self, words: &str, reason: &WaitReason) -> Failure {
+    fn continued(mut self, words: &str, reason: &Reason) -> Failure {
         if !reason.is_empty() {
             self.message = format!("{}{words}{reason}", self.message);
             let earlier = self.causes.take().unwrap_or_default().into_vec();
             self.causes =
                 Some(earlier.into_iter().chain(reason.parts().into_iter().map(str::to_string)).collect());
         }
-        self.root_cause = reason.root_cause.clone().or(self.root_cause);
+        self.cause = reason.cause.clone().or(self.cause);
         if let Some(advice) = &reason.advice {
             self.hint = Advice::join([&**advice, &self.hint]);
         }
@@ -190,14 +189,9 @@ impl Failure {
     }
 
     /// Returns the message as a chain of causes.
-    pub fn reason(&self) -> WaitReason {
+    pub fn reason(&self) -> Reason {
         let causes = self.causes.clone().map_or_else(|| old::failure_causes(&self.message), Vec::from);
-        WaitReason {
-            sentence: self.message.clone(),
-            causes,
-            root_cause: self.root_cause.clone(),
-            ..WaitReason::default()
-        }
+        Reason { sentence: self.message.clone(), causes, cause: self.cause.clone(), ..Reason::default() }
     }
 }
 
@@ -274,9 +268,9 @@ fn plain(warnings: &[String]) -> Vec<Finding> {
     warnings.iter().map(Finding::plain).collect()
 }
 
-impl From<String> for WaitReason {
-    fn from(sentence: String) -> WaitReason {
-        WaitReason { sentence, ..WaitReason::default() }
+impl From<String> for Reason {
+    fn from(sentence: String) -> Reason {
+        Reason { sentence, ..Reason::default() }
     }
 }
 
@@ -286,14 +280,14 @@ impl From<String> for Note {
     }
 }
 
-like_text!(WaitReason, sentence);
+like_text!(Reason, sentence);
 like_text!(Note, sentence);
 
 /// Finds the parts in the sentences of kup 0.1.0 and 0.2.0, whose journals and plans have nothing else.
 mod old {
     use super::{
-        Advice, Awaited, BECAUSE, Deserialize, Finding, Note, RootCause, Serialize, WAITING_FOR, WARNING,
-        WaitReason, plain,
+        Advice, Awaited, BECAUSE, Deserialize, Finding, Note, Reason, RootCause, Serialize, WAITING_FOR,
+        WARNING, plain,
     };
     use crate::problem::advice::as_hint;
 
@@ -308,41 +302,41 @@ mod old {
         #[serde(skip_serializing_if = "Option::is_none")]
         awaited: Option<Awaited>,
         #[serde(rename = "culprit", skip_serializing_if = "Option::is_none")]
-        root_cause: Option<Box<RootCause>>,
+        cause: Option<Box<RootCause>>,
         #[serde(flatten, with = "as_hint")]
         advice: Advice,
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         lets_next_begin: bool,
     }
 
-    impl From<WaitReason> for StoredReason {
-        fn from(reason: WaitReason) -> StoredReason {
-            let root_cause = reason.root_cause.clone();
+    impl From<Reason> for StoredReason {
+        fn from(reason: Reason) -> StoredReason {
+            let cause = reason.cause.clone();
             let advice = reason.advice.as_deref().cloned().unwrap_or_default();
             let plain = StoredReason {
                 reason: reason.to_string(),
                 causes: None,
                 awaited: None,
-                root_cause,
+                cause,
                 advice,
                 lets_next_begin: reason.lets_next_begin,
             };
-            match WaitReason::from(plain.clone()) == reason {
+            match Reason::from(plain.clone()) == reason {
                 true => plain,
                 false => StoredReason { causes: Some(reason.causes), awaited: reason.awaited, ..plain },
             }
         }
     }
 
-    impl From<StoredReason> for WaitReason {
-        fn from(stored: StoredReason) -> WaitReason {
-            let StoredReason { reason, causes, awaited, root_cause, advice, lets_next_begin } = stored;
+    impl From<StoredReason> for Reason {
+        fn from(stored: StoredReason) -> Reason {
+            let StoredReason { reason, causes, awaited, cause, advice, lets_next_begin } = stored;
             let advice = (advice != Advice::default()).then(|| Box::new(advice));
             if let Some(causes) = causes {
-                return WaitReason { sentence: reason, causes, awaited, root_cause, advice, lets_next_begin };
+                return Reason { sentence: reason, causes, awaited, cause, advice, lets_next_begin };
             }
             let awaited = reason.starts_with("another drain").then_some(Awaited::AnotherDrain);
-            WaitReason { awaited, root_cause, advice, lets_next_begin, ..reason.split(BECAUSE).collect() }
+            Reason { awaited, cause, advice, lets_next_begin, ..reason.split(BECAUSE).collect() }
         }
     }
 
@@ -405,7 +399,7 @@ mod tests {
 
     #[test]
     fn text_from_outside_is_one_part() {
-        let reason = stored(&WaitReason::from("another drain").because(OUTSIDE));
+        let reason = stored(&Reason::from("another drain").because(OUTSIDE));
         assert_eq!((reason.parts(), reason.awaited), (vec!["another drain", OUTSIDE], None));
         assert_eq!(stored(&Failure::last(OUTSIDE)).reason().parts(), [OUTSIDE]);
         let note = stored(&Note::from(OUTSIDE));
@@ -416,7 +410,7 @@ mod tests {
 
     #[test]
     fn a_timeout_keeps_the_causes_of_the_wait() {
-        let waited = WaitReason::from("waiting for w1").because("it is off");
+        let waited = Reason::from("waiting for w1").because("it is off");
         let failure = Failure::last("timed out after 5m").waiting_for(&waited);
         assert_eq!(failure.message, "timed out after 5m, waiting for w1 <- it is off");
         assert_eq!(stored(&failure).reason().parts(), ["timed out after 5m", "w1", "it is off"]);
@@ -430,19 +424,19 @@ mod tests {
     #[test]
     fn the_last_cause_names_the_root_cause() {
         let node = RootCause::node("w2").lasting();
-        let cause = WaitReason::from("no network").blaming(node.clone());
-        let reason = WaitReason::from("web lacks a pod")
+        let cause = Reason::from("no network").blaming(node.clone());
+        let reason = Reason::from("web lacks a pod")
             .because(cause)
             .blaming(RootCause::workload("shop/Deployment/web"));
-        assert_eq!(stored(&reason.map(|_, part| part.to_uppercase())).root_cause.as_deref(), Some(&node));
+        assert_eq!(stored(&reason.map(|_, part| part.to_uppercase())).cause.as_deref(), Some(&node));
 
         let failure = Failure::last("timed out after 5m").blaming(RootCause::node("w3")).waiting_for(&reason);
-        assert_eq!(stored(&failure).reason().root_cause.as_deref(), Some(&node));
+        assert_eq!(stored(&failure).reason().cause.as_deref(), Some(&node));
     }
 
     #[test]
     fn the_sentences_of_older_versions_are_split() {
-        let reason: WaitReason = serde_json::from_str(r#"{"reason":"another drain, so <- pod a"}"#).unwrap();
+        let reason: Reason = serde_json::from_str(r#"{"reason":"another drain, so <- pod a"}"#).unwrap();
         assert_eq!(reason.parts(), ["another drain, so", "pod a"]);
         assert_eq!(reason.awaited, Some(Awaited::AnotherDrain));
         let failure = r#"{"class":"final","message":"no end after 5m, waiting for a <- b"}"#;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::problem::{Failure, WaitReason};
+use crate::problem::{Failure, Reason};
 
 /// How long a step waits for a problem that waiting cannot cure, because such a problem can also show for a moment while a node
 /// starts. A wait can take half a minute to look for the cause, and the run must pause within two minutes.
@@ -105,16 +105,16 @@ pub struct LastingProblem(Option<(String, Duration, Duration)>);
 
 impl LastingProblem {
     /// Notes the reason of a wait. Fails if waiting cannot help, and this has been so for a while.
-    pub fn note(&mut self, reason: &WaitReason, now: Duration) -> Result<(), Failure> {
-        let Some(root_cause) = reason.root_cause.as_ref().filter(|_| reason.is_lasting()) else {
+    pub fn note(&mut self, reason: &Reason, now: Duration) -> Result<(), Failure> {
+        let Some(cause) = reason.cause.as_ref().filter(|_| reason.is_lasting()) else {
             return Ok(());
         };
 
         let since = match &self.0 {
-            Some((name, since, last)) if *name == root_cause.name && now <= *last + LONGEST_GAP => *since,
+            Some((name, since, last)) if *name == cause.name && now <= *last + LONGEST_GAP => *since,
             Some(_) | None => now,
         };
-        self.0 = Some((root_cause.name.clone(), since, now));
+        self.0 = Some((cause.name.clone(), since, now));
         if now < since + PATIENCE {
             return Ok(());
         }
@@ -129,18 +129,18 @@ mod tests {
     use super::*;
 
     /// Returns the second at which a wait gives up. `reason` returns its reason in each second.
-    fn end(reason: impl Fn(u64) -> WaitReason) -> Option<u64> {
+    fn end(reason: impl Fn(u64) -> Reason) -> Option<u64> {
         let mut problem = LastingProblem::default();
         (0..600).find(|second| problem.note(&reason(*second), Duration::from_secs(*second)).is_err())
     }
 
     #[test]
     fn a_wait_ends_only_if_the_same_lasting_problem_stays() {
-        let lasting = |node: &str| WaitReason::from("it crashes").blaming(RootCause::node(node).lasting());
+        let lasting = |node: &str| Reason::from("it crashes").blaming(RootCause::node(node).lasting());
         assert_eq!(end(|_| lasting("w1")), Some(75));
         assert_eq!(end(|second| if second % 20 == 19 { "it runs".into() } else { lasting("w1") }), Some(75));
 
-        assert_eq!(end(|_| WaitReason::from("it is off").blaming(RootCause::node("w1").down())), None);
+        assert_eq!(end(|_| Reason::from("it is off").blaming(RootCause::node("w1").down())), None);
         assert_eq!(end(|second| lasting(&format!("w{}", second / 60))), None);
         assert_eq!(end(|second| if second % 100 < 50 { lasting("w1") } else { "it starts".into() }), None);
     }

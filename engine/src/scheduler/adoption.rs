@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
 use super::state::RunState;
 use super::{Call, Operation, Scheduler, StepState};
@@ -97,7 +97,7 @@ impl Scheduler {
             editors.into_iter().partition(|step| *step != id && self.can_undo(*step));
 
         // The rollback of one lane cannot wait for other stages, unless they have overwritten the change anyway.
-        let is_overwritten = self.has_own_change(id) && self.plan.step(id).kind != VerbKind::Command;
+        let is_overwritten = self.has_own_change(id) && self.plan.step(id).kind != Kind::Command;
         if !state.rollback_started && !is_overwritten {
             open.retain(|step| self.plan.lane_or_stage(*step) == self.plan.lane_or_stage(id));
         }
@@ -167,14 +167,14 @@ impl Scheduler {
     fn missed_restart(&self, source: StepId) -> Option<StepId> {
         let is_later_restart = |id: &StepId| {
             let step = self.plan.step(*id);
-            (*id > source && step.kind == VerbKind::Restart) || step.undo_after.contains(&source)
+            (*id > source && step.kind == Kind::Restart) || step.undo_after.contains(&source)
         };
         let restarts = self.plan.steps_beside(source).filter(is_later_restart);
         let trigger = self.plan.trigger(source)?;
         let restarts = restarts.chain(trigger.later_restarts.iter().copied());
         let dependents = trigger.dependents.iter().copied();
         let commands =
-            dependents.filter(|id| matches!(self.plan.step(*id).kind, VerbKind::Restart | VerbKind::Command));
+            dependents.filter(|id| matches!(self.plan.step(*id).kind, Kind::Restart | Kind::Command));
         restarts
             .chain(commands)
             .find(|id| self.state.step(*id).state == StepState::Waiting && !self.can_undo(*id))

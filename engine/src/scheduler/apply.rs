@@ -74,14 +74,15 @@ use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 
 use super::state::{
-    AttemptPhase, LateStep, Mode, OpenHook, POSTPONER, RunState, ScopeRecord, StepRecord, StepState,
+    LateStep, Mode, OpenHook, POSTPONER, Phase, RunState, ScopeRecord, StepRecord, StepState,
 };
 use crate::event::{Event, Fired, HookEnd, Outcome};
 use crate::exceptions::KUP;
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
-use crate::problem::{Failure, WaitReason};
+use crate::problem::{Failure, Reason};
 use crate::retry::Tries;
 use crate::soak::SoakPhase;
+use crate::{check, law};
 
 impl RunState {
     /// Applies one event. Returns the vertices that can start because of it.
@@ -169,9 +170,9 @@ impl RunState {
             Event::PreparationNeeded { step, first, .. } => return self.run_first(first, *step),
             Event::WorkFound { step, now: found, before, .. } => self.work_found(plan, *step, found, before),
             Event::WorkBegan { step, handle, .. } => {
-                let record = self.set(*step, StepState::Running { phase: AttemptPhase::Following });
+                let record = self.set(*step, StepState::Running { phase: Phase::Following });
                 record.handle = Some(handle.clone());
-                record.reason = WaitReason::default();
+                record.reason = Reason::default();
             }
             Event::StepWaiting { step, reason, .. } => self.step_mut(*step).reason.clone_from(reason),
             Event::AttemptFailed { step, failure, until, .. } => {
@@ -192,7 +193,7 @@ impl RunState {
                 }
                 let record = self.set(*step, StepState::Undoing);
                 record.undo_attempt = *attempt;
-                record.reason = WaitReason::default();
+                record.reason = Reason::default();
             }
             Event::UndoDone { step } => {
                 self.replays.undone(plan, *step);
@@ -286,8 +287,8 @@ impl RunState {
             // The work may have started again before kup ended, so the user must decide once more.
             record.again &= !matches!(record.state, StepState::Running { .. } | StepState::Undoing);
             // If kup ended while it was starting the work, the outcome is unknown, so the step is probed again.
-            if record.state == (StepState::Running { phase: AttemptPhase::Starting }) {
-                record.state = StepState::Running { phase: AttemptPhase::Probing };
+            if record.state == (StepState::Running { phase: Phase::Starting }) {
+                record.state = StepState::Running { phase: Phase::Probing };
             }
         }
     }
@@ -308,7 +309,7 @@ impl RunState {
             self.repeated_checks.insert(step);
         }
 
-        let record = self.set(step, StepState::Running { phase: AttemptPhase::Probing });
+        let record = self.set(step, StepState::Running { phase: Phase::Probing });
         record.attempt = attempt;
         record.handle = None;
         record.failed = false;
@@ -325,7 +326,7 @@ impl RunState {
         }
         // During an outage, the step still waits for the same reason.
         if record.tries.outages == 0 {
-            record.reason = WaitReason::default();
+            record.reason = Reason::default();
         }
     }
 
@@ -351,18 +352,18 @@ impl RunState {
             self.passed_checks.clear();
         }
 
-        let record = self.set(step, StepState::Running { phase: AttemptPhase::Starting });
+        let record = self.set(step, StepState::Running { phase: Phase::Starting });
         record.starts += 1;
         record.undo_round = record.undo_attempt;
-        if record.undo_state.as_ref().is_none_or(crate::check::is_pending) {
-            let (own, adopted) = crate::check::split_adopted(before);
+        if record.undo_state.as_ref().is_none_or(check::is_pending) {
+            let (own, adopted) = check::split_adopted(before);
             record.undo_state = Some(own);
             record.adopted = adopted;
-            record.minor_before = crate::law::minor(found);
+            record.minor_before = law::minor(found);
         }
         if record.tries.outages == 0 {
             // The step may have waited because of a law.
-            record.reason = WaitReason::default();
+            record.reason = Reason::default();
         }
     }
 
@@ -373,7 +374,7 @@ impl RunState {
         record.again = false;
         record.tries = record.tries.after(failure, now);
         // The next attempt waits for the same reason.
-        record.reason = if failure.is_outage() { failure.reason() } else { WaitReason::default() };
+        record.reason = if failure.is_outage() { failure.reason() } else { Reason::default() };
     }
 
     fn step_done(
@@ -385,7 +386,7 @@ impl RunState {
         value: &Value,
     ) -> Vec<Vertex> {
         // The text of a successful check is a message and not a result, because the work was already done.
-        let was_probed = self.step(step).state == StepState::Running { phase: AttemptPhase::Probing };
+        let was_probed = self.step(step).state == StepState::Running { phase: Phase::Probing };
         self.failed_in_a_row = 0;
         self.end(now, step, StepState::Done);
 
@@ -428,10 +429,10 @@ impl RunState {
     }
 
     fn note_absence(&mut self, failure: &Failure) {
-        if let Some(root_cause) = &failure.root_cause
-            && root_cause.is_down
+        if let Some(cause) = &failure.cause
+            && cause.is_down
         {
-            self.absent_nodes.insert(root_cause.name.clone());
+            self.absent_nodes.insert(cause.name.clone());
         }
     }
 
@@ -439,7 +440,7 @@ impl RunState {
         let record = self.set(step, state);
         record.again = false;
         record.ended_at = Some(now);
-        record.reason = WaitReason::default();
+        record.reason = Reason::default();
     }
 
     fn skip_asked(&mut self, plan: &Plan, step: StepId, by: &str, why: &str) {
@@ -478,7 +479,7 @@ impl RunState {
     /// Ends an attempt that has not started its work, if there is one.
     fn end_probe(&mut self, step: StepId) {
         if matches!(self.step(step).state, StepState::Running { .. }) {
-            self.set(step, StepState::Waiting).reason = WaitReason::default();
+            self.set(step, StepState::Waiting).reason = Reason::default();
         }
     }
 
@@ -611,7 +612,7 @@ impl RunState {
         record.end_place = ended;
         record.ended_at = Some(now);
         record.again = false;
-        record.reason = WaitReason::default();
+        record.reason = Reason::default();
         // The handle is not used again, and that of a drain names all pods of its node.
         record.handle = None;
     }
@@ -637,7 +638,7 @@ impl RunState {
             if self.step(id).state == StepState::Done && self.step(id).changed {
                 self.step_mut(id).round = self.step(id).attempt;
             }
-            self.set(id, StepState::Waiting).reason = WaitReason::default();
+            self.set(id, StepState::Waiting).reason = Reason::default();
         }
         starting().map(Vertex::Step).collect()
     }

@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use dsl::program::{ArgumentRole, Expr, ExprKind, Traits, VerbKind};
+use dsl::program::{Expr, ExprKind, Kind, Role, Traits};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
@@ -94,7 +94,7 @@ impl Scheduler {
         // Collect the facts about the run that all these calls get.
         let is_undo = matches!(operation, Operation::Undo { .. });
         // The steps of an undo come after the change that they undo.
-        let has_new_settings = is_undo || (step.kind == VerbKind::Restart && self.has_changed_node_of(id));
+        let has_new_settings = is_undo || (step.kind == Kind::Restart && self.has_changed_node_of(id));
         let is_probe = matches!(operation, Operation::Probe(..));
         let claimed_drained = if is_probe { self.claimed_drained(id) } else { None };
         let is_repeated = self.state.repeated_checks.contains(&id) && step.node.is_none();
@@ -228,9 +228,9 @@ impl Scheduler {
 
 /// Narrows a wait for the whole cluster, which can stay unhealthy until a rollback has reached its last node.
 fn narrow_scope(args: &mut Arguments, traits: &Traits, has_node: bool) {
-    if roles::text(args, traits, ArgumentRole::HealthScope) == Some("cluster") {
+    if roles::text(args, traits, Role::HealthScope) == Some("cluster") {
         let scope = if has_node { "node" } else { "control_plane" };
-        roles::set(args, traits, ArgumentRole::HealthScope, Value::Word(scope.to_string()));
+        roles::set(args, traits, Role::HealthScope, Value::Word(scope.to_string()));
     }
 }
 

@@ -6,7 +6,8 @@ use crate::check::{Check, Returned};
 use crate::event::{Event, Fired, HookEnd};
 use crate::law::LiveCluster;
 use crate::plan::{Gate, NewSettings, ScopeId, StepId};
-use crate::problem::{Accepted, Failure, WaitReason};
+use crate::problem::{Accepted, Failure, Reason};
+use crate::soak::Report;
 use crate::stop::StopCause;
 
 /// An input: what the driver reports to the scheduler, or what a user asks for.
@@ -30,7 +31,7 @@ pub enum Input {
     /// The action has started work that continues in the background; the value is the handle to poll.
     WorkStarted(StepId, u32, Value),
     /// The step now waits for a different reason.
-    Waiting(StepId, u32, WaitReason),
+    Waiting(StepId, u32, Reason),
     /// The step waits for a time that is far away, so kup need not run until then. A resumed run continues to wait.
     WaitsLong(StepId, u32),
     /// The drain of a node waits for a pod that only cordoned nodes can take. The driver repeats this while it lasts.
@@ -174,7 +175,7 @@ pub enum Input {
     /// The answer to `CompareCluster`: why the run must pause, if the cluster has regressed or cannot be read.
     ClusterCompared(Option<String>),
     /// An answer to `Soak`.
-    Soaked(Box<crate::soak::SoakReport>),
+    Soaked(Box<Report>),
     /// The driver has noted or measured something of the workloads. The event goes into the journal.
     Observed(Box<Event>),
     /// An address has failed for longer than the user allows. The text is the reason for the pause.

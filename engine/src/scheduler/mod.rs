@@ -26,7 +26,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
 use crate::event::Event;
 use crate::inventory::Inventory;
@@ -40,9 +40,7 @@ use self::decide::{ActiveRun, LaneSteps, WindowState};
 pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT, Hold};
 pub use self::input::Input;
 pub use self::operation::{HealthCheck, Operation, UnfinishedWork};
-pub use self::state::{
-    AttemptPhase, Mode, OpenHook, POSTPONER, RunState, ScopeRecord, StepRecord, StepState,
-};
+pub use self::state::{Mode, OpenHook, POSTPONER, Phase, RunState, ScopeRecord, StepRecord, StepState};
 
 /// The scheduler of one plan. The driver must make all events durable before it performs the operations.
 #[derive(Clone, Debug, Default)]
@@ -103,7 +101,7 @@ impl Scheduler {
             windows: plan.needed_windows(),
             drains: law::drains(&plan),
             lane_steps: decide::lane_steps(&plan),
-            soaks: plan.ids().filter(|id| plan.step(*id).kind == VerbKind::Soak).collect(),
+            soaks: plan.ids().filter(|id| plan.step(*id).kind == Kind::Soak).collect(),
             plan,
             ..Scheduler::default()
         }

@@ -4,6 +4,7 @@ use dsl::value::Value;
 
 use crate::event::Fired;
 use crate::plan::{ScopeId, StepId};
+use crate::soak::Task;
 
 /// An operation for the driver. Each answer names its attempt, and answers of older attempts are ignored.
 #[derive(Clone, Debug, PartialEq)]
@@ -88,7 +89,7 @@ pub enum Operation {
     /// Compare the cluster with its baseline after the run's last change. Answer: `ClusterCompared`, always.
     CompareCluster(StepId),
     /// Perform a part of a canary soak, until the run stops. Answers: `Soaked`, for each wait and for the result.
-    Soak(Box<crate::soak::SoakTask>),
+    Soak(Box<Task>),
     /// Run a hook. Answers: `HookWaiting`, then `HookEnded`.
     Hook {
         /// Which hook, and for which scope or step.

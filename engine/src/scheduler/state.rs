@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use dsl::program::{Effect, OnFailure, VerbKind};
+use dsl::program::{Effect, Kind, OnFailure};
 use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
@@ -17,8 +17,9 @@ use crate::law::OutOfService;
 use crate::node_test::NodeTestNotes;
 use crate::plan::rollback::Replays;
 use crate::plan::{Gate, Lanes, Limits, Plan, ScopeId, StepId};
-use crate::problem::{Accepted, Failure, WaitReason};
+use crate::problem::{Accepted, Failure, Reason};
 use crate::retry::Tries;
+use crate::soak::SoakNotes;
 use crate::stop::Stops;
 use crate::workloads::WorkloadNotes;
 
@@ -63,7 +64,7 @@ pub struct RunState {
     /// The facts of the nodes before their first change.
     pub node_tests: NodeTestNotes,
     /// The soaks after the canaries.
-    pub soaks: crate::soak::SoakNotes,
+    pub soaks: SoakNotes,
     /// The gates whose approval was given.
     pub(super) approved: BTreeSet<Gate>,
     /// The nodes that the run has taken out of service.
@@ -169,7 +170,7 @@ pub enum StepState {
     /// An attempt is in progress.
     Running {
         /// The phase of the attempt.
-        phase: AttemptPhase,
+        phase: Phase,
     },
     /// An attempt failed, and the next one will follow.
     BackingOff {
@@ -206,7 +207,7 @@ impl StepState {
 
 /// The phase of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AttemptPhase {
+pub enum Phase {
     /// The action checks whether there is work.
     Probing,
     /// The action starts the work.
@@ -223,7 +224,7 @@ pub struct StepRecord {
     /// The number of the last attempt. Numbers are never reused, not even after a resume.
     pub attempt: u32,
     /// The reason why the step waits; empty if it does not.
-    pub reason: WaitReason,
+    pub reason: Reason,
     /// The state before the first change, which an undo needs. From then on the step may have
     /// changed something.
     pub undo_state: Option<Value>,
@@ -425,7 +426,7 @@ impl RunState {
     pub(super) fn overrides_handler(plan: &Plan, failed: StepId, failure: &Failure) -> bool {
         let step = plan.step(failed);
         let is_own_check =
-            step.effect == Effect::Reads && step.kind != VerbKind::Recovery && !failure.is_regression;
+            step.effect == Effect::Reads && step.kind != Kind::Recovery && !failure.is_regression;
         let ends_run = matches!(plan.on_failure, OnFailure::Rollback | OnFailure::Abort);
         failure.pauses && !(is_own_check && ends_run)
     }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
 use crate::event::Event;
 use crate::law::OutOfService;
@@ -47,11 +47,11 @@ impl Suspects {
 
     fn add_failure(&mut self, plan: &Plan, out: &OutOfService, step: StepId, failure: &Failure) {
         let lasting =
-            failure.root_cause.as_ref().filter(|root_cause| !root_cause.waiting_helps && !root_cause.is_down);
+            failure.cause.as_ref().filter(|root_cause| !root_cause.waiting_helps && !root_cause.is_down);
         let Some(node) = lasting.and_then(|root_cause| root_cause.as_node()) else { return };
 
         // A command on the node, or a check with findings, can fail for reasons that no pod notices.
-        let is_elsewhere = plan.subject(step) != Some(node) || plan.step(step).kind == VerbKind::Recovery;
+        let is_elsewhere = plan.subject(step) != Some(node) || plan.step(step).kind == Kind::Recovery;
         let is_about_pods = is_elsewhere && (failure.findings.is_empty() || failure.pauses);
         if is_about_pods && out.has_returned(node) {
             let cause = failure.reason().causes().last().unwrap_or(&failure.message).clone();

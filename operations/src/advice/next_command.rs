@@ -1,6 +1,7 @@
 //! Proposes the next commands for a run that has stopped. Each run stores the command that started it, so that kup can propose
 //! the same command with other values.
 
+use dsl::program::Kind;
 use engine::claim::Name;
 use engine::event::Outcome;
 use engine::law;
@@ -8,7 +9,7 @@ use engine::plan::{Gate, StepId};
 use engine::problem::root_cause::RootCauseKind;
 use engine::problem::{Remedy, Values};
 use engine::scheduler::{Mode, StepState};
-use stdlib::finding::NODE_TEST;
+use stdlib::finding::{self, NODE_TEST};
 use stdlib::name_to_accept;
 
 use super::before_run::new_values;
@@ -19,7 +20,7 @@ use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
 use crate::record::{new_settings, root_causes, stored_playbook};
 use crate::wording::first_of;
-use crate::{CommandContext, one_line};
+use crate::{Context, one_line};
 
 /// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
 /// with `always=true` and a command without `unless` have work in each run.
@@ -27,24 +28,24 @@ const AFTER_ABORT: &str = "a new run checks every step again and does whatever i
                            undoes this run's changes";
 
 /// Returns the [`proposals`] for a run, with the options by which they reach it.
-pub fn for_run(cx: &CommandContext, saved: &RunRecord, alive: bool) -> Vec<String> {
+pub fn for_run(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<String> {
     proposals(cx, saved, alive).iter().map(|command| command.line(saved)).collect()
 }
 
 /// Returns the same, each after its label in plain output.
-pub fn for_script(cx: &CommandContext, saved: &RunRecord, alive: bool) -> Vec<(String, String)> {
+pub fn for_script(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<(String, String)> {
     let all = proposals(cx, saved, alive);
     all.iter().map(|command| (command.plain_label(saved), command.line(saved))).collect()
 }
 
 /// Returns the label and the line of each command, for a person who enters it now. It names the run only if it has to.
-pub fn for_person(cx: &CommandContext, saved: &RunRecord, commands: &[Proposal]) -> Vec<(String, String)> {
+pub fn for_person(cx: &Context, saved: &RunRecord, commands: &[Proposal]) -> Vec<(String, String)> {
     let run = if !commands.is_empty() && saved.is_last(cx) { "" } else { saved.id() };
     commands.iter().map(|command| (one_line(&command.label()), command.line_with(saved, run))).collect()
 }
 
 /// Returns a command such as `kup report` in the same form.
-pub fn verb_for_person(cx: &CommandContext, saved: &RunRecord, verb: &str) -> String {
+pub fn verb_for_person(cx: &Context, saved: &RunRecord, verb: &str) -> String {
     if saved.is_last(cx) { saved.options.complete(&format!("kup {verb}")) } else { saved.command(verb) }
 }
 
@@ -71,10 +72,10 @@ pub fn accepting(saved: &RunRecord) -> Option<Proposal> {
 
         let holds_rollback = state.rollback_started && node.is_some_and(|node| kept.contains(&node));
         for finding in &failed.failure.findings {
-            if !finding.never.is_empty() || (will_drain && stdlib::finding::blocks_drains(finding)) {
+            if !finding.never.is_empty() || (will_drain && finding::blocks_drains(finding)) {
                 return None;
             }
-            if will_drain && stdlib::finding::fails_later(finding, plan, &saved.stored.inventory) {
+            if will_drain && finding::fails_later(finding, plan, &saved.stored.inventory) {
                 return None;
             }
             // The node test is the only check that a rollback repeats.
@@ -94,7 +95,7 @@ pub fn accepting(saved: &RunRecord) -> Option<Proposal> {
 
 /// Returns the next commands for a run: first the one for nodes that joined during the run, because a check may need it,
 /// and then the one that continues the run. `alive` is true if a process works on the run, or waits for an answer.
-pub fn proposals(cx: &CommandContext, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
+pub fn proposals(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
     if alive && saved.state().mode != Mode::Finished(Outcome::Paused) {
         return Vec::new();
     }
@@ -106,7 +107,7 @@ pub fn proposals(cx: &CommandContext, saved: &RunRecord, alive: bool) -> Vec<Pro
 }
 
 /// Returns what a person can choose from: the [`proposals`], and the command that accepts the findings.
-pub fn alternatives(cx: &CommandContext, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
+pub fn alternatives(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
     let mut all = proposals(cx, saved, alive);
     if all.iter().any(Proposal::resumes) || (saved.state().rollback_started && !all.is_empty()) {
         all.extend(accepting(saved));
@@ -120,7 +121,7 @@ pub fn approval() -> Proposal {
 }
 
 /// Returns the next commands that follow from the journal of a run.
-fn by_own_state(cx: &CommandContext, saved: &RunRecord) -> Vec<Proposal> {
+fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     let state = saved.state();
     if state.stops.rollback.is_some() {
         // If a step without an undo has started since, `kup rollback` refuses. The run then finishes this step, and pauses.
@@ -217,8 +218,8 @@ fn kept_cordoned(saved: &RunRecord) -> Vec<&str> {
 /// Returns the command that continues a run as it is.
 fn resume(saved: &RunRecord) -> Proposal {
     let all = root_causes::of_run(saved);
-    let named = all.iter().filter(|root_cause| root_cause.kind != RootCauseKind::Cluster);
-    let broken: Vec<String> = named.map(|root_cause| root_cause.name.clone()).collect();
+    let named = all.iter().filter(|cause| cause.kind != RootCauseKind::Cluster);
+    let broken: Vec<String> = named.map(|cause| cause.name.clone()).collect();
 
     let purpose = if saved.state().goes_back() {
         "continue the rollback".to_string()
@@ -336,7 +337,7 @@ fn new_run(saved: &RunRecord) -> Option<Proposal> {
     let plan = &saved.stored.plan;
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
     // soak if more minor versions follow, and these need their own way back.
-    let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == dsl::program::VerbKind::Soak).peekable();
+    let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == Kind::Soak).peekable();
     let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
     if is_last && plan.has_rollback_window() {
         args.set_stored(plan, "way_back", "0s");

@@ -11,19 +11,20 @@ use runtime::journal::RunDir;
 use crate::options::sim::first_run;
 use crate::options::stored::{has_playbook_of, load_run_options};
 use crate::options::{RunOptions, UpgradeForm};
+use crate::plan::unpatched;
 use crate::record::cluster_summary::ClusterSummary;
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
 use crate::wording::first_of;
-use crate::{CommandContext, one_line, shell_word};
+use crate::{Context, one_line, shell_word};
 
 /// Returns the command for the nodes that a finished run has left out.
-pub(super) fn for_excluded_nodes(cx: &CommandContext, saved: &RunRecord) -> Option<Proposal> {
+pub(super) fn for_excluded_nodes(cx: &Context, saved: &RunRecord) -> Option<Proposal> {
     only_for(cx, saved, exceptions(saved, Exception::Excluded))
 }
 
 /// Returns the command that finishes an upgrade that `--only` has limited.
-pub(super) fn for_other_nodes(cx: &CommandContext, saved: &RunRecord) -> Option<Proposal> {
+pub(super) fn for_other_nodes(cx: &Context, saved: &RunRecord) -> Option<Proposal> {
     let mut nodes = ClusterSummary::of_run(saved).behind(saved.target()?);
     nodes.retain(|node| !saved.stored.inventory.is_chosen(node));
     if nodes.is_empty() || saved.outcome() != Some(Outcome::Done) || has_outdated_versions(cx, saved) {
@@ -36,7 +37,7 @@ pub(super) fn for_other_nodes(cx: &CommandContext, saved: &RunRecord) -> Option<
 }
 
 /// Names the nodes that are behind the control plane after any other run, with the command that upgrades them.
-pub fn old_nodes(cx: &CommandContext, saved: &RunRecord) -> Option<String> {
+pub fn old_nodes(cx: &Context, saved: &RunRecord) -> Option<String> {
     // A downgrade leaves its nodes behind on purpose.
     let is_downgrade = saved.target().is_none() && saved.plan().steps.iter().any(|step| step.may_downgrade());
     if !saved.is_over() || is_downgrade || for_other_nodes(cx, saved).is_some() {
@@ -67,12 +68,12 @@ fn changes_versions(saved: &RunRecord) -> bool {
         && saved.plan().steps.iter().any(|step| step.changes() && versioned(step).next().is_some())
 }
 
-fn has_outdated_versions(cx: &CommandContext, saved: &RunRecord) -> bool {
+fn has_outdated_versions(cx: &Context, saved: &RunRecord) -> bool {
     later_runs(cx, saved, |_| true).iter().any(changes_versions)
 }
 
 /// Returns the command that runs the playbook only for some nodes, unless later runs have included them.
-pub(super) fn only_for(cx: &CommandContext, saved: &RunRecord, nodes: Vec<String>) -> Option<Proposal> {
+pub(super) fn only_for(cx: &Context, saved: &RunRecord, nodes: Vec<String>) -> Option<Proposal> {
     let only = not_included_later(cx, saved, nodes.clone());
     if only.is_empty() {
         return None;
@@ -85,7 +86,7 @@ pub(super) fn only_for(cx: &CommandContext, saved: &RunRecord, nodes: Vec<String
 }
 
 /// Returns the lines that say what remains to do for the exceptions of a run.
-pub fn lines(cx: &CommandContext, saved: &RunRecord) -> Vec<String> {
+pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
     let is_done = saved.outcome() == Some(Outcome::Done);
     let mut finished = saved.exceptions().nodes(Exception::Excluded);
     let open = not_included_later(cx, saved, finished.clone());
@@ -123,7 +124,7 @@ pub fn lines(cx: &CommandContext, saved: &RunRecord) -> Vec<String> {
     }
 
     if is_done {
-        lines.extend(crate::plan::unpatched::after_run(saved));
+        lines.extend(unpatched::after_run(saved));
     }
     if saved.is_aborted() {
         for node in deleted_nodes(saved) {
@@ -161,7 +162,7 @@ fn exceptions(saved: &RunRecord, kind: Exception) -> Vec<String> {
 }
 
 /// Removes the nodes that a later run of the same playbook has finished.
-fn not_included_later(cx: &CommandContext, saved: &RunRecord, mut nodes: Vec<String>) -> Vec<String> {
+fn not_included_later(cx: &Context, saved: &RunRecord, mut nodes: Vec<String>) -> Vec<String> {
     if nodes.is_empty() {
         return nodes;
     }
@@ -182,7 +183,7 @@ fn not_included_later(cx: &CommandContext, saved: &RunRecord, mut nodes: Vec<Str
 }
 
 /// Returns the runs that started later on the same cluster, newest first.
-fn later_runs(cx: &CommandContext, saved: &RunRecord, is_wanted: impl Fn(&RunDir) -> bool) -> Vec<RunRecord> {
+fn later_runs(cx: &Context, saved: &RunRecord, is_wanted: impl Fn(&RunDir) -> bool) -> Vec<RunRecord> {
     let mut found = Vec::new();
     let runs = cx.store().ok().and_then(|store| store.begun().ok()).unwrap_or_default();
     for run in runs.iter().rev().take_while(|run| run.as_str() != saved.id()) {

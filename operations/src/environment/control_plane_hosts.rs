@@ -6,17 +6,18 @@ use runtime::failed_read::OrLog;
 use runtime::port::WITHOUT_API;
 use runtime::real;
 use stdlib::hosts::{HostEntry, HostRole, ssh_list};
+use stdlib::inventory;
 
 use super::read_hosts;
 use crate::options::GlobalOptions;
 use crate::record::cluster_identity;
-use crate::{CommandContext, Error, Result, shell_word};
+use crate::{Context, Error, Result, shell_word};
 
 const LIST_ALL: &str =
     "`--ssh` must list every control plane node that is up, not a load balancer: `--ssh USER@HOST,USER@HOST`";
 
 /// Returns the hosts of a run with `--no-cluster` and without a hosts file.
-pub(super) fn from_option(cx: &CommandContext, ssh: Option<&str>) -> Result<Vec<HostEntry>> {
+pub(super) fn from_option(cx: &Context, ssh: Option<&str>) -> Result<Vec<HostEntry>> {
     let missing = || "`--no-cluster` needs `--hosts FILE`, or the control plane nodes in `--ssh`".to_string();
     ssh.ok_or_else(missing).and_then(ssh_list::parse).map_err(|why| {
         let mut error = Error::usage(why).hint(LIST_ALL);
@@ -28,9 +29,9 @@ pub(super) fn from_option(cx: &CommandContext, ssh: Option<&str>) -> Result<Vec<
 }
 
 /// Adds the control plane nodes to each run that a connection error proposes, because that run cannot ask the API for them.
-pub(super) fn complete(cx: &CommandContext, mut error: Error) -> Error {
+pub(super) fn complete(cx: &Context, mut error: Error) -> Error {
     if error.hints.iter().any(|hint| hint == WITHOUT_API) {
-        error.hints.extend(stdlib::inventory::expiry_hint(&error.message).map(String::from));
+        error.hints.extend(inventory::expiry_hint(&error.message).map(String::from));
     }
 
     let Some(option) = guess(cx) else { return error };
@@ -43,7 +44,7 @@ pub(super) fn complete(cx: &CommandContext, mut error: Error) -> Error {
 }
 
 /// Returns the option that most likely leads to the control plane. It leaves out the workers, which may be down.
-fn guess(cx: &CommandContext) -> Option<String> {
+fn guess(cx: &Context) -> Option<String> {
     let mut destinations = Vec::new();
     if let Some(file) = ssh_list::option(&cx.global.cluster, "--hosts") {
         let mut hosts = read_hosts(Path::new(&file)).unwrap_or_default();
@@ -62,7 +63,7 @@ fn guess(cx: &CommandContext) -> Option<String> {
     Some(format!("--ssh {}", shell_word(&destinations.join(","))))
 }
 
-fn from_last_run(cx: &CommandContext) -> Option<Vec<String>> {
+fn from_last_run(cx: &Context) -> Option<Vec<String>> {
     let cluster = cluster_identity::from_runs(cx)?;
     let (folder, _) =
         cluster_identity::real_runs(cx).into_iter().rfind(|(_, header)| header.cluster == cluster)?;
@@ -73,7 +74,7 @@ fn from_last_run(cx: &CommandContext) -> Option<Vec<String>> {
 }
 
 /// Returns the node in `--ssh`, or else the API server's host.
-fn from_options(cx: &CommandContext) -> Option<String> {
+fn from_options(cx: &Context) -> Option<String> {
     let ssh = ssh_list::option(&cx.global.cluster, "--ssh").unwrap_or_default();
     if ssh_list::parse(&ssh).is_ok() {
         return Some(ssh);

@@ -33,7 +33,7 @@ use crate::options::RunOptions;
 use crate::options::stored::{StoredOptions, save_authorities};
 use crate::record::cluster_name::ClusterName;
 use crate::record::run_record::{RunRecord, SIMULATED};
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
 
 /// The environment of a run.
 #[derive(Clone, Debug)]
@@ -66,7 +66,7 @@ pub enum Api {
 
 impl Environment {
     /// Reads the environment of a new run from the command line.
-    pub fn new(cx: &CommandContext, args: &RunOptions) -> Result<Environment> {
+    pub fn new(cx: &Context, args: &RunOptions) -> Result<Environment> {
         if let Some(sim) = &args.sim {
             let mut simulation = Simulation::read(cx, sim, args)?;
             simulation.no_cluster = args.no_cluster;
@@ -169,7 +169,7 @@ impl Environment {
     }
 
     /// Stores in the folder of a new run what another kup process needs to continue it.
-    pub(crate) fn save(&self, cx: &CommandContext, folder: &RunDir) -> Result<()> {
+    pub(crate) fn save(&self, cx: &Context, folder: &RunDir) -> Result<()> {
         match self {
             Environment::Real { .. } => {
                 StoredOptions::new(&cx.global).save(folder);
@@ -182,19 +182,19 @@ impl Environment {
 
     /// Connects to the cluster and the nodes. This must be called inside [`Environment::block_on`].
     #[runtime::boxed(?Send)]
-    pub async fn connect(&self, cx: &CommandContext) -> Result<Ports> {
+    pub async fn connect(&self, cx: &Context) -> Result<Ports> {
         Ok(self.connect_named(cx).await?.0)
     }
 
     /// Connects, and also returns the name of the cluster if it comes from a kubeconfig or a pod.
-    pub(crate) async fn connect_named(&self, cx: &CommandContext) -> Result<(Ports, Option<ClusterName>)> {
+    pub(crate) async fn connect_named(&self, cx: &Context) -> Result<(Ports, Option<ClusterName>)> {
         self.connect_or(cx, unusable).await
     }
 
     /// Does the same as [`Environment::connect_named`]. `unusable` describes why the cluster cannot be used.
     pub(crate) async fn connect_or(
         &self,
-        cx: &CommandContext,
+        cx: &Context,
         unusable: impl Fn(ConnectError) -> Error,
     ) -> Result<(Ports, Option<ClusterName>)> {
         let (api, passwords) = match self {
@@ -230,7 +230,7 @@ impl Environment {
     }
 
     /// Connects to the cluster of a saved run, only to read it.
-    pub(crate) async fn connect_to_look(&self, cx: &CommandContext, saved: &RunRecord) -> Result<Ports> {
+    pub(crate) async fn connect_to_look(&self, cx: &Context, saved: &RunRecord) -> Result<Ports> {
         if let Environment::Simulated(simulation) = self {
             return simulation.connect(cx, Some(saved)).await;
         }
@@ -243,7 +243,7 @@ impl Environment {
     /// kup cannot log in or become root there.
     pub(crate) async fn reconnect(
         &self,
-        cx: &CommandContext,
+        cx: &Context,
         saved: &mut RunRecord,
         inputs: &[Input],
         required: &Required,

@@ -10,7 +10,7 @@ use engine::plan::{StepId, Undo};
 use engine::scheduler::StepState;
 use futures::future::join_all;
 use indexmap::IndexMap;
-use runtime::port::{Command, Ports, ShellError, SshObstacle, advice};
+use runtime::port::{Command, Ports, ShellError, SshFault, advice};
 
 use crate::library::access::needs_root;
 use crate::record::run_record::RunRecord;
@@ -39,7 +39,7 @@ pub enum Required {
 /// A node that kup cannot reach.
 struct Unreached<'r> {
     node: &'r Node,
-    obstacle: SshObstacle,
+    obstacle: SshFault,
     reason: String,
     /// The command with which a user can try the same connection; may be empty.
     by_hand: String,
@@ -137,12 +137,8 @@ fn place<'p>(
 async fn unreached_of<'r>(ports: &Ports, nodes: &[&'r Node]) -> Vec<Unreached<'r>> {
     let ask = async |node: &'r Node| {
         let command = Command::read([if node.windows { "hostname.exe" } else { "true" }]);
-        let no_answer = |reason: String| Unreached {
-            node,
-            obstacle: SshObstacle::NoAnswer,
-            reason,
-            by_hand: String::new(),
-        };
+        let no_answer =
+            |reason: String| Unreached { node, obstacle: SshFault::NoAnswer, reason, by_hand: String::new() };
         match tokio::time::timeout(TIMEOUT, ports.shells.on(&node.ssh).run(&command)).await {
             Ok(Ok(_)) => None,
             Ok(Err(ShellError::Unreachable { obstacle, reason, by_hand, .. })) => {
@@ -193,7 +189,7 @@ fn error(saved: &RunRecord, undoes: bool, unreached: &[Unreached]) -> Error {
     if unreached.len() > SHOWN {
         lines.push(format!("cannot reach {}", count(unreached.len() - SHOWN, "other node")));
     }
-    let hosts: Vec<(&SshObstacle, &str)> =
+    let hosts: Vec<(&SshFault, &str)> =
         unreached.iter().map(|one| (&one.obstacle, one.by_hand.as_str())).collect();
     let mut error = Error::environment(lines.join("\n"));
     error.hints = advice(&hosts);

@@ -4,15 +4,15 @@ use engine::inventory::Node;
 use runtime::failed_read::{OrLog, retried};
 use runtime::port::Ports;
 use runtime::real::{self, SshOptions};
-use stdlib::inventory::ChangedNode;
+use stdlib::inventory::{self, ChangedNode};
 
 use crate::environment::{Environment, unusable};
 use crate::record::cluster_identity;
 use crate::record::run_record::RunRecord;
-use crate::{CommandContext, Error, Notice, Result};
+use crate::{Context, Error, Notice, Result};
 
 /// Fails if the current kubeconfig selects another cluster than the one of a run that does not continue.
-pub fn check_cluster(cx: &CommandContext, saved: &RunRecord) -> Result<()> {
+pub fn check_cluster(cx: &Context, saved: &RunRecord) -> Result<()> {
     if saved.is_simulated() || saved.stored.inventory.cluster.is_empty() {
         return Ok(());
     }
@@ -25,13 +25,9 @@ pub fn check_cluster(cx: &CommandContext, saved: &RunRecord) -> Result<()> {
 /// Fails if the current kubeconfig selects another cluster than the one of the run, because the current
 /// context may have changed. If the API server is down, the cluster may be unknown. This is allowed,
 /// because the run may be what brings the API server back.
-pub(super) async fn must_be_same_cluster(
-    cx: &CommandContext,
-    ports: &Ports,
-    saved: &RunRecord,
-) -> Result<()> {
+pub(super) async fn must_be_same_cluster(cx: &Context, ports: &Ports, saved: &RunRecord) -> Result<()> {
     let own = &saved.stored.inventory.cluster;
-    let mut reached = stdlib::inventory::cluster_id(ports).await;
+    let mut reached = inventory::cluster_id(ports).await;
     if reached.is_none() && !own.is_empty() {
         reached = cluster_identity::from_runs(cx);
     }
@@ -40,10 +36,10 @@ pub(super) async fn must_be_same_cluster(
 
 /// Gives each node the address that the API has now, if `--ssh` has taken its old one from there. The ID of its machine must
 /// still be the same.
-pub(super) async fn follow_addresses(cx: &CommandContext, ports: &Ports, saved: &mut RunRecord) {
+pub(super) async fn follow_addresses(cx: &Context, ports: &Ports, saved: &mut RunRecord) {
     let has_destination = saved.run_options().is_some_and(|args| args.ssh.is_some());
     let Some(kube) = ports.kube.as_ref().filter(|_| has_destination) else { return };
-    let Some(now) = retried(ports, || stdlib::inventory::cluster(kube)).await.or_log() else { return };
+    let Some(now) = retried(ports, || inventory::cluster(kube)).await.or_log() else { return };
 
     for node in saved.stored.inventory.nodes.values_mut() {
         if let Some(address) = now.nodes.get(&node.name).and_then(|live| move_node(node, live)) {
@@ -75,7 +71,7 @@ pub(super) async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undo
     let stored = &saved.stored;
     let scheduler = saved.scheduler();
     let mut changed =
-        stdlib::inventory::changed_nodes(ports, &stored.inventory, &|fact| stored.plan.ensures(fact)).await;
+        inventory::changed_nodes(ports, &stored.inventory, &|fact| stored.plan.ensures(fact)).await;
     // Excluded nodes are not changed any more, but a rollback undoes what was done there before.
     changed.retain(|changed| undoes || !scheduler.state().excluded_nodes.contains(&changed.node));
     if changed.is_empty() {

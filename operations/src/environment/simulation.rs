@@ -16,31 +16,33 @@ use runtime::journal::{JournalError, RunDir, Store};
 use runtime::port::Ports;
 use serde::{Deserialize, Serialize};
 use sim::faults::FaultKind;
+use sim::{Answer, Cluster, Components, Fault, Join, Leave, Shape};
 use stdlib::hosts::{HostEntry, HostRole};
 
 use self::history::History;
-pub(crate) use self::history::runs_on_cluster;
 use self::shape::{must_have_node, parse_fault, parse_shape};
 use crate::error::reason;
 use crate::options::RunOptions;
 use crate::options::sim::{OF_RUN, SIMULATION_FILE};
 use crate::record::run_location::store_of;
 use crate::record::run_record::RunRecord;
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
+
+pub(crate) use self::history::runs_on_cluster;
 
 const VERSION: u32 = 1;
 
 /// The parameters of a simulated cluster.
 #[derive(Clone, Debug)]
 pub struct Simulation {
-    shape: sim::Shape,
+    shape: Shape,
     /// The seed for random events.
     pub(crate) seed: u64,
-    faults: Vec<sim::Fault>,
+    faults: Vec<Fault>,
     /// Whether the run reaches only the control plane nodes, and not the API.
     pub(super) no_cluster: bool,
     /// The cluster of the run, after its start.
-    started: OnceLock<sim::Cluster>,
+    started: OnceLock<Cluster>,
     /// The runs on the cluster. A new cluster gets them when its first run is saved. A clone shares them, and their lock.
     history: Arc<OnceLock<Arc<History>>>,
 }
@@ -51,7 +53,7 @@ struct Line {
     kup: String,
     v: u32,
     by: String,
-    shape: sim::Shape,
+    shape: Shape,
     seed: u64,
     faults: Vec<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -63,7 +65,7 @@ struct Line {
 
 impl Simulation {
     /// Reads the options of a simulation. `sim` is a shape, or names the cluster of a run.
-    pub(crate) fn read(cx: &CommandContext, sim: &str, args: &RunOptions) -> Result<Simulation> {
+    pub(crate) fn read(cx: &Context, sim: &str, args: &RunOptions) -> Result<Simulation> {
         let Some(run) = sim.strip_prefix(OF_RUN) else {
             return Simulation::parse(sim, args.seed.unwrap_or(0), &args.fault)?.with_answers(&args.answer);
         };
@@ -108,9 +110,9 @@ impl Simulation {
     /// Adds the answers of commands, and the nodes that join or leave. Fails if a node does not exist.
     pub(crate) fn with(
         self,
-        answers: Vec<sim::CommandAnswer>,
-        joins: Vec<sim::Join>,
-        leaves: Vec<sim::Leave>,
+        answers: Vec<Answer>,
+        joins: Vec<Join>,
+        leaves: Vec<Leave>,
     ) -> Result<Simulation> {
         let shape = self.shape.with(answers, joins, leaves).map_err(|e| Error::usage(e.to_string()))?;
         Ok(Simulation { shape, ..self })
@@ -124,20 +126,14 @@ impl Simulation {
             let (line, output) = pair.rsplit_once('=').ok_or_else(wrong)?;
             let line = line.to_string();
             let output = output.to_string();
-            self.shape.answers.push(sim::CommandAnswer {
-                line,
-                node: None,
-                output,
-                code: 0,
-                after: Duration::ZERO,
-            });
+            self.shape.answers.push(Answer { line, node: None, output, code: 0, after: Duration::ZERO });
         }
         Ok(self)
     }
 
     /// Warns of each answer that fits no command of a plan. An answer can be for a line of a script file, which the plan
     /// does not have.
-    pub fn warn_of_unused_answers(&self, cx: &CommandContext, plan: &Plan) {
+    pub fn warn_of_unused_answers(&self, cx: &Context, plan: &Plan) {
         let undos = plan.steps.iter().flat_map(|step| step.undo.steps());
         let others =
             undos.chain(plan.hooks.iter().flat_map(|hook| &hook.steps)).flat_map(|step| step.args.values());
@@ -151,7 +147,7 @@ impl Simulation {
     }
 
     /// Starts the cluster. This must be called inside the runtime of a simulation.
-    pub fn start(&self) -> sim::Cluster {
+    pub fn start(&self) -> Cluster {
         let cluster = self.cluster(self.seed, self.faults.clone());
         // With another seed, kup crashes at the same change as in the rehearsal with this seed.
         if self.seed == 0 {
@@ -162,7 +158,7 @@ impl Simulation {
 
     /// Starts the cluster for a command, and repeats all earlier runs on it. `own` is the saved run that the command
     /// continues. If the simulated machine with kup crashes (fault F42), kup ends at once.
-    pub async fn connect(&self, cx: &CommandContext, own: Option<&RunRecord>) -> Result<Ports> {
+    pub async fn connect(&self, cx: &Context, own: Option<&RunRecord>) -> Result<Ports> {
         let cluster = match self.history.get() {
             Some(history) => history.rebuild(cx, self, own).await?,
             None => self.start(),
@@ -177,7 +173,7 @@ impl Simulation {
         Ok(self.ports(&cluster))
     }
 
-    fn ports(&self, cluster: &sim::Cluster) -> Ports {
+    fn ports(&self, cluster: &Cluster) -> Ports {
         let ports = cluster.ports();
         if self.no_cluster { Ports { kube: None, ..ports } } else { ports }
     }
@@ -193,23 +189,23 @@ impl Simulation {
     }
 
     /// Warns of each fault of this run that has not occurred.
-    pub(crate) fn warn_of_missed_faults(&self, cx: &CommandContext) {
+    pub(crate) fn warn_of_missed_faults(&self, cx: &Context) {
         let missed = self.started().map(|cluster| cluster.missed_faults_among(&self.faults));
         missed.iter().flatten().for_each(|why| cx.report(Notice::MissedFault { why }));
     }
 
     /// Returns the cluster of the run, after its start.
-    pub fn started(&self) -> Option<&sim::Cluster> {
+    pub fn started(&self) -> Option<&Cluster> {
         self.started.get()
     }
 
     /// Starts the cluster with another seed and other faults.
-    pub fn cluster(&self, seed: u64, faults: Vec<sim::Fault>) -> sim::Cluster {
-        sim::Cluster::start(self.shape.clone(), seed, faults)
+    pub fn cluster(&self, seed: u64, faults: Vec<Fault>) -> Cluster {
+        Cluster::start(self.shape.clone(), seed, faults)
     }
 
     /// Returns the shape of the cluster.
-    pub fn shape(&self) -> &sim::Shape {
+    pub fn shape(&self) -> &Shape {
         &self.shape
     }
 
@@ -229,8 +225,8 @@ impl Simulation {
     }
 
     /// Returns the hosts file of a shape. It also has the control plane hosts that are not nodes.
-    pub(crate) fn hosts_of(shape: &sim::Shape) -> Vec<HostEntry> {
-        let is_outside = shape.components == sim::Components::HardWay;
+    pub(crate) fn hosts_of(shape: &Shape) -> Vec<HostEntry> {
+        let is_outside = shape.components == Components::HardWay;
         let servers = shape.control_plane_names().into_iter().filter(|_| is_outside);
         let etcd = shape.etcd_services().into_iter().map(|name| (name, Some(HostRole::Etcd)));
         let plain = shape.hosts.iter().map(|name| (name.clone(), None));
@@ -286,8 +282,8 @@ impl Simulation {
             return Err(unreadable(&why));
         }
         let line: Line = serde_json::from_value(line).map_err(|e| unreadable(&e.to_string()))?;
-        let faults = line.faults.iter().map(|fault| sim::Fault::parse(fault)).collect::<Result<_, _>>();
-        let mut faults: Vec<sim::Fault> = faults.map_err(|why| unreadable(&why))?;
+        let faults = line.faults.iter().map(|fault| Fault::parse(fault)).collect::<Result<_, _>>();
+        let mut faults: Vec<Fault> = faults.map_err(|why| unreadable(&why))?;
         // This machine crashes only once, and the cluster is rebuilt without this crash.
         faults.retain(|fault| fault.kind != FaultKind::Crash);
         let first = line.first_run.map_or_else(|| Ok(folder.clone()), |run| other_run(folder, &run))?;
@@ -304,7 +300,7 @@ impl Simulation {
 }
 
 /// Repairs a node in the simulated cluster of a run, for all later commands. See [`sim::Cluster::repair`].
-pub fn repair(cx: &CommandContext, saved: &RunRecord, node: &str) -> Result<()> {
+pub fn repair(cx: &Context, saved: &RunRecord, node: &str) -> Result<()> {
     if !saved.is_simulated() {
         let error = Error::usage(format!("run {} is not simulated", saved.id()));
         return Err(

@@ -2,6 +2,7 @@
 //! only in memory.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use dsl::value::Secret;
@@ -10,10 +11,10 @@ use indexmap::IndexMap;
 use runtime::port::Ports;
 use runtime::real::{LocalSecrets, Passwords};
 use runtime::secret::SecretSource;
-use stdlib::sudo::NodeWithoutRoot;
+use stdlib::sudo::{self, NodeWithoutRoot};
 
 use crate::files::paths::absolute;
-use crate::{CommandContext, Error, Exit, Notice, Result, shell_word};
+use crate::{Context, Error, Exit, Notice, Result, shell_word};
 
 /// How many wrong passwords a user may type, as in sudo. More of them can lock the account.
 const MAX_TRIES: usize = 3;
@@ -28,8 +29,8 @@ static REFUSED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 pub type NodePassword = (String, Secret);
 
 /// Reads the common password from the options, and the separate passwords from the hosts file.
-pub(crate) async fn passwords(cx: &CommandContext, of_nodes: &[NodePassword]) -> Result<Passwords> {
-    let here = LocalSecrets { playbook_dir: absolute(std::path::Path::new("."))? };
+pub(crate) async fn passwords(cx: &Context, of_nodes: &[NodePassword]) -> Result<Passwords> {
+    let here = LocalSecrets { playbook_dir: absolute(Path::new("."))? };
     let read = async |secret: &Secret, of: &str| {
         let read = here.read(secret).await.and_then(|text| match text.contains(['\n', '\r']) {
             true => Err("it has more than one line".to_string()),
@@ -59,7 +60,7 @@ pub(crate) async fn passwords(cx: &CommandContext, of_nodes: &[NodePassword]) ->
 /// Tries sudo on some nodes, and returns those on which it fails. A password goes first to a node that has not refused yet.
 pub(crate) async fn nodes_without_root(ports: &Ports, mut nodes: Vec<&Node>) -> Vec<NodeWithoutRoot> {
     nodes.sort_by_key(|node| has_refused(&node.name));
-    let closed = stdlib::sudo::nodes_without_root(ports, nodes).await;
+    let closed = sudo::nodes_without_root(ports, nodes).await;
 
     let refused = closed.iter().filter(|one| !one.is_untried).map(|one| one.node.clone());
     REFUSED.lock().unwrap_or_else(PoisonError::into_inner).extend(refused);
@@ -72,7 +73,7 @@ fn has_refused(node: &str) -> bool {
 
 /// Returns whether kup should connect and ask again, because the typed password was wrong. It also reports this. The next password
 /// needs a node that has not refused yet, because a second refusal could lock the account there.
-pub(crate) fn asks_again(cx: &CommandContext, closed: &[NodeWithoutRoot]) -> bool {
+pub(crate) fn asks_again(cx: &Context, closed: &[NodeWithoutRoot]) -> bool {
     let typed = TYPED.lock().unwrap_or_else(PoisonError::into_inner);
     let wrong = typed.iter().rev().take_while(|passwords| passwords.is_wrong()).count();
     let again = (1..MAX_TRIES).contains(&wrong) && closed.iter().any(|one| !has_refused(&one.node));
@@ -84,7 +85,7 @@ pub(crate) fn asks_again(cx: &CommandContext, closed: &[NodeWithoutRoot]) -> boo
 
 /// Turns `--ask-sudo-password` on, if only a password is missing and a person can type it. Returns whether it has done so, and
 /// reports this.
-pub(crate) fn begins_to_ask(cx: &mut CommandContext, closed: &[NodeWithoutRoot]) -> bool {
+pub(crate) fn begins_to_ask(cx: &mut Context, closed: &[NodeWithoutRoot]) -> bool {
     let has_option = cx.global.ask_sudo_password || cx.global.sudo_password.is_some();
     if has_option || !cx.passwords.is_available() || !closed.iter().all(|closed| closed.asks) {
         return false;
@@ -98,7 +99,7 @@ pub(crate) fn begins_to_ask(cx: &mut CommandContext, closed: &[NodeWithoutRoot])
 
 /// Returns the error for nodes on which kup cannot become root, with a solution. Reports the other reasons than a
 /// missing password.
-pub(crate) fn error(cx: &CommandContext, closed: Vec<NodeWithoutRoot>) -> Error {
+pub(crate) fn error(cx: &Context, closed: Vec<NodeWithoutRoot>) -> Error {
     let (asking, others): (Vec<_>, Vec<_>) = closed.into_iter().partition(|closed| closed.asks);
     let mut nodes_of: IndexMap<(String, &str), Vec<&str>> = IndexMap::new();
     for NodeWithoutRoot { node, failure, .. } in &others {

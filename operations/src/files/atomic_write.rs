@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use runtime::file;
 use tempfile::NamedTempFile;
 
 use crate::{Error, Exit, Result};
@@ -24,7 +25,7 @@ pub fn replace(path: &Path, text: &str) -> Result<()> {
 
 fn exchange(path: &Path, text: &str) -> io::Result<()> {
     let path = &path.canonicalize()?;
-    let old = runtime::file::text(fs::read(path)?).unwrap_or_default();
+    let old = file::text(fs::read(path)?).unwrap_or_default();
     let is_of_windows = old.contains('\n') && old.matches('\n').count() == old.matches("\r\n").count();
     let text =
         &if is_of_windows { text.replace("\r\n", "\n").replace('\n', "\r\n") } else { text.to_string() };

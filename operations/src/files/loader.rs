@@ -7,13 +7,16 @@ use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use dsl::source;
+use runtime::{file, syntax};
 use serde::de::DeserializeOwned;
 
 use crate::error::reason;
+use crate::library::shipped;
 use crate::{Error, Exit, Result};
 
 /// The maximum size of a playbook. A larger file was probably given by mistake.
-const MAX_BYTES: u64 = dsl::source::LIMIT as u64;
+const MAX_BYTES: u64 = source::LIMIT as u64;
 
 /// The kind of file for [`read`] that is used most often.
 pub const PLAYBOOK: &str = "playbook";
@@ -74,7 +77,7 @@ pub fn unreadable(path: &Path, error: &std::io::Error) -> Error {
 
 /// Reads a playbook from a stream. `name` is for error messages.
 pub fn read_stream(name: &str, stream: impl Read) -> Result<String> {
-    let bytes = runtime::file::read_all(stream, MAX_BYTES)
+    let bytes = file::read_all(stream, MAX_BYTES)
         .map_err(|e| Error::usage(format!("cannot read {name}: {}", reason(&e))))?;
     text(name, bytes, PLAYBOOK)
 }
@@ -83,15 +86,14 @@ fn text(name: &str, bytes: Vec<u8>, kind: &str) -> Result<String> {
     const MARK: &str = "\u{feff}";
     // Keep the byte-order mark of a playbook, because the formatter preserves it.
     let keeps_mark = kind == PLAYBOOK && bytes.starts_with(MARK.as_bytes());
-    let text =
-        runtime::file::text(bytes).map_err(|why| Error::usage(format!("{name} {why}")).hint(why.hint()))?;
+    let text = file::text(bytes).map_err(|why| Error::usage(format!("{name} {why}")).hint(why.hint()))?;
     Ok(if keeps_mark { format!("{MARK}{text}") } else { text })
 }
 
 /// Parses a TOML file. The message for a mistake quotes nothing, because the file can contain a password.
 pub(crate) fn toml<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T> {
     toml::from_str(text).map_err(|e| {
-        let mistake = runtime::syntax::toml_mistake(text, e.span(), e.message());
+        let mistake = syntax::toml_mistake(text, e.span(), e.message());
         Error::usage(format!("`{}`: {}", path.display(), in_plain_words(&mistake)))
     })
 }
@@ -129,7 +131,7 @@ fn near(path: &Path) -> String {
         None => return String::new(),
     };
     let wanted = path.file_name().unwrap_or_default().to_string_lossy();
-    if crate::library::shipped::all().any(|playbook| playbook.name == wanted.trim_end_matches(".kup")) {
+    if shipped::all().any(|playbook| playbook.name == wanted.trim_end_matches(".kup")) {
         return format!("did you mean the built-in playbook `std/{}`?", wanted.trim_end_matches(".kup"));
     }
     let Ok(entries) = std::fs::read_dir(folder) else {

@@ -1,6 +1,6 @@
 //! Converts paths, and finds the folders of kup on this machine.
 
-use std::path::{Component, Path, PathBuf};
+use std::path::{self, Component, Path, PathBuf};
 
 use crate::{Error, Result};
 
@@ -18,7 +18,7 @@ pub(crate) fn xdg(variable: &str, in_home: &str) -> Option<PathBuf> {
 
 /// Makes a path absolute, relative to the working directory.
 pub fn absolute(path: &Path) -> Result<PathBuf> {
-    std::path::absolute(path).map_err(|e| Error::cannot(&format!("use `{}`", path.display()), &e))
+    path::absolute(path).map_err(|e| Error::cannot(&format!("use `{}`", path.display()), &e))
 }
 
 /// Returns the absolute path of the folder that contains a file.

@@ -19,11 +19,11 @@ use tokio::time::timeout;
 
 use crate::fleet::progress::awaits_window;
 use crate::fleet::waves::Caller;
-use crate::record::control_socket::{ControlRequest, send};
+use crate::record::control_socket::{Request, send};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::signals::Signals;
-use crate::{CommandContext, Exit, Notice, Result};
+use crate::{Context, Exit, Notice, Result};
 
 /// How long kup waits if another process works on a cluster, before it tries again. The time doubles after each attempt.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
@@ -44,7 +44,7 @@ pub(super) struct ClusterCommand {
     pub(super) line: String,
     /// The file for the output.
     pub(super) log: PathBuf,
-    pub(super) cx: CommandContext,
+    pub(super) cx: Context,
     pub(super) key: String,
     /// Whether the run pauses instead of waiting for a window. A simulated run waits in virtual time.
     pub(super) pauses_for_windows: bool,
@@ -130,7 +130,7 @@ impl ClusterCommand {
 /// Asks a run to pause until its window opens.
 fn pause_for_window(run: &RunRecord) -> Result<()> {
     let by = "the closed window".to_string();
-    send(run, &[ControlRequest::Pause { by, why: String::new(), cause: StopCause::Window }])
+    send(run, &[Request::Pause { by, why: String::new(), cause: StopCause::Window }])
 }
 
 /// Reads the first error in the log of a process. Before its run has a journal, a process leaves only this text.

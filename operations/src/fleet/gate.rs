@@ -10,10 +10,10 @@ use toml::Spanned;
 use super::file::Fleet;
 use super::jobs;
 use super::record::{Line, Record};
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
 
 /// Opens the gate of the wave at a position.
-pub fn open(cx: &CommandContext, fleet: &Fleet, position: usize) -> Result<()> {
+pub fn open(cx: &Context, fleet: &Fleet, position: usize) -> Result<()> {
     let wave = &fleet.waves[position];
     if let Some(jobs) = &fleet.jobs {
         return jobs::open(cx, fleet, jobs, wave);

@@ -10,9 +10,10 @@ use engine::inventory::Inventory;
 use jiff::Timestamp;
 use jiff::civil::Date;
 use serde::{Deserialize, Serialize};
+use stdlib::inventory;
 
 use super::file::{Fleet, FleetCluster};
-use super::progress::{ClusterLine, ClusterProgress, command, of_cluster};
+use super::progress::{ClusterLine, ClusterStage, command, of_cluster};
 use super::record::{Line, Process, Record};
 use super::side_by_side;
 use super::target::{Chosen, Today, WindowText};
@@ -21,7 +22,7 @@ use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_summary::ClusterSummary;
 use crate::record::key;
 use crate::wording::first_of;
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// How long a cluster can take to list its nodes.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -80,7 +81,7 @@ struct Facts {
 }
 
 /// Gives each wave its version and each cluster its goal. Returns the lines that `kup fleet apply` adds to the record.
-pub(super) fn assign(cx: &CommandContext, fleet: &mut Fleet, today: &Today) -> Result<Vec<Line>> {
+pub(super) fn assign(cx: &Context, fleet: &mut Fleet, today: &Today) -> Result<Vec<Line>> {
     let record = Record::read(cx, fleet)?;
     let clusters: Vec<&FleetCluster> = fleet.clusters().collect();
     let facts = side_by_side(&clusters, |_, cluster| Facts::read(cx, fleet, &record, cluster));
@@ -119,10 +120,7 @@ fn begun_version<'f>(wave: &'f [Facts], today: &Today) -> Option<&'f Version> {
     let has_work = |facts: &Facts| match &facts.last {
         // Failed clusters do not count. Within `may_fail`, one of them would keep the others at this version for ever.
         Some((goal, line)) if goal.version == *begun => {
-            matches!(
-                line.state,
-                ClusterProgress::Waiting | ClusterProgress::Running | ClusterProgress::Paused
-            )
+            matches!(line.state, ClusterStage::Waiting | ClusterStage::Running | ClusterStage::Paused)
         }
         Some(_) | None => facts.is_older_than(begun),
     };
@@ -134,7 +132,7 @@ fn begun_version<'f>(wave: &'f [Facts], today: &Today) -> Option<&'f Version> {
 fn begin_soak(fleet: &Fleet, cluster: &mut FleetCluster) -> Option<Line> {
     let process = Process { exit: Some(Exit::Done.code()), ..Process::started(fleet, cluster) };
     let line = cluster.goal.as_mut()?.settled.as_mut()?;
-    if line.state != ClusterProgress::Done || line.done.is_some() {
+    if line.state != ClusterStage::Done || line.done.is_some() {
         return None;
     }
     line.done = Some(process.at);
@@ -143,7 +141,7 @@ fn begin_soak(fleet: &Fleet, cluster: &mut FleetCluster) -> Option<Line> {
 
 /// The properties that the clusters of a wave share.
 struct WaveGoal<'f> {
-    cx: &'f CommandContext,
+    cx: &'f Context,
     fleet: &'f Fleet,
     today: &'f Today,
     version: &'f Version,
@@ -166,18 +164,18 @@ impl WaveGoal<'_> {
         let line = |state, why: String| ClusterLine { why, ..ClusterLine::new(cluster, state) };
         let Seen { version, not_ready, .. } = match &facts.seen {
             Ok(seen) => seen,
-            Err(why) => return Some(line(ClusterProgress::Unreachable, why.clone())),
+            Err(why) => return Some(line(ClusterStage::Unreachable, why.clone())),
         };
         let done = facts.done_with(self.version);
         if version < self.version {
             // A person may have gone back on purpose, so kup does not repeat the upgrade.
             let why = format!("it was on {}, but a node now runs {version}", self.version);
             let next = vec![command(self.cx, self.fleet, &format!("apply --again {}", cluster.name))];
-            let failed = ClusterLine { next, needs_new_run: true, ..line(ClusterProgress::Failed, why) };
+            let failed = ClusterLine { next, needs_new_run: true, ..line(ClusterStage::Failed, why) };
             return done.is_some().then_some(failed);
         }
         if self.is_canary && !not_ready.is_empty() {
-            return Some(line(ClusterProgress::Failed, format!("NotReady nodes: {}", first_of(not_ready))));
+            return Some(line(ClusterStage::Failed, format!("NotReady nodes: {}", first_of(not_ready))));
         }
         let why = match self.today.patches.why_bad(version) {
             Some(why) => format!("{version} {why}"),
@@ -186,12 +184,12 @@ impl WaveGoal<'_> {
             }
             None => String::new(),
         };
-        Some(ClusterLine { done, ..line(ClusterProgress::Done, why) })
+        Some(ClusterLine { done, ..line(ClusterStage::Done, why) })
     }
 }
 
 impl Facts {
-    fn read(cx: &CommandContext, fleet: &Fleet, record: &Record, cluster: &FleetCluster) -> Facts {
+    fn read(cx: &Context, fleet: &Fleet, record: &Record, cluster: &FleetCluster) -> Facts {
         let then = FleetCluster { goal: record.last_goal(cluster), ..cluster.clone() };
         let has_run = then.goal.is_some() && key::journal(cx, &fleet.key(&then)).is_some();
         let last = then.goal.clone().map(|goal| (goal, of_cluster(cx, fleet, record, &then, false)));
@@ -200,7 +198,7 @@ impl Facts {
         if cluster.access.sim.is_some()
             && let Ok(seen) = &mut seen
             && let Some((goal, line)) = &last
-            && line.state == ClusterProgress::Done
+            && line.state == ClusterStage::Done
         {
             seen.version = goal.version.clone().max(seen.version.clone());
             seen.mixed = None;
@@ -218,15 +216,8 @@ impl Facts {
     }
 
     /// Returns the goal of a run that is not done. It keeps its version and its parameters, whatever the file says now.
-    fn unfinished(
-        &self,
-        cx: &CommandContext,
-        fleet: &Fleet,
-        cluster: &FleetCluster,
-        today: &Today,
-    ) -> Option<Goal> {
-        let is_over =
-            |line: &ClusterLine| matches!(line.state, ClusterProgress::Done | ClusterProgress::Waiting);
+    fn unfinished(&self, cx: &Context, fleet: &Fleet, cluster: &FleetCluster, today: &Today) -> Option<Goal> {
+        let is_over = |line: &ClusterLine| matches!(line.state, ClusterStage::Done | ClusterStage::Waiting);
         let (goal, line) = self.last.clone().filter(|(_, line)| self.has_run && !is_over(line))?;
         let Some(why) = today.patches.why_bad(&goal.version) else { return Some(goal) };
         // The person who has marked the release as bad has seen this failure.
@@ -256,7 +247,7 @@ impl Facts {
 }
 
 /// Asks a cluster for its versions. This needs no ssh.
-fn look(cx: &CommandContext, fleet: &Fleet, cluster: &FleetCluster) -> Result<Seen> {
+fn look(cx: &Context, fleet: &Fleet, cluster: &FleetCluster) -> Result<Seen> {
     // Without the password for sudo, which a command may have to fetch.
     let global = GlobalOptions { sudo_password: None, ..fleet.global(cluster, &cx.global) };
     let args = RunOptions { hosts: None, ..fleet.run_args(cluster) };
@@ -265,7 +256,7 @@ fn look(cx: &CommandContext, fleet: &Fleet, cluster: &FleetCluster) -> Result<Se
     let read = async {
         let kube = environment.connect(&cx).await?.kube;
         let kube = kube.ok_or_else(|| Error::environment("it has no API server"))?;
-        let inventory = tokio::time::timeout(TIMEOUT, stdlib::inventory::cluster(&kube)).await;
+        let inventory = tokio::time::timeout(TIMEOUT, inventory::cluster(&kube)).await;
         let inventory = inventory.map_err(|_| Error::environment("timed out listing its nodes"))?;
         Seen::of(&inventory.map_err(|failure| Error::environment(failure.message))?)
     };

@@ -6,16 +6,17 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, Resource};
+use runtime::yaml::{self, Dialect};
 use serde_json::json;
 
 use super::file::{Fleet, FleetCluster, Jobs, Wave};
-use super::progress::{ClusterLine, ClusterProgress, WaveFacts, command};
+use super::progress::{ClusterLine, ClusterStage, Known, command};
 use super::side_by_side;
 use crate::environment::{Api, Environment};
 use crate::identity::whoami;
 use crate::options::GlobalOptions;
 use crate::record::key;
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// The label of the Jobs, with the name of their fleet. `job.yaml` writes it, and the next two annotations.
 const FLEET: &str = "kup.dev/fleet";
@@ -50,7 +51,7 @@ pub(super) fn clusters(wave: &Wave) -> String {
 
 /// Sends a request to the management cluster. Returns `None` if there is no kubeconfig and none is required.
 fn ask<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>, T>(
-    cx: &CommandContext,
+    cx: &Context,
     jobs: &Jobs,
     api: Api,
     request: impl AsyncFnOnce(kube::Api<K>) -> Result<T, kube::Error>,
@@ -70,7 +71,7 @@ fn ask<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>, T>(
 }
 
 /// Returns the names of the Secrets with the credentials, if the user can list them.
-pub(super) fn secrets(cx: &CommandContext, jobs: &Jobs) -> Option<HashSet<String>> {
+pub(super) fn secrets(cx: &Context, jobs: &Jobs) -> Option<HashSet<String>> {
     let all = async |all: kube::Api<Secret>| all.list_metadata(&ListParams::default()).await;
     let found = ask(cx, jobs, Api::IfConfigured, all).ok()??;
     Some(found.into_iter().filter_map(|secret| secret.metadata.name).collect())
@@ -80,7 +81,7 @@ pub(super) fn secrets(cx: &CommandContext, jobs: &Jobs) -> Option<HashSet<String
 type WaveJobs = Vec<Option<Job>>;
 
 /// Reads the Jobs of all waves. Without a kubeconfig, returns `None`, unless the API is required.
-pub(super) fn list(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs, api: Api) -> Result<Option<WaveJobs>> {
+pub(super) fn list(cx: &Context, fleet: &Fleet, jobs: &Jobs, api: Api) -> Result<Option<WaveJobs>> {
     let params = ListParams::default().labels(&format!("{FLEET}={}", fleet.name));
     let all = async |all: kube::Api<Job>| all.list(&params).await;
     let Some(found) = ask(cx, jobs, api, all)? else { return Ok(None) };
@@ -115,17 +116,17 @@ fn delete(fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> String {
 }
 
 /// Returns the command that creates the Jobs. It does not change those that exist.
-pub fn apply_command(cx: &CommandContext, fleet: &Fleet) -> String {
+pub fn apply_command(cx: &Context, fleet: &Fleet) -> String {
     format!("{} | kubectl apply --server-side -f -", command(cx, fleet, "manifests"))
 }
 
 /// Returns the commands that create a failed Job again. Its clusters then continue their runs.
-pub(super) fn again(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Vec<String> {
+pub(super) fn again(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Vec<String> {
     vec![delete(fleet, jobs, wave), apply_command(cx, fleet)]
 }
 
 /// Reads how far the waves are.
-pub(super) fn read(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs) -> Result<Vec<WaveFacts>> {
+pub(super) fn read(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<Vec<Known>> {
     let found = list(cx, fleet, jobs, Api::Required)?.unwrap_or_default();
     // The journals are in the management cluster too.
     let global = GlobalOptions { journal: Some(journals(jobs)), ..cx.global.clone() };
@@ -140,12 +141,7 @@ pub(super) fn read(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs) -> Result<Ve
 }
 
 /// Returns the first message of the last failed pod of each cluster, by the number of the cluster.
-fn failed_pods(
-    cx: &CommandContext,
-    fleet: &Fleet,
-    jobs: &Jobs,
-    wave: &Wave,
-) -> Result<HashMap<String, String>> {
+fn failed_pods(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<HashMap<String, String>> {
     let of_wave = format!("job-name={}", name(fleet, wave));
     let params = ListParams::default().labels(&of_wave).fields("status.phase=Failed");
     let failed = async |all: kube::Api<Pod>| all.list(&params).await;
@@ -161,7 +157,7 @@ fn failed_pods(
 }
 
 /// Reads how far a wave is. The Job knows which clusters have ended, and the journals know the others.
-fn of_job(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> Result<WaveFacts> {
+fn of_job(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> Result<Known> {
     let status = job.status.clone().unwrap_or_default();
     let is_open = job.spec.as_ref().is_some_and(|spec| spec.suspend != Some(true));
     let conditions = status.conditions.iter().flatten();
@@ -173,12 +169,12 @@ fn of_job(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Jo
         false => HashMap::new(),
     };
     let of_cluster = |i: usize, cluster: &FleetCluster| {
-        let line = ClusterLine::new(cluster, ClusterProgress::Waiting);
+        let line = ClusterLine::new(cluster, ClusterStage::Waiting);
         if contains(status.completed_indexes.as_deref(), i) {
             // The Job does not know the exceptions. The run may have been deleted since.
             return Ok(match key::open(cx, &fleet.key(cluster)) {
                 Ok(Some(run)) if run.is_done_with_exceptions() => line.with_run(cx, &run),
-                Ok(_) | Err(_) => ClusterLine { state: ClusterProgress::Done, ..line },
+                Ok(_) | Err(_) => ClusterLine { state: ClusterStage::Done, ..line },
             });
         }
         let has_failed = contains(status.failed_indexes.as_deref(), i);
@@ -190,14 +186,14 @@ fn of_job(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Jo
         let line = match (key::open(cx, &fleet.key(cluster))?, failed_pods.get(&i.to_string())) {
             (Some(run), _) => line.with_run(cx, &run),
             // The run could not begin, for example because a check blocks it. The Job tries it again for some time.
-            (None, Some(why)) => line.stopped(ClusterProgress::Paused, why, logs.clone()),
+            (None, Some(why)) => line.stopped(ClusterStage::Paused, why, logs.clone()),
             (None, None) => line,
         };
         if !has_failed {
             return Ok(line);
         }
         let next = if line.next.is_empty() { logs } else { line.next };
-        Ok(ClusterLine { state: ClusterProgress::Failed, next, ..line })
+        Ok(ClusterLine { state: ClusterStage::Failed, next, ..line })
     };
     let mut clusters = side_by_side(&wave.clusters, of_cluster).into_iter().collect::<Result<Vec<_>>>()?;
     for (line, cluster) in clusters.iter_mut().zip(&wave.clusters).filter(|(line, _)| line.needs_new_run) {
@@ -207,7 +203,7 @@ fn of_job(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Jo
         let command = format!("kubectl delete secret --namespace {journals} --selector kup.dev/key={key}");
         line.next.insert(0, command);
     }
-    Ok(WaveFacts { is_open, done, clusters })
+    Ok(Known { is_open, done, clusters })
 }
 
 /// Returns whether a list of numbers contains one: `0-2,5`.
@@ -220,10 +216,10 @@ fn contains(indexes: Option<&str>, wanted: usize) -> bool {
 }
 
 /// Applies the manifests of a fleet. It leaves out the Jobs that exist, so that it cannot close one.
-pub fn create(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
+pub fn create(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
     let existing = list(cx, fleet, jobs, Api::Required)?.unwrap_or_default();
     let exists = |name: &str| existing.iter().flatten().any(|job| job.metadata.name.as_deref() == Some(name));
-    let objects = runtime::yaml::documents(&super::manifests(cx, fleet)?, runtime::yaml::Dialect::Manifest);
+    let objects = yaml::documents(&super::manifests(cx, fleet)?, Dialect::Manifest);
     let objects = objects.map_err(|_| Error::new(Exit::Bug, "the fleet's manifests are invalid"))?;
     let create = async |all: kube::Api<Job>| {
         let client = all.into_client();
@@ -246,7 +242,7 @@ pub fn create(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
 }
 
 /// Opens the Job of a wave.
-pub(super) fn open(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<()> {
+pub(super) fn open(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<()> {
     let name = name(fleet, wave);
     let opened = format!("{} by {}", jiff::Timestamp::now(), whoami());
     let patch = json!({"metadata": {"annotations": {OPENED: opened}}, "spec": {"suspend": false}});

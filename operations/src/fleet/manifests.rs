@@ -11,7 +11,7 @@ use super::jobs;
 use crate::environment::Api;
 use crate::options::RunOptions;
 use crate::plan::request::RunRequest;
-use crate::{CommandContext, Error, Notice, Result, shell_word};
+use crate::{Context, Error, Notice, Result, library, shell_word};
 
 /// The folder of a pod with the command and the credentials of its cluster. `job.yaml` mounts it.
 const CLUSTER_DIR: &str = "/cluster";
@@ -24,7 +24,7 @@ const FILES: [&str; 5] = ["kubeconfig", "ssh_config", "id", "known_hosts", "host
 const RETRIES: i32 = 20;
 
 /// Returns the manifests. Jobs that exist stay as they are, so a wave that is open is also open in the manifests.
-pub fn manifests(cx: &CommandContext, fleet: &Fleet) -> Result<String> {
+pub fn manifests(cx: &Context, fleet: &Fleet) -> Result<String> {
     let Some(jobs) = &fleet.jobs else {
         let message = format!("`{}` has no `jobs`, so the fleet runs on this machine", fleet.file.display());
         return Err(Error::usage(message)
@@ -49,14 +49,14 @@ pub fn manifests(cx: &CommandContext, fleet: &Fleet) -> Result<String> {
 }
 
 /// Reports what the pods of real clusters would lack.
-fn report_missing(cx: &CommandContext, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
+fn report_missing(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
     let real = fleet.clusters().filter(|cluster| cluster.access.sim.is_none());
     let real: Vec<&str> = real.map(|cluster| cluster.name.as_str()).collect();
     if real.is_empty() {
         return Ok(());
     }
     let RunRequest { sources, program, .. } = RunRequest::read(cx, &fleet.shared_args(&fleet.folder))?;
-    let mut own = sources.files().filter(|file| crate::library::module(sources.path(*file)).is_none());
+    let mut own = sources.files().filter(|file| library::module(sources.path(*file)).is_none());
     let has_snapshots = program.params.iter().any(|param| param.name == "snapshots")
         || own.any(|file| sources.text(file).contains("\"./snapshots\""));
     if has_snapshots && jobs.snapshots.is_none() && !fleet.request().contains("snapshots=") {

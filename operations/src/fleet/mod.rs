@@ -28,15 +28,15 @@ pub use self::gate::open;
 pub use self::jobs::{apply_command, create};
 pub use self::manifests::manifests;
 pub use self::plan::{PlanLine, command_after_plan, plan};
-pub use self::progress::{FleetProgress, command};
+pub use self::progress::{Rollout, command};
 pub use self::waves::{Caller, WaveEvent, run};
-use crate::{CommandContext, Error, Result};
+use crate::{Context, Error, Result};
 
 /// How many clusters kup reads at the same time. Most of that time it waits for their answers.
 const AT_ONCE: usize = 16;
 
 /// Gives the clusters of a fleet with a `target` their goals. This changes nothing.
-pub fn with_goals(cx: &CommandContext, mut fleet: Fleet) -> Result<Fleet> {
+pub fn with_goals(cx: &Context, mut fleet: Fleet) -> Result<Fleet> {
     if let Some(target) = &fleet.target {
         let today = target.today(cx, &fleet)?;
         goals::assign(cx, &mut fleet, &today)?;

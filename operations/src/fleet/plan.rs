@@ -11,17 +11,17 @@ use tokio::runtime::Runtime;
 
 use super::file::{Fleet, FleetCluster};
 use super::jobs::apply_command;
-use super::progress::{ClusterProgress, command};
+use super::progress::{ClusterStage, command};
 use super::record::Record;
 use super::side_by_side;
 use crate::options::RunOptions;
 use crate::plan::estimate::Durations;
 use crate::plan::request::RunRequest;
-use crate::plan::verdict::VerdictReason;
+use crate::plan::verdict::Concern;
 use crate::record::cluster_summary::ClusterSummary;
 use crate::rehearsal::of_refusal;
 use crate::review::review;
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// The verdict about a run that cannot start.
 const NOT_READY: &str = "not_ready";
@@ -75,7 +75,7 @@ impl PlanLine {
 
 /// The data that all plans share.
 struct Planner<'f> {
-    cx: &'f CommandContext,
+    cx: &'f Context,
     fleet: &'f Fleet,
     /// The playbook for each list of extensions that a cluster adds.
     requests: IndexMap<&'f [PathBuf], RunRequest>,
@@ -84,7 +84,7 @@ struct Planner<'f> {
 }
 
 /// Plans all clusters. Returns their rows in the order of the fleet.
-pub fn plan(cx: &CommandContext, fleet: &Fleet) -> Result<Vec<PlanLine>> {
+pub fn plan(cx: &Context, fleet: &Fleet) -> Result<Vec<PlanLine>> {
     let mut requests = IndexMap::new();
     for cluster in fleet.clusters() {
         if !requests.contains_key(cluster.with.as_slice()) {
@@ -105,7 +105,7 @@ pub fn plan(cx: &CommandContext, fleet: &Fleet) -> Result<Vec<PlanLine>> {
 }
 
 /// Returns the command to propose after [`plan`] has returned these rows.
-pub fn command_after_plan(cx: &CommandContext, fleet: &Fleet, rows: &[PlanLine]) -> Result<String> {
+pub fn command_after_plan(cx: &Context, fleet: &Fleet, rows: &[PlanLine]) -> Result<String> {
     let blocked = fleet.clusters().zip(rows).find(|(_, row)| row.is_blocked());
     Ok(match (blocked, &fleet.jobs) {
         (Some((cluster, _)), _) if cluster.settled().is_some() => command(cx, fleet, "status"),
@@ -172,14 +172,14 @@ impl Planner<'_> {
     }
 }
 
-fn lines(reasons: &[VerdictReason]) -> Vec<String> {
+fn lines(reasons: &[Concern]) -> Vec<String> {
     reasons.iter().map(|why| format!("{}: {}", why.about, why.text)).collect()
 }
 
 /// Returns the row of a cluster that gets no run. A cluster that does not answer is planned, to get the whole error.
 fn settled(cluster: &FleetCluster) -> Option<PlanLine> {
-    let found = cluster.settled().filter(|found| found.state != ClusterProgress::Unreachable)?;
-    let verdict = match (found.state == ClusterProgress::Done, found.why.is_empty()) {
+    let found = cluster.settled().filter(|found| found.state != ClusterStage::Unreachable)?;
+    let verdict = match (found.state == ClusterStage::Done, found.why.is_empty()) {
         (true, true) => "ready",
         (true, false) => "ready_with_warnings",
         (false, _) => NOT_READY,

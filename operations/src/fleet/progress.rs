@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 
 use engine::event::Outcome;
 use engine::exceptions::Exceptions;
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use engine::scheduler::{Mode, StepState};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -20,12 +20,12 @@ use crate::advice::next_command;
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::record::state::waits_for_a_person;
-use crate::{CommandContext, Error, Exit, Result, one_line, shell_word};
+use crate::{Context, Error, Exit, Result, one_line, shell_word};
 
 /// How far a cluster is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum ClusterProgress {
+pub enum ClusterStage {
     /// Its run has not started.
     #[default]
     Waiting,
@@ -44,7 +44,7 @@ pub enum ClusterProgress {
 /// The reason why a cluster that is too old still waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum ClusterWait {
+pub enum Holdup {
     /// An earlier wave, or other clusters of the same wave.
     Wave,
     /// The soak of an earlier wave.
@@ -87,7 +87,7 @@ pub struct ClusterLine {
     /// Its name.
     pub cluster: String,
     /// How far it is.
-    pub state: ClusterProgress,
+    pub state: ClusterStage,
     /// Why it is paused or has failed.
     pub why: String,
     /// The commands that continue it.
@@ -100,7 +100,7 @@ pub struct ClusterLine {
     pub drift: Option<Drift>,
     /// The reason why it waits, if it is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<ClusterWait>,
+    pub reason: Option<Holdup>,
     /// Whether only a person or another process continues its run.
     #[serde(skip)]
     pub(super) is_held: bool,
@@ -132,7 +132,7 @@ pub struct WaveLine {
 }
 
 /// The facts about a wave that its runs or its Job know.
-pub(super) struct WaveFacts {
+pub(super) struct Known {
     /// Whether the clusters can start when it is their turn.
     pub(super) is_open: bool,
     /// When the last cluster was done.
@@ -141,40 +141,40 @@ pub(super) struct WaveFacts {
 }
 
 /// How far a fleet is.
-pub struct FleetProgress {
+pub struct Rollout {
     /// The waves, in their order.
     pub waves: Vec<WaveLine>,
     /// How to start another upgrade, if the fleet has no `target`.
     pub other_upgrade: Option<String>,
 }
 
-impl ClusterProgress {
+impl ClusterStage {
     /// Returns the state after a kup process has ended with this code, or while it runs.
-    pub(super) fn of_exit(exit: Option<u8>) -> ClusterProgress {
+    pub(super) fn of_exit(exit: Option<u8>) -> ClusterStage {
         match exit {
-            None => ClusterProgress::Running,
-            Some(code) if code == Exit::Done.code() => ClusterProgress::Done,
-            Some(code) if code == Exit::Paused.code() => ClusterProgress::Paused,
-            Some(_) => ClusterProgress::Failed,
+            None => ClusterStage::Running,
+            Some(code) if code == Exit::Done.code() => ClusterStage::Done,
+            Some(code) if code == Exit::Paused.code() => ClusterStage::Paused,
+            Some(_) => ClusterStage::Failed,
         }
     }
 }
 
 impl ClusterLine {
     /// Creates a line without a reason and without commands.
-    pub(super) fn new(cluster: &FleetCluster, state: ClusterProgress) -> ClusterLine {
+    pub(super) fn new(cluster: &FleetCluster, state: ClusterStage) -> ClusterLine {
         let wave = cluster.wave.clone();
         let cluster = cluster.name.clone();
         ClusterLine { wave, cluster, state, ..ClusterLine::default() }
     }
 
     /// Adds the reason why the cluster is paused or has failed, and the commands that continue it.
-    pub(super) fn stopped(self, state: ClusterProgress, why: &str, next: Vec<String>) -> ClusterLine {
+    pub(super) fn stopped(self, state: ClusterStage, why: &str, next: Vec<String>) -> ClusterLine {
         ClusterLine { state, why: why.to_string(), next, ..self }
     }
 
     /// Adds the state of a run.
-    pub(super) fn with_run(self, cx: &CommandContext, saved: &RunRecord) -> ClusterLine {
+    pub(super) fn with_run(self, cx: &Context, saved: &RunRecord) -> ClusterLine {
         let scheduler = saved.scheduler();
         let summary = saved.summary();
         let alive = saved.is_alive();
@@ -182,23 +182,23 @@ impl ClusterLine {
             || summary.failures().first().map(|(_, failed)| log_cause::chain(&failed.failure).to_string());
         let paused = || pause_with_cause(saved).or_else(failure);
         let (state, why) = match scheduler.state().mode {
-            Mode::Finished(Outcome::Done) => (ClusterProgress::Done, None),
-            Mode::Finished(Outcome::Failed) => (ClusterProgress::Failed, failure()),
+            Mode::Finished(Outcome::Done) => (ClusterStage::Done, None),
+            Mode::Finished(Outcome::Failed) => (ClusterStage::Failed, failure()),
             Mode::Finished(Outcome::Compensated) => {
                 let why = failure().map_or(String::new(), |why| format!(" after a failure: {why}"));
-                (ClusterProgress::Failed, Some(format!("rolled back{why}")))
+                (ClusterStage::Failed, Some(format!("rolled back{why}")))
             }
-            Mode::Finished(Outcome::Paused) | Mode::Paused => (ClusterProgress::Paused, paused()),
-            Mode::Going | Mode::Stopping | Mode::RollingBack if alive => (ClusterProgress::Running, None),
+            Mode::Finished(Outcome::Paused) | Mode::Paused => (ClusterStage::Paused, paused()),
+            Mode::Going | Mode::Stopping | Mode::RollingBack if alive => (ClusterStage::Running, None),
             Mode::Going | Mode::Stopping | Mode::RollingBack => {
-                (ClusterProgress::Paused, Some("its kup process exited".to_string()))
+                (ClusterStage::Paused, Some("its kup process exited".to_string()))
             }
         };
         let is_rolled_back = scheduler.state().mode == Mode::Finished(Outcome::Compensated);
-        let has_failed_for_good = state == ClusterProgress::Failed && !scheduler.state().can_go_forward();
+        let has_failed_for_good = state == ClusterStage::Failed && !scheduler.state().can_go_forward();
         let needs_new_run = is_rolled_back || has_failed_for_good;
         // Without a person who decides, the next process continues the run.
-        let mut next = match state == ClusterProgress::Paused && !waits_for_a_person(saved) {
+        let mut next = match state == ClusterStage::Paused && !waits_for_a_person(saved) {
             true => Vec::new(),
             false => next_command::proposals(cx, saved, alive),
         };
@@ -207,7 +207,7 @@ impl ClusterLine {
             next.retain(|command| !command.starts_run());
         }
         let next = next.iter().map(|command| command.line(saved)).collect();
-        let is_held = alive || state == ClusterProgress::Failed || waits_for_a_person(saved);
+        let is_held = alive || state == ClusterStage::Failed || waits_for_a_person(saved);
         let is_parked = !is_held && !saved.state().goes_back() && awaits_window(saved);
         let except = saved.exceptions();
         ClusterLine {
@@ -223,23 +223,22 @@ impl ClusterLine {
     }
 
     /// Adds how a cluster differs from the `target`, and what it waits for. `of_wave` is what its whole wave waits for.
-    fn with_drift(self, cluster: &FleetCluster, of_wave: Option<(ClusterWait, String)>) -> ClusterLine {
+    fn with_drift(self, cluster: &FleetCluster, of_wave: Option<(Holdup, String)>) -> ClusterLine {
         let Some(drift) = &cluster.drift else { return self };
         let window =
-            cluster.window_opens().map(|opens| (ClusterWait::Window, format!("its window opens {opens}")));
-        let due =
-            || (ClusterWait::Apply, "the next `kup fleet apply` starts or resumes its upgrade".to_string());
+            cluster.window_opens().map(|opens| (Holdup::Window, format!("its window opens {opens}")));
+        let due = || (Holdup::Apply, "the next `kup fleet apply` starts or resumes its upgrade".to_string());
         let wait = match self.state {
-            ClusterProgress::Waiting => Some(of_wave.or(window).unwrap_or_else(due)),
-            ClusterProgress::Paused if self.is_parked => Some(window.unwrap_or_else(due)),
-            ClusterProgress::Done if drift.behind == Some(true) => {
-                Some((ClusterWait::Wave, "a wave must finish an older version first".to_string()))
+            ClusterStage::Waiting => Some(of_wave.or(window).unwrap_or_else(due)),
+            ClusterStage::Paused if self.is_parked => Some(window.unwrap_or_else(due)),
+            ClusterStage::Done if drift.behind == Some(true) => {
+                Some((Holdup::Wave, "a wave must finish an older version first".to_string()))
             }
-            ClusterProgress::Running
-            | ClusterProgress::Paused
-            | ClusterProgress::Done
-            | ClusterProgress::Failed
-            | ClusterProgress::Unreachable => None,
+            ClusterStage::Running
+            | ClusterStage::Paused
+            | ClusterStage::Done
+            | ClusterStage::Failed
+            | ClusterStage::Unreachable => None,
         };
         let (reason, why) = wait.unzip();
         ClusterLine { drift: Some(drift.clone()), reason, why: why.unwrap_or(self.why), ..self }
@@ -248,9 +247,9 @@ impl ClusterLine {
     /// Returns whether `kup fleet run` can continue a cluster that has begun.
     fn can_continue(&self) -> bool {
         match self.state {
-            ClusterProgress::Running | ClusterProgress::Paused => true,
-            ClusterProgress::Failed => !self.needs_new_run,
-            ClusterProgress::Waiting | ClusterProgress::Done | ClusterProgress::Unreachable => false,
+            ClusterStage::Running | ClusterStage::Paused => true,
+            ClusterStage::Failed => !self.needs_new_run,
+            ClusterStage::Waiting | ClusterStage::Done | ClusterStage::Unreachable => false,
         }
     }
 
@@ -262,12 +261,12 @@ impl ClusterLine {
 
     /// Returns the state for people.
     pub fn state_text(&self) -> String {
-        if self.state == ClusterProgress::Done { one_line(&self.except.done()) } else { word(self.state) }
+        if self.state == ClusterStage::Done { one_line(&self.except.done()) } else { word(self.state) }
     }
 
     /// Returns whether its run has reached its end, but has left out or lost a node.
     pub fn is_done_with_exceptions(&self) -> bool {
-        self.state == ClusterProgress::Done && !self.except.is_empty()
+        self.state == ClusterStage::Done && !self.except.is_empty()
     }
 }
 
@@ -278,7 +277,7 @@ fn pause_with_cause(saved: &RunRecord) -> Option<String> {
     let first = failures.find(|(id, _)| saved.state().step(*id).state != StepState::Skipped);
     let chain = first.map(|(_, failed)| log_cause::chain(&failed.failure)).unwrap_or_default();
     let missing = chain.parts().into_iter().filter(|part| !pause.contains(part));
-    Some([pause].into_iter().chain(missing).collect::<WaitReason>().to_string())
+    Some([pause].into_iter().chain(missing).collect::<Reason>().to_string())
 }
 
 /// Returns whether a run waits for a window, and has finished all nodes that it has begun.
@@ -304,7 +303,7 @@ pub fn time(at: Timestamp) -> String {
 }
 
 /// Returns a command for this fleet: `kup fleet open stage`.
-pub fn command(cx: &CommandContext, fleet: &Fleet, action: &str) -> String {
+pub fn command(cx: &Context, fleet: &Fleet, action: &str) -> String {
     let file = match fleet.file.to_str() {
         Some("fleet.toml") => String::new(),
         _ => format!(" {}", shell_word(&fleet.file.to_string_lossy())),
@@ -314,7 +313,7 @@ pub fn command(cx: &CommandContext, fleet: &Fleet, action: &str) -> String {
 
 /// Reads how far a cluster is on this machine. `alive` is true if a process runs the fleet.
 pub(super) fn of_cluster(
-    cx: &CommandContext,
+    cx: &Context,
     fleet: &Fleet,
     record: &Record,
     cluster: &FleetCluster,
@@ -324,35 +323,35 @@ pub(super) fn of_cluster(
         return settled.clone();
     }
     let line = |state| ClusterLine::new(cluster, state);
-    let failed = |why: &str, next| line(ClusterProgress::Waiting).stopped(ClusterProgress::Failed, why, next);
-    let Some(last) = record.process(cluster) else { return line(ClusterProgress::Waiting) };
+    let failed = |why: &str, next| line(ClusterStage::Waiting).stopped(ClusterStage::Failed, why, next);
+    let Some(last) = record.process(cluster) else { return line(ClusterStage::Waiting) };
     let done = record.done(cluster);
     let key = fleet.key(cluster);
     // A rollback later writes to the journal. Most clusters have none, so kup does not read their runs.
     let journal = key::journal(cx, &key);
     if done.is_some() && !last.has_exceptions && journal.and_then(|journal| last_write(&journal)) <= done {
-        return ClusterLine { done, ..line(ClusterProgress::Done) };
+        return ClusterLine { done, ..line(ClusterStage::Done) };
     }
-    let state = ClusterProgress::of_exit(last.exit);
+    let state = ClusterStage::of_exit(last.exit);
     let saved = match key::open(cx, &key) {
         Ok(Some(saved)) => saved,
         // The process has not started the run yet, or it was killed before.
-        Ok(None) | Err(_) if state == ClusterProgress::Running => {
-            return line(if alive { ClusterProgress::Running } else { ClusterProgress::Waiting });
+        Ok(None) | Err(_) if state == ClusterStage::Running => {
+            return line(if alive { ClusterStage::Running } else { ClusterStage::Waiting });
         }
-        Ok(None) if state == ClusterProgress::Failed => {
+        Ok(None) if state == ClusterStage::Failed => {
             return failed(&last.why, vec![fleet.plan_command(cluster, &cx.global)]);
         }
         // A signal has stopped the process before it started the run.
-        Ok(None) => return line(ClusterProgress::Waiting),
+        Ok(None) => return line(ClusterStage::Waiting),
         // An unreadable run must not hide the others.
         Err(error) => return failed(&error.message, vec![fleet.command(cluster, &cx.global)]),
     };
-    let mut found = line(ClusterProgress::Waiting).with_run(cx, &saved);
+    let mut found = line(ClusterStage::Waiting).with_run(cx, &saved);
     if found.needs_new_run {
         found.next.push(command(cx, fleet, &format!("{} --again {}", fleet.action(), cluster.name)));
     }
-    if found.state != ClusterProgress::Done {
+    if found.state != ClusterStage::Done {
         return found;
     }
     if done.is_some() {
@@ -367,7 +366,7 @@ pub(super) fn of_cluster(
         failed(&last.why, vec![fleet.command(cluster, &cx.global)])
     } else if ended_with(Exit::Done) {
         // kup now reaches the cluster in another way, so it has to look again.
-        line(ClusterProgress::Waiting)
+        line(ClusterStage::Waiting)
     } else {
         let journal = saved.folder.path().join("journal.jsonl");
         ClusterLine { done: last_write(&journal), ..found }
@@ -381,29 +380,26 @@ fn last_write(journal: &Path) -> Option<Timestamp> {
 }
 
 /// Reads the progress of a fleet on this machine. Also returns whether a process runs it.
-fn of_runs(cx: &CommandContext, fleet: &Fleet) -> Result<(Vec<WaveFacts>, bool)> {
+fn of_runs(cx: &Context, fleet: &Fleet) -> Result<(Vec<Known>, bool)> {
     let record = Record::read(cx, fleet)?;
     let is_alive = record.is_alive();
     let of_wave = |wave: &Wave| {
         let clusters = wave.clusters.iter().map(|cluster| of_cluster(cx, fleet, &record, cluster, is_alive));
         let clusters: Vec<ClusterLine> = clusters.collect();
         let done = clusters.iter().filter_map(|cluster| cluster.done).max();
-        WaveFacts { is_open: record.is_open(wave), done, clusters }
+        Known { is_open: record.is_open(wave), done, clusters }
     };
     Ok((fleet.waves.iter().map(of_wave).collect(), is_alive))
 }
 
-impl WaveFacts {
+impl Known {
     /// Returns the state of the wave. Its soak ends at `until`.
     fn state(&self, wave: &Wave, is_turn: bool, until: Option<Timestamp>) -> WaveState {
         let count = |state| self.clusters.iter().filter(|cluster| cluster.state == state).count();
-        let paused = count(ClusterProgress::Paused);
-        let has_ended = count(ClusterProgress::Waiting) + count(ClusterProgress::Running) + paused == 0;
-        let has_failed = count(ClusterProgress::Failed) > wave.may_fail;
-        if count(ClusterProgress::Unreachable) > 0
-            && count(ClusterProgress::Done) == 0
-            && has_ended
-            && !has_failed
+        let paused = count(ClusterStage::Paused);
+        let has_ended = count(ClusterStage::Waiting) + count(ClusterStage::Running) + paused == 0;
+        let has_failed = count(ClusterStage::Failed) > wave.may_fail;
+        if count(ClusterStage::Unreachable) > 0 && count(ClusterStage::Done) == 0 && has_ended && !has_failed
         {
             WaveState::Unreachable
         } else if has_ended && !has_failed {
@@ -423,23 +419,17 @@ impl WaveFacts {
     }
 }
 
-impl FleetProgress {
+impl Rollout {
     /// Reads the progress of a fleet.
-    pub fn read(cx: &CommandContext, fleet: &Fleet) -> Result<FleetProgress> {
+    pub fn read(cx: &Context, fleet: &Fleet) -> Result<Rollout> {
         let (found, is_alive) = match &fleet.jobs {
             Some(jobs) => (jobs::read(cx, fleet, jobs)?, true),
             None => of_runs(cx, fleet)?,
         };
-        Ok(FleetProgress::new(cx, fleet, found, is_alive, Timestamp::now()))
+        Ok(Rollout::new(cx, fleet, found, is_alive, Timestamp::now()))
     }
 
-    fn new(
-        cx: &CommandContext,
-        fleet: &Fleet,
-        found: Vec<WaveFacts>,
-        is_alive: bool,
-        now: Timestamp,
-    ) -> FleetProgress {
+    fn new(cx: &Context, fleet: &Fleet, found: Vec<Known>, is_alive: bool, now: Timestamp) -> Rollout {
         let has_soaks = !fleet.is_simulated();
         let last = fleet.waves.len() - 1;
         let mut waves: Vec<WaveLine> = Vec::with_capacity(found.len());
@@ -467,7 +457,7 @@ impl FleetProgress {
             let clusters = clusters.map(|(found, cluster)| found.with_drift(cluster, wait.clone())).collect();
             waves.push(WaveLine { clusters, ..line });
         }
-        FleetProgress { waves, other_upgrade: fleet.target.is_none().then(|| fleet.other_upgrade()) }
+        Rollout { waves, other_upgrade: fleet.target.is_none().then(|| fleet.other_upgrade()) }
     }
 
     /// Returns the clusters of all waves.
@@ -479,9 +469,9 @@ impl FleetProgress {
     pub fn exit(&self) -> Exit {
         let has = |state| self.clusters().any(|cluster| cluster.state == state && !cluster.is_parked);
         let codes = [
-            (ClusterProgress::Failed, Exit::Failed),
-            (ClusterProgress::Paused, Exit::Paused),
-            (ClusterProgress::Unreachable, Exit::Environment),
+            (ClusterStage::Failed, Exit::Failed),
+            (ClusterStage::Paused, Exit::Paused),
+            (ClusterStage::Unreachable, Exit::Environment),
         ];
         codes.into_iter().find(|(state, _)| has(*state)).map_or(Exit::Done, |(_, exit)| exit)
     }
@@ -511,18 +501,18 @@ impl WaveLine {
     }
 
     /// Returns why this wave keeps a cluster waiting: one of a later wave, or one of this wave.
-    fn wait(&self, is_earlier: bool) -> Option<(ClusterWait, String)> {
+    fn wait(&self, is_earlier: bool) -> Option<(Holdup, String)> {
         let reason = match self.state {
-            WaveState::Soaking => ClusterWait::Soak,
-            WaveState::Closed if !is_earlier => ClusterWait::Gate,
+            WaveState::Soaking => Holdup::Soak,
+            WaveState::Closed if !is_earlier => Holdup::Gate,
             WaveState::Open | WaveState::Done if !is_earlier => return None,
-            WaveState::Open => return Some((ClusterWait::Wave, format!("wave `{}` comes first", self.wave))),
+            WaveState::Open => return Some((Holdup::Wave, format!("wave `{}` comes first", self.wave))),
             WaveState::Waiting
             | WaveState::Closed
             | WaveState::Paused
             | WaveState::Done
             | WaveState::Failed
-            | WaveState::Unreachable => ClusterWait::Wave,
+            | WaveState::Unreachable => Holdup::Wave,
         };
         Some((reason, format!("wave `{}` {}", self.wave, self.predicate())))
     }
@@ -543,12 +533,12 @@ mod tests {
 
     #[test]
     fn the_state_of_a_wave_results_from_its_clusters() {
-        use ClusterProgress::{Done, Failed, Paused, Running, Unreachable, Waiting};
+        use ClusterStage::{Done, Failed, Paused, Running, Unreachable, Waiting};
         let wave = Wave { at_once: 2, may_fail: 1, gate: true, ..Wave::default() };
         let cluster = FleetCluster::default();
-        let state = |states: &[ClusterProgress], is_turn, is_open| {
+        let state = |states: &[ClusterStage], is_turn, is_open| {
             let clusters = states.iter().map(|state| ClusterLine::new(&cluster, *state)).collect();
-            WaveFacts { is_open, done: None, clusters }.state(&wave, is_turn, None)
+            Known { is_open, done: None, clusters }.state(&wave, is_turn, None)
         };
         assert_eq!(state(&[Waiting, Waiting], false, false), WaveState::Waiting);
         assert_eq!(state(&[Waiting, Waiting], true, false), WaveState::Closed);

@@ -17,7 +17,7 @@ use super::file::{ClusterAccess, Fleet, FleetCluster, Wave};
 use super::goals::Goal;
 use crate::identity::whoami;
 use crate::record::key;
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 const FILE: &str = "fleet.jsonl";
 
@@ -101,7 +101,7 @@ pub(super) struct Record {
 impl Record {
     /// Reads the record of a fleet. It is empty if the fleet has not started. Fails if the file of the fleet now describes
     /// another upgrade.
-    pub(super) fn read(cx: &CommandContext, fleet: &Fleet) -> Result<Record> {
+    pub(super) fn read(cx: &Context, fleet: &Fleet) -> Result<Record> {
         let folder = cx.store()?.root().join("fleets").join(&fleet.name);
         let mut record = Record { folder, ..Record::default() };
         let path = record.folder.join(FILE);
@@ -133,7 +133,7 @@ impl Record {
     }
 
     /// Fails if the run of a cluster has begun with another playbook or other parameters.
-    fn must_have_same_requests(&mut self, cx: &CommandContext, fleet: &Fleet) -> Result<()> {
+    fn must_have_same_requests(&mut self, cx: &Context, fleet: &Fleet) -> Result<()> {
         for cluster in fleet.clusters() {
             let now = fleet.request_of(cluster);
             // With a `target`, the file changes all the time, and each run keeps its own parameters.

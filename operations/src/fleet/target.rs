@@ -5,20 +5,21 @@ use std::time::Duration;
 
 use dsl::value::{Minor, Version};
 use dsl::window::Window;
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
 use jiff::Timestamp;
+use runtime::real;
 use serde::Deserialize;
 use stdlib::release::patches::Patches;
 
 use super::file::Fleet;
 use super::record::{Line, Record};
 use crate::plan::params::today;
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
 
 /// The version that all clusters should have, and the rules for choosing it.
 #[derive(Debug)]
 pub struct FleetTarget {
-    pub(super) wanted: WantedVersion,
+    pub(super) wanted: Desired,
     /// How old a patch must be.
     pub(super) age: Duration,
     /// The releases that the file marks as bad.
@@ -35,7 +36,7 @@ pub struct FleetTarget {
 )]
 pub(super) enum Open {
     All(bool),
-    UpTo(WantedVersion),
+    UpTo(Desired),
 }
 
 impl Open {
@@ -43,10 +44,8 @@ impl Open {
     pub(super) fn allows(&self, version: Option<&Version>) -> bool {
         match self {
             Open::All(is_open) => *is_open,
-            Open::UpTo(WantedVersion::Minor(newest)) => {
-                version.is_some_and(|version| version.minor() <= *newest)
-            }
-            Open::UpTo(WantedVersion::Patch(newest)) => version.is_some_and(|version| version <= newest),
+            Open::UpTo(Desired::Minor(newest)) => version.is_some_and(|version| version.minor() <= *newest),
+            Open::UpTo(Desired::Patch(newest)) => version.is_some_and(|version| version <= newest),
         }
     }
 }
@@ -94,7 +93,7 @@ pub(super) struct Today {
 
 impl FleetTarget {
     /// Chooses the version. Reports if a newer one may exist.
-    pub(super) fn today(&self, cx: &CommandContext, fleet: &Fleet) -> Result<Today> {
+    pub(super) fn today(&self, cx: &Context, fleet: &Fleet) -> Result<Today> {
         // This also selects the tables. Mistakes in the playbook are reported with the plan.
         let program = fleet.compile()?.program;
         let takes_window =
@@ -114,13 +113,13 @@ impl FleetTarget {
         Ok(Today { chosen, patches, takes_window, news })
     }
 
-    fn choose(&self, cx: &CommandContext, patches: &Patches) -> Result<Chosen, String> {
+    fn choose(&self, cx: &Context, patches: &Patches) -> Result<Chosen, String> {
         match &self.wanted {
-            WantedVersion::Patch(version) => match patches.why_bad(version) {
+            Desired::Patch(version) => match patches.why_bad(version) {
                 Some(why) => Err(format!("{version} {why}")),
                 None => Ok(Chosen { version: version.clone(), reason: format!("{version} is the `target`") }),
             },
-            WantedVersion::Minor(minor) => {
+            Desired::Minor(minor) => {
                 let choice = patches.newest_good(*minor, self.age, today())?;
                 choice.warning.iter().for_each(|why| cx.report(Notice::PatchMayBeOld { why }));
                 let reason = format!("{} is {}", choice.version, choice.reason);
@@ -130,9 +129,9 @@ impl FleetTarget {
     }
 
     /// Adds the patch that `releases` names. That file has no date, so the age of a new patch counts from today.
-    fn learn(&self, cx: &CommandContext, patches: &mut Patches) -> Option<Line> {
+    fn learn(&self, cx: &Context, patches: &mut Patches) -> Option<Line> {
         let address = self.releases.as_ref()?;
-        let WantedVersion::Minor(minor) = &self.wanted else { return None };
+        let Desired::Minor(minor) = &self.wanted else { return None };
         let file = format!("stable-{}.{}.txt", minor.major, minor.minor);
         // The warning does not quote the address, which can contain a password.
         let warn = |why: &String| cx.report(Notice::ReleasesUnreadable { file: &file, why });
@@ -150,7 +149,7 @@ impl FleetTarget {
 /// Reads the newest patch of a minor from an address.
 fn stable(url: &str, minor: Minor) -> Result<Version, String> {
     let runtime = super::runtime().map_err(|error| error.message)?;
-    let get = |url: &str| runtime.block_on(runtime::real::http_client().send("GET", url, &[], ""));
+    let get = |url: &str| runtime.block_on(real::http_client().send("GET", url, &[], ""));
     let mut answer = get(url);
     // A release page can lead to its CDN.
     if (300..400).contains(&answer.status) && answer.location.starts_with("https://") {

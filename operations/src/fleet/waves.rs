@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::file::{Fleet, FleetCluster, Wave};
 use super::goals;
-use super::progress::{ClusterLine, ClusterProgress, command, of_cluster};
+use super::progress::{ClusterLine, ClusterStage, command, of_cluster};
 use super::record::{Line, Process, Record};
 use crate::error::reason;
 use crate::files::paths::absolute;
@@ -21,7 +21,7 @@ use crate::fleet::cluster_command::ClusterCommand;
 use crate::identity::whoami;
 use crate::record::key;
 use crate::signals::Signals;
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// How often the clock is read during a soak. A computer can sleep in between, and its timers then stop.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ pub enum WaveEvent<'a> {
 /// Runs all waves, or continues them. Returns when the fleet is done, or when it has to wait. The clusters `again` begin
 /// another run, because their last one was rolled back or has failed for good.
 pub fn run(
-    cx: &CommandContext,
+    cx: &Context,
     fleet: &mut Fleet,
     again: &[String],
     caller: Caller,
@@ -96,7 +96,7 @@ pub fn run(
 }
 
 /// Lets clusters begin another run.
-fn release(cx: &CommandContext, fleet: &Fleet, record: &mut Record, names: &[String]) -> Result<()> {
+fn release(cx: &Context, fleet: &Fleet, record: &mut Record, names: &[String]) -> Result<()> {
     let clusters = names.iter().map(|name| fleet.cluster(name)).collect::<Result<Vec<_>, _>>()?;
     for cluster in &clusters {
         let found = of_cluster(cx, fleet, record, cluster, true);
@@ -121,7 +121,7 @@ fn release(cx: &CommandContext, fleet: &Fleet, record: &mut Record, names: &[Str
 
 /// A fleet while it runs.
 struct Waves<'f> {
-    cx: &'f CommandContext,
+    cx: &'f Context,
     report: &'f dyn Fn(WaveEvent<'_>),
     fleet: &'f Fleet,
     /// The path of this program. It is read only once, because a new version can replace the file while the fleet runs.
@@ -142,23 +142,23 @@ impl Waves<'_> {
         for (i, wave) in fleet.waves.iter().enumerate() {
             let states = self.wave(wave).await?;
             let has = |state| number_of(&states, state) > 0;
-            if self.is_stopping || has(ClusterProgress::Paused) {
+            if self.is_stopping || has(ClusterStage::Paused) {
                 return Ok(Exit::Paused);
             }
-            if has(ClusterProgress::Failed) {
+            if has(ClusterStage::Failed) {
                 exit = Exit::Failed;
             }
-            if number_of(&states, ClusterProgress::Failed) > wave.may_fail {
+            if number_of(&states, ClusterStage::Failed) > wave.may_fail {
                 return Ok(if self.record.is_open(wave) { exit } else { Exit::Paused });
             }
             // These clusters wait for a gate or for their windows.
-            if has(ClusterProgress::Waiting) || has(ClusterProgress::Running) {
+            if has(ClusterStage::Waiting) || has(ClusterStage::Running) {
                 return Ok(Exit::Paused);
             }
-            if has(ClusterProgress::Unreachable) && exit == Exit::Done {
+            if has(ClusterStage::Unreachable) && exit == Exit::Done {
                 exit = Exit::Environment;
             }
-            if has(ClusterProgress::Unreachable) && !has(ClusterProgress::Done) {
+            if has(ClusterStage::Unreachable) && !has(ClusterStage::Done) {
                 return Ok(exit);
             }
             if i + 1 < fleet.waves.len() && !self.soak(wave).await {
@@ -169,7 +169,7 @@ impl Waves<'_> {
     }
 
     /// Runs the clusters of a wave that are not done. Returns the states of all its clusters.
-    async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterProgress>> {
+    async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterStage>> {
         let (mut states, can_run): (Vec<_>, Vec<_>) =
             wave.clusters.iter().map(|cluster| self.first_state(cluster)).unzip();
         let mut waiting: Vec<_> =
@@ -177,9 +177,9 @@ impl Waves<'_> {
         // Continue the upgrades that have begun, before others begin. A paused one would otherwise wait for a failed one,
         // which waits for it.
         waiting.sort_by_key(|i| match states[*i] {
-            ClusterProgress::Running | ClusterProgress::Paused | ClusterProgress::Done => 0,
-            ClusterProgress::Failed => 1,
-            ClusterProgress::Waiting | ClusterProgress::Unreachable => 2,
+            ClusterStage::Running | ClusterStage::Paused | ClusterStage::Done => 0,
+            ClusterStage::Failed => 1,
+            ClusterStage::Waiting | ClusterStage::Unreachable => 2,
         });
         let mut waiting = VecDeque::from(waiting);
         let mut running = JoinSet::new();
@@ -191,8 +191,8 @@ impl Waves<'_> {
                 && let Some(i) = waiting.remove(first)
             {
                 // A failure counts until the cluster is done.
-                if states[i] != ClusterProgress::Failed {
-                    states[i] = ClusterProgress::Running;
+                if states[i] != ClusterStage::Failed {
+                    states[i] = ClusterStage::Running;
                 }
                 let command = self.start(&wave.clusters[i])?;
                 running.spawn(async move { (i, command.run().await) });
@@ -207,8 +207,7 @@ impl Waves<'_> {
             };
             let Some(ended) = ended else {
                 // A person may have continued a paused run while others were running.
-                let paused =
-                    (0..states.len()).filter(|i| can_run[*i] && states[*i] == ClusterProgress::Paused);
+                let paused = (0..states.len()).filter(|i| can_run[*i] && states[*i] == ClusterStage::Paused);
                 let again: Vec<usize> =
                     paused.filter(|i| self.has_continued(wave, &wave.clusters[*i])).collect();
                 if self.is_stopping || again.is_empty() {
@@ -230,7 +229,7 @@ impl Waves<'_> {
     fn has_continued(&self, wave: &Wave, cluster: &FleetCluster) -> bool {
         let can_follow =
             self.caller == Caller::Person && self.record.is_open(wave) && self.is_in_window(cluster);
-        can_follow && matches!(self.progress(cluster).state, ClusterProgress::Running | ClusterProgress::Done)
+        can_follow && matches!(self.progress(cluster).state, ClusterStage::Running | ClusterStage::Done)
     }
 
     /// Reports that some clusters of a wave are due. From now on, an older file cannot close its gate.
@@ -248,15 +247,15 @@ impl Waves<'_> {
     /// Returns whether the window of a cluster lets its process start now. A run that was interrupted in the middle of a node
     /// continues at any time.
     fn is_in_window(&self, cluster: &FleetCluster) -> bool {
-        let is_interrupted = |found: ClusterLine| found.state == ClusterProgress::Paused && !found.is_parked;
+        let is_interrupted = |found: ClusterLine| found.state == ClusterStage::Paused && !found.is_parked;
         cluster.window_opens().is_none() || is_interrupted(self.progress(cluster))
     }
 
     /// Returns the state of a cluster before its wave runs, and whether it gets a process.
-    fn first_state(&self, cluster: &FleetCluster) -> (ClusterProgress, bool) {
+    fn first_state(&self, cluster: &FleetCluster) -> (ClusterStage, bool) {
         if self.caller == Caller::Person && cluster.goal.is_none() {
             let state = self.last_state(cluster);
-            return (state, state != ClusterProgress::Done);
+            return (state, state != ClusterStage::Done);
         }
         // No process of this fleet works on the cluster yet.
         let ClusterLine { state, is_held, .. } =
@@ -264,15 +263,15 @@ impl Waves<'_> {
         let is_left_alone = cluster.settled().is_some() || (is_held && self.caller == Caller::Schedule);
         match state {
             // It is in the middle of its upgrade, and counts for `at_once`.
-            ClusterProgress::Running if is_left_alone => (ClusterProgress::Paused, false),
-            state => (state, !is_left_alone && state != ClusterProgress::Done),
+            ClusterStage::Running if is_left_alone => (ClusterStage::Paused, false),
+            state => (state, !is_left_alone && state != ClusterStage::Done),
         }
     }
 
     /// Records and reports that a cluster starts. Returns its command.
     fn start(&mut self, cluster: &FleetCluster) -> Result<ClusterCommand> {
         self.record.add(Line::Process(Process::started(self.fleet, cluster)))?;
-        (self.report)(WaveEvent::Cluster(&ClusterLine::new(cluster, ClusterProgress::Running)));
+        (self.report)(WaveEvent::Cluster(&ClusterLine::new(cluster, ClusterStage::Running)));
         self.has_started = true;
         Ok(ClusterCommand {
             cluster: cluster.name.clone(),
@@ -288,7 +287,7 @@ impl Waves<'_> {
     }
 
     /// Records and reports how the process of a cluster has ended. Returns the state of the cluster.
-    fn ended(&mut self, cluster: &FleetCluster, exit: u8, why: String) -> Result<ClusterProgress> {
+    fn ended(&mut self, cluster: &FleetCluster, exit: u8, why: String) -> Result<ClusterStage> {
         // The run may have been done long before, while no process worked on the fleet.
         let process = Process { exit: Some(exit), why: why.clone(), ..Process::started(self.fleet, cluster) };
         let ClusterLine { done, except, .. } = self.progress(cluster);
@@ -301,22 +300,22 @@ impl Waves<'_> {
         (self.report)(WaveEvent::Cluster(&found));
         Ok(match found.state {
             // A person continues the run at the moment, or kup was stopped before it began the run.
-            ClusterProgress::Running | ClusterProgress::Waiting => ClusterProgress::Paused,
-            state @ (ClusterProgress::Paused
-            | ClusterProgress::Done
-            | ClusterProgress::Failed
-            | ClusterProgress::Unreachable) => state,
+            ClusterStage::Running | ClusterStage::Waiting => ClusterStage::Paused,
+            state @ (ClusterStage::Paused
+            | ClusterStage::Done
+            | ClusterStage::Failed
+            | ClusterStage::Unreachable) => state,
         })
     }
 
     /// Returns how far a cluster was when its last process ended.
-    fn last_state(&self, cluster: &FleetCluster) -> ClusterProgress {
-        let Some(last) = self.record.process(cluster) else { return ClusterProgress::Waiting };
-        match (ClusterProgress::of_exit(last.exit), self.record.done(cluster)) {
+    fn last_state(&self, cluster: &FleetCluster) -> ClusterStage {
+        let Some(last) = self.record.process(cluster) else { return ClusterStage::Waiting };
+        match (ClusterStage::of_exit(last.exit), self.record.done(cluster)) {
             // A person may have rolled it back.
-            (ClusterProgress::Done, Some(_)) => self.progress(cluster).state,
+            (ClusterStage::Done, Some(_)) => self.progress(cluster).state,
             // kup now reaches the cluster in another way, so it has to look again.
-            (ClusterProgress::Done, None) => ClusterProgress::Running,
+            (ClusterStage::Done, None) => ClusterStage::Running,
             (state, _) => state,
         }
     }
@@ -360,20 +359,20 @@ impl Waves<'_> {
 }
 
 /// Returns whether the process of a cluster can start while others run.
-fn can_start(wave: &Wave, states: &[ClusterProgress], running: usize, cluster: usize) -> bool {
+fn can_start(wave: &Wave, states: &[ClusterStage], running: usize, cluster: usize) -> bool {
     // A paused cluster is in the middle of its upgrade, so it still counts.
-    let in_the_middle = running + number_of(states, ClusterProgress::Paused);
+    let in_the_middle = running + number_of(states, ClusterStage::Paused);
     match states[cluster] {
-        ClusterProgress::Waiting => {
-            in_the_middle < wave.at_once && number_of(states, ClusterProgress::Failed) <= wave.may_fail
+        ClusterStage::Waiting => {
+            in_the_middle < wave.at_once && number_of(states, ClusterStage::Failed) <= wave.may_fail
         }
         // Most failed clusters were not ready, so this attempt begins their upgrade.
-        ClusterProgress::Failed => in_the_middle < wave.at_once,
-        ClusterProgress::Running | ClusterProgress::Paused | ClusterProgress::Done => running < wave.at_once,
-        ClusterProgress::Unreachable => false,
+        ClusterStage::Failed => in_the_middle < wave.at_once,
+        ClusterStage::Running | ClusterStage::Paused | ClusterStage::Done => running < wave.at_once,
+        ClusterStage::Unreachable => false,
     }
 }
 
-fn number_of(states: &[ClusterProgress], wanted: ClusterProgress) -> usize {
+fn number_of(states: &[ClusterStage], wanted: ClusterStage) -> usize {
     states.iter().filter(|state| **state == wanted).count()
 }

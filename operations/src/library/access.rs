@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::LazyLock;
 
-use dsl::program::{Effect, Task, VerbKind};
+use dsl::program::{Effect, Kind, Task};
 use stdlib::PRELUDE;
 
 use crate::library::{Modules, modules};
@@ -136,7 +136,7 @@ pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> RequiredAccess {
             all.api.extend(Right::read(RIGHT_OF_THE_LAWS));
         }
         let changes_cluster = header.effect == Effect::ChangesCluster
-            && (header.kind == VerbKind::Object || !header.ensures.is_empty());
+            && (header.kind == Kind::Object || !header.ensures.is_empty());
         if changes_node || changes_cluster {
             all.api.extend(RIGHTS_OF_CHECKPOINTS.into_iter().flat_map(Right::read));
         }

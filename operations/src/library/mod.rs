@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use dsl::source::{BadScript, LoadError, Loader};
 use runtime::action::Actions;
+use runtime::script;
 use stdlib::finding::{self, Kind};
 
 /// Returns all verbs that are implemented in Rust.
@@ -49,7 +50,7 @@ impl Loader for Modules {
     }
 
     fn script(&self, text: &str, names: &[&str]) -> Result<(), BadScript> {
-        runtime::script::check(text, names)
+        script::check(text, names)
     }
 }
 

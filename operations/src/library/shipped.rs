@@ -4,7 +4,7 @@ use std::path::Path;
 
 use stdlib::playbook_id::PlaybookId;
 
-use crate::{Error, Result};
+use crate::{Error, Result, library};
 
 /// The prefix of shipped playbooks. Modules have the same prefix.
 const STD: &str = "std/";
@@ -122,7 +122,7 @@ pub(crate) fn extension(path: &str) -> Option<Shipped> {
 
 /// Returns the text of a shipped module or extension, such as `std/node`, or of a playbook with the path `std/NAME.kup`.
 pub fn text(path: &str) -> Option<&'static str> {
-    let module = crate::library::module(path).or_else(|| Some(extension(path)?.text));
+    let module = library::module(path).or_else(|| Some(extension(path)?.text));
     module.or_else(|| all().find(|playbook| playbook.path() == path).map(|playbook| playbook.text))
 }
 

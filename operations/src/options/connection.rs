@@ -17,7 +17,7 @@ pub(crate) const ACCEPT: &str = "accept";
 
 /// How kup reaches a cluster. Each field has the name of its option.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub struct ConnectionSettings {
+pub struct AccessFlags {
     /// The kubeconfig.
     pub kubeconfig: Option<PathBuf>,
     /// The kubeconfig context.
@@ -33,11 +33,11 @@ pub struct ConnectionSettings {
     pub with: Vec<PathBuf>,
 }
 
-impl ConnectionSettings {
+impl AccessFlags {
     /// Resolves the paths against the directory of the file that contains them.
-    pub(crate) fn resolved(self, folder: &Path) -> ConnectionSettings {
+    pub(crate) fn resolved(self, folder: &Path) -> AccessFlags {
         let resolve = |path: Option<PathBuf>| path.map(|path| path_from(folder, &path));
-        ConnectionSettings {
+        AccessFlags {
             kubeconfig: resolve(self.kubeconfig),
             ssh_config: resolve(self.ssh_config),
             hosts: resolve(self.hosts),

@@ -12,6 +12,7 @@ use engine::problem::{Advice, Failure};
 use runtime::journal::RunDir;
 use runtime::real::Connect;
 use serde::{Deserialize, Serialize};
+use stdlib::hosts::ssh_list;
 
 use crate::files::paths::{absolute, short};
 use crate::options::run::RunOptions;
@@ -193,7 +194,7 @@ impl GlobalOptions {
         if has_option(line, "--no-cluster")
             && has_option(line, "--ssh")
             && !has_option(line, "--sim")
-            && let Some(sim) = stdlib::hosts::ssh_list::option(&self.cluster, "--sim")
+            && let Some(sim) = ssh_list::option(&self.cluster, "--sim")
         {
             return self.complete(&format!("{line} --sim {}", shell_word(&sim)));
         }

@@ -5,8 +5,9 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
 use dsl::aliases;
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
 use engine::plan::Plan;
+use engine::problem::Values;
 use serde::{Deserialize, Serialize};
 
 use crate::options::global::GlobalOptions;
@@ -65,9 +66,8 @@ impl RunOptions {
     /// Corrects `--sim FILE.kup` and `--sim VERSION`: the command line has the playbook or the version as the shape of `--sim`.
     pub fn corrected(mut self) -> RunOptions {
         // A shape file such as `v1.36.8-prod.toml` also reads as a version.
-        let is_misplaced = |shape: &str| {
-            shape.ends_with(".kup") || (WantedVersion::read(shape).is_ok() && !is_shape_file(shape))
-        };
+        let is_misplaced =
+            |shape: &str| shape.ends_with(".kup") || (Desired::read(shape).is_ok() && !is_shape_file(shape));
         if self.file.is_none() && self.sim.as_deref().is_some_and(is_misplaced) {
             self.file = self.sim.replace(DEFAULT_SHAPE.to_string()).map(PathBuf::from);
         }
@@ -99,7 +99,7 @@ impl RunOptions {
     }
 
     /// Returns these options with other parameter values.
-    pub fn with_values(mut self, set: &engine::problem::Values) -> RunOptions {
+    pub fn with_values(mut self, set: &Values) -> RunOptions {
         for (name, value) in set {
             self.set_value(name, value);
         }

@@ -5,8 +5,10 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use super::source::PackageSource;
-use super::{LOCK, Lock, LockedPackage, Project, files, tables};
+use runtime::file;
+
+use super::source::Source;
+use super::{LOCK, Lock, Locked, Project, files, tables};
 use crate::files::atomic_write;
 use crate::files::paths::{normalized, short};
 use crate::random_code::random_code;
@@ -33,17 +35,12 @@ impl ProjectChange {
     }
 
     /// Opens the source of a package.
-    pub fn open(&self, name: &str, package: &LockedPackage) -> Result<PackageSource> {
-        PackageSource::open(&self.old, package, self.temporary.join(format!("{name}.git")))
+    pub fn open(&self, name: &str, package: &Locked) -> Result<Source> {
+        Source::open(&self.old, package, self.temporary.join(format!("{name}.git")))
     }
 
     /// Fetches and checks a package, and puts it into the new project.
-    pub fn fetch(
-        &mut self,
-        name: &str,
-        source: &PackageSource,
-        wanted: LockedPackage,
-    ) -> Result<LockedPackage> {
+    pub fn fetch(&mut self, name: &str, source: &Source, wanted: Locked) -> Result<Locked> {
         let folder = self.temporary.join(name);
         let package = source.fetch(wanted, &folder)?;
         self.new.packages.insert(name.to_string(), package.clone());
@@ -133,7 +130,7 @@ impl Drop for ProjectChange {
 fn must_stay_inside(package: &Path, module: &str) -> Result<()> {
     let file = package.join(module);
     let package = normalized(package);
-    let text = runtime::file::read_text(&file).unwrap_or_default();
+    let text = file::read_text(&file).unwrap_or_default();
     let lists = text.lines().filter_map(|line| line.split('#').next()?.trim().strip_prefix("use "));
     let mut used = lists.flat_map(|list| list.split(',')).map(str::trim);
     let is_outside = |used: &&str| !normalized(&file.with_file_name(used)).starts_with(&package);

@@ -31,13 +31,13 @@ const MOST_NAMED: usize = 20;
 #[serde(deny_unknown_fields)]
 struct Lock {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    package: BTreeMap<String, LockedPackage>,
+    package: BTreeMap<String, Locked>,
 }
 
 /// A package in the lock file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct LockedPackage {
+pub struct Locked {
     /// The address, with `//FOLDER` for a folder in a repository. A relative path starts at the lock file.
     pub source: String,
     /// The tag, branch or commit that the user has named.
@@ -52,7 +52,7 @@ pub struct LockedPackage {
     pub files: Hashes,
 }
 
-impl LockedPackage {
+impl Locked {
     /// Returns the version for messages, such as `v1.2 (0123456789ab)`.
     pub fn version(&self) -> String {
         let Some(commit) = &self.commit else { return "a local directory".to_string() };
@@ -66,7 +66,7 @@ pub struct Project {
     /// The folder with the lock file.
     pub root: PathBuf,
     /// The packages, by name.
-    pub packages: BTreeMap<String, LockedPackage>,
+    pub packages: BTreeMap<String, Locked>,
     /// The temporary folders of the packages that are fetched, but not yet in `lib/`.
     staged: BTreeMap<String, PathBuf>,
 }
@@ -104,7 +104,7 @@ impl Project {
     }
 
     /// Returns a package, or the error for a name that the lock file does not have.
-    pub fn package(&self, name: &str) -> Result<&LockedPackage> {
+    pub fn package(&self, name: &str) -> Result<&Locked> {
         self.packages.get(name).ok_or_else(|| {
             let names: Vec<&str> = self.packages.keys().map(String::as_str).collect();
             let hint = match names.as_slice() {

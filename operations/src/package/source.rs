@@ -7,14 +7,14 @@ use std::process::{Command, Stdio};
 
 use runtime::address::Address;
 
-use super::{LockedPackage, Project, files};
+use super::{Locked, Project, files};
 use crate::error::reason;
 use crate::files::atomic_write;
 use crate::files::paths::{normalized, relative};
 use crate::{Error, Exit, Result, one_line, shell_word};
 
 /// Reads `ADDRESS//FOLDER@REF`, where the folder and the ref are optional. The package has no files yet.
-pub fn parse(project: &Project, text: &str) -> Result<LockedPackage> {
+pub fn parse(project: &Project, text: &str) -> Result<Locked> {
     let start = path_start(text);
     // In `host:path@ref`, the colon does not begin a password.
     if text.contains("://") && Address(&text[..start]).has_login() {
@@ -36,7 +36,7 @@ pub fn parse(project: &Project, text: &str) -> Result<LockedPackage> {
         address = &from_root;
     }
     let source = if folder.is_empty() { address.to_string() } else { format!("{address}//{folder}") };
-    Ok(LockedPackage { source, reference: reference.map(str::to_string), ..LockedPackage::default() })
+    Ok(Locked { source, reference: reference.map(str::to_string), ..Locked::default() })
 }
 
 /// Returns where the path of an address starts. The `@` of a user is before it. For a local path, returns 0.
@@ -63,7 +63,7 @@ pub fn name(source: &str) -> String {
 }
 
 /// The place from which the files of a package come.
-pub enum PackageSource {
+pub enum Source {
     /// A plain folder.
     Folder(PathBuf),
     /// A Git repository.
@@ -79,9 +79,9 @@ pub struct GitClone {
     refs: Vec<String>,
 }
 
-impl PackageSource {
+impl Source {
     /// Opens the source of a package. A repository is cloned into the new folder `clone`.
-    pub(crate) fn open(project: &Project, package: &LockedPackage, clone: PathBuf) -> Result<PackageSource> {
+    pub(crate) fn open(project: &Project, package: &Locked, clone: PathBuf) -> Result<Source> {
         let (address, folder) = split(&package.source);
         let is_local = path_start(address) == 0;
         let place = if is_local { project.root.join(address) } else { PathBuf::from(address) };
@@ -91,7 +91,7 @@ impl PackageSource {
         }
         let is_repository = [".git", "HEAD"].iter().any(|name| place.join(name).exists());
         if is_local && !is_repository && package.reference.is_none() && package.commit.is_none() {
-            return Ok(PackageSource::Folder(place.join(folder)));
+            return Ok(Source::Folder(place.join(folder)));
         }
         let failed = |e: Error| Error { message: format!("cannot fetch `{address}`: {}", e.message), ..e };
         let mut command = Command::new("git");
@@ -100,13 +100,13 @@ impl PackageSource {
         let mut repository = GitClone { clone, source: package.source.clone(), refs: Vec::new() };
         let refs = repository.git(&["for-each-ref", "--sort=-creatordate", "--format=%(refname)"])?;
         repository.refs = String::from_utf8_lossy(&refs).lines().map(str::to_string).collect();
-        Ok(PackageSource::Git(repository))
+        Ok(Source::Git(repository))
     }
 
     /// Writes the files of a package into a new folder. Without a commit, finds the commit of its ref.
-    pub fn fetch(&self, mut package: LockedPackage, into: &Path) -> Result<LockedPackage> {
+    pub fn fetch(&self, mut package: Locked, into: &Path) -> Result<Locked> {
         match self {
-            PackageSource::Folder(folder) => {
+            Source::Folder(folder) => {
                 let mut found = files::hashes(folder)?;
                 found.retain(|path, _| !files::is_excluded(path));
                 if let Some((link, _)) = found.iter().find(|(_, hash)| *hash == files::NOT_A_FILE) {
@@ -115,19 +115,19 @@ impl PackageSource {
                 files::copy(&found, folder, into)
                     .map_err(|e| Error::of_file(Exit::Usage, "copy", folder, &e))?;
             }
-            PackageSource::Git(repository) => {
+            Source::Git(repository) => {
                 let wanted = package.commit.as_deref().or(package.reference.as_deref());
                 let commit = repository.commit(wanted.unwrap_or("HEAD"))?;
                 repository.write(&commit, into)?;
                 package.commit = Some(commit);
             }
         }
-        Ok(LockedPackage { files: files::hashes(into)?, accepted: Default::default(), ..package })
+        Ok(Locked { files: files::hashes(into)?, accepted: Default::default(), ..package })
     }
 
     /// Returns the tag of the newest version that is spelled like a tag. Returns `None` if `reference` is not a tag.
     pub(crate) fn newest_tag<'s>(&'s self, reference: &'s str) -> Option<&'s str> {
-        let PackageSource::Git(repository) = self else { return None };
+        let Source::Git(repository) = self else { return None };
         let is_tag = reference.starts_with("tags/") || repository.tags().any(|tag| tag == reference);
         is_tag.then(|| newest(reference, repository.tags()))
     }

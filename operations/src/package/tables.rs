@@ -8,7 +8,7 @@ use stdlib::tables::{TableFile, Tables};
 
 use super::Project;
 use crate::files::paths::short;
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
 
 /// The folder with tables in a package, and the name of the package that `kup tables` adds.
 pub const TABLES: &str = "tables";
@@ -47,7 +47,7 @@ pub fn read(project: &Project) -> Result<Tables> {
 }
 
 /// Lets this process use the tables with which a run has started.
-pub(crate) fn use_those_of_run(cx: &CommandContext, stored: &StoredPlan) {
+pub(crate) fn use_those_of_run(cx: &Context, stored: &StoredPlan) {
     let texts = &stored.plan.files.tables;
     let mut tables = Tables::default();
     for (name, text) in texts {

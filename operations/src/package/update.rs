@@ -2,11 +2,11 @@
 
 use crate::package::change::ProjectChange;
 use crate::package::files::{self, Difference};
-use crate::package::{LockedPackage, Project};
+use crate::package::{Locked, Project};
 use crate::{Error, Result, one_line, shell_word};
 
 /// Returns whether the project has this package. Fails if something else has its name.
-pub fn is_added(project: &Project, name: &str, wanted: &LockedPackage, other_name: &str) -> Result<bool> {
+pub fn is_added(project: &Project, name: &str, wanted: &Locked, other_name: &str) -> Result<bool> {
     match project.packages.get(name) {
         Some(old) if old.source != wanted.source => {
             let message = format!("package `{name}` already exists, from `{}`", old.source);
@@ -31,11 +31,11 @@ pub fn is_added(project: &Project, name: &str, wanted: &LockedPackage, other_nam
 /// false if the package is up to date.
 pub fn fetch_next(change: &mut ProjectChange, name: &str, named: Option<String>) -> Result<bool> {
     let old = change.old.package(name)?.clone();
-    let wanted = LockedPackage { reference: named.clone().or(old.reference.clone()), ..old.clone() };
+    let wanted = Locked { reference: named.clone().or(old.reference.clone()), ..old.clone() };
     let source = change.open(name, &wanted)?;
     let tag = old.reference.as_deref().filter(|_| named.is_none()).and_then(|tag| source.newest_tag(tag));
     let reference = tag.map(str::to_string).or(wanted.reference.clone());
-    let new = change.fetch(name, &source, LockedPackage { reference, commit: None, ..wanted })?;
+    let new = change.fetch(name, &source, Locked { reference, commit: None, ..wanted })?;
     if new.reference != old.reference {
         return Ok(true);
     }
@@ -67,7 +67,7 @@ pub fn accept_files(change: &mut ProjectChange, name: &str) -> Result<Vec<(Strin
         accepted.push((path, difference));
         package.accepted.insert(file);
     }
-    change.new.packages.insert(name.to_string(), LockedPackage { files: now, ..package });
+    change.new.packages.insert(name.to_string(), Locked { files: now, ..package });
     Ok(accepted)
 }
 

@@ -5,11 +5,11 @@ use std::path::Path;
 use engine::inventory::Inventory;
 use engine::problem::{Accepted, named};
 use serde::Deserialize;
-use stdlib::finding::{FindingSubject, Kind};
+use stdlib::finding::{About, Kind};
 
 use crate::files::loader;
 use crate::identity::whoami;
-use crate::{Error, Result};
+use crate::{Error, Result, library};
 
 /// The end of an accepted finding whose node need not exist, for commands that many clusters share.
 pub(crate) const IF_IT_EXISTS: &str = "?";
@@ -31,7 +31,7 @@ pub fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
         return Err(Error::usage(message).hint(hint));
     }
 
-    let kinds = crate::library::finding_kinds();
+    let kinds = library::finding_kinds();
     let by = whoami();
     let mut all: Vec<Accepted> = Vec::new();
     for (i, wanted) in accept.iter().enumerate() {
@@ -64,7 +64,7 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<Accepted>> {
         )
     })?;
     let name = path.display();
-    let kinds = crate::library::finding_kinds();
+    let kinds = library::finding_kinds();
     let mut all: Vec<Accepted> = Vec::new();
     for Entry { finding, why } in file.accept {
         if check_reason(&why).is_err() {
@@ -129,11 +129,11 @@ fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>> {
 
     // The kind of the finding decides whether it needs a place.
     match (known.place, places.as_slice()) {
-        (FindingSubject::Cluster | FindingSubject::Workloads, []) => Ok(vec![kind.to_string()]),
-        (FindingSubject::Cluster, _) => Err(Error::usage(format!("`{kind}` applies to the whole cluster"))
+        (About::Cluster | About::Workloads, []) => Ok(vec![kind.to_string()]),
+        (About::Cluster, _) => Err(Error::usage(format!("`{kind}` applies to the whole cluster"))
             .hint(format!("use `--accept {kind}`"))),
         (place, places) if places.is_empty() || places.contains(&"") => {
-            let place = if place == FindingSubject::Node { "NODE" } else { "NAME" };
+            let place = if place == About::Node { "NODE" } else { "NAME" };
             Err(Error::usage(format!("`{wanted}` needs a node or object name"))
                 .hint(format!("use `--accept {kind}@{place}`, as shown in the plan")))
         }
@@ -154,12 +154,12 @@ fn near<'c>(name: &str, candidates: impl Iterator<Item = &'c str> + Clone) -> Ve
 /// Returns the accepted findings that can be in a cluster. Fails if one is about a node that is not there, unless it ends
 /// with `?`.
 pub fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Accepted>> {
-    let kinds = crate::library::finding_kinds();
+    let kinds = library::finding_kinds();
     let mut all = Vec::new();
     for one in accepted {
         let finding = one.finding.strip_suffix(IF_IT_EXISTS).unwrap_or(&one.finding);
         let (kind, node) = finding.split_once('@').unwrap_or((finding, ""));
-        let is_of_node = kinds.iter().any(|known| known.name == kind && known.place == FindingSubject::Node);
+        let is_of_node = kinds.iter().any(|known| known.name == kind && known.place == About::Node);
         if !is_of_node || inventory.nodes.contains_key(node) {
             add_new(&mut all, [Accepted { finding: finding.to_string(), ..one.clone() }]);
         } else if !one.finding.ends_with(IF_IT_EXISTS)

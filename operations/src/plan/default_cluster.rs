@@ -5,11 +5,11 @@ use std::path::Path;
 
 use dsl::eval::Data;
 use dsl::value::{Minor, Version};
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
 use engine::params::RawValue;
 use stdlib::release::patches::Patches;
 
-use crate::CommandContext;
+use crate::Context;
 use crate::library::shipped;
 use crate::options::sim::{DEFAULT_NODES, EXAMPLE_VERSION};
 use crate::options::{RunOptions, split_setting};
@@ -28,20 +28,20 @@ const OLDEST_KUBERNETES: u32 = 27;
 
 /// Returns the shape for a command. For `kup upgrade`, `args.file` is the version. Mistakes in the options are ignored here,
 /// because the command reports them.
-pub fn shape(cx: &CommandContext, args: &RunOptions, key: Option<&str>) -> String {
+pub fn shape(cx: &Context, args: &RunOptions, key: Option<&str>) -> String {
     let earlier = key.and_then(|key| shape_of_key(cx, key));
     earlier.unwrap_or_else(|| format!("{DEFAULT_NODES}@{}", version(args)))
 }
 
 /// Returns the default shape with which the run of a key has begun. Another version of kup may have chosen it.
-fn shape_of_key(cx: &CommandContext, name: &str) -> Option<String> {
+fn shape_of_key(cx: &Context, name: &str) -> Option<String> {
     let saved = key::open(cx, name).ok()??;
     let shape = key::asked(&saved.folder).ok()?.options.remove("--sim")?;
     (shape.split_once('@')?.0 == DEFAULT_NODES).then_some(shape)
 }
 
 fn version(args: &RunOptions) -> String {
-    let wanted = args.file.as_ref().and_then(|word| WantedVersion::read(word.to_str()?).ok());
+    let wanted = args.file.as_ref().and_then(|word| Desired::read(word.to_str()?).ok());
     match wanted {
         Some(wanted) => version_before(wanted.minor()),
         // A pipe can be read only once, so the target is unknown, and can be an old one.
@@ -108,6 +108,6 @@ fn newest_in_data(data: &Data) -> Option<Minor> {
 /// Returns the newest version of Kubernetes in a text. The shape in a test is one word, and so does not count.
 fn newest_in_text(text: &str) -> Option<Minor> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !".@*".contains(c));
-    let minors = words.filter_map(|word| WantedVersion::read(word).ok()).map(|release| release.minor());
+    let minors = words.filter_map(|word| Desired::read(word).ok()).map(|release| release.minor());
     minors.filter(|minor| minor.major == 1 && minor.minor >= OLDEST_KUBERNETES).max()
 }

@@ -4,11 +4,13 @@ use engine::plan::StepId;
 use engine::problem::Failure;
 use indexmap::{IndexMap, IndexSet};
 use runtime::credentials::{is_credential_name, mask};
+use runtime::driver;
 use runtime::preview::Preview;
 use runtime::secret::MASK;
 
 use super::review::PlanReview;
 use crate::diff::{Line, unified};
+use crate::library;
 
 /// The change of a file or an object.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -39,7 +41,7 @@ pub async fn diffs(review: &PlanReview) -> IndexMap<Diff, IndexSet<String>> {
             groups.entry(diff).or_default().extend(step.node.clone());
         }
     };
-    runtime::driver::previews(&review.plan, &crate::library::actions(), &review.session, &mut add).await;
+    driver::previews(&review.plan, &library::actions(), &review.session, &mut add).await;
     groups
 }
 

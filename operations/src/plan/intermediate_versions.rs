@@ -9,7 +9,7 @@ use stdlib::packages::installable::{CommonPatches, common_patches};
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use super::params::today;
-use super::planning::PlanRefusal;
+use super::planning::Refusal;
 use crate::{Error, Exit};
 
 /// Returns the intermediate versions that differ from those in a plan, which come from kup's table. If the nodes offer no patch,
@@ -18,7 +18,7 @@ pub(super) async fn choose(
     ports: &Ports,
     plan: &Plan,
     inventory: &Inventory,
-) -> Result<Vec<Version>, PlanRefusal> {
+) -> Result<Vec<Version>, Refusal> {
     let (Some(from), Some(Value::Version(target))) = (&inventory.version, plan.params.get(TARGET)) else {
         return Ok(Vec::new());
     };
@@ -42,7 +42,7 @@ pub(super) async fn choose(
         let offered = match answer {
             CommonPatches::Found(offered) => offered,
             CommonPatches::Unknown(_) => continue,
-            CommonPatches::Unreadable(cause) => return Err(PlanRefusal::Repository { minor, cause }),
+            CommonPatches::Unreadable(cause) => return Err(Refusal::Repository(minor, cause)),
         };
         let choice = Patches::known().newest_offered(minor, &offered, DEFAULT_AGE, today());
         stops.extend(choice.map(|choice| choice.version));

@@ -2,13 +2,13 @@
 
 use engine::params::GivenValue;
 use engine::problem::{Advice, Failure, Remedy, accepting};
-use stdlib::drain_forecast::{LossDecision, LossKind, is_refusal};
+use stdlib::drain_forecast::{self, LossDecision, LossKind, is_refusal};
 
 use crate::options::RunOptions;
 use crate::plan::checks::data_loss;
 use crate::plan::laws;
 use crate::plan::params::Given;
-use crate::plan::reasons::ReasonEntry;
+use crate::plan::reasons::Affected;
 use crate::plan::review::PlanReview;
 use crate::wording::count;
 
@@ -26,7 +26,7 @@ pub struct OpenOffer {
     /// The findings that the value settles.
     pub reasons: Vec<String>,
     /// The workloads that the decision is about. Those that stand out come first.
-    pub entries: Vec<ReasonEntry>,
+    pub entries: Vec<Affected>,
     /// Whether the plan cannot run without the value.
     pub is_needed: bool,
 }
@@ -128,7 +128,7 @@ fn of_emptydirs(review: &PlanReview) -> Option<OpenOffer> {
         "Draining deletes the emptyDir volumes of {}. Persistent volumes are not affected.",
         count(refused.len(), "workload")
     );
-    let offer = OpenOffer::of(&stdlib::drain_forecast::allow_emptydir(), reason)?;
+    let offer = OpenOffer::of(&drain_forecast::allow_emptydir(), reason)?;
     // If they are accepted and still refused, the playbook itself says `emptydir=refuse`.
     let findings = review.forecast.drains.losses.emptydir_findings();
     if findings.iter().all(|finding| review.plan.acceptance(finding).is_some()) {

@@ -10,11 +10,13 @@ use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::plan::Plan;
 use engine::problem::{Advice, Remedy};
+use stdlib::etcd::releases;
+use stdlib::finding;
 
 use crate::library::shipped;
 use crate::options::{RunOptions, split_setting};
 use crate::plan::review::PlanReview;
-use crate::plan::verdict::{Topic, VerdictReason};
+use crate::plan::verdict::{Concern, Topic};
 use crate::playbook::compile::has_param;
 use crate::wording::first_of;
 
@@ -41,7 +43,7 @@ pub(crate) fn with_settings(
 /// Returns the run that only patches etcd, for a playbook that lacks the setting.
 fn separate_etcd_patch(remedy: &Remedy, plan: &Plan, inventory: &Inventory) -> Option<Remedy> {
     let Remedy::Set { param, value, .. } = remedy else { return None };
-    if param != stdlib::etcd::releases::SETTING || plan.params.contains_key(param) {
+    if param != releases::SETTING || plan.params.contains_key(param) {
         return None;
     }
     let now = inventory.version.as_ref()?.to_string();
@@ -108,7 +110,7 @@ pub fn around_skew(review: &PlanReview, args: &RunOptions) -> Vec<(String, RunOp
 /// A successful upgrade promises that every included node runs the target, so only the user can exclude a newer one.
 fn around_newer_workers(review: &PlanReview, args: &RunOptions) -> Option<Vec<(String, RunOptions)>> {
     let mut findings = review.failed.blockers.iter().flat_map(|(_, failure)| &failure.findings);
-    findings.find(|finding| stdlib::finding::VERSION_SKEW.is(finding))?;
+    findings.find(|finding| finding::VERSION_SKEW.is(finding))?;
     let Value::Version(target) = review.plan.params.get(TARGET)? else { return None };
     let inventory = &review.session.inventory;
     inventory
@@ -146,7 +148,7 @@ fn around_newer_workers(review: &PlanReview, args: &RunOptions) -> Option<Vec<(S
 
 /// Warns if `--only` lets a kubelet reach v1.31 before all API servers. This works if each kubelet uses its local API server.
 /// <https://github.com/kubernetes/kubernetes/issues/127316>
-pub(crate) fn early_kubelets(review: &PlanReview, args: &RunOptions) -> Option<VerdictReason> {
+pub(crate) fn early_kubelets(review: &PlanReview, args: &RunOptions) -> Option<Concern> {
     const AFFECTED: Minor = Minor { major: 1, minor: 31 };
 
     let inventory = &review.session.inventory;
@@ -175,5 +177,5 @@ pub(crate) fn early_kubelets(review: &PlanReview, args: &RunOptions) -> Option<V
     let mut together = args.clone();
     together.only.extend(old);
     let fix = format!("upgrade all control plane nodes in one run: `{}`", together.words("run"));
-    Some(VerdictReason::new(Topic::Outage, "--only", text).with_fix(fix))
+    Some(Concern::new(Topic::Outage, "--only", text).with_fix(fix))
 }

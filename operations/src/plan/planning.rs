@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use dsl::diagnostic::Diagnostic;
-use dsl::program::{ArgumentRole, Effect, Expr, ExprKind, Program, VerbKind};
+use dsl::program::{Effect, Expr, ExprKind, Kind, Program, Role};
 use dsl::value::Minor;
 use engine::claim::Name;
 use engine::inventory::Inventory;
@@ -20,21 +20,23 @@ use runtime::driver;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
 use runtime::session::Session;
-use stdlib::api::View;
-use stdlib::args::{K3sArgs, VerbArgs};
-use stdlib::drain_forecast::DrainObstacle;
+use stdlib::api::{self, View};
+use stdlib::args::{self, K3sArgs, VerbArgs};
+use stdlib::drain_forecast::Blocker;
 use stdlib::hosts::HostEntry;
-use stdlib::inventory::{InventoryError, UnreachableNode};
+use stdlib::inventory::{self, InventoryError, UnreachableNode};
+use stdlib::preflight::of_plan;
 use stdlib::sudo::NodeWithoutRoot;
+use stdlib::tables::Tables;
 
-use crate::Result;
 use crate::environment::{secrets, sudo};
 use crate::library::access::needs_root;
 use crate::plan::checks::{bypassed_steps, expired_kubelet, in_place, node_replace, selected_nodes, urls};
 use crate::plan::failed_checks::{Failed, FailedChecks};
 use crate::plan::names::step_name;
-use crate::plan::reasons::VerdictReason;
+use crate::plan::reasons::Concern;
 use crate::plan::{accept, intermediate_versions, workload_settings};
+use crate::{Result, library};
 
 /// The request for a plan.
 pub struct PlanRequest<'a> {
@@ -69,7 +71,7 @@ pub struct Planned {
     /// The nodes that do not answer, although the plan can run without them.
     pub(crate) lost: Vec<UnreachableNode>,
     /// The warnings about the nodes of `--only`.
-    pub(crate) selection_warnings: Vec<VerdictReason>,
+    pub(crate) selection_warnings: Vec<Concern>,
     /// The cluster as the probes have seen it, which the forecast reuses.
     pub(crate) view: View,
     /// The paths in the parameters, for the plan's hash.
@@ -78,7 +80,7 @@ pub struct Planned {
 
 /// The reason why there is no plan.
 #[derive(Debug)]
-pub enum PlanRefusal {
+pub enum Refusal {
     /// The cluster cannot be read.
     Inventory(InventoryError),
     /// The nodes of `--accept` or `--only` do not fit the cluster or the playbook.
@@ -94,13 +96,8 @@ pub enum PlanRefusal {
     Playbook(Vec<Diagnostic>),
     /// kup cannot become root on these nodes.
     Sudo(Vec<NodeWithoutRoot>),
-    /// A node cannot read the repository of an intermediate version.
-    Repository {
-        /// The intermediate minor version.
-        minor: Minor,
-        /// The node's name, and the cause.
-        cause: String,
-    },
+    /// A node cannot read the repository of this intermediate version. The text has its name and the cause.
+    Repository(Minor, String),
 }
 
 /// Expands a playbook for a cluster. Fails if a line of an extension has no effect.
@@ -108,16 +105,16 @@ fn expand(
     program: &Program,
     given: &IndexMap<String, GivenValue>,
     inventory: &Inventory,
-) -> Result<Plan, PlanRefusal> {
-    let values = params::resolve(program, given, inventory).map_err(PlanRefusal::Params)?;
+) -> Result<Plan, Refusal> {
+    let values = params::resolve(program, given, inventory).map_err(Refusal::Params)?;
     let origins = params::origins(program, given);
-    let mut plan = plan::build(program, inventory, &values).map_err(PlanRefusal::Playbook)?;
-    stdlib::args::verify(&plan).map_err(|failure| {
+    let mut plan = plan::build(program, inventory, &values).map_err(Refusal::Playbook)?;
+    args::verify(&plan).map_err(|failure| {
         let hint = "this is a bug in kup, unless one of your modules declares this verb as a `native task`"
             .to_string();
-        PlanRefusal::Params(vec![ParamError { message: failure.message, hint, missing: None }])
+        Refusal::Params(vec![ParamError { message: failure.message, hint, missing: None }])
     })?;
-    bypassed_steps::check(program, &plan).map_err(|error| PlanRefusal::Params(vec![error]))?;
+    bypassed_steps::check(program, &plan).map_err(|error| Refusal::Params(vec![error]))?;
     let unmatched = plan::unmatched_attachments(program, inventory, &values, &plan);
     if unmatched.is_empty() {
         plan.origins = origins.into_iter().map(|(name, origin)| (name, origin.to_string())).collect();
@@ -132,47 +129,47 @@ fn expand(
         given.insert("in_place".to_string(), GivenValue { origin, ..GivenValue::set("false") });
         return expand(program, &given, inventory);
     }
-    Err(PlanRefusal::Playbook(unmatched))
+    Err(Refusal::Playbook(unmatched))
 }
 
 /// Makes a plan. The ports need write access only for the run.
-pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, PlanRefusal> {
+pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
     let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
 
     // Read the nodes, and expand the playbook for them.
     let view = View::new(ports);
     let needs_login = |shown: &Inventory| needs_login(program, given, only, shown);
     let (mut inventory, lost) =
-        stdlib::inventory::read_for(&read_only(view.ports().clone()), hosts, without, &needs_login)
+        inventory::read_for(&read_only(view.ports().clone()), hosts, without, &needs_login)
             .await
-            .map_err(PlanRefusal::Inventory)?;
-    stdlib::inventory::limit(&mut inventory, only).map_err(PlanRefusal::Inventory)?;
+            .map_err(Refusal::Inventory)?;
+    inventory::limit(&mut inventory, only).map_err(Refusal::Inventory)?;
     let accepted = accept::in_cluster(accepted, &inventory)
-        .map_err(|e| PlanRefusal::Usage { message: e.message, hint: e.hints.concat() })?;
+        .map_err(|e| Refusal::Usage { message: e.message, hint: e.hints.concat() })?;
 
     if let Some(error) =
         node_replace::unknown_node(&read_only(ports.clone()), program, given, &inventory).await
     {
-        return Err(PlanRefusal::Params(vec![error]));
+        return Err(Refusal::Params(vec![error]));
     }
     let given = &selected_nodes::with_implied(program, given, &inventory);
     let mut plan = expand(program, given, &inventory)?;
     let selection_warnings = selected_nodes::check(program, &inventory, &plan, only)?;
 
     // A lost node must not keep the others from getting back what kup has taken. Its own step fails if it has work.
-    let is_other_change = |step: &Step| step.touches_cluster() && step.kind != VerbKind::Release;
+    let is_other_change = |step: &Step| step.touches_cluster() && step.kind != Kind::Release;
     let only_releases =
         program.releases() && !plan.ids().any(|id| is_other_change(plan.step(id)) && !plan.is_attached(id));
     let (lost, lost_but_needed): (Vec<UnreachableNode>, Vec<UnreachableNode>) =
         lost.into_iter().partition(|lost| only_releases || can_run_without(&plan, &inventory, &lost.node));
-    stdlib::inventory::check_lost(&inventory, lost_but_needed, &|fact| plan.ensures(fact))
-        .map_err(PlanRefusal::Inventory)?;
+    inventory::check_lost(&inventory, lost_but_needed, &|fact| plan.ensures(fact))
+        .map_err(Refusal::Inventory)?;
 
     if needs_sudo {
         let nodes = stdlib::sudo::nodes_for_root(&plan, &inventory, needs_root);
         let without_root = sudo::nodes_without_root(ports, nodes).await;
         if !without_root.is_empty() {
-            return Err(PlanRefusal::Sudo(without_root));
+            return Err(Refusal::Sudo(without_root));
         }
     }
     inventory.stops = intermediate_versions::choose(&read_only(ports.clone()), &plan, &inventory).await?;
@@ -184,8 +181,8 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Pl
     plan.add_spare_places(inventory.nodes.values().filter(|node| node.is_worker()).count());
     plan.accepted = accepted;
     workload_settings::complete(&mut plan, program, &playbook_dir)
-        .map_err(|error| PlanRefusal::Params(vec![error]))?;
-    plan.files.tables = stdlib::tables::Tables::in_use().texts();
+        .map_err(|error| Refusal::Params(vec![error]))?;
+    plan.files.tables = Tables::in_use().texts();
 
     // Ask each step whether it has work, and judge the result.
     view.read(plan.steps.iter().any(|step| step.drains() || step.upgraded_group().is_some())).await;
@@ -196,11 +193,11 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Pl
         ports: view.ports().clone(),
         inventory: Arc::new(inventory),
     };
-    let (mut plan, mut probes) = driver::expect_work(plan, &crate::library::actions(), &session).await;
+    let (mut plan, mut probes) = driver::expect_work(plan, &library::actions(), &session).await;
     exclude_budget_check(&mut plan, &mut probes);
     in_place::keep_runtimes(&mut plan, &probes);
     let mut failed = failed(&plan, &probes);
-    let found = stdlib::preflight::of_plan::check(&plan, session.for_probes()).await;
+    let found = of_plan::check(&plan, session.for_probes()).await;
     failed.add(&mut plan, found, Vec::new());
     let mut violations = law::violations(&plan, &session.inventory);
     failed.blockers.extend(in_place::blocker(&plan, &mut violations));
@@ -230,7 +227,7 @@ fn needs_login(
     let given = &selected_nodes::with_implied(program, given, &shown);
     let Ok(values) = params::resolve(program, given, &shown) else { return true };
     let Ok(plan) = plan::build(program, &shown, &values) else { return true };
-    plan.steps.is_empty() || stdlib::inventory::needs_login(&plan, &shown, &crate::library::actions())
+    plan.steps.is_empty() || inventory::needs_login(&plan, &shown, &library::actions())
 }
 
 /// Returns whether a plan can run without a node that does not answer: it changes nothing in the cluster, and each step works on
@@ -254,7 +251,7 @@ fn exclude_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeResul
     }
 
     for (id, step) in plan.ids().zip(&mut plan.steps) {
-        if step.kind == VerbKind::DrainCheck && (is_in_place || probes.get(&id).is_some_and(Result::is_err)) {
+        if step.kind == Kind::DrainCheck && (is_in_place || probes.get(&id).is_some_and(Result::is_err)) {
             step.work = Work::NotNeeded("no node is drained".to_string());
             probes.remove(&id);
         }
@@ -274,7 +271,7 @@ fn failed(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> FailedChecks {
     let (mut blockers, risks): (Failed, Failed) = failed.into_iter().partition(|(id, failure)| {
         let step = plan.step(*id);
         // A run on plain hosts never connects to a cluster, even if an earlier command starts one.
-        let lacks_cluster = *failure == stdlib::api::no_cluster();
+        let lacks_cluster = *failure == api::no_cluster();
         let counts = step.preflight || lacks_cluster || (failure.certain && !may_be_repaired(plan, *id));
         counts && !step.maybe && !failure.is_busy()
     });
@@ -294,14 +291,14 @@ fn without_warning_lines(failure: &Failure) -> Failure {
 /// Returns whether a command of the user or a downgrade runs before a step. Either could fix the problem. An attached command has
 /// another purpose.
 fn may_be_repaired(plan: &Plan, id: StepId) -> bool {
-    let installs = plan.step(id).arg(ArgumentRole::Downgrade).is_some();
+    let installs = plan.step(id).arg(Role::Downgrade).is_some();
     // Only a change to its pods helps a drain.
     let may_help = |step: &Step| {
-        plan.step(id).kind != VerbKind::Drain
-            || DrainObstacle::Spec.may_be_removed_by(step, &HostEffects::of(step, None))
+        plan.step(id).kind != Kind::Drain
+            || Blocker::Spec.may_be_removed_by(step, &HostEffects::of(step, None))
     };
     let may_repair = |step: &Step| {
-        ((step.kind == VerbKind::Command && may_help(step)) || (installs && step.may_downgrade()))
+        ((step.kind == Kind::Command && may_help(step)) || (installs && step.may_downgrade()))
             && step.work.is_wanted()
     };
     let counts = |other: StepId| plan.is_attached(id) || !plan.is_attached(other);

@@ -46,7 +46,7 @@ pub enum Topic {
 
 /// A reason for the verdict.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct VerdictReason {
+pub struct Concern {
     /// Its kind, which is also its rank.
     pub topic: Topic,
     /// The step, the law or the message that it is about.
@@ -64,12 +64,12 @@ pub struct VerdictReason {
     pub findings: Vec<Finding>,
     /// The workloads that share it. Those that stand out come first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub entries: Vec<ReasonEntry>,
+    pub entries: Vec<Affected>,
 }
 
 /// One of the workloads that share a reason.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct ReasonEntry {
+pub struct Affected {
     /// The namespace and the name of the workload.
     #[serde(rename = "application")]
     pub workload: String,
@@ -79,27 +79,27 @@ pub struct ReasonEntry {
     pub stands_out: bool,
 }
 
-impl VerdictReason {
+impl Concern {
     /// Creates a reason without advice.
-    pub fn new(topic: Topic, about: impl Into<String>, text: impl Into<String>) -> VerdictReason {
-        VerdictReason { topic, about: about.into(), text: text.into(), ..VerdictReason::default() }
+    pub fn new(topic: Topic, about: impl Into<String>, text: impl Into<String>) -> Concern {
+        Concern { topic, about: about.into(), text: text.into(), ..Concern::default() }
     }
 
     /// Creates the reason that reports a finding.
-    pub(crate) fn of_finding(topic: Topic, about: impl Into<String>, finding: &Finding) -> VerdictReason {
-        let reason = VerdictReason::new(topic, about, finding.message()).with_fix(&finding.hint);
-        VerdictReason { findings: vec![finding.clone()], ..reason }
+    pub(crate) fn of_finding(topic: Topic, about: impl Into<String>, finding: &Finding) -> Concern {
+        let reason = Concern::new(topic, about, finding.message()).with_fix(&finding.hint);
+        Concern { findings: vec![finding.clone()], ..reason }
     }
 
     /// Adds what to do.
-    pub fn with_fix(self, fix: impl Into<Advice>) -> VerdictReason {
-        VerdictReason { fix: fix.into(), ..self }
+    pub fn with_fix(self, fix: impl Into<Advice>) -> Concern {
+        Concern { fix: fix.into(), ..self }
     }
 
     /// Adds the workloads that share the reason.
-    pub fn with_entries(self, mut entries: Vec<ReasonEntry>) -> VerdictReason {
+    pub fn with_entries(self, mut entries: Vec<Affected>) -> Concern {
         entries.sort_by_key(|entry| !entry.stands_out);
-        VerdictReason { entries, ..self }
+        Concern { entries, ..self }
     }
 
     /// Returns what it is about, its text, its first entries, and what to do.
@@ -125,7 +125,7 @@ impl VerdictReason {
         let standing_out = self.entries.iter().filter(|entry| entry.stands_out).count();
         let shown = if standing_out == 0 { FEW_ENTRIES } else { standing_out }.min(most);
 
-        let mut lines: Vec<String> = self.entries.iter().take(shown).map(ReasonEntry::line).collect();
+        let mut lines: Vec<String> = self.entries.iter().take(shown).map(Affected::line).collect();
         if self.entries.len() > shown {
             lines.push(format!("and {} more", self.entries.len() - shown));
         }
@@ -133,7 +133,7 @@ impl VerdictReason {
     }
 }
 
-impl ReasonEntry {
+impl Affected {
     /// Returns the workload with its text.
     pub fn line(&self) -> String {
         format!("{}: {}", self.workload, self.text)
@@ -141,8 +141,8 @@ impl ReasonEntry {
 }
 
 /// Sorts reasons by their rank, and joins those that differ only in what they are about.
-pub(super) fn ranked(reasons: Vec<VerdictReason>) -> Vec<VerdictReason> {
-    let mut alike: IndexMap<(String, String), (VerdictReason, IndexSet<String>)> =
+pub(super) fn ranked(reasons: Vec<Concern>) -> Vec<Concern> {
+    let mut alike: IndexMap<(String, String), (Concern, IndexSet<String>)> =
         IndexMap::with_capacity(reasons.len());
     for reason in reasons {
         let about = reason.about.clone();
@@ -152,7 +152,7 @@ pub(super) fn ranked(reasons: Vec<VerdictReason>) -> Vec<VerdictReason> {
 
     let mut all = Vec::with_capacity(alike.len());
     for (reason, subjects) in alike.into_values() {
-        all.push(VerdictReason { about: first_of(&Vec::from_iter(subjects)), ..reason });
+        all.push(Concern { about: first_of(&Vec::from_iter(subjects)), ..reason });
     }
     all.sort_by_key(|reason| reason.topic);
     all

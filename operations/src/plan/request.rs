@@ -9,6 +9,7 @@ use engine::params::{GivenValue, Origin};
 use engine::problem::Accepted;
 use indexmap::IndexMap;
 use runtime::port::Ports;
+use stdlib::tables::Tables;
 
 use super::intermediate_versions::unreadable_repository;
 use super::shared_extensions::SharedExtensions;
@@ -18,9 +19,9 @@ use crate::files::paths::{absolute, folder_of};
 use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::options::connection::ACCEPT;
-use crate::plan::planning::{self, PlanRefusal, PlanRequest, Planned};
+use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
 use crate::plan::{accept, logins, params};
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
 
 /// A request to plan or run a playbook.
 #[derive(Clone)]
@@ -50,7 +51,7 @@ pub(crate) fn playbook_dir(file: &Path) -> Result<PathBuf> {
 
 impl RunRequest {
     /// Reads the options and checks the playbook. The diagnostics of the playbook go to the listener.
-    pub fn read(cx: &CommandContext, args: &RunOptions) -> Result<RunRequest> {
+    pub fn read(cx: &Context, args: &RunOptions) -> Result<RunRequest> {
         let args = args.clone();
         let Some(file) = &args.file else {
             return Err(Error::usage("no playbook specified")
@@ -63,7 +64,7 @@ impl RunRequest {
 
         let extensions = SharedExtensions::of(&args);
         let checked = extensions.compile(cx, file, &args)?;
-        cx.report(Notice::Tables(&stdlib::tables::Tables::in_use()));
+        cx.report(Notice::Tables(&Tables::in_use()));
         cx.report(Notice::Diagnostics { sources: &checked.sources, found: &checked.diagnostics });
         let Some(program) = checked.program else {
             // Without a program, the file is an extension, a module, or has mistakes that are reported above.
@@ -111,7 +112,7 @@ impl RunRequest {
     }
 
     /// Returns the request for another cluster of a fleet, without checking the playbook again.
-    pub(crate) fn for_cluster(&self, cx: &CommandContext, args: RunOptions) -> Result<RunRequest> {
+    pub(crate) fn for_cluster(&self, cx: &Context, args: RunOptions) -> Result<RunRequest> {
         let (environment, params) = (Environment::new(cx, &args)?, params::read(&args)?);
         Ok(RunRequest { environment, params, args, unused: UnusedSettings::default(), ..self.clone() })
     }
@@ -152,9 +153,9 @@ impl RunRequest {
         &self,
         ports: &Ports,
         given: &IndexMap<String, GivenValue>,
-    ) -> Result<Planned, PlanRefusal> {
-        let hosts = self.environment.hosts_of_run(ports, &self.args).await.map_err(PlanRefusal::Inventory)?;
-        let usage = |error: Error| PlanRefusal::Usage { message: error.message, hint: error.hints.concat() };
+    ) -> Result<Planned, Refusal> {
+        let hosts = self.environment.hosts_of_run(ports, &self.args).await.map_err(Refusal::Inventory)?;
+        let usage = |error: Error| Refusal::Usage { message: error.message, hint: error.hints.concat() };
         let request = PlanRequest {
             program: &self.program,
             playbook_dir: self.playbook_dir.clone(),
@@ -166,25 +167,25 @@ impl RunRequest {
             needs_sudo: self.environment.is_real(),
         };
         let planned = planning::plan(ports, request).await?;
-        self.unused.check(&planned.plan, &planned.session.inventory).map_err(PlanRefusal::Params)?;
+        self.unused.check(&planned.plan, &planned.session.inventory).map_err(Refusal::Params)?;
         Ok(planned)
     }
 
     /// Converts a refusal. Its details go to the listener.
-    pub fn error(&self, cx: &CommandContext, refusal: PlanRefusal) -> Error {
+    pub fn error(&self, cx: &Context, refusal: Refusal) -> Error {
         match refusal {
-            PlanRefusal::Inventory(e) => Error::of(Exit::Environment, e.hinted()),
-            PlanRefusal::Usage { message, hint } => Error::usage(message).hint(hint),
-            PlanRefusal::Params(wrong) => {
+            Refusal::Inventory(e) => Error::of(Exit::Environment, e.hinted()),
+            Refusal::Usage { message, hint } => Error::usage(message).hint(hint),
+            Refusal::Params(wrong) => {
                 wrong.iter().for_each(|error| cx.report(Notice::Error(&params::explained(error))));
                 Error::reported(Exit::Usage)
             }
-            PlanRefusal::Playbook(found) => {
+            Refusal::Playbook(found) => {
                 cx.report(Notice::Diagnostics { sources: &self.sources, found: &found });
                 Error::reported(Exit::Blocked)
             }
-            PlanRefusal::Sudo(closed) => sudo::error(cx, closed),
-            PlanRefusal::Repository { minor, cause } => unreadable_repository(minor, &cause),
+            Refusal::Sudo(closed) => sudo::error(cx, closed),
+            Refusal::Repository(minor, cause) => unreadable_repository(minor, &cause),
         }
     }
 }

@@ -13,7 +13,7 @@ use stdlib::inventory::UnreachableNode;
 use super::failed_checks::FailedChecks;
 use super::forecast::Forecast;
 use super::hash;
-use super::reasons::VerdictReason;
+use super::reasons::Concern;
 use super::verdict::PlanVerdict;
 use crate::record::cluster_name::ClusterName;
 use crate::{Error, Exit, Result};
@@ -40,7 +40,7 @@ pub struct PlanReview {
     pub own_steps: Vec<String>,
     pub(crate) lost: Vec<UnreachableNode>,
     /// The warnings whose checks read the cluster, or the request.
-    pub(crate) early_warnings: Vec<VerdictReason>,
+    pub(crate) early_warnings: Vec<Concern>,
     pub(crate) paths: WrittenPaths,
     pub(crate) hash: OnceLock<String>,
 }

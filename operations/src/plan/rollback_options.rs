@@ -12,9 +12,10 @@ use engine::law::Law;
 use engine::params::Origin;
 use engine::plan::{self, Plan, Step, StepId, Undo};
 use engine::problem::Accepted;
-use engine::scheduler::StepState;
+use engine::scheduler::{Scheduler, StepState};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::args::{EtcdSnapshotArgs, KubeadmUpgradeArgs, VerbArgs, snapshot_directory};
+use stdlib::etcd::snapshot;
 use stdlib::finding::{DATA_LOSS, REHEARSAL_FAILURE};
 
 use crate::environment::Environment;
@@ -157,8 +158,7 @@ impl Afterwards<'_> {
         let step = plan.steps.iter().find(|step| step.changes() && Name::Snapshot.is_in(&step.ensures))?;
         let folder = engine::local_path(&session.playbook_dir, &snapshot_directory(step)?).ok()?;
         let run = &self.environment.simulation().map_or(RUN.to_string(), Simulation::name_of_next_run);
-        let name =
-            stdlib::etcd::snapshot::file_name(&session.inventory, run, step.node.as_deref()?, &step.key);
+        let name = snapshot::file_name(&session.inventory, run, step.node.as_deref()?, &step.key);
         let file = short(normalized(&folder).join(name)).display().to_string();
         let mut members = session.inventory.nodes.values().filter(|node| node.etcd);
         // An encrypted snapshot needs a key, which only the user knows. k3s and RKE2 restore their own snapshots.
@@ -235,7 +235,7 @@ fn needs_downgrade(saved: &RunRecord, node: &str) -> bool {
         saved.state().step(id).state == StepState::Done && versioned(plan.step(id)).any(|name| name == node)
     };
     let has_answered =
-        |blame: &Blame| plan.step(blame.step).node.as_deref() == Some(node) && !blame.root_cause.is_down;
+        |blame: &Blame| plan.step(blame.step).node.as_deref() == Some(node) && !blame.cause.is_down;
     plan.ids().any(is_upgrade) && blames(saved).iter().any(has_answered)
 }
 
@@ -247,7 +247,7 @@ struct LaterRuns<'a> {
     args: RunOptions,
     global: &'a GlobalOptions,
     /// The state of the run, if it has started.
-    scheduler: Option<&'a engine::scheduler::Scheduler>,
+    scheduler: Option<&'a Scheduler>,
 }
 
 impl LaterRuns<'_> {

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use dsl::CheckedProgram;
-use dsl::program::{Effect, Program, VerbKind};
+use dsl::program::{Effect, Kind, Program};
 
 use super::values_connection;
 use crate::files::loader;
@@ -12,7 +12,7 @@ use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::options::run::is_same_extension;
 use crate::playbook::compile;
-use crate::{CommandContext, Notice, Result};
+use crate::{Context, Notice, Result};
 
 pub(super) struct SharedExtensions(Vec<PathBuf>);
 
@@ -25,12 +25,7 @@ impl SharedExtensions {
 
     /// Checks a playbook with all extensions. One that takes no node out of service runs without the shared ones if they only
     /// fit an upgrade, for example because they name its stages.
-    pub(super) fn compile(
-        &self,
-        cx: &CommandContext,
-        file: &Path,
-        args: &RunOptions,
-    ) -> Result<CheckedProgram> {
+    pub(super) fn compile(&self, cx: &Context, file: &Path, args: &RunOptions) -> Result<CheckedProgram> {
         let mut checked = compile::read(file, &args.path, &args.with)?;
         if let Some(program) = &mut checked.program {
             for attachment in &mut program.attachments {
@@ -70,7 +65,7 @@ fn disrupts(program: &Program) -> bool {
     program.called().any(|task| {
         let header = &task.header;
         header.effect == Effect::DisruptsNode
-            || matches!(header.kind, VerbKind::Drain | VerbKind::Command)
+            || matches!(header.kind, Kind::Drain | Kind::Command)
             || (header.effect == Effect::ChangesCluster && !header.ensures.is_empty())
     })
 }

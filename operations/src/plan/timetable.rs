@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 use dsl::window::Window;
 use engine::plan::{self, Plan, ScopeId, Step, StepId, Work};
 use indexmap::{IndexMap, IndexSet};
@@ -125,7 +125,7 @@ impl Timetable {
         for id in &estimate.unknown {
             let step = plan.step(*id);
             // A step that only looks at the cluster ends at once, unless it waits for pods, and the forecast has that wait.
-            if step.can_change() || step.kind == VerbKind::Query || forecast.drains.cluster.is_none() {
+            if step.can_change() || step.kind == Kind::Query || forecast.drains.cluster.is_none() {
                 unknown.insert(step.action.as_str());
                 uncertain_stages.extend(plan.stage_of(step.scope));
             }

@@ -8,10 +8,10 @@ use dsl::value::Value;
 use crate::options::{RunOptions, split_setting};
 use crate::plan::request::RunRequest;
 use crate::playbook::position::place;
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// Fails if the plan would run a command of the playbook, or can run one that `--set` names.
-pub fn refuse_own_commands(cx: &CommandContext, args: &RunOptions, request: &RunRequest) -> Result<()> {
+pub fn refuse_own_commands(cx: &Context, args: &RunOptions, request: &RunRequest) -> Result<()> {
     let Some((why, span)) = own_command(&request.program, &args.set) else { return Ok(()) };
     let place = place(&request.sources, span);
     let plan = args.command("plan", &cx.global);

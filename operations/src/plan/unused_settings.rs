@@ -3,10 +3,10 @@
 
 use dsl::aliases;
 use dsl::eval::Data;
-use dsl::program::{Effect, Param, Program, Property, VerbKind, WINDOW};
+use dsl::program::{Effect, Kind, Param, Program, Property, WINDOW};
 use dsl::value::{Batch, Value};
 use dsl::window::Window;
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
 use engine::inventory::Inventory;
 use engine::params::{self, GivenValue, Origin, ParamError, RawValue};
 use engine::plan::{Gate, Plan, Step, service};
@@ -18,7 +18,7 @@ use super::review::PlanReview;
 use super::shared_extensions::SharedExtensions;
 use crate::library::{settings, shipped};
 use crate::options::connection;
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
 
 const ROLLBACK_WINDOW: &str = "way_back";
 
@@ -29,7 +29,7 @@ pub struct UnusedSettings(IndexMap<String, (Value, Origin)>);
 impl UnusedSettings {
     /// Removes them from the given values, and validates them. Other unknown names stay, and the plan reports them.
     pub(super) fn take(
-        cx: &CommandContext,
+        cx: &Context,
         program: &Program,
         extensions: &SharedExtensions,
         given: &mut Given,
@@ -100,7 +100,7 @@ impl UnusedSettings {
                 None | Some(Value::None | Value::Duration(0) | Value::Bool(false)) => false,
                 Some(Value::Text(question)) => !plan.approvals.values().any(|asked| asked.contains(question)),
                 // A playbook can also wait with the verb `soak`.
-                Some(_) => !has_canary && !plan.steps.iter().any(|step| step.kind == VerbKind::Soak),
+                Some(_) => !has_canary && !plan.steps.iter().any(|step| step.kind == Kind::Soak),
             };
             if is_idle {
                 notes.push(format!("`{name}` has no effect, because no node follows a canary"));
@@ -108,7 +108,7 @@ impl UnusedSettings {
         }
 
         // Only an extension from a values file gets this far without its point.
-        let releases = plan.steps.iter().any(|step| step.kind == VerbKind::Release);
+        let releases = plan.steps.iter().any(|step| step.kind == Kind::Release);
         for attachment in
             plan.attachments.iter().filter(|one| one.points == 0 && one.may_miss.is_none() && !releases)
         {
@@ -186,7 +186,7 @@ pub(crate) fn is_for_playbook(program: &Program, name: &str, value: &GivenValue)
 fn cluster_wide(name: &str, value: &GivenValue) -> Option<Value> {
     let RawValue::Data(data) = &value.written else { return None };
     match (name, data) {
-        ("target", Data::Text(text)) if WantedVersion::read(text).is_ok() => Some(Value::Text(text.clone())),
+        ("target", Data::Text(text)) if Desired::read(text).is_ok() => Some(Value::Text(text.clone())),
         ("patch_control_plane", Data::Bool(patches)) => Some(Value::Bool(*patches)),
         _ => None,
     }
@@ -300,7 +300,7 @@ fn server_under_traffic<'p>(plan: &'p Plan, inventory: &Inventory) -> Option<&'p
     let servers = inventory.nodes.values().filter(|node| node.control_plane);
     let mut servers: IndexSet<&str> = servers.map(|node| node.name.as_str()).collect();
     // A restore stops all servers.
-    if servers.len() < 2 || plan.steps.iter().any(|step| step.kind == VerbKind::Restore) {
+    if servers.len() < 2 || plan.steps.iter().any(|step| step.kind == Kind::Restore) {
         return None;
     }
     for node in plan.steps.iter().filter_map(service::rotated_out) {
@@ -316,7 +316,7 @@ fn server_under_traffic<'p>(plan: &'p Plan, inventory: &Inventory) -> Option<&'p
     // Static pods survive a drain, and a restart of the kubelet or the runtime.
     let interrupts = |step: &&Step| {
         let spares_pods =
-            step.drains() || step.kind == VerbKind::Restart || step.has(Property::ConfiguresKubelet);
+            step.drains() || step.kind == Kind::Restart || step.has(Property::ConfiguresKubelet);
         step.changes()
             && step.effect == Effect::DisruptsNode
             && (!spares_pods || service::upgraded_server(step).is_some())

@@ -7,12 +7,12 @@ use crate::files::loader;
 use crate::files::paths::path_from;
 use crate::library::shipped;
 use crate::options::RunOptions;
-use crate::options::connection::{ACCEPT, ConnectionSettings, KEYS, WITH};
+use crate::options::connection::{ACCEPT, AccessFlags, KEYS, WITH};
 use crate::options::run::is_extension_file;
 use crate::options::stored::has_values_file;
 use crate::plan::params::values_table;
 use crate::playbook::compile;
-use crate::{CommandContext, Error, Result, one_line};
+use crate::{Context, Error, Result, one_line};
 
 /// The keys that select the cluster. Without them, kup uses the current context.
 const SELECTING: [&str; 2] = ["kubeconfig", "context"];
@@ -26,11 +26,7 @@ pub enum Receiver {
 }
 
 /// Returns the connection in a file, and a warning for each key that looks as if it selected the cluster, but does not.
-pub fn read(
-    cx: &CommandContext,
-    file: &Path,
-    receiver: &Receiver,
-) -> Result<(ConnectionSettings, Vec<String>)> {
+pub fn read(cx: &Context, file: &Path, receiver: &Receiver) -> Result<(AccessFlags, Vec<String>)> {
     let name = file.display();
     let mut table = values_table(file)?;
     table.retain(|key, _| KEYS.contains(&key) || dsl::nearest(key, SELECTING).is_some());
@@ -70,8 +66,8 @@ pub fn read(
         warnings.push(text);
     }
 
-    let connection: ConnectionSettings = loader::toml(file, &own.to_string())?;
-    Ok((ConnectionSettings { with, ..connection.resolved(directory(file)) }, warnings))
+    let connection: AccessFlags = loader::toml(file, &own.to_string())?;
+    Ok((AccessFlags { with, ..connection.resolved(directory(file)) }, warnings))
 }
 
 /// Returns the extensions in a file, as values of `--with`.
@@ -108,7 +104,7 @@ impl Receiver {
     }
 
     /// Returns the names of the parameters. The command itself reports an unreadable playbook or run.
-    fn params(&self, cx: &CommandContext, file: &Path) -> Option<Vec<String>> {
+    fn params(&self, cx: &Context, file: &Path) -> Option<Vec<String>> {
         let Receiver::NewRun(args) = self else {
             let store = cx.store().ok()?;
             let mut folders = store.begun().ok()?.into_iter().filter_map(|run| store.get(&run));

@@ -3,7 +3,7 @@
 use engine::plan::{Plan, Step};
 
 pub use super::notes::NoteKind;
-pub use super::reasons::{Topic, VerdictReason};
+pub use super::reasons::{Concern, Topic};
 
 use super::checks::{self, data_loss};
 use super::names::step_name;
@@ -19,9 +19,9 @@ use crate::record::summary::RunSummary;
 #[derive(Debug, Default, PartialEq)]
 pub struct PlanVerdict {
     /// The reasons that forbid the run.
-    pub blockers: Vec<VerdictReason>,
+    pub blockers: Vec<Concern>,
     /// The problems that a person should look at before the run, the most urgent one first.
-    pub warnings: Vec<VerdictReason>,
+    pub warnings: Vec<Concern>,
     /// What a person should know, but need not act on.
     pub notes: Vec<(NoteKind, String)>,
     /// The window that is too short for the changes. It does not forbid the run, because some runs use several nights on purpose.
@@ -35,15 +35,15 @@ impl PlanVerdict {
         warnings.splice(..0, other_upgrades::early_kubelets(review, &request.args));
         if shadows_window(&request.program, &review.plan) {
             let text = "the playbook's `param window` shadows the maintenance window, so changes do not wait";
-            warnings.push(VerdictReason::new(Topic::Other, "window", text).with_fix("remove or rename it"));
+            warnings.push(Concern::new(Topic::Other, "window", text).with_fix("remove or rename it"));
         }
         let overrun = windows::overrun(&request.program, review);
         if let Some(Overrun { window, text, .. }) = &overrun {
-            warnings.push(VerdictReason::new(Topic::Overrun, format!("window {window}"), text));
+            warnings.push(Concern::new(Topic::Overrun, format!("window {window}"), text));
         }
         warnings.sort_by_key(|warning| warning.topic);
 
-        for VerdictReason { fix, .. } in blockers.iter_mut().chain(&mut warnings) {
+        for Concern { fix, .. } in blockers.iter_mut().chain(&mut warnings) {
             let with_options =
                 other_upgrades::with_settings(fix, &request.args, &review.plan, &review.session.inventory);
             *fix = global.complete_advice(&with_options);
@@ -54,16 +54,15 @@ impl PlanVerdict {
     /// Returns the verdict of a run that only checks.
     pub fn of_run(plan: &Plan, run: &RunSummary) -> PlanVerdict {
         let failures = run.failures().into_iter();
-        let blockers = failures.map(|(id, failed)| {
-            VerdictReason::new(Topic::Other, step_name(plan, id), &failed.failure.message)
-        });
+        let blockers = failures
+            .map(|(id, failed)| Concern::new(Topic::Other, step_name(plan, id), &failed.failure.message));
         let mut warnings = Vec::new();
         for (id, step) in &run.steps {
             warnings.extend(
                 step.outcome
                     .warnings()
                     .iter()
-                    .map(|text| VerdictReason::new(Topic::Check, step_name(plan, *id), text)),
+                    .map(|text| Concern::new(Topic::Check, step_name(plan, *id), text)),
             );
         }
         PlanVerdict { blockers: blockers.collect(), warnings, ..PlanVerdict::default() }
@@ -80,12 +79,12 @@ impl PlanVerdict {
     }
 
     /// Returns the warnings with a topic.
-    pub fn warnings_about(&self, topic: Topic) -> Vec<&VerdictReason> {
+    pub fn warnings_about(&self, topic: Topic) -> Vec<&Concern> {
         self.warnings.iter().filter(|warning| warning.topic == topic).collect()
     }
 
     /// Returns the warnings for programs. These have always found each loss of data here, also one that the user has chosen.
-    pub fn with_chosen_losses(&self, review: &PlanReview) -> Vec<VerdictReason> {
+    pub fn with_chosen_losses(&self, review: &PlanReview) -> Vec<Concern> {
         let mut all = self.warnings.clone();
         all.extend(data_loss::chosen(&review.forecast.drains.losses, &review.plan));
         all.sort_by_key(|warning| warning.topic);

@@ -7,8 +7,10 @@ use dsl::program::Program;
 use dsl::value::Value;
 use engine::params::ParamError;
 use engine::plan::Plan;
+use runtime::file;
 use stdlib::args::DrainArgs;
 use stdlib::validate::check_addresses::{HOW_TO_WRITE, mistake};
+use stdlib::workloads::gates;
 
 const GATES: &str = "see `kup doc gates` for the file format";
 
@@ -51,9 +53,9 @@ pub(super) fn complete(plan: &mut Plan, program: &Program, folder: &Path) -> Res
         program.params.iter().any(|param| param.name == "gates" && program.run_settings.contains(&param.id));
     let Some(Value::Path(written)) = plan.params.get("gates").filter(|_| is_setting) else { return Ok(()) };
     let path = engine::local_path(folder, written).map_err(|why| error(why, GATES))?;
-    let text = runtime::file::read_text(&path);
+    let text = file::read_text(&path);
     let text = text.map_err(|why| error(format!("cannot read the gates in `{written}`: {why}"), GATES))?;
-    stdlib::workloads::gates::check(&text).map_err(|why| error(format!("`{written}`: {why}"), GATES))?;
+    gates::check(&text).map_err(|why| error(format!("`{written}`: {why}"), GATES))?;
     // A checkout on Windows must not change the hash.
     settings.gates = text.replace("\r\n", "\n");
     Ok(())

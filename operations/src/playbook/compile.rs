@@ -3,12 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use dsl::source::{BadScript, LoadError, Loader, Sources};
-use dsl::{CheckedProgram, check_any};
+use dsl::{CheckedProgram, aliases, check_any};
 use runtime::script;
 
+use super::shell;
 use crate::digest::digest;
 use crate::files::loader;
 use crate::files::paths::{folder_of, normalized, relative, short};
+use crate::library;
 use crate::library::shipped::{self, Shipped};
 use crate::options::run::is_extension_file;
 use crate::package::{Project, tables};
@@ -89,7 +91,7 @@ impl<U: Fn(&str) -> Option<String>> Loader for PlaybookFiles<'_, U> {
     }
 
     fn shipped(&self) -> Vec<&'static str> {
-        crate::library::module_names()
+        library::module_names()
     }
 
     fn usual_playbook(&self) -> Option<&'static str> {
@@ -109,7 +111,7 @@ impl<U: Fn(&str) -> Option<String>> Loader for PlaybookFiles<'_, U> {
     }
 
     fn command_line(&self, line: &str) -> Result<(), String> {
-        super::shell::check(line)
+        shell::check(line)
     }
 }
 
@@ -188,5 +190,5 @@ pub fn own_digest(sources: &Sources) -> String {
 /// Returns whether a shipped playbook has a parameter or a setting.
 pub fn has_param(playbook: &Shipped, name: &str) -> bool {
     let program = check(Path::new(&playbook.path()), playbook.text, &[]).program;
-    program.is_some_and(|program| program.params.iter().any(|param| param.name == dsl::aliases::stored(name)))
+    program.is_some_and(|program| program.params.iter().any(|param| param.name == aliases::stored(name)))
 }

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use runtime::file;
+
 use crate::Error;
 use crate::files::loader;
 use crate::library::shipped;
@@ -10,7 +12,7 @@ use crate::library::shipped;
 pub fn no_test(paths: &[PathBuf]) -> Error {
     let files = loader::playbooks(paths.first().map_or(Path::new("."), PathBuf::as_path)).unwrap_or_default();
     let copy = files.iter().find_map(|file| {
-        let text = runtime::file::read_text(file).ok()?;
+        let text = file::read_text(file).ok()?;
         let setup = shipped::all().find(|playbook| playbook.is_copied_to(&text))?.test_setup()?;
         Some((format!("`{}`", file.display()), setup))
     });

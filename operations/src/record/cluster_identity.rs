@@ -8,8 +8,9 @@ use runtime::failed_read::OrLog;
 use runtime::journal::{JournalHeader, RunDir};
 use runtime::port::Ports;
 use runtime::real::{self, Connect, SshOptions};
+use stdlib::inventory;
 
-use crate::CommandContext;
+use crate::Context;
 use crate::options::stored::{StoredOptions, has_other_authority};
 use crate::record::run_record::SIMULATED;
 
@@ -17,13 +18,13 @@ use crate::record::run_record::SIMULATED;
 pub(super) const PATIENCE: Duration = Duration::from_secs(4);
 
 /// Returns the cluster's UID, even if its API is down.
-pub(super) fn identify(cx: &CommandContext) -> Option<String> {
+pub(super) fn identify(cx: &Context) -> Option<String> {
     from_api(cx, PATIENCE).or_else(|| from_runs(cx))
 }
 
 /// Returns the cluster's UID, if its API responds in time.
-pub(crate) fn from_api(cx: &CommandContext, patience: Duration) -> Option<String> {
-    let read = async |ports| Ok(stdlib::inventory::cluster_id(&ports).await);
+pub(crate) fn from_api(cx: &Context, patience: Duration) -> Option<String> {
+    let read = async |ports| Ok(inventory::cluster_id(&ports).await);
     ask(&cx.global.connection(), patience, read).or_log()?
 }
 
@@ -46,7 +47,7 @@ pub(crate) fn ask<T>(
 }
 
 /// Returns the UID that earlier runs found at the same address and with the same CA, unless they disagree.
-pub(crate) fn from_runs(cx: &CommandContext) -> Option<String> {
+pub(crate) fn from_runs(cx: &Context) -> Option<String> {
     let mut runs = real_runs(cx);
     runs.retain(|(_, header)| !header.cluster.is_empty());
 
@@ -72,7 +73,7 @@ fn only_cluster(runs: &[(RunDir, JournalHeader)]) -> Option<String> {
 }
 
 /// Returns whether a run has used the command's `--kubeconfig` and `--context`, as far as the command has them.
-pub(super) fn has_given_options(cx: &CommandContext, folder: &RunDir, header: &JournalHeader) -> bool {
+pub(super) fn has_given_options(cx: &Context, folder: &RunDir, header: &JournalHeader) -> bool {
     let given = &cx.global;
     let stored = StoredOptions::read(folder).unwrap_or_default().global;
     let has_file =
@@ -82,7 +83,7 @@ pub(super) fn has_given_options(cx: &CommandContext, folder: &RunDir, header: &J
 }
 
 /// Returns the real runs with a readable header, oldest first.
-pub(crate) fn real_runs(cx: &CommandContext) -> Vec<(RunDir, JournalHeader)> {
+pub(crate) fn real_runs(cx: &Context) -> Vec<(RunDir, JournalHeader)> {
     let Ok(store) = cx.store() else { return Vec::new() };
     let mut runs = Vec::new();
     for run in store.begun().unwrap_or_default() {

@@ -1,10 +1,11 @@
 //! The versions of a whole cluster in one line, such as `control plane v1.37.4, 3 workers v1.36.8`. Every screen uses it.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use dsl::value::{Minor, Value, Version};
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
 use engine::claim::Name;
 use engine::component::{CLUSTER, is_combined};
 use engine::event::Outcome;
@@ -35,7 +36,7 @@ pub struct ClusterSummary {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Server {
     /// Only a minor version if the provider has chosen the patch.
-    version: Option<WantedVersion>,
+    version: Option<Desired>,
     is_emulating: bool,
     /// Whether a version change has started without a confirmed result.
     is_changing: bool,
@@ -45,7 +46,7 @@ impl ClusterSummary {
     /// Summarizes a cluster as kup has read it.
     pub fn of(inventory: &Inventory) -> ClusterSummary {
         let server = |version: Option<&Version>| Server {
-            version: version.cloned().map(WantedVersion::Patch),
+            version: version.cloned().map(Desired::Patch),
             ..Server::default()
         };
         let mut summary = ClusterSummary::default();
@@ -94,7 +95,7 @@ impl ClusterSummary {
             let step = saved.plan().step(id);
             // A user's own restart, or a reboot, also starts the kubelet that the run has installed.
             if let Some(node) = Name::KubeletInstalled.subject_in(&step.ensures)
-                && let Some(WantedVersion::Patch(version)) = version_in(step)
+                && let Some(Desired::Patch(version)) = version_in(step)
             {
                 installed.insert(node, version);
             } else if let Some(node) = step.node.as_deref().filter(|node| installed.contains_key(node))
@@ -207,14 +208,14 @@ impl ClusterSummary {
 
 impl Server {
     fn patch(&self) -> Option<&Version> {
-        if let Some(WantedVersion::Patch(version)) = &self.version { Some(version) } else { None }
+        if let Some(Desired::Patch(version)) = &self.version { Some(version) } else { None }
     }
 
     /// Returns for example `v1.37.4 (emulating v1.36, kubelet v1.36.8)`.
     fn describe(&self, kubelet: Option<&Version>) -> String {
         let (version, minor) = match &self.version {
-            Some(WantedVersion::Patch(version)) => (version.to_string(), version.minor()),
-            Some(WantedVersion::Minor(minor)) => (minor.to_string(), *minor),
+            Some(Desired::Patch(version)) => (version.to_string(), version.minor()),
+            Some(Desired::Minor(minor)) => (minor.to_string(), *minor),
             None => return UNKNOWN.to_string(),
         };
 
@@ -238,7 +239,7 @@ impl fmt::Display for ClusterSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut workers =
             Vec::from_iter(self.kubelets.iter().filter(|(name, _)| !self.servers.contains_key(*name)));
-        workers.sort_by_key(|(_, kubelet)| std::cmp::Reverse(*kubelet));
+        workers.sort_by_key(|(_, kubelet)| Reverse(*kubelet));
         let is_single = self.servers.len() == 1
             && self.kubelets.len() == 1
             && workers.is_empty()
@@ -279,10 +280,10 @@ fn tally(texts: impl Iterator<Item = String>) -> IndexMap<String, usize> {
     numbers
 }
 
-fn version_in(step: &Step) -> Option<WantedVersion> {
+fn version_in(step: &Step) -> Option<Desired> {
     step.args.values().find_map(|value| match value {
-        Value::Version(version) => Some(WantedVersion::Patch(version.clone())),
-        Value::Minor(minor) => Some(WantedVersion::Minor(*minor)),
+        Value::Version(version) => Some(Desired::Patch(version.clone())),
+        Value::Minor(minor) => Some(Desired::Minor(*minor)),
         _ => None,
     })
 }

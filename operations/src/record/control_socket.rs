@@ -15,14 +15,14 @@ use engine::scheduler::Input;
 use engine::stop::StopCause;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use runtime::journal::JournalRecords;
+use runtime::journal::Records;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader as AsyncReader};
 use tokio::net::{UnixListener, UnixStream as Connection};
 use tokio::sync::mpsc::Sender;
 use tokio::task::JoinHandle;
 
-use crate::record::run_location::RunLocation;
+use crate::record::run_location::Place;
 use crate::record::run_record::RunRecord;
 use crate::{Error, Exit, Result};
 
@@ -40,7 +40,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the comment of the type describes the fields that its variants share")]
-pub enum ControlRequest {
+pub enum Request {
     /// Start no new steps.
     Pause {
         by: String,
@@ -91,7 +91,7 @@ struct Reply {
     was_paused: bool,
 }
 
-impl ControlRequest {
+impl Request {
     /// Returns the inputs for the run.
     pub(crate) fn inputs(self, plan: &Plan, is_paused: bool) -> Result<Vec<Input>, String> {
         let step = |key: &str| {
@@ -101,12 +101,12 @@ impl ControlRequest {
         let input = match self {
             // If the process of the run has ended, the next one continues it anyway, but cannot leave out nodes or change
             // settings.
-            ControlRequest::Resume { without, settings, .. }
+            Request::Resume { without, settings, .. }
                 if !is_paused && (!without.is_empty() || settings.is_some()) =>
             {
                 return Err("the run is not paused".to_string());
             }
-            ControlRequest::Resume { by, why, without, accepted, settings } => {
+            Request::Resume { by, why, without, accepted, settings } => {
                 let exclude = |node| Input::ExcludeNode { node, by: by.clone(), why: why.clone() };
                 let mut inputs: Vec<Input> = without.into_iter().map(exclude).collect();
                 inputs.extend(settings.map(Input::ChangeSettings));
@@ -114,19 +114,19 @@ impl ControlRequest {
                 inputs.push(Input::StartRun { by, why });
                 return Ok(inputs);
             }
-            ControlRequest::Pause { by, why, cause } => Input::Pause { cause, by, why },
-            ControlRequest::Rollback { by, why } => Input::Rollback { by, why },
-            ControlRequest::RollbackNode { node, by, why } => Input::RollbackNode { node, by, why },
-            ControlRequest::RollbackStep { .. } if !is_paused => {
+            Request::Pause { by, why, cause } => Input::Pause { cause, by, why },
+            Request::Rollback { by, why } => Input::Rollback { by, why },
+            Request::RollbackNode { node, by, why } => Input::RollbackNode { node, by, why },
+            Request::RollbackStep { .. } if !is_paused => {
                 return Err("the run is not paused".to_string());
             }
-            ControlRequest::RollbackStep { step: key, by, why } => {
+            Request::RollbackStep { step: key, by, why } => {
                 Input::RollbackStep { step: step(&key)?, by, why }
             }
-            ControlRequest::Abort { by, why } => Input::Abort { by, why },
-            ControlRequest::Skip { step: key, by, why } => Input::Skip { step: step(&key)?, by, why },
-            ControlRequest::Retry { step: key, by, why } => Input::Retry { step: step(&key)?, by, why },
-            ControlRequest::Approve { gate, by, when, why } => {
+            Request::Abort { by, why } => Input::Abort { by, why },
+            Request::Skip { step: key, by, why } => Input::Skip { step: step(&key)?, by, why },
+            Request::Retry { step: key, by, why } => Input::Retry { step: step(&key)?, by, why },
+            Request::Approve { gate, by, when, why } => {
                 let asked = plan.approvals.keys().find(|g| plan.gate_key(**g) == gate);
                 let gate: Gate = *asked.ok_or(format!("`{gate}` does not require approval"))?;
                 Input::Approval { gate, yes: true, by, when, why }
@@ -136,7 +136,7 @@ impl ControlRequest {
     }
 
     /// Returns whether a newer journal of a run confirms that the request was carried out.
-    pub(crate) fn is_confirmed(&self, saved: &RunRecord, newer: &JournalRecords) -> bool {
+    pub(crate) fn is_confirmed(&self, saved: &RunRecord, newer: &Records) -> bool {
         let mut new = newer.events.iter().skip(saved.recorded.events.len());
         new.any(|(_, event)| self.is_confirmed_by(saved.plan(), event))
     }
@@ -144,24 +144,21 @@ impl ControlRequest {
     fn is_confirmed_by(&self, plan: &Plan, event: &Event) -> bool {
         let is = |id: &StepId, key: &String| plan.step(*id).key == *key;
         match (self, event) {
-            (
-                ControlRequest::Pause { by, .. } | ControlRequest::Rollback { by, .. },
-                Event::Stopping { by: who, .. },
-            ) => by == who,
-            (ControlRequest::Rollback { .. }, Event::RollbackStarted { .. }) => true,
-            (
-                ControlRequest::RollbackNode { .. },
-                Event::NodeRollbackStarted { .. } | Event::RunResumed { .. },
-            ) => true,
-            (
-                ControlRequest::RollbackStep { .. },
-                Event::StepRollbackStarted { .. } | Event::RunResumed { .. },
-            ) => true,
-            (ControlRequest::Abort { .. }, Event::RunAborted { .. }) => true,
-            (ControlRequest::Resume { .. }, Event::RunResumed { .. }) => true,
-            (ControlRequest::Skip { step, .. }, Event::StepWaived { step: id, .. }) => is(id, step),
-            (ControlRequest::Retry { step, .. }, Event::RetryAsked { step: id, .. }) => is(id, step),
-            (ControlRequest::Approve { gate, .. }, Event::ApprovalGiven { gate: given, .. }) => {
+            (Request::Pause { by, .. } | Request::Rollback { by, .. }, Event::Stopping { by: who, .. }) => {
+                by == who
+            }
+            (Request::Rollback { .. }, Event::RollbackStarted { .. }) => true,
+            (Request::RollbackNode { .. }, Event::NodeRollbackStarted { .. } | Event::RunResumed { .. }) => {
+                true
+            }
+            (Request::RollbackStep { .. }, Event::StepRollbackStarted { .. } | Event::RunResumed { .. }) => {
+                true
+            }
+            (Request::Abort { .. }, Event::RunAborted { .. }) => true,
+            (Request::Resume { .. }, Event::RunResumed { .. }) => true,
+            (Request::Skip { step, .. }, Event::StepWaived { step: id, .. }) => is(id, step),
+            (Request::Retry { step, .. }, Event::RetryAsked { step: id, .. }) => is(id, step),
+            (Request::Approve { gate, .. }, Event::ApprovalGiven { gate: given, .. }) => {
                 plan.gate_key(*given) == gate
             }
             _ => false,
@@ -230,9 +227,9 @@ async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_
         return;
     }
 
-    let request = serde_json::from_str::<ControlRequest>(&line).map_err(|e| e.to_string());
+    let request = serde_json::from_str::<Request>(&line).map_err(|e| e.to_string());
     // The process may have just received a decision that continues the run. The pause replaces it.
-    let stays_paused = is_paused && matches!(request, Ok(ControlRequest::Pause { .. }));
+    let stays_paused = is_paused && matches!(request, Ok(Request::Pause { .. }));
     let mut error = None;
     match request.and_then(|request| request.inputs(plan, is_paused)) {
         Ok(all) => {
@@ -251,8 +248,8 @@ async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_
 }
 
 /// Sends requests to the process of a run. Waits until the journal of an active run confirms them.
-pub fn send(saved: &RunRecord, requests: &[ControlRequest]) -> Result<()> {
-    if let RunLocation::Elsewhere(elsewhere) = &saved.place {
+pub fn send(saved: &RunRecord, requests: &[Request]) -> Result<()> {
+    if let Place::Elsewhere(elsewhere) = &saved.place {
         return elsewhere.leave(saved, requests);
     }
     requests.iter().try_for_each(|request| send_one(saved, request))
@@ -265,7 +262,7 @@ pub(crate) fn without_effect(run: &str) -> Error {
 }
 
 /// Sends a request to a socket, and reads the reply.
-fn ask(path: &Path, request: &ControlRequest) -> std::io::Result<Reply> {
+fn ask(path: &Path, request: &Request) -> std::io::Result<Reply> {
     let mut stream = UnixStream::connect(path)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(format!("{}\n", serde_json::to_string(request)?).as_bytes())?;
@@ -274,7 +271,7 @@ fn ask(path: &Path, request: &ControlRequest) -> std::io::Result<Reply> {
     Ok(serde_json::from_str(&line)?)
 }
 
-fn send_one(saved: &RunRecord, request: &ControlRequest) -> Result<()> {
+fn send_one(saved: &RunRecord, request: &Request) -> Result<()> {
     let name = saved.id();
     let path = saved.folder.path().join(SOCKET);
     let unheard = |why: String| {
@@ -305,7 +302,7 @@ fn send_one(saved: &RunRecord, request: &ControlRequest) -> Result<()> {
 }
 
 /// Waits until the journal of an active run shows the effect of a request.
-fn await_confirmation(saved: &RunRecord, request: &ControlRequest) -> Result<()> {
+fn await_confirmation(saved: &RunRecord, request: &Request) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         // Check this before reading the journal. A run that ends because of the request confirms it in its last

@@ -18,10 +18,10 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::Sender;
 
 use crate::random_code::random_code;
-use crate::record::control_socket::{ControlRequest, without_effect};
-use crate::record::run_location::RunLocation;
+use crate::record::control_socket::{Request, without_effect};
+use crate::record::run_location::Place;
 use crate::record::run_record::RunRecord;
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
 
 /// The variable that selects the cluster with the Secrets, if it is not the one of the pod or of the command.
 const KUBECONFIG: &str = "KUP_JOURNAL_KUBECONFIG";
@@ -34,7 +34,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// The namespace with the Secrets of runs.
 #[derive(Clone)]
 pub(crate) struct SecretStore {
-    cx: CommandContext,
+    cx: Context,
     /// The runtime for all requests. The journal blocks the runtime of the run until a write has succeeded.
     runtime: Handle,
     client: kube::Client,
@@ -43,7 +43,7 @@ pub(crate) struct SecretStore {
 
 impl SecretStore {
     /// Returns the connection to the cluster with the Secrets. All threads of this process share it.
-    pub(crate) fn connect(cx: &CommandContext, namespace: &str) -> Result<SecretStore> {
+    pub(crate) fn connect(cx: &Context, namespace: &str) -> Result<SecretStore> {
         static SHARED: Mutex<Option<SecretStore>> = Mutex::new(None);
         let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(store) = shared.as_ref().filter(|store| store.namespace == namespace) {
@@ -52,7 +52,7 @@ impl SecretStore {
         Ok(shared.insert(SecretStore::new(cx, namespace)?).clone())
     }
 
-    fn new(cx: &CommandContext, namespace: &str) -> Result<SecretStore> {
+    fn new(cx: &Context, namespace: &str) -> Result<SecretStore> {
         let threads = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let threads = threads.map_err(|e| Error::cannot("start threads", &e))?;
         let runtime = threads.handle().clone();
@@ -197,9 +197,9 @@ async fn send_all(run: &Sender<Input>, inputs: Vec<Input>) -> bool {
 }
 
 /// Returns the inputs for a run that an answer contains. An invalid answer is reported, and has none.
-fn inputs_of(answer: &str, plan: &Plan, is_paused: bool, cx: &CommandContext) -> Vec<Input> {
+fn inputs_of(answer: &str, plan: &Plan, is_paused: bool, cx: &Context) -> Vec<Input> {
     let read = || -> Result<Vec<Vec<Input>>, String> {
-        let requests: Vec<ControlRequest> = serde_json::from_str(answer).map_err(|e| e.to_string())?;
+        let requests: Vec<Request> = serde_json::from_str(answer).map_err(|e| e.to_string())?;
         requests.into_iter().map(|request| request.inputs(plan, is_paused)).collect()
     };
     read().inspect_err(|why| cx.report(Notice::RequestIgnored { why })).unwrap_or_default().concat()
@@ -223,7 +223,7 @@ impl Drop for Elsewhere {
 impl Elsewhere {
     /// Leaves requests for the process of the run, and waits until it takes them. If the run is active, also waits until its
     /// journal confirms them, because a run that ends or pauses at this moment loses them.
-    pub(crate) fn leave(&self, saved: &RunRecord, requests: &[ControlRequest]) -> Result<()> {
+    pub(crate) fn leave(&self, saved: &RunRecord, requests: &[Request]) -> Result<()> {
         let refused = |why: String| Error::usage(why).see_status(saved.id());
 
         // Try the requests on a copy of the scheduler first.
@@ -246,7 +246,7 @@ impl Elsewhere {
     }
 
     /// Waits for the effect of requests that were left. Reports if they are kept for the next process of the run.
-    fn await_effect(&self, saved: &RunRecord, requests: &[ControlRequest]) -> Result<()> {
+    fn await_effect(&self, saved: &RunRecord, requests: &[Request]) -> Result<()> {
         let start = Instant::now();
         let mut is_alive = self.is_alive;
         while is_alive && start.elapsed() < ANSWER_TIMEOUT {
@@ -284,7 +284,7 @@ impl Elsewhere {
 }
 
 /// Opens the run of a key, or returns `None` if it has not begun.
-pub(crate) fn open(cx: &CommandContext, namespace: &str, key: &str) -> Result<Option<RunRecord>> {
+pub(crate) fn open(cx: &Context, namespace: &str, key: &str) -> Result<Option<RunRecord>> {
     let store = SecretStore::connect(cx, namespace)?;
     let secrets = store.run(key);
     let reading = store.run(key);
@@ -293,7 +293,7 @@ pub(crate) fn open(cx: &CommandContext, namespace: &str, key: &str) -> Result<Op
 }
 
 /// Opens a run by its ID.
-pub(crate) fn open_id(cx: &CommandContext, namespace: &str, run: &str) -> Result<RunRecord> {
+pub(crate) fn open_id(cx: &Context, namespace: &str, run: &str) -> Result<RunRecord> {
     let store = SecretStore::connect(cx, namespace)?;
     let client = store.client.clone();
     let place = namespace.to_string();
@@ -309,16 +309,11 @@ pub(crate) fn open_id(cx: &CommandContext, namespace: &str, run: &str) -> Result
     opened(cx, &store, secrets, &copy)
 }
 
-fn opened(
-    cx: &CommandContext,
-    store: &SecretStore,
-    secrets: RunSecrets,
-    copy: &RunCopy,
-) -> Result<RunRecord> {
+fn opened(cx: &Context, store: &SecretStore, secrets: RunSecrets, copy: &RunCopy) -> Result<RunRecord> {
     let root = cx.store()?.root().join("copies").join(random_code(16)?);
     let elsewhere =
         Elsewhere { store: store.clone(), secrets, is_alive: copy.is_alive(), copy: root.clone() };
     let mut saved = RunRecord::load(cx, copy.restore(&Store::new(root))?)?;
-    saved.place = RunLocation::Elsewhere(Arc::new(elsewhere));
+    saved.place = Place::Elsewhere(Arc::new(elsewhere));
     Ok(saved)
 }

@@ -10,9 +10,9 @@ use runtime::journal::{RunDir, Store, lock_alone};
 use serde::{Deserialize, Serialize};
 
 use crate::record::in_secrets;
-use crate::record::run_location::{RunLocation, is_locked, store_of};
+use crate::record::run_location::{Place, is_locked, store_of};
 use crate::record::run_record::RunRecord;
-use crate::{CommandContext, Error, Exit, Result, one_line};
+use crate::{Context, Error, Exit, Result, one_line};
 
 /// The file in the folder of a run.
 pub(crate) const FILE: &str = "key.json";
@@ -121,9 +121,9 @@ pub(crate) fn playbook_of(folder: &RunDir) -> Option<String> {
 }
 
 /// Returns where the run of a folder is kept.
-pub(super) fn place_of(folder: &RunDir) -> RunLocation {
-    let Ok(KeyedRequest { key, mut options, .. }) = asked(folder) else { return RunLocation::Here };
-    options.remove("--journal").map_or(RunLocation::Here, |namespace| RunLocation::Copy { key, namespace })
+pub(super) fn place_of(folder: &RunDir) -> Place {
+    let Ok(KeyedRequest { key, mut options, .. }) = asked(folder) else { return Place::Here };
+    options.remove("--journal").map_or(Place::Here, |namespace| Place::Copy { key, namespace })
 }
 
 /// Returns whether a process of this machine keeps a run with a key, even if the run is paused.
@@ -137,7 +137,7 @@ pub(crate) fn has_process(folder: &RunDir) -> bool {
 
 /// Opens the run of a key, or returns `None` if it has not begun. With `--journal`, reads it from Secrets. Many threads can
 /// do this at the same time.
-pub(crate) fn open(cx: &CommandContext, key: &str) -> Result<Option<RunRecord>> {
+pub(crate) fn open(cx: &Context, key: &str) -> Result<Option<RunRecord>> {
     if let Some(namespace) = &cx.global.journal {
         return in_secrets::open(cx, namespace, key);
     }
@@ -146,13 +146,13 @@ pub(crate) fn open(cx: &CommandContext, key: &str) -> Result<Option<RunRecord>> 
 }
 
 /// Returns the path of the journal of the run on this machine with a key.
-pub(crate) fn journal(cx: &CommandContext, key: &str) -> Option<PathBuf> {
+pub(crate) fn journal(cx: &Context, key: &str) -> Option<PathBuf> {
     let store = cx.store().ok()?;
     Some(store.get(&run_of(&store, key)?)?.journal())
 }
 
 /// Lets the next process with a key of this machine begin another run. The earlier run stays in the list.
-pub(crate) fn release(cx: &CommandContext, key: &str) -> Result<()> {
+pub(crate) fn release(cx: &Context, key: &str) -> Result<()> {
     let path = path(&cx.store()?, key);
     let failed = |e: std::io::Error| Error::of_file(Exit::Environment, "write", &path, &e);
     let file = OpenOptions::new().write(true).open(&path).map_err(failed)?;

@@ -3,16 +3,18 @@
 //! The same holds for the rollback of a change that a later run has adopted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time;
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 use dsl::value::Version;
 use engine::claim::Name;
-use engine::component::versioned;
+use engine::component::{self, versioned};
 use engine::event::{Event, Outcome};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Remedy, Values};
 use engine::scheduler::StepState;
 use jiff::Timestamp;
+use runtime::driver::millis;
 use runtime::journal::RunDir;
 use serde::{Deserialize, Serialize};
 use stdlib::playbook_id::PlaybookId;
@@ -21,9 +23,9 @@ use crate::options::sim::first_run;
 use crate::options::stored::has_playbook_of;
 use crate::record::proposal::Proposal;
 use crate::record::root_causes::{downgraded_worker, replaced_node};
-use crate::record::run_record::{RunRecord, millis};
+use crate::record::run_record::RunRecord;
 use crate::wording::{first_of, utc_time};
-use crate::{CommandContext, Error, Exit, Result, one_line};
+use crate::{Context, Error, Exit, Result, one_line};
 
 /// The most workers that a note names. All annotations of an object together have 256 KiB.
 const MAX_WORKERS: usize = 100;
@@ -160,7 +162,7 @@ pub struct LaterRuns<'r> {
 
 impl<'r> LaterRuns<'r> {
     /// Finds them in the journals on this machine, and in the notes that kup has read from the cluster.
-    pub fn of(cx: &CommandContext, saved: &'r RunRecord) -> LaterRuns<'r> {
+    pub fn of(cx: &Context, saved: &'r RunRecord) -> LaterRuns<'r> {
         let start = start_time(saved);
         let mut all = saved.notes_on_cluster.clone();
         all.retain(|other| other.run != saved.id() && other.time > start);
@@ -238,7 +240,7 @@ impl<'r> LaterRuns<'r> {
 
     /// Returns the successor that has done this run's remaining work. A resume would repeat that work, without the
     /// successor's extensions. Upgrades compare versions instead.
-    pub(crate) fn redone_by(&self, cx: &CommandContext) -> Option<&ChangingRun> {
+    pub(crate) fn redone_by(&self, cx: &Context) -> Option<&ChangingRun> {
         let saved = self.saved;
         if self.all.is_empty() || saved.target().is_some() || !saved.state().can_go_forward() {
             return None;
@@ -317,7 +319,7 @@ impl<'r> LaterRuns<'r> {
     }
 
     /// Removes the proposals that kup would refuse, and adds those that work.
-    pub(crate) fn correct(&self, cx: &CommandContext, commands: &mut Vec<Proposal>) {
+    pub(crate) fn correct(&self, cx: &Context, commands: &mut Vec<Proposal>) {
         if self.finished_by().is_some() {
             return commands.clear();
         }
@@ -402,7 +404,7 @@ impl<'r> LaterRuns<'r> {
 
 /// Returns the later run of the same playbook that has taken over all remaining nodes of a run. An approval or a
 /// requested pause cannot be taken over.
-pub(crate) fn successor(cx: &CommandContext, saved: &RunRecord) -> Option<RunRecord> {
+pub(crate) fn successor(cx: &Context, saved: &RunRecord) -> Option<RunRecord> {
     if !saved.state().open_approvals.is_empty() || saved.state().stops.is_paused_on_request() {
         return None;
     }
@@ -430,7 +432,7 @@ pub(crate) fn successor(cx: &CommandContext, saved: &RunRecord) -> Option<RunRec
 }
 
 /// Returns the other runs on this machine that may have worked on the same cluster since a run has started.
-fn stored_runs(cx: &CommandContext, saved: &RunRecord) -> Vec<RunRecord> {
+fn stored_runs(cx: &Context, saved: &RunRecord) -> Vec<RunRecord> {
     let cluster = &saved.stored.inventory.cluster;
     let Ok(store) = cx.store() else { return Vec::new() };
     // Hosts without a cluster have no identity, so only an adoption shows that another run means the same ones.
@@ -465,7 +467,7 @@ fn stored_runs(cx: &CommandContext, saved: &RunRecord) -> Vec<RunRecord> {
 
 fn last_write(folder: &RunDir) -> Option<u64> {
     let time = folder.journal().metadata().ok()?.modified().ok()?;
-    time.duration_since(std::time::UNIX_EPOCH).ok().map(millis)
+    time.duration_since(time::UNIX_EPOCH).ok().map(millis)
 }
 
 /// Returns when a run has started, in milliseconds since the Unix epoch.
@@ -496,7 +498,7 @@ pub(crate) fn changed_by(plan: &Plan, is_chosen: impl Fn(StepId) -> bool) -> BTr
         let step = plan.step(*id);
         // In a backup, a local command uploads the snapshot.
         step.can_change()
-            && (counts(step) || step.kind == VerbKind::Object || (step.is_custom() && !takes_snapshot))
+            && (counts(step) || step.kind == Kind::Object || (step.is_custom() && !takes_snapshot))
     };
     plan.ids().filter(|id| is_chosen(*id)).filter(is_change).map(|id| plan.subject(id)).collect()
 }
@@ -542,6 +544,6 @@ fn versioned_by(saved: &RunRecord, steps: impl IntoIterator<Item = StepId>) -> B
 fn is_control_plane(saved: &RunRecord, name: &str) -> bool {
     match saved.stored.inventory.nodes.get(name) {
         Some(node) => node.control_plane,
-        None => name == engine::component::CLUSTER,
+        None => name == component::CLUSTER,
     }
 }

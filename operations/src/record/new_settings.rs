@@ -6,6 +6,7 @@ use dsl::program::Param;
 use engine::params::{self, GivenValue, Origin, ParamError, RawValue};
 use engine::plan::{self, Edits, NewSettings, Plan, PlanPair};
 use indexmap::IndexMap;
+use stdlib::inventory;
 
 use crate::identity::whoami;
 use crate::library::shipped;
@@ -98,7 +99,7 @@ fn build(
     playbook: &CheckedPlaybook,
     given: &IndexMap<String, GivenValue>,
 ) -> Result<Plan, SettingsRefusal> {
-    let inventory = &stdlib::inventory::with_releases(&saved.stored.inventory);
+    let inventory = &inventory::with_releases(&saved.stored.inventory);
     let values = params::resolve(&playbook.program, given, inventory).map_err(SettingsRefusal::Params)?;
     plan::build(&playbook.program, inventory, &values).map_err(|found| {
         SettingsRefusal::OtherPlan(found.first().map(|first| first.message.clone()).unwrap_or_default())

@@ -244,22 +244,20 @@ impl Problems {
             found.failed.insert(node.clone(), why.clone());
         }
 
-        for Blame { step: id, root_cause, is_undo, is_open } in root_causes::blames(saved) {
+        for Blame { step: id, cause, is_undo, is_open } in root_causes::blames(saved) {
             let step = format!(
                 "{}`{}`",
                 if is_undo { "the undo of " } else { "" },
                 step_label(saved.plan().step(id))
             );
             let own = saved.plan().subject(id);
-            match (root_cause.kind, own) {
-                (RootCauseKind::Node, _) if is_open && own != Some(&root_cause.name) => {
+            match (cause.kind, own) {
+                (RootCauseKind::Node, _) if is_open && own != Some(&cause.name) => {
                     let on = own.map(|node| format!(" on {node}")).unwrap_or_default();
-                    found.failed.entry(root_cause.name).or_insert(format!("blocking {step}{on}"));
+                    found.failed.entry(cause.name).or_insert(format!("blocking {step}{on}"));
                 }
-                (RootCauseKind::Workload, Some(node)) if root_cause.blocks.is_empty() && !is_undo => {
-                    found
-                        .waiting
-                        .insert(node.to_string(), format!("{step} is waiting for {}", root_cause.name));
+                (RootCauseKind::Workload, Some(node)) if cause.blocks.is_empty() && !is_undo => {
+                    found.waiting.insert(node.to_string(), format!("{step} is waiting for {}", cause.name));
                 }
                 (_, Some(node)) => drop(found.failed.insert(node.to_string(), format!("{step} failed"))),
                 (_, None) => {}

@@ -5,7 +5,7 @@ use std::io::{Read, Seek, SeekFrom};
 
 use runtime::journal::RunDir;
 
-use crate::CommandContext;
+use crate::Context;
 use crate::options::RunOptions;
 use crate::options::sim::{OF_RUN, first_run};
 use crate::record::later_runs::{ChangingRun, LaterRuns};
@@ -16,11 +16,7 @@ const LAST_RECORD: i64 = 256;
 
 /// Returns the runs that are not over, the last one first. `simulation` is the first run of a simulated cluster. Without it,
 /// this returns the runs of all real clusters. The run `except` is not read.
-pub(crate) fn not_over(
-    cx: &CommandContext,
-    simulation: Option<&str>,
-    except: Option<&str>,
-) -> Vec<RunRecord> {
+pub(crate) fn not_over(cx: &Context, simulation: Option<&str>, except: Option<&str>) -> Vec<RunRecord> {
     let Ok(store) = cx.store() else { return Vec::new() };
     let mut found = Vec::new();
     for run in store.begun().unwrap_or_default().iter().rev() {
@@ -38,7 +34,7 @@ pub(crate) fn not_over(
 }
 
 /// Returns the runs that are not over, on all real clusters or on the simulated cluster of a command.
-pub(crate) fn for_command(cx: &CommandContext, args: &RunOptions) -> Vec<RunRecord> {
+pub(crate) fn for_command(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
     let of_run = |sim: &str| first_run(&RunRecord::open(cx, Some(sim.strip_prefix(OF_RUN)?)).ok()?.folder);
     let simulation = args.sim.as_deref().and_then(of_run);
     if args.sim.is_some() && simulation.is_none() {
@@ -60,12 +56,12 @@ fn ends_as_over(folder: &RunDir) -> bool {
 }
 
 /// Returns whether a run that is not over still waits for a person or a process.
-pub(crate) fn is_open(cx: &CommandContext, saved: &RunRecord) -> bool {
+pub(crate) fn is_open(cx: &Context, saved: &RunRecord) -> bool {
     !saved.has_ended() && LaterRuns::of(cx, saved).finished_by().is_none()
 }
 
 /// Returns the other open runs on the cluster of a run, the last one first.
-pub fn beside(cx: &CommandContext, saved: &RunRecord) -> Vec<RunRecord> {
+pub fn beside(cx: &Context, saved: &RunRecord) -> Vec<RunRecord> {
     // Hosts without a cluster have no identity.
     let cluster = &saved.stored.inventory.cluster;
     if cluster.is_empty() {
@@ -77,7 +73,7 @@ pub fn beside(cx: &CommandContext, saved: &RunRecord) -> Vec<RunRecord> {
 }
 
 /// Returns the open run that can continue after a run that has changed its cluster, such as a repair.
-pub fn after_repair(cx: &CommandContext, repair: &RunRecord) -> Option<RunRecord> {
+pub fn after_repair(cx: &Context, repair: &RunRecord) -> Option<RunRecord> {
     if !repair.is_over() || ChangingRun::so_far(repair).is_none() {
         return None;
     }

@@ -7,7 +7,7 @@ use runtime::real::{self, ConnectError};
 
 use crate::record::cluster_identity::{PATIENCE, ask, from_runs};
 use crate::record::later_runs::ChangingRun;
-use crate::{CommandContext, Error, Notice, one_line};
+use crate::{Context, Error, Notice, one_line};
 
 /// Returns the notes on the cluster, or why they cannot be read.
 pub(crate) async fn read(ports: &Ports) -> Result<Vec<ChangingRun>, String> {
@@ -22,7 +22,7 @@ pub(crate) async fn read(ports: &Ports) -> Result<Vec<ChangingRun>, String> {
 }
 
 /// Describes each run in the notes that is open on another machine.
-pub(crate) fn still_open(cx: &CommandContext, notes: &[ChangingRun]) -> Vec<String> {
+pub(crate) fn still_open(cx: &Context, notes: &[ChangingRun]) -> Vec<String> {
     let mut lines = Vec::new();
     for note in notes.iter().filter(|note| note.is_open) {
         let ChangingRun { run, title, by, time, .. } = note;
@@ -36,7 +36,7 @@ pub(crate) fn still_open(cx: &CommandContext, notes: &[ChangingRun]) -> Vec<Stri
 }
 
 /// Returns the error for a machine without runs. It advises a new run only if the cluster has no open one.
-pub fn no_local_runs(cx: &CommandContext) -> Error {
+pub fn no_local_runs(cx: &Context) -> Error {
     let connection = cx.global.connection();
     let is_missing = matches!(real::endpoint_of(&connection), Err(ConnectError::Missing(_)));
     let hints = if is_missing && connection.kubeconfig.is_none() { Vec::new() } else { hints(cx) };
@@ -45,7 +45,7 @@ pub fn no_local_runs(cx: &CommandContext) -> Error {
 }
 
 /// Names the open runs of the cluster in the options, unless this machine has a run on it.
-pub fn mention(cx: &CommandContext) {
+pub fn mention(cx: &Context) {
     let is_named = cx.global.kubeconfig.is_some() || cx.global.context.is_some();
     if is_named && cx.global.journal.is_none() && from_runs(cx).is_none() {
         hints(cx).iter().for_each(|hint| cx.report(Notice::RemoteRun(hint)));
@@ -53,7 +53,7 @@ pub fn mention(cx: &CommandContext) {
 }
 
 /// Names the open runs of the selected cluster, or why they are unknown.
-pub(super) fn hints(cx: &CommandContext) -> Vec<String> {
+pub(super) fn hints(cx: &Context) -> Vec<String> {
     let advise = |line: &String| one_line(line) + "; continue it there, or move it with `kup runs pack`";
     match ask(&cx.global.connection(), PATIENCE, async |ports| read(&ports).await) {
         Ok(notes) => still_open(cx, &notes).iter().map(advise).collect(),

@@ -4,9 +4,10 @@
 use dsl::value::Value;
 use engine::claim::Name;
 use engine::event::Outcome;
-use engine::law::{is_server, must_go_back};
+use engine::law::{self, is_server, must_go_back};
 use engine::plan::{StepId, service};
-use engine::problem::{Failure, Remedy, RootCause, root_cause::RootCauseKind};
+use engine::problem::root_cause::RootCauseKind;
+use engine::problem::{Failure, Remedy, RootCause};
 use engine::scheduler::StepState;
 use engine::stop::StopCause;
 use stdlib::finding::{ADMISSION, MISSING_IMAGE, NODE_TEST, renews_certificates};
@@ -27,7 +28,7 @@ pub struct Blame {
     /// The step.
     pub step: StepId,
     /// What someone has to repair.
-    pub root_cause: RootCause,
+    pub cause: RootCause,
     /// Whether the undo of the step has failed.
     pub is_undo: bool,
     /// Whether it still holds up the run. Otherwise the node of the step was left out.
@@ -45,8 +46,8 @@ pub fn blames(saved: &RunRecord) -> Vec<Blame> {
     for (step, failed) in saved.unsolved_failures() {
         let is_undo = failed.attempt == Attempt::LastUndo;
         let is_open = state.step(step).state != StepState::Skipped;
-        for root_cause in of_failure(saved, step, &failed.failure) {
-            all.push(Blame { step, root_cause, is_undo, is_open });
+        for cause in of_failure(saved, step, &failed.failure) {
+            all.push(Blame { step, cause, is_undo, is_open });
         }
     }
 
@@ -56,13 +57,8 @@ pub fn blames(saved: &RunRecord) -> Vec<Blame> {
     if is_held && (is_guarded || !all.iter().any(|blame| blame.is_open)) {
         for step in saved.plan().ids().filter(|id| matches!(state.step(*id).state, StepState::Running { .. }))
         {
-            let root_cause = state.step(step).reason.root_cause.as_deref().cloned();
-            all.extend(root_cause.map(|root_cause| Blame {
-                step,
-                root_cause,
-                is_undo: false,
-                is_open: true,
-            }));
+            let cause = state.step(step).reason.cause.as_deref().cloned();
+            all.extend(cause.map(|cause| Blame { step, cause, is_undo: false, is_open: true }));
         }
     }
     all
@@ -71,12 +67,12 @@ pub fn blames(saved: &RunRecord) -> Vec<Blame> {
 /// Returns each root cause that holds up a run once. A lost control plane node comes first.
 pub fn of_run(saved: &RunRecord) -> Vec<RootCause> {
     let lost = saved.summary().lost_servers.iter().map(|node| RootCause::node(node).down());
-    let blamed = blames(saved).into_iter().filter(|blame| blame.is_open).map(|blame| blame.root_cause);
+    let blamed = blames(saved).into_iter().filter(|blame| blame.is_open).map(|blame| blame.cause);
 
     let mut all: Vec<RootCause> = Vec::new();
-    for root_cause in lost.chain(blamed) {
-        if !all.iter().any(|known| known.kind == root_cause.kind && known.name == root_cause.name) {
-            all.push(root_cause);
+    for cause in lost.chain(blamed) {
+        if !all.iter().any(|known| known.kind == cause.kind && known.name == cause.name) {
+            all.push(cause);
         }
     }
     all
@@ -84,7 +80,7 @@ pub fn of_run(saved: &RunRecord) -> Vec<RootCause> {
 
 /// Returns the root cause of a failure, and the other nodes on which a check has found something.
 fn of_failure(saved: &RunRecord, step: StepId, failure: &Failure) -> Vec<RootCause> {
-    let Some(first) = failure.root_cause.as_deref() else { return of_old_failure(saved, step, failure) };
+    let Some(first) = failure.cause.as_deref() else { return of_old_failure(saved, step, failure) };
 
     let mut all = vec![first.clone()];
     // The place of this finding is what has not recovered, and not the cause.
@@ -124,9 +120,9 @@ pub(crate) fn workers_to_exclude(saved: &RunRecord) -> Vec<String> {
     let mut of_lanes = saved.scheduler().rolled_back_nodes();
     of_lanes.retain(|node| is_active_worker(node));
     let mut broken = of_lanes.clone();
-    for Blame { step, root_cause, .. } in &blames {
+    for Blame { step, cause, .. } in &blames {
         let step = plan.step(*step);
-        let node = root_cause.as_node().unwrap_or(&root_cause.blocks);
+        let node = cause.as_node().unwrap_or(&cause.blocks);
         // A change of the whole cluster, such as the upgrade of a node group, does not ignore the nodes that are left out.
         if !is_active_worker(node) || (step.node.is_none() && step.touches_cluster()) {
             continue;
@@ -142,7 +138,7 @@ pub(crate) fn workers_to_exclude(saved: &RunRecord) -> Vec<String> {
     // The API servers cannot go back while a newer kubelet runs, so only a dead worker can keep one.
     let has_ended = |id: StepId| matches!(saved.state().step(id).state, StepState::Done | StepState::Skipped);
     broken.retain(|name| {
-        let is_down = blames.iter().any(|blame| blame.root_cause.is_down && blame.root_cause.name == *name);
+        let is_down = blames.iter().any(|blame| blame.cause.is_down && blame.cause.name == *name);
         is_down || !inventory.nodes.get(*name).is_some_and(|node| must_go_back(plan, node, &has_ended))
     });
 
@@ -165,15 +161,15 @@ pub(crate) fn nodes_to_roll_back(saved: &RunRecord) -> Vec<String> {
     let mut nodes: Vec<String> =
         scheduler.failed_nodes_that_can_go_back().into_iter().map(String::from).collect();
     let blames = blames(saved);
-    let is_blamed = |name: &str| blames.iter().any(|blame| blame.root_cause.as_node() == Some(name));
+    let is_blamed = |name: &str| blames.iter().any(|blame| blame.cause.as_node() == Some(name));
 
-    for Blame { step, root_cause, .. } in blames.iter().filter(|blame| blame.is_open) {
-        let Some(node) = root_cause.as_node() else { continue };
+    for Blame { step, cause, .. } in blames.iter().filter(|blame| blame.is_open) {
+        let Some(node) = cause.as_node() else { continue };
         let own = saved.plan().subject(*step);
         nodes.retain(|name| Some(name.as_str()) != own || is_blamed(name));
 
         let is_new = own != Some(node) && !nodes.iter().any(|name| name == node);
-        if is_new && !root_cause.is_down && scheduler.can_roll_back_node(node) {
+        if is_new && !cause.is_down && scheduler.can_roll_back_node(node) {
             nodes.push(node.to_string());
         }
     }
@@ -201,7 +197,7 @@ fn restores_only_kubelet(saved: &RunRecord, node: &str) -> bool {
 
 /// Returns whether a failure would be the same on any other node.
 fn is_on_every_node(failure: &Failure) -> bool {
-    failure.root_cause.as_ref().is_some_and(|root_cause| root_cause.is_everywhere)
+    failure.cause.as_ref().is_some_and(|cause| cause.is_everywhere)
 }
 
 /// Returns whether the whole cluster has a problem that began with a new API server version. A node test or a drain can notice it
@@ -230,8 +226,7 @@ fn can_downgrade_help(failure: &Failure) -> bool {
         // The drains and rollouts of a downgrade need the scheduler.
         return !failure.findings.iter().any(|finding| finding.places == ["scheduler"]);
     }
-    let is_of_workload =
-        failure.root_cause.as_ref().is_some_and(|root_cause| root_cause.kind == RootCauseKind::Workload);
+    let is_of_workload = failure.cause.as_ref().is_some_and(|cause| cause.kind == RootCauseKind::Workload);
     // A downgrade drains the same node while the new API server still refuses the pod.
     let blocks_drain = failure.findings.iter().any(|finding| ADMISSION.is(finding));
     is_of_workload && is_on_every_node(failure) && !lacks_image(failure) && !blocks_drain
@@ -331,7 +326,7 @@ fn replaceable_server(saved: &RunRecord) -> Option<&str> {
     let lost = &saved.summary().lost_servers;
     let has_server = nodes.values().any(|node| node.control_plane && !lost.contains(&node.name));
     let node = lost.iter().filter_map(|name| nodes.get(name)).find(|node| node.apiserver.is_some())?;
-    let is_of_kubeadm = node.kubelet.as_ref().is_some_and(|version| !engine::law::is_combined(version));
+    let is_of_kubeadm = node.kubelet.as_ref().is_some_and(|version| !law::is_combined(version));
     (is_of_kubeadm && has_server && has_quorum(saved)).then_some(node.name.as_str())
 }
 
@@ -347,12 +342,12 @@ pub fn lines(saved: &RunRecord) -> Vec<(&'static str, String)> {
     let summary = saved.summary();
     let mut lines = Vec::from_iter(warning(saved).map(|text| ("warning", text)));
 
-    for Blame { step, root_cause, .. } in blames(saved).iter().filter(|blame| blame.is_open) {
-        let name = &root_cause.name;
+    for Blame { step, cause, .. } in blames(saved).iter().filter(|blame| blame.is_open) {
+        let name = &cause.name;
         let is_own = saved.plan().step(*step).node.as_ref() == Some(name);
-        let what = match root_cause.kind {
+        let what = match cause.kind {
             RootCauseKind::Node if is_own || summary.lost_servers.contains(name) => continue,
-            RootCauseKind::Node if root_cause.is_down => format!("node {name} (unreachable)"),
+            RootCauseKind::Node if cause.is_down => format!("node {name} (unreachable)"),
             RootCauseKind::Node => format!("node {name}"),
             RootCauseKind::Workload if has_commands(saved, *step) => continue,
             RootCauseKind::Workload => name.clone(),
@@ -360,7 +355,7 @@ pub fn lines(saved: &RunRecord) -> Vec<(&'static str, String)> {
         };
         let line = (
             "needs repair",
-            if root_cause.waiting_helps { what } else { format!("{what}; waiting will not help") },
+            if cause.waiting_helps { what } else { format!("{what}; waiting will not help") },
         );
         if !lines.contains(&line) && lines.len() < MOST_LINES {
             lines.push(line);

@@ -9,11 +9,11 @@ use runtime::journal::RunDir;
 use crate::record::in_secrets::{self, Elsewhere, RunOwnership};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
-use crate::{CommandContext, Error, Result};
+use crate::{Context, Error, Result};
 
 /// Where a run is kept.
 #[derive(Clone)]
-pub enum RunLocation {
+pub enum Place {
     /// In its folder.
     Here,
     /// In Secrets, which this process has not read. The folder is a copy that may be old.
@@ -32,14 +32,14 @@ pub enum RunLocation {
 impl RunRecord {
     /// Opens a run by its key, its ID or a prefix of the ID. Without one, opens the default run, see `selection.rs`.
     /// With `--journal`, opens the run with this key or ID of any machine.
-    pub fn open(cx: &CommandContext, run: Option<&str>) -> Result<RunRecord> {
+    pub fn open(cx: &Context, run: Option<&str>) -> Result<RunRecord> {
         let store = cx.store()?;
         let Some(name) = run else { return RunRecord::open_default(cx) };
 
         if let Some(folder) = store.get(name) {
             let saved = RunRecord::load(cx, folder)?;
             // Another machine may have continued the run since.
-            if let RunLocation::Copy { key, .. } = &saved.place
+            if let Place::Copy { key, .. } = &saved.place
                 && cx.global.journal.is_some()
                 && !key::has_process(&saved.folder)
             {
@@ -57,24 +57,22 @@ impl RunRecord {
 
     /// Returns whether only another process can continue the run or change it, so that this one has to ask it.
     pub fn has_other_process(&self) -> bool {
-        matches!(self.place, RunLocation::Elsewhere(_)) || self.is_alive()
+        matches!(self.place, Place::Elsewhere(_)) || self.is_alive()
     }
 
     /// Fails if the run belongs to another machine, for commands that only work on its own one.
     pub fn must_be_here(&self, verb: &str) -> Result<()> {
         match &self.place {
-            RunLocation::Elsewhere(_) => {
-                Err(Error::usage(format!("`kup {verb}` does not work with `--journal`"))
-                    .hint("check the run with `kup status`; `kup run --key` continues it on this machine"))
-            }
-            RunLocation::Here | RunLocation::Copy { .. } | RunLocation::Owned(_) => Ok(()),
+            Place::Elsewhere(_) => Err(Error::usage(format!("`kup {verb}` does not work with `--journal`"))
+                .hint("check the run with `kup status`; `kup run --key` continues it on this machine")),
+            Place::Here | Place::Copy { .. } | Place::Owned(_) => Ok(()),
         }
     }
 
     /// Returns whether a process is executing the run, or keeps it while it is paused. An executing process holds the lock of
     /// the journal. One that stays holds the lock of the key.
     pub fn is_alive(&self) -> bool {
-        if let RunLocation::Elsewhere(elsewhere) = &self.place {
+        if let Place::Elsewhere(elsewhere) = &self.place {
             return elsewhere.is_alive;
         }
         is_locked(&self.folder.journal()) || key::has_process(&self.folder)

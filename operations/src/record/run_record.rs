@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use dsl::value::Version;
 use engine::component::versioned;
@@ -14,20 +14,21 @@ use engine::params::Origin;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::{Input, Mode, RunState, Scheduler};
 use engine::stop::Stop;
-use runtime::journal::{Journal, JournalError, JournalRecords, RunDir, StoredPlan};
-use runtime::local_files;
+use runtime::driver::millis;
+use runtime::journal::{Journal, JournalError, Records, RunDir, StoredPlan};
+use runtime::{file, local_files};
+use stdlib::finding;
 
 use crate::options::stored::load_run_options;
 use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_name::ClusterName;
 use crate::record::later_runs::ChangingRun;
-use crate::record::run_location::RunLocation;
-use crate::record::selection;
+use crate::record::run_location::Place;
 use crate::record::summary::{Attempt, FailedAttempt, RunSummary};
 use crate::record::time_spent::TimeSpent;
-use crate::record::{key, node_progress};
+use crate::record::{key, node_progress, selection};
 use crate::wording::{said_by, setting_name};
-use crate::{CommandContext, Error, Exit, Result, one_line};
+use crate::{Context, Error, Exit, Result, one_line};
 
 /// The record of a run.
 pub struct RunRecord {
@@ -36,9 +37,9 @@ pub struct RunRecord {
     /// The plan and the inventory.
     pub stored: StoredPlan,
     /// The events of the journal.
-    pub recorded: JournalRecords,
+    pub recorded: Records,
     /// Where the run is kept.
-    pub place: RunLocation,
+    pub place: Place,
     /// The options for proposed commands. The hints in the events have them already.
     pub options: GlobalOptions,
     /// The notes of the runs that have changed its cluster. Empty until kup has asked the cluster.
@@ -50,7 +51,7 @@ pub struct RunRecord {
 
 impl RunRecord {
     /// Reads a run from its folder.
-    pub(crate) fn load(cx: &CommandContext, folder: RunDir) -> Result<RunRecord> {
+    pub(crate) fn load(cx: &Context, folder: RunDir) -> Result<RunRecord> {
         // Each error of the plan has its path, and so the name of the run.
         let stored = folder.load()?;
         let recorded = folder.read(&stored).map_err(|error| Error::of_journal(error, &folder))?;
@@ -58,12 +59,7 @@ impl RunRecord {
     }
 
     /// Replays the events of a run.
-    pub(crate) fn new(
-        cx: &CommandContext,
-        folder: RunDir,
-        stored: StoredPlan,
-        mut recorded: JournalRecords,
-    ) -> RunRecord {
+    pub(crate) fn new(cx: &Context, folder: RunDir, stored: StoredPlan, mut recorded: Records) -> RunRecord {
         let place = key::place_of(&folder);
         let mut options = cx.global.of_run(&folder);
         // Otherwise a proposed command would select the current context.
@@ -85,18 +81,18 @@ impl RunRecord {
     pub(crate) fn open_journal(&mut self) -> Result<Journal, JournalError> {
         let run = self.id();
         match &self.place {
-            RunLocation::Elsewhere(_) => return Err(JournalError::Busy(run.to_string())),
-            RunLocation::Copy { namespace, .. } => {
+            Place::Elsewhere(_) => return Err(JournalError::Busy(run.to_string())),
+            Place::Copy { namespace, .. } => {
                 return Err(JournalError::Content(format!(
                     "run {run} is stored in Secrets, and this machine has only a copy; add `--journal {namespace}`"
                 )));
             }
-            RunLocation::Here | RunLocation::Owned(_) => {}
+            Place::Here | Place::Owned(_) => {}
         }
 
         // A simulated run can be lost when the power fails, so its journal is not synced to the disk.
         let (mut journal, recorded) = self.folder.resume(&self.stored, !self.is_simulated())?;
-        if let RunLocation::Owned(owner) = &self.place {
+        if let Place::Owned(owner) = &self.place {
             owner.keep(&mut journal);
         }
 
@@ -113,7 +109,7 @@ impl RunRecord {
         Ok(journal)
     }
 
-    fn replace_events(&mut self, mut recorded: JournalRecords) {
+    fn replace_events(&mut self, mut recorded: Records) {
         (self.scheduler, self.summary, self.spent) = replay(self.plan(), &mut recorded, &self.options);
         self.recorded = recorded;
     }
@@ -303,7 +299,7 @@ impl RunRecord {
     pub fn changed_files(&self) -> Vec<&str> {
         let files = &self.stored.plan.files;
         // A pipe has ended with the first process of the run.
-        let paths = files.hashes.keys().map(String::as_str).filter(|path| !runtime::file::is_pipe(path));
+        let paths = files.hashes.keys().map(String::as_str).filter(|path| !file::is_pipe(path));
         let paths = paths.filter(|path| self.other_checkout(path).is_none());
         paths.filter(|path| local_files::has_changed(files, &self.stored.playbook_dir, path)).collect()
     }
@@ -311,7 +307,7 @@ impl RunRecord {
     /// Returns a file's checkout and the working directory, if only the latter has the file as the run knows it. An edit
     /// below the working directory is a repair, and a live process keeps its own files.
     pub(crate) fn other_checkout(&self, path: &str) -> Option<(PathBuf, PathBuf)> {
-        let hash = self.stored.plan.files.hashes.get(path).filter(|_| !runtime::file::is_pipe(path))?;
+        let hash = self.stored.plan.files.hashes.get(path).filter(|_| !file::is_pipe(path))?;
         let is_same = |file: &Path| local_files::checksum(file).is_ok_and(|now| now == *hash);
         let (here, file) = (std::env::current_dir().ok()?, self.stored.playbook_dir.join(path));
         let stays = is_same(&file) || (file.exists() && (file.starts_with(&here) || self.is_alive()));
@@ -329,9 +325,9 @@ impl RunRecord {
     /// Describes the certificates that the run has renewed, which no rollback restores.
     pub fn kept_certificates(&self) -> Option<String> {
         let plan = self.plan();
-        let renewed = plan.ids().filter(|id| {
-            stdlib::finding::is_renewal(plan.step(*id)) && self.state().step(*id).undo_state.is_some()
-        });
+        let renewed = plan
+            .ids()
+            .filter(|id| finding::is_renewal(plan.step(*id)) && self.state().step(*id).undo_state.is_some());
         let nodes: BTreeSet<&str> = renewed.filter_map(|id| plan.step(id).node.as_deref()).collect();
         let nodes = Vec::from_iter(nodes).join(", ");
         (!nodes.is_empty()).then(|| {
@@ -464,15 +460,10 @@ pub(crate) fn system_time() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis)
 }
 
-/// Converts a duration to milliseconds.
-pub fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
 /// Returns the state, the summary and the times after the events of a run, and completes the hints in them.
 fn replay(
     plan: &Plan,
-    recorded: &mut JournalRecords,
+    recorded: &mut Records,
     options: &GlobalOptions,
 ) -> (Scheduler, RunSummary, TimeSpent) {
     let mut spent = TimeSpent::default();

@@ -18,7 +18,7 @@ use crate::record::cluster_name::ClusterName;
 use crate::record::later_runs::{changed_by, successor};
 use crate::record::run_record::{RunRecord, SIMULATED};
 use crate::record::{open_runs, remote_runs};
-use crate::{CommandContext, Error, Exit, Notice, Result, one_line, shell_word};
+use crate::{Context, Error, Exit, Notice, Result, one_line, shell_word};
 
 /// The machines that a run works on.
 #[derive(PartialEq)]
@@ -44,7 +44,7 @@ impl Machines {
 
 impl RunRecord {
     /// Opens a run for a read-only command. An ID wins over the named cluster, which may have been rebuilt since.
-    pub fn open_to_show(cx: &CommandContext, run: Option<&str>) -> Result<RunRecord> {
+    pub fn open_to_show(cx: &Context, run: Option<&str>) -> Result<RunRecord> {
         let saved = RunRecord::open(cx, run)?;
         if run.is_none() {
             saved.mention_hidden_run(cx, None);
@@ -55,7 +55,7 @@ impl RunRecord {
     }
 
     /// Does the same as [`RunRecord::hidden_run`], and names that run to the user.
-    pub fn mention_hidden_run(&self, cx: &CommandContext, node: Option<&str>) -> Option<RunRecord> {
+    pub fn mention_hidden_run(&self, cx: &Context, node: Option<&str>) -> Option<RunRecord> {
         let earlier = self.hidden_run(cx, node)?;
         let [run, subject] = [earlier.id(), node.unwrap_or("the cluster")].map(one_line);
         cx.report(Notice::EarlierRun { run: &run, title: &earlier.description(), subject: &subject });
@@ -63,7 +63,7 @@ impl RunRecord {
     }
 
     /// Returns the last earlier run that changes the cluster, or this node of it, unless this run does so itself.
-    pub fn hidden_run(&self, cx: &CommandContext, node: Option<&str>) -> Option<RunRecord> {
+    pub fn hidden_run(&self, cx: &Context, node: Option<&str>) -> Option<RunRecord> {
         let store = cx.store().ok().filter(|_| !self.changes(node))?;
         let earlier = store.begun().ok()?.into_iter().rev().skip_while(|run| run != self.id()).skip(1);
         let own = (self.machines(), first_run(&self.folder));
@@ -84,7 +84,7 @@ impl RunRecord {
     }
 
     /// Opens the latest run. If it is a simulation, opens the last real run instead, unless that one has ended.
-    pub(super) fn open_default(cx: &CommandContext) -> Result<RunRecord> {
+    pub(super) fn open_default(cx: &Context) -> Result<RunRecord> {
         let last = RunRecord::open_last(cx)?;
         if selecting_file(cx).is_some() {
             return Ok(last);
@@ -104,7 +104,7 @@ impl RunRecord {
     }
 
     /// Opens the last run. A newer one with an empty or damaged journal is named, because the user may mean that one.
-    fn open_last(cx: &CommandContext) -> Result<RunRecord> {
+    fn open_last(cx: &Context) -> Result<RunRecord> {
         if cx.global.journal.is_some() {
             return Err(Error::usage("`--journal` requires a run name").hint("pass the run's key"));
         }
@@ -132,7 +132,7 @@ impl RunRecord {
 
     /// Returns whether a proposed command can omit the ID. With runs on several clusters it cannot, because the latest run
     /// or the current context may change before the user enters it.
-    pub(crate) fn is_last(&self, cx: &CommandContext) -> bool {
+    pub(crate) fn is_last(&self, cx: &Context) -> bool {
         let Ok(store) = cx.store() else { return false };
         if cx.global.journal.is_some() || !store.open(None).is_ok_and(|last| last.run() == self.id()) {
             return false;
@@ -152,7 +152,7 @@ impl RunRecord {
     }
 
     /// Returns the latest open run of each other real cluster.
-    fn open_elsewhere(&self, cx: &CommandContext) -> Vec<RunRecord> {
+    fn open_elsewhere(&self, cx: &Context) -> Vec<RunRecord> {
         let mut seen = vec![self.machines()];
         let mut found = Vec::new();
         for other in open_runs::not_over(cx, None, Some(self.id())) {
@@ -169,7 +169,7 @@ impl RunRecord {
     }
 
     /// Returns the last real run, if this one is simulated.
-    fn real_run_before(&self, cx: &CommandContext, store: &Store) -> Result<Option<RunRecord>> {
+    fn real_run_before(&self, cx: &Context, store: &Store) -> Result<Option<RunRecord>> {
         if !self.is_simulated() {
             return Ok(None);
         }
@@ -187,7 +187,7 @@ impl RunRecord {
     /// Opens a run for a command that changes it. Fails if the user could mean another cluster. `command` returns the command
     /// for an ID.
     pub(crate) fn open_to_change(
-        cx: &CommandContext,
+        cx: &Context,
         run: Option<&str>,
         command: impl Fn(&str) -> String,
     ) -> Result<RunRecord> {
@@ -234,7 +234,7 @@ impl RunRecord {
     }
 
     /// Returns whether the environment chose the run's cluster, and `$KUBECONFIG` has been switched to another one since.
-    fn contradicts_environment(&self, cx: &CommandContext) -> bool {
+    fn contradicts_environment(&self, cx: &Context) -> bool {
         let Machines::Cluster(own) = self.machines() else { return false };
         let Some(stored) = StoredOptions::read(&self.folder) else { return false };
         let current = StoredOptions::new(&cx.global).global.kubeconfig;
@@ -244,7 +244,7 @@ impl RunRecord {
     }
 
     /// Fails if the command names a cluster, and the run belongs to another one.
-    fn must_be_on_named_cluster(&self, cx: &CommandContext) -> Result<()> {
+    fn must_be_on_named_cluster(&self, cx: &Context) -> Result<()> {
         if let Some(file) = selecting_file(cx).filter(|_| !self.is_simulated()) {
             let known = machines_of_file(cx, file);
             if !known.is_empty() && !known.contains(&self.machines()) {
@@ -285,7 +285,7 @@ impl RunRecord {
     /// for a person, or the user may have forgotten it. To name the command for it, this needs the words of the command before
     /// the ID, and its options.
     pub fn open_unfinished(
-        cx: &CommandContext,
+        cx: &Context,
         run: Option<&str>,
         words: &str,
         options: &[(&str, &str)],
@@ -326,7 +326,7 @@ impl RunRecord {
 
     /// Opens a run to roll it back. Without an ID, opens the last one, as `kup status` does. An earlier one always needs its ID,
     /// because it may be an upgrade that works.
-    pub fn open_for_rollback(cx: &CommandContext, run: Option<&str>) -> Result<RunRecord> {
+    pub fn open_for_rollback(cx: &Context, run: Option<&str>) -> Result<RunRecord> {
         let saved = RunRecord::open_to_undo(cx, run, None, "")?;
         let scheduler = saved.scheduler();
         let has_nothing = match saved.outcome() {
@@ -353,7 +353,7 @@ impl RunRecord {
     /// Opens the run for `kup rollback` with these options. Fails if the latest run hides the one that has changed the cluster
     /// or the node: the rollback of a check would report success, and leave that change in place.
     pub(crate) fn open_to_undo(
-        cx: &CommandContext,
+        cx: &Context,
         run: Option<&str>,
         node: Option<&str>,
         options: &str,
@@ -374,14 +374,14 @@ impl RunRecord {
 }
 
 /// Returns whether the options name the run's cluster. With `--journal`, they can name the cluster with the Secrets instead.
-fn names_cluster(cx: &CommandContext) -> bool {
+fn names_cluster(cx: &Context) -> bool {
     let GlobalOptions { kubeconfig, context, journal, .. } = &cx.global;
     // A shell alias can add `--kubeconfig` to the commands of a user who only simulates.
     journal.is_none() && (context.is_some() || (kubeconfig.is_some() && !real_runs(cx).is_empty()))
 }
 
 /// Returns whether the command names no context, and its kubeconfig has that of a run besides the current one.
-pub(super) fn is_in_other_context(cx: &CommandContext, header: &JournalHeader) -> bool {
+pub(super) fn is_in_other_context(cx: &Context, header: &JournalHeader) -> bool {
     let cluster = ClusterName::of_run(header);
     let current = cx.global.connection();
     let own = Connect { context: Some(cluster.name.clone()), ..current.clone() };
@@ -389,7 +389,7 @@ pub(super) fn is_in_other_context(cx: &CommandContext, header: &JournalHeader) -
 }
 
 /// Returns whether the user may mean a run in another context. A values file does not mean the runs of another one.
-fn is_of_other_context(cx: &CommandContext, folder: &RunDir, header: &JournalHeader) -> bool {
+fn is_of_other_context(cx: &Context, folder: &RunDir, header: &JournalHeader) -> bool {
     let has_other_file = |file: &Path| {
         load_run_options(folder).is_some_and(|args| args.values.is_some()) && !has_values_file(folder, file)
     };
@@ -397,17 +397,17 @@ fn is_of_other_context(cx: &CommandContext, folder: &RunDir, header: &JournalHea
 }
 
 /// Returns the values file, if nothing else selects the cluster.
-fn selecting_file(cx: &CommandContext) -> Option<&Path> {
+fn selecting_file(cx: &Context) -> Option<&Path> {
     cx.global.values.as_deref().filter(|_| cx.global.journal.is_none() && !names_cluster(cx))
 }
 
 /// Returns whether the command considers only the runs of one cluster.
-fn is_narrowed(cx: &CommandContext) -> bool {
+fn is_narrowed(cx: &Context) -> bool {
     names_cluster(cx) || selecting_file(cx).is_some()
 }
 
 /// Returns the real clusters on which runs were started with a values file.
-fn machines_of_file(cx: &CommandContext, file: &Path) -> Vec<Machines> {
+fn machines_of_file(cx: &Context, file: &Path) -> Vec<Machines> {
     let mut found = Vec::new();
     for (folder, header) in real_runs(cx) {
         let machines = Machines::of(&folder, &header);
@@ -419,7 +419,7 @@ fn machines_of_file(cx: &CommandContext, file: &Path) -> Vec<Machines> {
 }
 
 /// Keeps only the runs on the cluster that `--values` describes.
-pub fn narrow_to_values(cx: &CommandContext, runs: &mut Vec<String>) -> Result<()> {
+pub fn narrow_to_values(cx: &Context, runs: &mut Vec<String>) -> Result<()> {
     let Some(file) = cx.global.values.as_deref().filter(|_| !runs.is_empty()) else { return Ok(()) };
     let store = cx.store()?;
     if !names_cluster(cx) {
@@ -446,7 +446,7 @@ fn is_of_file(file: &Path, known: &[Machines], folder: &RunDir) -> bool {
     }
 }
 
-fn is_on_named_cluster(cx: &CommandContext, uid: Option<&str>, folder: &RunDir) -> bool {
+fn is_on_named_cluster(cx: &Context, uid: Option<&str>, folder: &RunDir) -> bool {
     // An unreadable run may be the one that the user means, so its error must be shown.
     let Ok(header) = folder.header() else { return !has_simulation(folder) };
     match Machines::of(folder, &header) {
@@ -456,7 +456,7 @@ fn is_on_named_cluster(cx: &CommandContext, uid: Option<&str>, folder: &RunDir) 
     }
 }
 
-fn last_of_file(cx: &CommandContext, store: &Store, file: &Path) -> Result<RunDir> {
+fn last_of_file(cx: &Context, store: &Store, file: &Path) -> Result<RunDir> {
     let unclear = |why: &str| {
         let runs = cx.global.complete("kup runs");
         Error::usage(format!("`{}` sets no `context`, and {why}", file.display()))
@@ -472,7 +472,7 @@ fn last_of_file(cx: &CommandContext, store: &Store, file: &Path) -> Result<RunDi
     last.ok_or_else(|| unclear("no run was started with it"))
 }
 
-fn last_on_named_cluster(cx: &CommandContext, store: &Store, in_any_context: bool) -> Result<RunDir> {
+fn last_on_named_cluster(cx: &Context, store: &Store, in_any_context: bool) -> Result<RunDir> {
     let named = identify(cx);
     let is_candidate = |folder: &RunDir| {
         is_on_named_cluster(cx, named.as_deref(), folder)
@@ -493,7 +493,7 @@ fn last_on_named_cluster(cx: &CommandContext, store: &Store, in_any_context: boo
 }
 
 /// Explains why no run matches the named cluster.
-fn no_run(cx: &CommandContext, is_identified: bool) -> Error {
+fn no_run(cx: &Context, is_identified: bool) -> Error {
     let message = match real::endpoint_of(&cx.global.connection()) {
         Err(error) => error.hinted().message,
         Ok(found) if is_identified => format!(

@@ -6,7 +6,7 @@ use dsl::program::Program;
 use dsl::source::{LoadError, Loader, Sources};
 use runtime::journal::StoredPlaybook;
 
-use crate::library::shipped;
+use crate::library::{self, shipped};
 use crate::options::RunOptions;
 use crate::options::stored::load_run_options;
 use crate::playbook::compile;
@@ -61,7 +61,7 @@ impl Loader for StoredFiles<'_> {
     }
 
     fn shipped(&self) -> Vec<&'static str> {
-        crate::library::module_names()
+        library::module_names()
     }
 
     fn extensions(&self) -> &[String] {

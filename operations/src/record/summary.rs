@@ -96,7 +96,7 @@ pub struct StepSummary {
     pub attempts: u32,
     pub(crate) failures: Vec<FailedAttempt>,
     /// Its activities, oldest first.
-    pub periods: Vec<StepPeriod>,
+    pub periods: Vec<Period>,
     /// When the step started, if it is active. A retry does not change this.
     pub active_since: Option<u64>,
     /// The reason for its current wait, and when that began.
@@ -112,7 +112,7 @@ pub struct StepSummary {
 
 /// A period in which a step did one thing.
 #[derive(Debug)]
-pub struct StepPeriod {
+pub struct Period {
     /// The activity of the step.
     pub activity: Activity,
     /// The start, in milliseconds since the start of the run.
@@ -472,8 +472,7 @@ impl RunSummary {
         let Some(node) = law::kept_out(plan.step(step)) else { return false };
         let Some(failed) = self.steps.get(&step).and_then(|step| step.failures.last()) else { return false };
 
-        let is_blamed =
-            failed.failure.root_cause.as_ref().is_some_and(|root_cause| root_cause.as_node() == Some(node));
+        let is_blamed = failed.failure.cause.as_ref().is_some_and(|cause| cause.as_node() == Some(node));
         failed.attempt == Attempt::LastUndo && failed.is_current && is_blamed
     }
 
@@ -597,12 +596,12 @@ impl StepSummary {
     }
 
     /// Returns the periods that the step spent on an activity.
-    pub fn periods_of(&self, activity: Activity) -> impl Iterator<Item = &StepPeriod> {
+    pub fn periods_of(&self, activity: Activity) -> impl Iterator<Item = &Period> {
         self.periods.iter().filter(move |period| period.activity == activity)
     }
 
     /// Returns whether a period ended with a failure, even if a later attempt succeeded.
-    pub fn failed_in(&self, period: &StepPeriod) -> bool {
+    pub fn failed_in(&self, period: &Period) -> bool {
         self.failures.iter().any(|failed| period.to == Some(failed.at))
     }
 
@@ -649,7 +648,7 @@ impl StepSummary {
     }
 
     fn begin_period(&mut self, from: u64, activity: Activity, reason: &str) {
-        self.periods.push(StepPeriod { activity, from, to: None, reason: reason.to_string() });
+        self.periods.push(Period { activity, from, to: None, reason: reason.to_string() });
     }
 
     /// Ends the last activity, and the wait that is part of it.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::program::Effect;
 use dsl::span::Span;
-use dsl::value::{Type, Value};
+use dsl::value::{Secret, Type, Value};
 use engine::law::Law;
 use engine::plan::{Plan, ScopeKind, Step, StepId, Undo};
 use engine::problem::{Class, Failure};
@@ -17,6 +17,8 @@ use runtime::action::{Action, Actions, Check, Context, Progress};
 use sim::Cluster;
 use sim::node::{needs_repair, repair};
 use sim::world::{World, lock};
+
+use crate::library;
 
 /// How long a step that counts as done may try, and how much longer than usual the run waits for it.
 const PATIENCE: Duration = Duration::from_secs(10 * 60);
@@ -169,7 +171,7 @@ impl Assumptions {
         }
 
         // These verbs get a wrapper that reads the marks.
-        let all = crate::library::actions();
+        let all = library::actions();
         let mut actions = all.clone();
         for name in all.names() {
             if helped.contains(name)
@@ -199,7 +201,7 @@ fn example(ty: &Type) -> Value {
         Type::Duration => Value::Duration(0),
         Type::Share => Value::Share(0),
         Type::Size => Value::Size(0),
-        Type::Secret => Value::Secret(dsl::value::Secret::Env("EXAMPLE".to_string())),
+        Type::Secret => Value::Secret(Secret::Env("EXAMPLE".to_string())),
         Type::Nodes => Value::Nodes(Vec::new()),
         Type::List(_) => Value::List(Vec::new()),
         Type::Record(fields) => {

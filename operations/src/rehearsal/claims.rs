@@ -3,10 +3,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::ArgumentRole;
-use dsl::program::{Effect, VerbKind};
+use dsl::program::Role;
+use dsl::program::{Effect, Kind};
 use dsl::value::Value;
-use engine::claim::{Name, PlanClaim};
+use engine::claim::{Claim, Name};
 use engine::law::Law;
 use engine::plan::{Plan, ScopeId, Step, StepId};
 use sim::Breach;
@@ -37,15 +37,14 @@ impl Claims {
     pub(super) fn new(plan: &Plan) -> Claims {
         // The simulator cannot follow a script in Rhai, or know what a program of the user waits for. Such a step can come after
         // the one with the claims of its task.
-        let is_opaque =
-            |step: &&Step| step.kind == VerbKind::Query || plan.scripts.contains_key(&step.action);
+        let is_opaque = |step: &&Step| step.kind == Kind::Query || plan.scripts.contains_key(&step.action);
         let scopes = plan.steps.iter().filter(is_opaque).flat_map(|step| plan.around(step.scope));
         Claims { unknown_scopes: scopes.collect(), ..Claims::default() }
     }
 
     /// Notes that a step starts its work.
     pub(super) fn step_started(&mut self, plan: &Plan, id: StepId, world: &World) {
-        if plan.step(id).kind == VerbKind::Command {
+        if plan.step(id).kind == Kind::Command {
             self.first_gaps.insert(id, world.gaps.len());
         }
     }
@@ -56,7 +55,7 @@ impl Claims {
 
         // The simulation lacks the effects of a step that has only been assumed to succeed, or that has run an unknown program.
         let is_assumed = self.assumed.contains(&id) && step.effect != Effect::Reads;
-        let has_unknown_program = step.kind == VerbKind::Command && self.read_gaps(id, step, world);
+        let has_unknown_program = step.kind == Kind::Command && self.read_gaps(id, step, world);
         if is_assumed || has_unknown_program {
             self.unknown_scopes.extend(plan.around(step.scope));
         }
@@ -81,7 +80,7 @@ impl Claims {
                 }
                 // A drain verb waits for its pods itself, so its claim needs no check.
                 (Name::Drained, true, false)
-                    if step.kind != VerbKind::Drain && !world.pods_to_evict(node).is_empty() =>
+                    if step.kind != Kind::Drain && !world.pods_to_evict(node).is_empty() =>
                 {
                     let reason = format!("{node} still had pods after a task with `ensures drained`");
                     let node = node.to_string();
@@ -109,7 +108,7 @@ fn is_of(gap: &Gap, step: &Step) -> bool {
     // A local command can continue on a node, with `ssh`.
     let is_here = step.node.as_ref().is_none_or(|node| gap.machine == *node);
     let is_line = gap.argv.get(1).is_some_and(|flag| flag == "-c");
-    match step.arg(ArgumentRole::Command) {
+    match step.arg(Role::Command) {
         Some(Value::Text(line)) => gap.argv.contains(line),
         // Only the run knows a line with results of other steps.
         Some(_) => is_here && is_line,
@@ -118,9 +117,9 @@ fn is_of(gap: &Gap, step: &Step) -> bool {
 }
 
 /// Returns the innermost task around a step that makes a claim, or `None` if the verb of the step makes it.
-fn claiming_task(plan: &Plan, step: &Step, claim: &PlanClaim) -> Option<ScopeId> {
+fn claiming_task(plan: &Plan, step: &Step, claim: &Claim) -> Option<ScopeId> {
     // A command claims nothing itself. This also finds its task in an older plan, which does not list the claims of tasks.
-    let of_command = matches!(step.kind, VerbKind::Command | VerbKind::Query).then_some(step.scope);
+    let of_command = matches!(step.kind, Kind::Command | Kind::Query).then_some(step.scope);
     let makes_claim = |scope: &ScopeId| {
         plan.task_claims.get(&plan.scope(*scope).key).is_some_and(|all| all.contains(claim))
     };

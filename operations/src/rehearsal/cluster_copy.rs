@@ -13,10 +13,10 @@ use crate::files::atomic_write;
 use crate::files::paths::short;
 use crate::options::RunOptions;
 use crate::rehearsal::capture::{Copied, copy, text};
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// Copies the cluster of the kubeconfig, or a simulated one. Returns its name and the copy, or why there is no kubeconfig.
-pub fn copy_cluster(cx: &CommandContext, sim: Option<&str>) -> Result<Result<(String, Copied), String>> {
+pub fn copy_cluster(cx: &Context, sim: Option<&str>) -> Result<Result<(String, Copied), String>> {
     let args = RunOptions { sim: sim.map(str::to_string), ..RunOptions::default() };
     let environment = Environment::new(cx, &args)?;
     let unusable = |e: ConnectError| Error::of(Exit::Environment, e.hinted());
@@ -58,7 +58,7 @@ pub fn shape_file(copied: &Copied) -> Result<String> {
 }
 
 /// Saves the copy of a cluster next to the runs, so that a seed repeats its run after the cluster has changed. Returns the path.
-pub fn save_copy(cx: &CommandContext, text: &str) -> Result<String> {
+pub fn save_copy(cx: &Context, text: &str) -> Result<String> {
     let folder = cx.store()?.root().join("copies");
     let path = folder.join(format!("{:.12}.toml", digest(text)));
     let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);

@@ -23,6 +23,7 @@ use super::model::Model;
 use super::pass::{Pass, Stop, Way};
 use super::witness::is_own;
 use super::{StopReason, shortened};
+use crate::library;
 use crate::plan::laws;
 use crate::plan::planning::Planned;
 use crate::plan::review::{CommandsByStep, Rehearsed};
@@ -59,7 +60,7 @@ pub(crate) fn judge(
 
     let judged = judged.unwrap_or_else(|_| Err("the simulator crashed; see the message above".to_string()));
     judged.unwrap_or_else(|why| {
-        let lines = own_lines(&planned.plan, &crate::library::actions()).into_values();
+        let lines = own_lines(&planned.plan, &library::actions()).into_values();
         let unjudged = lines.map(|id| (id, "the plan was not rehearsed".to_string())).collect();
         Rehearsed {
             notes: vec![format!("this plan was not rehearsed: {why}")],
@@ -130,7 +131,7 @@ fn rehearse(
         return Err(format!("it has more than {MAX_STEPS} distinct steps; `kup rehearse` has no such limit"));
     }
 
-    let actions = crate::library::actions();
+    let actions = library::actions();
     let own_lines = own_lines(real, &actions);
     let mut judge = Judge {
         has_own_lines: !own_lines.is_empty(),
@@ -227,7 +228,7 @@ impl Judge<'_> {
             && self.violations.is_empty()
         {
             let mut rollback = self.run_to_end(Way { choice, rolls_back: true })?;
-            let actions = crate::library::actions();
+            let actions = library::actions();
             rollback.unreached.retain(|id| has_own_undo(rollback.plan.step(*id), &actions));
             let why = "the rollback rehearsal stopped before the end of its `undo` block";
             self.note_unjudged(&rollback.plan, &rollback.unreached, why);

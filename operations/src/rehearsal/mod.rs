@@ -41,19 +41,20 @@ use sim::{Availability, Breach, Cluster, Fault, Shortage};
 use tokio::runtime::Runtime;
 use tokio::sync::{Notify, mpsc};
 
-pub use self::faults::choose;
-pub(crate) use self::judge::judge;
-pub(crate) use self::witness::Witness;
-use crate::CommandContext;
 use crate::environment::simulation::Simulation;
 use crate::options::RunOptions;
 use crate::plan::estimate::Durations;
 use crate::plan::laws;
-use crate::plan::planning::{PlanRefusal, Planned};
+use crate::plan::planning::{Planned, Refusal};
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::record::run_record::SIMULATED;
 use crate::review::review;
+use crate::{Context, library};
+
+pub use self::faults::choose;
+pub(crate) use self::judge::judge;
+pub(crate) use self::witness::Witness;
 
 /// A run that takes longer is stuck. Every maintenance window opens once a week.
 const STUCK_AFTER: Duration = Duration::from_secs(8 * 24 * 3600);
@@ -102,7 +103,7 @@ pub struct Build {
 
 impl Default for Build {
     fn default() -> Build {
-        Build { actions: crate::library::actions(), journal: |_, records| records, rolls_back: false }
+        Build { actions: library::actions(), journal: |_, records| records, rolls_back: false }
     }
 }
 
@@ -230,7 +231,7 @@ impl Rehearsals<'_> {
     }
 
     /// Starts a cluster, and makes the plan for it.
-    pub fn start(&self, seed: u64, faults: Vec<Fault>) -> (Start, Result<Planned, PlanRefusal>) {
+    pub fn start(&self, seed: u64, faults: Vec<Fault>) -> (Start, Result<Planned, Refusal>) {
         let runtime = sim::runtime_without_io();
         let (cluster, availability, planned) = runtime.block_on(async {
             let cluster = self.simulation.cluster(seed, faults.clone());
@@ -242,7 +243,7 @@ impl Rehearsals<'_> {
     }
 
     /// Reviews the plan of a started cluster.
-    pub fn review(&self, cx: &CommandContext, start: &Start, planned: Planned) -> PlanReview {
+    pub fn review(&self, cx: &Context, start: &Start, planned: Planned) -> PlanReview {
         // Earlier runs on real machines show how long this one will take on them.
         let durations =
             Durations::of_last_run(cx, &RunOptions { sim: None, ..self.request.args.clone() }, "");
@@ -418,14 +419,14 @@ fn only_input(is_rollback: bool) -> mpsc::Receiver<Input> {
 }
 
 /// Returns the messages that say why there is no plan.
-fn messages(refusal: PlanRefusal) -> Vec<String> {
+fn messages(refusal: Refusal) -> Vec<String> {
     match refusal {
-        PlanRefusal::Inventory(error) => vec![error.to_string()],
-        PlanRefusal::Usage { message, .. } => vec![message],
-        PlanRefusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
-        PlanRefusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
-        PlanRefusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],
-        PlanRefusal::Repository { cause, .. } => vec![cause.clone()],
+        Refusal::Inventory(error) => vec![error.to_string()],
+        Refusal::Usage { message, .. } => vec![message],
+        Refusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
+        Refusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
+        Refusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],
+        Refusal::Repository(_, cause) => vec![cause.clone()],
     }
 }
 
@@ -438,7 +439,7 @@ fn shortened(texts: impl IntoIterator<Item = String>, shown: usize) -> Vec<Strin
 }
 
 /// Returns why there is no plan.
-pub(crate) fn of_refusal(refusal: PlanRefusal) -> StopReason {
+pub(crate) fn of_refusal(refusal: Refusal) -> StopReason {
     // The other lines are hints.
     StopReason::new(messages(refusal).join("; ").lines().next().unwrap_or_default())
 }

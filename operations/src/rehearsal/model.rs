@@ -3,10 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
-use dsl::program::ArgumentRole;
-use dsl::program::{Effect, Program};
+use dsl::program::{Effect, Program, Role};
 use dsl::span::Span;
 use dsl::value::{Secret, Value};
 use engine::claim::Name;
@@ -19,9 +19,11 @@ use runtime::secret::{SecretSource, Secrets};
 use runtime::session::Session;
 use sim::world::lock;
 use sim::{Cluster, Shape, VirtualAddress, Workload};
+use stdlib::inventory;
 
 use super::witness::VERSION_LAWS;
 use crate::environment::simulation::Simulation;
+use crate::library;
 use crate::rehearsal::capture;
 
 /// A cluster with so few workers is rehearsed with all of them.
@@ -225,8 +227,8 @@ impl<'p> Model<'p> {
 
         // Read the inventory from the simulated cluster, as a plan does.
         let ports = cluster.ports();
-        let is_talos = stdlib::inventory::must_not_run_talos(&self.inventory).is_err();
-        let read = stdlib::inventory::read_for(&ports, Some(&hosts), &[], &|_| !is_talos).await;
+        let is_talos = inventory::must_not_run_talos(&self.inventory).is_err();
+        let read = inventory::read_for(&ports, Some(&hosts), &[], &|_| !is_talos).await;
         let mut inventory = read.map_err(|e| e.to_string())?.0;
         // A command can name this address, which simulated nodes do not have.
         for node in inventory.nodes.values_mut() {
@@ -242,7 +244,7 @@ impl<'p> Model<'p> {
         // Ask the steps for their work. Then skip those outside of the model, and the checks, which have asked the real cluster.
         let is_skipped = |step: &mut Step| std::mem::take(&mut step.preflight) || !self.has(step);
         let skipped: Vec<bool> = plan.steps.iter_mut().map(is_skipped).collect();
-        let actions = crate::library::actions();
+        let actions = library::actions();
         self.follow_real_probes(&mut plan, &actions, &session).await;
         let (mut plan, _) = driver::expect_work(plan, &actions, &session).await;
         for (step, _) in plan.steps.iter_mut().zip(skipped).filter(|(_, is_skipped)| *is_skipped) {
@@ -261,7 +263,7 @@ impl<'p> Model<'p> {
         for (id, probe) in driver::probe(&Arc::new(plan.clone()), actions, session).await {
             let step = &mut plan.steps[id.0 as usize];
             if matches!(probe, Ok(Check::Done(_))) && with_work.contains(step.key.as_str()) {
-                step.set_arg(ArgumentRole::Guard, Value::None);
+                step.set_arg(Role::Guard, Value::None);
             }
         }
     }
@@ -307,12 +309,12 @@ impl<'p> Model<'p> {
         cordoned.for_each(|node| world.drain(&node.name));
         // The steps of a provider must end within their shortened timeouts.
         if let Some(managed) = &mut world.managed {
-            managed.minute = std::time::Duration::from_secs(10);
+            managed.minute = Duration::from_secs(10);
         }
         // The rehearsal continues after a question to a program of the user.
         let questions = plan.steps.iter().filter(|step| step.effect == Effect::Reads);
         world.trusted_probes =
-            questions.filter_map(|step| step.text_arg(ArgumentRole::Command)).map(str::to_string).collect();
+            questions.filter_map(|step| step.text_arg(Role::Command)).map(str::to_string).collect();
         let paths = plan.steps.iter().filter_map(Step::written_file);
         let folders: BTreeSet<String> =
             paths.filter_map(|path| Some(path.rsplit_once('/')?.0.to_string())).collect();
@@ -325,10 +327,10 @@ impl<'p> Model<'p> {
 /// Replaces the arguments of a step that name something which only the real nodes have.
 fn fit_to_simulated_nodes(step: &mut Step) {
     // The preflight checks the folder of kubeadm's patches on the real nodes.
-    step.set_arg(ArgumentRole::Patches, Value::None);
+    step.set_arg(Role::Patches, Value::None);
 
-    if let Some(package) = step.text_arg(ArgumentRole::RuntimePackage) {
-        step.set_arg(ArgumentRole::RuntimePackage, Value::Text(simulated_package(package).to_string()));
+    if let Some(package) = step.text_arg(Role::RuntimePackage) {
+        step.set_arg(Role::RuntimePackage, Value::Text(simulated_package(package).to_string()));
     }
 }
 

@@ -8,10 +8,11 @@ use dsl::value::Value;
 use engine::event::{Event, HookEnd};
 use engine::inventory::Inventory;
 use engine::law::{Law, Violation};
-use engine::plan::effects::{Certainty, HostChange};
+use engine::plan::effects::{Certainty, Change};
 use engine::plan::{Gate, Plan, ScopeKind, StepId, Undo};
 use engine::problem::Failure;
 use engine::sent_commands::Sent;
+use runtime::local_files;
 use sim::Cluster;
 use sim::node::{Gap, GapCause, needs_repair};
 use sim::world::lock;
@@ -129,8 +130,7 @@ impl Pass {
             hidden_shutdowns.retain(|id| {
                 let step = plan.step(*id);
                 !step.allows(Law::DrainFirst)
-                    && runtime::local_files::effects(step, &playbook_dir).does(HostChange::Reboot)
-                        == Certainty::Yes
+                    && local_files::effects(step, &playbook_dir).does(Change::Reboot) == Certainty::Yes
             });
 
             trace.completed_changes.retain(|id| !witness.claims.assumed.contains(id));

@@ -5,10 +5,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use dsl::aliases;
 use dsl::playbook_test::{
-    Expectation, ExpectedCondition, ExpectedMessage, RunOutcome, SelectedArgument, StepOutcome, StepSelector,
-    Test, TestAnswer, TestJoin, TestLeave, is_http_request,
+    Expectation, ExpectedMessage, Predicate, RunOutcome, SelectedArgument, StepOutcome, StepSelector, Test,
+    TestAnswer, TestJoin, TestLeave, is_http_request,
 };
+use dsl::program::Effect;
 use dsl::source::Sources;
 use dsl::span::Span;
 use dsl::value::Value;
@@ -18,7 +20,7 @@ use engine::params::Origin;
 use engine::plan::{self, Plan, PlanHook, Step, StepId};
 use engine::problem::Failure;
 use runtime::session::Session;
-use sim::Cluster;
+use sim::{Answer, Cluster, Join, Leave};
 
 use crate::diff::diff;
 use crate::environment::Environment;
@@ -27,13 +29,13 @@ use crate::options::sim::with_path;
 use crate::plan::estimate::Durations;
 use crate::plan::failed_checks::FailedChecks;
 use crate::plan::laws;
-use crate::plan::planning::{PlanRefusal, Planned};
-use crate::plan::reasons::VerdictReason;
+use crate::plan::planning::{Planned, Refusal};
+use crate::plan::reasons::Concern;
 use crate::plan::request::RunRequest;
 use crate::rehearsal::{Build, Witness, messages, shortened};
 use crate::review::review;
 use crate::wording::count;
-use crate::{CommandContext, Error, Result};
+use crate::{Context, Error, Result};
 
 /// The result of a test.
 #[derive(Default)]
@@ -69,10 +71,9 @@ pub(crate) fn simulation(file: &Path, test: &Test) -> Result<Simulation> {
 }
 
 /// Runs a test of a file. An error means that its cluster or its faults are invalid.
-pub fn run_test(cx: &CommandContext, file: &Path, sources: &Sources, test: &Test) -> Result<TestRun> {
+pub fn run_test(cx: &Context, file: &Path, sources: &Sources, test: &Test) -> Result<TestRun> {
     let simulation = simulation(file, test)?;
-    let is_refusal =
-        |e: &Expectation| matches!(e.condition, ExpectedCondition::RunOutcome(RunOutcome::Refused, _));
+    let is_refusal = |e: &Expectation| matches!(e.condition, Predicate::RunOutcome(RunOutcome::Refused, _));
     let mut result = TestRun {
         expects_refusal: test.expected.iter().any(is_refusal),
         joining: test.joins.iter().map(|join| join.node.clone()).collect(),
@@ -105,17 +106,14 @@ pub fn run_test(cx: &CommandContext, file: &Path, sources: &Sources, test: &Test
     if result.outcome != Some(RunOutcome::Refused) {
         result
             .warnings
-            .extend(review.iter().flat_map(|review| &review.verdict.blockers).map(VerdictReason::refusal));
+            .extend(review.iter().flat_map(|review| &review.verdict.blockers).map(Concern::refusal));
     }
     Ok(result)
 }
 
 /// Returns whether the plan is enough to judge a condition.
-fn is_about_plan(condition: &ExpectedCondition) -> bool {
-    matches!(
-        condition,
-        ExpectedCondition::Plan(..) | ExpectedCondition::Planned(_) | ExpectedCondition::NoStep(_, None)
-    )
+fn is_about_plan(condition: &Predicate) -> bool {
+    matches!(condition, Predicate::Plan(..) | Predicate::Planned(_) | Predicate::NoStep(_, None))
 }
 
 /// Returns the shape of the cluster of a test. The path of a shape file is relative to the file with the test.
@@ -131,8 +129,8 @@ fn playbook_dir(path: &str) -> PathBuf {
     folder.unwrap_or(Path::new(".")).to_path_buf()
 }
 
-fn answers(test: &Test) -> Vec<sim::CommandAnswer> {
-    let answer = |answer: &TestAnswer| sim::CommandAnswer {
+fn answers(test: &Test) -> Vec<Answer> {
+    let answer = |answer: &TestAnswer| Answer {
         line: answer.line.clone(),
         node: answer.node.clone(),
         output: answer.output.clone(),
@@ -142,8 +140,8 @@ fn answers(test: &Test) -> Vec<sim::CommandAnswer> {
     test.answers.iter().map(answer).collect()
 }
 
-fn joins(test: &Test) -> Vec<sim::Join> {
-    let join = |join: &TestJoin| sim::Join {
+fn joins(test: &Test) -> Vec<Join> {
+    let join = |join: &TestJoin| Join {
         node: join.node.clone(),
         pool: join.pool.clone(),
         version: join.version.as_ref().map(ToString::to_string),
@@ -152,11 +150,9 @@ fn joins(test: &Test) -> Vec<sim::Join> {
     test.joins.iter().map(join).collect()
 }
 
-fn leaves(test: &Test) -> Vec<sim::Leave> {
-    let leave = |leave: &TestLeave| sim::Leave {
-        node: leave.node.clone(),
-        after: Duration::from_millis(leave.after),
-    };
+fn leaves(test: &Test) -> Vec<Leave> {
+    let leave =
+        |leave: &TestLeave| Leave { node: leave.node.clone(), after: Duration::from_millis(leave.after) };
     test.leaves.iter().map(leave).collect()
 }
 
@@ -171,7 +167,7 @@ fn is_approved(asked: &str, approved: &[String]) -> bool {
 /// Returns whether a test expects a failure with this message.
 fn is_expected(test: &Test, failure: &str) -> bool {
     test.expected.iter().any(|expected| match &expected.condition {
-        ExpectedCondition::Failure(text) | ExpectedCondition::RunOutcome(_, ExpectedMessage::Text(text)) => {
+        Predicate::Failure(text) | Predicate::RunOutcome(_, ExpectedMessage::Text(text)) => {
             failure.contains(text)
         }
         _ => false,
@@ -193,9 +189,9 @@ fn step_name(plan: &Plan, id: StepId) -> String {
 
 impl TestRun {
     /// Records why there is no plan.
-    fn refuse(&mut self, refusal: PlanRefusal) {
+    fn refuse(&mut self, refusal: Refusal) {
         self.outcome = Some(RunOutcome::Refused);
-        if let PlanRefusal::Playbook(found) = &refusal {
+        if let Refusal::Playbook(found) = &refusal {
             self.codes = found.iter().map(|d| d.code).collect();
         }
         self.messages = messages(refusal);
@@ -343,29 +339,25 @@ impl TestRun {
         }
 
         match &expected.condition {
-            ExpectedCondition::Plan(text, _) => match self.plan_text() {
+            Predicate::Plan(text, _) => match self.plan_text() {
                 Some(shown) if shown.trim_end() == text.trim_end() => None,
                 Some(shown) => {
                     Some(format!("the plan differs:\n{}", diff(text.trim_end(), shown.trim_end())))
                 }
                 None => Some(self.summary()),
             },
-            ExpectedCondition::Changes(wanted) => {
+            Predicate::Changes(wanted) => {
                 let changed = |e: &&Event| matches!(e, Event::StepDone { changed: true, .. });
                 let changes = self.events.iter().filter(changed).count();
                 (changes as u64 != *wanted)
                     .then(|| format!("{}; {}", count(changes, "change"), self.summary()))
             }
-            ExpectedCondition::Failure(text)
-                if self.failures.iter().any(|failure| failure.contains(text)) =>
-            {
-                None
-            }
-            ExpectedCondition::Failure(_) if self.failures.is_empty() => {
+            Predicate::Failure(text) if self.failures.iter().any(|failure| failure.contains(text)) => None,
+            Predicate::Failure(_) if self.failures.is_empty() => {
                 Some(format!("nothing failed; {}", self.summary()))
             }
-            ExpectedCondition::Failure(_) => Some(self.failures.join("\n")),
-            ExpectedCondition::RunOutcome(end, message) => {
+            Predicate::Failure(_) => Some(self.failures.join("\n")),
+            Predicate::RunOutcome(end, message) => {
                 let has_message = match message {
                     ExpectedMessage::Anything => true,
                     ExpectedMessage::Text(text) => self.messages.iter().any(|s| s.contains(text)),
@@ -376,9 +368,9 @@ impl TestRun {
                 };
                 (self.outcome != Some(*end) || !has_message).then(|| self.summary())
             }
-            ExpectedCondition::Planned(steps) => self.require(steps).err(),
-            ExpectedCondition::NoStep(steps, outcome) => self.unwanted_steps(steps, *outcome),
-            ExpectedCondition::StepOutcome(steps, outcome) => match self.require(steps) {
+            Predicate::Planned(steps) => self.require(steps).err(),
+            Predicate::NoStep(steps, outcome) => self.unwanted_steps(steps, *outcome),
+            Predicate::StepOutcome(steps, outcome) => match self.require(steps) {
                 Err(no_such_step) => Some(no_such_step),
                 Ok((plan, found)) => {
                     let other = found.iter().find(|id| !self.has_outcome(**id, *outcome))?;
@@ -387,7 +379,7 @@ impl TestRun {
                     Some(format!("{name} {outcome}; {}", self.summary()))
                 }
             },
-            ExpectedCondition::Before(first, second) => self.order_violation(first, second),
+            Predicate::Before(first, second) => self.order_violation(first, second),
         }
     }
 
@@ -491,7 +483,7 @@ impl TestRun {
     }
 
     fn only_reads(&self, id: StepId) -> bool {
-        self.plan.as_ref().is_some_and(|(plan, _)| plan.step(id).effect == dsl::program::Effect::Reads)
+        self.plan.as_ref().is_some_and(|(plan, _)| plan.step(id).effect == Effect::Reads)
     }
 
     /// Describes the outcome of a step.
@@ -572,7 +564,7 @@ fn has_argument(step: &Step, wanted: &SelectedArgument) -> bool {
         }
         (given, wanted) => wanted.is_some() && given == wanted.as_ref(),
     };
-    let renamed = wanted.text.replacen(&wanted.param, dsl::aliases::current(&wanted.param), 1);
+    let renamed = wanted.text.replacen(&wanted.param, aliases::current(&wanted.param), 1);
     is_given || is_shown(&wanted.text) || is_shown(&renamed)
 }
 
@@ -601,7 +593,7 @@ pub fn cause_of_error(file: &Path, test: &Test, error: &Error) -> Span {
 
 /// Returns the replacement for an expected plan, with its quotes and indentation.
 pub fn new_plan(run: &TestRun, expected: &Expectation) -> Option<(Span, String)> {
-    let ExpectedCondition::Plan(_, span) = &expected.condition else { return None };
+    let Predicate::Plan(_, span) = &expected.condition else { return None };
     // A `"""` in the plan would end the string, because such strings have no escapes.
     let plan = run.plan_text().filter(|plan| !plan.contains("\"\"\""))?;
     let line = |l: &str| if l.is_empty() { "\n".to_string() } else { format!("    {l}\n") };

@@ -6,15 +6,17 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use engine::event::Event;
 use engine::law::Law;
 use engine::plan::{Plan, StepId};
 use runtime::action::Actions;
 use sim::world::lock;
 use sim::{Breach, Cluster, Observer, ObserverBaseline};
+use stdlib::args::DrainArgs;
 
 use super::claims::Claims;
+use crate::library;
 
 /// How long the observers watch after the run, because static pods restart some time after their kubelet.
 const SETTLE_TIME: Duration = Duration::from_secs(300);
@@ -54,13 +56,13 @@ impl Witness {
     /// cluster.
     pub(crate) fn start(cluster: &Cluster, plan: &Arc<Plan>, earlier: &[(u64, Event)]) -> Witness {
         // A restore needs all members of etcd to be down, and it may come only after a pause.
-        let restores = plan.steps.iter().any(|step| step.kind == VerbKind::Restore);
+        let restores = plan.steps.iter().any(|step| step.kind == Kind::Restore);
         let mut witness = Witness {
             cluster: cluster.clone(),
             observer: Observer::default(),
             baseline: ObserverBaseline::of(cluster),
             plan: plan.clone(),
-            actions: crate::library::actions(),
+            actions: library::actions(),
             claims: Claims::new(plan),
             changes: Vec::new(),
             unknown_laws: restores.then_some(Law::OneControlPlaneAtATime).into_iter().collect(),
@@ -69,7 +71,7 @@ impl Witness {
         witness.claims.wrong.clear();
 
         let observer = Observer::start(cluster);
-        observer.ignore_budgets(stdlib::args::DrainArgs::bypassed_in(plan).into_keys());
+        observer.ignore_budgets(DrainArgs::bypassed_in(plan).into_keys());
         Witness { observer, ..witness }
     }
 

@@ -9,14 +9,14 @@ use crate::identity::who;
 use crate::options::GlobalOptions;
 use crate::options::stored::StoredOptions;
 use crate::record::run_record::RunRecord;
-use crate::{CommandContext, Error, Exit, Notice, one_line, shell_word};
+use crate::{Context, Error, Exit, Notice, one_line, shell_word};
 
 /// The ways in which a command reaches the cluster and the nodes of a saved run.
 pub(crate) struct RunAccess {
     /// The options for proposed commands.
     pub(crate) options: GlobalOptions,
     /// The context with the options for the connections.
-    pub(crate) cx: CommandContext,
+    pub(crate) cx: Context,
     /// The options for the next command.
     pub(crate) to_store: StoredOptions,
     /// The options that the run had on another machine, and that the command lacks.
@@ -25,14 +25,14 @@ pub(crate) struct RunAccess {
 
 impl RunAccess {
     /// Chooses the options, and reports those that it adds or misses.
-    pub(crate) fn of(cx: &CommandContext, saved: &RunRecord) -> RunAccess {
+    pub(crate) fn of(cx: &Context, saved: &RunRecord) -> RunAccess {
         let access = RunAccess::choose(cx, saved);
         access.report(&cx.global, saved);
         access
     }
 
     /// Only chooses the options.
-    pub(super) fn choose(cx: &CommandContext, saved: &RunRecord) -> RunAccess {
+    pub(super) fn choose(cx: &Context, saved: &RunRecord) -> RunAccess {
         let given = &cx.global;
         let stored = StoredOptions::read(&saved.folder);
         let local = stored.as_ref().filter(|stored| is_of_this_machine(stored, saved));
@@ -95,7 +95,7 @@ fn has_newer_kubeconfig(options: &GlobalOptions, saved: &RunRecord) -> bool {
 }
 
 /// Returns the options for the connections of a command.
-fn for_connections(cx: &CommandContext, options: &GlobalOptions, saved: &RunRecord) -> GlobalOptions {
+fn for_connections(cx: &Context, options: &GlobalOptions, saved: &RunRecord) -> GlobalOptions {
     let given = &cx.global;
     // kup asks for a password again, and does not read it from where an earlier command has found it.
     let had_password = options.ask_sudo_password || options.sudo_password.is_some();

@@ -10,7 +10,7 @@ use runtime::journal::RunDir;
 use crate::digest::digest;
 use crate::identity::{timestamp, whoami};
 use crate::random_code::random_code;
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
 
 /// Creates an approval or a rejection by the current user at the current time.
 pub fn answer(gate: Gate, yes: bool, why: String) -> Input {
@@ -33,7 +33,7 @@ pub struct Codes {
 
 impl Codes {
     /// Creates a code for each approval that a run needs, and reports it. The codes are not stored.
-    pub(crate) fn create(cx: &CommandContext, folder: &RunDir, plan: &Plan) -> Result<()> {
+    pub(crate) fn create(cx: &Context, folder: &RunDir, plan: &Plan) -> Result<()> {
         let mut codes = Codes { run: folder.run().to_string(), hashes: BTreeMap::new() };
         for (gate, question) in plan.needed_approvals() {
             let key = plan.gate_key(gate);

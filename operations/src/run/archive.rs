@@ -8,16 +8,16 @@ use dsl::value::Value;
 use engine::event::Event;
 use indexmap::IndexSet;
 use runtime::credentials::{contains_credential, mask, mask_stdout};
-use runtime::journal::RunDir;
+use runtime::journal::{self, RunDir};
 
 use crate::environment::simulation::runs_on_cluster;
 use crate::files::atomic_write;
 use crate::record::run_record::RunRecord;
-use crate::{CommandContext, Error, Exit, Notice, Result, one_line};
+use crate::{Context, Error, Exit, Notice, Result, one_line};
 
 /// Removes the oldest runs that are over. The latest `keep` of them are kept. Returns the folder and the title of each
 /// removed run.
-pub fn prune(cx: &CommandContext, keep: usize) -> Result<Vec<(RunDir, String)>> {
+pub fn prune(cx: &Context, keep: usize) -> Result<Vec<(RunDir, String)>> {
     let store = cx.store()?;
     let mut over = Vec::new();
     let mut unused = Vec::new();
@@ -60,7 +60,7 @@ fn is_old(folder: &Path) -> bool {
 }
 
 /// Exports a run to a file.
-pub fn pack(cx: &CommandContext, run: &str, file: &Path) -> Result<RunRecord> {
+pub fn pack(cx: &Context, run: &str, file: &Path) -> Result<RunRecord> {
     let saved = RunRecord::open(cx, Some(run))?;
     let name = saved.id();
     if saved.is_alive() {
@@ -125,10 +125,9 @@ fn has_credential(name: &str, value: &Value) -> bool {
 }
 
 /// Imports a run from a file.
-pub fn unpack(cx: &CommandContext, file: &Path) -> Result<RunRecord> {
+pub fn unpack(cx: &Context, file: &Path) -> Result<RunRecord> {
     let store = cx.store()?;
-    let packed =
-        runtime::journal::read_packed(file).map_err(|e| Error::of_file(Exit::Usage, "read", file, &e))?;
+    let packed = journal::read_packed(file).map_err(|e| Error::of_file(Exit::Usage, "read", file, &e))?;
     let folder = store.unpack(&packed).map_err(|e| Error::usage(e.to_string()))?;
     let saved = RunRecord::open(cx, Some(folder.run()));
     // Do not keep a run that cannot be read.

@@ -20,11 +20,11 @@ use crate::record::run_record::RunRecord;
 use crate::record::stored_playbook;
 use crate::run::new_settings;
 use crate::wording::setting_name;
-use crate::{CommandContext, Error, Exit, Result, one_line, shell_word};
+use crate::{Context, Error, Exit, Result, one_line, shell_word};
 
 /// Fails if the command's `--values` contradicts the run. Otherwise returns warnings about the values that have no effect.
 /// `set` has the pairs of `kup resume --set`.
-pub fn check(cx: &CommandContext, saved: &RunRecord, verb: &str, set: &[String]) -> Result<Vec<String>> {
+pub fn check(cx: &Context, saved: &RunRecord, verb: &str, set: &[String]) -> Result<Vec<String>> {
     let first = load_run_options(&saved.folder).unwrap_or_default();
     let named = cx.global.values.as_ref();
     // The stored spelling of the same file resolves relative paths exactly as the run did.

@@ -1,17 +1,19 @@
 //! Keeps a note of each run that changes a real cluster on this cluster. With these notes, an old run finds the later ones of other
 //! machines. A simulated cluster needs none, because all its runs are on this machine.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use runtime::failed_read::OrLog;
 use runtime::lock::{Lock, notes};
 use runtime::port::Ports;
 
-use crate::CommandContext;
+use crate::Context;
 use crate::record::cluster_identity;
 use crate::record::later_runs::ChangingRun;
 use crate::record::remote_runs::read;
-use crate::record::run_location::{RunLocation, store_of};
+use crate::record::run_location::{Place, store_of};
 use crate::record::run_record::RunRecord;
 use crate::run::access::RunAccess;
 
@@ -19,7 +21,7 @@ use crate::run::access::RunAccess;
 const KEPT: usize = 15;
 
 /// How long a command that only shows a run waits for its cluster.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Replaces the note of a run, and removes the oldest notes of other runs. The run does not need its note, so an error only goes
 /// to the log.
@@ -46,7 +48,7 @@ fn changes(
     changes.insert(run.to_string(), note.and_then(|note| serde_json::to_string(&note).ok()));
 
     known.retain(|other| other.run != run);
-    known.sort_by_key(|other| std::cmp::Reverse(other.time));
+    known.sort_by_key(|other| Reverse(other.time));
     for has_changed_versions in [true, false] {
         let same_kind = known.iter().filter(|other| other.has_changed_versions() == has_changed_versions);
         changes.extend(same_kind.skip(KEPT).map(|old| (old.run.clone(), None)));
@@ -56,7 +58,7 @@ fn changes(
 
 /// Adds the notes on its cluster to the record of a real run that could continue or go back. Without an answer, the journals on
 /// this machine are the only source; a command that changes something asks again.
-pub fn add_to(cx: &CommandContext, saved: &mut RunRecord) {
+pub fn add_to(cx: &Context, saved: &mut RunRecord) {
     if !saved.is_over() && !saved.is_alive() {
         saved.notes_on_cluster =
             with_cluster(cx, saved, async |ports| read(&ports).await).unwrap_or_default();
@@ -65,7 +67,7 @@ pub fn add_to(cx: &CommandContext, saved: &mut RunRecord) {
 
 /// Tells other machines that an aborted run is no longer open, and releases its lock if it was killed. No other run edits its
 /// note, so this needs no lock.
-pub fn close(cx: &CommandContext, saved: &RunRecord) {
+pub fn close(cx: &Context, saved: &RunRecord) {
     with_cluster(cx, saved, async |ports| {
         let mut closed = BTreeMap::new();
         for mut note in read(&ports).await? {
@@ -77,7 +79,7 @@ pub fn close(cx: &CommandContext, saved: &RunRecord) {
         notes::write(&ports, closed).await?;
 
         let Some(root) = store_of(&saved.folder) else { return Ok(()) };
-        let owns_run = matches!(saved.place, RunLocation::Owned(_));
+        let owns_run = matches!(saved.place, Place::Owned(_));
         let released =
             Lock::release_abandoned(&ports, root, &saved.stored.inventory.cluster, saved.id(), owns_run);
         released.await.map_err(|error| error.to_string())
@@ -86,7 +88,7 @@ pub fn close(cx: &CommandContext, saved: &RunRecord) {
 
 /// Sends requests to the cluster of a real run. Returns `None` if it does not answer in time.
 pub(super) fn with_cluster<T>(
-    cx: &CommandContext,
+    cx: &Context,
     saved: &RunRecord,
     ask: impl AsyncFnOnce(Ports) -> Result<T, String>,
 ) -> Option<T> {

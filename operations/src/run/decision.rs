@@ -11,11 +11,11 @@ use crate::plan::accept::check_reason;
 use crate::record::run_record::RunRecord;
 use crate::record::state::step_state;
 use crate::run::checkout::Checkout;
-use crate::{CommandContext, Error, Exit, Result, shell_word};
+use crate::{Context, Error, Exit, Result, shell_word};
 
 /// The changes that `kup resume` or a repeated command makes to a run.
 #[derive(Default)]
-pub struct ResumeChanges {
+pub struct Changes {
     /// The new settings.
     pub settings: Option<Box<NewSettings>>,
     /// Further nodes to exclude.
@@ -28,7 +28,7 @@ pub struct ResumeChanges {
     pub checkout: Checkout,
 }
 
-impl ResumeChanges {
+impl Changes {
     /// Returns whether the run stays as it is.
     pub fn is_empty(&self) -> bool {
         self.settings.is_none() && self.without.is_empty()
@@ -56,7 +56,7 @@ pub fn reason(why: Option<&str>) -> Result<String> {
 
 /// Opens the run of a decision about a step, and finds the step.
 pub fn open_step(
-    cx: &CommandContext,
+    cx: &Context,
     verb: &str,
     step: &str,
     run: Option<&str>,

@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use dsl::value::{Value, Version};
 use engine::check::Check;
-use engine::claim::{Name, PlanClaim};
+use engine::claim::{Claim, Name};
 use engine::component::CLUSTER;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
@@ -15,14 +15,15 @@ use engine::scheduler::{Input, StepState};
 use runtime::driver;
 use runtime::failed_read::{OrLog, if_available, retried};
 use runtime::session::Session;
+use stdlib::inventory;
 use stdlib::inventory::versions::{self, Running};
 
 use crate::environment::simulation::runs_on_cluster;
 use crate::environment::{Environment, secrets};
-use crate::record::run_location::RunLocation;
+use crate::record::run_location::Place;
 use crate::record::run_record::RunRecord;
 use crate::run::access::RunAccess;
-use crate::{CommandContext, Error, Result};
+use crate::{Context, Error, Result, library};
 
 /// A finished step whose version is no longer in place.
 pub struct Downgrade {
@@ -38,11 +39,11 @@ pub struct Downgrade {
 type Older = HashMap<StepId, BTreeSet<String>>;
 
 /// Looks for downgrades without the lock, so that kup can show them before its question.
-pub fn preview(cx: &CommandContext, saved: &RunRecord) -> Result<Vec<Downgrade>> {
+pub fn preview(cx: &Context, saved: &RunRecord) -> Result<Vec<Downgrade>> {
     // Only another run can change a simulated cluster.
     let is_untouched = saved.is_simulated() && runs_on_cluster(&saved.folder).len() < 2;
     // This machine may have no access to the nodes of a Job.
-    let is_elsewhere = !matches!(saved.place, RunLocation::Here | RunLocation::Owned(_));
+    let is_elsewhere = !matches!(saved.place, Place::Here | Place::Owned(_));
     let goals = goals(saved);
     if is_untouched || is_elsewhere || goals.is_empty() {
         return Ok(Vec::new());
@@ -83,7 +84,7 @@ async fn find(saved: &RunRecord, goals: &[Goal], mut running: Older, session: &S
     let plan = saved.scheduler().plan();
     let is_asked = |id: &StepId| installs(plan.step(*id)) || running.contains_key(id);
     let asked = goals.iter().map(|goal| goal.step).filter(is_asked).collect();
-    let probes = driver::probe_again(plan, asked, &crate::library::actions(), session).await;
+    let probes = driver::probe_again(plan, asked, &library::actions(), session).await;
     let is_done = |id: StepId| matches!(probes.get(&id), Some(Ok(Check::Done(_))));
 
     let mut older = Older::new();
@@ -101,7 +102,7 @@ async fn find(saved: &RunRecord, goals: &[Goal], mut running: Older, session: &S
         }
 
         // A restart has no work while the older version is also the installed one.
-        let is_installed = step.kind != VerbKind::Restart || is_done(goal.source);
+        let is_installed = step.kind != Kind::Restart || is_done(goal.source);
         let cause = if is_installed { goal.step } else { goal.source };
         // Only its probe knows whether a step leaves a component as it is on purpose.
         let is_optional = step.node.is_none() || Name::Applied.is_in(&step.ensures);
@@ -132,7 +133,7 @@ async fn find(saved: &RunRecord, goals: &[Goal], mut running: Older, session: &S
             matches!(probes.get(&goal.step), Some(Ok(Check::Needs { .. })))
                 && plan.ids().any(needs_repository)
         } else {
-            step.kind == VerbKind::Restart && older.contains_key(&goal.source)
+            step.kind == Kind::Restart && older.contains_key(&goal.source)
         };
         if is_needed || older.contains_key(&goal.step) {
             found.push(Downgrade {
@@ -194,7 +195,7 @@ fn goals(saved: &RunRecord) -> Vec<Goal> {
 
 /// Returns the name of what a step installs.
 fn program(step: &Step) -> Option<&str> {
-    step.ensures.iter().map(PlanClaim::parts).find_map(|(name, _)| match name {
+    step.ensures.iter().map(Claim::parts).find_map(|(name, _)| match name {
         "binaries" => Some(name),
         // A restore of etcd brings back the old one.
         "applied" if Name::ApiServer.is_in(&step.ensures) => Some("ClusterConfiguration"),
@@ -211,7 +212,7 @@ async fn older_in_api(plan: &Plan, goals: &[Goal], session: &Session) -> Result<
     let mut older = Older::new();
     let ports = &session.ports;
     let Some(kube) = ports.kube.as_ref().filter(|_| !goals.is_empty()) else { return Ok(older) };
-    let now = retried(ports, || stdlib::inventory::current(ports, &session.inventory)).await?;
+    let now = retried(ports, || inventory::current(ports, &session.inventory)).await?;
     let pods = if_available(retried(ports, || versions::of_pods(kube)).await)?.unwrap_or_default();
 
     for goal in goals {

@@ -11,11 +11,11 @@ use runtime::port::Ports;
 use crate::record::run_record::RunRecord;
 use crate::run::notify::{Notify, Owners, Silences};
 use crate::run::telemetry::Telemetry;
-use crate::{CommandContext, Notice};
+use crate::{Context, Notice, library};
 
 /// The followers of a run.
 pub(crate) struct Followers {
-    cx: CommandContext,
+    cx: Context,
     telemetry: Option<Telemetry>,
     silences: Option<Silences>,
     owners: Option<Arc<Owners>>,
@@ -23,7 +23,7 @@ pub(crate) struct Followers {
 
 impl Followers {
     /// Starts the followers that the user has set up. This must be called inside a tokio runtime.
-    pub(crate) fn start(cx: &CommandContext, run: &RunRecord, notify: Notify, ports: &Ports) -> Followers {
+    pub(crate) fn start(cx: &Context, run: &RunRecord, notify: Notify, ports: &Ports) -> Followers {
         let telemetry = Telemetry::start(run).inspect_err(|why| cx.report(Notice::TelemetryFailed { why }));
         let telemetry = telemetry.unwrap_or_default();
         let Notify { alertmanager, owners } = notify;
@@ -39,8 +39,8 @@ impl Followers {
     /// Returns the verbs of the run. Before a drain, the owners of the pods get a message.
     pub(crate) fn actions(&self) -> Actions {
         match &self.owners {
-            Some(owners) => crate::library::actions().with_announcer(owners.clone()),
-            None => crate::library::actions(),
+            Some(owners) => library::actions().with_announcer(owners.clone()),
+            None => library::actions(),
         }
     }
 

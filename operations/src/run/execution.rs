@@ -8,11 +8,13 @@ use engine::claim::Name;
 use engine::event::{Event, Outcome};
 use engine::scheduler::{Input, Scheduler};
 use engine::stop::StopCause;
+use runtime::driver::millis;
 use runtime::driver::{self, Run, RunError};
 use runtime::journal::Journal;
 use runtime::lock::Lock;
 use runtime::logs::{self, LogFile};
 use runtime::session::Session;
+use stdlib::leftovers;
 use tokio::sync::mpsc;
 
 use crate::advice::release;
@@ -20,19 +22,19 @@ use crate::environment::Environment;
 use crate::environment::simulation::Simulation;
 use crate::record::control_socket::{self, Control};
 use crate::record::later_runs::ChangingRun;
-use crate::record::run_location::RunLocation;
-use crate::record::run_record::{RunRecord, millis, system_time};
+use crate::record::run_location::Place;
+use crate::record::run_record::{RunRecord, system_time};
 use crate::rehearsal::Witness;
 use crate::run::caller::{Attendance, RunCaller};
 use crate::run::event_subscribers::Followers;
-use crate::run::launch::LockClaim;
+use crate::run::launch::Claim;
 use crate::run::notify::Notify;
 use crate::run::{cluster_notes, rollback_goal};
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
 
 /// A new or a saved run that is ready to be executed.
 pub(super) struct Execution<'a> {
-    pub(super) cx: &'a CommandContext,
+    pub(super) cx: &'a Context,
     pub(super) operator: &'a dyn RunCaller,
     pub(super) environment: &'a Environment,
     /// The record of the run, which gets each new event.
@@ -40,7 +42,7 @@ pub(super) struct Execution<'a> {
     pub(super) session: Session,
     /// The journal, open at its end.
     pub(super) journal: Journal,
-    pub(super) claim: LockClaim,
+    pub(super) claim: Claim,
 }
 
 /// Everything that reads the events of a run.
@@ -106,18 +108,16 @@ impl Execution<'_> {
                 // A run that is over reports what it has left behind, and a rollback also the nodes that are still broken.
                 let mut leftovers = match outcome {
                     Outcome::Done | Outcome::Compensated => {
-                        stdlib::leftovers::remaining(self.saved.plan(), &self.session).await
+                        leftovers::remaining(self.saved.plan(), &self.session).await
                     }
                     Outcome::Paused | Outcome::Failed => Vec::new(),
                 };
                 if outcome == Outcome::Compensated && leftovers.is_empty() {
-                    leftovers =
-                        stdlib::leftovers::earlier_cordons(&self.saved.stored.inventory, &self.session).await;
+                    leftovers = leftovers::earlier_cordons(&self.saved.stored.inventory, &self.session).await;
                 }
                 let mut broken_nodes = Vec::new();
                 if outcome == Outcome::Compensated {
-                    broken_nodes =
-                        stdlib::leftovers::broken_nodes(&self.saved.stored.inventory, &self.session).await;
+                    broken_nodes = leftovers::broken_nodes(&self.saved.stored.inventory, &self.session).await;
                 }
 
                 let goal = self.judge_rollback(outcome, node_in_rollback.as_deref()).await;
@@ -129,8 +129,8 @@ impl Execution<'_> {
 
                 // The journal does not know what an earlier run has taken. A dead host must not delay the last screen.
                 let has_stopped_early = matches!(outcome, Outcome::Paused | Outcome::Failed);
-                if has_stopped_early && stdlib::leftovers::were_found(self.saved.plan()) {
-                    let leftovers = stdlib::leftovers::remaining(self.saved.plan(), &self.session).await;
+                if has_stopped_early && leftovers::were_found(self.saved.plan()) {
+                    let leftovers = leftovers::remaining(self.saved.plan(), &self.session).await;
                     self.report_leftovers(&leftovers, false);
                 }
                 // An automatic rollback keeps its exit code, which already says that the run has failed.
@@ -214,7 +214,7 @@ impl Execution<'_> {
         // The scheduler can wait instead of pausing if this process stays, or if a person is there to approve.
         let mut scheduler = self.saved.scheduler().clone();
         self.note_pauses(&mut scheduler);
-        if self.claim == (LockClaim::Key { stays: true }) {
+        if self.claim == (Claim::Key { stays: true }) {
             scheduler.set_staying();
         }
         if readers.attendance.gives_approvals() {
@@ -250,7 +250,7 @@ impl Execution<'_> {
     fn is_rollback(&self, inputs: &[Input]) -> bool {
         // The exit code of a run with a key says whether its playbook has done its work.
         let continues_rollback = self.saved.state().goes_back()
-            && !matches!(self.claim, LockClaim::Key { .. })
+            && !matches!(self.claim, Claim::Key { .. })
             && !self.saved.summary().has_failed();
         continues_rollback || inputs.iter().any(|input| matches!(input, Input::Rollback { .. }))
     }
@@ -259,7 +259,7 @@ impl Execution<'_> {
     fn listen(&self, inputs: &mpsc::Sender<Input>, has_stopped: &Arc<AtomicBool>) -> Option<Control> {
         let control = control_socket::listen(&self.saved, inputs.clone(), false)
             .inspect_err(|why| self.cx.report(Notice::NoSocketForRun { why }));
-        if let RunLocation::Owned(owner) = &self.saved.place {
+        if let Place::Owned(owner) = &self.saved.place {
             owner.listen(self.saved.scheduler().plan().clone(), inputs.clone(), false, has_stopped.clone());
             // An earlier process of the run may still work, and not know that this one has taken over.
             self.session.ports.shells.refuse_earlier(self.saved.id(), owner.number());
@@ -276,21 +276,19 @@ impl Execution<'_> {
         };
         let exit = match self.saved.place {
             // Another process has taken over the run.
-            RunLocation::Owned(_) if error.exit == Exit::Locked => Exit::Locked,
+            Place::Owned(_) if error.exit == Exit::Locked => Exit::Locked,
             // The next process continues the run.
-            RunLocation::Owned(_) => Exit::Paused,
+            Place::Owned(_) => Exit::Paused,
             // The run may have made changes before the disk failed, so exit code 8 would be wrong.
-            RunLocation::Here | RunLocation::Copy { .. } | RunLocation::Elsewhere(_) if has_begun => {
-                Exit::Failed
-            }
-            RunLocation::Here | RunLocation::Copy { .. } | RunLocation::Elsewhere(_) => Exit::Environment,
+            Place::Here | Place::Copy { .. } | Place::Elsewhere(_) if has_begun => Exit::Failed,
+            Place::Here | Place::Copy { .. } | Place::Elsewhere(_) => Exit::Environment,
         };
         Error { exit, ..error }
     }
 }
 
 /// Starts no new steps after another process has taken the lock, because two runs must not change the same cluster.
-async fn guard_lock(cx: &CommandContext, lock: &Lock, inputs: &mpsc::Sender<Input>) -> Infallible {
+async fn guard_lock(cx: &Context, lock: &Lock, inputs: &mpsc::Sender<Input>) -> Infallible {
     let by = lock.taken().await;
     cx.report(Notice::LockLost { to: &by });
     let _ = inputs.send(Input::Pause { cause: StopCause::Lock, by, why: String::new() }).await;

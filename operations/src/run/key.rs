@@ -22,14 +22,14 @@ use crate::playbook::compile::own_digest;
 use crate::random_code::random_code;
 use crate::record::in_secrets::{RunOwnership, SecretStore};
 use crate::record::key::{FILE, KeyFile, KeyedRequest, asked, busy, last, path};
-use crate::record::run_location::RunLocation;
+use crate::record::run_location::Place;
 use crate::record::run_record::RunRecord;
 use crate::record::state::final_exit;
 use crate::run::checkout::{Checkout, EDITED};
-use crate::run::decision::ResumeChanges;
-use crate::run::launch::LockClaim;
+use crate::run::decision::Changes;
+use crate::run::launch::Claim;
 use crate::run::open_run;
-use crate::{CommandContext, Error, Exit, Result, one_line, shell_word};
+use crate::{Context, Error, Exit, Result, one_line, shell_word};
 
 /// A key that only this process can use.
 pub struct RunKey {
@@ -48,7 +48,7 @@ pub struct RunKey {
 impl RunKey {
     /// Reserves a key for this process. Fails if another process of this machine uses it. `stays` is true if
     /// this process keeps the run while it is paused.
-    pub fn take(cx: &CommandContext, key: &str, request: &RunRequest, stays: bool) -> Result<RunKey> {
+    pub fn take(cx: &Context, key: &str, request: &RunRequest, stays: bool) -> Result<RunKey> {
         let is_valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
         let is_label = !key.starts_with('-') && !key.ends_with('-') && (1..=63).contains(&key.len());
         if !is_label || !key.chars().all(is_valid) {
@@ -96,10 +96,10 @@ impl RunKey {
     /// works on it, or if the request needs a new run. `plan` is the hash in `--plan`.
     pub fn find(
         &self,
-        cx: &CommandContext,
+        cx: &Context,
         request: &RunRequest,
         plan: Option<&str>,
-    ) -> Result<Option<(RunRecord, ResumeChanges)>> {
+    ) -> Result<Option<(RunRecord, Changes)>> {
         let store = cx.store()?;
         let run = match &self.secrets {
             None if store.has_begun(&self.last.run) => self.last.run.clone(),
@@ -128,14 +128,14 @@ impl RunKey {
     }
 
     /// Reads the run, which must have begun.
-    pub fn saved(&self, cx: &CommandContext) -> Result<RunRecord> {
+    pub fn saved(&self, cx: &Context) -> Result<RunRecord> {
         let run = self.run.get().ok_or(JournalError::NoRuns)?;
         RunRecord::load(cx, cx.store()?.open(Some(run))?).map(|saved| self.owned(saved))
     }
 
     /// Marks a run in Secrets as the one of this process.
     pub(crate) fn owned(&self, mut saved: RunRecord) -> RunRecord {
-        saved.place = self.owner.get().map_or(saved.place, |owner| RunLocation::Owned(owner.clone()));
+        saved.place = self.owner.get().map_or(saved.place, |owner| Place::Owned(owner.clone()));
         saved
     }
 
@@ -154,8 +154,8 @@ impl RunKey {
     }
 
     /// Returns how this process gets the lock of the cluster.
-    pub fn claim(&self) -> LockClaim {
-        LockClaim::Key { stays: self.stays }
+    pub fn claim(&self) -> Claim {
+        Claim::Key { stays: self.stays }
     }
 
     /// Assigns a new run to the key. This must happen before its journal starts, because other processes find a run by its
@@ -196,7 +196,7 @@ impl RunKey {
         })
     }
 
-    fn compare(&self, saved: &RunRecord, request: &RunRequest) -> Result<ResumeChanges> {
+    fn compare(&self, saved: &RunRecord, request: &RunRequest) -> Result<Changes> {
         let run = saved.id();
         let failed = |e| Error::of_file(Exit::Environment, "read", &saved.folder.path().join(FILE), &e);
         let before = asked(&saved.folder).map_err(failed)?;
@@ -212,7 +212,7 @@ impl RunKey {
             return Ok(if has_new_settings {
                 open_run::compare(saved, request).unwrap_or_default()
             } else {
-                ResumeChanges { checkout: checkout.unwrap_or_default(), ..ResumeChanges::default() }
+                Changes { checkout: checkout.unwrap_or_default(), ..Changes::default() }
             });
         };
 

@@ -7,28 +7,28 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use engine::inventory::Inventory;
 use engine::plan::Plan;
 use engine::scheduler::Input;
-use runtime::driver;
+use runtime::driver::millis;
 use runtime::journal::{Journal, JournalHeader, RunDir, StoredPlan, run_id};
 use runtime::lock::{Lock, OnConflict};
-use runtime::logs;
 use runtime::port::Ports;
 use runtime::secret::Secrets;
 use runtime::session::Session;
+use runtime::{driver, logs, real};
 
 use crate::environment::reachability::Required;
 use crate::environment::{Environment, secrets};
 use crate::identity::{lock_owner, timestamp, who, whoami};
 use crate::options::stored::save_run_options;
 use crate::options::{GlobalOptions, RunOptions};
+use crate::package::tables;
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::playbook::compile::own_digest;
 use crate::record::cluster_name::ClusterName;
 use crate::record::later_runs::{Direction, LaterRuns};
-use crate::record::remote_runs;
-use crate::record::run_location::RunLocation;
-use crate::record::run_record::{RunRecord, millis, system_time};
-use crate::record::stored_playbook;
+use crate::record::run_location::Place;
+use crate::record::run_record::{RunRecord, system_time};
+use crate::record::{remote_runs, stored_playbook};
 use crate::run::access::RunAccess;
 use crate::run::approval::Codes;
 use crate::run::caller::RunCaller;
@@ -36,12 +36,12 @@ use crate::run::execution::Execution;
 use crate::run::key::RunKey;
 use crate::run::notify::Notify;
 use crate::run::{checkout, downgrades, rollback_goal};
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result, library};
 
 /// Takes the lock, stores the plan and executes it. This must be called inside the runtime of the environment.
 #[runtime::boxed(?Send)]
 pub async fn start(
-    cx: &CommandContext,
+    cx: &Context,
     operator: &dyn RunCaller,
     request: &RunRequest,
     review: PlanReview,
@@ -98,7 +98,7 @@ pub async fn start(
 
     let session = with_named_requests(Session { run_id: environment.enter(&saved)?, ..session }, &saved);
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
-    let claim = key.map_or(LockClaim::Own, RunKey::claim);
+    let claim = key.map_or(Claim::Own, RunKey::claim);
     let ended = Execution { cx, operator, environment, saved, session, journal, claim }
         .run(lock, inputs, notify)
         .await;
@@ -111,14 +111,14 @@ pub async fn start(
 /// Lets the requests of a real run name it.
 fn with_named_requests(mut session: Session, saved: &RunRecord) -> Session {
     if !saved.is_simulated() {
-        session.ports.kube = session.ports.kube.map(|client| runtime::real::for_run(client, &session.run_id));
+        session.ports.kube = session.ports.kube.map(|client| real::for_run(client, &session.run_id));
     }
     session
 }
 
 /// Returns the first line of the journal of a run that starts `now`.
 fn header(
-    cx: &CommandContext,
+    cx: &Context,
     environment: &Environment,
     session: &Session,
     id: &str,
@@ -165,7 +165,7 @@ async fn must_have_secrets(secrets: &Secrets, plan: &Plan, environment: &Environ
 
 /// Writes the files of a new run, and starts its journal.
 fn begin(
-    cx: &CommandContext,
+    cx: &Context,
     environment: &Environment,
     args: &RunOptions,
     folder: &RunDir,
@@ -199,7 +199,7 @@ fn begin(
 /// Takes the lock of a cluster for a run. `dir` is the store for real machines. A simulated cluster has its own
 /// lock, so this one is in the folder of the run.
 async fn take_lock(
-    cx: &CommandContext,
+    cx: &Context,
     ports: &Ports,
     dir: &Path,
     cluster: &str,
@@ -224,7 +224,7 @@ fn random(now: Duration) -> u64 {
 
 /// How a saved run gets the lock of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LockClaim {
+pub enum Claim {
     /// The lock is free, or this run already holds it on this machine.
     Own,
     /// The key of the run belongs to this process, so the run has no other one.
@@ -240,50 +240,48 @@ pub enum LockClaim {
     },
 }
 
-impl LockClaim {
+impl Claim {
     /// Returns what a run in this place does if another process has the lock.
-    fn on_conflict(&self, place: &RunLocation) -> OnConflict {
+    fn on_conflict(&self, place: &Place) -> OnConflict {
         match self {
-            LockClaim::Own => OnConflict::Fail,
+            Claim::Own => OnConflict::Fail,
             // Its earlier processes can no longer write the journal, so they cannot start anything new.
-            LockClaim::Key { .. } if matches!(place, RunLocation::Owned(_)) => OnConflict::TakeOwn,
-            LockClaim::Key { .. } | LockClaim::TakeOver { force: None } => OnConflict::Wait,
-            LockClaim::TakeOver { force: Some(_) } => OnConflict::TakeOver,
+            Claim::Key { .. } if matches!(place, Place::Owned(_)) => OnConflict::TakeOwn,
+            Claim::Key { .. } | Claim::TakeOver { force: None } => OnConflict::Wait,
+            Claim::TakeOver { force: Some(_) } => OnConflict::TakeOver,
         }
     }
 
     /// Returns the reason that the journal gives for a lock that was taken from another process.
     fn reason_for_takeover(&self) -> &str {
         match self {
-            LockClaim::TakeOver { force: Some(why) } => why,
-            LockClaim::Own | LockClaim::Key { .. } | LockClaim::TakeOver { force: None } => {
-                "its lease had expired"
-            }
+            Claim::TakeOver { force: Some(why) } => why,
+            Claim::Own | Claim::Key { .. } | Claim::TakeOver { force: None } => "its lease had expired",
         }
     }
 }
 
 /// Continues a saved run with these inputs for its scheduler.
 pub fn resume(
-    cx: &CommandContext,
+    cx: &Context,
     operator: &dyn RunCaller,
     saved: RunRecord,
     inputs: Vec<Input>,
-    claim: LockClaim,
+    claim: Claim,
 ) -> Result<Exit> {
     resume_if_reachable(cx, operator, saved, inputs, claim, &Required::AnyNode)
 }
 
 /// Does the same as [`resume`], if the required nodes answer.
 pub fn resume_if_reachable(
-    cx: &CommandContext,
+    cx: &Context,
     operator: &dyn RunCaller,
     mut saved: RunRecord,
     mut inputs: Vec<Input>,
-    claim: LockClaim,
+    claim: Claim,
     required: &Required,
 ) -> Result<Exit> {
-    crate::package::tables::use_those_of_run(cx, &saved.stored);
+    tables::use_those_of_run(cx, &saved.stored);
     // Later runs on this machine can forbid that this one continues, or goes back.
     let later_runs = LaterRuns::of(cx, &saved);
     later_runs.must_allow(direction(&later_runs, &inputs))?;
@@ -342,7 +340,7 @@ pub fn resume_if_reachable(
         // A person may have changed the nodes during the pause.
         if goes_forward {
             let mut found = downgrades::inputs(&saved, &session).await;
-            found.extend(driver::done_by_hand(saved.scheduler(), &crate::library::actions(), &session).await);
+            found.extend(driver::done_by_hand(saved.scheduler(), &library::actions(), &session).await);
             let after_takeover = usize::from(lock.taken_from().is_some());
             inputs.splice(after_takeover..after_takeover, found);
         }
@@ -356,7 +354,7 @@ pub fn resume_if_reachable(
 /// Fails if a later run has overtaken this one, and reports the other later runs. With the lock, no further run can change the
 /// cluster.
 async fn must_not_be_overtaken(
-    cx: &CommandContext,
+    cx: &Context,
     saved: &mut RunRecord,
     ports: &Ports,
     lock: &Lock,

@@ -2,19 +2,21 @@
 
 use std::sync::Arc;
 
+use engine::law::OutOfService;
 use runtime::port::Ports;
 use runtime::session::Session;
+use stdlib::leftovers;
 
 use crate::environment::{Environment, secrets};
 use crate::options::sim::first_run;
 use crate::record::open_runs;
 use crate::record::run_record::RunRecord;
 use crate::run::cluster_notes::with_cluster;
-use crate::{CommandContext, one_line};
+use crate::{Context, one_line};
 
 /// Describes the leftovers that the API shows, without the nodes that the run itself keeps out of service. The list is empty while
 /// a process works on the run. Returns `None` if the API of a real cluster does not answer in time.
-pub fn of_cluster(cx: &CommandContext, saved: &RunRecord) -> Option<Vec<String>> {
+pub fn of_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<String>> {
     if saved.is_alive() || saved.stored.inventory.cluster.is_empty() {
         return Some(Vec::new());
     }
@@ -24,7 +26,7 @@ pub fn of_cluster(cx: &CommandContext, saved: &RunRecord) -> Option<Vec<String>>
         with_cluster(cx, saved, async |ports| Ok(look(ports, saved).await)).flatten()?
     };
 
-    let own = engine::law::OutOfService::of(saved.plan(), &saved.recorded.events);
+    let own = OutOfService::of(saved.plan(), &saved.recorded.events);
     let mut lines = Vec::new();
     for (node, text) in found {
         if !own.contains(&node) && !saved.summary().cordoned.contains(&node) {
@@ -35,7 +37,7 @@ pub fn of_cluster(cx: &CommandContext, saved: &RunRecord) -> Option<Vec<String>>
 }
 
 /// kup has to repeat all runs of a simulated cluster, so it looks only if another one can have left something.
-fn of_simulation(cx: &CommandContext, saved: &RunRecord) -> Option<Vec<(String, String)>> {
+fn of_simulation(cx: &Context, saved: &RunRecord) -> Option<Vec<(String, String)>> {
     if open_runs::not_over(cx, first_run(&saved.folder).as_deref(), Some(saved.id())).is_empty() {
         return None;
     }
@@ -55,5 +57,5 @@ async fn look(ports: Ports, saved: &RunRecord) -> Option<Vec<(String, String)>> 
         ports,
         inventory,
     };
-    stdlib::leftovers::seen_in_api(&session).await
+    leftovers::seen_in_api(&session).await
 }

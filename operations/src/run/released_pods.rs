@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 use runtime::failed_read::OrLog;
 use runtime::port::Ports;
 use runtime::real::{self, SshOptions};
+use stdlib::inventory;
 use stdlib::leftovers::{ReleasedPod, released_pods};
 
-use crate::CommandContext;
+use crate::Context;
 use crate::environment::Environment;
 use crate::record::run_record::RunRecord;
 use crate::run::access::RunAccess;
@@ -19,11 +20,11 @@ use crate::run::access::RunAccess;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the pods, or `None` if the cluster of the run does not answer.
-pub fn of_run(cx: &CommandContext, saved: &RunRecord) -> Option<Vec<ReleasedPod>> {
+pub fn of_run(cx: &Context, saved: &RunRecord) -> Option<Vec<ReleasedPod>> {
     let is_interrupted = |id: StepId| {
         let record = saved.state().step(id);
         let has_ended = matches!(record.state, StepState::Done | StepState::Undone);
-        saved.plan().step(id).kind == VerbKind::Drain && record.undo_state.is_some() && !has_ended
+        saved.plan().step(id).kind == Kind::Drain && record.undo_state.is_some() && !has_ended
     };
     if !saved.plan().ids().any(is_interrupted) {
         return Some(Vec::new());
@@ -39,12 +40,12 @@ pub fn of_run(cx: &CommandContext, saved: &RunRecord) -> Option<Vec<ReleasedPod>
     environment.block_on(ask).ok()?
 }
 
-async fn of_real_cluster(cx: &CommandContext, saved: &RunRecord) -> Option<Vec<ReleasedPod>> {
+async fn of_real_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<ReleasedPod>> {
     let access = RunAccess::of(cx, saved);
     let cluster = real::connect(&access.cx.global.connection()).await.or_log()?;
     let ports = real::ports(Some(cluster), SshOptions::default());
     // The current context of the kubeconfig may have changed.
-    if stdlib::inventory::cluster_id(&ports).await? != saved.stored.inventory.cluster {
+    if inventory::cluster_id(&ports).await? != saved.stored.inventory.cluster {
         return None;
     }
     list(&ports).await

@@ -9,7 +9,7 @@ use crate::advice::next_command::{node_rollback, node_rollbacks};
 use crate::plan::rollback_options;
 use crate::record::run_record::RunRecord;
 use crate::run::decision::{find_node, find_step, is_idle};
-use crate::{CommandContext, Error, Exit, Result, shell_word};
+use crate::{Context, Error, Exit, Result, shell_word};
 
 /// Fails if a run has made a change without an undo.
 pub fn must_allow_rollback(saved: &RunRecord) -> Result<()> {
@@ -38,7 +38,7 @@ pub fn must_allow_rollback(saved: &RunRecord) -> Result<()> {
 }
 
 /// Opens the run in which a node goes back.
-pub fn open_for_node(cx: &CommandContext, run: Option<&str>, node: &str) -> Result<RunRecord> {
+pub fn open_for_node(cx: &Context, run: Option<&str>, node: &str) -> Result<RunRecord> {
     let saved = RunRecord::open_to_undo(cx, run, Some(node), &format!(" --node {}", shell_word(node)))?;
     find_node(&saved, node)?;
     Ok(saved)
@@ -92,7 +92,7 @@ pub fn node_must_allow_rollback(saved: &RunRecord, node: &str) -> Result<()> {
 }
 
 /// Opens the run in which one step is undone, and finds the step.
-pub fn open_for_step(cx: &CommandContext, run: Option<&str>, step: &str) -> Result<(RunRecord, StepId)> {
+pub fn open_for_step(cx: &Context, run: Option<&str>, step: &str) -> Result<(RunRecord, StepId)> {
     let saved = RunRecord::open_to_undo(cx, run, None, &format!(" --step {}", shell_word(step)))?;
     let id = find_step(&saved, step)?;
     Ok((saved, id))

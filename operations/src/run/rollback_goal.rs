@@ -10,15 +10,17 @@ use engine::component::versioned;
 use engine::inventory::{Inventory, Node};
 use engine::plan::StepId;
 use engine::problem::Remedy;
+use engine::scheduler::StepState;
 use runtime::failed_read::retried;
 use runtime::port::Ports;
+use stdlib::inventory;
 
 use crate::environment::Environment;
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
 use crate::run::access::RunAccess;
 use crate::wording::first_of;
-use crate::{CommandContext, Error, Exit, Notice, Result, one_line, shell_word};
+use crate::{Context, Error, Exit, Notice, Result, one_line, shell_word};
 
 /// How long the API may take to show the result of the last undo.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -26,10 +28,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Fails if the rollback of a whole run would take an API server back under a newer kubelet that it does not undo.
-pub(super) async fn must_fit_versions(cx: &CommandContext, ports: &Ports, saved: &RunRecord) -> Result<()> {
+pub(super) async fn must_fit_versions(cx: &Context, ports: &Ports, saved: &RunRecord) -> Result<()> {
     let before = &saved.stored.inventory;
     let Some(old) = before.version.as_ref().filter(|_| saved.target().is_some()) else { return Ok(()) };
-    let now = match retried(ports, || stdlib::inventory::current(ports, before)).await {
+    let now = match retried(ports, || inventory::current(ports, before)).await {
         Ok(now) => now,
         // The rollback may be what brings the API back.
         Err(failure) => {
@@ -78,7 +80,7 @@ pub(super) async fn must_be_reached(ports: &Ports, saved: &RunRecord, node: Opti
 
     let end = ports.clock.now() + PATIENCE;
     let missed = loop {
-        let missed = match stdlib::inventory::current(ports, before).await {
+        let missed = match inventory::current(ports, before).await {
             Ok(now) => differences(saved, &now, &nodes, node.is_some()),
             Err(failure) => vec![format!("kup cannot read the cluster state: {}", failure.message)],
         };
@@ -107,7 +109,7 @@ pub(super) async fn must_be_reached(ports: &Ports, saved: &RunRecord, node: Opti
 }
 
 /// Does the same for a rollback that has ended earlier.
-pub fn must_still_be_reached(cx: &CommandContext, saved: &RunRecord, node: &str) -> Result<()> {
+pub fn must_still_be_reached(cx: &Context, saved: &RunRecord, node: &str) -> Result<()> {
     let environment = Environment::of(saved)?;
     let cx = &RunAccess::of(cx, saved).cx;
     environment.block_on(async {
@@ -119,7 +121,7 @@ pub fn must_still_be_reached(cx: &CommandContext, saved: &RunRecord, node: &str)
 /// Returns the nodes on which a rollback has undone something, without those that the run has left out.
 fn nodes_of_rollback(saved: &RunRecord) -> BTreeSet<&str> {
     let plan = saved.plan();
-    let is_undone = |id: &StepId| saved.state().step(*id).state == engine::scheduler::StepState::Undone;
+    let is_undone = |id: &StepId| saved.state().step(*id).state == StepState::Undone;
     let nodes = plan.ids().filter(is_undone).filter_map(|id| plan.step(id).node.as_deref());
     nodes.filter(|node| !saved.state().excluded_nodes.iter().any(|other| other == node)).collect()
 }

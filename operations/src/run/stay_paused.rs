@@ -1,6 +1,7 @@
 //! Keeps the process of a paused run until a person answers with `kup resume`, `kup approve` and similar commands (`--stay`).
 //! While it waits, the process has no lock on the cluster and no connections.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use engine::scheduler::Input;
@@ -9,13 +10,13 @@ use tokio::sync::mpsc;
 use crate::error::reason;
 use crate::identity::whoami;
 use crate::record::control_socket;
-use crate::record::run_location::RunLocation;
+use crate::record::run_location::Place;
 use crate::record::run_record::RunRecord;
 use crate::record::state::{final_exit, waits_for_a_person};
 use crate::run::caller::RunCaller;
 use crate::run::key::RunKey;
 use crate::run::launch;
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result};
 
 /// How long to wait for more answers. `kup approve` can give several ones.
 const MORE_ANSWERS: Duration = Duration::from_secs(1);
@@ -24,7 +25,7 @@ const OWNER_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Waits for the answer of a person. Returns `None` if the `interruption` comes first.
 pub fn answers(
-    cx: &CommandContext,
+    cx: &Context,
     saved: &RunRecord,
     interruption: impl Future<Output = std::io::Result<()>>,
 ) -> Result<Option<Vec<Input>>> {
@@ -38,13 +39,8 @@ pub fn answers(
         let _control = control_socket::listen(saved, sender.clone(), is_paused)
             .inspect_err(|why| cx.report(Notice::NoSocketForPause { why }))
             .ok();
-        if let RunLocation::Owned(owner) = &saved.place {
-            owner.listen(
-                saved.scheduler().plan().clone(),
-                sender.clone(),
-                is_paused,
-                std::sync::Arc::default(),
-            );
+        if let Place::Owned(owner) = &saved.place {
+            owner.listen(saved.scheduler().plan().clone(), sender.clone(), is_paused, Arc::default());
         }
 
         let mut ended = std::pin::pin!(interruption);
@@ -64,8 +60,8 @@ pub fn answers(
                 () = tokio::time::sleep(pause) => match &saved.place {
                     _ if !given.is_empty() => break,
                     // Another process may have taken the run over.
-                    RunLocation::Owned(owner) => owner.must_own()?,
-                    RunLocation::Here | RunLocation::Copy { .. } | RunLocation::Elsewhere(_) => {}
+                    Place::Owned(owner) => owner.must_own()?,
+                    Place::Here | Place::Copy { .. } | Place::Elsewhere(_) => {}
                 },
             }
         }
@@ -94,7 +90,7 @@ fn replaces_earlier(input: &Input) -> bool {
 /// Carries out the answers of people in their order. If they contradict each other, the last one counts. Returns the exit
 /// code for the state of the run after that.
 pub fn carry_out(
-    cx: &CommandContext,
+    cx: &Context,
     operator: &dyn RunCaller,
     key: &RunKey,
     mut saved: RunRecord,

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use dsl::value::{Minor, Version};
 use engine::inventory::{Inventory, Node};
 use runtime::real::{self, ConnectError};
-use stdlib::inventory::must_not_run_talos;
+use stdlib::inventory::{self, must_not_run_talos};
 use stdlib::packages::installable::CommonPatches;
 
 use crate::environment::Environment;
 use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_name::ClusterName;
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// How a cluster was set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +48,7 @@ pub struct KnownCluster {
 
 impl KnownCluster {
     /// Reads the cluster of a run. The hosts file and the sudo password are left for the plan, so that kup asks only once.
-    pub fn read(cx: &CommandContext, args: &RunOptions) -> Result<KnownCluster> {
+    pub fn read(cx: &Context, args: &RunOptions) -> Result<KnownCluster> {
         let global = GlobalOptions { ask_sudo_password: false, sudo_password: None, ..cx.global.clone() };
         let cx = cx.with_options(global);
         let environment = Environment::new(&cx, &RunOptions { hosts: None, ..args.clone() })?;
@@ -58,7 +58,7 @@ impl KnownCluster {
                 Error::usage("without a cluster, kup cannot choose a playbook")
                     .hint("run a playbook with `kup run`; list them with `kup doc playbooks`")
             })?;
-            let read = stdlib::inventory::cluster(&kube).await.map_err(stdlib::inventory::api_error);
+            let read = inventory::cluster(&kube).await.map_err(inventory::api_error);
             Ok((read.map_err(|error| Error::of(Exit::Environment, error.hinted()))?, name))
         })?;
         let name = name.unwrap_or_else(|| ClusterName::without_kubeconfig(args));
@@ -136,7 +136,7 @@ fn unknown(why: &str) -> Error {
 }
 
 /// Reads the cluster. If its API shows no control plane, only a hosts file can show that the cluster is self-built.
-pub fn read_cluster(cx: &CommandContext, args: &RunOptions) -> Result<KnownCluster> {
+pub fn read_cluster(cx: &Context, args: &RunOptions) -> Result<KnownCluster> {
     let cluster = KnownCluster::read(cx, args)?;
     let has_control_plane = cluster.inventory.nodes.values().any(|node| node.control_plane);
     let knows_all_hosts = has_control_plane || args.hosts.is_some() || args.sim.is_some();
@@ -151,7 +151,7 @@ pub fn read_cluster(cx: &CommandContext, args: &RunOptions) -> Result<KnownClust
 }
 
 /// Returns whether there is no kubeconfig, and no option asks for one. Any other problem is left to [`read_cluster`].
-pub fn lacks_kubeconfig(cx: &CommandContext) -> Result<bool> {
+pub fn lacks_kubeconfig(cx: &Context) -> Result<bool> {
     if cx.global.kubeconfig.is_some() || cx.global.context.is_some() {
         return Ok(false);
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 use dsl::eval::Data;
 use dsl::program::{ExprKind, Param, Program, TARGET};
 use dsl::value::{Minor, Type};
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
 use engine::params::{Origin, RawValue};
 
 use super::cluster_kind::KnownCluster;
@@ -14,7 +14,7 @@ use crate::options::{RunOptions, sets};
 use crate::plan::params::{Given, values_file};
 use crate::plan::request::RunRequest;
 use crate::prepare::Connector;
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// Returns the parameter, if it is a Kubernetes version. A playbook whose verbs take no version may upgrade any other software.
 pub fn of(program: &Program) -> Option<&Param> {
@@ -30,14 +30,14 @@ pub fn given_version(args: &RunOptions) -> Result<Option<String>> {
     let variable = std::env::vars_os().find(|(name, _)| name.eq_ignore_ascii_case("KUP_PARAM_target"));
     let variable = variable.map(|(_, value)| value.to_string_lossy().into_owned());
     if let Some(version) = args.value(TARGET).map(str::to_string).or(variable) {
-        return Ok(WantedVersion::read(&version).is_ok().then_some(version));
+        return Ok(Desired::read(&version).is_ok().then_some(version));
     }
     let is_in_other_file = args.set_file.iter().any(|pair| sets(pair, TARGET));
     let Some(file) = args.values.as_deref().filter(|_| !is_in_other_file) else { return Ok(None) };
 
     match values_file(file)?.shift_remove(TARGET).map(|value| value.written) {
         None => Ok(None),
-        Some(RawValue::Data(Data::Text(text))) if WantedVersion::read(&text).is_ok() => Ok(Some(text)),
+        Some(RawValue::Data(Data::Text(text))) if Desired::read(&text).is_ok() => Ok(Some(text)),
         Some(_) => Err(Error::usage(format!("`{TARGET}` ({}): expected a version", file.display()))
             .hint("`kup upgrade` lists the available versions")),
     }
@@ -48,19 +48,19 @@ pub fn given_minor(program: &Program, given: &Given) -> Option<Minor> {
     let (RawValue::Text(text) | RawValue::Data(Data::Text(text))) = &given.get(TARGET)?.written else {
         return None;
     };
-    let Ok(WantedVersion::Minor(minor)) = WantedVersion::read(text) else { return None };
+    let Ok(Desired::Minor(minor)) = Desired::read(text) else { return None };
     of(program).map(|_| minor)
 }
 
 /// Replaces a minor version with its patch. Returns the choice, unless an earlier run or the control plane decides.
 pub fn resolve(
-    cx: &CommandContext,
+    cx: &Context,
     request: &mut RunRequest,
     key: Option<&str>,
     minor: Minor,
     connector: &mut Connector,
 ) -> Result<Option<Target>> {
-    let wanted = WantedVersion::Minor(minor);
+    let wanted = Desired::Minor(minor);
     let any_upgrade = RunOptions { file: None, ..request.args.clone() };
     for args in [request.args.clone(), any_upgrade] {
         if let Some((_, version)) = of_earlier_runs(cx, &args, key, &wanted)?.first() {
@@ -97,7 +97,7 @@ pub fn choices(cluster: &KnownCluster, args: &RunOptions) -> Result<Vec<String>>
     let name = args.file.as_deref().and_then(Path::file_stem).and_then(|name| name.to_str());
     let mut versions = Vec::new();
     for minor in reachable_minors(cluster) {
-        let target = match Target::choose(cluster, &WantedVersion::Minor(minor)) {
+        let target = match Target::choose(cluster, &Desired::Minor(minor)) {
             Ok(target) => target,
             Err(error) if error.exit == Exit::Blocked => return Err(error),
             Err(_) => continue,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use dsl::program::ExprKind;
 use dsl::value::{Minor, Value};
 use runtime::readonly::read_only;
+use stdlib::inventory;
 use stdlib::packages::installable::{CommonPatches, common_patches};
 use stdlib::sudo::NodeWithoutRoot;
 
@@ -15,7 +16,7 @@ use crate::options::RunOptions;
 use crate::plan::params;
 use crate::playbook::compile;
 use crate::prepare::{Connection, Connector};
-use crate::{CommandContext, Error, Exit, Listener, Notice, Result};
+use crate::{Context, Error, Exit, Listener, Notice, Result};
 
 /// The plan starts its own simulation, and reports the same notices.
 struct Quiet;
@@ -28,7 +29,7 @@ impl KnownCluster {
     /// Asks about each minor version that the cluster may reach. Beyond kup's table, only the next one is within reach.
     pub fn ask_about_all_minors(
         &mut self,
-        cx: &CommandContext,
+        cx: &Context,
         args: &RunOptions,
         connector: &mut Connector,
     ) -> Result<()> {
@@ -41,7 +42,7 @@ impl KnownCluster {
     /// Records the patches of some minor versions. Returns the nodes on which kup cannot become root.
     pub(super) fn ask_nodes(
         &mut self,
-        cx: &CommandContext,
+        cx: &Context,
         args: &RunOptions,
         connector: &mut Connector,
         minors: &[Minor],
@@ -50,7 +51,7 @@ impl KnownCluster {
             return Ok(Vec::new());
         }
         let cx = &if args.sim.is_some() {
-            CommandContext { listener: Arc::new(Quiet), ..cx.clone() }
+            Context { listener: Arc::new(Quiet), ..cx.clone() }
         } else {
             cx.clone()
         };
@@ -76,7 +77,7 @@ impl KnownCluster {
         let ports = read_only(connection.ports.clone());
         let read = async {
             let hosts = environment.hosts_of_run(&ports, args).await?;
-            stdlib::inventory::read_with_lost(&ports, hosts.as_deref(), &args.without).await
+            inventory::read_with_lost(&ports, hosts.as_deref(), &args.without).await
         };
         // The plan reports the cause, if its playbook needs the nodes.
         let (Ok(mirror), Ok((inventory, _))) = (mirror(args), read.await) else { return Ok(Vec::new()) };

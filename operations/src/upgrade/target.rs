@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use dsl::aliases;
 use dsl::program::TARGET;
 use dsl::value::{Minor, Version};
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
 use stdlib::packages::installable::CommonPatches;
 use stdlib::release::patches::{Choice, DEFAULT_AGE, Patches};
 
@@ -20,7 +21,7 @@ use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::run::open_run;
 use crate::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// A version with the playbook that leads to it.
 pub struct Target {
@@ -50,26 +51,26 @@ pub fn must_be_supported(cluster: &KnownCluster) -> Result<()> {
 
 impl Target {
     /// Chooses the target for a cluster.
-    pub fn choose(cluster: &KnownCluster, wanted: &WantedVersion) -> Result<Target> {
+    pub fn choose(cluster: &KnownCluster, wanted: &Desired) -> Result<Target> {
         // An exact version within one hop needs no release table.
-        if !matches!(wanted, WantedVersion::Patch(to) if to.minor <= cluster.version.minor + 1) {
+        if !matches!(wanted, Desired::Patch(to) if to.minor <= cluster.version.minor + 1) {
             must_be_supported(cluster)?;
         }
 
         let mut reasons = Vec::new();
         let mut warning = None;
         let mut version = match (wanted, cluster.kind) {
-            (WantedVersion::Patch(version), _) => version.clone(),
+            (Desired::Patch(version), _) => version.clone(),
             // EKS chooses the patch itself.
-            (WantedVersion::Minor(minor), ClusterKind::Eks) => {
+            (Desired::Minor(minor), ClusterKind::Eks) => {
                 return Ok(Target::new("eks", minor.to_string()));
             }
-            (WantedVersion::Minor(minor), ClusterKind::Gke) => {
+            (Desired::Minor(minor), ClusterKind::Gke) => {
                 return Err(Error::usage(format!("GKE needs a full version, not just {minor}")).hint(
                     "list the versions with `gcloud container get-server-config --location LOCATION`",
                 ));
             }
-            (WantedVersion::Minor(minor), _) => {
+            (Desired::Minor(minor), _) => {
                 let good = newest_good(cluster, *minor)?;
                 let running =
                     cluster.versions().filter(|one| one.minor() == *minor).map(Version::release).max();
@@ -96,7 +97,7 @@ impl Target {
     /// Returns the target of a command that names no playbook. A run that the command continues keeps its own. Without a
     /// `connector`, kup logs in to no node, and its table decides the patch.
     pub fn resolve(
-        cx: &CommandContext,
+        cx: &Context,
         upgrade: &UpgradeRequest,
         key: Option<&str>,
         connector: Option<&mut Connector>,
@@ -109,7 +110,7 @@ impl Target {
         }
 
         let mut cluster = read_cluster(cx, options)?;
-        if let (WantedVersion::Minor(minor), Some(connector)) = (release, connector) {
+        if let (Desired::Minor(minor), Some(connector)) = (release, connector) {
             let closed = cluster.ask_nodes(cx, options, connector, &[*minor])?;
             if !closed.is_empty() {
                 return Err(sudo::error(cx, closed));
@@ -122,7 +123,7 @@ impl Target {
     pub fn options(&self, upgrade: &UpgradeRequest) -> Result<RunOptions> {
         let Target { playbook: playbook @ Shipped { name, .. }, version, .. } = self;
         if let Some(param) = upgrade.own_options.iter().find(|param| !compile::has_param(playbook, param)) {
-            let option = dsl::aliases::current(param).replace('_', "-");
+            let option = aliases::current(param).replace('_', "-");
             let path = playbook.path();
             let message = format!("`--{option}` is not supported by std/{name}, the playbook for {version}");
             let hint = format!("remove it; see `kup doc {path}` for the parameters and rollback options");
@@ -162,10 +163,10 @@ fn newest_good(cluster: &KnownCluster, minor: Minor) -> Result<Choice> {
 /// Returns the playbook and the target of each run that a command may continue. The cluster and the newest patch have changed
 /// since such a run started, but the same command must still mean the same version.
 pub(super) fn of_earlier_runs(
-    cx: &CommandContext,
+    cx: &Context,
     args: &RunOptions,
     key: Option<&str>,
-    wanted: &WantedVersion,
+    wanted: &Desired,
 ) -> Result<Vec<(String, String)>> {
     // For another version, `kup run` reports that the key is taken.
     if let Some(name) = key
@@ -184,11 +185,11 @@ pub(super) fn of_earlier_runs(
 }
 
 /// Returns the target of a run, if it is the wanted one.
-fn matching_target(saved: &RunRecord, wanted: &WantedVersion) -> Option<String> {
+fn matching_target(saved: &RunRecord, wanted: &Desired) -> Option<String> {
     let before = saved.plan().params.get(TARGET)?.to_string();
     let is_same = match (wanted, before.parse::<Version>()) {
-        (WantedVersion::Patch(version), Ok(before)) => *version == before || *version == before.release(),
-        (WantedVersion::Minor(minor), Ok(before)) => *minor == before.minor(),
+        (Desired::Patch(version), Ok(before)) => *version == before || *version == before.release(),
+        (Desired::Minor(minor), Ok(before)) => *minor == before.minor(),
         (_, Err(_)) => wanted.minor().to_string() == before,
     };
     is_same.then_some(before)
@@ -209,7 +210,7 @@ pub fn reachable_minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
         .into_iter()
         .filter(move |minor| (first..=last).contains(&minor.minor))
         .filter(|minor| {
-            let target = Target::choose(cluster, &WantedVersion::Minor(*minor)).ok();
+            let target = Target::choose(cluster, &Desired::Minor(*minor)).ok();
             let version = target.and_then(|target| target.version.parse::<Version>().ok());
             version.is_none_or(|version| cluster.versions().any(|one| one.release() < version.release()))
         })

@@ -6,13 +6,13 @@ use std::sync::{Mutex, PoisonError};
 use dsl::law::Law;
 use engine::event::Event;
 use engine::plan::StepId;
-use engine::problem::{Awaited, Failure, Finding, WaitReason, accepting};
+use engine::problem::{Awaited, Failure, Finding, Reason, accepting};
 use engine::scheduler::Input;
 
 use super::executor::Executor;
 use super::within;
 use crate::action::Context;
-use crate::node_tests::CheckpointMoment;
+use crate::node_tests::Moment;
 
 /// A checkpoint that passes within this many milliseconds shows no wait.
 const QUIET_TIME: u64 = 5_000;
@@ -22,7 +22,7 @@ impl Executor {
     pub(super) async fn pass_checkpoint(
         &self,
         step: StepId,
-        moment: CheckpointMoment,
+        moment: Moment,
         cx: &Context,
     ) -> Result<(), Failure> {
         let Some(tests) = &self.node_tests else { return Ok(()) };
@@ -31,7 +31,7 @@ impl Executor {
         }
 
         let has_waited = AtomicBool::new(false);
-        let waiting = |reason: WaitReason| {
+        let waiting = |reason: Reason| {
             has_waited.store(true, Ordering::Relaxed);
             self.send(Input::Waiting(step, cx.attempt, reason.awaiting(Awaited::Checkpoint)));
         };
@@ -49,7 +49,7 @@ impl Executor {
         };
 
         if has_waited.load(Ordering::Relaxed) {
-            self.send(Input::Waiting(step, cx.attempt, WaitReason::default()));
+            self.send(Input::Waiting(step, cx.attempt, Reason::default()));
         }
         result
     }
@@ -61,8 +61,8 @@ impl Executor {
         let record = |event: Event| self.send(Input::Observed(Box::new(event)));
 
         // No step is running, so the wait is shown at the last change.
-        let shown = Mutex::new(WaitReason::default());
-        let waiting = |reason: WaitReason| {
+        let shown = Mutex::new(Reason::default());
+        let waiting = |reason: Reason| {
             let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
             if *shown != reason {
                 record(Event::StepWaiting {
@@ -73,8 +73,8 @@ impl Executor {
                 *shown = reason;
             }
         };
-        let result = tests.checkpoint(cx, change, CheckpointMoment::End, &waiting).await;
-        waiting(WaitReason::default());
+        let result = tests.checkpoint(cx, change, Moment::End, &waiting).await;
+        waiting(Reason::default());
 
         let failure = result.err()?;
         let reason = format!("{}; {}", failure.message, failure.hint);

@@ -14,36 +14,37 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use dsl::program::ArgumentRole;
+use dsl::program::Role;
 use dsl::value::{Type, Value};
 use engine::check::{Returned, is_pending, split_adopted};
-use engine::problem::{Awaited, WaitReason, root_cause::LastingProblem};
+use engine::event::{Event, HookEnd};
+use engine::inventory::{Inventory, Node};
+use engine::law::{LiveCluster, is_server};
+use engine::plan::{Plan, ResultUse, Step, StepId};
+use engine::problem::root_cause::LastingProblem;
+use engine::problem::{Awaited, Failure, Reason};
+use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedSender;
 use tracing::Instrument;
 
+use super::{spans, within};
 use crate::action::{Actions, Check, LONG_WAIT, Progress, StateSources};
-use crate::logs::{CommandLog, LogOrigin};
-use crate::node_tests::{CheckpointMoment, NodeTests};
+use crate::credentials;
+use crate::logs::{Author, CommandLog};
+use crate::node_tests::{Moment, NodeTests};
 use crate::session::Session;
 use crate::step_warnings::StepWarnings;
 use crate::workloads::Workloads;
-use engine::event::{Event, HookEnd};
-use engine::inventory::{Inventory, Node};
-use engine::law::{LiveCluster, is_server};
-use engine::plan::{Plan, ResultUse, Step, StepId};
-use engine::problem::Failure;
-use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
 
 pub(super) use self::job::Job;
-use super::{spans, within};
 
 /// The call of the step of an operation, or those of the steps that undo it. See [`Scheduler::calls`].
 pub(super) type Calls = Result<Vec<Call>, Failure>;
 
 /// Receives each new reason for waiting, with the time until the next poll.
-type OnWait<'a> = &'a (dyn Fn(WaitReason, Duration) + Sync);
+type OnWait<'a> = &'a (dyn Fn(Reason, Duration) + Sync);
 
 /// Executes the operations of a run. All tasks share it.
 #[derive(Clone)]
@@ -225,7 +226,7 @@ impl Executor {
     pub(super) fn perform(self: Arc<Self>, operation: Operation, calls: Calls) -> BoxFuture<'static, ()> {
         let span = spans::of(&self.plan, &operation);
         let is_undo = matches!(operation, Operation::Undo { .. } | Operation::Clean { undo: 1.., .. });
-        let origin = LogOrigin { step: operation.step(), is_undo };
+        let origin = Author { step: operation.step(), is_undo };
         let can_fail = origin.step.is_some() || matches!(operation, Operation::Hook { .. });
         let log = self.log.clone();
 
@@ -375,7 +376,7 @@ impl Executor {
         }
 
         let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else { return };
-        if let Err(failure) = self.pass_checkpoint(step, CheckpointMoment::Before, &job.cx).await {
+        if let Err(failure) = self.pass_checkpoint(step, Moment::Before, &job.cx).await {
             return self.send(Input::Failed(step, attempt, failure));
         }
         if let Err(failure) = Box::pin(self.await_stability(step, attempt)).await {
@@ -398,7 +399,7 @@ impl Executor {
         if let (Ok(found), Some(cx)) = (&check, test_context) {
             let tested = match found {
                 Check::Needs { .. } => Box::pin(self.test_before_change(step, attempt, &cx)).await,
-                Check::Done(_) => self.pass_checkpoint(step, CheckpointMoment::After, &cx).await,
+                Check::Done(_) => self.pass_checkpoint(step, Moment::After, &cx).await,
             };
             check = tested.and(check);
         }
@@ -442,7 +443,7 @@ impl Executor {
         let mut progress =
             if has_soaked { Ok(Progress::Done(Value::None)) } else { job.start(&before).await };
         if matches!(progress, Ok(Progress::Done(_) | Progress::Noted(_))) {
-            progress = self.pass_checkpoint(step, CheckpointMoment::After, &job.cx).await.and(progress);
+            progress = self.pass_checkpoint(step, Moment::After, &job.cx).await.and(progress);
         }
 
         let input = progress.map(|progress| match progress {
@@ -469,7 +470,7 @@ impl Executor {
 
         let mut end = self.follow(&job, handle, &waiting).await;
         if end.is_ok() {
-            end = self.pass_checkpoint(step, CheckpointMoment::After, &job.cx).await.and(end);
+            end = self.pass_checkpoint(step, Moment::After, &job.cx).await.and(end);
         }
         self.answer(step, attempt, end.map(|returned| self.done(step, attempt, returned))).await;
     }
@@ -549,10 +550,8 @@ impl Executor {
             None => {
                 // No step uses this text. Declared secrets come first, because a partly masked one is unrecognizable.
                 if let Value::Text(text) = &mut returned.value {
-                    *text = crate::credentials::mask_stdout(
-                        &what.text,
-                        &self.session.secrets.mask_data(text.clone()),
-                    );
+                    *text =
+                        credentials::mask_stdout(&what.text, &self.session.secrets.mask_data(text.clone()));
                 }
                 Input::Done(step, attempt, returned)
             }
@@ -657,7 +656,7 @@ impl Executor {
     ) -> Result<Returned, Failure> {
         let Job { action, cx } = job;
         let clock = &cx.ports.clock;
-        let mut last_reason = WaitReason::default();
+        let mut last_reason = Reason::default();
         let start = clock.now();
         let mut was_blocked = false;
         let mut lasting_problem = LastingProblem::default();
@@ -706,8 +705,7 @@ impl Executor {
 
 /// Returns false if a step certainly saves no file for its undo.
 fn may_back_up(step: &Step) -> bool {
-    let keeps_nothing =
-        matches!(step.arg(ArgumentRole::KeptFiles), Some(Value::List(paths)) if paths.is_empty());
+    let keeps_nothing = matches!(step.arg(Role::KeptFiles), Some(Value::List(paths)) if paths.is_empty());
     step.changes() && !keeps_nothing
 }
 

@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use dsl::program::{HookEvent, HookSubject};
 use dsl::value::Value;
+use engine::event::{Fired, HookEnd};
+use engine::plan::{Plan, UndoStep, fill, fill_line};
+use engine::problem::Reason;
+use engine::scheduler::{Call, Input};
 
 use super::executor::Executor;
 use super::script_context::{ScriptContext, Variables, stage};
+use crate::credentials;
 use crate::script::is_gate;
-use engine::event::{Fired, HookEnd};
-use engine::plan::{Plan, UndoStep, fill, fill_line};
-use engine::problem::WaitReason;
-use engine::scheduler::{Call, Input};
 
 /// Returns the names of the scripts in hooks of failures that call neither `stop` nor `wait`.
 pub(super) fn reporting_scripts(plan: &Plan) -> Vec<String> {
@@ -43,7 +44,7 @@ impl Executor {
 
         // The arguments of the steps can contain these variables, which the plan could not know.
         let step_text = step.map(|step| step.stored_text()).unwrap_or_default();
-        let step_text = crate::credentials::mask(&step_text);
+        let step_text = credentials::mask(&step_text);
         let variables = [
             ("node", node.unwrap_or("-")),
             ("reason", reason),
@@ -101,7 +102,7 @@ impl Executor {
         let mut limits = step.limits();
         limits.timeout.get_or_insert(step.timeout);
         let context = ScriptContext { retries: limits.retry.map(|retry| retry.times), ..context };
-        let waiting = |reason: WaitReason, _| self.send(Input::HookWaiting(fired, reason.to_string()));
+        let waiting = |reason: Reason, _| self.send(Input::HookWaiting(fired, reason.to_string()));
         let result =
             async { self.run_single(step, &self.single(step, call, 1, context)?, limits, &waiting).await };
 

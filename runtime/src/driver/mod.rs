@@ -476,7 +476,8 @@ fn checked_calls(executor: &Executor, scheduler: &Scheduler, operation: &Operati
     Ok(calls)
 }
 
-fn millis(time: Duration) -> u64 {
+/// Converts a duration to milliseconds.
+pub fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -1,7 +1,7 @@
 //! Connects a run with the tests of its nodes: the first change of a node waits for a test, and no test pod stays behind.
 
 use engine::plan::StepId;
-use engine::problem::{Awaited, Failure, WaitReason};
+use engine::problem::{Awaited, Failure, Reason};
 use engine::scheduler::{Input, RunState};
 
 use super::executor::Executor;
@@ -42,10 +42,10 @@ impl Executor {
 
         let is_group = cx.node.is_none() && !cx.inventory.nodes.contains_key(node);
         let tested = if is_group { format!("a node in {node}") } else { node.to_string() };
-        let reason = WaitReason::from(format!("the baseline node test on {tested}"));
+        let reason = Reason::from(format!("the baseline node test on {tested}"));
         self.send(Input::Waiting(step, attempt, reason.awaiting(Awaited::NodeTest)));
         let result = tests.test_before(cx, node).await;
-        self.send(Input::Waiting(step, attempt, WaitReason::default()));
+        self.send(Input::Waiting(step, attempt, Reason::default()));
         result
     }
 

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dsl::program::Effect;
+use engine::plan::{self, Plan, ProbeResult, Step, StepId};
+use engine::problem::Failure;
+use engine::scheduler::{Input, Scheduler};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use tokio::sync::{Semaphore, mpsc};
 
 use super::executor::{Executor, no_answer};
-use super::within;
+use super::{script_action, within};
 use crate::action::{Actions, Check};
 use crate::local_files;
 use crate::session::Session;
-use engine::plan::{self, Plan, ProbeResult, Step, StepId};
-use engine::problem::Failure;
-use engine::scheduler::{Input, Scheduler};
 
 /// The maximum number of concurrent probes.
 const MAX_PROBES: usize = 64;
@@ -158,7 +158,7 @@ pub async fn expect_work(
     session: &Session,
 ) -> (Plan, HashMap<StepId, ProbeResult>) {
     plan.files.hashes = local_files::hashes(&plan, actions, &session.playbook_dir);
-    super::script_action::mark_gates(&mut plan);
+    script_action::mark_gates(&mut plan);
 
     let asked = Arc::new(plan);
     let mut probes = probe(&asked, actions, session).await;

@@ -18,8 +18,8 @@ use crate::session::Session;
 use engine::check::{is_pending, split_adopted};
 use engine::event::Event;
 use engine::plan::StepId;
-use engine::problem::{Awaited, Class, Failure, WaitReason};
-use engine::scheduler::{AttemptPhase, CLEANUP_TIMEOUT, Operation, Scheduler, StepState};
+use engine::problem::{Awaited, Class, Failure, Reason};
+use engine::scheduler::{CLEANUP_TIMEOUT, Operation, Phase, Scheduler, StepState};
 
 use super::executor::{Calls, Executor};
 use super::pending_changes::Unsettled;
@@ -249,9 +249,8 @@ fn operation_of(
 }
 
 /// Returns the drain that a step begins to repeat, if this is why it waits. The journal has only the name of the node.
-fn lost_drain(scheduler: &Scheduler, step: StepId, reason: &WaitReason) -> Option<StepId> {
-    let is_probing =
-        scheduler.state().step(step).state == StepState::Running { phase: AttemptPhase::Probing };
+fn lost_drain(scheduler: &Scheduler, step: StepId, reason: &Reason) -> Option<StepId> {
+    let is_probing = scheduler.state().step(step).state == StepState::Running { phase: Phase::Probing };
     if !is_probing || reason.awaited != Some(Awaited::AnotherDrain) || !reason.causes().is_empty() {
         return None;
     }
@@ -272,8 +271,7 @@ fn followed_work(scheduler: &Scheduler) -> Vec<Operation> {
 
     for step in scheduler.plan().ids() {
         let record = scheduler.state().step(step);
-        if let (StepState::Running { phase: AttemptPhase::Following }, Some(handle)) =
-            (record.state, &record.handle)
+        if let (StepState::Running { phase: Phase::Following }, Some(handle)) = (record.state, &record.handle)
         {
             operations.push(Operation::Follow { step, attempt: record.attempt, handle: handle.clone() });
         }

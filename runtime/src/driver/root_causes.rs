@@ -64,7 +64,7 @@ impl Executor {
         let mut lost = Vec::new();
         for server in cluster.control_plane.iter().chain(&cluster.etcd) {
             let Some(problem) = &server.problem else { continue };
-            let is_down = problem.reason.root_cause.as_ref().is_some_and(|root_cause| root_cause.is_down);
+            let is_down = problem.reason.cause.as_ref().is_some_and(|cause| cause.is_down);
             // ssh alone can fail too, so the API must agree, if it answers and knows the host.
             let is_unknown_to_api =
                 cluster.is_api_silent || nodes.get(&server.node).is_some_and(|node| node.outside_cluster);

@@ -15,7 +15,7 @@ use super::script_context::{ScriptContext, Variables};
 use crate::action::{Action, Check, Context, Progress};
 use crate::address::Address;
 use crate::port::{HttpClient, Ports};
-use crate::script::{self, Placeholders, ScriptAnswer, ScriptRequest, ScriptResult, ScriptVerdict, masked};
+use crate::script::{self, Demand, Placeholders, Reply, Ruling, ScriptResult, masked};
 use crate::secret::{MASK, Secrets};
 use engine::plan::{Plan, ResultUse, ScriptGate, StepId};
 use engine::problem::Failure;
@@ -63,15 +63,15 @@ impl Script {
 
     /// Runs the script until it has a verdict. The text of the verdict begins with the messages that the script
     /// printed. An error is the reason why the script failed. Placeholders for secrets are masked.
-    async fn decide(&self, ports: &Ports) -> Result<ScriptVerdict, Failure> {
+    async fn decide(&self, ports: &Ports) -> Result<Ruling, Failure> {
         let mut answers = Vec::new();
         let result = self.run(ports, &mut answers).await;
-        let ScriptAnswer { status, error, .. } = answers.pop().unwrap_or_default();
+        let Reply { status, error, .. } = answers.pop().unwrap_or_default();
 
         // A script such as `notify slack` only reports a failed request. Its `retry` applies too, and the last result stands.
         let is_lost = !error.is_empty() && matches!(status, 0 | 408 | 429 | 500..);
         let verdict = match result {
-            Ok(ScriptVerdict::Go(_)) if is_lost && self.take_retry() => {
+            Ok(Ruling::Go(_)) if is_lost && self.take_retry() => {
                 return Err(Failure::transient(error));
             }
             Ok(verdict) => verdict,
@@ -101,7 +101,7 @@ impl Script {
     }
 
     /// Runs the script, and answers its requests until it has a verdict. Only a real run has an HTTP client.
-    async fn run(&self, ports: &Ports, answers: &mut Vec<ScriptAnswer>) -> Result<ScriptVerdict, String> {
+    async fn run(&self, ports: &Ports, answers: &mut Vec<Reply>) -> Result<Ruling, String> {
         // A script cannot wait. It ends with a request, and then runs again with all the answers so far.
         loop {
             let text = self.text.clone();
@@ -123,10 +123,8 @@ impl Script {
                     }));
                 }
                 ScriptResult::Broken(why) => return Err(why),
-                ScriptResult::Wants(ScriptRequest::Kube(path)) => {
-                    answers.push(read(ports, &masked(&path)).await)
-                }
-                ScriptResult::Wants(ScriptRequest::Http { post, url, headers, body }) => match &ports.http {
+                ScriptResult::Wants(Demand::Kube(path)) => answers.push(read(ports, &masked(&path)).await),
+                ScriptResult::Wants(Demand::Http { post, url, headers, body }) => match &ports.http {
                     Some(http) => answers.push(self.send(http.as_ref(), post, &url, &headers, &body).await?),
                     None => {
                         // A simulation does not read secrets, so it does not know the host of a secret address.
@@ -143,9 +141,7 @@ impl Script {
 
                         // The simulator could only invent an answer, so the script ends here.
                         let what = if body.is_empty() { String::new() } else { format!(": {body}") };
-                        return Ok(ScriptVerdict::Go(format!(
-                            "simulated, so not sent: {method} {url}{what}"
-                        )));
+                        return Ok(Ruling::Go(format!("simulated, so not sent: {method} {url}{what}")));
                     }
                 },
             }
@@ -160,7 +156,7 @@ impl Script {
         url: &str,
         headers: &[(String, String)],
         body: &str,
-    ) -> Result<ScriptAnswer, String> {
+    ) -> Result<Reply, String> {
         // The script knows only placeholders. Read the secrets that the request contains, and put them in.
         let texts = headers.iter().map(|(_, value)| value.as_str()).chain([url, body]);
         let revealed = self.reveal(texts.collect()).await?;
@@ -187,11 +183,11 @@ impl Script {
         let body = self.secrets.mask_data(answer.body.clone());
         self.has_masked.fetch_or(body != answer.body, Ordering::Relaxed);
         let error = self.secrets.mask(answer.error);
-        Ok(ScriptAnswer { body, error, ..answer })
+        Ok(Reply { body, error, ..answer })
     }
 
     /// Sends a GET request, and follows its redirects as long as they lead to hosts that the playbook lists.
-    async fn get(&self, http: &dyn HttpClient, mut address: String, mut headers: Headers) -> ScriptAnswer {
+    async fn get(&self, http: &dyn HttpClient, mut address: String, mut headers: Headers) -> Reply {
         let mut answer = http.send("GET", &address, &headers, "").await;
         for _ in 0..REDIRECTS {
             if !matches!(answer.status, 301 | 302 | 303 | 307 | 308) || answer.location.is_empty() {
@@ -199,7 +195,7 @@ impl Script {
             }
             let next = redirected(&address, &answer.location);
             if let Err(why) = listed(&next, &self.hosts) {
-                return ScriptAnswer { error: format!("HTTP status {}, and {why}", answer.status), ..answer };
+                return Reply { error: format!("HTTP status {}, and {why}", answer.status), ..answer };
             }
 
             if authority(&next) != authority(&address) {
@@ -211,7 +207,7 @@ impl Script {
             answer = http.send("GET", &next, &headers, "").await;
             address = next;
         }
-        ScriptAnswer { error: format!("more than {REDIRECTS} redirects"), ..answer }
+        Reply { error: format!("more than {REDIRECTS} redirects"), ..answer }
     }
 
     /// Reads the secrets whose placeholders occur in the given texts.
@@ -233,7 +229,7 @@ impl Script {
 }
 
 /// Adds the address to the error of a failed request. It leaves out the login and the query, which often contain a token.
-fn with_address(mut answer: ScriptAnswer, url: &str) -> ScriptAnswer {
+fn with_address(mut answer: Reply, url: &str) -> Reply {
     if !(200..300).contains(&answer.status) {
         let url = Address(url).without_login();
         answer.error = format!("{} ({})", answer.problem(), url.split(['?', '#']).next().unwrap_or_default());
@@ -367,8 +363,8 @@ fn listed(url: &str, hosts: &[String]) -> Result<(), String> {
 }
 
 /// Reads a path of the API server. Scripts cannot read Kubernetes Secrets, because their output may be displayed.
-async fn read(ports: &Ports, path: &str) -> ScriptAnswer {
-    let error_answer = |error: String| ScriptAnswer { error, ..ScriptAnswer::default() };
+async fn read(ports: &Ports, path: &str) -> Reply {
+    let error_answer = |error: String| Reply { error, ..Reply::default() };
     let Some(kube) = &ports.kube else {
         return error_answer("this run has no cluster, only hosts".to_string());
     };
@@ -382,11 +378,9 @@ async fn read(ports: &Ports, path: &str) -> ScriptAnswer {
     };
 
     match kube.request_text(request).await {
-        Ok(body) => {
-            ScriptAnswer { status: 200, body: without_managed_fields(body), ..ScriptAnswer::default() }
-        }
+        Ok(body) => Reply { status: 200, body: without_managed_fields(body), ..Reply::default() },
         Err(kube::Error::Api(status)) => {
-            ScriptAnswer { status: status.code, error: status.message.clone(), ..ScriptAnswer::default() }
+            Reply { status: status.code, error: status.message.clone(), ..Reply::default() }
         }
         Err(e) => error_answer(e.to_string()),
     }
@@ -420,16 +414,16 @@ impl Action for Script {
         let verdict = self.decide(&cx.ports).await?;
         let passes_mask_on = cx.result_use != ResultUse::Condition && self.has_masked.load(Ordering::Relaxed);
         match verdict {
-            ScriptVerdict::Go(text) if passes_mask_on && text.contains(MASK) => Err(Failure::last(
+            Ruling::Go(text) if passes_mask_on && text.contains(MASK) => Err(Failure::last(
                 "the script's result contains a secret, which kup never stores in a result",
             )
             .with_hint("pass the secret itself to the later step, with `secrets=` or `stdin=`")),
-            ScriptVerdict::Go(text) => Ok(Progress::Done(Value::Text(text))),
-            ScriptVerdict::Wait { reason, again } => {
+            Ruling::Go(text) => Ok(Progress::Done(Value::Text(text))),
+            Ruling::Wait { reason, again } => {
                 let again = Duration::from_millis(again);
                 Ok(Progress::Pending { handle: Value::None, reason: reason.into(), again })
             }
-            ScriptVerdict::Stop(reason) => Err(Failure::last(reason)),
+            Ruling::Stop(reason) => Err(Failure::last(reason)),
         }
     }
 }

@@ -4,11 +4,12 @@
 use dsl::eval::ClusterFacts;
 use dsl::value::Value;
 use dsl::vocabulary::fact_names;
-use indexmap::IndexMap;
-
-use crate::session::Session;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
+use indexmap::IndexMap;
+
+use crate::credentials;
+use crate::session::Session;
 
 /// Values by their names.
 pub(super) type Variables = IndexMap<String, Value>;
@@ -47,7 +48,7 @@ impl ScriptContext<'_> {
         let of_step = step.map(|step| {
             record([
                 ("key", text(&step.key)),
-                ("text", text(&crate::credentials::mask(&step.stored_text()))),
+                ("text", text(&credentials::mask(&step.stored_text()))),
                 ("verb", text(&step.action)),
             ])
         });

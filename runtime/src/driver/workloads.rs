@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use dsl::program::Effect;
 use engine::plan::{ScopeId, StepId};
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 use engine::scheduler::Input;
 use engine::workloads::WorkloadNotes;
 use tokio::task::JoinSet;
@@ -69,7 +70,7 @@ impl Executor {
         if !has_waited.into_inner() {
             return Ok(check);
         }
-        waiting(WaitReason::default());
+        waiting(Reason::default());
         job.check().await
     }
 
@@ -77,7 +78,7 @@ impl Executor {
     pub(super) async fn await_stability(&self, id: StepId, attempt: u32) -> Result<(), Failure> {
         let step = self.plan.step(id);
         let (Some(workloads), Some(node)) = (&self.workloads, &step.node) else { return Ok(()) };
-        let disrupts = step.effect == dsl::program::Effect::DisruptsNode;
+        let disrupts = step.effect == Effect::DisruptsNode;
         if !step.changes()
             || step.drains()
             || !(disrupts || (step.changed_node().is_some() && !step.prepares))

@@ -37,7 +37,7 @@ use crate::hinted_error::Hinted;
 pub use engine::keys::Keys;
 pub use format::{JournalHeader, VERSION};
 pub use pack::read_packed;
-pub use read::{IncompleteRecord, JournalRecords};
+pub use read::{IncompleteRecord, Records};
 pub use run_secrets::{RunCopy, RunSecrets, SecretStorage, SecretsError, WaitReport, Writer, run_on};
 pub(crate) use store::sync;
 pub use store::{RunDir, Store, lock_alone, run_id, start_of};

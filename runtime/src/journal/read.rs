@@ -9,7 +9,7 @@ use super::format::{JournalHeader, Record, digest, unseal};
 
 /// The content of a journal.
 #[derive(Clone, Debug, PartialEq)]
-pub struct JournalRecords {
+pub struct Records {
     /// The header, which identifies the run.
     pub header: JournalHeader,
     /// The events, each with its time in milliseconds since the start of the run.
@@ -33,7 +33,7 @@ pub struct IncompleteRecord {
     pub bytes: u64,
 }
 
-impl JournalRecords {
+impl Records {
     /// Returns the hash of the last record. It covers all records before it.
     pub fn chain(&self) -> &str {
         &self.chain
@@ -51,7 +51,7 @@ impl JournalRecords {
     }
 
     /// Parses a journal. `plan` is the digest of the plan that the journal must belong to.
-    pub fn read(bytes: &[u8], keys: &Keys, plan: &str) -> Result<JournalRecords, JournalError> {
+    pub fn read(bytes: &[u8], keys: &Keys, plan: &str) -> Result<Records, JournalError> {
         let (header, mut offset) = read_header(bytes, plan)?;
         let mut events = Vec::new();
         let mut chain = header.chain();
@@ -93,7 +93,7 @@ impl JournalRecords {
         let end = offset as u64;
         let bytes = (bytes.len() - offset) as u64;
         let incomplete = if bytes > 0 { Some(IncompleteRecord { offset: end, bytes }) } else { None };
-        Ok(JournalRecords { header, events, times, incomplete, chain, end })
+        Ok(Records { header, events, times, incomplete, chain, end })
     }
 }
 

@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::JournalError;
 use super::format::JournalHeader;
-use super::read::JournalRecords;
+use super::read::Records;
 use super::stored_plan::StoredPlan;
 use super::write::Journal;
 
@@ -225,7 +225,7 @@ impl RunDir {
         let path = self.journal();
         let keys = Keys::new(plan);
         let line = header.write()?;
-        let recorded = JournalRecords::read(line.as_bytes(), &keys, &header.plan)?;
+        let recorded = Records::read(line.as_bytes(), &keys, &header.plan)?;
         let begun = OpenOptions::new().append(true).create_new(true).mode(0o600).open(&path);
         let mut file = begun.map_err(JournalError::not_started(&path))?;
         self.lock(&file)?;
@@ -250,15 +250,15 @@ impl RunDir {
     }
 
     /// Reads the journal. Another process may be writing it at the same time.
-    pub fn read(&self, stored: &StoredPlan) -> Result<JournalRecords, JournalError> {
+    pub fn read(&self, stored: &StoredPlan) -> Result<Records, JournalError> {
         let path = self.journal();
         tracing::debug!("reading the journal of run {}", self.run);
         let bytes = fs::read(&path).map_err(JournalError::read(&path))?;
-        JournalRecords::read(&bytes, &Keys::new(&stored.plan), &stored.digest)
+        Records::read(&bytes, &Keys::new(&stored.plan), &stored.digest)
     }
 
     /// Opens the journal to continue it. An incomplete record at the end is cut off.
-    pub fn resume(&self, stored: &StoredPlan, sync: bool) -> Result<(Journal, JournalRecords), JournalError> {
+    pub fn resume(&self, stored: &StoredPlan, sync: bool) -> Result<(Journal, Records), JournalError> {
         let path = self.journal();
         let opened = OpenOptions::new().read(true).append(true).open(&path);
         let file = opened.map_err(JournalError::read(&path))?;

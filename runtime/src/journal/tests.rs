@@ -50,7 +50,7 @@ pub(crate) fn plan() -> Plan {
         key: format!("workers/w1/{verb}"),
         action: verb.into(),
         traits: Arc::default(),
-        kind: if verb == "drain" { dsl::program::VerbKind::Drain } else { Default::default() },
+        kind: if verb == "drain" { dsl::program::Kind::Drain } else { Default::default() },
         text: verb.into(),
         node: Some("w1".into()),
         args: Arc::new([("within".to_string(), Value::Duration(600_000))].into()),
@@ -274,7 +274,7 @@ fn events() -> Vec<(u64, Event)> {
         Event::ServersLost { nodes: vec!["cp3".into()] },
         Event::Warned { node: Some("w2".into()), text: "no answer".into() },
         Event::ClusterChecked(Box::default()),
-        Event::CanarySoak(Box::new(engine::soak::SoakReport {
+        Event::CanarySoak(Box::new(engine::soak::Report {
             scope: ScopeId(0),
             phase: engine::soak::SoakPhase::Started,
             message: "soaking for 30m".into(),
@@ -355,8 +355,8 @@ fn written() -> (tempfile::TempDir, RunDir, Vec<u8>) {
     (root, folder, bytes)
 }
 
-fn read(bytes: &[u8]) -> Result<JournalRecords, JournalError> {
-    JournalRecords::read(bytes, &Keys::new(&plan()), "d1")
+fn read(bytes: &[u8]) -> Result<Records, JournalError> {
+    Records::read(bytes, &Keys::new(&plan()), "d1")
 }
 
 #[test]
@@ -447,7 +447,7 @@ fn a_foreign_or_broken_file_is_refused_with_its_place() {
     assert!(message(b"hello\n").contains("not a journal header"));
     let text = String::from_utf8(bytes.clone()).unwrap();
     assert!(message(text.replacen("\"v\":1", "\"v\":2", 1).as_bytes()).contains("version 2"));
-    let other = JournalRecords::read(&bytes, &Keys::new(&plan()), "d2").unwrap_err().to_string();
+    let other = Records::read(&bytes, &Keys::new(&plan()), "d2").unwrap_err().to_string();
     assert!(other.contains("the journal belongs to another run"), "{other}");
     let lines: Vec<&str> = text.lines().collect();
     let without = [&lines[..4], &lines[5..]].concat().join("\n") + "\n";

@@ -12,7 +12,7 @@ use engine::keys::Keys;
 
 use super::JournalError;
 use super::format::{Record, digest, seal};
-use super::read::JournalRecords;
+use super::read::Records;
 
 /// The destination of a journal: a file, or a replacement that simulates disk errors in tests.
 pub trait Storage: Send {
@@ -105,7 +105,7 @@ impl Journal {
         storage: Box<dyn Storage>,
         path: PathBuf,
         keys: Keys,
-        recorded: &JournalRecords,
+        recorded: &Records,
         sync: bool,
     ) -> Journal {
         Journal {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::{LockError, LockOwner};
+use super::{LockError, LockOwner, lease};
 use crate::journal::lock_alone;
 
 /// The run that holds the lock of a cluster on this host. This is the content of the lock file.
@@ -85,7 +85,7 @@ pub(super) fn acquire(
         host: who.host.clone(),
         user: who.user.clone(),
         run: run.to_string(),
-        since: super::lease::stamp(Duration::from_secs(wall.as_secs())).replace(".000000", ""),
+        since: lease::stamp(Duration::from_secs(wall.as_secs())).replace(".000000", ""),
     };
     let text = serde_json::to_string(&holder).unwrap_or_default() + "\n";
     file.set_len(0).and_then(|()| file.write_all_at(text.as_bytes(), 0)).map_err(failed)?;

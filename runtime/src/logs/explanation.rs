@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 
-use super::commands::{CommandLog, LogOrigin};
-use super::entry::{EntryKind, LogEntry};
+use super::commands::{Author, CommandLog};
+use super::entry::{Entry, EntryKind};
 use crate::command_line::describe;
 use crate::port::Command;
 use crate::session::Session;
@@ -31,8 +31,8 @@ pub type FindLogs = for<'a> fn(&'a Session, Option<&'a str>) -> BoxFuture<'a, Ve
 /// The reason why a step has stopped. It is also written if kup stops waiting for the logs.
 pub(crate) struct StopExplanation {
     pub(super) log: Arc<CommandLog>,
-    pub(super) origin: LogOrigin,
-    pub(super) entry: LogEntry,
+    pub(super) origin: Author,
+    pub(super) entry: Entry,
     /// The logs that the verb has named.
     pub(super) node_logs: Vec<NodeLog>,
     pub(super) search: Search,
@@ -75,7 +75,7 @@ impl StopExplanation {
     }
 
     /// Returns the entry for the log of a node, or for the reason why it is missing.
-    async fn fetch(&self, NodeLog { node, command, .. }: &NodeLog) -> Option<LogEntry> {
+    async fn fetch(&self, NodeLog { node, command, .. }: &NodeLog) -> Option<Entry> {
         let session = &self.log.session;
         let shell = session.ports.shells.on(&session.inventory.nodes.get(node)?.ssh);
         let ended = tokio::select! {
@@ -85,11 +85,11 @@ impl StopExplanation {
         };
 
         let entry = match ended {
-            Ok(output) => LogEntry::of_output(&output, command.sensitive),
-            Err(result) => LogEntry { result, failed: true, ..LogEntry::default() },
+            Ok(output) => Entry::of_output(&output, command.sensitive),
+            Err(result) => Entry { result, failed: true, ..Entry::default() },
         };
         let (text, _) = describe(session, command);
-        Some(LogEntry { kind: EntryKind::NodeLog, host: Some(node.clone()), text, ..entry })
+        Some(Entry { kind: EntryKind::NodeLog, host: Some(node.clone()), text, ..entry })
     }
 }
 

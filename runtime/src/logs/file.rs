@@ -18,7 +18,7 @@ const RESERVE: u64 = 32 << 20;
 /// How many bytes may be written between two checks of the free space.
 const UNCHECKED: u64 = 64 << 10;
 
-/// The line that marks lost entries. It is a valid [`super::LogEntry`].
+/// The line that marks lost entries. It is a valid [`super::Entry`].
 const GAP: &str = "{\"kind\":\"gap\",\"text\":\"entries are missing: the disk was full or not writable\"}\n";
 
 /// A log that appends lines, and drops those that it cannot write.

@@ -14,8 +14,8 @@ mod file;
 mod reader;
 
 pub use commands::on_failure;
-pub(crate) use commands::{CommandLog, LogOrigin};
-pub use entry::{EntryKind, LogEntry};
+pub(crate) use commands::{Author, CommandLog};
+pub use entry::{Entry, EntryKind};
 pub use explanation::{FindLogs, NodeLog};
 pub use file::LogFile;
 pub(crate) use file::{files_in, is_log};

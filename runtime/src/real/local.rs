@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use super::ssh::quote;
 use crate::file;
 use crate::journal::sync;
-use crate::port::{Command, EncryptingWriter, Encryption, Output, Shell, ShellError, SshObstacle};
+use crate::port::{Command, EncryptingWriter, Encryption, Output, Shell, ShellError, SshFault};
 
 const HERE: &str = "this machine";
 
@@ -31,7 +31,7 @@ impl Shell for LocalHost {
             host: HERE.to_string(),
             reason: e.to_string(),
             by_hand: String::new(),
-            obstacle: SshObstacle::NoAnswer,
+            obstacle: SshFault::NoAnswer,
         };
         let lost = |e: io::Error| ShellError::Lost { host: HERE.to_string(), reason: e.to_string() };
         let mut child = tokio::process::Command::new("env")

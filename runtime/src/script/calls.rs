@@ -2,7 +2,7 @@
 //! expressions, such as the value after `break`.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
+use std::sync::{LazyLock, mpsc};
 
 use dsl::source::BadScript;
 use rhai::{Position, Token};
@@ -31,7 +31,7 @@ pub(super) struct Calls {
 impl Calls {
     /// Returns `None` if the script cannot be parsed.
     pub(super) fn of(text: &str) -> Option<Calls> {
-        let (sender, tokens) = std::sync::mpsc::channel();
+        let (sender, tokens) = mpsc::channel();
         let mut engine = sandbox::engine(&Transcript::new(Vec::new()));
         #[expect(deprecated, reason = "rhai uses this mark for interfaces that may change")]
         engine.set_strict_variables(false).on_parse_token(move |token, position, _| {

@@ -45,11 +45,11 @@ pub const NAMES: [&str; 9] =
 #[derive(Clone, Debug, PartialEq)]
 pub enum ScriptResult {
     /// The script makes a request. Its answer is added to the earlier ones for the next call.
-    Wants(ScriptRequest),
+    Wants(Demand),
     /// The script has a verdict.
     Decided {
         /// The verdict.
-        verdict: ScriptVerdict,
+        verdict: Ruling,
         /// The messages that the script printed.
         said: Vec<String>,
     },
@@ -59,7 +59,7 @@ pub enum ScriptResult {
 
 /// The verdict of a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ScriptVerdict {
+pub enum Ruling {
     /// The run may continue. The text is a message and may be empty.
     Go(String),
     /// The run must wait.
@@ -73,20 +73,20 @@ pub enum ScriptVerdict {
     Stop(String),
 }
 
-impl ScriptVerdict {
+impl Ruling {
     /// Changes the text.
-    pub(crate) fn map(self, change: impl FnOnce(String) -> String) -> ScriptVerdict {
+    pub(crate) fn map(self, change: impl FnOnce(String) -> String) -> Ruling {
         match self {
-            ScriptVerdict::Go(text) => ScriptVerdict::Go(change(text)),
-            ScriptVerdict::Wait { reason, again } => ScriptVerdict::Wait { reason: change(reason), again },
-            ScriptVerdict::Stop(reason) => ScriptVerdict::Stop(change(reason)),
+            Ruling::Go(text) => Ruling::Go(change(text)),
+            Ruling::Wait { reason, again } => Ruling::Wait { reason: change(reason), again },
+            Ruling::Stop(reason) => Ruling::Stop(change(reason)),
         }
     }
 }
 
 /// A request of a script. Requests never change the cluster.
 #[derive(Clone, Debug, PartialEq)]
-pub enum ScriptRequest {
+pub enum Demand {
     /// An HTTP request.
     Http {
         /// Whether the request is a POST instead of a GET.
@@ -104,7 +104,7 @@ pub enum ScriptRequest {
 
 /// The answer to a request.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ScriptAnswer {
+pub struct Reply {
     /// The HTTP status, or 0 if there was no answer.
     pub status: u16,
     /// The body. It is truncated if it is too long.
@@ -117,7 +117,7 @@ pub struct ScriptAnswer {
     pub error: String,
 }
 
-impl ScriptAnswer {
+impl Reply {
     /// Returns why the request has failed.
     pub(crate) fn problem(&self) -> String {
         if self.error.is_empty() { format!("HTTP status {}", self.status) } else { self.error.clone() }
@@ -151,7 +151,7 @@ pub(crate) fn posts(text: &str) -> bool {
 
 /// Runs a script with its variables and the answers so far. This uses the CPU for a short time, which the
 /// sandbox limits.
-pub fn run(text: &str, variables: &IndexMap<String, Value>, answers: &[ScriptAnswer]) -> ScriptResult {
+pub fn run(text: &str, variables: &IndexMap<String, Value>, answers: &[Reply]) -> ScriptResult {
     if answers.len() > MAX_REQUESTS {
         return ScriptResult::Broken(format!("it made more than {MAX_REQUESTS} requests"));
     }

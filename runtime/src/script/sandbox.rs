@@ -14,7 +14,7 @@ use indexmap::IndexMap;
 use rhai::packages::{Package, StandardPackage};
 use rhai::{AST, Dynamic, Engine, EvalAltResult, Module, ParseError, Position, Scope, Shared};
 
-use super::{NAMES, ScriptAnswer, ScriptRequest, ScriptResult, ScriptVerdict, functions, value};
+use super::{Demand, NAMES, Reply, Ruling, ScriptResult, functions, value};
 
 /// The maximum length of a text, in bytes.
 pub(super) const MAX_TEXT: usize = 64 << 10;
@@ -37,16 +37,16 @@ static STANDARD: LazyLock<Shared<Module>> = LazyLock::new(|| StandardPackage::ne
 pub(super) struct Transcript(Arc<Mutex<Entries>>);
 
 struct Entries {
-    answers: std::vec::IntoIter<ScriptAnswer>,
-    wants: Option<ScriptRequest>,
-    verdict: Option<ScriptVerdict>,
+    answers: std::vec::IntoIter<Reply>,
+    wants: Option<Demand>,
+    verdict: Option<Ruling>,
     said: Vec<String>,
     /// The limit that a response has exceeded.
     exceeded: Option<String>,
 }
 
 impl Transcript {
-    pub(super) fn new(answers: Vec<ScriptAnswer>) -> Transcript {
+    pub(super) fn new(answers: Vec<Reply>) -> Transcript {
         let entries = Entries {
             answers: answers.into_iter(),
             wants: None,
@@ -58,7 +58,7 @@ impl Transcript {
     }
 
     /// Returns the answer to a request. If there is none yet, the script ends here with the request.
-    pub(super) fn ask(&self, request: ScriptRequest) -> Result<ScriptAnswer, Box<EvalAltResult>> {
+    pub(super) fn ask(&self, request: Demand) -> Result<Reply, Box<EvalAltResult>> {
         let mut entries = self.entries();
         entries.answers.next().ok_or_else(|| {
             entries.wants = Some(request);
@@ -67,7 +67,7 @@ impl Transcript {
     }
 
     /// Ends the script with a verdict.
-    pub(super) fn decide(&self, verdict: ScriptVerdict) -> Result<(), Box<EvalAltResult>> {
+    pub(super) fn decide(&self, verdict: Ruling) -> Result<(), Box<EvalAltResult>> {
         self.entries().verdict = Some(verdict);
         Err(ended())
     }
@@ -178,7 +178,7 @@ pub(super) fn run(text: &str, variables: &IndexMap<String, Value>, transcript: T
     let said = std::mem::take(&mut entries.said);
     match (entries.verdict.take(), result) {
         (Some(verdict), _) => ScriptResult::Decided { verdict, said },
-        (None, Ok(last)) => ScriptResult::Decided { verdict: ScriptVerdict::Go(last), said },
+        (None, Ok(last)) => ScriptResult::Decided { verdict: Ruling::Go(last), said },
         (None, Err(error)) => {
             let why = broken(*error, began.elapsed());
             ScriptResult::Broken(match &entries.exceeded {

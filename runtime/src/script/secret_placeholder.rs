@@ -13,6 +13,7 @@ use std::ops::Range;
 
 use dsl::value::{Secret, Value};
 
+use super::functions;
 use crate::secret::MASK;
 
 const OPEN: &str = "KUPSECRET";
@@ -83,7 +84,7 @@ impl Placeholders {
                     let quoted = serde_json::Value::String(content).to_string();
                     quoted[1..quoted.len() - 1].to_string()
                 }
-                _ => super::functions::url_encoded(&content),
+                _ => functions::url_encoded(&content),
             }))
         })
     }

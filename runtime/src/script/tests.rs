@@ -13,12 +13,12 @@ fn variables() -> IndexMap<String, Value> {
     ])
 }
 
-fn told(text: &str, answers: &[ScriptAnswer], expect: Expect) {
+fn told(text: &str, answers: &[Reply], expect: Expect) {
     expect.assert_eq(&format!("{:?}", run(text, &variables(), answers)));
 }
 
-fn answer(status: u16, body: &str) -> ScriptAnswer {
-    ScriptAnswer { status, body: body.into(), ..ScriptAnswer::default() }
+fn answer(status: u16, body: &str) -> Reply {
+    Reply { status, body: body.into(), ..Reply::default() }
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn what_a_script_asks_ends_it_and_with_the_answer_it_is_run_again() {
     told(text, &answers, expect![[r#"Wants(Kube("/api/v1/nodes/w1"))"#]]);
     answers.push(answer(200, r#"{"metadata":{"name":"w1"}}"#));
     told(text, &answers, expect![[r#"Decided { verdict: Go("w1"), said: [] }"#]]);
-    let error = ScriptAnswer { error: "connection refused".into(), ..ScriptAnswer::default() };
+    let error = Reply { error: "connection refused".into(), ..Reply::default() };
     told(
         text,
         &[error],

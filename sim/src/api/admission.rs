@@ -8,7 +8,7 @@ use super::error::ApiError;
 use crate::node::symptoms::new_apiserver;
 use crate::object::label_selector::selects;
 use crate::object::{self, pod};
-use crate::store::ObjectKind;
+use crate::store::Kind;
 use crate::world::{Backend, World, backend, emulation};
 
 const EXPIRED: &str = "tls: failed to verify certificate: x509: certificate has expired or is not yet valid";
@@ -43,7 +43,7 @@ pub(crate) fn dry_run_on(
     let minor = world.static_pod(node, "kube-apiserver").and_then(emulation::behaves_like).unwrap_or(0);
     admit(world, new, Creator::of(impersonated), minor).map_err(|error| error.for_kubectl())?;
     if world.store.has("pods", object::namespace(new), object::name(new)) {
-        return Err(ApiError::already_exists(ObjectKind::built_in("pods"), object::name(new)).for_kubectl());
+        return Err(ApiError::already_exists(Kind::built_in("pods"), object::name(new)).for_kubectl());
     }
     Ok(())
 }
@@ -77,7 +77,7 @@ pub(super) fn admit(world: &World, new: &mut Value, creator: Creator, minor: u16
 }
 
 fn forbidden(new: &Value, why: &str) -> ApiError {
-    ApiError::forbidden(ObjectKind::built_in("pods"), object::name(new), why)
+    ApiError::forbidden(Kind::built_in("pods"), object::name(new), why)
 }
 
 /// Refuses a mount without a volume. The template of a StatefulSet has such mounts for its claims.

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::node::kubelet_sync::renewals;
 use crate::object;
-use crate::store::{Calculated, ObjectKind, ObjectVersion, StoredObject};
+use crate::store::{Calculated, Edition, Kind, Stored};
 use crate::world::World;
 
 /// The room for `kind`, `apiVersion` and the frame of an event, in bytes.
@@ -14,7 +14,7 @@ const ROOM_FOR_FRAME: usize = 128;
 const LONG_OBJECT: usize = 8192;
 
 /// Returns a version of an object as an answer.
-pub(super) fn object(world: &World, kind: &ObjectKind, version: &ObjectVersion) -> String {
+pub(super) fn object(world: &World, kind: &Kind, version: &Edition) -> String {
     object_between("", world, kind, version, "")
 }
 
@@ -22,8 +22,8 @@ pub(super) fn object(world: &World, kind: &ObjectKind, version: &ObjectVersion) 
 pub(super) fn object_between(
     before: &str,
     world: &World,
-    kind: &ObjectKind,
-    version: &ObjectVersion,
+    kind: &Kind,
+    version: &Edition,
     after: &str,
 ) -> String {
     let text = version.text(&kind.resource);
@@ -42,7 +42,7 @@ pub(super) fn object_between(
 }
 
 /// Returns a list of objects as an answer. The real server repeats `kind` and `apiVersion` only in the items of a custom kind.
-pub(super) fn list(world: &World, kind: &ObjectKind, metadata: &Value, items: &[StoredObject]) -> String {
+pub(super) fn list(world: &World, kind: &Kind, metadata: &Value, items: &[Stored]) -> String {
     let (name, version) = (&kind.name, kind.api_version());
     let mut answer =
         format!(r#"{{"kind":"{name}List","apiVersion":"{version}","metadata":{metadata},"items":["#);
@@ -71,18 +71,14 @@ pub(super) fn list(world: &World, kind: &ObjectKind, metadata: &Value, items: &[
 }
 
 /// Adds the first bracket of an object, its `kind` and its `apiVersion`.
-fn begin_object(kind: &ObjectKind, answer: &mut String) {
+fn begin_object(kind: &Kind, answer: &mut String) {
     let slash = if kind.group.is_empty() { "" } else { "/" };
     answer.extend([r#"{"kind":""#, &kind.name, r#"","#]);
     answer.extend([r#""apiVersion":""#, &kind.group, slash, &kind.version, r#"","#]);
 }
 
 /// Returns the current values of the fields that an object does not store.
-fn calculate<'w>(
-    world: &'w World,
-    kind: &ObjectKind,
-    (namespace, name, version): StoredObject,
-) -> Calculated<'w> {
+fn calculate<'w>(world: &'w World, kind: &Kind, (namespace, name, version): Stored) -> Calculated<'w> {
     let mut calculated = Calculated::default();
     let mut time = None;
     if kind.resource == "leases" {

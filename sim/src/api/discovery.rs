@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::Server;
 use super::error::ApiError;
 use super::target::{custom, not_served};
-use crate::store::ObjectKind;
+use crate::store::Kind;
 use crate::store::kind::KINDS;
 use crate::world::lock;
 
@@ -27,7 +27,7 @@ pub(super) fn answer(server: &Server, path: &[&str]) -> Option<Result<Value, Api
 }
 
 /// Returns the built-in kinds that this apiserver serves, and those of CustomResourceDefinitions.
-fn kinds(server: &Server) -> impl Iterator<Item = Arc<ObjectKind>> {
+fn kinds(server: &Server) -> impl Iterator<Item = Arc<Kind>> {
     let minor = server.minor();
     KINDS.iter().filter(move |kind| kind.since <= minor).cloned().chain(custom(&lock(&server.world)))
 }
@@ -89,7 +89,7 @@ fn document(server: &Server, path: &[&str]) -> Result<Value, ApiError> {
 fn resources(server: &Server, group: &str, version: &str) -> Result<Value, ApiError> {
     let kinds: Vec<_> = kinds(server).filter(|kind| kind.group == group && kind.version == version).collect();
     let first = kinds.first().ok_or_else(|| not_served(&format!("/apis/{group}"), server.minor()))?;
-    let resource = |kind: &Arc<ObjectKind>| {
+    let resource = |kind: &Arc<Kind>| {
         let name = kind.plural();
         let singular = kind.name.to_lowercase();
         json!({

@@ -13,7 +13,7 @@ use super::{Answer, respond};
 use crate::node::symptoms::operator_budget;
 use crate::object::label_selector::selects;
 use crate::object::{self, pod};
-use crate::store::ObjectKind;
+use crate::store::Kind;
 use crate::store::kind::KINDS;
 use crate::world::deletion::mark_deleted;
 use crate::world::{FaultKind, World};
@@ -159,8 +159,7 @@ fn needs_permission(budget: &Value, object: &Value) -> bool {
 fn check_allowed(budget: &Value) -> Result<(), ApiError> {
     let name = object::name(budget);
     let count = |field: &str| object::count(budget, field);
-    let forbidden =
-        |why: &str| Err(ApiError::forbidden(ObjectKind::built_in("poddisruptionbudgets"), name, why));
+    let forbidden = |why: &str| Err(ApiError::forbidden(Kind::built_in("poddisruptionbudgets"), name, why));
     if count("observedGeneration") < budget["metadata"]["generation"].as_i64().unwrap_or(0) {
         let mut refusal = too_many(name, "is still being processed by the server.");
         refusal.details["retryAfterSeconds"] = json!(10);

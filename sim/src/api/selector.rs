@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::error::ApiError;
 use super::field_rules::FIELDS;
 use crate::object;
-use crate::store::ObjectVersion;
+use crate::store::Edition;
 
 /// The selectors of a list or watch request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,7 +48,7 @@ impl Selector {
     }
 
     /// Returns whether the selectors match a stored object. A large cluster has too many pods to parse each of them.
-    pub(super) fn wants_stored(&self, version: &ObjectVersion) -> bool {
+    pub(super) fn wants_stored(&self, version: &Edition) -> bool {
         if !self.fields.is_empty() {
             return self.wants(&version.read());
         }

@@ -16,7 +16,7 @@ use super::error::ApiError;
 use super::field_rules::FIELDS;
 use super::params::Params;
 use crate::object;
-use crate::store::ObjectKind;
+use crate::store::Kind;
 
 /// The path of a field. Each part is written as in `FieldsV1`: `f:spec`, `k:{"name":"main"}`.
 type Path = Vec<String>;
@@ -81,7 +81,7 @@ struct Schema {
 
 /// Returns the object after a manager has applied its configuration.
 pub(super) fn apply(
-    kind: &ObjectKind,
+    kind: &Kind,
     live: Option<&Value>,
     wanted: &Value,
     params: &Params,
@@ -119,7 +119,7 @@ pub(super) fn apply(
 /// `kubectl` does to migrate fields, or remove them all. If an object has no managers, an update adds none,
 /// and the first apply finds it that way. See apimachinery: pkg/util/managedfields/internal/fieldmanager.go,
 /// `decodeLiveOrNew`, and skipnonapplied.go.
-pub(super) fn updated(kind: &ObjectKind, before: &Value, after: &mut Value, manager: &str, now: &str) {
+pub(super) fn updated(kind: &Kind, before: &Value, after: &mut Value, manager: &str, now: &str) {
     let sent = after["metadata"]["managedFields"].take();
     let is_reset = sent.is_array() && object::items(&sent).all(|entry| *entry == json!({}));
     let owners = if sent.is_null() { before["metadata"]["managedFields"].clone() } else { sent };
@@ -392,7 +392,7 @@ mod tests {
 
     fn applied(live: Option<&Value>, wanted: &Value, by: &str, force: bool) -> Result<Value, ApiError> {
         let params = Params { field_manager: by.to_string(), force, ..Params::default() };
-        apply(ObjectKind::built_in("deployments"), live, wanted, &params, "2026-01-01T00:00:00Z")
+        apply(Kind::built_in("deployments"), live, wanted, &params, "2026-01-01T00:00:00Z")
     }
 
     fn owners(object: &Value) -> Vec<(String, usize)> {
@@ -445,7 +445,7 @@ mod tests {
     fn the_same_again_writes_nothing_and_an_update_takes_what_it_changes() {
         let live = applied(None, &deployment("web:1"), "kup", false).unwrap();
         let params = Params { field_manager: "kup".to_string(), ..Params::default() };
-        let kind = ObjectKind::built_in("deployments");
+        let kind = Kind::built_in("deployments");
         let again = apply(kind, Some(&live), &deployment("web:1"), &params, "2027-01-01T00:00:00Z");
         assert_eq!(again.unwrap(), live);
         let mut scaled = live.clone();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::error::ApiError;
 use crate::object;
-use crate::store::ObjectKind;
+use crate::store::Kind;
 use crate::store::kind::KINDS;
 use crate::world::World;
 
@@ -21,20 +21,20 @@ pub(super) fn not_served(path: &str, minor: u16) -> ApiError {
 }
 
 /// Returns the kinds that established CustomResourceDefinitions have added, one for each served version.
-pub(super) fn custom(world: &World) -> Vec<Arc<ObjectKind>> {
+pub(super) fn custom(world: &World) -> Vec<Arc<Kind>> {
     let mut kinds = Vec::new();
     for crd in
         world.store.list("customresourcedefinitions").filter(|crd| object::condition(crd, "Established"))
     {
         let spec = &crd["spec"];
         for version in object::items(&spec["versions"]).filter(|version| version["served"] == true) {
-            kinds.push(Arc::new(ObjectKind {
+            kinds.push(Arc::new(Kind {
                 group: object::text(spec, "group").to_string(),
                 version: object::text(version, "name").to_string(),
                 resource: object::name(crd).to_string(),
                 name: object::text(&spec["names"], "kind").to_string(),
                 namespaced: spec["scope"] == "Namespaced",
-                ..ObjectKind::default()
+                ..Kind::default()
             }));
         }
     }
@@ -43,7 +43,7 @@ pub(super) fn custom(world: &World) -> Vec<Arc<ObjectKind>> {
 
 /// The object or collection that a path below `/api` or `/apis` names.
 pub(super) struct Target {
-    pub(super) kind: Arc<ObjectKind>,
+    pub(super) kind: Arc<Kind>,
     /// The namespace. Empty for cluster-wide kinds and for lists over all namespaces.
     pub(super) namespace: String,
     /// The name of the object. Empty for collections.
@@ -54,7 +54,7 @@ pub(super) struct Target {
 
 impl Target {
     /// Parses a path such as `/api/v1/namespaces/shop/pods/web-1/eviction`, if it names one of these kinds.
-    pub(super) fn parse(path: &str, kinds: &[Arc<ObjectKind>]) -> Option<Target> {
+    pub(super) fn parse(path: &str, kinds: &[Arc<Kind>]) -> Option<Target> {
         let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
         let (group, version, rest) = match parts.as_slice() {
             ["api", version, rest @ ..] => ("", *version, rest),

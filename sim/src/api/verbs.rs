@@ -21,7 +21,7 @@ use crate::node::symptoms::stale_reports;
 use crate::object::{self, pod};
 use crate::random::Random;
 use crate::store::kind::KINDS;
-use crate::store::{ObjectKind, ObjectVersion, StoredObject};
+use crate::store::{Edition, Kind, Stored};
 use crate::world::deletion::{mark_deleted, remove_if_free};
 use crate::world::{Shared, World, lock};
 
@@ -190,10 +190,9 @@ fn list(world: &World, target: &Target, params: &Params) -> Answer {
     // between two pages may be missed.
     let (left, after) = params.token.split_once('/').unzip();
     let after = after.and_then(|after| after.split_once('/'));
-    let is_there =
-        |(namespace, ..): &StoredObject| target.namespace.is_empty() || *namespace == target.namespace;
-    let is_next = |(namespace, name, _): &StoredObject| after.is_none_or(|after| (*namespace, *name) > after);
-    let objects: Box<dyn Iterator<Item = StoredObject> + '_> = match (&node, &label) {
+    let is_there = |(namespace, ..): &Stored| target.namespace.is_empty() || *namespace == target.namespace;
+    let is_next = |(namespace, name, _): &Stored| after.is_none_or(|after| (*namespace, *name) > after);
+    let objects: Box<dyn Iterator<Item = Stored> + '_> = match (&node, &label) {
         (Some(node), _) => Box::new(world.store.versions_on(node).filter(is_there).filter(is_next)),
         (None, Some(label)) => Box::new(world.store.versions_with(label).filter(is_there).filter(is_next)),
         // A large cluster has hundreds of pages, so each of them starts at its position.
@@ -204,7 +203,7 @@ fn list(world: &World, target: &Target, params: &Params) -> Answer {
     };
     let mut objects = objects.filter(|(.., version)| selects_all || select.wants_stored(version));
     let limit = if params.limit == 0 { usize::MAX } else { params.limit };
-    let page: Vec<StoredObject> = objects.by_ref().take(limit).collect();
+    let page: Vec<Stored> = objects.by_ref().take(limit).collect();
     let mut metadata = json!({"resourceVersion": world.store.revision().to_string()});
     if let Some(last) = page.last()
         && objects.next().is_some()
@@ -221,7 +220,7 @@ fn list(world: &World, target: &Target, params: &Params) -> Answer {
 }
 
 /// Adds the token for the page after an object, and the number of objects that are left.
-fn announce_next_page(metadata: &mut Value, (namespace, name, _): &StoredObject, left: usize) {
+fn announce_next_page(metadata: &mut Value, (namespace, name, _): &Stored, left: usize) {
     metadata["continue"] = json!(format!("{left}/{namespace}/{name}"));
     if left > 0 {
         metadata["remainingItemCount"] = json!(left);
@@ -245,7 +244,7 @@ fn create(world: &mut World, target: &Target, params: &Params, mut object: Value
     }
     if kind.namespaced {
         if !world.store.has("namespaces", "", &target.namespace) {
-            return Err(ApiError::not_found(ObjectKind::built_in("namespaces"), &target.namespace));
+            return Err(ApiError::not_found(Kind::built_in("namespaces"), &target.namespace));
         }
         object["metadata"]["namespace"] = json!(target.namespace);
     }
@@ -297,8 +296,8 @@ fn replace(world: &mut World, target: &Target, params: &Params, mut object: Valu
 }
 
 /// Answers with an object that is not stored.
-fn answer_object(world: &World, kind: &ObjectKind, object: Arc<Value>) -> Answer {
-    respond(StatusCode::OK, body::object(world, kind, &ObjectVersion::new(object)))
+fn answer_object(world: &World, kind: &Kind, object: Arc<Value>) -> Answer {
+    respond(StatusCode::OK, body::object(world, kind, &Edition::new(object)))
 }
 
 /// Restores a field that a request cannot change.
@@ -387,11 +386,7 @@ pub(super) fn asks_for_dry_run(options: &DeleteOptions) -> bool {
 }
 
 /// Checks an object against the preconditions of the delete options.
-pub(super) fn preconditions(
-    kind: &ObjectKind,
-    object: &Value,
-    options: &DeleteOptions,
-) -> Result<(), ApiError> {
+pub(super) fn preconditions(kind: &Kind, object: &Value, options: &DeleteOptions) -> Result<(), ApiError> {
     let Some(wanted) = &options.preconditions else { return Ok(()) };
     let name = object::name(object);
     if let Some(uid) = wanted.uid.as_deref().filter(|uid| *uid != object::uid(object)) {

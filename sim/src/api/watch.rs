@@ -18,7 +18,7 @@ use super::selector::Selector;
 use super::target::Target;
 use super::{Answer, Server, body, respond};
 use crate::object;
-use crate::store::{ChangeKind, ObjectChange, ObjectKind, ObjectVersion};
+use crate::store::{ChangeKind, Edition, Kind, ObjectChange};
 use crate::world::{World, lock};
 
 /// How long the server keeps a watch open if the caller sets no timeout.
@@ -140,12 +140,7 @@ impl Watch {
     }
 }
 
-fn object_event(
-    start: &str,
-    world: &World,
-    kind: &ObjectKind,
-    version: &ObjectVersion,
-) -> io::Result<String> {
+fn object_event(start: &str, world: &World, kind: &Kind, version: &Edition) -> io::Result<String> {
     Ok(body::object_between(start, world, kind, version, "}\n"))
 }
 

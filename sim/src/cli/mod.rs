@@ -8,7 +8,7 @@ use runtime::port::Output;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-pub(crate) use self::args::{ToolArgs, option};
+pub(crate) use self::args::{Args, option};
 
 /// The result of a tool. Both variants are its output. `Err` lets `?` end the tool early, as `exit` does.
 pub(crate) type ToolResult = Result<Output, Output>;

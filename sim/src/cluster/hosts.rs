@@ -5,7 +5,7 @@ use crate::node::static_pods::{first_static_pods, hash};
 use crate::node::{cgroups, container_runtime, kubespray, self_built, windows};
 use crate::release::Release;
 use crate::shape::{Components, Distribution, EtcdLayout, EtcdPlace, PackageManager, Pool, Shape, System};
-use crate::world::etcd::MemberData;
+use crate::world::etcd::Disk;
 use crate::world::layout::KubeadmLayout;
 use crate::world::manifests::{manifest, manifest_path};
 use crate::world::node::{CRICTL, ETCD_DATA_DIR};
@@ -147,7 +147,7 @@ fn start_control_plane(world: &mut World, node: &mut Node, version: &str) {
     let release = Release::parse_or_default(version);
     node.etcd_service = world.shape.etcd == EtcdPlace::ControlPlane(EtcdLayout::Service);
     if node.etcd_service {
-        MemberData::FIRST.write(&mut node.files, ETCD_DATA_DIR);
+        Disk::FIRST.write(&mut node.files, ETCD_DATA_DIR);
     }
     if node.etcd || node.etcd_service {
         world.etcd.join(&node.name, release.etcd().trim_end_matches("-0"), node.address.clone());

@@ -18,7 +18,7 @@ use crate::node::registration::add_nodes;
 use crate::object::{self, pod};
 use crate::release::Release;
 use crate::shape::{Components, Distribution, Shape, System};
-use crate::store::{ChangeKind, ObjectKey};
+use crate::store::{ChangeKind, Key};
 use crate::world::World;
 use crate::world::layout::KubeadmLayout;
 use crate::world::manifests::image;
@@ -65,7 +65,7 @@ fn run_until_stable(world: &mut World, controllers: &mut Controllers) {
         let changes = world.store.changes_after(before).into_iter().flatten();
         let new = changes.filter(|change| change.resource == "pods" && change.kind == ChangeKind::Added);
         let new = new.filter(|change| !controllers.has_created(change));
-        let pending: BTreeSet<ObjectKey> = new
+        let pending: BTreeSet<Key> = new
             .map(|change| change.read().object().clone())
             .filter(|p| !pod::node(p).is_empty() && pod::phase(p) == "Pending")
             .map(|p| object::key(&p))

@@ -19,13 +19,13 @@ use self::hosts::add_hosts;
 use crate::clock::Clock;
 use crate::command::shells::NodeShells;
 use crate::faults::{self, missed, repairs};
-use crate::node::etcd_service;
 use crate::node::kubelet_sync::{self, node_status, pods};
+use crate::node::{certificates, etcd_service};
 use crate::random::Random;
-use crate::shape::{CommandAnswer, PackageManager, Shape};
-use crate::world::managed::ProviderState;
+use crate::shape::{Answer, PackageManager, Shape};
+use crate::world::managed::Cloud;
 use crate::world::{Fault, Node, Shared, World, lock};
-use crate::{api, controllers};
+use crate::{api, controllers, managed};
 
 /// A simulated cluster, or hosts without a cluster.
 #[derive(Clone)]
@@ -64,19 +64,19 @@ impl Cluster {
             let dnf = |node: &&mut Node| node.packages.manager == PackageManager::Dnf;
             world.nodes.values_mut().filter(dnf).for_each(|node| node.packages.lock());
         }
-        world.managed = world.shape.managed.map(|provider| ProviderState::new(&world, provider));
+        world.managed = world.shape.managed.map(|provider| Cloud::new(&world, provider));
         etcd_service::set_up(&mut world);
         node_status::begin(&mut world);
         let controllers = initial_objects::create(&mut world);
         world.initial_objects = world.store.snapshot();
-        crate::node::certificates::set_up(&mut world);
+        certificates::set_up(&mut world);
         faults::activate(&mut world);
         let world = Arc::new(Mutex::new(world));
         tokio::spawn(kubelet_sync::watch_nodes(world.clone()));
         tokio::spawn(pods::watch_pods(world.clone()));
         tokio::spawn(kubelet_sync::clients::watch_clients(world.clone()));
         tokio::spawn(controllers::run(world.clone(), controllers));
-        crate::managed::start(&world);
+        managed::start(&world);
         scenario::start(&world);
         Cluster { world }
     }
@@ -106,7 +106,7 @@ impl Cluster {
     }
 
     /// Adds faults and answers while the cluster is running.
-    pub fn add(&self, faults: &[Fault], answers: &[CommandAnswer]) {
+    pub fn add(&self, faults: &[Fault], answers: &[Answer]) {
         let mut world = lock(&self.world);
         faults.iter().for_each(|fault| faults::add(&mut world, fault));
         world.shape.answers.extend_from_slice(answers);
@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     /// Returns the answers that no command or request has received.
-    pub fn unused_answers(&self) -> Vec<CommandAnswer> {
+    pub fn unused_answers(&self) -> Vec<Answer> {
         let world = lock(&self.world);
         let unused =
             world.shape.answers.iter().enumerate().filter(|(index, _)| !world.used_answers.contains(index));

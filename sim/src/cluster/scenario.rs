@@ -40,7 +40,7 @@ mod tests {
     use crate::Cluster;
     use crate::command::shells::NodeShells;
     use crate::shape::scenario::LOCAL;
-    use crate::shape::{CommandAnswer, Shape};
+    use crate::shape::{Answer, Shape};
 
     #[test]
     fn nodes_that_join_have_a_pool() {
@@ -78,14 +78,14 @@ mod tests {
     #[test]
     fn a_command_has_the_last_answer_that_fits_now() {
         crate::runtime().block_on(async {
-            let answer = |node: Option<&str>, output: &str, minutes: u64| CommandAnswer {
+            let answer = |node: Option<&str>, output: &str, minutes: u64| Answer {
                 line: "app status".to_string(),
                 node: node.map(str::to_string),
                 output: output.to_string(),
                 code: 0,
                 after: Duration::from_secs(60 * minutes),
             };
-            let down = CommandAnswer { code: 7, ..answer(Some("w2"), "away", 0) };
+            let down = Answer { code: 7, ..answer(Some("w2"), "away", 0) };
             let answers = vec![answer(None, "old", 0), answer(None, "new", 10), down];
             let shape = Shape::parse("1+2@v1.33.4").unwrap().with(answers, Vec::new(), Vec::new()).unwrap();
             let shells = NodeShells(Cluster::start(shape, 7, Vec::new()).world);

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::object::pod;
 use crate::shape::{Workload, WorkloadKind};
 
 /// The name of the volume in a pod, and the beginning of the name of its claim.
@@ -19,7 +20,7 @@ impl Workload {
                 json!([{"metadata": {"name": LOCAL}, "spec": claim_spec()}]);
         } else {
             let spec = &mut object["spec"]["template"]["spec"];
-            crate::object::pod::add_claim(spec, LOCAL, &format!("{LOCAL}-{}", self.name));
+            pod::add_claim(spec, LOCAL, &format!("{LOCAL}-{}", self.name));
         }
     }
 

@@ -8,7 +8,7 @@ use super::fixed_objects::{self, workload};
 use super::initial_objects::system_workloads;
 use crate::node::symptoms::operator_budget::MANAGED;
 use crate::object;
-use crate::shape::{Budget, Provider, Shape, Spread, System, Workload, WorkloadKind};
+use crate::shape::{self, Budget, Provider, Shape, Spread, System, Workload, WorkloadKind};
 
 impl Budget {
     fn object(&self) -> Value {
@@ -89,7 +89,7 @@ impl Workload {
             "karpenter.sh/nodepool",
         ];
         if pools.iter().any(|pool| pool.group.is_some()) {
-            labels.push(crate::shape::POOL_LABEL);
+            labels.push(shape::POOL_LABEL);
         }
         let term = |key| json!({"matchExpressions": [{"key": key, "operator": "In", "values": self.pools}]});
         let terms: Value = labels.into_iter().map(term).collect();

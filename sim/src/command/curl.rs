@@ -4,11 +4,11 @@
 use runtime::port::{Command, Output};
 
 use super::system_info;
-use crate::cli::{ToolResult, exit, failure, success, unsupported};
+use crate::cli::{self, ToolResult, exit, failure, success, unsupported};
 use crate::node::process::Process;
 use crate::node::{binaries, keyring, self_built, windows};
 use crate::release::Release;
-use crate::world::World;
+use crate::world::{World, layout};
 
 /// Runs `curl` on a Linux node. Requests to a registry and health checks print only the HTTP status code, as
 /// `--write-out %{http_code}` requests.
@@ -52,10 +52,10 @@ pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) ->
 fn etcd_peers(world: &World) -> Output {
     let mut peers = Vec::new();
     for (name, member) in &world.etcd.members {
-        let url = crate::world::layout::url(&member.address, 2380);
+        let url = layout::url(&member.address, 2380);
         peers.push(serde_json::json!({"id": member.id, "name": name, "peerURLs": [url]}));
     }
-    crate::cli::json_line(peers.into())
+    cli::json_line(peers.into())
 }
 
 /// Prints the status code with which the static pod of an API server answers.

@@ -4,7 +4,7 @@ use indoc::formatdoc;
 use runtime::port::Output;
 
 use super::installation::locks;
-use crate::cli::{ToolArgs, ToolResult, failure, for_each, success, unsupported};
+use crate::cli::{Args, ToolResult, failure, for_each, success, unsupported};
 use crate::node::process::Process;
 use crate::release::Release;
 use crate::world::Packages;
@@ -16,7 +16,7 @@ fn version(packages: &Packages, name: &str) -> Option<String> {
 
 /// Runs `dpkg-query -W -f=FORMAT NAMES`.
 pub(super) fn query(packages: &Packages, args: &[&str]) -> Output {
-    let args = ToolArgs::parse(args, &[]);
+    let args = Args::parse(args, &[]);
     let format = args.value(&["-f", "--showformat"]).unwrap_or("${Package}\t${Version}\n");
     let format = format.replace("\\n", "\n").replace("${db:Status-Status}", "installed");
     let names = if args.words.is_empty() { packages.names() } else { args.words };

@@ -5,10 +5,11 @@
 use std::time::Duration;
 
 use runtime::port::Output;
+use runtime::yaml::{self, Dialect};
 use serde_json::{Value, json};
 
 use crate::api::server_side_apply;
-use crate::cli::{ToolArgs, ToolResult, error, json_line, lines, success, unsupported};
+use crate::cli::{Args, ToolResult, error, json_line, lines, success, unsupported};
 use crate::controllers::workload::template_hash;
 use crate::object;
 use crate::shape::HelmRelease;
@@ -49,7 +50,7 @@ pub(super) async fn helm(
     read: impl Fn(&str) -> Option<String>,
 ) -> ToolResult {
     let all: Vec<&str> = argv.iter().map(String::as_str).collect();
-    let args = ToolArgs::parse(&all, &["--namespace", "--version", "--values", "--max", "--output"]);
+    let args = Args::parse(&all, &["--namespace", "--version", "--values", "--max", "--output"]);
     if !lock(&world).api_up() {
         return Err(error(UNREACHABLE));
     }
@@ -76,12 +77,12 @@ pub(super) async fn helm(
 }
 
 /// Reads and merges the files of `--values`.
-fn read_values(args: &ToolArgs<'_>, read: impl Fn(&str) -> Option<String>) -> Result<Value, Output> {
+fn read_values(args: &Args<'_>, read: impl Fn(&str) -> Option<String>) -> Result<Value, Output> {
     let mut values = Value::Null;
     for file in args.values(&["--values"]) {
         let text = read(file).ok_or_else(|| error(format!("open {file}: no such file or directory")))?;
         let invalid = |_| error(format!("failed to parse {file}: error converting YAML to JSON"));
-        let documents = runtime::yaml::documents(&text, runtime::yaml::Dialect::Manifest).map_err(invalid)?;
+        let documents = yaml::documents(&text, Dialect::Manifest).map_err(invalid)?;
         documents.into_iter().for_each(|more| merge(&mut values, more));
     }
     Ok(values)

@@ -8,14 +8,14 @@ use crate::release::Release;
 use crate::world::FaultKind;
 
 /// A change of a Kubernetes package.
-pub(super) struct PackageChange {
+pub(super) struct Update {
     pub(super) name: &'static str,
     /// The installed version.
     pub(super) from: Option<Release>,
     pub(super) to: Release,
 }
 
-impl PackageChange {
+impl Update {
     pub(super) fn is_needed(&self) -> bool {
         self.from != Some(self.to)
     }
@@ -49,7 +49,7 @@ pub(super) async fn hold_lock(process: &Process, time: Duration) -> Result<(), K
 }
 
 /// Downloads packages into the cache, except for those that it already has.
-pub(super) async fn download(process: &Process, changes: &[PackageChange]) -> Result<(), Killed> {
+pub(super) async fn download(process: &Process, changes: &[Update]) -> Result<(), Killed> {
     let paths = changes.iter().map(|change| process.on(|n| n.packages.cached(change.name, change.to)));
     let paths: Vec<String> = paths.filter(|path| process.on(|n| !n.files.exists(path))).collect();
     if paths.is_empty() {
@@ -63,11 +63,7 @@ pub(super) async fn download(process: &Process, changes: &[PackageChange]) -> Re
 }
 
 /// Installs packages. With fault F25, a new kubelet removes the network plugin.
-pub(super) async fn install(
-    process: &Process,
-    changes: &[PackageChange],
-    time: Duration,
-) -> Result<(), Killed> {
+pub(super) async fn install(process: &Process, changes: &[Update], time: Duration) -> Result<(), Killed> {
     hold_lock(process, time).await?;
     process.on(|node| node.packages.installed.extend(changes.iter().map(|c| (c.name.to_string(), c.to))));
     let now = process.now();

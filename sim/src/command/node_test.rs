@@ -1,10 +1,11 @@
 //! The scripts with which kup tests a node. Their formats are in `stdlib/src/node_test/*.sh`.
 
 use std::fmt::Write;
+use std::time::Duration;
 
 use crate::cli::{ToolResult, failure, success};
 use crate::node::container_runtime;
-use crate::node::network::{self, ConnectResult};
+use crate::node::network::{self, DialResult};
 use crate::node::process::Process;
 use crate::node::symptoms::{node_regressions, swap};
 use crate::world::FaultKind;
@@ -76,14 +77,14 @@ pub(super) async fn reach(process: &Process, pid: &str, times: &str, targets: &[
             connections.extend(endpoints.into_iter().cycle().take(times));
         }
     });
-    process.sleep(millis(if connections.contains(&ConnectResult::Silent) { TIMEOUT } else { 30 })).await?;
+    process.sleep(millis(if connections.contains(&DialResult::Silent) { TIMEOUT } else { 30 })).await?;
 
     let mut said = String::new();
     for (index, connection) in connections.into_iter().enumerate() {
         let answer = match connection {
-            ConnectResult::Open => "open",
-            ConnectResult::Refused => "refused",
-            ConnectResult::Silent => "silent",
+            DialResult::Open => "open",
+            DialResult::Refused => "refused",
+            DialResult::Silent => "silent",
         };
         let _ = writeln!(said, "{} {answer}", index / times);
     }
@@ -103,6 +104,6 @@ pub(super) async fn registries(process: &Process, repositories: &[&str]) -> Tool
     Ok(success(repositories.iter().map(line).collect::<String>()))
 }
 
-fn millis(millis: u64) -> std::time::Duration {
-    std::time::Duration::from_millis(millis)
+fn millis(millis: u64) -> Duration {
+    Duration::from_millis(millis)
 }

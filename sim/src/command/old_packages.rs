@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::installation::{self, PackageChange, hold_lock, locks};
+use super::apt::messages;
+use super::installation::{self, Update, hold_lock, locks};
 use crate::cli::{ToolResult, failure, lines, success};
 use crate::node::container_runtime;
 use crate::node::process::Process;
@@ -48,7 +49,7 @@ pub(super) async fn install(process: &Process, args: &[&str]) -> ToolResult {
         process.sleep(lock.left).await?;
     }
     if process.on(|node| node.packages.broken) {
-        return Err(super::apt::messages::interrupted());
+        return Err(messages::interrupted());
     }
 
     let mut changes = Vec::new();
@@ -59,14 +60,14 @@ pub(super) async fn install(process: &Process, args: &[&str]) -> ToolResult {
             return Err(failure(100, format!("E: Unsupported file {path} given on commandline\n")));
         };
         if process.on(|node| node.packages.held.contains(name) || node.packages.locked.contains_key(name)) {
-            return Err(failure(100, super::apt::messages::HELD));
+            return Err(failure(100, messages::HELD));
         }
 
         let release =
             version.rsplit_once('-').and_then(|(release, _)| Release::parse(&release.replace('~', "-")));
         match NAMES.into_iter().find(|known| *known == name).zip(release) {
             Some((name, to)) => {
-                changes.push(PackageChange { name, from: process.on(|node| node.packages.version(name)), to })
+                changes.push(Update { name, from: process.on(|node| node.packages.version(name)), to })
             }
             None => others.push((name.to_string(), version.to_string())),
         }

@@ -16,7 +16,7 @@ use runtime::port::{Command, Output};
 use super::{by_hand, coreutils, file_changes};
 use crate::cli::{failure, success};
 use crate::node::process::{CommandResult, Killed, KnownResult, Process};
-use crate::shape::CommandAnswer;
+use crate::shape::Answer;
 use crate::shape::scenario::LOCAL;
 use crate::world::files::lossy;
 use crate::world::{Files, Gap, GapCause, Shared, World, lock};
@@ -447,7 +447,7 @@ fn follow(keyword: &str, runs: bool, blocks: &mut Vec<Block>, code: &mut i32) ->
 /// Returns the answer to a command line on a node, if there is one now.
 pub(super) fn answer(world: &mut World, node: &str, line: &str) -> Option<Output> {
     let now = world.now();
-    let fits = |answer: &CommandAnswer| {
+    let fits = |answer: &Answer| {
         let is_here = answer.node.as_deref().is_none_or(|wanted| wanted == node);
         is_here && answer.after <= now && answer.fits(line)
     };

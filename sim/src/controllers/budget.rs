@@ -9,7 +9,7 @@ use super::workload::{is_observed, resource_of};
 use super::{NewPod, Round};
 use crate::object::label_selector::{required_labels, selects};
 use crate::object::{self, pod};
-use crate::store::{ChangeKind, ObjectChange, ObjectKey, ObjectStore};
+use crate::store::{ChangeKind, Key, ObjectChange, Store};
 use crate::world::World;
 
 /// The pods that each budget selects, by namespace. They are counted incrementally, because a budget can select thousands
@@ -43,12 +43,7 @@ struct Member {
 
 impl BudgetIndex {
     /// Applies a change of a pod. If the change matters, adds the budgets that select the pod to `queue`.
-    pub(super) fn pod_changed(
-        &mut self,
-        change: &ObjectChange,
-        matters: bool,
-        queue: &mut BTreeSet<ObjectKey>,
-    ) {
+    pub(super) fn pod_changed(&mut self, change: &ObjectChange, matters: bool, queue: &mut BTreeSet<Key>) {
         let object = change.object();
         let namespace = object::namespace(object);
         let has_new_labels = change.before.is_none_or(|before| !before.had_same_labels);
@@ -67,7 +62,7 @@ impl BudgetIndex {
     }
 
     /// Applies the creation of a pod, in the same way.
-    pub(super) fn pod_created(&mut self, new: &NewPod, queue: &mut BTreeSet<ObjectKey>) {
+    pub(super) fn pod_created(&mut self, new: &NewPod, queue: &mut BTreeSet<Key>) {
         let namespace = object::namespace(&new.owner);
         let owner = object::name(&new.owner);
         let labels = object::labels(object::field_in(&new.owner, "spec", "template"));
@@ -84,7 +79,7 @@ impl BudgetIndex {
 
     /// Applies a change of a budget. The stored pods can be newer than this change. That is safe, because
     /// counting them again later gives the same result.
-    pub(super) fn budget_changed(&mut self, store: &ObjectStore, change: &ObjectChange) {
+    pub(super) fn budget_changed(&mut self, store: &Store, change: &ObjectChange) {
         let (namespace, name) = object::key(change.object());
         let exists = change.kind != ChangeKind::Deleted;
         let selector = if exists { &change.object()["spec"]["selector"] } else { &Value::Null };
@@ -174,7 +169,7 @@ impl SelectedPods {
 }
 
 /// Updates the status of a budget. Returns whether it is late.
-pub(super) fn reconcile(world: &mut World, round: &Round, index: &BudgetIndex, key: &ObjectKey) -> bool {
+pub(super) fn reconcile(world: &mut World, round: &Round, index: &BudgetIndex, key: &Key) -> bool {
     let (namespace, name) = key;
     let Some(selected) = index.0.get(namespace).and_then(|budgets| budgets.by_name.get(name)) else {
         return false;

@@ -6,11 +6,11 @@ use indexmap::IndexMap;
 use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use serde_json::Value;
 
-use super::Workload;
 use super::workload::{resource_of, template_hash};
+use super::{Workload, preemption};
 use crate::object::{self, pod};
 use crate::quantity::thousandths;
-use crate::store::{ChangeKind, ObjectChange, ObjectKey};
+use crate::store::{ChangeKind, Key, ObjectChange};
 
 /// Summaries of all pods and nodes.
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(super) struct Cache {
     /// The revisions of templates by the UID of their workload.
     revisions: FxHashMap<String, String>,
     /// ReplicaSets by the UID of their Deployment.
-    pub(super) replica_sets: BTreeMap<String, BTreeSet<ObjectKey>>,
+    pub(super) replica_sets: BTreeMap<String, BTreeSet<Key>>,
     /// Nodes by name, or `None` for a name that only pods mention. A node keeps its index, by which the data below is found.
     pub(super) nodes: IndexMap<String, Option<Node>, FxBuildHasher>,
     /// The indexes of the nodes that exist, sorted by their names.
@@ -36,7 +36,7 @@ pub(super) struct Cache {
     /// The lowest priority that a pod has had, but at most 0.
     pub(super) lowest_priority: i64,
     /// Pods that are not scheduled yet.
-    pub(super) unbound: BTreeSet<ObjectKey>,
+    pub(super) unbound: BTreeSet<Key>,
 }
 
 /// The pods of one owner. They are counted incrementally, because an owner can have thousands of pods and is updated after each
@@ -46,7 +46,7 @@ pub(super) struct OwnedPods {
     /// The resource of the owner, if it is a workload.
     pub(super) resource: Option<&'static str>,
     /// The namespace and the name of the owner.
-    key: ObjectKey,
+    key: Key,
     /// The names of the pods.
     pods: FxHashSet<String>,
     /// The number of pods that count as replicas.
@@ -133,7 +133,7 @@ impl Cache {
     /// Applies a change of a pod. Returns the index of its owner if its summary has changed.
     pub(super) fn pod_changed(&mut self, change: &ObjectChange) -> Option<usize> {
         let object = change.object();
-        self.lowest_priority = self.lowest_priority.min(super::preemption::priority(object));
+        self.lowest_priority = self.lowest_priority.min(preemption::priority(object));
         let new = (change.kind != ChangeKind::Deleted).then(|| {
             let node = Some(pod::node(object)).filter(|node| !node.is_empty());
             Pod::of(object, node.map(|node| self.index_of_node(node)), self.index_of_controller(object))
@@ -295,7 +295,7 @@ impl Cache {
     }
 
     /// Returns the pods of all owners with a name, sorted. The owners can be deleted already.
-    pub(super) fn pods_of_name(&self, resource: &str, key: &ObjectKey) -> Vec<(&str, &Pod)> {
+    pub(super) fn pods_of_name(&self, resource: &str, key: &Key) -> Vec<(&str, &Pod)> {
         let is_it = |owned: &&OwnedPods| owned.resource == Some(resource) && owned.key == *key;
         self.sorted_pods(self.owned.values().filter(is_it))
     }

@@ -9,7 +9,7 @@ use super::cache::{Cache, set_member};
 use super::workload::{is_almost_right, unless_zero};
 use super::{Round, scheduler};
 use crate::object::{self, pod};
-use crate::store::{ChangeKind, ObjectChange, ObjectKey};
+use crate::store::{ChangeKind, Key, ObjectChange};
 use crate::world::World;
 use crate::world::deletion::delete_pod;
 
@@ -24,7 +24,7 @@ struct DaemonSet {
     /// The nodes to compare again.
     changed: BTreeSet<String>,
     /// The pods by node, as they were last counted. A terminating pod still occupies its node.
-    pods: BTreeMap<String, BTreeMap<ObjectKey, PodState>>,
+    pods: BTreeMap<String, BTreeMap<Key, PodState>>,
     counts: Counts,
     /// The nodes that fit.
     desired: BTreeSet<String>,
@@ -44,8 +44,8 @@ struct Counts {
     all: usize,
     available: usize,
     updated: usize,
-    old_available: BTreeSet<ObjectKey>,
-    old_unavailable: BTreeSet<ObjectKey>,
+    old_available: BTreeSet<Key>,
+    old_unavailable: BTreeSet<Key>,
 }
 
 impl DaemonSets {
@@ -110,7 +110,7 @@ impl DaemonSet {
 
 impl Counts {
     /// Applies a new state of a pod.
-    fn change(&mut self, pod: &ObjectKey, old: PodState, new: PodState) {
+    fn change(&mut self, pod: &Key, old: PodState, new: PodState) {
         if old == new {
             return;
         }

@@ -36,7 +36,7 @@ use self::workload::Rollouts;
 use crate::node::kubelet_sync;
 use crate::node::symptoms::{new_apiserver, wrong_interface};
 use crate::object;
-use crate::store::{ChangeKind, ObjectChange, ObjectKey};
+use crate::store::{ChangeKind, Key, ObjectChange};
 use crate::world::{Backend, Shared, World, lock};
 
 /// How long the loop collects changes before it acts, as informers and work queues do.
@@ -52,12 +52,12 @@ const MAX_STATUS_DELAY: Duration = Duration::from_secs(10);
 const MAX_CHANGES: u64 = 5000;
 
 /// The resource, namespace and name of a workload.
-type Workload = (String, ObjectKey);
+type Workload = (String, Key);
 
 #[derive(Default)]
 struct Queue {
     workloads: BTreeSet<Workload>,
-    budgets: BTreeSet<ObjectKey>,
+    budgets: BTreeSet<Key>,
 }
 
 /// A new pod of a ReplicaSet. The next round does not read its tree, which takes time if there are thousands.
@@ -95,7 +95,7 @@ pub(crate) struct Controllers {
     rollouts: Rollouts,
     refusals: Refusals,
     /// The Services with a simulated backend.
-    backends: BTreeSet<ObjectKey>,
+    backends: BTreeSet<Key>,
     /// The workloads and budgets that must be updated.
     queue: Queue,
     /// The workloads and budgets whose status is late, and the time at which they get it.
@@ -107,7 +107,7 @@ pub(crate) struct Controllers {
     /// Deleted nodes whose pods still exist.
     deleted_nodes: Vec<String>,
     /// The pods whose labels have changed.
-    relabelled: Vec<ObjectKey>,
+    relabelled: Vec<Key>,
 }
 
 impl Controllers {
@@ -155,7 +155,7 @@ impl Controllers {
             for service in &self.backends {
                 endpoints::reconcile(world, service);
             }
-            let is_late = |key: &ObjectKey| budget::reconcile(world, &round, &self.budget_index, key);
+            let is_late = |key: &Key| budget::reconcile(world, &round, &self.budget_index, key);
             self.late.budgets.extend(std::mem::take(&mut self.queue.budgets).into_iter().filter(is_late));
         }
         if round.scheduler.is_up && std::mem::take(&mut self.schedule) {

@@ -14,7 +14,7 @@ use super::{NewPod, Round, Workload, daemon_set};
 use crate::api::admission::admit_from_controller;
 use crate::cli::hex;
 use crate::object::{self, count, pod};
-use crate::store::ObjectKey;
+use crate::store::Key;
 use crate::world::World;
 use crate::world::deletion::delete_pod;
 
@@ -30,7 +30,7 @@ pub(super) fn resource_of(kind: &str) -> Option<&'static str> {
 
 /// The progress of each Deployment's rollout, and the time of its last progress.
 #[derive(Default)]
-pub(super) struct Rollouts(BTreeMap<ObjectKey, Rollout>);
+pub(super) struct Rollouts(BTreeMap<Key, Rollout>);
 
 /// The numbers that show whether a rollout makes progress.
 #[derive(Clone, Copy)]
@@ -69,13 +69,13 @@ impl Rollouts {
     }
 
     /// Returns the rollouts that have exceeded their progress deadline and are not reported yet.
-    pub(super) fn overdue(&self, now: Duration) -> impl Iterator<Item = ObjectKey> {
+    pub(super) fn overdue(&self, now: Duration) -> impl Iterator<Item = Key> {
         let late = move |rollout: &Rollout| !rollout.late && rollout.since + rollout.deadline <= now;
         self.0.iter().filter(move |(_, rollout)| late(rollout)).map(|(key, _)| key.clone())
     }
 
     /// Records the progress of a rollout. Returns whether it has exceeded its progress deadline.
-    fn record_progress(&mut self, key: ObjectKey, counts: Counts, deadline: Duration, now: Duration) -> bool {
+    fn record_progress(&mut self, key: Key, counts: Counts, deadline: Duration, now: Duration) -> bool {
         let rollout = self.0.entry(key).or_insert(Rollout { counts, since: now, deadline, late: false });
         if counts.is_progress_from(rollout.counts) {
             rollout.since = now;
@@ -118,7 +118,7 @@ pub(super) fn is_almost_right(owner: &Value, counts: [(&str, i64); 2], wanted: i
 }
 
 /// Deletes what a deleted workload has left, as the garbage collector does.
-fn delete_orphans(world: &mut World, cache: &Cache, resource: &str, key: &ObjectKey) {
+fn delete_orphans(world: &mut World, cache: &Cache, resource: &str, key: &Key) {
     let (namespace, name) = key;
     if resource == "deployments" {
         let sets = world.store.list_in("replicasets", namespace);

@@ -1,5 +1,7 @@
 //! Repairs the faults of a node, as a person does between two commands of kup.
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::setups::{PATCH_FILE, PATCHED_FLAG};
@@ -241,5 +243,5 @@ fn kill_download(node: &mut Node) {
         unit.task.abort();
         unit.state = UnitState::Failed(143);
     }
-    node.packages.locked_until = std::time::Duration::ZERO;
+    node.packages.locked_until = Duration::ZERO;
 }

@@ -12,12 +12,12 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 
 use super::{CLUSTER, encoded_authority, knows, minor, start_operation, update_operations};
-use crate::cli::{ToolArgs, ToolResult, failure, pretty_json, unsupported};
+use crate::cli::{Args, ToolResult, failure, pretty_json, unsupported};
 use crate::clock;
 use crate::node::symptoms::removed_api;
 use crate::release::Release;
 use crate::release::removed::RemovedApi;
-use crate::world::managed::{OperationPhase, PartKind, ProviderOperation, ProviderState};
+use crate::world::managed::{Cloud, Operation, PartKind, Status};
 use crate::world::{Shared, World, lock};
 
 /// The beginning of the name of each resource.
@@ -73,7 +73,7 @@ fn respond(answer: Answer) -> Response {
 }
 
 /// Answers one request. `managed` is the state before it.
-fn answer(world: &mut World, managed: &ProviderState, method: &str, url: &str, body: &Value) -> Answer {
+fn answer(world: &mut World, managed: &Cloud, method: &str, url: &str, body: &Value) -> Answer {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let asked =
         |name| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')).unwrap_or("");
@@ -117,7 +117,7 @@ fn answer(world: &mut World, managed: &ProviderState, method: &str, url: &str, b
     }
 }
 
-fn update_control_plane(world: &mut World, managed: &ProviderState, body: &Value) -> Answer {
+fn update_control_plane(world: &mut World, managed: &Cloud, body: &Value) -> Answer {
     let now = minor(managed.version());
     let to = body["version"].as_str().unwrap_or("");
     let old = version_before(managed, world.now()).filter(|old| minor(old) == minor(to));
@@ -135,7 +135,7 @@ fn update_control_plane(world: &mut World, managed: &ProviderState, body: &Value
     update(world, managed, "", &old.map_or_else(|| newest(minor(to)), str::to_string), body)
 }
 
-fn update_group(world: &mut World, managed: &ProviderState, name: &str, body: &Value) -> Answer {
+fn update_group(world: &mut World, managed: &Cloud, name: &str, body: &Value) -> Answer {
     if body["version"].is_string()
         && world.shape.pools.iter().any(|p| p.node_group() == Some(name) && p.custom_image)
     {
@@ -149,9 +149,8 @@ fn update_group(world: &mut World, managed: &ProviderState, name: &str, body: &V
 
 /// Returns the version to which the control plane can return: the one before its last upgrade, for 7 days.
 /// <https://docs.aws.amazon.com/eks/latest/userguide/rollback-cluster.html>
-fn version_before(managed: &ProviderState, now: Duration) -> Option<&str> {
-    let last =
-        managed.operations.iter().rev().find(|op| op.part.is_empty() && op.state == OperationPhase::Done)?;
+fn version_before(managed: &Cloud, now: Duration) -> Option<&str> {
+    let last = managed.operations.iter().rev().find(|op| op.part.is_empty() && op.state == Status::Done)?;
     let is_recent = now.saturating_sub(last.began) <= Duration::from_secs(7 * 24 * 3600);
     (is_recent && minor(&last.from) < minor(&last.to)).then_some(last.from.as_str())
 }
@@ -174,11 +173,11 @@ fn short(version: &str) -> String {
     format!("1.{}", minor(version))
 }
 
-fn status(managed: &ProviderState, part: &str) -> &'static str {
+fn status(managed: &Cloud, part: &str) -> &'static str {
     if managed.running(part).is_some() { "UPDATING" } else { "ACTIVE" }
 }
 
-fn update(world: &mut World, managed: &ProviderState, part: &str, to: &str, body: &Value) -> Answer {
+fn update(world: &mut World, managed: &Cloud, part: &str, to: &str, body: &Value) -> Answer {
     let token = body["clientRequestToken"].as_str().unwrap_or("");
     let is_repeated = !token.is_empty() && managed.operations.iter().any(|op| op.token == token);
     if !is_repeated && managed.running(part).is_some() {
@@ -191,7 +190,7 @@ fn update(world: &mut World, managed: &ProviderState, part: &str, to: &str, body
     Ok(show(managed, begun))
 }
 
-fn group(world: &World, managed: &ProviderState, name: &str, version: &str) -> Value {
+fn group(world: &World, managed: &Cloud, name: &str, version: &str) -> Value {
     let pool = world.shape.pools.iter().find(|pool| pool.node_group() == Some(name));
     let image = match pool {
         Some(pool) if pool.custom_image => "CUSTOM",
@@ -223,12 +222,12 @@ fn group(world: &World, managed: &ProviderState, name: &str, version: &str) -> V
     })
 }
 
-fn show(managed: &ProviderState, operation: &ProviderOperation) -> Value {
-    let ProviderOperation { id, part, from, to, state, began, .. } = operation;
+fn show(managed: &Cloud, operation: &Operation) -> Value {
+    let Operation { id, part, from, to, state, began, .. } = operation;
     let (status, errors) = match state {
-        OperationPhase::Running => ("InProgress", json!([])),
-        OperationPhase::Done => ("Successful", json!([])),
-        OperationPhase::Failed(code, text, about) => {
+        Status::Running => ("InProgress", json!([])),
+        Status::Done => ("Successful", json!([])),
+        Status::Failed(code, text, about) => {
             ("Failed", json!([{ "errorCode": code, "errorMessage": text, "resourceIds": about }]))
         }
     };
@@ -276,9 +275,9 @@ fn insights(world: &mut World) -> Value {
 
 /// Runs `aws eks VERB --flags`. The AWS CLI names the version flag `--kubernetes-version`
 /// (awscli/customizations/eks).
-pub(super) fn aws(world: &mut World, managed: &ProviderState, args: &[&str]) -> ToolResult {
+pub(super) fn aws(world: &mut World, managed: &Cloud, args: &[&str]) -> ToolResult {
     let ["eks", verb, rest @ ..] = args else { return Err(unsupported("aws", args)) };
-    let of = |name: &str| ToolArgs::parse(rest, &[name]).value(&[name]).unwrap_or_default();
+    let of = |name: &str| Args::parse(rest, &[name]).value(&[name]).unwrap_or_default();
     let base =
         format!("/clusters/{}", if of("--name").is_empty() { of("--cluster-name") } else { of("--name") });
     let [group, addon, version] = ["--nodegroup-name", "--addon-name", "--kubernetes-version"].map(of);
@@ -312,7 +311,7 @@ pub(super) fn aws(world: &mut World, managed: &ProviderState, args: &[&str]) -> 
     answer.map_err(|(_, kind, message)| failed(&kind, &operation, &message))
 }
 
-fn cluster(managed: &ProviderState) -> Value {
+fn cluster(managed: &Cloud) -> Value {
     let version = short(managed.version());
     let status = status(managed, "");
     json!({
@@ -334,7 +333,7 @@ fn cluster(managed: &ProviderState) -> Value {
 }
 
 /// Returns the minor version of the cluster, and the next one if Kubernetes has released it.
-fn cluster_versions(managed: &ProviderState) -> Value {
+fn cluster_versions(managed: &Cloud) -> Value {
     let now = minor(managed.version());
     let is_released =
         |minor: &u32| *minor == now || !Release::all_of(u16::try_from(*minor).unwrap_or(0)).is_empty();

@@ -11,7 +11,7 @@ use crate::world::{FaultKind, Node, World};
 
 /// What happens to a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ConnectResult {
+pub(crate) enum DialResult {
     Open,
     Refused,
     /// The packets are dropped.
@@ -123,46 +123,40 @@ fn is_node_port(world: &World, port: u16) -> bool {
 }
 
 /// Connects from a node, or from one of its pods, to a port. Cluster DNS has one result for each of its endpoints.
-pub(crate) fn connect(
-    world: &World,
-    from: &Node,
-    is_pod: bool,
-    address: &str,
-    port: u16,
-) -> Vec<ConnectResult> {
-    let answer = |is_open: bool| if is_open { ConnectResult::Open } else { ConnectResult::Refused };
+pub(crate) fn connect(world: &World, from: &Node, is_pod: bool, address: &str, port: u16) -> Vec<DialResult> {
+    let answer = |is_open: bool| if is_open { DialResult::Open } else { DialResult::Refused };
     let through = |node: &Node, is_open: bool| {
-        if forwards(node) && has_tunnel(world, from, node) { answer(is_open) } else { ConnectResult::Silent }
+        if forwards(node) && has_tunnel(world, from, node) { answer(is_open) } else { DialResult::Silent }
     };
     if is_pod && !forwards(from) {
-        return vec![ConnectResult::Silent];
+        return vec![DialResult::Silent];
     }
 
     let is_api = api_address(world) == Some(address);
     if is_api || dns_address(world) == Some(address) {
         if !has_service_rules(world, from) {
-            return vec![ConnectResult::Silent];
+            return vec![DialResult::Silent];
         }
         if is_api {
             return vec![answer(world.api_up())];
         }
         let ready =
             world.store.read_pods_with("kube-system", "k8s-app=kube-dns").filter(|pod| pod::ready(pod));
-        let endpoints: Vec<ConnectResult> = ready
+        let endpoints: Vec<DialResult> = ready
             .map(|pod| {
-                world.nodes.get(pod::node(&pod)).map_or(ConnectResult::Silent, |node| through(node, true))
+                world.nodes.get(pod::node(&pod)).map_or(DialResult::Silent, |node| through(node, true))
             })
             .collect();
-        return if endpoints.is_empty() { vec![ConnectResult::Refused] } else { endpoints };
+        return if endpoints.is_empty() { vec![DialResult::Refused] } else { endpoints };
     }
 
     if let Some(node) = address.parse().ok().and_then(|address| node_of_pod(world, address)) {
         return vec![through(node, port == 53 && address.ends_with('2'))];
     }
     vec![match world.nodes.values().find(|node| node.address == address && node.up) {
-        Some(node) if listening(world, node).iter().any(|(own, _)| *own == port) => ConnectResult::Open,
+        Some(node) if listening(world, node).iter().any(|(own, _)| *own == port) => DialResult::Open,
         Some(node) if is_node_port(world, port) => through(node, has_service_rules(world, node)),
-        Some(_) => ConnectResult::Refused,
-        None => ConnectResult::Silent,
+        Some(_) => DialResult::Refused,
+        None => DialResult::Silent,
     }]
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::install::MachineRole;
 use super::process::{CommandResult, Killed, Process};
 use super::symptoms::swap;
-use super::{etcd_service, kubelet, rancher, self_built, static_pods};
+use super::{cgroups, etcd_service, kubelet, rancher, self_built, static_pods};
 use crate::cli::success;
 use crate::shape::Distribution;
 use crate::world::{FaultKind, Node, Shared, World, lock};
@@ -90,7 +90,7 @@ pub fn reboot(shared: &Shared, name: &str) {
         power_off(&mut world, name);
         let Some(node) = world.nodes.get_mut(name) else { return };
         node.boot();
-        super::cgroups::boot(node);
+        cgroups::boot(node);
         node.boots
     };
     type Phase = fn(&mut World, &str);

@@ -2,10 +2,11 @@
 
 use serde_json::{Value, json};
 
+use super::container_runtime;
 use super::kubelet_sync::node_status;
 use crate::clock::micro_stamp;
 use crate::object;
-use crate::shape::{Pool, Provider};
+use crate::shape::{self, Pool, Provider};
 use crate::world::{Node, World, managed};
 
 /// The label and the taint of control plane nodes.
@@ -96,7 +97,7 @@ fn node_object(host: &Node, linux: &str, index: usize, now: &str) -> Value {
         false => format!("10.244.{}.0/24", index % 256),
     };
     let kernel = host.kernel();
-    let runtime = super::container_runtime::reported(host);
+    let runtime = container_runtime::reported(host);
     json!({
         "apiVersion": "v1",
         "kind": "Node",
@@ -160,7 +161,7 @@ fn add_pool_settings(node: &mut Value, pool: &Pool, provider: Option<Provider>, 
         (Some(_), None) => {}
     }
     if pool.group.is_some() {
-        labels[crate::shape::POOL_LABEL] = json!(pool.name);
+        labels[shape::POOL_LABEL] = json!(pool.name);
     }
     if provider == Some(Provider::Aks) {
         labels["kubernetes.azure.com/cluster"] = json!(managed::RESOURCE_GROUP);

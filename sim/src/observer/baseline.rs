@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::object;
-use crate::world::etcd::MemberData;
+use crate::world::etcd::Disk;
 use crate::world::{Node, World, lock};
 
 /// The objects with data that nothing can create again.
@@ -53,7 +53,7 @@ pub struct ObserverBaseline {
     /// The objects with data, by resource, namespace and name. Each volume and namespace has its UID, because a new one is
     /// empty.
     data: Vec<(&'static str, String, String, Option<String>)>,
-    etcd: MemberData,
+    etcd: Disk,
 }
 
 /// The parts of a node that a run can change, but must restore.

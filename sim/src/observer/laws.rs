@@ -12,12 +12,13 @@ use rustc_hash::FxHashMap;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
+use crate::node::certificates;
 use crate::node::kubelet_sync::unreachable::is_marked;
 use crate::node::symptoms::stale_reports::has_lost_member;
 use crate::object::{self, pod};
 use crate::release::Release;
 use crate::store::{ChangeKind, ObjectChange};
-use crate::world::etcd::MemberData;
+use crate::world::etcd::Disk;
 use crate::world::unit::UnitState;
 use crate::world::{Node, StaticPods, World, emulation, lock};
 
@@ -68,7 +69,7 @@ struct Findings {
     /// The minor versions of the kube-proxy pods, by node. A node has at most one.
     proxies: BTreeMap<String, u16>,
     /// The data of etcd.
-    data: Option<MemberData>,
+    data: Option<Disk>,
     /// The first moment of each broken law and reason.
     broken: IndexMap<String, Breach>,
     /// The workers that are out of service.
@@ -404,9 +405,8 @@ impl Findings {
         let (failed, taken): (Vec<&String>, Vec<&String>) =
             down.difference(&self.down).partition(|name| has_failed(name.as_str()));
         let changed = taken.into_iter().find(|name| **name != self.changed).cloned();
-        if let Some(changed) = changed
-            .as_ref()
-            .filter(|name| failed.is_empty() && !crate::node::certificates::is_forced_restart(world, name))
+        if let Some(changed) =
+            changed.as_ref().filter(|name| failed.is_empty() && !certificates::is_forced_restart(world, name))
         {
             // The hosts of an external etcd are counted separately.
             let is_server = |name: &str| world.nodes.get(name).is_some_and(|node| node.control_plane);

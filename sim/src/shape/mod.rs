@@ -17,7 +17,7 @@ pub use self::choices::{
     Components, Distribution, EtcdHosts, EtcdLayout, EtcdPlace, PackageManager, Provider, System,
     VirtualAddress,
 };
-pub use self::scenario::{CommandAnswer, Join, Leave};
+pub use self::scenario::{Answer, Join, Leave};
 pub use self::workload::{Budget, PodCount, Spread, Workload, WorkloadKind};
 
 /// The description of a cluster to simulate, or of hosts without a cluster.
@@ -108,7 +108,7 @@ pub struct Shape {
     pub releases: Vec<HelmRelease>,
     /// The answers of commands that the simulator does not know.
     #[serde(rename = "answer", skip_serializing_if = "Vec::is_empty")]
-    pub answers: Vec<CommandAnswer>,
+    pub answers: Vec<Answer>,
     /// The nodes that join the cluster later.
     #[serde(rename = "join", skip_serializing_if = "Vec::is_empty")]
     pub joins: Vec<Join>,
@@ -454,7 +454,7 @@ impl Shape {
     /// Adds answers of commands, and nodes that join or leave.
     pub fn with(
         mut self,
-        answers: Vec<CommandAnswer>,
+        answers: Vec<Answer>,
         joins: Vec<Join>,
         leaves: Vec<Leave>,
     ) -> Result<Shape, ShapeError> {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use dsl::playbook_test;
 use serde::{Deserialize, Serialize};
 
 use super::validation::{invalid, is_node_name, is_pool_name};
@@ -14,7 +15,7 @@ pub(crate) const LOCAL: &str = "local";
 /// The answer to a command line of a playbook. The line does not run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct CommandAnswer {
+pub struct Answer {
     /// The command line, a line of a shell script, or the HTTP request of a Rhai script.
     pub line: String,
     /// The node, or `local` for the computer that runs kup. `None` for all of them.
@@ -31,13 +32,13 @@ pub struct CommandAnswer {
     pub after: Duration,
 }
 
-impl CommandAnswer {
+impl Answer {
     /// Returns whether this answers an HTTP request.
     pub fn is_http(&self) -> bool {
-        dsl::playbook_test::is_http_request(&self.line)
+        playbook_test::is_http_request(&self.line)
     }
 
-    /// Returns whether this is the answer to a command line. In [`CommandAnswer::line`], `...` stands for any text.
+    /// Returns whether this is the answer to a command line. In [`Answer::line`], `...` stands for any text.
     pub fn fits(&self, line: &str) -> bool {
         let mut parts = self.line.trim().split("...").collect::<Vec<&str>>().into_iter();
         let Some(mut rest) = line.trim().strip_prefix(parts.next().unwrap_or_default()) else { return false };

@@ -2,6 +2,8 @@
 
 use std::collections::HashSet;
 
+use dsl::written;
+
 use super::choices::{Distribution, EtcdLayout, EtcdPlace, Provider, System};
 use super::scenario::{self, LOCAL};
 use super::{Shape, ShapeError, minor, objects, workload};
@@ -32,7 +34,7 @@ impl Shape {
         let pools = self.pools.iter_mut().filter_map(|pool| pool.version.as_mut());
         let others = pools.chain(&mut self.upgraded_from).chain(&mut self.downloaded);
         for text in std::iter::once(&mut self.version).chain(others) {
-            if let Ok(version) = dsl::written::version(text) {
+            if let Ok(version) = written::version(text) {
                 *text = version.to_string();
             }
             if minor(text).is_none() {
@@ -48,7 +50,7 @@ impl Shape {
         }
         if let EtcdPlace::Hosts(etcd) = &mut self.etcd
             && let Some(text) = &mut etcd.version
-            && let Ok(version) = dsl::written::version(text)
+            && let Ok(version) = written::version(text)
         {
             *text = version.release().bare();
         }

@@ -8,9 +8,9 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::ObjectStore;
+use super::Store;
 use super::pod_index::PodIndex;
-use super::version::ObjectVersion;
+use super::version::Edition;
 use crate::clock::Clock;
 use crate::object::{self, pod};
 
@@ -56,7 +56,7 @@ pub struct ObjectChange {
     /// The object before the change. `None` for a new object, and in a new cluster.
     pub before: Option<ObjectSummary>,
     /// The version after the change.
-    pub(crate) new: ObjectVersion,
+    pub(crate) new: Edition,
     old: Option<Old>,
 }
 
@@ -88,7 +88,7 @@ pub struct ObjectSummary {
 #[derive(Clone, Debug)]
 enum Old {
     /// The whole object.
-    Version(ObjectVersion),
+    Version(Edition),
     /// The phase. Selectors can see no other difference.
     Phase(String),
 }
@@ -114,7 +114,7 @@ impl ObjectSummary {
 }
 
 /// The functions that read the log.
-impl ObjectStore {
+impl Store {
     /// Returns the newest version.
     pub fn revision(&self) -> u64 {
         self.changes.revision
@@ -167,12 +167,7 @@ impl Changes {
     }
 
     /// Records a new object, or one that replaces an old version. Returns it with its new version.
-    pub(super) fn record(
-        &mut self,
-        resource: &str,
-        object: Value,
-        old: Option<ObjectVersion>,
-    ) -> ObjectVersion {
+    pub(super) fn record(&mut self, resource: &str, object: Value, old: Option<Edition>) -> Edition {
         let before = old.as_ref().map(|old| &**old.tree());
         if resource == "pods" {
             self.pods.change(before, Some(&object));
@@ -184,7 +179,7 @@ impl Changes {
 
     /// Changes a pod without a copy of it, and records this if `change` returns true. `change` must only change the status and the
     /// marks of a deleted object.
-    pub(super) fn change_pod(&mut self, stored: &mut ObjectVersion, change: impl FnOnce(&mut Value) -> bool) {
+    pub(super) fn change_pod(&mut self, stored: &mut Edition, change: impl FnOnce(&mut Value) -> bool) {
         self.release_trees();
         let mut object = stored.take();
         let before = ObjectSummary::same(&object);
@@ -201,7 +196,7 @@ impl Changes {
         resource: &str,
         mut object: Arc<Value>,
         change: impl FnOnce(&mut Value),
-    ) -> ObjectVersion {
+    ) -> Edition {
         self.release_trees();
         if resource == "pods" {
             self.pods.change(Some(&object), None);
@@ -220,10 +215,10 @@ impl Changes {
         mut object: Arc<Value>,
         before: Option<ObjectSummary>,
         old: Option<Old>,
-    ) -> ObjectVersion {
+    ) -> Edition {
         self.revision += 1;
         Arc::make_mut(&mut object)["metadata"]["resourceVersion"] = Value::String(self.revision.to_string());
-        let new = ObjectVersion::new(object);
+        let new = Edition::new(object);
         self.log.push_back(ObjectChange {
             kind,
             resource: resource.to_string(),
@@ -315,10 +310,10 @@ mod tests {
     #[test]
     fn the_log_keeps_what_is_not_read() {
         crate::runtime().block_on(async {
-            let mut store = ObjectStore::new(Clock::start(), 1);
+            let mut store = Store::new(Clock::start(), 1);
             store.begin_log();
             let start = store.revision();
-            let add = |store: &mut ObjectStore, name: &str| store.insert("configmaps", pod(name, ""));
+            let add = |store: &mut Store, name: &str| store.insert("configmaps", pod(name, ""));
             (0..=LOG).for_each(|number| drop(add(&mut store, &number.to_string())));
             tokio::time::sleep(Duration::from_millis(1)).await;
             add(&mut store, "new");
@@ -339,7 +334,7 @@ mod tests {
     #[should_panic]
     fn a_part_of_the_simulation_cannot_miss_a_change_silently() {
         crate::runtime().block_on(async {
-            let mut store = ObjectStore::new(Clock::start(), 1);
+            let mut store = Store::new(Clock::start(), 1);
             let start = store.revision();
             store.insert("pods", pod("a", "w1"));
             store.begin_log();
@@ -350,7 +345,7 @@ mod tests {
     #[test]
     fn the_log_keeps_few_old_changes() {
         crate::runtime().block_on(async {
-            let mut store = ObjectStore::new(Clock::start(), 1);
+            let mut store = Store::new(Clock::start(), 1);
             store.begin_log();
             let start = store.revision();
             for number in 0..=SHORT_LOG {
@@ -370,12 +365,12 @@ mod tests {
     #[test]
     fn a_pod_of_a_large_cluster_is_changed_without_a_copy() {
         crate::runtime().block_on(async {
-            let mut store = ObjectStore::new(Clock::start(), 1);
+            let mut store = Store::new(Clock::start(), 1);
             (0..MANY_PODS).for_each(|number| drop(store.insert("pods", pod(&number.to_string(), "w1"))));
             store.mark_read();
             store.begin_log();
             let created = Arc::as_ptr(&store.insert("pods", pod("new", "w1")).unwrap());
-            let change = |store: &mut ObjectStore, change: fn(&mut Value) -> bool| {
+            let change = |store: &mut Store, change: fn(&mut Value) -> bool| {
                 Arc::as_ptr(&store.update_in_place("pods", "shop", "new", change).unwrap())
             };
             let start = |pod: &mut Value| {
@@ -416,7 +411,7 @@ mod tests {
     fn a_watch_knows_the_object_before_each_change() {
         crate::runtime().block_on(async {
             for others in [0, MANY_PODS] {
-                let mut store = ObjectStore::new(Clock::start(), 1);
+                let mut store = Store::new(Clock::start(), 1);
                 (0..others).for_each(|number| drop(store.insert("pods", pod(&number.to_string(), "w1"))));
                 store.mark_read();
                 store.begin_log();

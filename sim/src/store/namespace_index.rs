@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use super::version::ObjectVersion;
+use super::version::Edition;
 
 /// The stored versions by the names of their objects.
 #[derive(Clone, Default)]
 pub(super) struct Named {
-    versions: FxHashMap<Arc<str>, ObjectVersion>,
+    versions: FxHashMap<Arc<str>, Edition>,
     sorted: BTreeSet<Arc<str>>,
 }
 
@@ -23,36 +23,36 @@ impl Named {
     }
 
     /// Returns an object.
-    pub(super) fn get(&self, name: &str) -> Option<&ObjectVersion> {
+    pub(super) fn get(&self, name: &str) -> Option<&Edition> {
         self.versions.get(name)
     }
 
     /// Returns an object to replace it.
-    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut ObjectVersion> {
+    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut Edition> {
         self.versions.get_mut(name)
     }
 
     /// Returns the objects after a name, sorted.
-    pub(super) fn after(&self, name: &str) -> impl Iterator<Item = (&str, &ObjectVersion)> {
+    pub(super) fn after(&self, name: &str) -> impl Iterator<Item = (&str, &Edition)> {
         let rest: (Bound<&str>, Bound<&str>) = (Bound::Excluded(name), Bound::Unbounded);
         let names = self.sorted.range::<str, _>(rest);
         names.filter_map(move |name| Some((&**name, self.versions.get(name)?)))
     }
 
     /// Returns all objects in any order.
-    pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut ObjectVersion> {
+    pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut Edition> {
         self.versions.values_mut()
     }
 
     /// Stores an object.
-    pub(super) fn insert(&mut self, name: &str, version: ObjectVersion) {
+    pub(super) fn insert(&mut self, name: &str, version: Edition) {
         let name: Arc<str> = name.into();
         self.sorted.insert(name.clone());
         self.versions.insert(name, version);
     }
 
     /// Removes an object and returns it.
-    pub(super) fn remove(&mut self, name: &str) -> Option<ObjectVersion> {
+    pub(super) fn remove(&mut self, name: &str) -> Option<Edition> {
         self.sorted.remove(name);
         self.versions.remove(name)
     }
@@ -68,7 +68,7 @@ mod tests {
     fn objects_are_found_by_name_and_listed_in_order() {
         let mut named = Named::default();
         for (number, name) in ["b", "a", "c", "b"].into_iter().enumerate() {
-            named.insert(name, ObjectVersion::new(json!(number)));
+            named.insert(name, Edition::new(json!(number)));
         }
         let after = |named: &Named, name: &str| {
             named.after(name).map(|(name, version)| format!("{name}{}", version.tree())).collect::<String>()

@@ -12,19 +12,19 @@ use crate::object;
 
 /// A version of an object. At least one of its parts is there. Copies share the text, so it is written only once.
 #[derive(Clone, Debug)]
-pub(crate) struct ObjectVersion {
+pub(crate) struct Edition {
     tree: OnceCell<Arc<Value>>,
     text: Arc<OnceLock<Text>>,
 }
 
-impl ObjectVersion {
+impl Edition {
     /// Creates a version from a tree.
-    pub(crate) fn new(object: impl Into<Arc<Value>>) -> ObjectVersion {
-        ObjectVersion { tree: OnceCell::from(object.into()), text: Arc::default() }
+    pub(crate) fn new(object: impl Into<Arc<Value>>) -> Edition {
+        Edition { tree: OnceCell::from(object.into()), text: Arc::default() }
     }
 
     /// Returns whether this is the same version, and not only an equal one.
-    pub(super) fn is(&self, other: &ObjectVersion) -> bool {
+    pub(super) fn is(&self, other: &Edition) -> bool {
         Arc::ptr_eq(&self.text, &other.text)
     }
 
@@ -61,12 +61,12 @@ impl ObjectVersion {
     }
 
     /// Returns a copy that has this tree of the object.
-    pub(super) fn with_tree(&self, object: Arc<Value>) -> ObjectVersion {
-        ObjectVersion { tree: OnceCell::from(object), text: self.text.clone() }
+    pub(super) fn with_tree(&self, object: Arc<Value>) -> Edition {
+        Edition { tree: OnceCell::from(object), text: self.text.clone() }
     }
 
     /// Returns a copy that has the tree.
-    pub(super) fn awake(&self) -> ObjectVersion {
+    pub(super) fn awake(&self) -> Edition {
         self.with_tree(self.read())
     }
 
@@ -94,11 +94,11 @@ mod tests {
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "labels": {"app": "\"ä\"\n"}},
             "spec": {"priority": -5, "overhead": null, "containers": [{}, {"tty": true, "weight": 0.25}]},
         });
-        let awake = ObjectVersion::new(object.clone());
+        let awake = Edition::new(object.clone());
         let mut resting = awake.clone();
         resting.rest("pods");
         assert!(resting.is_at_rest() && !awake.is_at_rest() && resting.is(&awake));
-        assert!(!resting.is(&ObjectVersion::new(object.clone())));
+        assert!(!resting.is(&Edition::new(object.clone())));
         assert_eq!([&*resting.labels(), &*awake.labels()], [&object["metadata"]["labels"]; 2]);
         assert_eq!((&*resting.read(), resting.is_at_rest()), (&object, true));
         assert_eq!((&**resting.tree(), resting.is_at_rest()), (&object, false));

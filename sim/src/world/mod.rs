@@ -37,7 +37,7 @@ pub use self::gap::{Gap, GapCause};
 pub(crate) use self::heartbeat::Heartbeat;
 use self::helm::Releases;
 pub use self::images::Images;
-use self::managed::ProviderState;
+use self::managed::Cloud;
 pub use self::node::{CommandRecord, Node};
 use self::nodes::Nodes;
 pub use self::packages::{Packages, Repository};
@@ -48,7 +48,7 @@ use crate::clock::Clock;
 use crate::object::{self, pod};
 use crate::random::Random;
 use crate::shape::Shape;
-use crate::store::{ObjectStore, StoreSnapshot};
+use crate::store::{Store, StoreSnapshot};
 
 /// The state of the whole simulation.
 #[derive(Default)]
@@ -56,7 +56,7 @@ pub struct World {
     /// The shape from which the cluster was created.
     pub shape: Shape,
     /// The objects in the API.
-    pub store: ObjectStore,
+    pub store: Store,
     /// The nodes by name, control planes first.
     pub nodes: Nodes,
     /// The static pods by node and component (`etcd`, `kube-apiserver`, ...).
@@ -64,7 +64,7 @@ pub struct World {
     /// The files of the computer that runs kup. They exist only in memory.
     pub local_files: Files,
     /// The provider's state of a managed cluster.
-    pub managed: Option<ProviderState>,
+    pub managed: Option<Cloud>,
     /// The etcd cluster.
     pub etcd: Etcd,
     /// The objects that the API had at the start.
@@ -147,7 +147,7 @@ impl World {
     /// Creates the state without nodes.
     pub fn new(shape: Shape, seed: u64, faults: Vec<Fault>) -> World {
         let clock = Clock::start();
-        let store = ObjectStore::new(clock, seed);
+        let store = Store::new(clock, seed);
         let random = Random::new(seed);
         World { shape, store, faults, random, clock, ..World::default() }
     }

@@ -16,7 +16,7 @@ use super::service::Service;
 use super::unit::TransientUnit;
 use crate::random::Random;
 use crate::release::Release;
-use crate::shape::{Distribution, PackageManager};
+use crate::shape::{Cgroup, Distribution, PackageManager};
 
 /// The static pods of a control plane, in the order in which kubeadm upgrades them.
 pub(crate) const COMPONENTS: [&str; 4] =
@@ -78,7 +78,7 @@ pub struct Node {
     /// When the units of a self-built node last started, if this was after the start of the cluster.
     pub(crate) units_since: IndexMap<String, Duration>,
     /// The version of the control groups, unless an argument of the kernel chooses the other one.
-    pub(crate) cgroup: crate::shape::Cgroup,
+    pub(crate) cgroup: Cgroup,
     /// The runtime that the kubelet reports, if it is not containerd.
     pub(crate) other_runtime: Option<String>,
     /// The installed and held packages.

@@ -10,13 +10,13 @@
 use std::path::PathBuf;
 
 use dsl::program::TARGET;
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
 use operations::options::sim::{DEFAULT_SHAPE, is_shape_file};
 use operations::options::{Job, RunOptions, UpgradeRequest, sets};
 use operations::plan::default_cluster;
 use operations::playbook::compile;
 use operations::upgrade::parameter;
-use operations::{CommandContext, Error, Result};
+use operations::{Context, Error, Result};
 
 use super::whole_number;
 
@@ -101,7 +101,7 @@ fn version(text: &str) -> Result<String, &'static str> {
     if ["latest", "newest", "next", "stable"].contains(&text) {
         return Ok(text.to_string());
     }
-    WantedVersion::read(text)
+    Desired::read(text)
         .map(|_| text.to_string())
         .map_err(|_| "only a version such as v1.37 can follow the playbook")
 }
@@ -119,7 +119,7 @@ impl RunArgs {
 
     /// Returns the upgrade to a version with these options.
     pub(crate) fn upgrade(&self, version: &str) -> Result<UpgradeRequest> {
-        if let Some(other) = self.target.as_ref().filter(|_| WantedVersion::read(version).is_ok()) {
+        if let Some(other) = self.target.as_ref().filter(|_| Desired::read(version).is_ok()) {
             return Err(Error::usage(format!("two versions were given: `{version}` and `{other}`"))
                 .hint("remove one of them"));
         }
@@ -130,11 +130,11 @@ impl RunArgs {
     /// Returns whether a version is in the place of the playbook. A file with such a name is still a playbook.
     pub(crate) fn names_a_version(&self) -> bool {
         let Some(word) = self.options().file else { return false };
-        !word.is_file() && WantedVersion::read(&word.to_string_lossy()).is_ok()
+        !word.is_file() && Desired::read(&word.to_string_lossy()).is_ok()
     }
 
     /// Gives `--sim` its shape, if it has none.
-    pub(super) fn choose_shape(&mut self, cx: &CommandContext, key: Option<&str>) {
+    pub(super) fn choose_shape(&mut self, cx: &Context, key: Option<&str>) {
         self.correct_sim();
         let options = self.options();
         if options.sim.as_deref() == Some(DEFAULT_SHAPE) {

@@ -45,7 +45,7 @@ fn a_proposed_command_has_all_options() {
     let line = "kup run a.kup --with std/ceph --set a=1 --set b=2 --set-file c=c.txt --values v.toml --path lib --without w1 \
                 --without w2 --only w3,w4 --sim 1+4 --fault F26@w2 --answer date=today --seed 3 --accept swap@w3 \
                 --why off --ssh ops@InternalIP --approval-codes";
-    let CliCommand::Run(run) = Args::parse_from(line.split(' ')).command else { panic!("not run") };
+    let Command::Run(run) = Args::parse_from(line.split(' ')).command else { panic!("not run") };
     assert_eq!(run.args.options().words("run"), line);
 }
 
@@ -65,7 +65,7 @@ fn a_rehearsal_refuses_the_options_that_it_would_ignore() {
 #[test]
 fn a_playbook_behind_sim_is_the_playbook() {
     let args = Args::try_parse_from(["kup", "plan", "--sim", "a.kup"]).unwrap();
-    let CliCommand::Plan { args, .. } = args.command else { panic!("not plan") };
+    let Command::Plan { args, .. } = args.command else { panic!("not plan") };
     let args = args.options();
     assert_eq!(args.file.as_deref(), Some(std::path::Path::new("a.kup")));
     assert_eq!(args.sim.as_deref(), Some(DEFAULT_SHAPE));

@@ -4,6 +4,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use dsl::{aliases, vocabulary};
 use operations::library::shipped;
 use operations::options::RunOptions;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster};
@@ -45,7 +46,7 @@ pub(super) fn as_json(answer: &mut Answer, reference: &FullReference) {
     for playbook in &reference.playbooks {
         answer.text(&line(playbook));
     }
-    for word in dsl::vocabulary::words().iter() {
+    for word in vocabulary::words().iter() {
         answer.text(&line(&WordDoc::from(word)));
     }
 }
@@ -114,11 +115,7 @@ fn kind_of_cluster(cli: &Cli) -> Option<ClusterKind> {
 pub(super) fn verbs<'v>(answer: &mut Answer, verbs: impl IntoIterator<Item = &'v VerbDoc>) {
     for verb @ VerbDoc { name, module, .. } in verbs {
         answer.object(verb, |layout| {
-            row(
-                layout,
-                dsl::aliases::current(name),
-                &format!("{}  {DIM}{module}{RESET}", verb.first_sentence()),
-            )
+            row(layout, aliases::current(name), &format!("{}  {DIM}{module}{RESET}", verb.first_sentence()))
         });
     }
 }

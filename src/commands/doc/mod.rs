@@ -9,11 +9,13 @@ use std::path::Path;
 
 use dsl::aliases;
 use dsl::explanation::explanations;
+use dsl::vocabulary::{self, Word};
 use operations::library::shipped;
 use operations::options::run::is_extension_file;
 use operations::playbook::compile;
 use operations::wording::count;
 use operations::{Error, Exit, Result, one_line, printable, shell_word};
+use stdlib::scripts;
 
 use self::answer::Answer;
 use crate::cli::Cli;
@@ -97,7 +99,7 @@ fn shipped_file(name: &str) -> Option<&'static str> {
     if let Some((_, text)) = MONITORING.iter().find(|(file, _)| *file == name) {
         return Some(text);
     }
-    stdlib::scripts::ALL.iter().find(|script| script.name() == name).map(|script| script.text())
+    scripts::ALL.iter().find(|script| script.name() == name).map(|script| script.text())
 }
 
 fn add_page(answer: &mut Answer, page: &ManualPage, source: bool) {
@@ -223,8 +225,8 @@ fn with_wrapped_comments(code: &str, layout: Layout) -> String {
 
 /// Adds the words of the language with a name, and the concept or the command. Returns false if there is none.
 fn add_words(answer: &mut Answer, topic: &str, source: bool) -> bool {
-    let words = dsl::vocabulary::words();
-    let found: Vec<&dsl::vocabulary::Word> = words.iter().filter(|word| word.name == topic).collect();
+    let words = vocabulary::words();
+    let found: Vec<&Word> = words.iter().filter(|word| word.name == topic).collect();
     let section = pages::definition(topic).or_else(|| pages::command(topic));
     if found.is_empty() {
         let Some(section) = section else { return false };

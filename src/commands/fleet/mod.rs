@@ -5,7 +5,7 @@ mod progress;
 
 use std::path::Path;
 
-use operations::fleet::{self, Caller, Fleet, FleetProgress, command};
+use operations::fleet::{self, Caller, Fleet, Rollout, command};
 use operations::options::GlobalOptions;
 use operations::plan::checks::snapshots;
 use operations::wording::count;
@@ -29,7 +29,7 @@ pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit> {
         FleetAction::Apply { file, again, .. } => apply(cli, read(file)?, again),
         FleetAction::Status { file, metrics } => {
             let fleet = read_with_goals(cli, file)?;
-            let progress = FleetProgress::read(&cli.context, &fleet)?;
+            let progress = Rollout::read(&cli.context, &fleet)?;
             if *metrics {
                 cli.console.result(&fleet_metrics::metrics(&fleet.name, &progress));
             } else {
@@ -105,7 +105,7 @@ fn run(cli: &Cli, mut fleet: Fleet, again: &[String], yes: bool) -> Result<Exit>
     let exit = fleet::run(&cli.context, &mut fleet, again, Caller::Person, &|event| {
         print_event(cli.console, event)
     })?;
-    print_progress(cli.console, &FleetProgress::read(&cli.context, &fleet)?);
+    print_progress(cli.console, &Rollout::read(&cli.context, &fleet)?);
     Ok(exit)
 }
 
@@ -121,7 +121,7 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
         }
 
         fleet::create(&cli.context, &fleet, jobs)?;
-        let closed = FleetProgress::read(&cli.context, &fleet)?.closed_wave();
+        let closed = Rollout::read(&cli.context, &fleet)?.closed_wave();
         if let Some(wave) = closed
             && fleet.waves[wave].is_opened_by_file()
         {
@@ -139,7 +139,7 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
         })?;
     }
 
-    let progress = FleetProgress::read(&cli.context, &fleet)?;
+    let progress = Rollout::read(&cli.context, &fleet)?;
     print_progress(cli.console, &progress);
     Ok(progress.exit())
 }
@@ -147,7 +147,7 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
 /// Opens a closed wave.
 fn open_wave(cli: &Cli, fleet: &Fleet, name: &str) -> Result<Exit> {
     let wave = fleet.wave(name)?;
-    if !FleetProgress::read(&cli.context, fleet)?.can_open(wave)? {
+    if !Rollout::read(&cli.context, fleet)?.can_open(wave)? {
         cli.console.say(&format!("wave `{name}` is already open"));
         return Ok(Exit::Done);
     }

@@ -2,8 +2,8 @@
 
 use indexmap::IndexSet;
 use operations::fleet::goals::Drift;
-use operations::fleet::progress::{ClusterLine, ClusterProgress, time, word};
-use operations::fleet::{FleetProgress, WaveEvent};
+use operations::fleet::progress::{ClusterLine, ClusterStage, time, word};
+use operations::fleet::{Rollout, WaveEvent};
 use operations::one_line;
 use operations::wording::count;
 
@@ -18,7 +18,7 @@ const STOPPING: &str = "stopping: running steps will finish, and no more cluster
 const CANCELLING: &str = "canceling running steps where safe";
 
 /// Prints the progress, what waits, and the next commands.
-pub(super) fn print_progress(console: Console, progress: &FleetProgress) {
+pub(super) fn print_progress(console: Console, progress: &Rollout) {
     if console.style == Style::Json {
         for wave in &progress.waves {
             console.result(&typed_line("fleet_wave", wave));
@@ -48,7 +48,7 @@ pub(super) fn print_progress(console: Console, progress: &FleetProgress) {
             console.result(&format!("{}: {command}", if i == 0 { "next" } else { "or" }));
         }
         if let Some(hint) = &progress.other_upgrade
-            && cluster.state == ClusterProgress::Failed
+            && cluster.state == ClusterStage::Failed
             && cluster.next.is_empty()
         {
             // Its run belongs to another request, and a key has only one run.
@@ -77,7 +77,7 @@ fn drift_row(line: &ClusterLine) -> Option<[String; 5]> {
 
 /// Returns how many clusters are in each state: `3 done, 1 paused`.
 fn counts(clusters: &[ClusterLine]) -> String {
-    use ClusterProgress::{Done, Failed, Paused, Running, Unreachable, Waiting};
+    use ClusterStage::{Done, Failed, Paused, Running, Unreachable, Waiting};
     let states = [Done, Running, Paused, Failed, Unreachable, Waiting];
     let counted = states.map(|state| (clusters.iter().filter(|one| one.state == state).count(), state));
     let parts = counted.iter().filter(|(count, _)| *count > 0);
@@ -93,7 +93,7 @@ fn counts(clusters: &[ClusterLine]) -> String {
 
 /// Returns whether the cluster gets a line of its own below the tables.
 fn needs_a_look(cluster: &ClusterLine) -> bool {
-    let is_open = ![ClusterProgress::Waiting, ClusterProgress::Done].contains(&cluster.state);
+    let is_open = ![ClusterStage::Waiting, ClusterStage::Done].contains(&cluster.state);
     (is_open && cluster.reason.is_none()) || cluster.is_done_with_exceptions()
 }
 

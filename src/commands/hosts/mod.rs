@@ -15,6 +15,7 @@ use indexmap::IndexSet;
 use operations::files::atomic_write;
 use operations::plan::params::pairs;
 use operations::{Error, Exit, Result, shell_word};
+use runtime::file;
 use runtime::hinted_error::Hinted;
 use stdlib::hosts::HostRole;
 
@@ -328,7 +329,7 @@ fn match_nodes(cli: &Cli, hosts: &mut [Host], notes: &mut IndexSet<String>) -> R
 fn write_config(file: &Path, config: &str) -> Result<()> {
     // With `--ssh-config`, ssh reads no other configuration by itself.
     let text = format!("{config}Host *\n  Include ~/.ssh/config /etc/ssh/ssh_config\n");
-    if runtime::file::read_text(file).is_ok_and(|before| before == text) {
+    if file::read_text(file).is_ok_and(|before| before == text) {
         return Ok(());
     }
     atomic_write::create(file, text.as_bytes(), 0o600).map_err(|e| {

@@ -1,7 +1,8 @@
 //! `kup upgrade` without a version: makes a plan for the newest good patch of each minor version, and prints the verdicts.
 
 use dsl::value::Minor;
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
+use engine::params;
 use jiff::civil::Date;
 use operations::advice::before_run::WayOut;
 use operations::environment::Environment;
@@ -9,7 +10,7 @@ use operations::options::RunOptions;
 use operations::plan::offers::{self, OpenOffer};
 use operations::plan::params::today;
 use operations::plan::request::RunRequest;
-use operations::plan::verdict::VerdictReason;
+use operations::plan::verdict::Concern;
 use operations::prepare::{Connection, Connector};
 use operations::record::cluster_summary::ClusterSummary;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
@@ -158,7 +159,7 @@ impl Row {
             takes: None,
         };
 
-        let args = Target::choose(cluster, &WantedVersion::Minor(minor)).and_then(|target| {
+        let args = Target::choose(cluster, &Desired::Minor(minor)).and_then(|target| {
             row.version = target.version.clone();
             row.playbook = Some(format!("std/{}", target.playbook.name));
             target.options(&args.upgrade(&target.version)?)
@@ -179,7 +180,7 @@ impl Row {
         request.environment = environment.clone();
 
         let given = request.given()?;
-        let open = engine::params::open(&request.program, &given);
+        let open = params::open(&request.program, &given);
         self.reasons.extend(open.map(|param| format!("add `--set {}=VALUE`: {}", param.name, param.doc)));
         if !self.reasons.is_empty() {
             return Ok(());
@@ -192,7 +193,7 @@ impl Row {
 
         let verdict = &review.verdict;
         let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
-        self.reasons = reasons.iter().map(VerdictReason::line).collect();
+        self.reasons = reasons.iter().map(Concern::line).collect();
         self.verdict = verdict.word();
         Ok(())
     }

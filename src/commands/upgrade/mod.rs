@@ -60,7 +60,7 @@ pub(super) fn run(cli: &Cli, upgrade: &UpgradeRequest, command: RunCommandArgs) 
     let command = NewRun { args, ..NewRun::from(command) };
     same_as(cli, &run_line(cli, &command));
     cli.console.must_be_able_to_ask(command.yes, &command.args.command("plan", &cli.context.global))?;
-    super::run::run(cli, &command, connector)
+    super::run::run(cli, connector, &command)
 }
 
 /// Prints the equivalent command that names the playbook.

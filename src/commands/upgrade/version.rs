@@ -5,7 +5,7 @@ use std::path::Path;
 use dsl::eval::Data;
 use dsl::program::TARGET;
 use dsl::value::Minor;
-use dsl::written::WantedVersion;
+use dsl::written::Desired;
 use engine::params::{Origin, RawValue};
 use operations::options::{Job, RunOptions, UpgradeRequest};
 use operations::plan::params::today;
@@ -125,7 +125,7 @@ pub(crate) fn require(
 fn prompt(cli: &Cli, cluster: &KnownCluster) -> Option<Target> {
     loop {
         let answer = cli.console.ask_text(&format!("{BOLD}Target version{RESET}: "))?;
-        let Ok(wanted) = WantedVersion::read(&answer) else {
+        let Ok(wanted) = Desired::read(&answer) else {
             cli.console.alarm("enter a version, or press Ctrl-C to cancel");
             continue;
         };

@@ -73,9 +73,7 @@ pub(super) fn legend(history: &History) -> &'static str {
 
 /// Lists the totals.
 pub(super) fn totals(out: &mut String, plan: &Plan, history: &History) {
-    let rows = DowntimeLine::of(plan, &history.summary, usize::MAX)
-        .map(|downtime| downtime.rows())
-        .unwrap_or_default();
+    let rows = DowntimeLine::of(plan, &history.summary, usize::MAX).map_or(Vec::new(), |line| line.rows());
     table(
         out,
         "Availability",

@@ -3,7 +3,7 @@
 use engine::event::Event;
 use engine::scheduler::Mode;
 use operations::record::run_record::RunRecord;
-use operations::record::summary::{RunSummary, StepPeriod};
+use operations::record::summary::{Period, RunSummary};
 use operations::wording::{clock, local_time};
 
 use crate::report::{for_people, mode_word};
@@ -95,7 +95,7 @@ impl History {
     }
 
     /// Returns the length of a period of a step without the pauses in it. After a crash, a period continues until the resume.
-    pub(super) fn work(&self, period: &StepPeriod) -> u64 {
+    pub(super) fn work(&self, period: &Period) -> u64 {
         let to = period.to.unwrap_or(self.summary.end);
         let mut work = to.saturating_sub(period.from);
         for pause in &self.pauses {

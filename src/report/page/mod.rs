@@ -18,18 +18,19 @@ use indexmap::IndexMap;
 use operations::plan::laws;
 use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
-use operations::record::summary::{Activity, Attempt, RecordedDecision, StepPeriod, StepResult, StepSummary};
+use operations::record::summary::{Activity, Attempt, Period, RecordedDecision, StepResult, StepSummary};
 use operations::wording::{clock, count, setting_name, took};
 use operations::{one_line, printable};
 use stdlib::host::log_cause::chain;
 
 use self::axis::Axis;
 use self::history::{History, Pause};
-pub(crate) use self::live::Live;
 use super::text::Text;
-use super::{NodesByPool, RunSnapshot, node_lines, state_text, warning_lines};
+use super::{NodesByPool, RunSnapshot, ending, node_lines, state_text, warning_lines};
 use crate::html;
-use crate::report::why::WhyNode;
+use crate::report::why::Cause;
+
+pub(crate) use self::live::Live;
 
 /// The maximum number of rows in the timeline. The table contains all nodes.
 const MAX_ROWS: usize = 300;
@@ -101,7 +102,7 @@ fn head(snapshot: &RunSnapshot<'_>, is_live: bool) -> String {
         title = text(&saved.plan().title),
         name = text(&saved.cluster().short()),
         cluster = text(&saved.cluster().with_size(&saved.stored.inventory)),
-        summary = text(&super::ending::versions(saved).unwrap_or_default()),
+        summary = text(&ending::versions(saved).unwrap_or_default()),
         state = text(&state),
         class = class,
     )
@@ -118,8 +119,8 @@ fn state(
     let why = snapshot.explain();
     let mut notices = node_lines(snapshot.saved, snapshot.alive);
     notices.extend(warning_lines(snapshot.saved).iter().map(|warning| format!("warning: {warning}")));
-    notices.extend(super::ending::regressions(snapshot.saved, usize::MAX));
-    notices.extend(super::ending::untested(snapshot.saved));
+    notices.extend(ending::regressions(snapshot.saved, usize::MAX));
+    notices.extend(ending::untested(snapshot.saved));
     notices.extend_from_slice(remaining);
     let is_all_well = why.causes.is_empty() && next.is_empty() && notices.is_empty();
     // A live page needs the section for its progress.
@@ -261,7 +262,7 @@ fn parameters(plan: &Plan, are_defaults: bool) -> String {
     params.join("; ")
 }
 
-fn causes(out: &mut String, all: &[&WhyNode]) {
+fn causes(out: &mut String, all: &[&Cause]) {
     if all.is_empty() {
         return;
     }
@@ -280,7 +281,7 @@ fn causes(out: &mut String, all: &[&WhyNode]) {
 /// Draws one row for each node. It shows when steps were running, waiting, retried or undone.
 fn timeline(out: &mut String, plan: &Plan, history: &History) {
     let run = &history.summary;
-    let mut rows: IndexMap<&str, Vec<(StepId, &StepSummary, &StepPeriod)>> = IndexMap::new();
+    let mut rows: IndexMap<&str, Vec<(StepId, &StepSummary, &Period)>> = IndexMap::new();
     for (id, step) in &run.steps {
         let node = plan.step(*id).node.as_deref().unwrap_or("-");
         for period in &step.periods {
@@ -343,14 +344,7 @@ fn background(out: &mut String, history: &History, axis: &Axis) {
     }
 }
 
-fn bar(
-    out: &mut String,
-    name: &str,
-    step: &StepSummary,
-    period: &StepPeriod,
-    history: &History,
-    axis: &Axis,
-) {
+fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, history: &History, axis: &Axis) {
     let (from, to) = (period.from, period.to.unwrap_or(history.summary.end));
     let (class, what) = match period.activity {
         Activity::Running if step.failed || step.failed_in(period) => ("failed", String::new()),

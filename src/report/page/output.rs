@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use dsl::printed;
 use engine::plan::StepId;
 use indexmap::IndexMap;
 use operations::plan::names::step_name;
@@ -38,7 +39,7 @@ pub(super) fn of_failed_steps(out: &mut String, saved: &RunRecord) {
     }
     for entry in &entries {
         if let Some(texts) = entry.step.as_deref().and_then(|key| by_step.get_mut(key)) {
-            texts.push(dsl::printed::printable(&entry_text(entry)));
+            texts.push(printed::printable(&entry_text(entry)));
         }
     }
 

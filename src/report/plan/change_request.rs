@@ -7,7 +7,7 @@ use indexmap::{IndexMap, IndexSet};
 use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::checks::drains::order_line;
 use operations::plan::forecast::Forecast;
-use operations::plan::reasons::{Topic, VerdictReason};
+use operations::plan::reasons::{Concern, Topic};
 use operations::plan::review::PlanReview;
 use operations::plan::rollback_options::RUN;
 use operations::plan::verdict::NoteKind;
@@ -15,6 +15,8 @@ use operations::plan::windows::seconds;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::wording::count;
 use stdlib::drain_forecast::Impact;
+use stdlib::release;
+use stdlib::tables::Tables;
 
 use super::impact::{self, interruptions};
 use super::markdown::{Page, literal, prose, sentence};
@@ -115,7 +117,7 @@ impl PlanView<'_> {
             ("parameters", literal(&plan::params(plan))),
             ("per-step overrides", literal(&plan::own_values(plan).join("; "))),
             ("hooks", literal(&self.hooks().join(", "))),
-            ("tables", prose(&stdlib::tables::Tables::in_use().notes().join("; "))),
+            ("tables", prose(&Tables::in_use().notes().join("; "))),
             ("plan hash", self.review.hash().to_string()),
         ]);
     }
@@ -127,7 +129,7 @@ impl PlanView<'_> {
             return None;
         }
 
-        let day = stdlib::release::end_of_support(now.minor())?;
+        let day = release::end_of_support(now.minor())?;
         Some(format!("Kubernetes {} stops receiving security fixes after {day}.", now.minor()))
     }
 
@@ -425,8 +427,8 @@ fn procedure_item(item: &procedure::Item) -> String {
 }
 
 /// Describes a warning as an item of a list, with the entries that stand out. The appendix gets all entries, if there are more.
-fn open_point(warning: &VerdictReason, appendix: &mut Page) -> String {
-    let mut point = prose(&VerdictReason { entries: Vec::new(), ..warning.clone() }.line());
+fn open_point(warning: &Concern, appendix: &mut Page) -> String {
+    let mut point = prose(&Concern { entries: Vec::new(), ..warning.clone() }.line());
     for line in warning.entry_lines(usize::MAX) {
         point += &format!("\n  - {}", prose(&line));
     }

@@ -2,7 +2,7 @@
 
 use indexmap::IndexSet;
 use operations::one_line;
-use operations::plan::reasons::{ReasonEntry, Topic, VerdictReason};
+use operations::plan::reasons::{Affected, Concern, Topic};
 use operations::wording::count;
 
 use super::PlanView;
@@ -15,14 +15,14 @@ use crate::style::{CYAN, DIM, GREEN, RED, RESET, YELLOW};
 const FEW_ENTRIES: usize = 3;
 
 /// Returns whether a pipe gets a warning on stderr, where its line has a fixed first word, and not in the plan.
-pub(crate) fn has_own_line(warning: &VerdictReason) -> bool {
+pub(crate) fn has_own_line(warning: &Concern) -> bool {
     matches!(warning.topic, Topic::FailsNow | Topic::Overrun | Topic::Risk | Topic::Law | Topic::Other)
 }
 
 impl PlanView<'_> {
     /// Returns the verdict with all warnings and notes, the most urgent one first.
     pub(super) fn checks(&self, depth: Depth, notes: &[String]) -> Section {
-        let mut warnings: Vec<&VerdictReason> = self.verdict.warnings.iter().collect();
+        let mut warnings: Vec<&Concern> = self.verdict.warnings.iter().collect();
         if self.is_plain {
             warnings.retain(|warning| !has_own_line(warning));
         }
@@ -89,7 +89,7 @@ impl PlanView<'_> {
     }
 
     /// Describes a warning, with the workloads that it is about.
-    fn warning_lines(&self, warning: &VerdictReason, depth: Depth) -> Vec<Line> {
+    fn warning_lines(&self, warning: &Concern, depth: Depth) -> Vec<Line> {
         // The text of a check names its subject.
         let mut text = if warning.topic == Topic::Check && !self.is_plain {
             warning.text.clone()
@@ -102,11 +102,8 @@ impl PlanView<'_> {
 
         let mut lines = vec![Line::Text(self.mark(YELLOW, "!"), one_line(&text))];
         if depth >= Depth::Details {
-            let more = warning
-                .entries
-                .iter()
-                .map(ReasonEntry::line)
-                .chain(warning.output.lines().map(str::to_string));
+            let more =
+                warning.entries.iter().map(Affected::line).chain(warning.output.lines().map(str::to_string));
             lines.extend(more.map(|text| Line::Text("    ".to_string(), one_line(&text))));
         }
         lines

@@ -5,6 +5,7 @@ use operations::escape::one_line;
 use operations::plan::diffs::Diff;
 use operations::printable;
 use serde_json::json;
+use stdlib::verb;
 
 use crate::report::json::typed_line;
 use crate::style::{BOLD, CYAN, GREEN, RED, RESET};
@@ -17,7 +18,7 @@ pub(crate) fn text(diff: &Diff, nodes: &IndexSet<String>) -> String {
     let mut heading = diff.subject.clone();
     if !nodes.is_empty() {
         let nodes: Vec<String> = nodes.iter().cloned().collect();
-        heading += &format!(" on {}", stdlib::verb::first_of(&nodes, NAMED));
+        heading += &format!(" on {}", verb::first_of(&nodes, NAMED));
     }
     if let Some(note) = &diff.note {
         heading += &format!(" ({note})");

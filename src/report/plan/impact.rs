@@ -1,6 +1,6 @@
 //! What the users of a cluster may notice during a run.
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 use engine::claim::Name;
 use engine::inventory::Inventory;
@@ -11,10 +11,10 @@ use operations::one_line;
 use operations::plan::estimate::{about, rounded};
 use operations::plan::forecast::Forecast;
 use operations::plan::forecast::nodes_without_pods;
-use operations::plan::reasons::{Topic, VerdictReason};
+use operations::plan::reasons::{Concern, Topic};
 use operations::plan::review::PlanReview;
 use operations::wording::{count, first_of};
-use stdlib::drain_forecast::{Impact, LossDecision, LossKind, ProviderDefaults, ReplacedNodes};
+use stdlib::drain_forecast::{Impact, LossDecision, LossKind, Provider, ReplacedNodes};
 
 use crate::report::table::table;
 
@@ -78,7 +78,7 @@ pub(super) struct Headline {
 }
 
 impl Headline {
-    fn disruption(text: String, names: Vec<String>) -> Headline {
+    fn risk(text: String, names: Vec<String>) -> Headline {
         Headline { text, names, is_disruptive: true }
     }
 
@@ -91,11 +91,8 @@ impl Headline {
 pub(super) fn headlines(review: &PlanReview) -> Vec<Headline> {
     let PlanReview { plan, session, forecast: Forecast { drains, .. }, .. } = review;
     let mut all = Vec::new();
-    if plan.steps.iter().any(|step| step.changes() && step.kind == VerbKind::Restore) {
-        all.push(Headline::disruption(
-            "all writes to etcd since the snapshot will be lost".into(),
-            Vec::new(),
-        ));
+    if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Restore) {
+        all.push(Headline::risk("all writes to etcd since the snapshot will be lost".into(), Vec::new()));
     }
 
     // Without a forecast of the drains, kup cannot name workloads, and only describes the interruptions.
@@ -106,10 +103,7 @@ pub(super) fn headlines(review: &PlanReview) -> Vec<Headline> {
         all.extend(of_emptydirs(review));
         all.extend(of_bare_pods(review));
         if stops_the_api(review) {
-            all.push(Headline::disruption(
-                "the API will be down while the API server restarts".into(),
-                Vec::new(),
-            ));
+            all.push(Headline::risk("the API will be down while the API server restarts".into(), Vec::new()));
         }
         if !drains.surged.is_empty() {
             let text = format!("{} will briefly run a second pod", count(drains.surged.len(), "workload"));
@@ -120,7 +114,7 @@ pub(super) fn headlines(review: &PlanReview) -> Vec<Headline> {
         all.extend(others.map(Headline::remark));
     }
 
-    if plan.steps.iter().any(|step| step.changes() && step.kind == VerbKind::Command) {
+    if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Command) {
         all.push(Headline::remark("the impact of your own commands is unknown".into()));
     }
     if all.is_empty() {
@@ -136,7 +130,7 @@ fn of_provider(replacement: &ReplacedNodes) -> Vec<String> {
     let mut lines =
         vec![format!("{name} replaces {nodes}; within a node group, only PDBs protect workloads")];
 
-    if let Some(ProviderDefaults { patience, deletes_pods, .. }) = replacement.provider {
+    if let Some(Provider { patience, deletes_pods, .. }) = replacement.provider {
         let result = if deletes_pods { "deletes its pods" } else { "gives up and the run pauses" };
         lines.push(format!("if a PDB blocks a drain for {}, {name} {result}", rounded(patience)));
     }
@@ -161,7 +155,7 @@ fn of_workloads(all: &[Impact]) -> Vec<Headline> {
     let mut lines = Vec::new();
     if !lasting.is_empty() {
         let text = format!("{} will stay degraded after the run", count(lasting.len(), "workload"));
-        lines.push(Headline::disruption(text, names_of(&lasting)));
+        lines.push(Headline::risk(text, names_of(&lasting)));
     }
     if let Some(longest) = stopped.iter().map(|app| app.ms).max() {
         let text = format!(
@@ -169,11 +163,11 @@ fn of_workloads(all: &[Impact]) -> Vec<Headline> {
             count(stopped.len(), "workload"),
             rounded(longest.max(1))
         );
-        lines.push(Headline::disruption(text, names_of(&stopped)));
+        lines.push(Headline::risk(text, names_of(&stopped)));
     }
     if !unlucky.is_empty() {
         let text = format!("{} may go down in the worst case", count(unlucky.len(), "workload"));
-        lines.push(Headline::disruption(text, names_of(&unlucky)));
+        lines.push(Headline::risk(text, names_of(&unlucky)));
     }
 
     let is_harmless = lines.is_empty();
@@ -204,7 +198,7 @@ fn of_emptydirs(review: &PlanReview) -> Option<Headline> {
 
     deleted.sort_by_key(|loss| !loss.stands_out());
     let text = format!("{} will lose emptyDir data", count(deleted.len(), "workload"));
-    Some(Headline::disruption(text, deleted.iter().map(|loss| loss.workload.clone()).collect()))
+    Some(Headline::risk(text, deleted.iter().map(|loss| loss.workload.clone()).collect()))
 }
 
 /// Sums up the pods without a controller whose loss the user has chosen. The others are warnings.
@@ -213,11 +207,11 @@ fn of_bare_pods(review: &PlanReview) -> Option<Headline> {
     deleted.retain(|loss| loss.kind == LossKind::BarePod && loss.is_chosen_in(&review.plan));
     let names: Vec<String> = deleted.iter().map(|loss| loss.workload.clone()).collect();
     (!names.is_empty())
-        .then(|| Headline::disruption("pods without a controller will not be recreated".to_string(), names))
+        .then(|| Headline::risk("pods without a controller will not be recreated".to_string(), names))
 }
 
 /// Returns the open point for workloads that stop because they have only one pod.
-pub(super) fn single_replicas(review: &PlanReview) -> Option<VerdictReason> {
+pub(super) fn single_replicas(review: &PlanReview) -> Option<Concern> {
     let single = review.forecast.drains.workloads.iter().filter(|app| app.before == 1);
     let names: Vec<String> = single.map(|app| app.workload.clone()).collect();
     if names.is_empty() {
@@ -231,7 +225,7 @@ pub(super) fn single_replicas(review: &PlanReview) -> Option<VerdictReason> {
         fix += ". For a Deployment, `--set surge=true` starts the new pod first";
     }
     Some(
-        VerdictReason::new(Topic::Outage, first_of(&names), "down while its only replica is rescheduled")
+        Concern::new(Topic::Outage, first_of(&names), "down while its only replica is rescheduled")
             .with_fix(fix),
     )
 }

@@ -1,6 +1,6 @@
 //! The kinds of nodes in a plan, such as GPU workers: their names, their versions, their updates and their order.
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use dsl::value::{Value, Version};
 use engine::inventory::Node;
 use engine::plan::{self, Gate, Lanes, Plan, ScopeId, Step, Work, at_a_time};
@@ -92,7 +92,7 @@ pub(super) fn kind_of(node: &Node) -> &'static str {
 
 /// Returns a step without its named arguments and its node.
 pub(super) fn text_of(step: &Step, node: &str) -> String {
-    if step.kind == VerbKind::Wait && !step.later.is_empty() {
+    if step.kind == Kind::Wait && !step.later.is_empty() {
         return step.action.clone();
     }
     let text = with_node_as(&step_label(step), node, "<node>");

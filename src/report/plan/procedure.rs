@@ -2,6 +2,7 @@
 //! are never merged, because a reviewer judges their order.
 
 use dsl::value::Version;
+use engine::checkpoint_schedule::each_around;
 use engine::component::versioned;
 use engine::plan::{self, Plan, ScopeId, ScopeKind, StepId};
 use indexmap::{IndexMap, IndexSet};
@@ -45,8 +46,8 @@ pub(super) fn phases(review: &PlanReview) -> Vec<Phase> {
         name.extend(stage_orders.get(&stage).cloned());
 
         let mut items = Vec::new();
-        for block in of_phase.chunk_by(|a, b| each_of(plan, *a) == each_of(plan, *b)) {
-            match each_of(plan, block[0]) {
+        for block in of_phase.chunk_by(|a, b| each_around(plan, *a) == each_around(plan, *b)) {
+            match each_around(plan, block[0]) {
                 Some(each) => items.extend(items_of_each(review, each, block)),
                 None => items.push(Item { text: sequence(plan, block, ""), below: Vec::new() }),
             }
@@ -58,13 +59,8 @@ pub(super) fn phases(review: &PlanReview) -> Vec<Phase> {
 
 /// Returns the stage of a step, and the version of a lane around its node's lane.
 fn phase_of(plan: &Plan, id: StepId) -> (ScopeId, Option<&str>) {
-    let scope = each_of(plan, id).unwrap_or(plan.step(id).scope);
+    let scope = each_around(plan, id).unwrap_or(plan.step(id).scope);
     (plan.stage_of(scope).unwrap_or_default(), plan.around(scope).find_map(|outer| version_of(plan, outer)))
-}
-
-/// Returns the outermost `each` over nodes that contains a step.
-fn each_of(plan: &Plan, id: StepId) -> Option<ScopeId> {
-    plan.each_of(plan.outer_lane(plan.step(id).scope)?)
 }
 
 /// Describes the steps of an `each`, with the order of each kind of node.

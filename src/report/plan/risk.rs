@@ -1,6 +1,6 @@
 //! The rating of the risk in a change request. `kup doc production` has the rules.
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use operations::plan::forecast::Forecast;
 use operations::plan::review::PlanReview;
 use operations::wording::first_of;
@@ -31,7 +31,7 @@ impl PlanView<'_> {
             risks.push("kup refuses to start the run".to_string());
         }
 
-        if self.has_change(VerbKind::Restore) {
+        if self.has_change(Kind::Restore) {
             risks.push("data loss: all writes to etcd since the snapshot".to_string());
         }
         risks.extend(naming("data loss in", &self.endangered(DangerKind::DataLoss, true)));
@@ -43,7 +43,7 @@ impl PlanView<'_> {
         }
 
         risks.extend(naming("all replicas may go down in", &self.stopping(|app| app.before > 1)));
-        if drains.cluster.is_none() && self.has_change(VerbKind::Drain) {
+        if drains.cluster.is_none() && self.has_change(Kind::Drain) {
             risks.push("kup has no forecast for the workloads".to_string());
         }
         risks
@@ -65,7 +65,7 @@ impl PlanView<'_> {
             (stops_the_api(self.review), "the API will be down while the API server restarts"),
             (self.verdict.overrun.is_some(), "the work does not fit in the maintenance window"),
             (!plan.points_of_no_return().is_empty(), "`kup rollback` cannot undo all steps"),
-            (self.has_change(VerbKind::Command), "the impact of your own commands is unknown"),
+            (self.has_change(Kind::Command), "the impact of your own commands is unknown"),
             (!plan.accepted.is_empty(), "a finding was accepted"),
             (!self.verdict.warnings.is_empty(), "there are open issues"),
         ];
@@ -77,7 +77,7 @@ impl PlanView<'_> {
         risks
     }
 
-    fn has_change(&self, kind: VerbKind) -> bool {
+    fn has_change(&self, kind: Kind) -> bool {
         self.review.plan.steps.iter().any(|step| step.changes() && step.kind == kind)
     }
 

@@ -1,6 +1,6 @@
 //! Prints the plan of a rollback: its steps in order, and the steps that it omits.
 
-use dsl::program::{OnFailure, VerbKind};
+use dsl::program::{Kind, OnFailure};
 use engine::law::{expected_rollback, expected_worker_rollback};
 use engine::plan::rollback::RollbackStep;
 use engine::plan::{Plan, StepId, Undo, names, service};
@@ -41,7 +41,7 @@ impl PlanView<'_> {
         let inventory = &self.review.session.inventory;
         let mut all = Vec::new();
         let has_command =
-            |id: StepId| plan.step(id).undo_block().iter().any(|undo| undo.kind == VerbKind::Command);
+            |id: StepId| plan.step(id).undo_block().iter().any(|undo| undo.kind == Kind::Command);
         if !is_shipped(&self.request.sources) && plan.ids().any(|id| plan.needs_replay(id) || has_command(id))
         {
             all = rows(plan, &expected_rollback(plan, inventory));

@@ -12,9 +12,9 @@ use operations::plan::checks::canary;
 use operations::plan::names;
 use operations::wording::{count, snapshot_place};
 
-use super::PlanView;
 use super::node_kinds::{MOST_UPDATES, os_updates, text_of};
 use super::summary::{Depth, with_names};
+use super::{PlanView, safeguards};
 use crate::layout::width_of;
 use crate::style::{BOLD, DIM, RESET};
 
@@ -73,7 +73,7 @@ impl PlanView<'_> {
         if !others.is_empty() {
             table += &format!("\n  {}", with_names(self.layout, 2, "then ", others, 1));
         }
-        if let Some(text) = super::safeguards::canary_load(&self.review.plan) {
+        if let Some(text) = safeguards::canary_load(&self.review.plan) {
             table += &format!("\n{}", self.layout.wrap("  ", text));
         }
         for line in os_updates(plan, if depth >= Depth::Details { MOST_UPDATES } else { 2 }) {

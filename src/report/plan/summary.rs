@@ -11,6 +11,7 @@ use operations::plan::rollback_options::{RUN, end_of_rollback};
 use operations::record::cluster_name::ClusterName;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::wording::setting_name;
+use stdlib::tables::Tables;
 
 use super::impact::{self, Headline};
 use super::section::{LABEL_WIDTH, Line, Section};
@@ -58,7 +59,7 @@ impl PlanView<'_> {
             blocks.push(self.wrapped_steps());
         }
         if depth >= Depth::Details {
-            let mut last = stdlib::tables::Tables::in_use().notes();
+            let mut last = Tables::in_use().notes();
             last.push(
                 self.counts()
                     + if depth == Depth::Steps {

@@ -3,7 +3,7 @@
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::laws;
-use operations::plan::verdict::{PlanVerdict, Topic, VerdictReason};
+use operations::plan::verdict::{Concern, PlanVerdict, Topic};
 
 use crate::style::{GREEN, RED, RESET, YELLOW};
 
@@ -14,7 +14,7 @@ const NAMED: usize = 3;
 pub(crate) fn verdict_line(verdict: &PlanVerdict) -> String {
     let color = color(verdict);
     let fails_now = verdict.warnings_about(Topic::FailsNow);
-    let reasons: Vec<&VerdictReason> = if verdict.is_blocked() {
+    let reasons: Vec<&Concern> = if verdict.is_blocked() {
         verdict.blockers.iter().collect()
     } else if verdict.overrun.is_some() {
         verdict.warnings_about(Topic::Overrun)
@@ -45,11 +45,8 @@ pub(super) fn color(verdict: &PlanVerdict) -> &'static str {
 mod tests {
     use super::*;
 
-    fn of(names: &[&str]) -> Vec<VerdictReason> {
-        names
-            .iter()
-            .map(|name| VerdictReason { about: name.to_string(), ..VerdictReason::default() })
-            .collect()
+    fn of(names: &[&str]) -> Vec<Concern> {
+        names.iter().map(|name| Concern { about: name.to_string(), ..Concern::default() }).collect()
     }
 
     #[test]

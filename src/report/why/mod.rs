@@ -6,7 +6,7 @@ mod blocked_by;
 
 use engine::event::Outcome;
 use engine::plan::{Gate, Plan, StepId};
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 use engine::scheduler::{Mode, OpenHook, StepState};
 use operations::record::root_causes;
 use operations::record::run_location::store_of;
@@ -25,9 +25,9 @@ const EXCLUDED: &str = "was excluded from the run";
 
 /// Something that is waiting or has failed, with its causes. `--json` prints it in this form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct WhyNode {
+pub(crate) struct Cause {
     /// The kind of the cause.
-    pub(crate) kind: WhyKind,
+    pub(crate) kind: Kind,
     /// The description. It can contain text from other sources.
     pub(crate) text: String,
     /// The key of the step, if the cause is about a step.
@@ -37,7 +37,7 @@ pub(crate) struct WhyNode {
     /// The suggestion. Empty if there is none.
     pub(crate) hint: String,
     /// The causes of this one.
-    pub(crate) causes: Vec<WhyNode>,
+    pub(crate) causes: Vec<Cause>,
     /// Whether this is a line of output that adds nothing to the cause. Only the JSON has it.
     #[serde(skip)]
     is_context: bool,
@@ -46,7 +46,7 @@ pub(crate) struct WhyNode {
 /// The kind of a cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum WhyKind {
+pub(crate) enum Kind {
     /// The run as a whole.
     Run,
     /// An active step.
@@ -67,9 +67,9 @@ pub(crate) enum WhyKind {
     Reason,
 }
 
-impl WhyNode {
-    fn new(kind: WhyKind, text: impl Into<String>, causes: Vec<WhyNode>) -> WhyNode {
-        WhyNode {
+impl Cause {
+    fn new(kind: Kind, text: impl Into<String>, causes: Vec<Cause>) -> Cause {
+        Cause {
             kind,
             text: text.into(),
             step: None,
@@ -81,16 +81,16 @@ impl WhyNode {
     }
 
     /// Returns the causes of this one that people see.
-    pub(crate) fn shown(&self) -> Vec<&WhyNode> {
+    pub(crate) fn shown(&self) -> Vec<&Cause> {
         self.causes.iter().filter(|cause| !cause.is_context).collect()
     }
 
     /// Nests the parts of a reason. `last_causes` are the causes of the last one.
-    fn chain(reason: &WaitReason, last_causes: Vec<WhyNode>) -> Vec<WhyNode> {
+    fn chain(reason: &Reason, last_causes: Vec<Cause>) -> Vec<Cause> {
         let mut causes = last_causes;
         for part in reason.parts().into_iter().rev() {
             if !part.trim().is_empty() {
-                causes = vec![WhyNode::new(WhyKind::Reason, part, causes)];
+                causes = vec![Cause::new(Kind::Reason, part, causes)];
             }
         }
         causes
@@ -103,7 +103,7 @@ impl RunSnapshot<'_> {
     }
 
     /// Explains the state of the run.
-    pub(crate) fn explain(&self) -> WhyNode {
+    pub(crate) fn explain(&self) -> Cause {
         let mut causes = self.gates(|_| true);
         causes.extend(self.hooks(|_| true));
         causes.extend(self.failures(|_| true));
@@ -118,10 +118,10 @@ impl RunSnapshot<'_> {
         if causes.is_empty()
             && let Some(text) = self.saved.pause()
         {
-            causes = WhyNode::chain(&text.into(), Vec::new());
+            causes = Cause::chain(&text.into(), Vec::new());
         }
-        WhyNode::new(
-            WhyKind::Run,
+        Cause::new(
+            Kind::Run,
             format!("run {} {}", self.saved.recorded.header.run, self.state_in_words()),
             causes,
         )
@@ -165,17 +165,17 @@ impl RunSnapshot<'_> {
     }
 
     /// Explains the state of a node. Returns `None` if the run has no steps on this node.
-    pub(crate) fn explain_node(&self, node: &str) -> Option<Vec<WhyNode>> {
+    pub(crate) fn explain_node(&self, node: &str) -> Option<Vec<Cause>> {
         let steps: Vec<StepId> =
             self.plan().ids().filter(|id| self.plan().step(*id).node.as_deref() == Some(node)).collect();
         if steps.is_empty() {
-            let excluded = WhyNode::new(WhyKind::Turn, format!("{node} {EXCLUDED}"), Vec::new());
+            let excluded = Cause::new(Kind::Turn, format!("{node} {EXCLUDED}"), Vec::new());
             return self.saved.exceptions().of(node).map(|_| vec![excluded]);
         }
 
         // A step on another node may have failed because of this node.
         let mut blames = root_causes::blames(self.saved);
-        blames.retain(|blame| blame.root_cause.as_node() == Some(node) && !steps.contains(&blame.step));
+        blames.retain(|blame| blame.cause.as_node() == Some(node) && !steps.contains(&blame.step));
         let blamed: Vec<StepId> = blames.iter().map(|blame| blame.step).collect();
 
         let mut causes = self.gates(|gate| steps.iter().any(|id| self.is_before(*gate, *id)));
@@ -183,13 +183,13 @@ impl RunSnapshot<'_> {
         causes.extend(steps.iter().chain(&blamed).filter_map(|id| self.step(*id)));
         if causes.is_empty() {
             let (how, reasons) = self.idle_node(node, &steps);
-            causes.push(WhyNode::new(WhyKind::Turn, format!("{node} {how}"), reasons));
+            causes.push(Cause::new(Kind::Turn, format!("{node} {how}"), reasons));
         }
         Some(causes)
     }
 
     /// Explains a node without an active or failed step. Returns the end of a sentence that begins with its name, and the causes.
-    fn idle_node(&self, node: &str, steps: &[StepId]) -> (String, Vec<WhyNode>) {
+    fn idle_node(&self, node: &str, steps: &[StepId]) -> (String, Vec<Cause>) {
         let state = self.saved.state();
         if state.excluded_nodes.iter().any(|excluded| excluded == node) {
             return (EXCLUDED.to_string(), Vec::new());
@@ -223,12 +223,12 @@ impl RunSnapshot<'_> {
     }
 
     /// Describes an active step and its causes. Returns `None` for any other step.
-    fn step(&self, id: StepId) -> Option<WhyNode> {
+    fn step(&self, id: StepId) -> Option<Cause> {
         let record = self.saved.state().step(id);
         let summary = self.saved.summary().steps.get(&id);
         // If kup retries the step or its undo, the last failure is a cause.
         let failure = summary.and_then(|step| step.retried_failure());
-        let failure = failure.map_or(Vec::new(), |failure| WhyNode::chain(&chain(failure), Vec::new()));
+        let failure = failure.map_or(Vec::new(), |failure| Cause::chain(&chain(failure), Vec::new()));
 
         let (what, causes) = match self.step_state(id) {
             StepState::Running { .. } => {
@@ -242,7 +242,7 @@ impl RunSnapshot<'_> {
                     }
                     (_, false) => "was waiting when kup exited".to_string(),
                 };
-                (what, WhyNode::chain(&record.reason, Vec::new()))
+                (what, Cause::chain(&record.reason, Vec::new()))
             }
             StepState::BackingOff { until, .. } => {
                 let what = if self.alive && self.saved.state().mode == Mode::Going {
@@ -250,17 +250,10 @@ impl RunSnapshot<'_> {
                 } else {
                     "will be retried".to_string()
                 };
-                (
-                    what,
-                    vec![WhyNode::new(
-                        WhyKind::Failure,
-                        format!("attempt {} failed", record.attempt),
-                        failure,
-                    )],
-                )
+                (what, vec![Cause::new(Kind::Failure, format!("attempt {} failed", record.attempt), failure)])
             }
             StepState::Undoing if record.reason.is_empty() => ("is being undone".to_string(), failure),
-            StepState::Undoing => ("is being undone".to_string(), WhyNode::chain(&record.reason, Vec::new())),
+            StepState::Undoing => ("is being undone".to_string(), Cause::chain(&record.reason, Vec::new())),
             StepState::Waiting
             | StepState::Done
             | StepState::Failed
@@ -268,10 +261,10 @@ impl RunSnapshot<'_> {
             | StepState::Undone
             | StepState::UndoFailed => return None,
         };
-        Some(self.named(WhyKind::Step, id, &what, causes))
+        Some(self.named(Kind::Step, id, &what, causes))
     }
 
-    fn failures(&self, wanted: impl Fn(StepId) -> bool) -> Vec<WhyNode> {
+    fn failures(&self, wanted: impl Fn(StepId) -> bool) -> Vec<Cause> {
         let mut all = Vec::new();
         for (step, failed) in self.saved.summary().failures() {
             if !wanted(step) {
@@ -288,35 +281,35 @@ impl RunSnapshot<'_> {
                 _ => "failed",
             };
             let failure = &failed.failure;
-            let causes = WhyNode::chain(&failure.reason(), output(failure));
+            let causes = Cause::chain(&failure.reason(), output(failure));
             let hint = failed.hint(self.saved.state()).to_string();
-            all.push(WhyNode { hint, ..self.named(WhyKind::Failure, step, what, causes) });
+            all.push(Cause { hint, ..self.named(Kind::Failure, step, what, causes) });
         }
         all
     }
 
     /// Describes the approvals that the run waits for, and then the maintenance windows.
-    fn gates(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<WhyNode> {
+    fn gates(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<Cause> {
         let plan = self.plan();
         let state = self.saved.state();
         let mut all = Vec::new();
         for gate in state.open_approvals.iter().filter(|gate| wanted(gate)) {
             let question = plan.approvals.get(gate).map_or("", String::as_str);
             let text = format!("{} is waiting for approval", plan.gate_key(*gate));
-            let cause = WhyNode::new(WhyKind::Question, text, WhyNode::chain(&question.into(), Vec::new()));
-            all.push(WhyNode { hint: self.saved.command("approve"), ..cause });
+            let cause = Cause::new(Kind::Question, text, Cause::chain(&question.into(), Vec::new()));
+            all.push(Cause { hint: self.saved.command("approve"), ..cause });
         }
 
         for (gate, opens) in state.awaited_windows.iter().filter(|(gate, _)| wanted(gate)) {
             let window = plan.window_at(*gate).map_or("", String::as_str);
             let text = format!("{} is waiting for the maintenance window", plan.gate_key(*gate));
-            let opens = WhyNode::new(WhyKind::Reason, format!("{window} opens {opens}"), Vec::new());
-            all.push(WhyNode::new(WhyKind::Window, text, vec![opens]));
+            let opens = Cause::new(Kind::Reason, format!("{window} opens {opens}"), Vec::new());
+            all.push(Cause::new(Kind::Window, text, vec![opens]));
         }
         all
     }
 
-    fn hooks(&self, wanted: impl Fn(&OpenHook) -> bool) -> Vec<WhyNode> {
+    fn hooks(&self, wanted: impl Fn(&OpenHook) -> bool) -> Vec<Cause> {
         let mut all = Vec::new();
         for open in self.saved.state().open_hooks().filter(|open| wanted(open)) {
             let event = &self.plan().hooks[open.fired.hook as usize].text;
@@ -325,15 +318,15 @@ impl RunSnapshot<'_> {
                 (false, true) => "is holding up the run",
                 (false, false) => "was holding up the run when kup exited",
             };
-            let causes = WhyNode::chain(&open.waits.as_str().into(), Vec::new());
-            all.push(WhyNode::new(WhyKind::Hook, format!("on {event} {how}"), causes));
+            let causes = Cause::chain(&open.waits.as_str().into(), Vec::new());
+            all.push(Cause::new(Kind::Hook, format!("on {event} {how}"), causes));
         }
         all
     }
 
     /// Returns the run that holds the local lock of the cluster, if this prevents the current run from
     /// continuing.
-    fn lock(&self) -> Option<WhyNode> {
+    fn lock(&self) -> Option<Cause> {
         let over = self.saved.is_stopped() && !self.saved.is_paused();
         if self.alive || over || self.saved.is_simulated() {
             return None;
@@ -344,39 +337,39 @@ impl RunSnapshot<'_> {
         let text = format!("run {} has held the cluster lock since {}", holder.run, holder.since);
         let status = self.saved.options.complete(&format!("kup status {}", holder.run));
         let hint = format!("wait for it to finish: {status}");
-        Some(WhyNode { hint, ..WhyNode::new(WhyKind::Lock, text, Vec::new()) })
+        Some(Cause { hint, ..Cause::new(Kind::Lock, text, Vec::new()) })
     }
 
     /// Describes a step. If it has a node, the node comes first.
-    fn named(&self, kind: WhyKind, id: StepId, what: &str, causes: Vec<WhyNode>) -> WhyNode {
+    fn named(&self, kind: Kind, id: StepId, what: &str, causes: Vec<Cause>) -> Cause {
         let step = self.plan().step(id);
-        let about = WhyNode {
+        let about = Cause {
             step: Some(step.key.clone()),
             node: step.node.clone(),
-            ..WhyNode::new(kind, "", Vec::new())
+            ..Cause::new(kind, "", Vec::new())
         };
         match &step.node {
             Some(node) => {
-                let of_step = WhyNode { text: step.text.clone(), causes, ..about.clone() };
-                WhyNode { text: format!("{node} {what}"), causes: vec![of_step], ..about }
+                let of_step = Cause { text: step.text.clone(), causes, ..about.clone() };
+                Cause { text: format!("{node} {what}"), causes: vec![of_step], ..about }
             }
-            None => WhyNode { text: format!("{} {what}", step.text), causes, ..about },
+            None => Cause { text: format!("{} {what}", step.text), causes, ..about },
         }
     }
 }
 
 /// Replaces the causes after the first ones by their number.
-fn shortened(mut causes: Vec<WhyNode>, shown: usize) -> Vec<WhyNode> {
+fn shortened(mut causes: Vec<Cause>, shown: usize) -> Vec<Cause> {
     let more = causes.len().saturating_sub(shown);
     causes.truncate(shown);
     if more > 0 {
-        causes.push(WhyNode::new(WhyKind::Reason, format!("and {more} more"), Vec::new()));
+        causes.push(Cause::new(Kind::Reason, format!("and {more} more"), Vec::new()));
     }
     causes
 }
 
 /// Returns some lines of the output of a failed command: those at its decisive line, or else the last ones.
-fn output(failure: &Failure) -> Vec<WhyNode> {
+fn output(failure: &Failure) -> Vec<Cause> {
     const LINES: usize = 3;
     let lines: Vec<&str> = failure.output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
 
@@ -390,7 +383,7 @@ fn output(failure: &Failure) -> Vec<WhyNode> {
     for (index, line) in lines.iter().enumerate().skip(first).take(LINES) {
         let is_beside_decisive = place.is_some_and(|place| !(place..place + length).contains(&index));
         let is_context = has_cause || is_beside_decisive;
-        causes.push(WhyNode { is_context, ..WhyNode::new(WhyKind::Reason, *line, Vec::new()) });
+        causes.push(Cause { is_context, ..Cause::new(Kind::Reason, *line, Vec::new()) });
     }
     causes
 }

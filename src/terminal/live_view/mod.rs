@@ -15,7 +15,8 @@ use anstream::adapter::strip_str;
 use engine::event::Event;
 use engine::inventory::Inventory;
 use operations::plan::estimate::Durations;
-use operations::record::run_record::{RunRecord, millis};
+use operations::record::run_record::RunRecord;
+use runtime::driver::millis;
 use rustix::termios::tcgetwinsize;
 
 use self::progress::Progress;

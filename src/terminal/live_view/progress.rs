@@ -9,6 +9,7 @@ use engine::event::Event;
 use engine::inventory::Inventory;
 use engine::plan::StepId;
 use engine::scheduler::{Mode, Scheduler, StepState};
+use engine::soak::SoakPhase;
 use operations::one_line;
 use operations::plan::estimate::{Durations, about, time_left};
 use operations::record::run_record::RunRecord;
@@ -17,7 +18,7 @@ use operations::record::summary::{RunSummary, StepSummary};
 use operations::wording::{count, step_label, took, without_node};
 
 use crate::layout::{Layout, width_of};
-use crate::report::row_steps::{Form, Parts, RowSteps, is_done};
+use crate::report::row_steps::{Form, Part, Parts, is_done};
 use crate::report::rows::{Mark, Rows};
 use crate::report::{downtime_now, name_of_gate, root_cause};
 use crate::style::{CYAN, DIM, GREEN, RED, RESET, YELLOW};
@@ -194,7 +195,7 @@ impl Progress {
         let state = self.scheduler.state();
         if let Some(report) = &state.soaks.last
             && state.mode == Mode::Going
-            && report.phase == engine::soak::SoakPhase::Waiting
+            && report.phase == SoakPhase::Waiting
             && !report.message.is_empty()
         {
             return Some(Row::new(None, "soak".to_string(), one_line(&report.message), None));
@@ -217,7 +218,7 @@ impl Progress {
     }
 
     /// Returns the rows for the active steps of a part. Nodes that do the same share a row.
-    fn rows_of(&self, part: &RowSteps, now: u64) -> Vec<Row> {
+    fn rows_of(&self, part: &Part, now: u64) -> Vec<Row> {
         let mut rows: Vec<Row> = Vec::new();
         for id in &part.steps {
             let Some(row) = self.row_of(part, *id, now) else { continue };
@@ -252,7 +253,7 @@ impl Progress {
     }
 
     /// Returns the row of a step, if it is active.
-    fn row_of(&self, part: &RowSteps, id: StepId, now: u64) -> Option<Row> {
+    fn row_of(&self, part: &Part, id: StepId, now: u64) -> Option<Row> {
         let plan = self.scheduler.plan();
 
         // Without a mark, the row has the spinner.

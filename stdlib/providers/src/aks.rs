@@ -4,11 +4,12 @@
 //! the reference of the commands: <https://learn.microsoft.com/en-us/cli/azure/aks#az-aks-upgrade>,
 //! <https://learn.microsoft.com/en-us/cli/azure/aks/nodepool>
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use dsl::value::Version;
-use engine::component::kubelet_skew;
+use engine::component::max_skew;
 use engine::problem::{Failure, Finding, Note};
 use k8s_openapi::api::core::v1::Node;
 use runtime::action::Context;
@@ -19,8 +20,8 @@ use stdlib::{api, args};
 
 use crate::budgets::protected_pod;
 use crate::managed::{
-    Managed, OperationState, PartVersions, ask, change, cluster_version, items, target, text, too_old,
-    version, warn_of_unknown_offer,
+    Managed, Operation, PartVersions, ask, change, cluster_version, items, target, text, too_old, version,
+    warn_of_unknown_offer,
 };
 use crate::node_groups::{NodeGroups, add_broken, check_leave, excluded};
 use crate::same_cluster::{self, ProviderCluster};
@@ -175,9 +176,7 @@ fn check_versions(
         } else if is_failed(state) {
             add_broken::<AksPart>(name, &state_with_cause(pool), left.contains(name), findings);
         }
-        if let Some(version) =
-            version.filter(|version| version.minor + kubelet_skew(version.minor) < to.minor)
-        {
+        if let Some(version) = version.filter(|version| version.minor + max_skew(version.minor) < to.minor) {
             findings.refuse_text(too_old(AksPart::WHAT, name, version, to));
         }
     }
@@ -193,7 +192,7 @@ async fn check_offer(cx: &Context, cluster: &Json, wanted: &str, whole: &str, fi
     };
     let upgrades = items(&answer, "/controlPlaneProfile/upgrades");
     let mut offered: Vec<&str> = upgrades.map(|one| text(one, "/kubernetesVersion")).collect();
-    offered.sort_by_key(|one| std::cmp::Reverse(version(one)));
+    offered.sort_by_key(|one| Reverse(version(one)));
     let minor = |text: &str| version(text).map_or(0, |version| version.minor);
     // AKS skips a minor version for a cluster that is out of support, and then needs a full upgrade.
     // <https://learn.microsoft.com/en-us/azure/aks/upgrade-aks-control-plane>
@@ -233,14 +232,14 @@ fn is_failed(state: &str) -> bool {
 }
 
 /// Converts the state of a cluster or a pool. An upgrade that has neither succeeded nor failed is still running.
-fn judge(what: &str, shown: &Json, group: &str) -> OperationState {
+fn judge(what: &str, shown: &Json, group: &str) -> Operation {
     let reason = format!("{what} is {}", state_with_cause(shown));
     match text(shown, "/provisioningState") {
-        "Succeeded" => OperationState::Done,
-        state if is_failed(state) => OperationState::Failed(Failure::last(reason).with_hint(format!(
+        "Succeeded" => Operation::Done,
+        state if is_failed(state) => Operation::Failed(Failure::last(reason).with_hint(format!(
             "see `az monitor activity-log list --resource-group {group} --status Failed`; fix the cause, then run `kup resume` to retry the upgrade"
         ))),
-        _ => OperationState::Runs(reason),
+        _ => Operation::Runs(reason),
     }
 }
 
@@ -301,11 +300,9 @@ impl Managed for AksPart {
         Ok(BY_STATE.to_string())
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
         if id == OTHER {
-            return Ok(self
-                .other_operation(cx, &show(cx).await?)
-                .map_or(OperationState::Done, OperationState::Runs));
+            return Ok(self.other_operation(cx, &show(cx).await?).map_or(Operation::Done, Operation::Runs));
         }
         let what = match self {
             AksPart::ControlPlane => "the cluster".to_string(),
@@ -448,7 +445,7 @@ mod tests {
     fn a_failure_has_the_cause_that_aks_reports() {
         let error = json!({ "code": "UpgradeFailed", "message": "Drain node aks-web-1 failed" });
         let shown = json!({ "provisioningState": "Failed", "status": { "provisioningError": error } });
-        let OperationState::Failed(failure) = judge("node pool web", &shown, "rg") else { panic!() };
+        let Operation::Failed(failure) = judge("node pool web", &shown, "rg") else { panic!() };
         assert_eq!(failure.message, "node pool web is Failed (UpgradeFailed: Drain node aks-web-1 failed)");
     }
 

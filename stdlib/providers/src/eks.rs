@@ -7,7 +7,7 @@
 
 use async_trait::async_trait;
 use dsl::value::{Minor, Value, Version};
-use engine::component::kubelet_skew;
+use engine::component::max_skew;
 use engine::inventory::Node;
 use engine::problem::{Failure, Note};
 use runtime::action::Context;
@@ -21,7 +21,7 @@ use stdlib::verb::{Result, first_of};
 
 use crate::budgets::protected_pod;
 use crate::managed::{
-    Managed, OperationState, PartVersions, ask, change, check_rollback_window, cluster_version, items,
+    Managed, Operation, PartVersions, ask, change, check_rollback_window, cluster_version, items,
     rollback_window, text, too_old, warn_of_unknown_offer,
 };
 use crate::node_groups::{NodeGroups, add_broken, check_leave, excluded};
@@ -238,8 +238,7 @@ fn judge_group(name: &str, group: &Json, to: Minor, is_left: bool, findings: &mu
         let hint = "move its pods to a new AL2023 or Bottlerocket node group, or add it to `leave`";
         findings.refuse(nameless(text).with_hint(hint));
     }
-    if let Some(version) =
-        minor(version).filter(|version| version.minor + kubelet_skew(version.minor) < to.minor)
+    if let Some(version) = minor(version).filter(|version| version.minor + max_skew(version.minor) < to.minor)
     {
         findings.refuse_text(too_old(EksPart::WHAT, name, version, to));
     }
@@ -382,11 +381,11 @@ impl Managed for EksPart {
         }
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
         let answer = self.update(cx, id).await?;
         // An unknown state counts as running.
         Ok(match text(&answer, "/update/status") {
-            "Successful" => OperationState::Done,
+            "Successful" => Operation::Done,
             state @ ("Failed" | "Cancelled") => {
                 let mut failure = failed(id, state, &answer);
                 let is_blocked = text(&answer, "/update/errors/0/errorCode") == "PodEvictionFailure";
@@ -395,9 +394,9 @@ impl Managed for EksPart {
                     let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
                     failure.message += &protected_pod(cx, &names).await;
                 }
-                OperationState::Failed(failure)
+                Operation::Failed(failure)
             }
-            state => OperationState::Runs(format!("update {id} is {state}")),
+            state => Operation::Runs(format!("update {id} is {state}")),
         })
     }
 }

@@ -20,7 +20,7 @@ use serde_json::Value as Json;
 use stdlib::checks::{Findings, nameless};
 use stdlib::host::{Host, failure};
 use stdlib::verb::{Result, done, needs_with, pending};
-use stdlib::{args, handle};
+use stdlib::{args, handle, node};
 
 /// How often an operation is polled. It takes minutes, and providers limit the rate of requests.
 const POLL_INTERVAL: Duration = Duration::from_secs(20);
@@ -44,7 +44,7 @@ pub(crate) trait Managed: Send + Sync {
     async fn begin(&self, cx: &Context) -> Result<String>;
 
     /// Returns the state of an upgrade.
-    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState>;
+    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation>;
 
     /// Returns the name of the node group whose nodes the provider drains for this part.
     fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str>;
@@ -100,7 +100,7 @@ impl PartVersions {
 }
 
 /// The state of an operation.
-pub(crate) enum OperationState {
+pub(crate) enum Operation {
     /// The operation is running. Contains a description for the user.
     Runs(String),
     /// The operation has succeeded.
@@ -122,7 +122,7 @@ impl<M: Managed> Action for UpgradePart<M> {
 
         // A running upgrade must be followed, whatever it deletes.
         if let Some(group) = self.0.drained_group(cx)
-            && let Err(refusal) = stdlib::node::refuse_losses_in_group(cx, group).await
+            && let Err(refusal) = node::refuse_losses_in_group(cx, group).await
             && self.0.running(cx).await?.is_none()
         {
             return Err(refusal);
@@ -143,10 +143,10 @@ impl<M: Managed> Action for UpgradePart<M> {
         let id = operation.as_str();
         let has_ended = was_found && id.is_empty();
 
-        match if has_ended { Ok(OperationState::Done) } else { self.0.follow(cx, id).await } {
-            Ok(OperationState::Runs(reason)) => Ok(following(id, was_found, &reason)),
-            Ok(OperationState::Failed(failure)) => Err(failure),
-            Ok(OperationState::Done) => match self.0.versions(cx).await {
+        match if has_ended { Ok(Operation::Done) } else { self.0.follow(cx, id).await } {
+            Ok(Operation::Runs(reason)) => Ok(following(id, was_found, &reason)),
+            Ok(Operation::Failed(failure)) => Err(failure),
+            Ok(Operation::Done) => match self.0.versions(cx).await {
                 Ok(seen) if seen.done().is_some() => Ok(self.finish(cx).await),
                 Ok(_) if has_ended => self.start(cx, &Value::None).await,
                 // The operation was for something else, or the provider shows the new version a little later.
@@ -194,9 +194,9 @@ impl<M: Managed> UpgradePart<M> {
         let mut handle = Value::None;
         loop {
             handle = match self.0.follow(cx, id).await {
-                Ok(OperationState::Done) => return Ok(()),
-                Ok(OperationState::Failed(failure)) => return Err(failure),
-                Ok(OperationState::Runs(_)) => Value::None,
+                Ok(Operation::Done) => return Ok(()),
+                Ok(Operation::Failed(failure)) => return Err(failure),
+                Ok(Operation::Runs(_)) => Value::None,
                 Err(failure) => note_silence(cx, &handle, failure)?,
             };
             cx.ports.clock.sleep(POLL_INTERVAL).await;

@@ -13,6 +13,7 @@ use base64::Engine;
 use dsl::value::Minor;
 use k8s_openapi::api::core::v1::ConfigMap;
 use runtime::action::Context;
+use runtime::address::Address;
 use stdlib::api;
 use stdlib::checks::Findings;
 use stdlib::finding::{OTHER_CLUSTER, UNPROVEN_CLUSTER};
@@ -111,7 +112,7 @@ impl ProviderCluster<'_> {
 
 /// Returns the host of a URL.
 fn host(address: &str) -> &str {
-    runtime::address::Address(address).host()
+    Address(address).host()
 }
 
 /// Returns the certificates in a PEM text, each on one line.

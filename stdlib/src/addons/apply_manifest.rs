@@ -25,7 +25,7 @@ use crate::addons::ownership::{self, MANAGER, Takeover, UNDO};
 use crate::addons::wait_rollout;
 use crate::api::{self, LAST_APPLIED};
 use crate::args;
-use crate::verb::{Problem, Result, done, first_of, needs_with, pending, read_text, read_texts, record};
+use crate::verb::{Result, Trouble, done, first_of, needs_with, pending, read_text, read_texts, record};
 
 /// How often kup checks whether definitions are established.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -141,7 +141,7 @@ impl Action for ApplyManifest {
         send(cx, &mut lookup, &rest, &definitions).await.map(|()| Progress::Done(Value::None))
     }
 
-    async fn poll_undo(&self, cx: &Context, before: &Value) -> Result<Problem> {
+    async fn poll_undo(&self, cx: &Context, before: &Value) -> Result<Trouble> {
         let restored = Vec::from_iter(objects_to_restore(before).into_iter().map(|(name, _)| name));
         wait_rollout::unfinished(cx, &restored).await
     }

@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 
 use crate::addons::helm::{self, Revision};
 use crate::addons::wait_rollout::{self, WaitRollout};
-use crate::verb::{Problem, Result, done, needs_with, number, record};
+use crate::verb::{Result, Trouble, done, needs_with, number, record};
 use crate::{args, document};
 
 pub(crate) struct HelmUpgrade;
@@ -78,7 +78,7 @@ impl Action for HelmUpgrade {
         }
     }
 
-    async fn poll_undo(&self, cx: &Context, before: &Value) -> Result<Problem> {
+    async fn poll_undo(&self, cx: &Context, before: &Value) -> Result<Trouble> {
         // Without an earlier revision, the release is uninstalled.
         if before.get("revision").is_none() {
             return Ok(None);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Class, Failure, WaitReason};
+use engine::problem::{Class, Failure, Reason};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -23,7 +23,7 @@ use crate::health::heartbeat::stale_pod;
 use crate::health::pod::not_ready;
 use crate::health::rollout;
 use crate::health::unready_pod::find_unready;
-use crate::verb::{Problem, Result, needs, pending};
+use crate::verb::{Result, Trouble, needs, pending};
 use crate::{args, handle};
 
 /// How often the workloads are polled.
@@ -87,7 +87,7 @@ impl Action for WaitRollout {
             let since = if known.found == problem { known.since } else { now };
             let is_idle = u64::try_from(now - since).unwrap_or_default() >= IDLE_BEFORE_SEARCH.as_secs();
             let cause = if is_idle { cause().await } else { None };
-            let reason = WaitReason::from(problem.as_str()).because(cause.unwrap_or_default());
+            let reason = Reason::from(problem.as_str()).because(cause.unwrap_or_default());
             return Ok(pending(&handle(&problem, since), reason, POLL_INTERVAL));
         }
         let is_awaited = |pod: &Pod| {
@@ -134,7 +134,7 @@ fn is_workload(name: &ObjectName) -> bool {
 }
 
 /// Returns what is missing from the rollouts of some restored objects. A deleted one needs no rollout.
-pub(super) async fn unfinished(cx: &Context, objects: &[ObjectName]) -> Result<Problem> {
+pub(super) async fn unfinished(cx: &Context, objects: &[ObjectName]) -> Result<Trouble> {
     let kube = api::client(&cx.ports)?;
     for name in objects.iter().filter(|name| is_workload(name)) {
         let rollout = match read_rollout(&kube, name, &cx.inventory.excluded).await {
@@ -146,7 +146,7 @@ pub(super) async fn unfinished(cx: &Context, objects: &[ObjectName]) -> Result<P
             && let Some(problem) = problem.unwrap_or_else(|failure| Some(failure.message))
         {
             let cause = find_unready(cx, &name.namespace, &selector, not_ready).await;
-            return Ok(Some(WaitReason::from(problem).because(cause.unwrap_or_default())));
+            return Ok(Some(Reason::from(problem).because(cause.unwrap_or_default())));
         }
     }
     Ok(None)

@@ -1,5 +1,6 @@
 //! Reads the fields of Kubernetes objects that many verbs need. Most of them are optional in the types of the API.
 
+use dsl::value::Version;
 use k8s_openapi::api::core::v1::{ContainerStatus, Node, Pod, PodCondition, PodTemplateSpec};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, OwnerReference};
@@ -142,7 +143,7 @@ pub fn is_ready(pod: &Pod) -> bool {
 }
 
 /// Returns the image tag of one of the pod's containers, as a version.
-pub(crate) fn image_version(pod: &Pod, container: &str) -> Option<dsl::value::Version> {
+pub(crate) fn image_version(pod: &Pod, container: &str) -> Option<Version> {
     let containers = &pod.spec.as_ref()?.containers;
     let image = containers.iter().find(|c| c.name == container)?.image.as_deref()?;
     tag(image)?.parse().ok()

@@ -12,7 +12,8 @@ use kube::Resource;
 use kube::api::{Api, GetParams, ListParams, Patch, PatchParams, PostParams};
 use kube::client::Body;
 use kube::core::{ListMeta, ObjectList, Request};
-use runtime::port::Ports;
+use runtime::port::{self, Ports};
+use runtime::{certificate, throttling};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
@@ -116,7 +117,7 @@ pub(crate) async fn is_denied_for_pods(
 pub(crate) fn raw<T>(
     call: impl Future<Output = kube::Result<T>>,
 ) -> impl Future<Output = Option<kube::Result<T>>> {
-    runtime::throttling::timeout(TIMEOUT, call)
+    throttling::timeout(TIMEOUT, call)
 }
 
 /// Returns the failure of a call that timed out.
@@ -141,7 +142,7 @@ fn classify(what: &str, error: &kube::Error) -> Failure {
     let text = with_sources(error);
     match error {
         kube::Error::Api(status) => {
-            let text = match runtime::port::api_message(status).as_str() {
+            let text = match port::api_message(status).as_str() {
                 "" => format!("the API server returned HTTP {}", status.code),
                 message => message.to_string(),
             };
@@ -150,7 +151,7 @@ fn classify(what: &str, error: &kube::Error) -> Failure {
             Failure { class: known.class, busy: known.busy, ..failure }.with_hint(&known.hint)
         }
         kube::Error::HyperError(_) | kube::Error::Service(_) | kube::Error::ReadEvents(_) => {
-            if let Some(why) = runtime::certificate::wrong_dates(&text) {
+            if let Some(why) = certificate::wrong_dates(&text) {
                 let text = format!("the API server connection failed: {}", why.message);
                 return Failure::last(cannot(&text)).with_hint(why.hints.concat());
             }

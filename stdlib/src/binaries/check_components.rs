@@ -17,7 +17,7 @@ use crate::host::{Host, binary, failure, try_together};
 use crate::inventory::server_addresses;
 use crate::release::removed_flags;
 use crate::verb::Result;
-use crate::{api, args};
+use crate::{api, args, packages};
 
 const SERVERS: &str = "in a hosts file, set `roles = [\"control-plane\"]` on exactly the hosts that run \
     this cluster's API servers, and pass the file with `--hosts FILE`; see `kup doc hosts`";
@@ -42,7 +42,7 @@ async fn check_host(cx: &Context, host: Host) -> Result<Findings> {
     let mut findings = Findings::default();
     for name in units(&host) {
         let path = path_of(&host, name).await?;
-        crate::packages::unowned(&host, &path).await?;
+        packages::unowned(&host, &path).await?;
         let binary = release(cx, &host, name, path)?;
         binary::reaches(&host, &binary.address, "kubernetes").await?;
         // `check flags` reads all settings of a kubelet.

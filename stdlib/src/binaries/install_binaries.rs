@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::{Value, Version};
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 use indexmap::IndexMap;
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::download::Download;
@@ -111,14 +111,14 @@ async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<()
         load_balancer::leave(cx, host, name, &is).await?;
         host.change(&["systemctl", "restart", host.unit(name)]).await?;
     }
-    let mut missing = WaitReason::default();
+    let mut missing = Reason::default();
     for _ in 0..MOST_POLLS {
         let is = look().await?;
         missing = match (is.is_active() && is.current, named(name)) {
             (false, _) => format!("{name} on {} is {}", host.name, is.unit).into(),
             (true, Ok(component)) => health_problem(host, component, &is.flags).await.unwrap_or_default(),
             // The kubelet has no health check here. The step that uncordons the node waits for it.
-            (true, Err(_)) => WaitReason::default(),
+            (true, Err(_)) => Reason::default(),
         };
         if missing.is_empty() {
             return load_balancer::come_back(cx, host, name).await;
@@ -191,7 +191,7 @@ mod tests {
         let fixture = node(HASH).ends(&help, 1, "", "Error: unknown flag: --secure-port\n");
         let mut cx = fixture.step(&args());
         let unit = Some("kube-apiserver".to_string());
-        let program = engine::inventory::InstalledBinary { path: BIN.into(), unit, version: None };
+        let program = engine::inventory::Program { path: BIN.into(), unit, version: None };
         crate::testing::fixture::node(&mut cx).programs.insert("kube-apiserver".into(), program);
         let failure = perform(&InstallBinaries, &cx).await.unwrap_err();
         assert!(failure.message.contains("does not support the flag --secure-port"), "{failure:?}");

@@ -6,6 +6,7 @@ use dsl::value::{LOCAL, Secret, Value};
 use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::Command;
+use runtime::secret;
 
 use crate::args;
 use crate::commands::reading_line;
@@ -63,7 +64,7 @@ async fn read(cx: &Context, host: &Host, line: &str) -> Result<(Secret, String)>
     // As for other results, a single line has no line end.
     let trimmed = output.stdout.trim_end_matches(['\r', '\n']);
     let content = if trimmed.contains('\n') { output.stdout.as_str() } else { trimmed };
-    if content.trim().len() < runtime::secret::MIN_LENGTH {
+    if content.trim().len() < secret::MIN_LENGTH {
         return Err(Failure::last("the secret is empty, or too short to mask").with_hint(hint));
     }
     if content.contains(['\0', char::REPLACEMENT_CHARACTER]) {

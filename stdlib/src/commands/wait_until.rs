@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::Output;
 
@@ -55,11 +55,11 @@ impl Action for WaitUntil {
 }
 
 /// Returns what the step waits for, and how the last attempt ended.
-fn reason(output: &Output) -> WaitReason {
+fn reason(output: &Output) -> Reason {
     let said = failure::tail(&failure::said(output));
     let last: String = said.lines().last().unwrap_or_default().trim().chars().take(LONGEST_OUTPUT).collect();
     let colon = if last.is_empty() { "" } else { ": " };
-    WaitReason::from(WANTED).because(format!("exit code {}{colon}{last}", output.code))
+    Reason::from(WANTED).because(format!("exit code {}{colon}{last}", output.code))
 }
 
 #[cfg(test)]
@@ -98,12 +98,12 @@ mod tests {
             .ends(ASKS, 127, "", "sh: 1: state: not found\n");
         let cx = step(&fixture, 1_000);
         for wanted in [
-            WaitReason::from("exit code 0").because("exit code 1: CREATING"),
-            WaitReason::from("exit code 0").because("exit code 3"),
-            WaitReason::from("waiting for n1 to respond")
+            Reason::from("exit code 0").because("exit code 1: CREATING"),
+            Reason::from("exit code 0").because("exit code 3"),
+            Reason::from("waiting for n1 to respond")
                 .awaiting(engine::problem::Awaited::Host)
                 .blaming(RootCause::node("n1").down()),
-            WaitReason::from("exit code 0").because("exit code 127: sh: 1: state: not found"),
+            Reason::from("exit code 0").because("exit code 127: sh: 1: state: not found"),
         ] {
             let progress = WaitUntil.poll(&cx, &Value::None).await;
             assert_eq!(progress, Ok(pending(&Value::None, wanted, Duration::from_secs(1))));

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use dsl::value::Version;
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 use runtime::action::Context;
 use runtime::address::Address;
 use runtime::failed_read::{OrLog, retried};
@@ -122,7 +122,7 @@ pub(crate) fn release(cx: &Context, host: &Host, name: &str, path: String) -> Re
 
 /// The state of a component on its host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ComponentState {
+pub(crate) struct HostState {
     /// The state of the unit: `active (running)`.
     pub(crate) unit: String,
     /// How often systemd has restarted the unit.
@@ -133,7 +133,7 @@ pub(crate) struct ComponentState {
     pub(crate) flags: Flags,
 }
 
-impl ComponentState {
+impl HostState {
     /// Returns whether the unit is active.
     pub(crate) fn is_active(&self) -> bool {
         self.unit.starts_with("active")
@@ -141,7 +141,7 @@ impl ComponentState {
 }
 
 /// Reads the unit of a component, and checks which file its process runs.
-pub(crate) async fn state(host: &Host, name: &str) -> Result<ComponentState, ShellError> {
+pub(crate) async fn state(host: &Host, name: &str) -> Result<HostState, ShellError> {
     let wanted = "ActiveState,SubState,NRestarts,MainPID,ExecStart";
     let shown = host.shell.run(&systemd::show(host.unit(name), wanted)).await?;
     let of = |name: &str| systemd::property(&shown.stdout, name);
@@ -158,7 +158,7 @@ pub(crate) async fn state(host: &Host, name: &str) -> Result<ComponentState, She
     }
     let restarts = of("NRestarts").parse().unwrap_or(0);
     let flags = flags_of(host, &shown.stdout).await?;
-    Ok(ComponentState { unit: systemd::state(&shown.stdout), restarts, current, flags })
+    Ok(HostState { unit: systemd::state(&shown.stdout), restarts, current, flags })
 }
 
 /// Returns the version of the API server of a host. If its process does not run the installed file, only the process knows it.
@@ -200,7 +200,7 @@ pub(crate) async fn http_status(host: &Host, url: &str) -> Result<Output, ShellE
 }
 
 /// Queries the health endpoint of a component on its host. Returns `None` if the component is healthy.
-pub(crate) async fn health_problem(host: &Host, component: &Component, flags: &Flags) -> Option<WaitReason> {
+pub(crate) async fn health_problem(host: &Host, component: &Component, flags: &Flags) -> Option<Reason> {
     let name = component.name;
     let url = format!("{}{}", component.address(flags), component.path);
     let problem = match http_status(host, &url).await {

@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use crate::api;
 use crate::dated_table::{DatedTable, table};
 use crate::document::{self, merge};
-use crate::host::facts::{self, HostFacts, Query};
+use crate::host::facts::{self, Facts, Query};
 use crate::host::flags::{self, Flags};
 use crate::host::quote::quoted_if_needed;
 use crate::host::{systemd, try_together};
@@ -82,7 +82,7 @@ pub(crate) struct FlagSource {
 /// The settings with which the kubelet of a node starts next time.
 pub(crate) struct Kubelet {
     /// All answers of the node.
-    pub(crate) facts: HostFacts,
+    pub(crate) facts: Facts,
     /// Its flags, in the order of its command line.
     pub(crate) sources: Vec<FlagSource>,
     /// Its configuration file and the drop-ins, each with its path, in the order in which they apply.
@@ -109,7 +109,7 @@ impl Kubelet {
         queries.push((UNIT.to_string(), show));
         queries.extend(environment_files("").into_iter().map(facts::file));
         queries.push(facts::file(usual(KUBELET, Holds::Configuration)));
-        let mut facts = HostFacts::read(cx, node, queries).await?;
+        let mut facts = Facts::read(cx, node, queries).await?;
         let unit = facts.of(UNIT);
         let mut more: Vec<Query> = environment_files(unit).into_iter().map(facts::file).collect();
         more.extend(running(unit).as_deref().map(facts::file));
@@ -177,7 +177,7 @@ fn running(unit: &str) -> Option<String> {
 }
 
 /// Returns the flags of the kubelet by the places that they come from.
-fn flag_sources(facts: &HostFacts) -> Vec<FlagSource> {
+fn flag_sources(facts: &Facts) -> Vec<FlagSource> {
     let unit = facts.of(UNIT);
     let in_unit = match systemd::property(unit, "DropInPaths") {
         "" => format!("the unit {}", TABLE.kubelet.unit),
@@ -200,7 +200,7 @@ fn flag_sources(facts: &HostFacts) -> Vec<FlagSource> {
 
 /// Builds the command line as systemd does. Each part has the place that it comes from; `in_unit` is that of the unit itself.
 /// A variable of a file replaces the one of the unit (systemd.exec(5)).
-fn command_line<'a>(facts: &'a HostFacts, in_unit: &'a str) -> Vec<(&'a str, String)> {
+fn command_line<'a>(facts: &'a Facts, in_unit: &'a str) -> Vec<(&'a str, String)> {
     let unit = facts.of(UNIT);
     let mut variables: IndexMap<String, (&str, String)> = IndexMap::new();
     // Only new versions of systemd quote a value with spaces. So each word counts as a line of a file.

@@ -3,6 +3,7 @@
 
 use engine::problem::Failure;
 use runtime::action::Context;
+use runtime::address::Address;
 use runtime::port::Command;
 
 use super::installed::{CRICTL, Installed, release_of};
@@ -153,7 +154,7 @@ pub(super) fn mirror(cx: &Context) -> Result<String> {
     let address = if from.starts_with('/') { format!("file://{from}") } else { from.to_string() };
 
     // The journal of the node shows the command of a download.
-    if runtime::address::Address(&address).has_login() {
+    if Address(&address).has_login() {
         let hint = "put the credentials in root's .curlrc on each node, or use a directory on the nodes";
         return Err(Failure::last("the `runtime_mirror` URL contains credentials")
             .with_hint(hint)

@@ -4,13 +4,13 @@
 use dsl::value::Minor;
 
 use super::configuration;
-use super::releases::is_older;
 use crate::checks::Findings;
 use crate::components::settings::Kubelet;
 use crate::finding::CGROUPS;
-use crate::host::facts::{self, HostFacts, Query};
+use crate::host::facts::{self, Facts, Query};
 use crate::host::failure;
 use crate::host::runtimes::{self, CONTAINERD, Runtime};
+use crate::release::is_older;
 
 const SYSTEMD: &str = "systemd";
 const CGROUPFS: &str = "cgroupfs";
@@ -78,7 +78,7 @@ fn value_of<'a>(line: &'a str, key: &str) -> Option<&'a str> {
 }
 
 /// Returns the driver of containerd's default runtime, or `None` if it is unknown.
-fn of_containerd(facts: &HostFacts) -> Option<&'static str> {
+fn of_containerd(facts: &Facts) -> Option<&'static str> {
     let file = configuration::usual_text(facts)?;
     // sudo may not find the program. The file is enough then, unless it imports others.
     let text = match facts.of(DUMP) {
@@ -106,7 +106,7 @@ fn of_containerd(facts: &HostFacts) -> Option<&'static str> {
 }
 
 /// Returns the driver of CRI-O, or `None` if the node has no configuration for it. The last file counts (crio.conf.d(5)).
-fn of_crio(facts: &HostFacts, folder: &str) -> Option<&'static str> {
+fn of_crio(facts: &Facts, folder: &str) -> Option<&'static str> {
     let files = facts.files_in(folder);
     let lines =
         files.iter().filter(|(path, _)| path.contains("/crio.conf")).flat_map(|(_, text)| text.lines());

@@ -9,13 +9,13 @@ use runtime::action::Context;
 use serde_json::Value as Json;
 
 use super::installed::Installed;
-use super::releases::is_older;
 use crate::api;
 use crate::checks::Findings;
 use crate::finding::RUNTIME;
-use crate::host::facts::{self, HostFacts};
+use crate::host::facts::{self, Facts};
 use crate::host::runtimes::{CONTAINERD, Runtime};
 use crate::pod_owner::Workload;
+use crate::release::is_older;
 use crate::verb::{Result, first_of};
 
 const REGISTRIES: &str = "/etc/containers/registries.conf";
@@ -52,7 +52,7 @@ impl ChangedDefault {
             facts::folder(MORE_REGISTRIES),
             facts::folder(&runtime.configuration),
         ];
-        let facts = HostFacts::read(cx, node, queries).await?;
+        let facts = Facts::read(cx, node, queries).await?;
         let mut files = vec![facts.of(REGISTRIES).to_string()];
         for folder in [MORE_REGISTRIES, &runtime.configuration] {
             files.extend(

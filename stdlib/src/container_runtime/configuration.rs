@@ -6,12 +6,13 @@ use runtime::action::Context;
 use serde_json::Value as Json;
 
 use super::cgroup_driver;
-use super::releases::is_older;
 use crate::checks::Findings;
 use crate::finding::{BROKEN_CONFIGURATION, RUNTIME};
-use crate::host::facts::{self, HostFacts, Query};
+use crate::host::facts::{self, Facts, Query};
+use crate::host::runtimes::containerd_file;
 use crate::host::runtimes::{BrokenSetting, CONTAINERD, Runtime, TABLE};
 use crate::host::{Host, binary, failure, rancher, systemd};
+use crate::release::is_older;
 use crate::verb::Result;
 
 /// The names of the CRI plugin in the configuration: in version 1, and since version 2.
@@ -42,10 +43,6 @@ pub(crate) fn queries(node: &Node) -> Vec<Query> {
     queries
 }
 
-fn usual_file() -> &'static str {
-    Runtime::named(CONTAINERD).map_or("", |runtime| &runtime.configuration)
-}
-
 /// Returns the configuration file in the properties of containerd's unit.
 pub(super) fn file_in(shown: &str) -> &str {
     let mut words = binary::exec_words(shown);
@@ -53,26 +50,26 @@ pub(super) fn file_in(shown: &str) -> &str {
         match word.split_once('=') {
             Some(("--config" | "-config" | "-c", path)) => return path,
             None if matches!(word, "--config" | "-config" | "-c") => {
-                return words.next().unwrap_or(usual_file());
+                return words.next().unwrap_or(containerd_file());
             }
             _ => {}
         }
     }
-    usual_file()
+    containerd_file()
 }
 
 /// Returns the text of the usual configuration file. Returns `None` unless the node has a containerd that reads it.
-pub(super) fn usual_text(facts: &HostFacts) -> Option<&str> {
+pub(super) fn usual_text(facts: &Facts) -> Option<&str> {
     let is_containerd = Runtime::of(&facts.node).is_some_and(|runtime| runtime.name == CONTAINERD);
     let is_own = is_containerd && rancher::distribution(&facts.node).is_none();
-    (is_own && file_in(facts.of(START)) == usual_file()).then(|| facts.of(usual_file()))
+    (is_own && file_in(facts.of(START)) == containerd_file()).then(|| facts.of(containerd_file()))
 }
 
 /// Reports a configuration with which containerd does not start, or has no CRI.
-pub(crate) fn check_start(facts: &HostFacts, findings: &mut Findings) {
+pub(crate) fn check_start(facts: &Facts, findings: &mut Findings) {
     let Some(text) = usual_text(facts) else { return };
     let node = &facts.node.name;
-    let file = usual_file();
+    let file = containerd_file();
 
     match toml::from_str::<Json>(text) {
         // Docker's package comes with such a file.
@@ -108,11 +105,11 @@ pub(super) async fn check_upgrade(
 ) -> Result<Findings> {
     let mut all = queries(node);
     all.push((DEPRECATIONS.to_string(), format!("{DEPRECATIONS} --format json || echo {NO_LIST}")));
-    let facts = HostFacts::read(cx, node, all).await?;
+    let facts = Facts::read(cx, node, all).await?;
     let mut findings = Findings::default();
 
     let configuration: Json = toml::from_str(usual_text(&facts).unwrap_or_default()).unwrap_or_default();
-    findings.named = broken_settings(&node.name, usual_file(), &configuration, release);
+    findings.named = broken_settings(&node.name, containerd_file(), &configuration, release);
 
     if facts.of(DEPRECATIONS).trim_end().ends_with(NO_LIST) {
         findings.note(format!("`{DEPRECATIONS}` failed, so kup cannot check for deprecated features"));

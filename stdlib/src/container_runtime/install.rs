@@ -14,7 +14,7 @@ use crate::args::{InstallRuntimeArgs, VerbArgs};
 use crate::handle;
 use crate::host::{Host, background, failure};
 use crate::packages::Package;
-use crate::packages::installation::{self, PreviousPackages};
+use crate::packages::installation::{self, Before};
 use crate::verb::{Result, done, needs_with};
 
 const WHAT: &str = "the download";
@@ -58,7 +58,7 @@ impl Action for InstallProgram {
             Source::Files(folder) => (Some(folder.clone()), Value::None),
             Source::Package(name) => {
                 let packages = self.0.packages(&host).await?;
-                let before = PreviousPackages::read(cx, &packages, std::slice::from_ref(name)).await?;
+                let before = Before::read(cx, &packages, std::slice::from_ref(name)).await?;
                 is_done &= !before.has_notes;
                 (None, before.state(goal.is_below(release)))
             }

@@ -10,7 +10,7 @@ use super::releases::{self, AUTO, Goal, follows_kubernetes};
 use crate::args;
 use crate::host::runtimes::{self, Runtime};
 use crate::host::{Host, binary, failure, rancher};
-use crate::packages::{Package, PackageProject, Packages, old_packages};
+use crate::packages::{Package, Packages, Product, old_packages};
 use crate::release::numbers;
 use crate::verb::Result;
 
@@ -61,9 +61,9 @@ impl Subject {
     /// Returns the package manager of a host, for the repository with this program.
     pub(super) async fn packages(self, host: &Host) -> Result<Packages<'_>> {
         let project = match self {
-            Subject::Crictl => PackageProject::Kubernetes,
-            Subject::Runtime if follows_kubernetes(runtime_of(host)?) => PackageProject::CriO,
-            Subject::Runtime => PackageProject::Other,
+            Subject::Crictl => Product::Kubernetes,
+            Subject::Runtime if follows_kubernetes(runtime_of(host)?) => Product::CriO,
+            Subject::Runtime => Product::Other,
         };
         Ok(Packages::of(host).await?.of_project(project))
     }

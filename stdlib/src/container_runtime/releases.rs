@@ -7,7 +7,7 @@ use engine::problem::{Advice, Failure, Finding, Remedy};
 use crate::checks::Findings;
 use crate::host::failure;
 use crate::host::runtimes::{self, AgeSeverity, Need, Runtime, RuntimeHop, TABLE, UpgradeRule};
-use crate::release::{Dated, numbers};
+use crate::release::{Dated, is_older, numbers};
 use crate::verb::Result;
 
 /// The setting that upgrades the runtime, and its value for the release that Kubernetes needs.
@@ -111,12 +111,6 @@ pub(super) fn line_of(minor: Minor) -> Vec<u32> {
 
 pub(super) fn follows_kubernetes(runtime: &Runtime) -> bool {
     runtime.upgrade == Some(UpgradeRule::WithKubernetes)
-}
-
-/// Returns whether a release is older than another one. A text without a release is not older.
-pub(super) fn is_older(release: &str, than: &str) -> bool {
-    let release = numbers(release);
-    !release.is_empty() && release < numbers(than)
 }
 
 /// Returns the row of the table for the minor version of a release.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Failure, RootCause, WaitReason};
+use engine::problem::{Failure, Reason, RootCause};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::{OrLog, retried};
 
@@ -15,7 +15,7 @@ use crate::api;
 use crate::host::{Host, binary, failure, runtimes, systemd, unit_log};
 use crate::node::restart_kubelet::{self, POLL_INTERVAL};
 use crate::release::numbers;
-use crate::verb::{Problem, Result, done, needs, next_poll, pending, read_text};
+use crate::verb::{Result, Trouble, done, needs, next_poll, pending, read_text};
 
 /// How long a rollback waits for the report of the kubelet.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -109,7 +109,7 @@ impl<'a> Unit<'a> {
     }
 
     /// Returns what is still missing until the kubelet can use the release. Fails if the runtime has reported an error.
-    async fn problem(&self, cx: &Context) -> Result<Problem> {
+    async fn problem(&self, cx: &Context) -> Result<Trouble> {
         let host = self.host;
         let show = systemd::show(self.name, "ActiveState,SubState");
         let shown = match host.answered(host.shell.run(&show).await)? {
@@ -123,7 +123,7 @@ impl<'a> Unit<'a> {
         }
         if systemd::property(&shown, "ActiveState") != "active" {
             let text = format!("the {} service on {} is {}", self.name, host.name, systemd::state(&shown));
-            return Ok(Some(WaitReason::from(text).because(unit_log::last_error(host, self.name).await)));
+            return Ok(Some(Reason::from(text).because(unit_log::last_error(host, self.name).await)));
         }
 
         let Some(kube) = &cx.ports.kube else { return Ok(None) };
@@ -138,7 +138,7 @@ impl<'a> Unit<'a> {
         Ok(Some(format!("the kubelet still reports {}", failure::printable(&node.runtime)).into()))
     }
 
-    fn failure(&self, error: WaitReason) -> Failure {
+    fn failure(&self, error: Reason) -> Failure {
         let host = &self.host.name;
         Failure::last(format!("{} is not working on {host}", self.title()))
             .because(error)

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use engine::problem::Finding;
 
-use super::cluster::ForecastCluster;
+use super::cluster::Cluster;
 use super::ids::AppId;
-use super::{AvailabilityChange, DrainForecast, ForecastShortage};
+use super::{DrainForecast, ForecastShortage, Turn};
 use crate::finding::BATCH_TOO_LARGE;
 
 /// The time between two drains that run one after the other, in milliseconds. All pods have started by then.
@@ -16,8 +16,8 @@ const APART: u64 = 24 * 3600 * 1000;
 /// Returns a finding for each workload that stops only because several of its nodes are drained together,
 /// with the key of a drain at which it stops. `planned` is the forecast of `turns` for this cluster.
 pub(crate) fn stopped_by_batches(
-    cluster: &ForecastCluster,
-    turns: &[AvailabilityChange],
+    cluster: &Cluster,
+    turns: &[Turn],
     planned: &[DrainForecast],
 ) -> Vec<(String, Finding)> {
     let mut stopped = stopped(cluster, planned);
@@ -49,7 +49,7 @@ pub(crate) fn stopped_by_batches(
 /// Returns the workloads without a budget that stop until a node is back, each at its worst moment. One whose pods have an
 /// identity, such as a database, usually needs a majority of them.
 fn stopped<'f>(
-    cluster: &ForecastCluster,
+    cluster: &Cluster,
     drains: &'f [DrainForecast],
 ) -> BTreeMap<&'f str, (&'f DrainForecast, &'f ForecastShortage)> {
     let protected: HashSet<AppId> = cluster.budgets.iter().flat_map(|budget| &budget.apps).copied().collect();
@@ -75,7 +75,7 @@ fn stopped<'f>(
 
 /// Returns whether several nodes are out of service at the same time whose pods of a workload find no other node. Otherwise
 /// the workload stops for another reason, for example because its pods start slowly.
-fn is_drained_together(workload: &str, turns: &[AvailabilityChange], planned: &[DrainForecast]) -> bool {
+fn is_drained_together(workload: &str, turns: &[Turn], planned: &[DrainForecast]) -> bool {
     let is_meant = |short: &ForecastShortage| short.workload == workload && !short.why.is_empty();
     let own = planned.iter().filter(|drain| !drain.leaves && drain.short.iter().any(is_meant));
     let own: HashSet<&str> = own.map(|drain| drain.node.as_str()).collect();
@@ -94,7 +94,7 @@ fn is_drained_together(workload: &str, turns: &[AvailabilityChange], planned: &[
 }
 
 /// Returns the same turns, but each node is back before the next one is drained.
-fn one_at_a_time(turns: &[AvailabilityChange]) -> Vec<AvailabilityChange> {
+fn one_at_a_time(turns: &[Turn]) -> Vec<Turn> {
     let mut drained: HashMap<&str, u64> = HashMap::new();
     let mut apart = Vec::new();
     for (place, turn) in (0..).zip(turns) {
@@ -102,7 +102,7 @@ fn one_at_a_time(turns: &[AvailabilityChange]) -> Vec<AvailabilityChange> {
             drained.insert(&turn.node, place);
         }
         let place = drained.get(turn.node.as_str()).copied().unwrap_or(place);
-        apart.push(AvailabilityChange { at: place * APART, ..turn.clone() });
+        apart.push(Turn { at: place * APART, ..turn.clone() });
     }
     apart.sort_by_key(|turn| turn.at);
     apart

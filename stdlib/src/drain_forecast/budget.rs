@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::problem::{Advice, Remedy, WaitReason};
+use engine::problem::{Advice, Reason, Remedy};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -72,7 +72,7 @@ pub(super) struct BudgetState {
     needed: i32,
     pub(super) healthy: i32,
     /// Why the first pod that is not Ready is not.
-    sick: Option<WaitReason>,
+    sick: Option<Reason>,
     pub(super) stranded: Stranded,
     /// The pods that have been failing for a long time before the run.
     pub(super) failing: Vec<PodId>,
@@ -242,7 +242,7 @@ impl BudgetState {
                 });
                 return format!("PDB {self} {why}{}", lacks.unwrap_or_default());
             }
-            (None, Some(why), _) => (count(needed, "pod"), WaitReason::from(why)),
+            (None, Some(why), _) => (count(needed, "pod"), Reason::from(why)),
             (None, None, Some(why)) if healthy == needed => {
                 (format!("all its {needed} healthy pods"), why.clone())
             }
@@ -252,7 +252,7 @@ impl BudgetState {
             (None, None, None) => return self.delay(),
         };
 
-        WaitReason::from(format!("PDB {self} needs {has}")).because(why).to_string()
+        Reason::from(format!("PDB {self} needs {has}")).because(why).to_string()
     }
 
     /// Adds the change that one drain needs to those of the others.

@@ -4,13 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
+use engine::inventory::Inventory;
 use engine::problem::Advice;
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
+use runtime::port::Ports;
 
-use super::cluster::{ForecastCluster, Objects, PodState};
+use super::cluster::{Cluster, Objects, PodState};
 use super::ids::{BudgetId, NodeId};
 use crate::api;
 use crate::node::drain::pods::WholePod;
@@ -45,8 +47,8 @@ pub(crate) struct BudgetOutlook<'b> {
 
 /// Reads the pods of some budgets. Returns the outlook of each budget with a pod on a node that `is_drained`.
 pub(crate) async fn read_budgets<'b>(
-    ports: &runtime::port::Ports,
-    inventory: &engine::inventory::Inventory,
+    ports: &Ports,
+    inventory: &Inventory,
     budgets: &'b [PodDisruptionBudget],
     is_drained: impl Fn(&str) -> bool,
 ) -> Result<Vec<BudgetOutlook<'b>>> {
@@ -54,7 +56,7 @@ pub(crate) async fn read_budgets<'b>(
     let nodes = api::nodes(&kube).await?.to_vec();
     let objects =
         Objects { nodes, budgets: budgets.to_vec(), read_at: ports.clock.wall(), ..Objects::default() };
-    let cluster = Mutex::new(ForecastCluster::new(objects));
+    let cluster = Mutex::new(Cluster::new(objects));
 
     let namespaces: BTreeSet<&str> = budgets.iter().map(|budget| api::namespace(&budget.metadata)).collect();
     let reads: Vec<_> = namespaces.into_iter().map(|name| add_namespace(&kube, name, &cluster)).collect();
@@ -74,7 +76,7 @@ pub(crate) async fn read_budgets<'b>(
     Ok(evicted.into_iter().map(|(id, pods)| cluster.outlook(id, budgets, &pods)).collect())
 }
 
-async fn add_namespace(kube: &kube::Client, namespace: &str, cluster: &Mutex<ForecastCluster>) -> Result<()> {
+async fn add_namespace(kube: &kube::Client, namespace: &str, cluster: &Mutex<Cluster>) -> Result<()> {
     let add = |WholePod(pod, drained): WholePod| {
         // Without the list of DaemonSets, the model would take their pods for orphans.
         if !api::is_owned_by(&pod, "DaemonSet") {
@@ -85,7 +87,7 @@ async fn add_namespace(kube: &kube::Client, namespace: &str, cluster: &Mutex<For
     api::pages(&format!("list the pods of {namespace}"), &pods, ListParams::default(), add).await
 }
 
-impl ForecastCluster {
+impl Cluster {
     /// Returns the outlook of a budget. `pods` are those of its pods that a drain can evict.
     fn outlook<'b>(
         &self,

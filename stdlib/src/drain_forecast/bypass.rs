@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::cluster::ForecastCluster;
+use super::cluster::Cluster;
 use super::ids::{BudgetId, PodId};
 use super::timeline::{BlockedPods, Seen};
-use super::{AvailabilityChange, DrainStep, Impact, Pace};
+use super::{DrainStep, Impact, Pace, Turn};
 
 /// A PDB that does not protect its pods in a run.
 #[derive(Clone, Debug)]
@@ -18,9 +18,9 @@ pub struct Bypass {
     pub workloads: Vec<Impact>,
 }
 
-impl ForecastCluster {
+impl Cluster {
     /// Returns the existing PDBs that some drains bypass.
-    fn bypassed_by(&self, turns: &[AvailabilityChange]) -> BTreeSet<BudgetId> {
+    fn bypassed_by(&self, turns: &[Turn]) -> BTreeSet<BudgetId> {
         let lists = turns.iter().filter_map(|turn| turn.drain.as_ref()?.bypass_pdbs.as_ref());
         let names: BTreeSet<&String> = lists.flatten().collect();
         (0..self.budgets.len())
@@ -30,7 +30,7 @@ impl ForecastCluster {
     }
 
     /// Applies kup's own rules to the workloads whose PDB some drains bypass.
-    pub(crate) fn expect_bypass(&mut self, turns: &[AvailabilityChange]) {
+    pub(crate) fn expect_bypass(&mut self, turns: &[Turn]) {
         for budget in self.bypassed_by(turns) {
             for app in &self.budgets[budget].apps {
                 self.apps[*app].is_bypassed = true;
@@ -45,7 +45,7 @@ impl ForecastCluster {
         names.any(|name| *name == self.budgets[budget].to_string()).then_some(budget)
     }
 
-    pub(super) fn bypass_costs(&self, turns: &[AvailabilityChange], impacts: &[Impact]) -> Vec<Bypass> {
+    pub(super) fn bypass_costs(&self, turns: &[Turn], impacts: &[Impact]) -> Vec<Bypass> {
         let mut all = Vec::new();
         for id in self.bypassed_by(turns) {
             let budget = &self.budgets[id];

@@ -7,13 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use engine::problem::{Advice, Finding, Remedy};
 
 use super::budget::{BudgetChange, BudgetState};
-use super::cluster::{ForecastCluster, existing};
+use super::cluster::{Cluster, existing};
 use super::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
 use super::timeline::{BlockedPods, NO_TARGET, Seen};
-use super::{
-    AvailabilityChange, DelayCause, DrainForecast, DrainObstacle, DrainStep, DrainVerdict, ForecastShortage,
-    PlanForecast,
-};
+use super::{Blocker, Delay, DrainForecast, DrainStep, DrainVerdict, ForecastShortage, PlanForecast, Turn};
 use crate::api;
 use crate::finding::NO_OTHER_NODE;
 use crate::scheduling::budgets::{allow_second_pod, commands, or_bypass};
@@ -31,8 +28,8 @@ const NO_CHANGE: &str = "changing the PDB does not help; move these pods manuall
 /// Some changes, and the run that follows from them.
 struct Trial {
     /// The cluster before the run, with the changed budgets.
-    cluster: ForecastCluster,
-    turns: Vec<AvailabilityChange>,
+    cluster: Cluster,
+    turns: Vec<Turn>,
     seen: Seen,
     /// The budgets that release their pods as they are, each with what helps instead of a change.
     freed: BTreeMap<Vec<BudgetId>, Advice>,
@@ -40,7 +37,7 @@ struct Trial {
 
 /// Returns the drains of a timeline. Each blocked one has what blocks it, what helps, and which workloads are short of pods
 /// then. `cluster` has the state before the first drain.
-pub(super) fn propose(cluster: &ForecastCluster, seen: &Seen) -> Vec<DrainForecast> {
+pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
     let mut drains = seen.drains.clone();
     if seen.blocked.is_empty() {
         return drains;
@@ -94,26 +91,22 @@ pub(super) fn propose(cluster: &ForecastCluster, seen: &Seen) -> Vec<DrainForeca
 }
 
 /// Returns what a cause depends on, if it blocks a drain at every pace.
-pub(super) fn at_every_pace(
-    cluster: &ForecastCluster,
-    cause: &DelayCause,
-    all: &[&Seen],
-) -> Option<DrainObstacle> {
+pub(super) fn at_every_pace(cluster: &Cluster, cause: &Delay, all: &[&Seen]) -> Option<Blocker> {
     let is_own = |pods: &&BlockedPods| {
         pods.budgets.iter().map(|id| cluster.budgets[*id].to_string()).eq(cause.budgets.iter().cloned())
     };
     let at_pace = |seen: &&Seen| match (&cause.pods[..], &cause.budgets[..]) {
         ([], _) => None,
         // Pods that the drain refuses, and virtual machines, do not depend on the pace.
-        (_, []) => Some(if *cause.fix == *NO_TARGET { DrainObstacle::Room } else { DrainObstacle::Spec }),
+        (_, []) => Some(if *cause.fix == *NO_TARGET { Blocker::Room } else { Blocker::Spec }),
         _ => seen.blocked.iter().filter(is_own).find_map(|pods| pods.obstacle),
     };
-    all.iter().map(at_pace).collect::<Option<Vec<DrainObstacle>>>()?.into_iter().max()
+    all.iter().map(at_pace).collect::<Option<Vec<Blocker>>>()?.into_iter().max()
 }
 
 impl PlanForecast {
     /// Returns all that slows down or blocks the drains.
-    pub fn causes(&self) -> impl Iterator<Item = &DelayCause> {
+    pub fn causes(&self) -> impl Iterator<Item = &Delay> {
         self.drains.iter().flat_map(|drain| &drain.causes)
     }
 
@@ -130,7 +123,7 @@ impl PlanForecast {
     }
 }
 
-impl ForecastCluster {
+impl Cluster {
     /// Drains some nodes one after another. Returns the budgets that release all their pods because a second pod starts first,
     /// each with the advice that leads to this. `surge` is the setting of the drains.
     pub(crate) fn freed_by_surge(&self, nodes: &BTreeSet<String>, surge: bool) -> BTreeMap<String, Advice> {
@@ -138,7 +131,7 @@ impl ForecastCluster {
         let mut turns = Vec::new();
         for node in nodes {
             for drain in [Some(drain.clone()), None] {
-                turns.push(AvailabilityChange { at: 0, node: node.clone(), drain, is_new: false });
+                turns.push(Turn { at: 0, node: node.clone(), drain, is_new: false });
             }
         }
 
@@ -261,7 +254,7 @@ impl Trial {
     }
 
     /// Describes some blocked pods with their fix. `leaves` says whether the plan deletes their node.
-    fn cause(&self, blocked: BlockedPods, leaves: bool) -> DelayCause {
+    fn cause(&self, blocked: BlockedPods, leaves: bool) -> Delay {
         let BlockedPods { drain, budgets, text, webhook, lacks_room, pods, .. } = blocked;
         let stranded = budgets.iter().find_map(|budget| self.cluster.budgets[*budget].stranded.advice());
         let mut then = Vec::new();
@@ -279,7 +272,7 @@ impl Trial {
             fix(&self.cluster.budgets, &budgets, webhook.and_then(|name| self.cluster.webhook(&name)))
         };
         let budgets = budgets.iter().map(|budget| self.cluster.budgets[*budget].to_string()).collect();
-        DelayCause { text, pods, fix, budgets, then, stops: None }
+        Delay { text, pods, fix, budgets, then, stops: None }
     }
 
     fn is_changed(&self, budgets: &[BudgetId]) -> bool {
@@ -289,7 +282,7 @@ impl Trial {
 
 /// Continues as if the webhooks answered that refuse the new pods of some budgets. A person must repair them in any case, because a
 /// change of these budgets would leave the workloads without pods. Returns whether there are such webhooks.
-fn ignore_webhooks(cluster: &mut ForecastCluster, blocked: &[BlockedPods]) -> bool {
+fn ignore_webhooks(cluster: &mut Cluster, blocked: &[BlockedPods]) -> bool {
     let mut is_any = false;
     for BlockedPods { budgets, webhook, .. } in blocked {
         if let Some(webhook) = webhook {
@@ -304,11 +297,7 @@ fn ignore_webhooks(cluster: &mut ForecastCluster, blocked: &[BlockedPods]) -> bo
 }
 
 /// Returns the workloads of some budgets that are short of pods during a drain, or none if the budgets cannot be changed.
-fn shortages(
-    cluster: &ForecastCluster,
-    budgets: &[BudgetId],
-    drain: &DrainForecast,
-) -> Vec<ForecastShortage> {
+fn shortages(cluster: &Cluster, budgets: &[BudgetId], drain: &DrainForecast) -> Vec<ForecastShortage> {
     let budgets: Vec<&BudgetState> = budgets.iter().map(|budget| &cluster.budgets[*budget]).collect();
     if budgets.iter().any(|budget| budget.obstacle().is_some()) {
         return Vec::new();

@@ -50,7 +50,7 @@ pub(super) struct Objects {
 
 /// A cluster whose drains can be forecast.
 #[derive(Clone, Default)]
-pub struct ForecastCluster {
+pub struct Cluster {
     pub(super) placement: Placement,
     pub(super) pods: Vec<PodState>,
     pub(super) budgets: Vec<BudgetState>,
@@ -127,11 +127,11 @@ impl PodState {
     }
 }
 
-impl ForecastCluster {
+impl Cluster {
     /// Creates a cluster without pods.
-    pub(super) fn new(objects: Objects) -> ForecastCluster {
+    pub(super) fn new(objects: Objects) -> Cluster {
         let Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at } = objects;
-        ForecastCluster {
+        Cluster {
             placement: Placement::new(nodes),
             daemon_sets,
             volumes,
@@ -140,7 +140,7 @@ impl ForecastCluster {
             read_at,
             budget_index: BudgetIndex::new(&budgets),
             budgets: budgets.into_iter().map(BudgetState::new).collect(),
-            ..ForecastCluster::default()
+            ..Cluster::default()
         }
     }
 

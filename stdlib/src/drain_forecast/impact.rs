@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-use super::cluster::ForecastCluster;
+use super::cluster::Cluster;
 use super::ids::AppId;
 use super::timeline::Seen;
 use super::workload::App;
@@ -47,7 +47,7 @@ impl App {
     }
 }
 
-impl ForecastCluster {
+impl Cluster {
     /// Returns how many ready pods each workload keeps as long as its new pods find nodes: by kup's rounds, or by its budget.
     pub(super) fn floors(&self) -> Vec<usize> {
         let of_rounds =
@@ -66,7 +66,7 @@ impl ForecastCluster {
 }
 
 /// Returns the workloads that lose pods: those behind a load balancer first, and then the worst one. `all` has a timeline for each pace, the usual one first.
-pub(super) fn of_all(cluster: &ForecastCluster, all: &[&Seen]) -> Vec<Impact> {
+pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
     let floors = cluster.floors();
     let nodes = all.iter().map(|seen| seen.most_nodes).max().unwrap_or(0);
     let mut found: Vec<Impact> = Vec::new();
@@ -82,13 +82,7 @@ pub(super) fn of_all(cluster: &ForecastCluster, all: &[&Seen]) -> Vec<Impact> {
 
 /// Returns the impact on one workload, if it loses pods. `nodes` is the most nodes that are drained at the same time.
 /// `all` has a timeline for each pace, the usual one first. `floor` is how many ready pods it keeps as long as new ones find nodes.
-fn of_one(
-    cluster: &ForecastCluster,
-    index: AppId,
-    all: &[&Seen],
-    floor: usize,
-    nodes: usize,
-) -> Option<Impact> {
+fn of_one(cluster: &Cluster, index: AppId, all: &[&Seen], floor: usize, nodes: usize) -> Option<Impact> {
     let app = &cluster.apps[index];
     let at_each_pace = all.iter().map(|seen| &seen.apps[index]);
     let usual = at_each_pace.clone().find(|seen| seen.first.is_some())?;

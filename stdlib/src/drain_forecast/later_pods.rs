@@ -6,8 +6,8 @@ use engine::plan::Plan;
 use engine::problem::Finding;
 use kube::api::ListParams;
 
-use super::AvailabilityChange;
-use super::cluster::ForecastCluster;
+use super::Turn;
+use super::cluster::Cluster;
 use crate::api;
 use crate::checks::MOST_NAMED;
 use crate::finding::DATA_LOSS;
@@ -18,8 +18,8 @@ use crate::workloads::controller::{has_emptydir, parts};
 /// Names the PDBs that allow no eviction once an HPA has scaled their workload down.
 pub(super) async fn of_autoscalers(
     kube: &kube::Client,
-    cluster: &ForecastCluster,
-    turns: &[AvailabilityChange],
+    cluster: &Cluster,
+    turns: &[Turn],
 ) -> Result<Vec<Finding>> {
     let mut warnings = Vec::new();
     let path = "/apis/autoscaling/v2/horizontalpodautoscalers";
@@ -66,8 +66,8 @@ pub(super) async fn of_autoscalers(
 pub(super) async fn of_emptydirs(
     kube: &kube::Client,
     plan: &Plan,
-    cluster: &ForecastCluster,
-    turns: &[AvailabilityChange],
+    cluster: &Cluster,
+    turns: &[Turn],
     controllers: &HashMap<String, Controller>,
 ) -> Result<Vec<Finding>> {
     if turns.iter().filter_map(|turn| turn.drain.as_ref()).all(|drain| drain.emptydir) {

@@ -36,7 +36,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use dsl::program::VerbKind;
+use dsl::program::{self, Kind};
 use dsl::value::Value;
 use engine::claim::Name;
 use engine::inventory::Inventory;
@@ -67,16 +67,16 @@ use crate::workloads::pre_cordon::node_labels::has_autoscaler_status;
 
 pub(crate) use self::batches::stopped_by_batches;
 pub(crate) use self::budget_outlook::{BudgetOutlook, read_budgets};
-pub use self::by_provider::{ProviderDefaults, ReplacedNodes};
+pub use self::by_provider::{Provider, ReplacedNodes};
 pub use self::bypass::Bypass;
-pub use self::cluster::ForecastCluster;
+pub use self::cluster::Cluster;
 pub use self::duration_range::Pace;
 pub use self::impact::Impact;
 pub use self::order::{BetterOrder, Disruption};
 pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
 pub use self::predicted_stops::{Danger, DangerKind};
 pub(crate) use self::preemption::foresee as foresee_preemptions;
-pub use self::stop_certainty::{DrainObstacle, is_repair};
+pub use self::stop_certainty::{Blocker, is_repair};
 pub use self::timeline::{Seen, Timeline};
 pub use crate::node::drain::data_loss::{Loss, LossDecision, LossKind, Losses, is_refusal};
 pub use crate::node::drain::filters::allow_emptydir;
@@ -86,7 +86,7 @@ pub use crate::scheduling::volumes::Volumes;
 
 /// A change of a node's availability: it is drained, or it returns to service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AvailabilityChange {
+pub struct Turn {
     /// The time since the start of the run, in milliseconds. A drain begins later if the nodes that return before it need longer.
     pub at: u64,
     /// The name of the node.
@@ -130,7 +130,7 @@ impl DrainStep {
             step: step.key.clone(),
             emptydir: drain.emptydir == Permission::Delete,
             unmanaged: drain.unmanaged == Permission::Delete,
-            has_rounds: step.kind == VerbKind::Drain,
+            has_rounds: step.kind == Kind::Drain,
             orders_injectors: drain.orders_injectors,
             surge: drain.surge,
             grace: drain.grace_seconds(),
@@ -145,7 +145,7 @@ impl DrainStep {
 #[derive(Clone, Default)]
 pub struct PlanForecast {
     /// The cluster before the run. `None` if the plan drains no node, or if kup cannot read the pods.
-    pub cluster: Option<Arc<ForecastCluster>>,
+    pub cluster: Option<Arc<Cluster>>,
     /// The nodes that a provider drains and replaces, if kup drains none itself.
     pub replacement: Option<ReplacedNodes>,
     /// The workloads that lose pods: those behind a load balancer first, and then the worst one.
@@ -188,13 +188,12 @@ impl PlanForecast {
         if self.replacement.is_some() {
             return None;
         }
-        Some(Timeline::new(ForecastCluster::clone(self.cluster.as_ref()?), pace))
+        Some(Timeline::new(Cluster::clone(self.cluster.as_ref()?), pace))
     }
 
     /// Returns the PDBs whose pods alone need at least half of a time to move, and a timeline in which they are relaxed.
     pub fn with_relaxed_budgets(&self, time: u64) -> Option<(Vec<String>, Timeline)> {
-        let mut cluster =
-            ForecastCluster::clone(self.cluster.as_ref().filter(|_| self.replacement.is_none())?);
+        let mut cluster = Cluster::clone(self.cluster.as_ref().filter(|_| self.replacement.is_none())?);
         let mut names = Vec::new();
         for budget in cluster.budgets.iter_mut().filter(|budget| budget.spare() > 0 && !budget.is_listed()) {
             let apps = budget.apps.iter().map(|app| &cluster.apps[*app]).filter(|app| app.moves);
@@ -233,7 +232,7 @@ impl PlanForecast {
             }
         }
         // The proposal assumes the order of `upgrade workers`.
-        let first = plan.params.get(dsl::program::FIRST_WORKERS).filter(|_| !plan.implies_first_workers);
+        let first = plan.params.get(program::FIRST_WORKERS).filter(|_| !plan.implies_first_workers);
         let can_choose = matches!(first, Some(Value::Nodes(_) | Value::List(_)));
         if can_choose && self.drains.len() <= order::MOST_DRAINS {
             self.order = order::better(cluster, inventory, &usual.turns, &self.drains);
@@ -250,10 +249,10 @@ impl PlanForecast {
     }
 }
 
-impl ForecastCluster {
+impl Cluster {
     /// Forecasts some drains. After a blocked drain, the forecast continues as if a person had moved the blocked pods to a node
     /// that is not drained.
-    pub fn forecast(&self, turns: &[AvailabilityChange]) -> Vec<DrainForecast> {
+    pub fn forecast(&self, turns: &[Turn]) -> Vec<DrainForecast> {
         changes::propose(self, &self.play(turns))
     }
 }
@@ -283,7 +282,7 @@ pub struct DrainForecast {
     #[serde(default)]
     pub recovery_ms: u64,
     /// The causes that slow the drain down or block it.
-    pub causes: Vec<DelayCause>,
+    pub causes: Vec<Delay>,
     /// The workloads that are short of pods.
     pub short: Vec<ForecastShortage>,
     /// The pods that are deleted and do not come back, because they have no controller.
@@ -311,7 +310,7 @@ pub enum DrainVerdict {
 
 /// A cause that slows a drain down or blocks it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DelayCause {
+pub struct Delay {
     /// The description. It contains no pods, so that it is the same for all nodes with this cause.
     pub text: String,
     /// The pods that it blocks.
@@ -451,11 +450,7 @@ fn or_unknown<T: Default>(read: Result<T>, unknown: &mut Vec<String>) -> T {
 }
 
 /// Lets the forecast of a cluster follow the setting `health`, and what its controllers want.
-pub(crate) async fn expect_waits(
-    kube: &kube::Client,
-    cluster: &mut ForecastCluster,
-    waits: bool,
-) -> Result<()> {
+pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, waits: bool) -> Result<()> {
     cluster.expect_waits(waits, controllers(kube).await?);
     Ok(())
 }
@@ -483,8 +478,8 @@ async fn controllers(kube: &kube::Client) -> Result<HashMap<String, Controller>>
 }
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.
-fn replaced<'t>(plan: &Plan, started: &[(u64, StepId)], turns: &'t [AvailabilityChange]) -> HashSet<&'t str> {
-    let is_command = |step: &Step| step.kind == VerbKind::Command;
+fn replaced<'t>(plan: &Plan, started: &[(u64, StepId)], turns: &'t [Turn]) -> HashSet<&'t str> {
+    let is_command = |step: &Step| step.kind == Kind::Command;
     let first = started.iter().position(|(_, id)| is_command(plan.step(*id))).unwrap_or(started.len());
     let later: HashSet<&str> =
         started.iter().skip(first + 1).map(|(_, id)| plan.step(*id).key.as_str()).collect();
@@ -500,7 +495,7 @@ pub fn budget_operator(budget: &PodDisruptionBudget) -> Option<&'static str> {
 
 /// Reads a cluster. Also returns the errors of optional objects, which the forecast does not consider then.
 #[runtime::boxed]
-pub async fn read(ports: &Ports) -> Result<(ForecastCluster, Vec<String>)> {
+pub async fn read(ports: &Ports) -> Result<(Cluster, Vec<String>)> {
     read_with_new_nodes(ports, &HashSet::new(), &mut PlannedLosses::default()).await
 }
 
@@ -510,7 +505,7 @@ async fn read_with_new_nodes(
     ports: &Ports,
     replaced: &HashSet<&str>,
     losses: &mut PlannedLosses,
-) -> Result<(ForecastCluster, Vec<String>)> {
+) -> Result<(Cluster, Vec<String>)> {
     let kube = api::client(ports)?;
     let (mut nodes, budgets, daemon_sets) = futures::try_join!(
         nodes(&kube),
@@ -532,15 +527,8 @@ async fn read_with_new_nodes(
 
     let read_at = ports.clock.wall();
     losses.daemon_sets.clone_from(&daemon_sets);
-    let mut cluster = ForecastCluster::new(Objects {
-        nodes,
-        budgets,
-        daemon_sets,
-        volumes,
-        webhooks,
-        webhook_names,
-        read_at,
-    });
+    let mut cluster =
+        Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at });
 
     unread.extend(add_pods(&kube, &mut cluster, losses).await?);
     cluster.connect();
@@ -550,7 +538,7 @@ async fn read_with_new_nodes(
 /// Adds all pods to a cluster. Returns why it does not know their virtual machines, if so.
 async fn add_pods(
     kube: &kube::Client,
-    cluster: &mut ForecastCluster,
+    cluster: &mut Cluster,
     losses: &mut PlannedLosses,
 ) -> Result<Option<String>> {
     // The pods of virtual machines need another request, so they are added later. `losses.add` is false for a pod that ends before
@@ -635,7 +623,7 @@ async fn required_webhooks(kube: &kube::Client, all: Vec<Webhook>) -> Result<Vec
 }
 
 /// Returns what a plan does with its nodes.
-fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<AvailabilityChange> {
+fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<Turn> {
     let steps = || started.iter().map(|(_, id)| plan.step(*id));
     let joined: HashSet<&str> = steps().filter_map(|step| Name::Deleted.subject_in(&step.follows)).collect();
     let deleted = steps().filter_map(|step| Name::Deleted.subject_in(&step.ensures));
@@ -646,14 +634,9 @@ fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<AvailabilityChange> {
         let step = plan.step(*id);
         if let Some(node) = Name::Drained.subject_in(&step.ensures) {
             let drain = DrainStep { leaves: leaving.contains(node), ..DrainStep::of(step) };
-            turns.push(AvailabilityChange {
-                at: *at,
-                node: node.to_string(),
-                drain: Some(drain),
-                is_new: false,
-            });
+            turns.push(Turn { at: *at, node: node.to_string(), drain: Some(drain), is_new: false });
         } else if let Some((node, is_new)) = returned_node(step) {
-            turns.push(AvailabilityChange { at: *at, node: node.to_string(), drain: None, is_new });
+            turns.push(Turn { at: *at, node: node.to_string(), drain: None, is_new });
         }
     }
     turns

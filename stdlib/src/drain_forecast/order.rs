@@ -6,8 +6,8 @@ use std::collections::{HashMap, HashSet};
 use engine::inventory::Inventory;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::ForecastCluster;
-use super::{AvailabilityChange, DrainForecast, DrainVerdict};
+use super::cluster::Cluster;
+use super::{DrainForecast, DrainVerdict, Turn};
 
 /// The most drains for which another order is tried. In a larger cluster, the first few nodes make little difference.
 pub(super) const MOST_DRAINS: usize = 500;
@@ -50,9 +50,9 @@ fn lasting_shortages(drain: &DrainForecast) -> usize {
 
 /// Returns a better order than that of `turns`, if there is one. `planned` is their forecast for this cluster.
 pub(super) fn better(
-    cluster: &ForecastCluster,
+    cluster: &Cluster,
     inventory: &Inventory,
-    turns: &[AvailabilityChange],
+    turns: &[Turn],
     planned: &[DrainForecast],
 ) -> Option<BetterOrder> {
     let mut seen = HashSet::new();
@@ -85,12 +85,12 @@ pub(super) fn better(
     let replacements: HashMap<&str, &str> = workers.iter().copied().zip(order).collect();
     let moved = turns.iter().map(|turn| {
         let node = replacements.get(turn.node.as_str()).map_or(turn.node.clone(), |other| other.to_string());
-        AvailabilityChange { node, ..turn.clone() }
+        Turn { node, ..turn.clone() }
     });
 
     // Both orders are played in the same way, so that only the order makes a difference.
     let before = Disruption::of(&cluster.play(turns).drains);
-    let then = Disruption::of(&cluster.play(&moved.collect::<Vec<AvailabilityChange>>()).drains);
+    let then = Disruption::of(&cluster.play(&moved.collect::<Vec<Turn>>()).drains);
     let first = first.into_iter().map(str::to_string).collect();
     (then < before).then_some(BetterOrder { first, planned: before, then })
 }

@@ -8,9 +8,9 @@ use engine::plan::{self, Plan, StepId};
 use engine::problem::{Advice, Remedy};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::ForecastCluster;
+use super::cluster::Cluster;
 use super::ids::{AppId, NodeId};
-use super::stop_certainty::{Doubts, DrainObstacle};
+use super::stop_certainty::{Blocker, Doubts};
 use super::timeline::{Pause, Seen, Timeout};
 use super::workload::App;
 use super::{DrainForecast, DrainVerdict, Pace};
@@ -88,7 +88,7 @@ pub enum DangerKind {
 pub(super) struct Played<'p> {
     pub(super) plan: &'p Plan,
     pub(super) inventory: &'p Inventory,
-    pub(super) cluster: &'p ForecastCluster,
+    pub(super) cluster: &'p Cluster,
     pub(super) drains: &'p [DrainForecast],
     pub(super) all: &'p [&'p Seen],
     pub(super) doubts: Doubts<'p>,
@@ -140,9 +140,9 @@ impl Played<'_> {
         let limit = duration(timeout.ms);
         let obstacle = match cause {
             // No pod stays Pending before a preemption, so an autoscaler adds no node.
-            Pause::Budget | Pause::SlowStop | Pause::Preempted => DrainObstacle::Spec,
-            Pause::NoNode | Pause::Displaced | Pause::Blocked => DrainObstacle::Room,
-            Pause::LastPod => DrainObstacle::Health,
+            Pause::Budget | Pause::SlowStop | Pause::Preempted => Blocker::Spec,
+            Pause::NoNode | Pause::Displaced | Pause::Blocked => Blocker::Room,
+            Pause::LastPod => Blocker::Health,
         };
         let is_at_each_pace = self.all.iter().all(|seen| seen.pauses.contains_key(&(index, cause)));
         let usual = self
@@ -226,12 +226,12 @@ impl Played<'_> {
             "",
         );
         let (_, first) = self.all.first()?.apps[index].first.unwrap_or((0, timeout.node));
-        let stops = self.certain_at(first, DrainObstacle::Spec);
+        let stops = self.certain_at(first, Blocker::Spec);
         Some(pause(app, stops.filter(|_| Pace::Fast.of_start(app.start_ms()) > limit), &why, fix))
     }
 
     /// Returns the first drain of a node if it is certain to meet an obstacle. kup only assumes a provider's timeouts.
-    fn certain_at(&self, node: NodeId, obstacle: DrainObstacle) -> Option<StepId> {
+    fn certain_at(&self, node: NodeId, obstacle: Blocker) -> Option<StepId> {
         let drain = self.drains.iter().find(|drain| drain.node == self.cluster.placement.name(node))?;
         // A later command may replace a deleted node before the run waits for its pods.
         let may_pass = self.is_by_provider || (drain.leaves && !self.doubts.left.contains(&obstacle));

@@ -6,14 +6,14 @@ use std::cmp::Reverse;
 use futures::future::BoxFuture;
 use runtime::port::Ports;
 
-use super::cluster::ForecastCluster;
+use super::cluster::Cluster;
 use super::ids::{NodeId, PodId};
-use super::{AvailabilityChange, DrainStep, expect_waits, read};
+use super::{DrainStep, Turn, expect_waits, read};
 use crate::api;
 use crate::verb::Result;
 use crate::workloads::pre_cordon::preemption::{Outlook, Preemption, PreemptionQuery};
 
-impl ForecastCluster {
+impl Cluster {
     /// Returns whether the loss of a pod breaks its PDB or its majority, or takes the last of several pods.
     pub(super) fn is_needed(&self, id: PodId) -> bool {
         let pod = &self.pods[id];
@@ -39,7 +39,7 @@ impl ForecastCluster {
             });
 
             // The scheduler removes them all, and then spares as many as it can, the most important ones first.
-            let ForecastCluster { placement, pods, .. } = self;
+            let Cluster { placement, pods, .. } = self;
             lower.iter().for_each(|other| placement.take(*other, &pods[*other].demand, node));
             let helps = placement.fits(&pods[id].demand, node);
             let mut victims = Vec::new();
@@ -71,12 +71,7 @@ pub(crate) fn foresee<'q>(ports: &'q Ports, question: PreemptionQuery<'q>) -> Bo
         let drain = DrainStep { has_rounds: true, ..DrainStep::of(question.drain) };
         let mut turns = Vec::new();
         for (at, drain) in [(0, Some(drain)), (60_000, None)] {
-            let turn = |node: &String| AvailabilityChange {
-                at,
-                node: node.clone(),
-                drain: drain.clone(),
-                is_new: false,
-            };
+            let turn = |node: &String| Turn { at, node: node.clone(), drain: drain.clone(), is_new: false };
             turns.extend(question.nodes.iter().map(turn));
         }
         cluster.expect_bypass(&turns);
@@ -88,7 +83,7 @@ pub(crate) fn foresee<'q>(ports: &'q Ports, question: PreemptionQuery<'q>) -> Bo
                 by: cluster.apps[by].workload.clone(),
             });
         }
-        let ForecastCluster { placement, pods, .. } = &mut cluster;
+        let Cluster { placement, pods, .. } = &mut cluster;
         let mut important = pods.iter().filter(|pod| pod.preempts > Some(0) && !pod.stays);
         Ok(Outlook { has_room: important.all(|pod| placement.find(&pod.demand).is_some()), harmful })
     })

@@ -3,9 +3,9 @@
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
-use dsl::program::{ArgumentRole, Property, VerbKind};
+use dsl::program::{Kind, Property, Role};
 use engine::inventory::Inventory;
-use engine::plan::effects::{Certainty, HostChange, HostEffects};
+use engine::plan::effects::{Certainty, Change, HostEffects};
 use engine::plan::{Plan, Step, StepId, Work};
 use runtime::local_files;
 
@@ -13,7 +13,7 @@ use crate::args::{OsUpgradeArgs, VerbArgs};
 
 /// What a stop depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum DrainObstacle {
+pub enum Blocker {
     /// The spec of a PDB or a workload.
     Spec,
     /// New pods fit on no node.
@@ -22,22 +22,20 @@ pub enum DrainObstacle {
     Health,
 }
 
-impl DrainObstacle {
+impl Blocker {
     /// Returns whether a step with these effects could remove it.
     pub fn may_be_removed_by(self, step: &Step, effects: &HostEffects) -> bool {
         let may = |change| effects.does(change) != Certainty::No;
         // Moving the etcd leader counts as an object change, but has no namespace.
-        let is_object = step.kind == VerbKind::Object && step.traits.param(ArgumentRole::Namespace).is_some();
-        let changes_objects = is_object || step.has(Property::InstallsAddon) || may(HostChange::Other);
+        let is_object = step.kind == Kind::Object && step.traits.param(Role::Namespace).is_some();
+        let changes_objects = is_object || step.has(Property::InstallsAddon) || may(Change::Other);
         let changes_capacity =
-            step.has(Property::ConfiguresKubelet) || may(HostChange::Kubelet) || may(HostChange::HugePages);
+            step.has(Property::ConfiguresKubelet) || may(Change::Kubelet) || may(Change::HugePages);
         match self {
-            DrainObstacle::Spec => changes_objects,
-            DrainObstacle::Room => changes_objects || changes_capacity,
+            Blocker::Spec => changes_objects,
+            Blocker::Room => changes_objects || changes_capacity,
             // Almost any change to a host can end a crash loop.
-            DrainObstacle::Health => {
-                changes_objects || !effects.only(&[HostChange::Files, HostChange::Download])
-            }
+            Blocker::Health => changes_objects || !effects.only(&[Change::Files, Change::Download]),
         }
     }
 }
@@ -45,20 +43,20 @@ impl DrainObstacle {
 /// How long each obstacle is certain to exist.
 pub(super) struct Doubts<'p> {
     /// The drains that meet it, by their keys.
-    certain: HashMap<(DrainObstacle, &'p str), StepId>,
+    certain: HashMap<(Blocker, &'p str), StepId>,
     /// Those that no step of the plan can remove.
-    pub(super) left: Vec<DrainObstacle>,
+    pub(super) left: Vec<Blocker>,
 }
 
 impl<'p> Doubts<'p> {
     pub(super) fn new(plan: &'p Plan, inventory: &Inventory, dir: &Path, may_add_nodes: bool) -> Doubts<'p> {
-        let mut left = vec![DrainObstacle::Spec, DrainObstacle::Room, DrainObstacle::Health];
+        let mut left = vec![Blocker::Spec, Blocker::Room, Blocker::Health];
         let downgrades = plan.steps.iter().any(Step::may_downgrade);
         left.retain(|obstacle| match obstacle {
             _ if has_unready_node(inventory) => false,
-            DrainObstacle::Spec => true,
-            DrainObstacle::Room => !may_add_nodes,
-            DrainObstacle::Health => !downgrades,
+            Blocker::Spec => true,
+            Blocker::Room => !may_add_nodes,
+            Blocker::Health => !downgrades,
         });
 
         // `patch os` drains a node only if it has updates, which the plan has found.
@@ -83,7 +81,7 @@ impl<'p> Doubts<'p> {
     }
 
     /// Returns the drain with this key if it is certain to meet an obstacle.
-    pub(super) fn certain_at(&self, key: &str, obstacle: DrainObstacle) -> Option<StepId> {
+    pub(super) fn certain_at(&self, key: &str, obstacle: Blocker) -> Option<StepId> {
         self.certain.get(&(obstacle, key)).copied()
     }
 }

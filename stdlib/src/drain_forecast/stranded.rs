@@ -5,7 +5,7 @@ use engine::inventory::Inventory;
 use engine::problem::Advice;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::ForecastCluster;
+use super::Cluster;
 use crate::health::lost_node::NodeAbsence;
 use crate::{api, health};
 
@@ -62,7 +62,7 @@ impl Stranded {
     }
 }
 
-impl ForecastCluster {
+impl Cluster {
     /// Notes which NotReady nodes kup has logged in to, so that no advice removes them.
     pub fn note_logins(&mut self, inventory: &Inventory) {
         for budget in &mut self.budgets {

@@ -66,15 +66,15 @@ impl Table {
         }
     }
 
-    fn cluster(&self) -> ForecastCluster {
+    fn cluster(&self) -> Cluster {
         let nodes = read(&self.nodes);
         let budgets = read(&self.budgets);
         let volumes = Volumes::new(read(&self.volumes));
         self.with_pods(Objects { nodes, budgets, volumes, ..Objects::default() })
     }
 
-    fn with_pods(&self, objects: Objects) -> ForecastCluster {
-        let mut cluster = ForecastCluster::new(objects);
+    fn with_pods(&self, objects: Objects) -> Cluster {
+        let mut cluster = Cluster::new(objects);
         for pod in read::<Pod>(&self.pods) {
             cluster.add(&pod, &DrainedPod::of(&pod));
         }
@@ -92,7 +92,7 @@ impl Table {
     fn blocked(&self) -> (String, String) {
         let forecast = self.drains(&[&["w1"]]).remove(0);
         assert_eq!(forecast.verdict, DrainVerdict::Blocked, "{forecast:?}");
-        let [DelayCause { text, fix, .. }] = &forecast.causes[..] else { panic!("{forecast:?}") };
+        let [Delay { text, fix, .. }] = &forecast.causes[..] else { panic!("{forecast:?}") };
         let mut fixed = self.clone();
         fix.split(" && ").for_each(|command| fixed.run(command));
         let after = fixed.drains(&[&["w1"]]).remove(0);
@@ -147,16 +147,12 @@ impl Table {
     }
 }
 
-fn turns_of(batches: &[&[&str]], drain: &DrainStep) -> Vec<AvailabilityChange> {
+fn turns_of(batches: &[&[&str]], drain: &DrainStep) -> Vec<Turn> {
     let mut turns = Vec::new();
     for (at, batch) in (0..).zip(batches) {
         for drain in [Some(drain), None] {
-            let turn = |node: &&str| AvailabilityChange {
-                at,
-                node: node.to_string(),
-                drain: drain.cloned(),
-                is_new: false,
-            };
+            let turn =
+                |node: &&str| Turn { at, node: node.to_string(), drain: drain.cloned(), is_new: false };
             turns.extend(batch.iter().map(turn));
         }
     }
@@ -645,7 +641,7 @@ fn time_of_a_forecast(size: usize) -> f64 {
     let budgets = read(&budgets.collect::<Vec<_>>());
     let template: Pod = serde_json::from_value(pod("a-1", "w0")).unwrap();
     let mut start = used();
-    let mut cluster = ForecastCluster::new(Objects { nodes, budgets, ..Objects::default() });
+    let mut cluster = Cluster::new(Objects { nodes, budgets, ..Objects::default() });
     let mut time = used() - start;
     for first in (0..size * 30).step_by(size) {
         // The test creates the pods, so this time does not count.
@@ -694,7 +690,7 @@ fn a_forecast_for_150_000_pods_takes_linear_time() {
 
 /// Returns three nodes with one pod of a workload each, and drains with a minute between them. A pod needs `start` seconds until
 /// it is Ready.
-fn slow_pods(start: i64) -> (Table, Vec<AvailabilityChange>) {
+fn slow_pods(start: i64) -> (Table, Vec<Turn>) {
     let mut table = Table::new();
     // The last node is empty, so no two pods meet.
     table.nodes.extend(["w3", "w4"].map(node));

@@ -6,8 +6,8 @@ use engine::plan::Plan;
 use engine::problem::Finding;
 use kube::api::ListParams;
 
-use super::AvailabilityChange;
-use super::cluster::ForecastCluster;
+use super::Turn;
+use super::cluster::Cluster;
 use crate::api;
 use crate::checks::MOST_NAMED;
 use crate::scheduling::{kured, webhooks};
@@ -27,8 +27,8 @@ const DEFAULT_POLICY: &str = "block-if-contains-last-replica";
 /// Returns the warnings for the drains of a plan.
 pub(super) async fn all(
     kube: &kube::Client,
-    cluster: &ForecastCluster,
-    turns: &[AvailabilityChange],
+    cluster: &Cluster,
+    turns: &[Turn],
     unknown: &mut Vec<String>,
 ) -> Vec<Finding> {
     let daemon_sets = super::or_unknown(api::daemon_sets(kube).await, unknown);
@@ -72,7 +72,7 @@ pub(super) fn of_annotations(controllers: &HashMap<String, Controller>) -> Vec<F
 }
 
 /// Names the workloads that have pods which are not Ready now.
-fn broken_before(cluster: &ForecastCluster) -> Option<Finding> {
+fn broken_before(cluster: &Cluster) -> Option<Finding> {
     let mut broken = Vec::new();
     for app in cluster.apps.values().filter(|app| app.is_awaited && !app.has_last_pod()) {
         let pods = app.pods.min(app.size());

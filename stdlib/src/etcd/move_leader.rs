@@ -1,5 +1,6 @@
 //! `etcd move leader`: if the node's member is the leader, makes another healthy member the leader.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -106,7 +107,7 @@ async fn wanted(cx: &Context, name: &str) -> Result<u64> {
 /// Returns the member that has applied the most log entries, because it has the least to catch up on.
 fn furthest(all: Vec<MemberStatus>, own: &MemberStatus) -> Result<u64> {
     let others = all.into_iter().filter(|status| status.id() != own.id());
-    let next = others.max_by_key(|status| (status.raft_applied_index, std::cmp::Reverse(status.id())));
+    let next = others.max_by_key(|status| (status.raft_applied_index, Reverse(status.id())));
     next.map(|status| status.id()).ok_or_else(|| Failure::last("no other etcd member can become the leader"))
 }
 

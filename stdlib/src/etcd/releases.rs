@@ -1,5 +1,7 @@
 //! Checks etcd releases with a table: releases that can lose data, and the minimum releases for an upgrade to the next minor version.
 
+use std::cmp::Reverse;
+
 use dsl::value::{Minor, Version};
 use engine::problem::{Advice, Remedy};
 use jiff::civil::Date;
@@ -8,7 +10,7 @@ use serde::Deserialize;
 use crate::checks::{Findings, nameless};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::ETCD_RELEASE;
-use crate::release::{self, FactWeight, numbers};
+use crate::release::{self, Weight, numbers};
 
 #[derive(Deserialize)]
 pub(crate) struct Table {
@@ -25,7 +27,7 @@ pub(crate) struct Table {
 struct BadRelease {
     from: String,
     fixed: String,
-    weight: FactWeight,
+    weight: Weight,
     what: String,
     source: String,
 }
@@ -44,7 +46,7 @@ struct OldestStarted {
 struct OldestUpgraded {
     to: String,
     at_least: String,
-    weight: FactWeight,
+    weight: Weight,
     #[serde(default)]
     alone: bool,
     what: String,
@@ -58,7 +60,7 @@ struct BundledMinor {
     since: String,
     at_least: String,
     ready: Vec<String>,
-    weight: FactWeight,
+    weight: Weight,
     what: String,
     hint: String,
     source: String,
@@ -108,7 +110,7 @@ impl EtcdUpgrade<'_> {
 
 /// A known problem of a release.
 struct Flaw {
-    weight: FactWeight,
+    weight: Weight,
     text: String,
     /// The patch that fixes it, if there is one.
     patch: Option<&'static str>,
@@ -160,7 +162,7 @@ pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgra
             // The setting is refused while the tag is there.
             finding.hint = if upgrade.pinned.is_none() { hint } else { hint.to_string().into() };
         }
-        findings.put(flaw.weight == FactWeight::Refuse, finding);
+        findings.put(flaw.weight == Weight::Refuse, finding);
     }
 }
 
@@ -215,7 +217,7 @@ fn offer(flaws: &[Flaw], given: &[Version]) -> Option<Remedy> {
     }
 
     patches.extend(given.iter().map(|patch| patch.release().bare()));
-    patches.sort_by_key(|patch| std::cmp::Reverse(numbers(patch)));
+    patches.sort_by_key(|patch| Reverse(numbers(patch)));
     patches.dedup_by(|older, newer| is_same_minor(older, newer));
     patches.reverse();
     let question = format!("Patch etcd to {} first, one member at a time?", patches.join(" and "));
@@ -266,7 +268,7 @@ pub fn judge_bundled(findings: &mut Findings, servers: &[&Version], to: &Version
              {etcd}: without etcd {at_least} first, {what}; see {source}"
         );
         let hint = Advice::new("upgrade with ", Remedy::set("target", first), &format!(" first. {hint}"));
-        let forbids = *weight == FactWeight::Refuse && servers.len() > 1;
+        let forbids = *weight == Weight::Refuse && servers.len() > 1;
         findings.put(forbids, ETCD_RELEASE.here(text).with_hint(hint));
     }
 }

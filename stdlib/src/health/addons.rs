@@ -1,7 +1,7 @@
 //! Checks CoreDNS and kube-proxy after an upgrade of the control plane, which replaces them too. If the new ones do not work, no
 //! worker must be drained.
 
-use engine::problem::{RootCause, WaitReason};
+use engine::problem::{Reason, RootCause};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
@@ -10,7 +10,7 @@ use super::pod::not_ready_anywhere;
 use super::unready_pod::{self, find_unready};
 use super::{cluster, is_excluded, rollout};
 use crate::api;
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 
 /// The names of the Deployment of CoreDNS: in kubeadm and k3s, and in RKE2.
 const DNS: [&str; 2] = ["coredns", "rke2-coredns-rke2-coredns"];
@@ -20,7 +20,7 @@ const DNS: [&str; 2] = ["coredns", "rke2-coredns-rke2-coredns"];
 const NEW_PROXIES: i32 = 2;
 
 /// Checks the add-ons, if the run has changed the version of a control plane node.
-pub(crate) async fn check(cx: &Context) -> Result<Problem> {
+pub(crate) async fn check(cx: &Context) -> Result<Trouble> {
     let kube = &api::client(&cx.ports)?;
     if !is_upgraded(cx, kube).await? {
         return Ok(None);
@@ -50,7 +50,7 @@ async fn is_upgraded(cx: &Context, kube: &kube::Client) -> Result<bool> {
     Ok(false)
 }
 
-async fn dns(cx: &Context, kube: &kube::Client) -> Result<Problem> {
+async fn dns(cx: &Context, kube: &kube::Client) -> Result<Trouble> {
     for name in DNS {
         let what = format!("read the Deployment {name}");
         let Some(dns) = api::find_in::<Deployment>(&what, kube, api::SYSTEM, name).await? else { continue };
@@ -59,12 +59,12 @@ async fn dns(cx: &Context, kube: &kube::Client) -> Result<Problem> {
         };
         let cause = find_unready(cx, api::SYSTEM, &dns.spec.selector, not_ready_anywhere).await;
         let root_cause = RootCause::workload(format!("{}/Deployment/{name}", api::SYSTEM));
-        return Ok(Some(WaitReason::from(found).because(cause.unwrap_or_default()).blaming(root_cause)));
+        return Ok(Some(Reason::from(found).because(cause.unwrap_or_default()).blaming(root_cause)));
     }
     Ok(None)
 }
 
-async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Problem> {
+async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Trouble> {
     let sets = api::daemon_sets(kube).await?;
     let Some(set) = sets.iter().find(|set| api::full_name(&set.metadata) == "kube-system/kube-proxy") else {
         return Ok(None);
@@ -83,5 +83,5 @@ async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Problem> {
     // The pod of a node that is down or left out can hold up the rollout. That says nothing about the new version.
     let are_ready = api::live_nodes(kube).await?.iter().all(|node| node.is_ready());
     Ok((are_ready && cx.inventory.excluded.is_empty())
-        .then(|| WaitReason::from(found).blaming(cluster::of_daemon_set(set))))
+        .then(|| Reason::from(found).blaming(cluster::of_daemon_set(set))))
 }

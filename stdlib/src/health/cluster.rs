@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::problem::{RootCause, WaitReason};
+use engine::problem::{Reason, RootCause};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::coordination::v1::Lease;
@@ -24,7 +24,7 @@ use crate::api::{self, LiveNode};
 use crate::finding::CLUSTER_REGRESSION;
 use crate::host::Host;
 use crate::pod_owner::Workload;
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 
 /// The reasons for which a container waits and which do not go away by themselves.
 const STUCK: [&str; 5] = [
@@ -104,7 +104,7 @@ impl Rollouts {
 
 /// Checks the cluster. A rollout on a thousand nodes takes hours. While it makes progress, kup avoids lists that grow with the
 /// number of nodes.
-pub(crate) async fn check(cx: &Context, starts: &mut PodStarts, rollouts: &mut Rollouts) -> Result<Problem> {
+pub(crate) async fn check(cx: &Context, starts: &mut PodStarts, rollouts: &mut Rollouts) -> Result<Trouble> {
     rollouts.wait(cx.ports.clock.wall());
     let (found, pods, now) = check_system(cx, starts, rollouts).await?;
     if found.is_some() && rollouts.idle < IDLE_BEFORE_SEARCH {
@@ -114,7 +114,7 @@ pub(crate) async fn check(cx: &Context, starts: &mut PodStarts, rollouts: &mut R
 }
 
 /// Checks the cluster without waiting for its rollouts. A broken node comes first, because it also holds up the DaemonSets.
-pub(crate) async fn check_once(cx: &Context) -> Result<Problem> {
+pub(crate) async fn check_once(cx: &Context) -> Result<Trouble> {
     let mut rollouts = Rollouts::default();
     let (found, pods, now) = check_system(cx, &mut PodStarts::new(), &mut rollouts).await?;
     match search(cx, found, &pods, now).await? {
@@ -124,9 +124,8 @@ pub(crate) async fn check_once(cx: &Context) -> Result<Problem> {
 }
 
 /// Returns the problem of a node or a pod, or else that of the system, which is `found`.
-async fn search(cx: &Context, found: Problem, static_pods: &[Pod], now: Timestamp) -> Result<Problem> {
-    let awaited =
-        found.as_ref().and_then(|found| found.root_cause.as_ref()).map(|root_cause| root_cause.name.as_str());
+async fn search(cx: &Context, found: Trouble, static_pods: &[Pod], now: Timestamp) -> Result<Trouble> {
+    let awaited = found.as_ref().and_then(|found| found.cause.as_ref()).map(|cause| cause.name.as_str());
     let (sick, late) = check_nodes_and_pods(cx, static_pods, awaited, now).await?;
     let (None, Some(found)) = (&sick, found) else { return Ok(sick) };
 
@@ -135,7 +134,7 @@ async fn search(cx: &Context, found: Problem, static_pods: &[Pod], now: Timestam
 }
 
 /// Asks the servers and the nodes themselves, because the API shows the last state of one that cannot report any more.
-pub(crate) async fn confirm(cx: &Context) -> Result<Problem> {
+pub(crate) async fn confirm(cx: &Context) -> Result<Trouble> {
     if let Some(problem) = servers::check_all(cx).await? {
         return Ok(Some(problem));
     }
@@ -152,7 +151,7 @@ async fn check_system(
     cx: &Context,
     starts: &mut PodStarts,
     rollouts: &mut Rollouts,
-) -> Result<(Problem, Arc<Vec<Pod>>, Timestamp)> {
+) -> Result<(Trouble, Arc<Vec<Pod>>, Timestamp)> {
     let kube = &api::client(&cx.ports)?;
     let ((api, now), pods, sets) =
         futures::try_join!(ready(&cx.ports, kube), api::static_pods(kube), api::daemon_sets(kube))?;
@@ -169,7 +168,7 @@ async fn check_system(
 }
 
 /// Checks CoreDNS and the API services.
-async fn services(cx: &Context, kube: &kube::Client, now: Timestamp) -> Result<Problem> {
+async fn services(cx: &Context, kube: &kube::Client, now: Timestamp) -> Result<Trouble> {
     let services = Api::<APIService>::all(kube.clone());
     let unpaged = ListParams::default();
     let (dns, services) = futures::try_join!(
@@ -189,7 +188,7 @@ async fn check_nodes_and_pods(
     static_pods: &[Pod],
     awaited: Option<&str>,
     now: Timestamp,
-) -> Result<(Problem, Option<Pod>)> {
+) -> Result<(Trouble, Option<Pod>)> {
     let kube = &api::client(&cx.ports)?;
     let beats = Api::<Lease>::namespaced(kube.clone(), node::LEASES);
     let (nodes, beats, pods) = futures::try_join!(
@@ -210,7 +209,7 @@ async fn check_nodes_and_pods(
 }
 
 /// Checks the nodes of the inventory. Nodes that joined during the run are ignored.
-async fn check_nodes(cx: &Context, nodes: &[LiveNode], beats: &[Lease], now: Timestamp) -> Problem {
+async fn check_nodes(cx: &Context, nodes: &[LiveNode], beats: &[Lease], now: Timestamp) -> Trouble {
     let beats: BTreeMap<&str, &Lease> =
         beats.iter().filter_map(|lease| Some((lease.metadata.name.as_deref()?, lease))).collect();
     let (known, problem) = nodes.iter().find_map(|node| {
@@ -227,10 +226,10 @@ fn is_system(set: &DaemonSet) -> bool {
 
 /// Checks the rollout of a DaemonSet, if it is critical for the system. The run cannot wait for a rollout that nodes
 /// hold up which it leaves out: [`held_up`] reports it at the end.
-fn rolled_out(set: &DaemonSet, excluded: &[String]) -> Problem {
+fn rolled_out(set: &DaemonSet, excluded: &[String]) -> Trouble {
     let is_expected = is_system(set) && rollout::held_up(set, excluded).is_none();
     let found = rollout::daemon_set(set, excluded.len()).filter(|_| is_expected)?;
-    Some(WaitReason::from(found).blaming(of_daemon_set(set)))
+    Some(Reason::from(found).blaming(of_daemon_set(set)))
 }
 
 /// Blames a DaemonSet.
@@ -249,7 +248,7 @@ pub(crate) async fn held_up(cx: &Context) -> Result<Vec<String>> {
 }
 
 /// Checks the Deployment of CoreDNS.
-fn check_dns(dns: &Deployment) -> Problem {
+fn check_dns(dns: &Deployment) -> Trouble {
     let status = dns.status.as_ref()?;
     let wanted = dns.spec.replicas.unwrap_or(1);
     let updated = status.updated_replicas.unwrap_or_default();
@@ -272,11 +271,11 @@ pub(crate) async fn stuck_pods(kube: &kube::Client) -> Result<Vec<String>> {
 }
 
 /// Checks whether a pod is stuck. Ignores it if the pod, or the one that it replaces, was stuck before the run.
-pub(super) fn stuck(cx: &Context, pod: &Pod) -> Problem {
+pub(super) fn stuck(cx: &Context, pod: &Pod) -> Trouble {
     let reason = is_stuck(pod).filter(|_| must_run(cx, pod))?;
     let on = api::node_name(pod).map_or(String::new(), |node| format!(" on {node}"));
     let found = format!("{}{on} is in {reason}", api::name(&pod.metadata));
-    Some(WaitReason::from(found).because(causes(pod)))
+    Some(Reason::from(found).because(causes(pod)))
 }
 
 /// Returns whether a pod belongs to the system, and was not stuck before the run.
@@ -302,7 +301,7 @@ pub(super) fn owner(pod: &Pod) -> String {
 }
 
 /// Checks an API service. Ignores it if it was unavailable before the run, or if a user has accepted its regression.
-fn check_service(cx: &Context, service: &APIService, now: Timestamp) -> Problem {
+fn check_service(cx: &Context, service: &APIService, now: Timestamp) -> Trouble {
     let conditions = service.status.as_ref()?.conditions.as_deref()?;
     let down = conditions.iter().find(|c| c.type_ == "Available" && c.status != "True")?;
     let name = api::name(&service.metadata);
@@ -317,9 +316,7 @@ fn check_service(cx: &Context, service: &APIService, now: Timestamp) -> Problem 
         return None;
     }
     if was_available.is_some() {
-        return Some(
-            WaitReason::from(text + ", but was available before the run").blaming(RootCause::cluster()),
-        );
+        return Some(Reason::from(text + ", but was available before the run").blaming(RootCause::cluster()));
     }
-    Some(WaitReason::from(text).blaming(RootCause::cluster()))
+    Some(Reason::from(text).blaming(RootCause::cluster()))
 }

@@ -2,7 +2,7 @@
 //! and the leaders renew their leases. etcd and the API servers must answer themselves, whatever their pods show.
 
 use engine::inventory::Node;
-use engine::problem::{RootCause, WaitReason};
+use engine::problem::{Reason, RootCause};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
@@ -12,7 +12,7 @@ use super::pod::{not_ready, runs};
 use super::unready_pod::{self, with_verdict};
 use super::{PodStarts, is_excluded, node, ready, renewed, restarted, servers};
 use crate::api;
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 
 /// The static pods of a control plane node. etcd is only one of them if it is stacked.
 const COMPONENTS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -27,10 +27,10 @@ const SCHEDULER: &str = "kube-scheduler";
 const LEASE_SECONDS: i64 = 15;
 
 /// Returns why a static pod is not healthy.
-type Judge<'a> = &'a dyn Fn(&Pod) -> Problem;
+type Judge<'a> = &'a dyn Fn(&Pod) -> Trouble;
 
 /// Checks the control plane.
-pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Problem> {
+pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Trouble> {
     let kube = &api::client(&cx.ports)?;
     let ((api, now), pods) = futures::try_join!(ready(&cx.ports, kube), api::static_pods(kube))?;
     if let Some(problem) = api.or_else(|| of_all(cx, &pods, starts, &unfit)) {
@@ -51,7 +51,7 @@ pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Proble
 }
 
 /// Checks the static pods of each control plane node.
-pub(crate) fn of_all(cx: &Context, pods: &[Pod], starts: &mut PodStarts, judge: Judge) -> Problem {
+pub(crate) fn of_all(cx: &Context, pods: &[Pod], starts: &mut PodStarts, judge: Judge) -> Trouble {
     // This checks all pods, even after the first finding, so that it notices every restart.
     let mut findings = Vec::new();
     for node in node::control_planes(&cx.inventory) {
@@ -72,10 +72,10 @@ pub(super) fn components(node: &Node) -> impl Iterator<Item = &'static str> {
 }
 
 /// Checks the static pods of one node. `pods` are the pods of this node.
-pub(crate) fn of_node(node: &Node, pods: &[&Pod], starts: &mut PodStarts, judge: Judge) -> Problem {
+pub(crate) fn of_node(node: &Node, pods: &[&Pod], starts: &mut PodStarts, judge: Judge) -> Trouble {
     // If the apiserver is not a static pod, there are no static pods to expect.
     node.apiserver.as_ref()?;
-    let mut findings: Vec<WaitReason> = Vec::new();
+    let mut findings: Vec<Reason> = Vec::new();
     for component in components(node) {
         match pods.iter().find(|pod| api::is_static(pod) && is_component(pod, component)) {
             None => findings.push(format!("{component}-{} is missing", node.name).into()),
@@ -89,7 +89,7 @@ pub(crate) fn of_node(node: &Node, pods: &[&Pod], starts: &mut PodStarts, judge:
 /// lead, and the others are on standby. One that has just started is therefore not a problem, even though its kubelet
 /// probes it only after 10 seconds. The leases show whether there is a leader. kup asks a running etcd or API server
 /// itself, which also gives the answer sooner.
-fn unfit(pod: &Pod) -> Problem {
+fn unfit(pod: &Pod) -> Trouble {
     let stands_by = LEADERS.into_iter().any(|component| is_component(pod, component));
     let is_server = ["etcd", "kube-apiserver"].into_iter().any(|component| is_component(pod, component));
     let is_asked = is_server && runs(pod) && pod.metadata.deletion_timestamp.is_none();
@@ -114,7 +114,7 @@ fn is_component(pod: &Pod, component: &str) -> bool {
 /// Checks that each leader has renewed its lease within the duration that the lease specifies. This is only necessary if the
 /// pods are healthy. While a control plane restarts, they are not, and kup checks them every second.
 /// Managed control planes do not show their leases, so this ignores them.
-pub(super) async fn leaders(cx: &Context, pods: &[Pod], now: Timestamp) -> Result<Problem> {
+pub(super) async fn leaders(cx: &Context, pods: &[Pod], now: Timestamp) -> Result<Trouble> {
     let kube = &api::client(&cx.ports)?;
     if node::control_planes(&cx.inventory).next().is_none() {
         return Ok(None);

@@ -1,7 +1,7 @@
 //! Checks that all members of etcd are healthy, also those that k3s and RKE2 contain.
 
 use engine::inventory::Node;
-use engine::problem::{Failure, RootCause, WaitReason};
+use engine::problem::{Failure, Reason, RootCause};
 use runtime::action::Context;
 
 use crate::api;
@@ -9,13 +9,13 @@ use crate::components::etcd::cluster::EtcdClient;
 use crate::health::servers;
 use crate::host::Host;
 use crate::host::rancher::{embedded_etcd, kubelet_unit};
-use crate::verb::{Problem, Result, failure_of};
+use crate::verb::{Result, Trouble, failure_of};
 
 /// The condition of a node that shows whether its member votes.
 const VOTES: &str = "EtcdIsVoter";
 
 /// Checks that every host that kup knows has an etcd member, and that all members are healthy.
-pub(crate) async fn check(cx: &Context) -> Result<Problem> {
+pub(crate) async fn check(cx: &Context) -> Result<Trouble> {
     let embedded = embedded_etcd::members(&cx.inventory);
     if !embedded.is_empty() {
         return check_embedded(cx, &embedded).await.map(|_| None);
@@ -60,7 +60,7 @@ pub async fn check_embedded(cx: &Context, members: &[&Node]) -> Result<String> {
             },
         };
         let is_down = conditions.iter().any(|found| found.type_ == "Ready" && found.status == "Unknown");
-        let problem = WaitReason::blaming(problem, RootCause { is_down, ..RootCause::node(name) });
+        let problem = Reason::blaming(problem, RootCause { is_down, ..RootCause::node(name) });
         let unit = kubelet_unit(&Host::named(cx, member));
         return Err(failure_of(&problem, Failure::transient)
             .with_hint(format!("see `journalctl -u {unit}` on {name}")));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use engine::inventory::Inventory;
-use engine::problem::{Failure, RootCause, WaitReason};
+use engine::problem::{Failure, Reason, RootCause};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::api::core::v1::Pod;
@@ -18,7 +18,7 @@ use serde::Deserialize;
 use super::node::LEASES;
 use crate::api::{self, ListSource};
 use crate::host::{Host, rancher, systemd};
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 
 /// kup asks so many nodes directly. Of more nodes, it reads the leases.
 pub(crate) const FEW_NODES: usize = 32;
@@ -46,9 +46,9 @@ pub(crate) struct SilentNodes {
 }
 
 /// Returns the problem of a silent node.
-pub(crate) fn problem(name: &str) -> WaitReason {
+pub(crate) fn problem(name: &str) -> Reason {
     let text = format!("node {name} still shows Ready, but its kubelet has stopped sending heartbeats");
-    WaitReason::from(text).blaming(RootCause::node(name).down())
+    Reason::from(text).blaming(RootCause::node(name).down())
 }
 
 /// Finds the silent ones among some Ready nodes. A node is suspect if it does not show a running kubelet, or if its state is unknown
@@ -100,7 +100,7 @@ pub(crate) async fn silent_nodes(
 
 /// Returns the problem of an awaited pod that only looks Ready, because its node is silent. kup asks only the nodes with an
 /// overdue lease, so a wait on a healthy cluster needs no login.
-pub(crate) async fn stale_pod(cx: &Context, is_awaited: impl Fn(&Pod) -> bool) -> Problem {
+pub(crate) async fn stale_pod(cx: &Context, is_awaited: impl Fn(&Pod) -> bool) -> Trouble {
     let search = async {
         let kube = api::client(&cx.ports)?;
         let ((_, now), leases) = futures::try_join!(super::ready(&cx.ports, &kube), leases(&kube))?;
@@ -114,7 +114,7 @@ pub(crate) async fn stale_pod(cx: &Context, is_awaited: impl Fn(&Pod) -> bool) -
         let names: Vec<&str> = suspects.keys().copied().collect();
         let silent = silent_nodes(&cx.ports, &cx.inventory, &names).await?;
         let describe = |node: &String| {
-            WaitReason::from(format!("pod {} has a stale Ready status", suspects[node.as_str()]))
+            Reason::from(format!("pod {} has a stale Ready status", suspects[node.as_str()]))
                 .because(problem(node))
         };
         Ok::<_, Failure>(silent.names.first().map(describe))

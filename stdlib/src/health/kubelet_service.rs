@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use engine::problem::{RootCause, WaitReason};
+use engine::problem::{Reason, RootCause};
 use runtime::failed_read::OrLog;
 
 use crate::api::LiveNode;
 use crate::host::{Host, failure, rancher, systemd, unit_log};
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 
 /// How many seconds a kubelet must run after systemd has restarted it. With some errors, it first reports that its node is Ready.
 const STABLE: i64 = 10;
@@ -15,17 +15,17 @@ const STABLE: i64 = 10;
 /// The service of a kubelet, as its node reports it.
 pub(crate) struct KubeletService {
     /// Why the kubelet does not work, if the service shows it.
-    pub(crate) problem: Problem,
+    pub(crate) problem: Trouble,
     /// When the process started, in seconds. The time comes from the node's clock.
     started: Option<i64>,
 }
 
 /// Returns why the kubelet of a node fails, if its journal has an error. This only explains a problem, so errors are ignored.
-pub(crate) async fn crash(host: &Host) -> WaitReason {
+pub(crate) async fn crash(host: &Host) -> Reason {
     /// The machine of a node that is not Ready may be off.
     const TIMEOUT: Duration = Duration::from_secs(5);
     if !host.has_systemd() {
-        return WaitReason::default();
+        return Reason::default();
     }
     let service = tokio::time::timeout(TIMEOUT, KubeletService::of(host, rancher::kubelet_unit(host))).await;
     let problem = service.or_log().and_then(|service| service.or_log()?.problem);
@@ -64,9 +64,9 @@ impl KubeletService {
         };
         // systemd has given up, or its restarts do not help, unless the unit is just on its way up or down.
         let waiting_helps = of("ActiveState").ends_with("ing") && !of("SubState").contains("auto-restart");
-        let root_cause = RootCause { waiting_helps, ..RootCause::node(host) };
+        let cause = RootCause { waiting_helps, ..RootCause::node(host) };
         KubeletService {
-            problem: problem.map(|text| WaitReason::from(text).blaming(root_cause)),
+            problem: problem.map(|text| Reason::from(text).blaming(cause)),
             started: times.map(|(_, started)| started),
         }
     }

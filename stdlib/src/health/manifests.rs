@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
 use runtime::failed_read::if_available;
@@ -20,7 +20,7 @@ use crate::health::kubelet_service::KubeletService;
 use crate::host::containers::{self, ContainerSearch};
 use crate::host::failure::{self, printable};
 use crate::host::{Host, pod_log, rancher};
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 
 /// How long the node must stay healthy.
 pub(crate) const SETTLE: Duration = Duration::from_secs(30);
@@ -40,7 +40,7 @@ struct Manifest {
 
 /// Checks the kubelet of a node, its manifests and their containers. The causes on the node come first, because they are also
 /// known while the API does not answer.
-pub(crate) async fn check(cx: &Context, node: &Node, starts: &mut PodStarts) -> Result<Problem> {
+pub(crate) async fn check(cx: &Context, node: &Node, starts: &mut PodStarts) -> Result<Trouble> {
     let kube = &api::client(&cx.ports)?;
     let host = Host::named(cx, node);
     let mut manifests = Vec::new();
@@ -75,7 +75,7 @@ pub(crate) async fn check(cx: &Context, node: &Node, starts: &mut PodStarts) -> 
 }
 
 /// Checks that a static pod has the settings of its manifest, and that it works.
-fn check_pod(cx: &Context, node: &Node, all: &[Manifest], pod: &Pod) -> Problem {
+fn check_pod(cx: &Context, node: &Node, all: &[Manifest], pod: &Pod) -> Trouble {
     let name = api::name(&pod.metadata);
     let name = name.strip_suffix(&format!("-{}", node.name)).unwrap_or(name);
     if let Some(Manifest { path, pod: Some(wanted) }) = manifest_of(all, name)
@@ -132,13 +132,13 @@ fn manifest_of<'m>(manifests: &'m [Manifest], name: &str) -> Option<&'m Manifest
 }
 
 /// Returns the problem of a component without a manifest.
-fn missing(node: &Node, folder: &str, manifests: &[Manifest]) -> Problem {
+fn missing(node: &Node, folder: &str, manifests: &[Manifest]) -> Trouble {
     let lost = control_plane::components(node).find(|name| manifest_of(manifests, name).is_none())?;
     Some(format!("{} has no valid {lost} manifest in {}", node.name, printable(folder)).into())
 }
 
 /// Returns the problem of a component whose container does not run, or is another one than at the last check.
-async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Problem> {
+async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Trouble> {
     let mut found = None;
     let mut has_any = false;
     let on = &node.name;
@@ -152,10 +152,10 @@ async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Pro
                 is_new.then(|| format!("{name}-{on} has just restarted").into())
             }
             ContainerSearch::Nothing => Some(match pod_log::of_component(host, name).await {
-                error if error.is_empty() => WaitReason::from(format!(
+                error if error.is_empty() => Reason::from(format!(
                     "{name} is not running on {on}; check `crictl ps -a --name {name}` and `crictl logs` on that node"
                 )),
-                error => WaitReason::from(format!("{name} is not running on {on}")).because(error),
+                error => Reason::from(format!("{name} is not running on {on}")).because(error),
             }),
             ContainerSearch::NoClient | ContainerSearch::Failed(_) => None,
         };

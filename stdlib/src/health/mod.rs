@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use engine::problem::{RootCause, WaitReason};
+use engine::problem::{Reason, RootCause};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
@@ -12,7 +12,7 @@ use runtime::action::Context;
 use runtime::port::Ports;
 
 use crate::api;
-use crate::verb::{Problem, Result, timestamp};
+use crate::verb::{Result, Trouble, timestamp};
 
 pub(crate) mod addons;
 pub(crate) mod address;
@@ -37,11 +37,10 @@ pub(crate) type PodStarts = BTreeMap<String, String>;
 
 /// Asks whether the API is ready, and for the server's time. kup compares leases with the server's
 /// time if it is known, because the local clock may be wrong.
-async fn ready(ports: &Ports, kube: &kube::Client) -> Result<(Problem, Timestamp)> {
+async fn ready(ports: &Ports, kube: &kube::Client) -> Result<(Trouble, Timestamp)> {
     let readiness = api::readyz(kube).await?;
     let finding = (!readiness.ok).then(|| {
-        WaitReason::from(format!("the API server is not ready: {}", readiness.text))
-            .blaming(RootCause::cluster())
+        Reason::from(format!("the API server is not ready: {}", readiness.text)).blaming(RootCause::cluster())
     });
     Ok((finding, readiness.date.unwrap_or_else(|| timestamp(ports.clock.wall()))))
 }
@@ -58,7 +57,7 @@ fn renewed(lease: Option<&Lease>, now: Timestamp, within: i64) -> bool {
 }
 
 /// Returns a finding if a static pod has restarted since the last check, and stores its current start.
-fn restarted(pod: &Pod, starts: &mut PodStarts) -> Problem {
+fn restarted(pod: &Pod, starts: &mut PodStarts) -> Trouble {
     let name = api::name(&pod.metadata);
     let restarts: i32 = api::statuses(pod).iter().map(|status| status.restart_count).sum();
     let mark = format!("{}/{restarts}", pod.metadata.uid.as_deref().unwrap_or_default());

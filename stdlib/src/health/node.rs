@@ -1,7 +1,7 @@
 //! Checks the health of a node: it is Ready, has no resource pressure, has reported recently, and its system pods are Ready.
 
 use engine::inventory;
-use engine::problem::{Failure, RootCause, WaitReason};
+use engine::problem::{Failure, Reason, RootCause};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
@@ -11,10 +11,10 @@ use runtime::port::Command;
 
 use super::pod::not_ready;
 use super::unready_pod::with_verdict;
-use super::{PodStarts, control_plane, ready, renewed};
+use super::{PodStarts, cluster, control_plane, ready, renewed};
 use crate::api::{self, ListSource, LiveNode};
 use crate::host::{Host, failure, rancher};
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 
 /// The namespace of the node leases. Each kubelet renews its lease every 10 seconds.
 pub(crate) const LEASES: &str = "kube-node-lease";
@@ -32,7 +32,7 @@ pub(crate) async fn check(
     name: &str,
     pods: ListSource,
     starts: &mut PodStarts,
-) -> Result<(Problem, LiveNode)> {
+) -> Result<(Trouble, LiveNode)> {
     let kube = &api::client(&cx.ports)?;
     let ((state, node), pods) = futures::try_join!(check_state(cx, name), api::pods_of(kube, name, pods))?;
     let pods: Vec<&Pod> = pods.iter().collect();
@@ -45,7 +45,7 @@ pub(crate) async fn check(
 }
 
 /// Checks the API and a node without its pods, and also returns the state of the node.
-pub(super) async fn check_state(cx: &Context, name: &str) -> Result<(Problem, LiveNode)> {
+pub(super) async fn check_state(cx: &Context, name: &str) -> Result<(Trouble, LiveNode)> {
     let kube = &api::client(&cx.ports)?;
     let what = format!("read the lease of {name}");
     let lease = api::find_in::<Lease>(&what, kube, LEASES, name);
@@ -55,17 +55,17 @@ pub(super) async fn check_state(cx: &Context, name: &str) -> Result<(Problem, Li
 }
 
 /// Checks the conditions of a node, and how recent its last heartbeat is.
-pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Timestamp) -> Problem {
+pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Timestamp) -> Trouble {
     let name = &node.name;
     let beat = node.ready.as_ref().and_then(|ready| ready.last_heartbeat_time.as_ref());
     let beat = beat.is_some_and(|time| time.0 + SignedDuration::from_secs(HEARTBEAT_SECONDS) >= now);
     // A node still looks Ready for up to 40 seconds after its kubelet stops.
     let silent = || {
         let text = format!("the kubelet on {name} has not sent a heartbeat for {HEARTBEAT_SECONDS}s");
-        WaitReason::from(text).blaming(RootCause::node(name).down())
+        Reason::from(text).blaming(RootCause::node(name).down())
     };
     let unnamed = || {
-        WaitReason::from(format!("the kubelet on {name} has not reported its version"))
+        Reason::from(format!("the kubelet on {name} has not reported its version"))
             .blaming(RootCause::node(name))
     };
     problem(node)
@@ -74,17 +74,17 @@ pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Time
 }
 
 /// Returns [`unfit`] with its root cause. The control plane reports the status `Unknown` for a kubelet that does not answer.
-pub(crate) fn problem(node: &LiveNode) -> Problem {
-    let reason = WaitReason::from(unfit(node)?);
+pub(crate) fn problem(node: &LiveNode) -> Trouble {
+    let reason = Reason::from(unfit(node)?);
     let is_down = node.ready.as_ref().is_some_and(|ready| ready.status == "Unknown");
     Some(reason.blaming(RootCause { is_down, ..RootCause::node(&node.name) }))
 }
 
 /// Checks the system DaemonSet pods on the node, except those that were stuck before the run. Other DaemonSets may have been
 /// unhealthy for weeks, so they only count if they worked before a drain.
-fn own_pods(cx: &Context, pods: &[&Pod]) -> Problem {
+fn own_pods(cx: &Context, pods: &[&Pod]) -> Trouble {
     let running = pods.iter().filter(|pod| api::is_owned_by(pod, "DaemonSet") && !api::is_finished(pod));
-    let running = running.filter(|pod| !cx.inventory.unhealthy.contains(&super::cluster::owner(pod)));
+    let running = running.filter(|pod| !cx.inventory.unhealthy.contains(&cluster::owner(pod)));
     running.filter(|pod| is_critical(&pod.metadata, pod.spec.as_ref())).find_map(|pod| not_ready(pod))
 }
 

@@ -1,11 +1,11 @@
 //! Explains why a pod is not Ready: its image cannot be pulled, its container crashed, it gets no network, or no node can run it.
 
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use kube::api::{Api, ListParams};
 use runtime::failed_read::OrLog;
 
-use super::{Problem, since};
+use super::{Trouble, since};
 use crate::api;
 
 /// The maximum length of a quoted kubelet message.
@@ -23,10 +23,10 @@ pub(super) const NO_IMAGE: [&str; 4] =
 const NO_SANDBOX: [&str; 2] = ["FailedCreatePodSandBox", "NetworkNotReady"];
 
 /// Returns why a pod is not Ready, as far as its status shows it.
-pub(crate) type Explain = fn(&Pod) -> Problem;
+pub(crate) type Explain = fn(&Pod) -> Trouble;
 
 /// Returns why a pod is not Ready.
-pub(crate) fn not_ready(pod: &Pod) -> Problem {
+pub(crate) fn not_ready(pod: &Pod) -> Trouble {
     unfit(pod, api::name(&pod.metadata), "")
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn is_running(status: &ContainerStatus) -> bool {
 }
 
 /// Returns why a pod is not Ready, and since when. The text includes the namespace and the node.
-pub(crate) fn not_ready_anywhere(pod: &Pod) -> Problem {
+pub(crate) fn not_ready_anywhere(pod: &Pod) -> Trouble {
     let on = api::node_name(pod).map(|node| format!(" on {node}")).unwrap_or_default();
     let since = since(api::condition(pod, "Ready").and_then(|ready| ready.last_transition_time.as_ref()));
     unfit(pod, &format!("pod {}{on}", api::full_name(&pod.metadata)), &since)
@@ -59,10 +59,10 @@ pub(crate) async fn events(kube: &kube::Client, pod: &Pod) -> Vec<Event> {
 }
 
 /// Returns the causes in the last event of a pod, if it is a warning.
-pub(crate) fn last_warning(events: &[Event]) -> WaitReason {
-    let Some(warning) = current_warning(events) else { return WaitReason::default() };
+pub(crate) fn last_warning(events: &[Event]) -> Reason {
+    let Some(warning) = current_warning(events) else { return Reason::default() };
     match network_error(warning) {
-        Some(error) => WaitReason::from("the CNI plugin on its node is failing").because(short(error)),
+        Some(error) => Reason::from("the CNI plugin on its node is failing").because(short(error)),
         None => short(without_preamble(warning.message.as_deref().unwrap_or_default())).into(),
     }
 }
@@ -118,7 +118,7 @@ fn network_error(event: &Event) -> Option<&str> {
     NO_SANDBOX.contains(&event.reason.as_deref()?).then_some(error)
 }
 
-fn unfit(pod: &Pod, name: &str, since: &str) -> Problem {
+fn unfit(pod: &Pod, name: &str, since: &str) -> Trouble {
     if api::is_ready(pod) {
         return None;
     }
@@ -126,7 +126,7 @@ fn unfit(pod: &Pod, name: &str, since: &str) -> Problem {
         return Some(format!("{name} is being replaced").into());
     }
     let reason = waiting(pod).map(|reason| format!(" ({reason})")).unwrap_or_default();
-    Some(WaitReason::from(format!("{name} is not Ready{since}{reason}")).because(causes(pod)))
+    Some(Reason::from(format!("{name} is not Ready{since}{reason}")).because(causes(pod)))
 }
 
 /// Returns why a container of the pod is waiting, e.g. `CrashLoopBackOff`. The pod's phase does not
@@ -149,7 +149,7 @@ pub(super) fn waiting_container(pod: &Pod) -> Option<(&str, &ContainerStatus)> {
 }
 
 /// Returns the causes for a pod that is not Ready, the most direct one first.
-pub(crate) fn causes(pod: &Pod) -> WaitReason {
+pub(crate) fn causes(pod: &Pod) -> Reason {
     if let Some(why) = unschedulable(pod) {
         return why.into();
     }
@@ -158,7 +158,7 @@ pub(crate) fn causes(pod: &Pod) -> WaitReason {
         let reason = waiting.reason.as_deref()?;
         let message = waiting.message.as_deref().map(short).filter(|message| !message.is_empty());
         Some(match reason {
-            _ if STARTING.contains(&reason) => WaitReason::default(),
+            _ if STARTING.contains(&reason) => Reason::default(),
             _ if NO_IMAGE.contains(&reason) => {
                 let image = format!("image {} cannot be pulled", container.image);
                 [Some(image), message].into_iter().flatten().collect()

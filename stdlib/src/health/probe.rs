@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::problem::{Class, Failure, WaitReason};
+use engine::problem::{Class, Failure, Reason};
 use runtime::port::{Command, Output, ShellError};
 
 use crate::components::component::{self, SERVER};
@@ -20,15 +20,15 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Symptom {
     /// The component does not run, or accepts no connection.
-    Silent(WaitReason),
+    Silent(Reason),
     /// The component runs, but does not serve requests.
-    Failing(WaitReason),
+    Failing(Reason),
     /// The member serves requests, but etcd has an alarm.
-    Alarm(WaitReason),
+    Alarm(Reason),
     /// The host does not answer.
-    Unreachable(WaitReason),
+    Unreachable(Reason),
     /// The host answers, but kup cannot ask the component there.
-    Unknown(WaitReason),
+    Unknown(Reason),
 }
 
 impl From<ShellError> for Symptom {
@@ -111,7 +111,7 @@ async fn at_address(host: &Host, address: &str) -> Result<(), Symptom> {
         // The server has answered curl, so kubectl has a problem of its own. A server without kubeadm has no admin.conf.
         Err(Symptom::Silent(_) | Symptom::Unknown(_)) if is_refused => Ok(()),
         Err(Symptom::Silent(cause) | Symptom::Unknown(cause)) => {
-            let advice = WaitReason::from(format!("cannot run curl on {}; install it", host.name));
+            let advice = Reason::from(format!("cannot run curl on {}; install it", host.name));
             Err(Symptom::Unknown(advice.because(cause)))
         }
         answer => answer,
@@ -123,7 +123,7 @@ fn from_kubectl(output: &Output) -> Result<(), Symptom> {
     if output.ok() {
         return Ok(());
     }
-    let cause = WaitReason::from(failure::tail(&output.stderr).lines().last().unwrap_or_default());
+    let cause = Reason::from(failure::tail(&output.stderr).lines().last().unwrap_or_default());
     Err(match output.stderr.contains("Error from server (InternalError)") {
         true => Symptom::Failing(cause),
         false if failure::is_missing(output) => Symptom::Unknown(cause),

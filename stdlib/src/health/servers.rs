@@ -1,12 +1,14 @@
 //! Asks all members of etcd and all API servers whether they work now. Their mirror pods cannot show this: a kubelet reports
 //! through the API server of its node, which needs the member of that node. If either fails, the pods stay Ready.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use engine::inventory::{Inventory, Node};
 use engine::law::{ServerProblem, ServerSeverity, is_server, takes_server_away};
 use engine::plan::Plan;
-use engine::problem::{Failure, RootCause, WaitReason};
+use engine::problem::root_cause::RootCauseKind;
+use engine::problem::{Failure, Reason, RootCause};
 use futures::future::join_all;
 use indexmap::IndexMap;
 use runtime::action::Context;
@@ -17,7 +19,7 @@ use crate::api;
 use crate::components::component::SERVER;
 use crate::components::etcd::cluster::EtcdClient;
 use crate::host::{Host, failure, rancher};
-use crate::verb::{Problem, Result, first_of};
+use crate::verb::{Result, Trouble, first_of};
 
 /// The timeout for the members on hosts that kup does not know.
 const TIMEOUT: Duration = Duration::from_secs(8);
@@ -66,7 +68,7 @@ pub(crate) async fn ask(
 }
 
 /// Returns the worst problem of the servers of the cluster. A node that has left the cluster does not count.
-pub(crate) async fn check_all(cx: &Context) -> Result<Problem> {
+pub(crate) async fn check_all(cx: &Context) -> Result<Trouble> {
     let kube = api::client(&cx.ports)?;
     let view = ApiView { answers: false, is_down: &|_| false };
     let mut nodes: Vec<&Node> = cx.inventory.nodes.values().filter(|node| is_server(node)).collect();
@@ -86,7 +88,7 @@ pub(crate) async fn check_all(cx: &Context) -> Result<Problem> {
 }
 
 /// Returns the problem of the member and the API server on one node, if it has them.
-pub(crate) async fn check_one(cx: &Context, node: &Node) -> Problem {
+pub(crate) async fn check_one(cx: &Context, node: &Node) -> Trouble {
     let view = ApiView { answers: false, is_down: &|_| false };
     worst(Answers::of(&cx.ports, &cx.inventory, &[node]).await.problems(&view))
 }
@@ -94,11 +96,8 @@ pub(crate) async fn check_one(cx: &Context, node: &Node) -> Problem {
 /// Returns the reason of a wait whose request has failed. If the API fails for long and the cluster has only one server, this
 /// asks that server for the cause. One of several servers can fail because of the others. `since` keeps the second of the first
 /// error.
-pub(crate) async fn explain_outage(cx: &Context, reason: WaitReason, since: &mut Option<u64>) -> WaitReason {
-    let is_of_api = reason
-        .root_cause
-        .as_ref()
-        .is_some_and(|root_cause| root_cause.kind == engine::problem::root_cause::RootCauseKind::Cluster);
+pub(crate) async fn explain_outage(cx: &Context, reason: Reason, since: &mut Option<u64>) -> Reason {
+    let is_of_api = reason.cause.as_ref().is_some_and(|cause| cause.kind == RootCauseKind::Cluster);
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(|node| is_server(node)).collect();
     let now = cx.ports.clock.wall().as_secs();
     // An expired certificate or a missing right is the cause itself.
@@ -234,7 +233,7 @@ impl<'n> Answers<'n> {
                 names.into_iter().map(problem).collect()
             }
             Err(failure) => {
-                let reason = WaitReason::from("kup cannot list the etcd members").because(failure.reason());
+                let reason = Reason::from("kup cannot list the etcd members").because(failure.reason());
                 vec![("etcd".to_string(), ServerProblem::new(ServerSeverity::Unknown, reason))]
             }
         }
@@ -274,7 +273,7 @@ fn describe(
 ) -> ServerProblem {
     let name = &node.name;
     // A host that refuses the login has answered.
-    let is_down = matches!(symptom, Symptom::Unreachable(cause) if cause.root_cause.as_ref().is_none_or(|known| known.is_down));
+    let is_down = matches!(symptom, Symptom::Unreachable(cause) if cause.cause.as_ref().is_none_or(|known| known.is_down));
     let root_cause = RootCause { is_down, ..RootCause::node(name) };
 
     let (text, cause) = match symptom {
@@ -282,7 +281,7 @@ fn describe(
             let severity = if node.etcd { ServerSeverity::Member } else { ServerSeverity::ApiServer };
             return ServerProblem::new(
                 severity,
-                WaitReason::from(format!("{name} is not ready")).blaming(root_cause),
+                Reason::from(format!("{name} is not ready")).blaming(root_cause),
             );
         }
         Symptom::Unknown(cause) => (format!("kup cannot check {component} on {name}"), cause),
@@ -291,7 +290,7 @@ fn describe(
         | Symptom::Alarm(cause)
         | Symptom::Unreachable(cause) => (format!("{component} on {name} is not ready"), cause),
     };
-    ServerProblem::new(severity, WaitReason::from(text).because(cause.clone()).blaming(root_cause))
+    ServerProblem::new(severity, Reason::from(text).because(cause.clone()).blaming(root_cause))
 }
 
 /// Adds a problem of a server, unless it has one that is as bad.
@@ -302,8 +301,8 @@ fn add(problems: &mut ServerProblems, name: &str, problem: ServerProblem) {
 }
 
 /// Returns the first one of the worst problems.
-fn worst(problems: ServerProblems) -> Problem {
-    let worst = problems.into_values().min_by_key(|problem| std::cmp::Reverse(problem.severity));
+fn worst(problems: ServerProblems) -> Trouble {
+    let worst = problems.into_values().min_by_key(|problem| Reverse(problem.severity));
     worst.map(|problem| problem.reason)
 }
 

@@ -1,7 +1,9 @@
 //! Judges a pod that is not Ready: whether its node or its workload is at fault, and whether waiting can help. It says that waiting
 //! cannot help only if the cluster shows why. Errors of its own requests are ignored, because they only leave less evidence.
 
-use engine::problem::{RootCause, WaitReason};
+use std::cmp::Reverse;
+
+use engine::problem::{Reason, RootCause};
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ListParams};
@@ -16,7 +18,7 @@ use crate::api::{self, ListSource};
 use crate::finding::{NODE_TEST, on_one_node};
 use crate::host::{Host, log_cause, pod_log};
 use crate::pod_owner::Workload;
-use crate::verb::{Problem, timestamp};
+use crate::verb::{Trouble, timestamp};
 
 /// Most pods have their containers within this number of seconds, and need no explanation.
 const USUAL_START: i64 = 15;
@@ -35,7 +37,7 @@ pub(crate) const SCHEDULER_HINT: &str = "check `kubectl -n kube-system logs -l c
     kubeadm keeps the previous kube-scheduler.yaml in /etc/kubernetes/tmp";
 
 /// Returns why a pod is not Ready, with its causes and its root cause. This sends a few requests.
-pub(crate) async fn unready(session: &Session, pod: &Pod) -> Problem {
+pub(crate) async fn unready(session: &Session, pod: &Pod) -> Trouble {
     Some(not_ready_anywhere(pod)?.because(judge(session, pod).await))
 }
 
@@ -45,7 +47,7 @@ pub(crate) async fn find_unready(
     namespace: &str,
     selector: &LabelSelector,
     explain: Explain,
-) -> Problem {
+) -> Trouble {
     let selector = Selector::try_from(selector.clone()).ok()?;
     let pods = Api::<Pod>::namespaced(session.ports.kube.clone()?, namespace);
     let pods =
@@ -54,13 +56,13 @@ pub(crate) async fn find_unready(
     let unfinished = pods.iter().filter(|pod| !api::is_finished(pod));
     let found = unfinished.filter_map(|pod| Some((explain(pod)?, pod)));
     // The longest chain has the most specific cause.
-    let (reason, pod) = found.min_by_key(|(reason, _)| std::cmp::Reverse(reason.parts().len()))?;
+    let (reason, pod) = found.min_by_key(|(reason, _)| Reverse(reason.parts().len()))?;
     Some(reason.because(judge(session, pod).await))
 }
 
 /// Adds the details of the pod that a problem is about, if it is one of these. Waits call this at each check, so it
 /// sends no request for a pod that only starts.
-pub(super) async fn with_verdict(cx: &Context, problem: Problem, pods: &[&Pod]) -> Problem {
+pub(super) async fn with_verdict(cx: &Context, problem: Trouble, pods: &[&Pod]) -> Trouble {
     let problem = problem?;
     let is_meant = |pod: &&&Pod| {
         let own = [not_ready(pod), not_ready_anywhere(pod), cluster::stuck(cx, pod)];
@@ -74,7 +76,7 @@ pub(super) async fn with_verdict(cx: &Context, problem: Problem, pods: &[&Pod]) 
 }
 
 /// Judges a pod only if it is stuck. A running pod gets its last warning, which does not show who is at fault.
-pub(crate) async fn details(session: &Session, pod: &Pod) -> WaitReason {
+pub(crate) async fn details(session: &Session, pod: &Pod) -> Reason {
     if is_stuck(session, pod) { judge(session, pod).await } else { probe_warning(session, pod).await }
 }
 
@@ -89,13 +91,13 @@ fn stays_unready(session: &Session, pod: &Pod) -> bool {
 }
 
 /// Returns why a running pod stays unready. Only its events show this.
-async fn probe_warning(session: &Session, pod: &Pod) -> WaitReason {
-    let Some(kube) = &session.ports.kube else { return WaitReason::default() };
+async fn probe_warning(session: &Session, pod: &Pod) -> Reason {
+    let Some(kube) = &session.ports.kube else { return Reason::default() };
     if !stays_unready(session, pod) {
-        return WaitReason::default();
+        return Reason::default();
     }
     let events = pod::events(kube, pod).await;
-    pod::warning_since_start(pod, &events).map(WaitReason::from).unwrap_or_default()
+    pod::warning_since_start(pod, &events).map(Reason::from).unwrap_or_default()
 }
 
 /// Returns whether the containers of a pod do not run, and are not just being created.
@@ -117,14 +119,14 @@ fn is_ignored_by_scheduler(session: &Session, pod: &Pod) -> bool {
 }
 
 /// Returns the root cause of a pod that is not Ready, with the causes that its status does not show.
-pub(crate) async fn judge(session: &Session, pod: &Pod) -> WaitReason {
+pub(crate) async fn judge(session: &Session, pod: &Pod) -> Reason {
     if is_ignored_by_scheduler(session, pod) {
-        return WaitReason::from("the scheduler has not tried to schedule it")
+        return Reason::from("the scheduler has not tried to schedule it")
             .advising(SCHEDULER_HINT.into())
             .blaming(RootCause::cluster().everywhere());
     }
     let (Some(kube), Some(name)) = (&session.ports.kube, api::node_name(pod)) else {
-        return WaitReason::default().blaming(owner(pod));
+        return Reason::default().blaming(owner(pod));
     };
 
     let mut verdict = match pod::waiting_container(pod) {
@@ -133,10 +135,8 @@ pub(crate) async fn judge(session: &Session, pod: &Pod) -> WaitReason {
             without_image(kube, pod, name, container).await
         }
         Some(("CrashLoopBackOff", container)) => crashing(session, kube, pod, name, container).await,
-        Some(("CreateContainerConfigError", _)) => {
-            WaitReason::default().blaming(of_config(pod, name).lasting())
-        }
-        Some(_) | None => WaitReason::default().blaming(owner(pod)),
+        Some(("CreateContainerConfigError", _)) => Reason::default().blaming(of_config(pod, name).lasting()),
+        Some(_) | None => Reason::default().blaming(owner(pod)),
     };
 
     let found = api::find_live_node(kube, name).await.or_log().flatten();
@@ -144,9 +144,9 @@ pub(crate) async fn judge(session: &Session, pod: &Pod) -> WaitReason {
         return verdict.because(probe_warning(session, pod).await);
     };
     // The status of a pod is old if its node does not answer.
-    let is_down = failed.root_cause.as_ref().is_some_and(|root_cause| root_cause.is_down);
-    if is_down || verdict.root_cause.as_ref().is_none_or(|root_cause| root_cause.as_node().is_none()) {
-        verdict.root_cause.clone_from(&failed.root_cause);
+    let is_down = failed.cause.as_ref().is_some_and(|cause| cause.is_down);
+    if is_down || verdict.cause.as_ref().is_none_or(|cause| cause.as_node().is_none()) {
+        verdict.cause.clone_from(&failed.cause);
     }
     if verdict.is_empty() { verdict.because(failed) } else { verdict }
 }
@@ -174,7 +174,7 @@ pub(crate) fn owner(pod: &Pod) -> RootCause {
 
 /// Judges a pod whose containers are not created. Without a network its node is at fault, and that lasts unless an agent of the
 /// node is still starting.
-async fn without_containers(kube: &kube::Client, pod: &Pod, node: &str) -> WaitReason {
+async fn without_containers(kube: &kube::Client, pod: &Pod, node: &str) -> Reason {
     let events = pod::events(kube, pod).await;
     let causes = pod::last_warning(&events);
     if !pod::lacks_network(&events) {
@@ -209,16 +209,11 @@ async fn other_workload_lacks_sandbox(kube: &kube::Client, pod: &Pod, node: &str
 
 /// Judges a pod whose image cannot be pulled. Its node is at fault if the image exists, and no other node has this trouble with the
 /// registry.
-async fn without_image(
-    kube: &kube::Client,
-    pod: &Pod,
-    node: &str,
-    container: &ContainerStatus,
-) -> WaitReason {
+async fn without_image(kube: &kube::Client, pod: &Pod, node: &str, container: &ContainerStatus) -> Reason {
     let state = container.state.as_ref().and_then(|state| state.waiting.as_ref());
     let reason = state.and_then(|state| state.reason.as_deref());
     if matches!(reason, Some("InvalidImageName" | "ErrImageNeverPull")) {
-        return WaitReason::default().blaming(owner(pod).lasting());
+        return Reason::default().blaming(owner(pod).lasting());
     }
 
     // Before Kubernetes 1.32, the status has the error only for a moment, and then only says that the kubelet backs off.
@@ -246,8 +241,8 @@ async fn without_image(
     } else {
         !pulls_fail_elsewhere(kube, node, &container.image).await
     };
-    let root_cause = if is_of_node { RootCause::node(node) } else { owner(pod) };
-    WaitReason::default().blaming(if is_missing || is_refused { root_cause.lasting() } else { root_cause })
+    let cause = if is_of_node { RootCause::node(node) } else { owner(pod) };
+    Reason::default().blaming(if is_missing || is_refused { cause.lasting() } else { cause })
 }
 
 /// Judges a pod whose container ends again and again. This lasts unless the program waits for another one.
@@ -257,14 +252,14 @@ async fn crashing(
     pod: &Pod,
     node: &str,
     container: &ContainerStatus,
-) -> WaitReason {
-    let root_cause = if works_elsewhere(kube, pod).await { RootCause::node(node) } else { owner(pod) };
+) -> Reason {
+    let cause = if works_elsewhere(kube, pod).await { RootCause::node(node) } else { owner(pod) };
     let Some(end) = container.last_state.as_ref().and_then(|state| state.terminated.as_ref()) else {
-        return WaitReason::default().blaming(root_cause);
+        return Reason::default().blaming(cause);
     };
     // The log of such a container does not have the cause.
     if end.reason.as_deref() == Some("OOMKilled") {
-        return WaitReason::default().blaming(root_cause.lasting());
+        return Reason::default().blaming(cause.lasting());
     }
 
     // The log of a workload can have the data of its users, so it stays out of the journal and the logs.
@@ -276,7 +271,7 @@ async fn crashing(
         && !log_cause::needs_another(line.unwrap_or(&log));
 
     let causes = log_cause::quoted(line.filter(|_| is_system));
-    causes.blaming(if is_own_fault { root_cause.lasting() } else { root_cause })
+    causes.blaming(if is_own_fault { cause.lasting() } else { cause })
 }
 
 /// Returns what a pod has logged since the start of the container that has ended.
@@ -389,7 +384,7 @@ mod tests {
     async fn root_cause(cluster: &Cluster) -> RootCause {
         let cx = context(cluster, "w1", &[]).await;
         let pod = serde_json::from_value(cluster.get("/api/v1/namespaces/shop/pods/web-w1")).unwrap();
-        *unready(&cx, &pod).await.unwrap().root_cause.unwrap()
+        *unready(&cx, &pod).await.unwrap().cause.unwrap()
     }
 
     #[tokio::test]
@@ -423,7 +418,7 @@ mod tests {
             let pod: Pod = serde_json::from_value(cluster.get("/api/v1/namespaces/shop/pods/cni")).unwrap();
             let reason = with_verdict(&cx, not_ready(&pod), &[&pod]).await.unwrap();
             assert_eq!(reason.causes(), causes);
-            assert_eq!(reason.root_cause, None);
+            assert_eq!(reason.cause, None);
             assert_eq!(unready(&cx, &pod).await.unwrap().causes(), causes);
         }
     }

@@ -21,7 +21,7 @@ use dsl::value::Value;
 use engine::problem::Failure;
 use runtime::action::{BackgroundWork, Context, Progress};
 use runtime::logs::{self, NodeLog};
-use runtime::port::{Command, Output, ShellError};
+use runtime::port::{Command, Output, ShellError, SshFault};
 use serde::{Deserialize, Serialize};
 
 use crate::host::systemd::{self, property};
@@ -300,7 +300,7 @@ async fn state(host: &Host, unit: &str) -> Result<Option<Properties>, ShellError
             host: host.name.clone(),
             reason: failure::tail(&failure::said(&output)),
             by_hand: String::new(),
-            obstacle: runtime::port::SshObstacle::NoAnswer,
+            obstacle: SshFault::NoAnswer,
         }),
         "not-found" => Ok(None),
         _ => Ok(Some(Properties(output.stdout))),

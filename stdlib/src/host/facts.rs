@@ -43,13 +43,13 @@ pub(crate) fn lines(path: &str, words: &[&str]) -> Query {
     (name, format!("{line} | grep {}", quoted(&words.join("\\|"))))
 }
 
-/// Returns the command that reads all files below a folder, for [`HostFacts::files_in`].
+/// Returns the command that reads all files below a folder, for [`Facts::files_in`].
 pub(crate) fn folder(path: &str) -> Query {
     with_path(path.to_string(), "grep -Ra ''", path)
 }
 
 /// The output of the commands on one node.
-pub(crate) struct HostFacts {
+pub(crate) struct Facts {
     pub(crate) node: Node,
     /// How many seconds the node's clock is ahead of kup's, and the uncertainty: half of the round
     /// trip. `None` if the commands did not include [`TIME`].
@@ -57,10 +57,10 @@ pub(crate) struct HostFacts {
     answers: BTreeMap<String, String>,
 }
 
-impl HostFacts {
+impl Facts {
     /// Runs the commands as root on a node. A missing file is not a failure.
-    pub(crate) async fn read(cx: &Context, node: &Node, queries: Vec<Query>) -> Result<HostFacts> {
-        let mut facts = HostFacts { node: node.clone(), ahead: None, answers: BTreeMap::new() };
+    pub(crate) async fn read(cx: &Context, node: &Node, queries: Vec<Query>) -> Result<Facts> {
+        let mut facts = Facts { node: node.clone(), ahead: None, answers: BTreeMap::new() };
         let sent = cx.ports.clock.wall();
         facts.add(cx, queries).await?;
         let time = facts.of(TIME.0).trim().parse().ok();
@@ -194,7 +194,7 @@ mod tests {
             let queries = vec![file("/etc/fstab")];
             let line = format!("sh -c {}", script(&queries));
             let cx = Fixture::default().ends(&line, 0, "== /etc/fstab\n", stderr).step(&[]);
-            assert_eq!(HostFacts::read(&cx, &Node::default(), queries).await.is_ok(), is_answer, "{stderr}");
+            assert_eq!(Facts::read(&cx, &Node::default(), queries).await.is_ok(), is_answer, "{stderr}");
         }
     }
 

@@ -2,9 +2,9 @@
 //! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure.
 
 pub use dsl::printed::printable;
-use engine::problem::{Advice, Class, Failure, Remedy, RootCause};
+use engine::problem::{Advice, Class, Failure, Remedy, RootCause, Values};
 use runtime::credentials::mask;
-use runtime::port::{Output, ShellError, SshObstacle, advice};
+use runtime::port::{Output, ShellError, SshFault, advice};
 use serde::Deserialize;
 
 use crate::dated_table::{DatedTable, table};
@@ -21,7 +21,7 @@ pub(crate) struct KnownFailure {
     /// A suggestion for the user.
     hint: String,
     /// The values of parameters that the suggestion names.
-    set: Option<engine::problem::Values>,
+    set: Option<Values>,
     /// The same for k3s and RKE2, if it is different.
     rancher: Option<String>,
     tokens: Vec<String>,
@@ -127,16 +127,14 @@ pub fn shell(error: &ShellError) -> Failure {
         ShellError::Unreachable { host, by_hand, obstacle, .. } => {
             // The scheduler knows which node has this name for ssh.
             let failure = match obstacle {
-                SshObstacle::NoAnswer | SshObstacle::UnknownName => {
+                SshFault::NoAnswer | SshFault::UnknownName => {
                     Failure::transient(text).blaming(RootCause::node(host).down())
                 }
-                SshObstacle::Login { .. } => Failure::transient(text).blaming(RootCause::node(host)),
-                SshObstacle::UnknownKey
-                | SshObstacle::DiscardedKey
-                | SshObstacle::CShell
-                | SshObstacle::ChangedKey { .. } => {
-                    Failure::last(text).blaming(RootCause::node(host).lasting())
-                }
+                SshFault::Login { .. } => Failure::transient(text).blaming(RootCause::node(host)),
+                SshFault::UnknownKey
+                | SshFault::DiscardedKey
+                | SshFault::CShell
+                | SshFault::ChangedKey { .. } => Failure::last(text).blaming(RootCause::node(host).lasting()),
             };
             let hint = advice(&[(obstacle, by_hand.as_str())]).concat();
             Failure { unreachable: true, ..failure.with_hint(hint) }

@@ -1,7 +1,7 @@
 //! Finds the decisive line of a log: the one that says why a program has failed. It is often not the last line, because
 //! systemd, kubeadm and apt add their own lines after it.
 
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 
 use crate::host::failure;
 
@@ -73,13 +73,13 @@ pub(crate) fn needs_another(error: &str) -> bool {
 }
 
 /// Returns a line of a log as a cause. It is not shortened, because kup would not recognize a part of a secret.
-pub(crate) fn quoted(line: Option<&str>) -> WaitReason {
+pub(crate) fn quoted(line: Option<&str>) -> Reason {
     line.map(|line| format!("last error: {}", failure::printable(line))).into_iter().collect()
 }
 
 /// Returns the whole chain of causes of a failure. It ends with the decisive line of the output, or else with its last line,
 /// unless the message has this line already.
-pub fn chain(failure: &Failure) -> WaitReason {
+pub fn chain(failure: &Failure) -> Reason {
     let reason = failure.reason();
     // A verb that has found a cause knows more than the output.
     if !reason.causes().is_empty() {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use dsl::value::{LOCAL, Value};
-use engine::inventory::{InstalledBinary, Node, PackageManager};
-use engine::problem::{Awaited, Failure, RootCause, WaitReason};
+use engine::inventory::{Node, PackageManager, Program};
+use engine::problem::{Awaited, Failure, Reason, RootCause};
 use futures::StreamExt;
 use runtime::action::Context;
 use runtime::port::{Command, Output, Ports, Shell, ShellError};
@@ -107,7 +107,7 @@ impl Host {
     }
 
     /// Returns a program of Kubernetes, if it is a plain file on this host.
-    pub(crate) fn program(&self, name: &str) -> Option<&InstalledBinary> {
+    pub(crate) fn program(&self, name: &str) -> Option<&Program> {
         self.node.as_ref()?.programs.get(name)
     }
 
@@ -142,7 +142,7 @@ impl Host {
     }
 
     /// Returns the answer of the host, or why the step waits for it if the host is away.
-    pub fn answered<T>(&self, result: Result<T, ShellError>) -> Result<Result<T, WaitReason>> {
+    pub fn answered<T>(&self, result: Result<T, ShellError>) -> Result<Result<T, Reason>> {
         match result {
             Ok(answer) => Ok(Ok(answer)),
             Err(error) if is_away(&error) => Ok(Err(self.no_answer())),
@@ -151,9 +151,8 @@ impl Host {
     }
 
     /// Returns the reason for waiting while the host is away. With it, the run looks whether the node has left the cluster.
-    pub(crate) fn no_answer(&self) -> WaitReason {
-        let reason =
-            WaitReason::from(format!("waiting for {} to respond", self.name)).awaiting(Awaited::Host);
+    pub(crate) fn no_answer(&self) -> Reason {
+        let reason = Reason::from(format!("waiting for {} to respond", self.name)).awaiting(Awaited::Host);
         reason.blaming(RootCause::node(&self.name).down())
     }
 
@@ -197,7 +196,7 @@ impl Host {
     }
 
     /// Returns whether a path exists.
-    pub(crate) async fn exists(&self, path: &str) -> Result<bool> {
+    pub async fn exists(&self, path: &str) -> Result<bool> {
         Ok(self.run(Command::read(["test", "-e", path]).as_root()).await?.ok())
     }
 

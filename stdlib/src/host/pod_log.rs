@@ -1,7 +1,7 @@
 //! Reads the logs of pods from the files on their node. This also works while the API does not answer.
 //! <https://kubernetes.io/docs/concepts/cluster-administration/logging/#log-location-node>
 
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use jiff::Timestamp;
 use runtime::failed_read::OrLog;
 use runtime::logs::{self, NodeLog};
@@ -65,7 +65,7 @@ pub(crate) fn last_before(log: &str, end: i64, most: usize) -> String {
 }
 
 /// Returns the error with which a component of the control plane has ended; empty if its log has none.
-pub(crate) async fn of_component(host: &Host, component: &str) -> WaitReason {
+pub(crate) async fn of_component(host: &Host, component: &str) -> Reason {
     let pod = format!("{component}-{}", host.name);
     log_on_failure(host, "kube-system", &pod);
     let log = read(host, "kube-system", &pod).await;

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::dated_table::{DatedTable, table};
-use crate::host::facts::{self, HostFacts, Query};
+use crate::host::facts::{self, Facts, Query};
 
 #[derive(Deserialize)]
 pub(crate) struct Table {
@@ -164,7 +164,7 @@ impl Runtime {
     }
 
     /// Returns the folder of the images on a node.
-    pub(crate) fn images(&self, facts: &HostFacts) -> String {
+    pub(crate) fn images(&self, facts: &Facts) -> String {
         let text = self.images.file.as_deref().map_or("", |file| facts.of(file));
         let file: Json = toml::from_str(text).unwrap_or_default();
 
@@ -176,4 +176,9 @@ impl Runtime {
     pub(crate) fn usual_images(&self) -> &str {
         &self.images.default
     }
+}
+
+/// Returns the usual path of containerd's configuration.
+pub(crate) fn containerd_file() -> &'static str {
+    Runtime::named(CONTAINERD).map_or("", |runtime| &runtime.configuration)
 }

@@ -1,6 +1,6 @@
 //! Finds the cause of a failed systemd unit in its journal.
 
-use engine::problem::{Class, Failure, WaitReason};
+use engine::problem::{Class, Failure, Reason};
 use runtime::failed_read::OrLog;
 use runtime::logs::{self, NodeLog};
 use runtime::port::{Command, Output};
@@ -31,25 +31,25 @@ pub(crate) async fn with_journal(host: &Host, failure: Failure, unit: &str) -> F
 }
 
 /// Returns the error with which the last process of a unit has failed; empty if there is none.
-pub(crate) async fn last_error(host: &Host, unit: &str) -> WaitReason {
+pub(crate) async fn last_error(host: &Host, unit: &str) -> Reason {
     let error = read(host, unit).await.map(|journal| last_process(&journal).1).unwrap_or_default();
     let cause = runtime_error(host, &error.to_string()).await;
     error.because(cause)
 }
 
 /// Returns the error of the container runtime, if the error of a kubelet says that it cannot use it; otherwise it is empty.
-async fn runtime_error(host: &Host, kubelet_error: &str) -> WaitReason {
+async fn runtime_error(host: &Host, kubelet_error: &str) -> Reason {
     let Some(node) = host.node.as_ref().filter(|_| kubelet_error.contains("CRI v1")) else {
-        return WaitReason::default();
+        return Reason::default();
     };
     match runtimes::units(node).first() {
         Some(unit) => start_error(host, unit).await,
-        None => WaitReason::default(),
+        None => Reason::default(),
     }
 }
 
 /// Returns the error of the last start of a container runtime; empty if its journal has none.
-pub(crate) async fn start_error(host: &Host, unit: &str) -> WaitReason {
+pub(crate) async fn start_error(host: &Host, unit: &str) -> Reason {
     let journal = read(host, unit).await.unwrap_or_default();
     let error = error_of_runtime(&journal).map(failure::printable);
     error.map(|error| format!("{unit} logged: {error}")).into_iter().collect()
@@ -111,7 +111,7 @@ fn explain(mut failure: Failure, unit: &str, journal: &str) -> Failure {
 }
 
 /// Returns the last lines of the start that has failed, and its error. If none has failed, returns the end of the last start.
-fn last_process(journal: &str) -> (String, WaitReason) {
+fn last_process(journal: &str) -> (String, Reason) {
     let lines: Vec<&str> = journal.lines().collect();
     let exit = last_exit(&lines);
     let end = exit.map_or(lines.len(), |exit| exit + 1);

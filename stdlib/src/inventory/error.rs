@@ -5,7 +5,7 @@ use engine::problem::Failure;
 use engine::selection::WORKERS;
 use indexmap::{IndexMap, IndexSet};
 use runtime::hinted_error::Hinted;
-use runtime::port::{SshObstacle, WITHOUT_API, advice};
+use runtime::port::{SshFault, WITHOUT_API, advice};
 use thiserror::Error;
 
 use crate::checks::MOST_NAMED;
@@ -48,7 +48,7 @@ pub struct UnreachableNode {
     /// Why kup could not reach it.
     pub reason: String,
     /// What is in the way.
-    pub obstacle: SshObstacle,
+    pub obstacle: SshFault,
     /// The command with which the user can try the same connection; empty if there is none.
     pub by_hand: String,
     /// `None` unless the cluster has lost contact with it too.
@@ -163,11 +163,11 @@ fn ways_in(inventory: &Inventory, nodes: &[UnreachableNode]) -> Vec<String> {
         let node = &inventory.nodes[node];
         // Neither `--ssh` nor a hosts file has named this destination.
         let is_default = node.ssh == node.name && !node.outside_cluster && !inventory.cluster.is_empty();
-        if is_default && *obstacle == SshObstacle::UnknownName {
+        if is_default && *obstacle == SshFault::UnknownName {
             hints.insert("to connect by IP address, add `--ssh USER@InternalIP` with your SSH user");
             continue;
         }
-        if is_default && matches!(obstacle, SshObstacle::Login { .. }) {
+        if is_default && matches!(obstacle, SshFault::Login { .. }) {
             hints.insert("to use a different SSH user, add `--ssh USER@Name`");
         }
         others.push((obstacle, by_hand.as_str()));

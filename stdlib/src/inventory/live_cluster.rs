@@ -9,7 +9,7 @@ use engine::inventory::{Inventory, Node};
 use engine::law::{
     LiveCluster, LiveServer, ServerProblem, ServerSeverity, has_only_tainted_workers, is_combined, is_server,
 };
-use engine::problem::{Failure, RootCause, WaitReason};
+use engine::problem::{Failure, Reason, RootCause};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Ensured, StateSources};
 use runtime::failed_read::{OrLog, retried};
@@ -87,14 +87,14 @@ fn add_node_problems(
         if let Some(reason) = shown.problem(node).filter(|_| !is_replaced(node)) {
             let problem = ServerProblem::new(
                 ServerSeverity::Node,
-                WaitReason::from(reason.as_str()).blaming(RootCause::node(&node.name)),
+                Reason::from(reason.as_str()).blaming(RootCause::node(&node.name)),
             );
             // A node that has left has nothing more to answer.
             let known = problems.entry(node.name.clone()).or_insert(problem);
             if shown.has_left(node) {
-                let root_cause = known.reason.root_cause.take();
+                let cause = known.reason.cause.take();
                 known.reason = reason.into();
-                known.reason.root_cause = root_cause;
+                known.reason.cause = cause;
             }
         }
     }

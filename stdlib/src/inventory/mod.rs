@@ -13,6 +13,7 @@ use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::Api;
 use runtime::action::Ensured;
 use runtime::port::Ports;
+use runtime::throttling;
 
 use crate::components::component::SERVER;
 use crate::components::etcd::member;
@@ -159,7 +160,7 @@ pub async fn cluster_id(ports: &Ports) -> Option<String> {
         }
         None
     };
-    runtime::throttling::timeout(ID_TIMEOUT, asked).await?
+    throttling::timeout(ID_TIMEOUT, asked).await?
 }
 
 /// Sanitizes the values that a node reports about itself, because a playbook may use them in a shell command. Labels

@@ -13,7 +13,8 @@ use k8s_openapi::api::core::v1::{Node as Object, NodeCondition};
 use runtime::action::Ensured;
 use runtime::failed_read::{OrLog, retried};
 use runtime::hinted_error::Hinted;
-use runtime::port::{Command, Ports, ShellError, SshObstacle};
+use runtime::port::{Command, Ports, ShellError, SshFault};
+use runtime::throttling;
 
 use crate::health::lost_node::{NodeAbsence, ready_condition};
 use crate::host::Host;
@@ -280,7 +281,7 @@ pub async fn changed_nodes(
 async fn machine_id(ports: &Ports, node: &Node) -> Result<String> {
     match ask(ports, node).await {
         Ok(machine) => Ok(machine.machine_id),
-        Err(silent) if silent.obstacle == SshObstacle::NoAnswer => Err(Failure::transient(silent.reason)),
+        Err(silent) if silent.obstacle == SshFault::NoAnswer => Err(Failure::transient(silent.reason)),
         Err(refused) => Err(Failure::last(refused.reason)),
     }
 }
@@ -288,7 +289,7 @@ async fn machine_id(ports: &Ports, node: &Node) -> Result<String> {
 /// Lists the machines that the API shows now; none if it does not answer.
 pub(super) async fn listed(ports: &Ports) -> Machines {
     let Some(kube) = &ports.kube else { return Machines::new() };
-    let answer = runtime::throttling::timeout(LIST_TIMEOUT, retried(ports, || api::nodes(kube))).await;
+    let answer = throttling::timeout(LIST_TIMEOUT, retried(ports, || api::nodes(kube))).await;
     let Some(found) = answer.and_then(|answer| answer.or_log()) else { return Machines::new() };
     found.iter().map(|node| (api::name(&node.metadata).to_string(), HostIdentity::of(node))).collect()
 }
@@ -391,7 +392,7 @@ async fn ask(ports: &Ports, node: &Node) -> Result<Node, UnreachableNode> {
     let silent = |reason: String| UnreachableNode {
         node: node.name.clone(),
         reason,
-        obstacle: SshObstacle::NoAnswer,
+        obstacle: SshFault::NoAnswer,
         by_hand: String::new(),
         absence: None,
     };

@@ -1,6 +1,8 @@
 //! Detects nodes that left the cluster during a run, for example because an autoscaler removed them, and nodes that
 //! joined it.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
@@ -107,7 +109,7 @@ fn is_upgraded_by_provider(inventory: &Inventory, is_ensured: &Ensured<'_>) -> b
     if !inventory.hides_control_plane() {
         return false;
     }
-    let groups: std::collections::BTreeSet<&str> = inventory.nodes.values().map(Node::group).collect();
+    let groups: BTreeSet<&str> = inventory.nodes.values().map(Node::group).collect();
     is_ensured("apiserver(cluster)") || groups.iter().any(|group| is_ensured(&format!("kubelet({group})")))
 }
 

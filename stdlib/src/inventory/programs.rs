@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use engine::inventory::{InstalledBinary, Inventory, Node};
+use engine::inventory::{Inventory, Node, Program};
 use engine::law::is_combined;
 use engine::problem::Failure;
 use runtime::hinted_error::Hinted;
@@ -14,6 +14,7 @@ use super::runtime_socket;
 use crate::components::component::{self, CONTROL_PLANE, SERVER};
 use crate::components::installers::Installer;
 use crate::host::{Host, binary, systemd, together};
+use crate::hosts::HostEntry;
 use crate::packages::Packages;
 use crate::verb::Result;
 
@@ -27,7 +28,7 @@ const TOOLS: [&str; 2] = ["kubeadm", "kubectl"];
 pub(super) async fn read(
     ports: &Ports,
     inventory: &mut Inventory,
-    hosts: &[crate::hosts::HostEntry],
+    hosts: &[HostEntry],
 ) -> Result<(), InventoryError> {
     let units: BTreeMap<&str, &Units> = hosts.iter().map(|host| (host.name.as_str(), &host.units)).collect();
     let none = Units::new();
@@ -64,7 +65,7 @@ async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> 
     for name in CONTROL_PLANE.into_iter().filter(|_| has_own_server).chain(["kube-proxy"]) {
         let unit = units.get(name).map_or(name, String::as_str);
         let path = binary::find_in_unit(&host, unit, name).await?;
-        let program = |path| InstalledBinary { path, unit: Some(unit.to_string()), version: None };
+        let program = |path| Program { path, unit: Some(unit.to_string()), version: None };
         node.programs.extend(path.map(|path| (name.to_string(), program(path))));
     }
     if let Some((name, unit)) = units.iter().find(|(name, _)| !node.programs.contains_key(*name)) {
@@ -79,9 +80,8 @@ async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> 
     // A kubeadm next to the kubelet of a package is a copy, and the packages decide.
     let is_own = |name: &str| name != "kubeadm" || node.programs.contains_key("kubelet");
     let tools: Vec<&str> = listed.lines().filter(|name| TOOLS.contains(name) && is_own(name)).collect();
-    let tool = |name: &str| {
-        (name.to_string(), InstalledBinary { path: format!("{folder}/{name}"), ..InstalledBinary::default() })
-    };
+    let tool =
+        |name: &str| (name.to_string(), Program { path: format!("{folder}/{name}"), ..Program::default() });
     node.programs.extend(tools.into_iter().map(tool));
     Ok(())
 }
@@ -103,8 +103,7 @@ async fn read_kubelet(host: &Host, node: &mut Node) -> Result<()> {
         return Ok(());
     }
     node.installer = Installer::of_unit(&shown).map(|installer| installer.name.clone());
-    let kubelet =
-        InstalledBinary { path: path.to_string(), unit: Some("kubelet".to_string()), version: None };
+    let kubelet = Program { path: path.to_string(), unit: Some("kubelet".to_string()), version: None };
     node.programs.insert("kubelet".to_string(), kubelet);
     Ok(())
 }

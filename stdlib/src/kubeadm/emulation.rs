@@ -17,7 +17,7 @@ use crate::dated_table::{DatedTable, table};
 use crate::finding::VERSION_SKEW;
 use crate::host::flags;
 use crate::kubeadm::expected_pod;
-use crate::kubeadm::upgrade::{self, ControlPlanePod};
+use crate::kubeadm::upgrade::{self, ServerPod};
 use crate::release::Dated;
 use crate::verb::Result;
 
@@ -68,7 +68,7 @@ impl Server {
 /// Lists the apiservers that run as static pods.
 pub(crate) async fn servers(kube: &kube::Client) -> Result<Vec<Server>> {
     let pods = upgrade::static_pods(kube).await?.into_iter().filter(|pod| pod.name == "kube-apiserver");
-    let server = |pod: ControlPlanePod| {
+    let server = |pod: ServerPod| {
         Some(Server { node: pod.node?, version: pod.version?.release(), emulates: pod.emulates })
     };
     Ok(pods.filter_map(server).collect())

@@ -11,11 +11,11 @@ use crate::dated_table::{DatedTable, table};
 use crate::document::merge;
 use crate::host::flags;
 use crate::kubeadm::emulation;
-use crate::kubeadm::patches::KubeadmPatches;
+use crate::kubeadm::patches::Patches;
 use crate::release::Dated;
 
 /// The settings of a pod by name. Flags start with `--`. Other settings have names such as `the variable HTTP_PROXY`.
-pub(crate) type PodSettings = BTreeMap<String, String>;
+pub(crate) type PodFlags = BTreeMap<String, String>;
 
 /// The defaults of kubeadm.
 #[derive(Deserialize)]
@@ -46,8 +46,8 @@ pub(crate) fn mount(path: &str) -> String {
 
 /// Returns the settings of a component's pod, without its image. The emulated version is left out too, because
 /// each upgrade sets or removes it.
-pub(crate) fn settings(component: &str, pod: &Json) -> PodSettings {
-    let mut all = PodSettings::new();
+pub(crate) fn settings(component: &str, pod: &Json) -> PodFlags {
+    let mut all = PodFlags::new();
     for (key, value) in fields(&pod["metadata"]["annotations"]) {
         all.insert(format!("the annotation {key}"), plain(value));
     }
@@ -74,7 +74,7 @@ pub(crate) fn settings(component: &str, pod: &Json) -> PodSettings {
     all
 }
 
-fn of_container(component: &str, container: &Json, volumes: &Json, all: &mut PodSettings) {
+fn of_container(component: &str, container: &Json, volumes: &Json, all: &mut PodFlags) {
     let words = words(container);
     if let Some(program) = words.first().filter(|word| word.rsplit('/').next() != Some(component)) {
         all.insert(format!("the command {program}"), String::new());
@@ -117,8 +117,8 @@ pub(crate) fn after_upgrade(
     component: &str,
     pod: &Json,
     cluster: &Json,
-    patches: &KubeadmPatches,
-) -> Result<PodSettings, String> {
+    patches: &Patches,
+) -> Result<PodFlags, String> {
     let mut cluster = cluster.clone();
     if component == "etcd" && cluster["etcd"]["local"]["dataDir"].as_str().is_none_or(str::is_empty) {
         merge(&mut cluster, &json!({ "etcd": { "local": { "dataDir": usual(component, Holds::Data) } } }));
@@ -323,8 +323,8 @@ mod tests {
         let pod = read(pod);
         let cluster = read(cluster);
         let now = settings("kube-apiserver", &pod);
-        let then = after_upgrade("kube-apiserver", &pod, &cluster, &KubeadmPatches::default()).unwrap();
-        let of = |mark: char, one: &PodSettings, other: &PodSettings| {
+        let then = after_upgrade("kube-apiserver", &pod, &cluster, &Patches::default()).unwrap();
+        let of = |mark: char, one: &PodFlags, other: &PodFlags| {
             let differs = |(name, value): &(&String, &String)| other.get(*name) != Some(*value);
             one.iter()
                 .filter(differs)
@@ -405,7 +405,7 @@ mod tests {
         let probe = json!({ "failureThreshold": 20, "timeoutSeconds": 15 });
         let pod = json!({ "spec": { "containers": [{ "name": "etcd", "livenessProbe": probe }] } });
         let now = settings("etcd", &pod);
-        let then = after_upgrade("etcd", &pod, &json!({}), &KubeadmPatches::default()).unwrap();
+        let then = after_upgrade("etcd", &pod, &json!({}), &Patches::default()).unwrap();
         assert_eq!(
             [&now["livenessProbe.failureThreshold"], &then["livenessProbe.failureThreshold"]],
             ["20", "8"]

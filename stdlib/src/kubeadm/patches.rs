@@ -24,7 +24,7 @@ const TARGETS: [&str; 7] = [
 
 /// The patches of a folder, in the order in which kubeadm applies them.
 #[derive(Debug, Default)]
-pub(crate) struct KubeadmPatches {
+pub(crate) struct Patches {
     patches: Vec<Patch>,
     /// Files that kubeadm does not recognize as patches and ignores.
     pub(crate) ignored: Vec<String>,
@@ -61,9 +61,9 @@ pub(crate) async fn present<'a>(host: &Host, folder: Option<&'a str>) -> Result<
     }
 }
 
-impl KubeadmPatches {
+impl Patches {
     /// Reads a folder on a node, or returns `None` if it does not exist.
-    pub(crate) async fn read(host: &Host, folder: &str) -> Result<Option<KubeadmPatches>> {
+    pub(crate) async fn read(host: &Host, folder: &str) -> Result<Option<Patches>> {
         let folder = folder.trim_end_matches('/');
         // One command prints all files, with the path in front of each line.
         let output = host.run(Command::read(["grep", "-Ra", "", folder]).as_root()).await?;
@@ -74,14 +74,14 @@ impl KubeadmPatches {
                 None => Ok(None),
             };
         }
-        KubeadmPatches::parse(folder, &output.stdout).map(Some).map_err(|why| {
+        Patches::parse(folder, &output.stdout).map(Some).map_err(|why| {
             Failure::last(format!("{}: {why}", host.name)).with_hint(
                 "follow kubeadm's file naming, e.g. kube-apiserver0+merge.yaml; see `kubeadm upgrade apply --help`",
             )
         })
     }
 
-    fn parse(folder: &str, shown: &str) -> Result<KubeadmPatches, String> {
+    fn parse(folder: &str, shown: &str) -> Result<Patches, String> {
         let mut files: Vec<(&str, String)> = Vec::new();
         for line in shown.lines() {
             let Some(rest) = line.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/')) else {
@@ -95,7 +95,7 @@ impl KubeadmPatches {
         }
         // kubeadm reads the files in alphabetical order.
         files.sort_by_key(|(path, _)| path.split('/').map(str::to_string).collect::<Vec<_>>());
-        let mut all = KubeadmPatches::default();
+        let mut all = Patches::default();
         for (path, text) in files {
             let Some((target, kind)) = meaning(path)? else {
                 all.ignored.push(format!("{folder}/{path}"));
@@ -179,7 +179,7 @@ mod tests {
             .flat_map(|(name, text)| text.lines().map(move |line| format!("/p/{name}:{line}\n")))
             .collect();
         let mut pod = pod();
-        KubeadmPatches::parse("/p", &shown).unwrap().apply("etcd", &mut pod).unwrap();
+        Patches::parse("/p", &shown).unwrap().apply("etcd", &mut pod).unwrap();
         pod["spec"]["containers"][0].take()
     }
 
@@ -215,15 +215,14 @@ mod tests {
     #[test]
     fn ignores_and_rejects_files_like_kubeadm() {
         let all =
-            KubeadmPatches::parse("/p", "/p/apiserver.yaml:a: 1\n/p/etcd.yml:a: 1\n/p/etcd.yaml:a: 1\n")
-                .unwrap();
+            Patches::parse("/p", "/p/apiserver.yaml:a: 1\n/p/etcd.yml:a: 1\n/p/etcd.yaml:a: 1\n").unwrap();
         assert_eq!(all.ignored, ["/p/apiserver.yaml", "/p/etcd.yml"]);
         assert_eq!(all.patches.len(), 1);
-        let why = KubeadmPatches::parse("/p", "/p/etcd+mrge.yaml:a: 1\n").unwrap_err();
+        let why = Patches::parse("/p", "/p/etcd+mrge.yaml:a: 1\n").unwrap_err();
         assert_eq!(why, "the patch etcd+mrge.yaml has an unknown type: use json, merge or strategic");
         let lost = "- op: remove\n  path: /spec/nothing\n";
         let shown: String = lost.lines().map(|line| format!("/p/etcd+json.yaml:{line}\n")).collect();
-        let why = KubeadmPatches::parse("/p", &shown).unwrap().apply("etcd", &mut pod()).unwrap_err();
+        let why = Patches::parse("/p", &shown).unwrap().apply("etcd", &mut pod()).unwrap_err();
         assert_eq!(why, "/p/etcd+json.yaml does not apply to what kubeadm generates for etcd");
     }
 }

@@ -115,7 +115,7 @@ pub(super) fn download(image: String) -> Download {
 
 /// What the registries say about some images.
 #[derive(Default)]
-pub(crate) struct RegistryAnswer {
+pub(crate) struct Probed {
     /// The images that neither their registry nor the node has. One without a tag stands for its whole repository.
     pub(crate) missing: Vec<String>,
     /// Names a registry that does not answer, or that needs a login.
@@ -123,11 +123,7 @@ pub(crate) struct RegistryAnswer {
 }
 
 /// Asks for the images that kubeadm pulls for some versions.
-pub(crate) async fn ask_for_upgrade(
-    host: &Host,
-    cluster: &Json,
-    versions: &[Version],
-) -> Result<RegistryAnswer> {
+pub(crate) async fn ask_for_upgrade(host: &Host, cluster: &Json, versions: &[Version]) -> Result<Probed> {
     let mut all = Vec::new();
     for version in versions {
         for image in images(cluster, version).into_iter().chain(pause(cluster, version)) {
@@ -140,7 +136,7 @@ pub(crate) async fn ask_for_upgrade(
 }
 
 /// Asks for images by their names with tags.
-pub(super) async fn ask(host: &Host, names: &[String]) -> Result<RegistryAnswer> {
+pub(super) async fn ask(host: &Host, names: &[String]) -> Result<Probed> {
     let mut all = Vec::new();
     for name in names {
         let tag = api::tag(name).unwrap_or_default().to_string();
@@ -149,7 +145,7 @@ pub(super) async fn ask(host: &Host, names: &[String]) -> Result<RegistryAnswer>
     ask_all(host, &all).await
 }
 
-async fn ask_all(host: &Host, images: &[Image]) -> Result<RegistryAnswer> {
+async fn ask_all(host: &Host, images: &[Image]) -> Result<Probed> {
     let found = try_together(images.iter().map(|image| look_up(host, image)).collect()).await?;
     let mut stored = Vec::new();
     if found.iter().any(|found| matches!(found, ImagePresence::NoTag | ImagePresence::NoRepository)) {
@@ -157,7 +153,7 @@ async fn ask_all(host: &Host, images: &[Image]) -> Result<RegistryAnswer> {
         stored = if_available(download_images::stored(host).await)?.flatten().unwrap_or_default();
     }
 
-    let mut answer = RegistryAnswer::default();
+    let mut answer = Probed::default();
     for (image, found) in images.iter().zip(found) {
         let name = match found {
             ImagePresence::Yes => continue,

@@ -15,7 +15,7 @@ use crate::components::configuration::CLUSTER;
 use crate::host::Host;
 use crate::kubeadm::emulation::{self, Server};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
-use crate::kubeadm::upgrade::{self, ControlPlanePod};
+use crate::kubeadm::upgrade::{self, ServerPod};
 use crate::verb::{Result, done, needs, needs_with, pending, text_fields};
 use crate::{api, args, handle};
 
@@ -182,7 +182,7 @@ async fn manifests(host: &Host) -> Result<Vec<(&'static str, String)>> {
     Ok(all)
 }
 
-fn runs(pod: &ControlPlanePod, to: &Version) -> bool {
+fn runs(pod: &ServerPod, to: &Version) -> bool {
     pod.version.as_ref().map(Version::release).as_ref() == Some(to)
 }
 

@@ -19,7 +19,9 @@ mod release;
 
 use std::fmt;
 
+use dsl::program::Kind;
 use engine::inventory::{Inventory, Node};
+use engine::plan::Plan;
 use engine::problem::{Advice, Class, Finding, Note, Remedy};
 use indexmap::IndexMap;
 use runtime::action::{Context, Verb, verb};
@@ -29,8 +31,10 @@ use runtime::session::Session;
 use self::attachments::Unfinished;
 use crate::checks::{Findings, check, nameless};
 use crate::finding::LEFTOVER;
+use crate::health::node;
 use crate::host::{failure, together};
 use crate::packages::holds::HoldNote;
+use crate::scheduling::cordon;
 use crate::verb::{Result, and_more};
 use crate::{api, args};
 
@@ -89,7 +93,7 @@ impl fmt::Display for Leftover {
             Leftover::OutOfService(parts) => format!("out of service ({})", parts.join(", ")),
             Leftover::Pod(pod) => format!("pod {} is detached from its ReplicaSet", pod.name),
             Leftover::TestPod(name) => format!("the test pod kube-system/{name} still exists"),
-            Leftover::Taint => format!("has the taint {}", crate::scheduling::cordon::OLD),
+            Leftover::Taint => format!("has the taint {}", cordon::OLD),
             Leftover::Marks(marks) => format!("still has {}", marks.join(" and ")),
             Leftover::Cordon { run, broken: Some(why), .. } => {
                 format!("cordoned by run {run}, because {why}")
@@ -182,15 +186,15 @@ pub(crate) async fn warn(session: &Session, findings: &mut Findings) {
 }
 
 /// Returns whether a plan has warned of the leftovers of an earlier run.
-pub fn were_found(plan: &engine::plan::Plan) -> bool {
+pub fn were_found(plan: &Plan) -> bool {
     plan.steps.iter().flat_map(|step| step.work.findings()).any(|warning| LEFTOVER.is(warning))
 }
 
 /// Looks again for the leftovers after a run that returns them, or whose plan has warned of some, and describes them. A
 /// run finishes only those that are on its way.
 #[runtime::boxed]
-pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<String> {
-    let releases = plan.steps.iter().any(|step| step.kind == dsl::program::VerbKind::Release);
+pub async fn remaining(plan: &Plan, session: &Session) -> Vec<String> {
+    let releases = plan.steps.iter().any(|step| step.kind == Kind::Release);
     if !releases && !were_found(plan) {
         return Vec::new();
     }
@@ -233,7 +237,7 @@ pub async fn broken_nodes(before: &Inventory, session: &Session) -> Vec<String> 
     let mut lines = Vec::new();
     for node in nodes.iter().filter(|node| !node.is_ready() && node.cordoned_by.is_none()) {
         let was_ready = before.nodes.get(&node.name).is_some_and(|known| known.ready);
-        if was_ready && let Some(why) = crate::health::node::unfit(node) {
+        if was_ready && let Some(why) = node::unfit(node) {
             lines.push(format!("{}, but was healthy before the run", failure::printable(&why)));
         }
     }

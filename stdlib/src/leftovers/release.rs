@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Class, Failure, WaitReason};
+use engine::problem::{Class, Failure, Reason};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::OrLog;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ use crate::node::wait_healthy::WaitHealthy;
 use crate::node_test;
 use crate::node_test::step::{self, TryNode};
 use crate::scheduling::cordon;
-use crate::verb::{Problem, Result, done, needs, pending, read_text};
+use crate::verb::{Result, Trouble, done, needs, pending, read_text};
 
 /// How long the step waits for a node that is not healthy. A static pod that has just started needs about a minute.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -116,7 +116,7 @@ impl Action for ReleaseLeftovers {
         history.waited += cx.ports.clock.now().saturating_sub(since) + POLL_INTERVAL;
         if history.waited < PATIENCE {
             // Otherwise the run could end this wait, with a failure that does not say what stays.
-            reason.root_cause = None;
+            reason.cause = None;
             return Ok(pending(&history.to_value(), reason, POLL_INTERVAL));
         }
         Err(stays(cx, &reason).await)
@@ -127,9 +127,9 @@ impl Action for ReleaseLeftovers {
 enum Next {
     Done,
     /// It waits for a command or for the test of the node, until the timeout of the step.
-    Follow(WaitReason),
+    Follow(Reason),
     /// It waits for the node, for [`PATIENCE`].
-    Wait(WaitReason),
+    Wait(Reason),
 }
 
 /// Returns all that can be returned now.
@@ -192,7 +192,7 @@ async fn release(cx: &Context, history: &mut History) -> Result<Next> {
 }
 
 /// Returns one leftover, unless it needs a healthy node. The result is what kup still waits for.
-async fn give_back(cx: &Context, leftover: &Leftover) -> Result<Problem> {
+async fn give_back(cx: &Context, leftover: &Leftover) -> Result<Trouble> {
     let name = args::node_of(cx)?;
     match leftover {
         Leftover::Holds(note) => note.restore(&Host::of(cx)?).await?,
@@ -219,7 +219,7 @@ async fn give_back(cx: &Context, leftover: &Leftover) -> Result<Problem> {
 }
 
 /// Checks the node once, as `wait healthy` does. Returns `None` when it has been healthy for long enough.
-async fn health(cx: &Context, history: &mut History) -> Problem {
+async fn health(cx: &Context, history: &mut History) -> Trouble {
     // An ordinary wait ignores the system pods that were broken before its run. Here, the earlier run may have broken them.
     let mut cx = WaitHealthyArgs { scope: HealthScope::Node, node: None }.given_to(cx);
     if !cx.inventory.unhealthy.is_empty() {
@@ -238,18 +238,18 @@ async fn health(cx: &Context, history: &mut History) -> Problem {
 }
 
 /// Returns a pod that does not run because of the node. A node without its network plugin can look healthy otherwise.
-async fn stuck_pod(cx: &Context) -> Result<Problem> {
+async fn stuck_pod(cx: &Context) -> Result<Trouble> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
     let name = args::node_of(cx)?;
     let pods = api::pods_of(kube, name, ListSource::Etcd).await?;
     let Some(pod) = excluded_nodes::stuck_because_of(cx, name, &pods).await else { return Ok(None) };
 
-    let reason = WaitReason::from(format!("pod {} is not running on it", api::full_name(&pod.metadata)));
+    let reason = Reason::from(format!("pod {} is not running on it", api::full_name(&pod.metadata)));
     Ok(Some(reason.because(unready_pod::judge(cx, pod).await)))
 }
 
 /// Returns the failure for a node that does not become healthy. It names what stays.
-async fn stays(cx: &Context, reason: &WaitReason) -> Failure {
+async fn stays(cx: &Context, reason: &Reason) -> Failure {
     let name = args::node_of(cx).unwrap_or_default();
     let leftovers = NodeLeftovers::of(cx).await.or_log().map(|found| found.leftovers).unwrap_or_default();
     let mut text = format!("{name} is not healthy");

@@ -10,7 +10,7 @@ use crate::args;
 use crate::components::configuration::CLUSTER;
 use crate::host::Host;
 use crate::node::restart_kubelet;
-use crate::packages::installation::{self, PreviousPackages, Undone};
+use crate::packages::installation::{self, Before, Undone};
 use crate::packages::{Package, Packages, checked_name, kubernetes, old_packages};
 use crate::verb::{Result, done, needs_with};
 
@@ -24,7 +24,7 @@ impl Action for Install {
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
         let fits = |package: &Package| package.is_at(&version);
-        let Some(before) = PreviousPackages::read_unless(cx, &packages, &names, fits).await? else {
+        let Some(before) = Before::read_unless(cx, &packages, &names, fits).await? else {
             return Ok(done(format!("{} at {version}", names.join(", "))));
         };
 

@@ -5,7 +5,7 @@ use runtime::action::{Verb, verb};
 use crate::node::package_repository::PackageRepository;
 use crate::node_test::new_node::TryNewNode;
 use crate::node_test::step::TryNode;
-use crate::packages::PackageProject;
+use crate::packages::Product;
 use crate::packages::files::{self, BySource};
 
 pub(crate) mod cordon;
@@ -36,9 +36,9 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("unmark workers", old_workers::UnmarkWorkers),
         verb(
             "package repository",
-            BySource { packages: PackageRepository(PackageProject::Kubernetes), files: files::SetSource },
+            BySource { packages: PackageRepository(Product::Kubernetes), files: files::SetSource },
         ),
-        verb("crio repository", PackageRepository(PackageProject::CriO)),
+        verb("crio repository", PackageRepository(Product::CriO)),
         verb("install", BySource { packages: install::Install, files: install_files::InstallFiles }),
         verb("restart kubelet", restart_kubelet::RestartKubelet),
         verb("wait healthy", wait_healthy::WaitHealthy),

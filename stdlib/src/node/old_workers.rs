@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use dsl::value::{Value, Version};
-use engine::inventory::Inventory;
+use engine::inventory::{Inventory, Node};
 use futures::{StreamExt, TryStreamExt};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::port::Ports;
@@ -112,7 +112,7 @@ async fn old_workers(cx: &Context, kube: &kube::Client) -> Result<Vec<LiveNode>>
 
 /// Returns a control plane node that takes ordinary pods.
 fn open_control_plane(cx: &Context) -> Option<&str> {
-    let is_open = |node: &&engine::inventory::Node| {
+    let is_open = |node: &&Node| {
         let keeps_out = |taint: &String| taint.ends_with(":NoSchedule") || taint.ends_with(":NoExecute");
         node.control_plane && !node.unschedulable && !node.taints.iter().any(keeps_out)
     };

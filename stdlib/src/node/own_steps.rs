@@ -1,7 +1,7 @@
 //! The steps of a plan that the upgrade in the Kubernetes documentation does not have. Each has an argument that turns it off, and
 //! `docs/how-it-works.md` lists them.
 
-use dsl::program::ArgumentRole;
+use dsl::program::Role;
 use dsl::value::Value;
 use engine::checkpoint_schedule::Schedule;
 use engine::claim::Name;
@@ -114,7 +114,7 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
     let tests = plan
         .steps
         .iter()
-        .any(|step| step.work.is_wanted() && step.arg(ArgumentRole::Tests) == Some(&Value::Bool(true)));
+        .any(|step| step.work.is_wanted() && step.arg(Role::Tests) == Some(&Value::Bool(true)));
 
     let steps = [
         (moves_leader && members > 1, "moves the etcd leader"),

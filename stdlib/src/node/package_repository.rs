@@ -14,18 +14,18 @@ use crate::args;
 use crate::host::Host;
 use crate::packages::repository::Repository;
 use crate::packages::trusted_key::TrustedKey;
-use crate::packages::{PackageProject, Packages, kubernetes, old_repository};
+use crate::packages::{Packages, Product, kubernetes, old_repository};
 use crate::verb::{Result, done, needs, needs_with};
 
 /// The verb for the repository of a project.
-pub(crate) struct PackageRepository(pub(crate) PackageProject);
+pub(crate) struct PackageRepository(pub(crate) Product);
 
 #[async_trait]
 impl Action for PackageRepository {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let minor = args::minor(cx, "minor")?;
         let host = Host::of(cx)?;
-        if self.0 == PackageProject::CriO && !has_crio(&host).await? {
+        if self.0 == Product::CriO && !has_crio(&host).await? {
             return Ok(done(format!("{} does not run CRI-O from the cri-o package", host.name)));
         }
 
@@ -92,11 +92,11 @@ async fn has_crio(host: &Host) -> Result<bool> {
     if host.packages().is_none() || !matches!(runtime, "" | "cri-o") {
         return Ok(false);
     }
-    Ok(!Packages::of(host).await?.installed(&PackageProject::CriO.packages()).await?.is_empty())
+    Ok(!Packages::of(host).await?.installed(&Product::CriO.packages()).await?.is_empty())
 }
 
 /// Lets a node whose repositories stay as they are read their indexes again.
-async fn update_index(packages: &Packages<'_>, project: PackageProject, minor: Minor) -> Result<Progress> {
+async fn update_index(packages: &Packages<'_>, project: Product, minor: Minor) -> Result<Progress> {
     // A broken repository of another vendor only matters if the packages are missing.
     let updated = packages.update().await;
     if has(packages, project, minor).await? {
@@ -141,7 +141,7 @@ pub(crate) fn base(cx: &Context) -> Result<Option<&str>> {
         matches!(scheme, "http" | "https" | "file") && !rest.is_empty() && !base.contains(char::is_whitespace)
     });
     let short = base.trim_end_matches('/');
-    if plain && PackageProject::Kubernetes.end_in(short) == Some(short.len()) {
+    if plain && Product::Kubernetes.end_in(short) == Some(short.len()) {
         return Ok(Some(short));
     }
     Err(Failure::last(format!("`{base}` is not a valid Kubernetes package mirror URL")).with_hint(
@@ -155,7 +155,7 @@ pub(crate) fn fetches(cx: &Context) -> bool {
 }
 
 /// Returns whether the index has packages of a minor release.
-async fn has(packages: &Packages<'_>, project: PackageProject, minor: Minor) -> Result<bool> {
+async fn has(packages: &Packages<'_>, project: Product, minor: Minor) -> Result<bool> {
     let available = packages.available(&project.packages()).await?;
     Ok(available.iter().any(|package| kubernetes(&package.version).is_some_and(|v| v.minor() == minor)))
 }
@@ -168,7 +168,7 @@ mod tests {
     use crate::packages::signing_key::tests::{OTHER, OVER, RENEWED};
     use crate::testing::fixture::{Fixture, perform};
 
-    const VERB: PackageRepository = PackageRepository(PackageProject::Kubernetes);
+    const VERB: PackageRepository = PackageRepository(Product::Kubernetes);
     const PATH: &str = "/etc/apt/sources.list.d/kubernetes.list";
     const OLD: &str = "# deb http://x/core:/stable:/v1.32/deb/ /\ndeb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] https://pkgs.k8s.io/core:/stable:/v1.33/deb/ /\ndeb http://x/isv:/cri-o:/stable:/v1.33/deb/ /\n";
     const UPDATE: &str = "apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0";

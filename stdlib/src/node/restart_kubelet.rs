@@ -24,7 +24,7 @@ use crate::host::binary::{of_unit, version_of};
 use crate::host::unit_log::with_journal;
 use crate::host::{Host, failure, needs_restart, systemd};
 use crate::node::service::graceful_stop;
-use crate::verb::{Problem, Result, needs, next_poll, pending, with_fields};
+use crate::verb::{Result, Trouble, needs, next_poll, pending, with_fields};
 
 /// The systemd unit.
 const KUBELET: &str = "kubelet";
@@ -212,7 +212,7 @@ pub async fn follow(cx: &Context, host: &Host, handle: &Value, unit: &str) -> Re
 }
 
 /// Ends the step if a check of the new kubelet finds no problem before a pause and after it.
-pub async fn settle<F: Future<Output = Result<Problem>>>(
+pub async fn settle<F: Future<Output = Result<Trouble>>>(
     cx: &Context,
     handle: &Value,
     pause: Duration,
@@ -231,7 +231,7 @@ pub async fn settle<F: Future<Output = Result<Problem>>>(
 }
 
 /// Returns what the step still waits for, or `None` if the new kubelet works.
-async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Result<Problem> {
+async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Result<Trouble> {
     let base = handle::read::<Handle>(handle)?.restarts.unwrap_or(0);
     let is_active = Command::read(["systemctl", "is-active", name]);
     let active = match host.answered(host.shell.run(&is_active).await)? {
@@ -269,13 +269,13 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Res
 }
 
 /// Returns what the API does not show yet for the new kubelet: its version, a renewed lease, or the condition Ready.
-pub async fn reports(cx: &Context, host: &Host, handle: &Value) -> Problem {
+pub async fn reports(cx: &Context, host: &Host, handle: &Value) -> Trouble {
     let report = unreported(cx, &host.name, handle).await;
     // While apiservers restart, they may return any error, including 401 and 403. None of them is a failure.
     report.unwrap_or_else(|failure| Some(failure.reason()))
 }
 
-async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Problem> {
+async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Trouble> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
     let known: Handle = handle::read(handle)?;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 
@@ -14,7 +14,7 @@ use crate::api::{self, ListSource};
 use crate::args;
 use crate::health::pod::not_ready;
 use crate::inventory::{self, devices};
-use crate::verb::{Problem, Result, count, done, needs, pending, steady};
+use crate::verb::{Result, Trouble, count, done, needs, pending, steady};
 
 /// How often the node is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -59,7 +59,7 @@ fn wanted(cx: &Context) -> Result<u64> {
 }
 
 /// Returns what the step still waits for, or `None` if all GPUs are available.
-async fn missing(cx: &Context, wanted: u64) -> Result<Problem> {
+async fn missing(cx: &Context, wanted: u64) -> Result<Trouble> {
     let kube = api::client(&cx.ports)?;
     let name = args::node_of(cx)?;
     let pods = api::pods_of(&kube, name, ListSource::Cache);
@@ -77,7 +77,7 @@ async fn missing(cx: &Context, wanted: u64) -> Result<Problem> {
     if offered >= wanted {
         return Ok(sick);
     }
-    let missing = WaitReason::from(format!("{name} advertises {offered} of {}", count(wanted, "GPU")));
+    let missing = Reason::from(format!("{name} advertises {offered} of {}", count(wanted, "GPU")));
     Ok(Some(missing.because(sick.unwrap_or_default())))
 }
 

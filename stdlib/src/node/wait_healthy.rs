@@ -9,7 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::{Inventory, Node};
-use engine::problem::{Failure, Note, RootCause, WaitReason};
+use engine::problem::{Failure, Note, Reason, RootCause};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use serde::{Deserialize, Serialize};
 
@@ -20,7 +20,7 @@ use crate::health::cluster::Rollouts;
 use crate::health::kubelet_service::{KubeletService, crash};
 use crate::health::{self, PodStarts, etcd, heartbeat, manifests, servers};
 use crate::host::{Host, rancher};
-use crate::verb::{Problem, Result, duration_value, needs, next_poll, pending};
+use crate::verb::{Result, Trouble, duration_value, needs, next_poll, pending};
 use crate::workloads::Watch;
 use crate::workloads::recovery::node::problem_of_node;
 
@@ -150,7 +150,7 @@ impl Action for WaitHealthy {
 }
 
 /// Checks a scope once. `is_last` says whether the step ends if this check finds no problem.
-async fn check_once(cx: &Context, scope: Scope, is_last: bool, history: &mut History) -> Result<Problem> {
+async fn check_once(cx: &Context, scope: Scope, is_last: bool, history: &mut History) -> Result<Trouble> {
     if let Some(problem) = check_changed(cx, scope, &mut history.starts).await? {
         return Ok(Some(problem));
     }
@@ -169,7 +169,7 @@ async fn check_once(cx: &Context, scope: Scope, is_last: bool, history: &mut His
 
 /// Checks the cluster. The last check also asks the servers and the nodes themselves, and so does each check after they have
 /// had a problem.
-async fn check_cluster(cx: &Context, is_last: bool, history: &mut History) -> Result<Problem> {
+async fn check_cluster(cx: &Context, is_last: bool, history: &mut History) -> Result<Trouble> {
     let found = health::cluster::check(cx, &mut history.starts, &mut history.rollouts).await?;
     if found.is_some() || !(is_last || history.is_down) {
         return Ok(found);
@@ -189,7 +189,7 @@ async fn conclude(cx: &Context, scope: Scope, text: String) -> Result<Progress> 
 }
 
 /// Checks the control plane nodes that a step of the user may have changed. etcd is asked without the API.
-async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Result<Problem> {
+async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Result<Trouble> {
     if cx.ports.kube.is_none() || scope == Scope::Etcd {
         return Ok(None);
     }
@@ -206,7 +206,7 @@ async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Re
 }
 
 /// Checks that a host without a cluster answers, and that its kubelet runs if it has one.
-async fn check_host(cx: &Context) -> Result<Problem> {
+async fn check_host(cx: &Context) -> Result<Trouble> {
     let host = Host::of(cx)?;
     Ok(KubeletService::of(&host, rancher::kubelet_unit(&host)).await?.problem)
 }
@@ -214,7 +214,7 @@ async fn check_host(cx: &Context) -> Result<Problem> {
 /// Checks a node, and asks its API server and its member of etcd. If kup logs in to it, the last check also reads the service of its kubelet, because the API can show the
 /// state of a process that has ended. If the service has a problem, `is_down` becomes true, and the next check begins with the
 /// service, because the API shows the problem only after 40 seconds, and without its cause.
-async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Result<Problem> {
+async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Result<Trouble> {
     let name = args::node_of(cx)?;
     let host = Host::of_any(cx)?;
     let unit = rancher::kubelet_unit(&host);
@@ -227,7 +227,7 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
     let pods = if is_last { ListSource::Etcd } else { ListSource::Cache };
     let (found, node) = health::node::check(cx, name, pods, &mut history.starts).await?;
     if let Some(problem) = found {
-        let cause = if node.is_ready() { WaitReason::default() } else { crash(&host).await };
+        let cause = if node.is_ready() { Reason::default() } else { crash(&host).await };
         return Ok(Some(problem.because(cause)));
     }
     if let Some(watch) = Watch::of(cx)

@@ -19,12 +19,12 @@ use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{is_running, not_ready_anywhere};
 use crate::health::unready_pod;
 use crate::verb::{
-    Problem, Result, and_more, count, done, ending_with, is_last_check, needs, number, pending, record,
+    Result, Trouble, and_more, count, done, ending_with, is_last_check, needs, number, pending, record,
     steady, texts,
 };
 use crate::workloads::Watch;
 use crate::workloads::recovery::owners::judge_owners;
-use crate::workloads::wait::WaitOutcome;
+use crate::workloads::wait::Polled;
 
 /// How often the pods are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
@@ -101,11 +101,11 @@ impl Action for WaitPods {
 }
 
 /// Returns what the step waits for. A run that began before kup 0.4.0 has no watch, and only lists the pods.
-async fn missing_pods(cx: &Context, owners: &BTreeSet<Owner>) -> Result<Problem> {
+async fn missing_pods(cx: &Context, owners: &BTreeSet<Owner>) -> Result<Trouble> {
     if let Some(watch) = Watch::of(cx) {
         match judge_owners(watch, cx, &args::words(cx, "owners")?).await? {
-            Some(WaitOutcome::Waits(reason)) => return Ok(Some(reason)),
-            Some(WaitOutcome::Passes(_)) => return Ok(None),
+            Some(Polled::Waits(reason)) => return Ok(Some(reason)),
+            Some(Polled::Passes(_)) => return Ok(None),
             None => {}
         }
     }
@@ -164,7 +164,7 @@ fn unready<'a>(all: &'a PodsByNamespace, of: &'a Owner) -> impl Iterator<Item = 
 }
 
 /// Returns the pods that the step waits for. Only names the first one.
-async fn reason(cx: &Context, all: &PodsByNamespace, owners: &BTreeSet<Owner>) -> Problem {
+async fn reason(cx: &Context, all: &PodsByNamespace, owners: &BTreeSet<Owner>) -> Trouble {
     let pods: Vec<&Pod> = owners.iter().flat_map(|owner| unready(all, owner)).collect();
     let first = pods.first()?;
     let mut reason = ending_with(&not_ready_anywhere(first)?, &and_more(pods.len()));

@@ -4,10 +4,11 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::node_test::{NodeFacts, Tested};
+use engine::node_test::{Facts, Tested};
 use engine::problem::{Advice, Class, Failure};
 use runtime::action::Context;
 use runtime::failed_read::if_available;
+use runtime::throttling;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -32,7 +33,7 @@ const BACKOFF: Duration = Duration::from_secs(2);
 struct Saved {
     /// The run in [`CORDONED`]. The baseline is out of date after any other cordon.
     run: String,
-    facts: NodeFacts,
+    facts: Facts,
 }
 
 /// Returns the annotation that a step adds when it cordons a node.
@@ -41,7 +42,7 @@ pub(crate) fn for_cordon(cx: &Context, node: &str) -> Option<String> {
     if facts.is_empty() { None } else { Some(annotation(cx, &cx.run_id, facts)) }
 }
 
-fn annotation(cx: &Context, run: &str, mut facts: NodeFacts) -> String {
+fn annotation(cx: &Context, run: &str, mut facts: Facts) -> String {
     // Masking the whole JSON would hide the state of a service named `refresh-token`, which a later run compares.
     for value in facts.values_mut().flat_map(|group| group.values_mut()) {
         *value = cx.secrets.mask(std::mem::take(value));
@@ -50,7 +51,7 @@ fn annotation(cx: &Context, run: &str, mut facts: NodeFacts) -> String {
 }
 
 /// Returns the baseline in a Node object, if the node has stayed cordoned since, or still has regressions.
-pub(super) fn saved(node: &Json) -> Option<NodeFacts> {
+pub(super) fn saved(node: &Json) -> Option<Facts> {
     let annotations = &node["metadata"]["annotations"];
     let saved: Saved = serde_json::from_str(annotations[BASELINE].as_str()?).ok()?;
     let is_current = node["spec"]["unschedulable"] == true && annotations[CORDONED] == saved.run;
@@ -58,18 +59,18 @@ pub(super) fn saved(node: &Json) -> Option<NodeFacts> {
 }
 
 /// Returns the facts that a node has lost in an earlier test. A person who has uncordoned it has accepted them.
-pub(super) fn lost_earlier(node: &Json) -> NodeFacts {
+pub(super) fn lost_earlier(node: &Json) -> Facts {
     let annotations = &node["metadata"]["annotations"];
     let owner = CordonOwner::of(node["spec"]["unschedulable"] == true, annotations[CORDONED].as_str());
     let is_returned_by_kup = annotations[BROKEN].is_null();
     if owner != CordonOwner::Kup && !is_returned_by_kup {
-        return NodeFacts::new();
+        return Facts::new();
     }
     annotations[LOST].as_str().and_then(|lost| serde_json::from_str(lost).ok()).unwrap_or_default()
 }
 
 /// Returns whether a baseline has no pod yet, because the node had no room for one before its drain.
-pub(super) fn lacks_pod(facts: &NodeFacts) -> bool {
+pub(super) fn lacks_pod(facts: &Facts) -> bool {
     facts::get(facts, TEST_POD, FULL).is_some()
 }
 
@@ -80,7 +81,7 @@ pub(super) fn missing(why: &str) -> String {
 
 /// Returns the record of a node without a baseline.
 pub(super) fn none(why: &str) -> Tested {
-    Tested { before: Some(NodeFacts::new()), untested: vec![missing(why)], ..Tested::default() }
+    Tested { before: Some(Facts::new()), untested: vec![missing(why)], ..Tested::default() }
 }
 
 /// Takes the baseline of a node, or adds the pod to its `partial` one. Returns `None` if it is too early for that.
@@ -88,12 +89,12 @@ pub(super) async fn take(
     cx: &Context,
     node: &Node,
     turn: &NodeChanges,
-    partial: Option<&NodeFacts>,
+    partial: Option<&Facts>,
 ) -> Result<Option<Tested>> {
     let began = cx.ports.clock.now();
     let mut failures = 0;
     loop {
-        let attempt = runtime::throttling::timeout(LIMIT, Box::pin(attempt(cx, node, turn, partial))).await;
+        let attempt = throttling::timeout(LIMIT, Box::pin(attempt(cx, node, turn, partial))).await;
         let timeout = || Failure::transient(format!("the test timed out after {}s", LIMIT.as_secs()));
         let failure = match attempt.unwrap_or_else(|| Err(timeout())) {
             Ok(tested) => return Ok(tested),
@@ -117,7 +118,7 @@ pub(super) async fn take(
 }
 
 /// Stops the change, unless it may be what the node needs: the plan has found it down, or the run is in the middle of its work there.
-fn give_up(node: &Node, partial: Option<&NodeFacts>, failure: Failure) -> Result<Tested> {
+fn give_up(node: &Node, partial: Option<&Facts>, failure: Failure) -> Result<Tested> {
     if partial.is_some() || !node.ready {
         return Ok(without_more(partial, &failure.message));
     }
@@ -132,7 +133,7 @@ fn give_up(node: &Node, partial: Option<&NodeFacts>, failure: Failure) -> Result
 }
 
 /// Returns the record of a node on which kup can test nothing more.
-fn without_more(partial: Option<&NodeFacts>, why: &str) -> Tested {
+fn without_more(partial: Option<&Facts>, why: &str) -> Tested {
     let Some(mut facts) = partial.cloned() else { return none(why) };
     facts::remove(&mut facts, TEST_POD, FULL);
     Tested { before: Some(facts), ..Tested::default() }
@@ -142,7 +143,7 @@ async fn attempt(
     cx: &Context,
     node: &Node,
     turn: &NodeChanges,
-    partial: Option<&NodeFacts>,
+    partial: Option<&Facts>,
 ) -> Result<Option<Tested>> {
     let kube = api::client(&cx.ports)?;
     let Some(live) = api::find_live_node(&kube, &node.name).await? else {
@@ -214,10 +215,10 @@ async fn first_look(cx: &Context, node: &Node, turn: &NodeChanges) -> Result<(Lo
         }
     }
 
-    let mut look = observation::at(cx, node, &NodeFacts::new(), &extras).await?;
+    let mut look = observation::at(cx, node, &Facts::new(), &extras).await?;
     // What has failed by chance would be missing from the comparison.
     if look.has_doubts() {
-        look.improve(observation::at(cx, node, &NodeFacts::new(), &extras).await?);
+        look.improve(observation::at(cx, node, &Facts::new(), &extras).await?);
     }
     pod::remove(cx, &node.name).await;
 

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use engine::node_test::NodeFacts;
-use engine::plan::effects::{Certainty, HostChange};
+use engine::node_test::Facts;
+use engine::plan::effects::{Certainty, Change};
 
 use super::facts::{
     self, ADDRESS, AT_BOOT, AT_REBOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, DISK, FAILED, FLAKY, HANDLER,
@@ -71,7 +71,7 @@ struct FactChange<'f> {
 }
 
 /// Returns the facts of a group that differ. If one side could not read the group, there is nothing to compare.
-fn changes<'f>(before: &'f NodeFacts, now: &'f NodeFacts, group: &'static str) -> Vec<FactChange<'f>> {
+fn changes<'f>(before: &'f Facts, now: &'f Facts, group: &'static str) -> Vec<FactChange<'f>> {
     let (Some(before), Some(now)) = (before.get(group), now.get(group)) else { return Vec::new() };
     let value = |all: &'f BTreeMap<String, String>, name: &str| all.get(name).map(String::as_str);
     let names: BTreeSet<&str> = before.keys().chain(now.keys()).map(String::as_str).collect();
@@ -85,7 +85,7 @@ fn changes<'f>(before: &'f NodeFacts, now: &'f NodeFacts, group: &'static str) -
 }
 
 /// Returns whether a mount is gone or read-only, so that the comparison needs to know who uses it.
-pub(super) fn has_other_mounts(before: &NodeFacts, now: &NodeFacts) -> bool {
+pub(super) fn has_other_mounts(before: &Facts, now: &Facts) -> bool {
     changes(before, now, MOUNT).iter().any(|change| change.before.is_some())
 }
 
@@ -100,7 +100,7 @@ fn how_often(result: &str) -> &'static str {
 }
 
 /// Compares a node with its earlier facts.
-pub(super) fn compare(before: &NodeFacts, look: &Look, paths: &HostPaths, asked: &Asked) -> Comparison {
+pub(super) fn compare(before: &Facts, look: &Look, paths: &HostPaths, asked: &Asked) -> Comparison {
     let of = |group| changes(before, &look.facts, group);
     let mut result = Comparison::default();
 
@@ -132,7 +132,7 @@ pub(super) fn compare(before: &NodeFacts, look: &Look, paths: &HostPaths, asked:
 }
 
 /// Returns whether a mount comes and goes with a pod.
-fn is_mount_of_pod(mount: &str, before: &NodeFacts, look: &Look, paths: &HostPaths) -> bool {
+fn is_mount_of_pod(mount: &str, before: &Facts, look: &Look, paths: &HostPaths) -> bool {
     if facts::get(before, AT_BOOT, mount).is_some() {
         return false;
     }
@@ -143,7 +143,7 @@ fn is_mount_of_pod(mount: &str, before: &NodeFacts, look: &Look, paths: &HostPat
 }
 
 /// Adds to a baseline what a node has just before a reboot. New mounts and new disks in fstab must be there after it.
-pub(super) fn note_reboot(before: &mut NodeFacts, now: &NodeFacts) {
+pub(super) fn note_reboot(before: &mut Facts, now: &Facts) {
     let Some(mounts) = now.get(MOUNT) else { return };
     let disks = now.get(AT_BOOT).into_iter().flatten().filter(|(_, how)| *how == DISK);
     let new_disks = Vec::from_iter(disks.filter(|(name, _)| facts::get(before, AT_BOOT, name).is_none()));
@@ -155,8 +155,8 @@ pub(super) fn note_reboot(before: &mut NodeFacts, now: &NodeFacts) {
 }
 
 /// Returns whether the playbook has unmounted a disk for good, or made it read-only. The node knows better than the steps' text.
-fn is_retired(mount: &FactChange, before: &NodeFacts, now: &NodeFacts, asked: &Asked) -> bool {
-    let is_named = asked.has(HostChange::Unmount, &mount.name.replace("\\040", " "));
+fn is_retired(mount: &FactChange, before: &Facts, now: &Facts, asked: &Asked) -> bool {
+    let is_named = asked.has(Change::Unmount, &mount.name.replace("\\040", " "));
     let is_enabled = matches!(facts::get(now, AT_BOOT, mount.name), Some("enabled" | DISK));
     match before.get(AT_REBOOT).map(|mounts| mounts.contains_key(mount.name)) {
         _ if mount.now.is_none() && is_enabled => false,
@@ -244,7 +244,7 @@ impl Comparison {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let text = format!("the MTU of {} changed from {before} to {now}", change.name);
         // To an unknown binary, a number can mean anything.
-        let is_asked = asked.effects.does_to(HostChange::Mtu, Some(now)) == Certainty::Yes;
+        let is_asked = asked.effects.does_to(Change::Mtu, Some(now)) == Certainty::Yes;
         let is_harmless = now.parse::<u32>().ok() > before.parse().ok() || is_asked;
         self.lose_unless(is_harmless, change, "mtu", text, PATIENCE);
     }
@@ -271,7 +271,7 @@ impl Comparison {
         } else {
             let is_asked = asked.kubelet
                 || (name.starts_with("hugepages")
-                    && asked.effects.does_to(HostChange::HugePages, None) != Certainty::No);
+                    && asked.effects.does_to(Change::HugePages, None) != Certainty::No);
             self.lose_unless(is_asked || now >= before * KEPT_SHARE, change, name, text, PATIENCE);
         }
     }
@@ -295,7 +295,7 @@ impl Comparison {
             return;
         }
         let patience = if change.group == CSI { DRIVER_PATIENCE } else { PATIENCE };
-        let is_asked = change.group == HANDLER && asked.has(HostChange::Runtime, name);
+        let is_asked = change.group == HANDLER && asked.has(Change::Runtime, name);
         self.lose_unless(is_asked, change, &name.to_lowercase(), lacks, patience);
     }
 
@@ -320,7 +320,7 @@ impl Comparison {
             "default" => "the default route is missing".to_string(),
             _ => format!("the route to {destination} is missing"),
         };
-        let is_asked = asked.has(HostChange::RemoveRoute, destination);
+        let is_asked = asked.has(Change::RemoveRoute, destination);
         self.lose_unless(
             is_asked || change.before != Some("static"),
             change,
@@ -373,7 +373,7 @@ impl Comparison {
         self.lose_unless(!matters || is_retired, change, path, text, PATIENCE);
     }
 
-    fn port(&mut self, change: &FactChange, before: &NodeFacts, asked: &Asked) {
+    fn port(&mut self, change: &FactChange, before: &Facts, asked: &Asked) {
         let port = change.name;
         // The kernel keeps only 15 characters of a name.
         let program = match facts::get(before, PORT, port).or(change.now).unwrap_or_default() {
@@ -398,7 +398,7 @@ impl Comparison {
             "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" => asked.static_pods,
             _ => asked.static_pods || asked.fewer_programs,
         };
-        let is_asked = (has_new_settings && change.group == PORT) || asked.has(HostChange::ClosePort, port);
+        let is_asked = (has_new_settings && change.group == PORT) || asked.has(Change::ClosePort, port);
         self.lose_unless(is_asked, change, &format!("port-{port}"), text, PATIENCE);
     }
 
@@ -411,9 +411,8 @@ impl Comparison {
                 self.lose(change, &unit, format!("service {name} has failed"), PATIENCE);
             }
             (Some("running" | "active"), None | Some("starting")) if is_for_volumes => {
-                let is_asked = asked.fewer_packages
-                    || asked.has(HostChange::Stop, name)
-                    || asked.has(HostChange::Disable, name);
+                let is_asked =
+                    asked.fewer_packages || asked.has(Change::Stop, name) || asked.has(Change::Disable, name);
                 let text = format!("service {name} is not running, but volumes depend on it");
                 self.lose_unless(is_asked, change, &unit, text, PATIENCE);
             }
@@ -440,7 +439,7 @@ impl Comparison {
     }
 
     /// Compares the settings of the kubelet. Those that are no loss become one difference, because a new version changes several.
-    fn kubelet_settings(&mut self, before: &NodeFacts, now: &NodeFacts, asked: &Asked) {
+    fn kubelet_settings(&mut self, before: &Facts, now: &Facts, asked: &Asked) {
         let mut others = Vec::new();
         for change in changes(before, now, KUBELET) {
             let name = change.name;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use k8s_openapi::api::core::v1 as core;
 use runtime::action::Context;
 use serde_json::Value as Json;
@@ -97,7 +97,7 @@ fn addresses_and_annotations(object: &Json) -> BTreeMap<String, String> {
 }
 
 /// Lists the addresses and annotations that a node has changed or lost. New annotations usually come from its drain.
-pub(super) fn changes(before: &NodeFacts, now: &NodeFacts) -> Vec<String> {
+pub(super) fn changes(before: &Facts, now: &Facts) -> Vec<String> {
     let mut changes = Vec::new();
     for (name, old) in before.get(NODE_OBJECT).into_iter().flatten() {
         match facts::get(now, NODE_OBJECT, name) {

@@ -58,13 +58,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
-use dsl::program::{ArgumentRole, VerbKind};
+use dsl::program::{Kind, Role};
 use engine::checkpoint_schedule::Schedule;
 use engine::claim::Name;
 use engine::event::Event;
 use engine::inventory::Node;
 use engine::node_test::{NodeTestNotes, Tested};
-use engine::plan::effects::HostChange::{Disks, Reboot, Start, Swap};
+use engine::plan::effects::Change::{Disks, Reboot, Start, Swap};
 use engine::plan::effects::{Certainty, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::Finding;
@@ -72,7 +72,7 @@ use futures::future::BoxFuture;
 use runtime::action::Context;
 use runtime::failed_read::OrLog;
 use runtime::local_files;
-use runtime::node_tests::{CheckpointMoment, NodeTests, TestedRun};
+use runtime::node_tests::{Moment, NodeTests, TestedRun};
 use runtime::session::Session;
 use runtime::workloads::OnWait;
 
@@ -90,7 +90,7 @@ type RestartCheck = for<'c> fn(&'c Context, &'c Node, (bool, bool)) -> BoxFuture
 /// Creates the tests of a run.
 pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTests> {
     let turns = node_changes::of_plan(&run.plan);
-    let is_test = |step: &Step| matches!(step.kind, VerbKind::NodeTest | VerbKind::Release);
+    let is_test = |step: &Step| matches!(step.kind, Kind::NodeTest | Kind::Release);
     let checkpoints = Schedule::of(&run.plan, &run.inventory).map(Checkpoints::new);
     let starts_pods = checkpoints.is_some() || !turns.is_empty() || run.plan.steps.iter().any(is_test);
     Arc::new(Tester {
@@ -108,10 +108,10 @@ pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTe
 
 /// Returns whether a step is known to restart the kubelet.
 pub(crate) fn restarts_kubelet(step: &Step, effects: &HostEffects) -> bool {
-    let is_named = matches!(step.text_arg(ArgumentRole::Service), Some("kubelet" | "kubelet.service"));
+    let is_named = matches!(step.text_arg(Role::Service), Some("kubelet" | "kubelet.service"));
     Name::KubeletRestarted.is_in(&step.ensures)
-        || (step.kind == VerbKind::Restart && is_named)
-        || (step.kind == VerbKind::Command && effects.does_to(Start, Some("kubelet")) == Certainty::Yes)
+        || (step.kind == Kind::Restart && is_named)
+        || (step.kind == Kind::Command && effects.does_to(Start, Some("kubelet")) == Certainty::Yes)
 }
 
 /// The tests of one run.
@@ -223,8 +223,8 @@ impl NodeTests for Tester {
         Ok(())
     }
 
-    fn has_checkpoint(&self, step: StepId, moment: CheckpointMoment) -> bool {
-        (moment == CheckpointMoment::Before && (self.needs_baseline(step) || self.lacks_scheduler(step)))
+    fn has_checkpoint(&self, step: StepId, moment: Moment) -> bool {
+        (moment == Moment::Before && (self.needs_baseline(step) || self.lacks_scheduler(step)))
             || self.is_checkpoint_due(step, moment)
     }
 
@@ -232,7 +232,7 @@ impl NodeTests for Tester {
         &self,
         cx: &Context,
         step: StepId,
-        moment: CheckpointMoment,
+        moment: Moment,
         waiting: OnWait<'_>,
     ) -> Result<()> {
         self.pass_checkpoint(cx, step, moment, waiting).await

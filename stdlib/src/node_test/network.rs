@@ -5,12 +5,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use runtime::action::Context;
 use runtime::failed_read::OrLog;
-use runtime::port::Command;
+use runtime::port::{self, Command};
 
 use super::facts::{
     self, API, DNS, FAILED, FROM_OTHER_NODE, LARGE_PACKETS, LIMIT, LOGS, MTU, NAME_SERVER, OK,
@@ -34,7 +34,7 @@ const LOOPBACK: &str = "1.0.0.127.in-addr.arpa";
 pub(super) async fn usable_name_servers(
     host: &Host,
     mut servers: Vec<IpAddr>,
-    before: &NodeFacts,
+    before: &Facts,
 ) -> Vec<IpAddr> {
     servers.truncate(3);
     if servers.is_empty() || facts::get(before, TEST, NAME_SERVER).is_some() {
@@ -65,7 +65,7 @@ pub(super) async fn try_pod(
     pod: &Running,
     tools: &Tools,
     name_servers: &[IpAddr],
-    before: &NodeFacts,
+    before: &Facts,
     look: &mut Look,
 ) -> Result<()> {
     let kube = api::client(&cx.ports)?;
@@ -108,7 +108,7 @@ pub(super) async fn try_from_pod(
     pod: &Running,
     tools: &Tools,
     name_servers: &[IpAddr],
-    before: &NodeFacts,
+    before: &Facts,
     look: &mut Look,
 ) -> Result<()> {
     if !tools.reads_host() {
@@ -232,7 +232,7 @@ async fn read_log(kube: &kube::Client, pod: &str) -> Result<Option<Result<(), St
             Ok(None)
         }
         Ok(Err(kube::Error::Api(status))) => {
-            let said = runtime::port::api_message(&status);
+            let said = port::api_message(&status);
             // The message begins with the long address of the log.
             Ok(Some(Err(said.split_once("\": ").map_or(said.as_str(), |(_, error)| error).to_string())))
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::{Inventory, Node};
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::session::Session;
 
@@ -78,13 +78,13 @@ pub(super) async fn old_node(cx: &Context, group: &str) -> Result<Option<Node>> 
 }
 
 /// Removes the image of the test pod from the facts of an old node, because a new one need not have it.
-pub(super) fn forget_image(old: &mut NodeFacts) {
+pub(super) fn forget_image(old: &mut Facts) {
     old.remove(TEST_POD);
 }
 
 /// Gives the facts of an old node the amounts of a new one. A group can have machines of several sizes, but all must offer GPUs
 /// and the devices of each driver.
-pub(super) fn resize(old: &mut NodeFacts, new: &NodeFacts) {
+pub(super) fn resize(old: &mut Facts, new: &Facts) {
     for group in [RESOURCE, DEVICE] {
         let (Some(old), Some(new)) = (old.get_mut(group), new.get(group)) else { continue };
         old.retain(|name, _| group == DEVICE || is_gpu(name));

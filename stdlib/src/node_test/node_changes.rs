@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
-use dsl::program::{ArgumentRole, Property, VerbKind};
+use dsl::program::{Kind, Property, Role};
 use dsl::value::Value;
 use engine::claim::Name;
-use engine::plan::effects::{Certainty, HostChange, HostEffects};
+use engine::plan::effects::{Certainty, Change, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use runtime::local_files;
 
@@ -93,7 +93,7 @@ impl NodeChanges {
 impl Asked {
     /// Returns whether a step makes a change to a mount, a port or another subject. An unknown binary counts if it names the
     /// subject. The plan warns of this.
-    pub(super) fn has(&self, change: HostChange, subject: &str) -> bool {
+    pub(super) fn has(&self, change: Change, subject: &str) -> bool {
         self.effects.does_to(change, Some(subject)) != Certainty::No
     }
 
@@ -106,24 +106,20 @@ impl Asked {
         }
 
         let removes =
-            step.kind == VerbKind::Setup && step.args.values().any(|value| *value == Value::Bool(false));
+            step.kind == Kind::Setup && step.args.values().any(|value| *value == Value::Bool(false));
         self.fewer_programs |= removes;
-        self.fewer_packages |= removes && step.arg(ArgumentRole::Service).is_none();
+        self.fewer_packages |= removes && step.arg(Role::Service).is_none();
 
         let effects = local_files::effects(step, playbook_dir);
-        self.kubelet |= may_configure(step, &effects, HostChange::Kubelet) != Certainty::No;
-        self.runtime |= may_configure(step, &effects, HostChange::Runtime) != Certainty::No;
-        self.static_pods |= effects.does_to(HostChange::StaticPods, None) != Certainty::No;
+        self.kubelet |= may_configure(step, &effects, Change::Kubelet) != Certainty::No;
+        self.runtime |= may_configure(step, &effects, Change::Runtime) != Certainty::No;
+        self.static_pods |= effects.does_to(Change::StaticPods, None) != Certainty::No;
         self.effects.append(effects);
     }
 }
 
 /// Returns whether a step gives the kubelet or the runtime new settings. Any unknown binary in a script may do so, but in a command
 /// line only one that names their files. The node test takes unknown for yes, and the plan says so.
-pub(super) fn may_configure(step: &Step, effects: &HostEffects, change: HostChange) -> Certainty {
-    if step.arg(ArgumentRole::Script).is_some() {
-        effects.does(change)
-    } else {
-        effects.does_to(change, None)
-    }
+pub(super) fn may_configure(step: &Step, effects: &HostEffects, change: Change) -> Certainty {
+    if step.arg(Role::Script).is_some() { effects.does(change) } else { effects.does_to(change, None) }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::inventory::Node;
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use runtime::action::Context;
 
 use super::facts::{self, CSI, CSI_SOCKET, FAILED, HOST_PORT, NODE_PORT, OK, REACHED_PORT, REGISTRY, TEST};
@@ -18,7 +18,7 @@ use crate::verb::Result;
 /// What kup has seen of a node.
 #[derive(Default)]
 pub(super) struct Look {
-    pub(super) facts: NodeFacts,
+    pub(super) facts: Facts,
     /// What kup has seen of each test or registry that has failed.
     pub(super) details: BTreeMap<String, String>,
     /// The tests that fail on other nodes too.
@@ -106,7 +106,7 @@ impl Look {
     }
 
     /// Keeps the sockets of the CSI drivers, and names the drivers that have never had one.
-    fn match_csi_sockets(&mut self, before: &NodeFacts) {
+    fn match_csi_sockets(&mut self, before: &Facts) {
         let drivers = self.facts.get(CSI).cloned().unwrap_or_default();
         let Some(sockets) = self.facts.get_mut(CSI_SOCKET) else { return };
         let had_socket = |driver: &str| facts::get(before, CSI_SOCKET, driver).is_some();
@@ -135,7 +135,7 @@ pub(super) fn untested(what: &str, why: &str) -> String {
 
 /// Looks at another node than that of the step, and leaves no pod there.
 pub(super) async fn once(cx: &Context, node: &Node) -> Result<Look> {
-    let look = at(cx, node, &NodeFacts::new(), &Extras::default()).await;
+    let look = at(cx, node, &Facts::new(), &Extras::default()).await;
     pod::remove(cx, &node.name).await;
     look
 }
@@ -143,7 +143,7 @@ pub(super) async fn once(cx: &Context, node: &Node) -> Result<Look> {
 /// Looks at a node. `before` has its earlier facts. A test pod that is still starting stays for the next look, so the caller must
 /// remove it in the end.
 #[runtime::boxed]
-pub(super) async fn at(cx: &Context, node: &Node, before: &NodeFacts, extras: &Extras) -> Result<Look> {
+pub(super) async fn at(cx: &Context, node: &Node, before: &Facts, extras: &Extras) -> Result<Look> {
     let kube = api::client(&cx.ports)?;
     let host = Host::named(cx, node);
     let (object, tools) = futures::try_join!(in_api::node(&kube, &node.name), on_host::Tools::of(&host))?;

@@ -1,7 +1,7 @@
 //! What the plan says about the node tests: what they connect to, cannot test, or will probably find. None of this blocks the run.
 
 use engine::inventory::Node;
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
@@ -107,7 +107,7 @@ async fn refused(cx: &Context, node: &Node, tools: &Tools) -> Result<Vec<String>
     let object = in_api::node(&kube, &node.name).await?;
     let mut gaps = in_api::read(cx, &kube, &object).await?.untested;
 
-    let refusal = match tools.image(&object, &NodeFacts::new()) {
+    let refusal = match tools.image(&object, &Facts::new()) {
         Some(image) => pod::create(cx, &object, &image).await?,
         None => Some(pod::NO_IMAGE.to_string()),
     };
@@ -215,7 +215,7 @@ pub(crate) async fn lost_at_boot(cx: &Context, reboots: &[(StepId, &Node)]) -> V
 }
 
 /// Returns the mounts of a host that nothing restores at a boot. ZFS and automounters have their own tables.
-fn manual_mounts(facts: &NodeFacts) -> Vec<String> {
+fn manual_mounts(facts: &Facts) -> Vec<String> {
     let mut manual = Vec::new();
     for (mount, kind) in facts.get(MOUNT).into_iter().flatten() {
         let returns = facts::get(facts, AT_BOOT, mount).is_some()

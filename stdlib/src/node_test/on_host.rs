@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use runtime::action::Context;
 use runtime::port::Command;
 use serde_json::Value as Json;
@@ -101,7 +101,7 @@ impl Tools {
     }
 
     /// Returns an image for the test pod that needs no registry. If the node has lost its pause image, the pod must show that.
-    pub(super) fn image(&self, node: &Json, before: &NodeFacts) -> Option<String> {
+    pub(super) fn image(&self, node: &Json, before: &Facts) -> Option<String> {
         let reported = node["status"]["images"].as_array().into_iter().flatten();
         let reported = reported.flat_map(|image| image["names"].as_array().into_iter().flatten());
         let reported = reported.filter_map(Json::as_str).filter(|name| is_pause(name));
@@ -124,7 +124,7 @@ fn release_of(image: &str) -> Vec<u32> {
 }
 
 /// Returns all that the script for hosts prints.
-pub(super) async fn ask(host: &Host) -> Result<NodeFacts> {
+pub(super) async fn ask(host: &Host) -> Result<Facts> {
     Ok(facts::read(&host.ask(Command::read(scripts::TEST_HOST.argv(&[])).as_root()).await?))
 }
 
@@ -241,7 +241,7 @@ mod tests {
         ];
         let node = json!({"status": {"images": [{"names": names}]}});
         assert_eq!(
-            Tools::default().image(&node, &NodeFacts::new()).as_deref(),
+            Tools::default().image(&node, &Facts::new()).as_deref(),
             Some("registry.k8s.io/pause:3.10")
         );
     }

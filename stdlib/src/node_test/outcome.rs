@@ -3,7 +3,7 @@
 use dsl::value::Value;
 use engine::event::Event;
 use engine::inventory::Node;
-use engine::node_test::{NodeFacts, Tested};
+use engine::node_test::{Facts, Tested};
 use engine::problem::{Failure, Finding, RootCause};
 use engine::workloads::{NO_TRAFFIC, Noted, Traffic};
 use runtime::action::{Context, Progress};
@@ -15,7 +15,7 @@ use super::facts::{
     self, ADDRESS, API, CONFINEMENT, DNS, FROM_OTHER_NODE, HOST, KUBELET, MOUNT, OK, OWN_KUBELET, POD, PORT,
     REACHED_PORT, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
 };
-use super::verdict::NodeTestVerdict;
+use super::verdict::Verdict;
 use super::{Tester, hints, in_api, new_node};
 use crate::api;
 use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST, on_one_node};
@@ -106,7 +106,7 @@ async fn note_traffic(cx: &Context, node: &Node) -> Result<()> {
     Ok(())
 }
 
-impl NodeTestVerdict {
+impl Verdict {
     fn has_pod(&self) -> bool {
         facts::get(&self.look.facts, TEST, POD) == Some(OK)
     }
@@ -136,7 +136,7 @@ impl NodeTestVerdict {
     }
 
     /// Returns the failure of a node with regressions. Keeps it cordoned, and records them on it.
-    pub(super) async fn failure(self, cx: &Context, node: &Node, root_cause: RootCause) -> Failure {
+    pub(super) async fn failure(self, cx: &Context, node: &Node, cause: RootCause) -> Failure {
         let mut texts = Vec::new();
         for loss in &self.losses {
             if loss.name.ends_with(".service") {
@@ -161,7 +161,7 @@ impl NodeTestVerdict {
         let mut places: Vec<String> = self.losses.iter().map(|loss| loss.name.clone()).collect();
         places.sort();
         places.dedup();
-        let hint = if root_cause.as_node().or(new_node::group_of(cx)).is_some() {
+        let hint = if cause.as_node().or(new_node::group_of(cx)).is_some() {
             shown(cx, &hints::of_node(node, &self.losses))
         } else {
             hints::of_cluster(&self.losses).to_string()
@@ -174,18 +174,18 @@ impl NodeTestVerdict {
             failure.class = refused.class;
             failure.add_remark(&format!("{} may still receive pods: {}", node.name, refused.message));
         }
-        if root_cause.as_node().is_some()
+        if cause.as_node().is_some()
             && let Err(unnoted) = self.note_on_node(cx, node).await
         {
             failure.add_remark(&format!("could not record this for later runs: {}", unnoted.message));
         }
         retried(&cx.ports, || note_traffic(cx, node)).await.or_log();
-        failure.blaming(root_cause.lasting())
+        failure.blaming(cause.lasting())
     }
 
     /// Notes the losses on a node that kup has cordoned. Otherwise a later run would take the broken state for the usual one.
     async fn note_on_node(&self, cx: &Context, node: &Node) -> Result<()> {
-        let mut lost = NodeFacts::new();
+        let mut lost = Facts::new();
         for Loss { fact: (group, name), .. } in &self.losses {
             let partner = match *group {
                 KUBELET => OWN_KUBELET,

@@ -11,6 +11,7 @@ use kube::api::{Api, DeleteParams, ListParams, PostParams};
 use kube::core::Request;
 use runtime::action::Context;
 use runtime::failed_read::{OrLog, retried};
+use runtime::port;
 use runtime::session::Session;
 use serde_json::{Value as Json, json};
 
@@ -173,7 +174,7 @@ async fn post(cx: &Context, pod: &Json) -> Result<Option<String>> {
         409 if !is_refusal => Ok(None),
         _ if is_refusal => {
             // The same words for each node let the views name all nodes together.
-            let said = runtime::port::api_message(status).replace(name, "kup-test");
+            let said = port::api_message(status).replace(name, "kup-test");
             Ok(Some(format!("{REJECTED}: {}", said.chars().take(300).collect::<String>())))
         }
         _ => Err(api::failure(WHAT, &error)),

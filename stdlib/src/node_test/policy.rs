@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use engine::event::Event;
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use engine::problem::Finding;
 use kube::api::ListParams;
 use runtime::action::Context;
@@ -66,7 +66,7 @@ pub(super) async fn denial(cx: &Context) -> Result<Option<Finding>> {
 }
 
 /// Warns once if network tests fail before the run's first change.
-pub(super) async fn warn_if_blocked(cx: &Context, tester: &Tester, results: &NodeFacts) {
+pub(super) async fn warn_if_blocked(cx: &Context, tester: &Tester, results: &Facts) {
     let mut failed = vec![API, DNS, TO_OTHER_NODE, FROM_OTHER_NODE];
     failed.retain(|test| facts::get(results, TEST, test) == Some(FAILED));
     let has_begun = tester.notes().cluster.has_begun;

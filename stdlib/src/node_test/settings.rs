@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use engine::inventory::Node;
 use engine::problem::Failure;
 use runtime::action::Context;
+use runtime::credentials;
 
 use super::facts::{self, CLOCK, KUBELET, OWN, OWN_KUBELET, RUNTIME};
 use super::observation::Look;
 use super::on_host::Tools;
-use crate::components::containerd::ContainerdSettings;
+use crate::components::containerd::Settings;
 use crate::components::settings::{Kubelet, etcd_data};
 use crate::document::leaves;
 use crate::host::facts::{Query, TIME};
@@ -103,7 +104,7 @@ fn storable(name: &str, value: &str) -> String {
     // These names must not change, because kup compares the values with the baselines of older versions.
     let name = name.to_lowercase();
     let is_secret = ["header", "password", "secret", "token"].iter().any(|word| name.contains(word));
-    if is_secret || runtime::credentials::contains_credential(value) || value.len() > LONGEST_VALUE {
+    if is_secret || credentials::contains_credential(value) || value.len() > LONGEST_VALUE {
         format!("#{}", &hash::of(value)[..8])
     } else {
         value.to_string()
@@ -113,16 +114,16 @@ fn storable(name: &str, value: &str) -> String {
 /// Returns the names of the user's settings that containerd uses. It has no values, because they can be passwords. Returns `None`
 /// if containerd does not show its settings.
 fn used_settings(file: &str, defaults: &str, in_use: &str) -> Option<BTreeMap<String, String>> {
-    let (defaults, in_use) = (ContainerdSettings::parse(defaults), ContainerdSettings::parse(in_use));
+    let (defaults, in_use) = (Settings::parse(defaults), Settings::parse(in_use));
     if defaults.is_empty() || in_use.is_empty() {
         return None;
     }
 
     let mut used = BTreeMap::new();
-    for (path, value) in ContainerdSettings::parse(file).active() {
+    for (path, value) in Settings::parse(file).active() {
         if in_use.has(path, value) {
             // Many files begin as a copy of the defaults.
-            let origin: &mut String = used.entry(ContainerdSettings::name(path).to_string()).or_default();
+            let origin: &mut String = used.entry(Settings::name(path).to_string()).or_default();
             if !defaults.has(path, value) {
                 *origin = OWN.to_string();
             }

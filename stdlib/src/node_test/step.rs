@@ -6,14 +6,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::{Inventory, Node};
-use engine::problem::{Failure, RootCause, WaitReason};
+use engine::problem::{Failure, Reason, RootCause};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::failed_read::if_available;
 use runtime::step_warnings::warn_in_step;
 
 use super::compare::{Loss, PATIENCE};
 use super::facts::TEST;
-use super::verdict::{CLEAN_ROUNDS, History, NodeTestVerdict};
+use super::verdict::{CLEAN_ROUNDS, History, Verdict};
 use super::{Tester, baseline, cluster, cluster_cache, in_api, pod};
 use crate::api::{self, ListSource};
 use crate::args::{self, TryNodeArgs, VerbArgs};
@@ -61,7 +61,7 @@ impl Action for TryNode {
 pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Result<Progress> {
     let mut history: History = handle::read(handle)?;
     let began = cx.ports.clock.now();
-    let verdict = NodeTestVerdict::of(cx, node, &mut history).await?;
+    let verdict = Verdict::of(cx, node, &mut history).await?;
     history.waited += cx.ports.clock.now().saturating_sub(began);
     if verdict.losses.is_empty() {
         if history.rounds_due > 1 {
@@ -81,7 +81,7 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
     if is_worth_waiting(cx, node, &verdict.losses, history.waited).await? {
         let again = next_poll(cx, POLL_INTERVAL.max(history.waited / 20));
         history.waited += again;
-        let reason = WaitReason::from(format!("waiting for {} to pass its node test", node.name))
+        let reason = Reason::from(format!("waiting for {} to pass its node test", node.name))
             .because(verdict.losses[0].text.clone());
         return Ok(pending(&handle::write(&history), reason.blaming(verdict.root_cause(cx, node)), again));
     }
@@ -95,8 +95,8 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
         of_cluster.findings.extend(verdict.failure(cx, node, RootCause::cluster()).await.findings);
         return Err(of_cluster);
     }
-    let root_cause = verdict.root_cause(cx, node);
-    Err(verdict.failure(cx, node, root_cause).await)
+    let cause = verdict.root_cause(cx, node);
+    Err(verdict.failure(cx, node, cause).await)
 }
 
 /// Removes the regressions of an earlier test from a node. The user of `std/validate` may lack the permission.
@@ -109,18 +109,13 @@ async fn clear_record(cx: &Context, node: &str) -> Result<()> {
 }
 
 /// Tests all nodes, and returns the failure of the one that is really broken.
-async fn failure_of_cause(
-    cx: &Context,
-    node: &Node,
-    verdict: NodeTestVerdict,
-    history: &History,
-) -> Result<Failure> {
+async fn failure_of_cause(cx: &Context, node: &Node, verdict: Verdict, history: &History) -> Result<Failure> {
     let mut broken = cluster_cache::survey(cx).await?.broken();
     let (mut node, mut verdict) = (node, verdict);
     if !broken.contains(&node.name)
         && let Some(worst) = broken.first().and_then(|name| cx.inventory.nodes.get(name))
     {
-        let there = NodeTestVerdict::of(cx, worst, &mut History::default()).await;
+        let there = Verdict::of(cx, worst, &mut History::default()).await;
         pod::remove(cx, &worst.name).await;
         let there = there?;
         if !there.losses.is_empty() {
@@ -131,8 +126,8 @@ async fn failure_of_cause(
     let is_everywhere = broken.is_empty()
         && history.reference.is_some()
         && !verdict.losses.iter().any(|loss| history.passes_there.contains(&loss.fact.1));
-    let root_cause = if is_everywhere { RootCause::cluster() } else { verdict.root_cause(cx, node) };
-    let mut failure = verdict.failure(cx, node, root_cause).await;
+    let cause = if is_everywhere { RootCause::cluster() } else { verdict.root_cause(cx, node) };
+    let mut failure = verdict.failure(cx, node, cause).await;
     broken.retain(|name| *name != node.name);
     if is_everywhere {
         failure.add_remark("other nodes fail in the same way");

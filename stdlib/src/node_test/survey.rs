@@ -1,6 +1,8 @@
 //! Tests all nodes, to find the cause of a failure on a node that nobody has changed. One broken node with a CoreDNS pod makes
 //! tests fail on all others.
 
+use std::cmp::Reverse;
+
 use futures::StreamExt;
 use indexmap::IndexMap;
 use runtime::action::Context;
@@ -51,7 +53,7 @@ impl Survey {
     pub(super) fn broken(&self) -> Vec<String> {
         let best = self.0.values().min();
         let mut broken: Vec<_> = self.0.iter().filter(|(_, score)| Some(*score) > best).collect();
-        broken.sort_by_key(|(_, score)| std::cmp::Reverse(**score));
+        broken.sort_by_key(|(_, score)| Reverse(**score));
         broken.into_iter().map(|(name, _)| name.clone()).collect()
     }
 }

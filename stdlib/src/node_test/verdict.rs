@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::node_test::{NodeBaseline, NodeFacts};
+use engine::node_test::{Facts, NodeBaseline};
 use engine::problem::RootCause;
 use runtime::action::Context;
 use runtime::step_warnings::warn_in_step;
@@ -51,9 +51,9 @@ pub(super) struct History {
 }
 
 /// The result of one look at a node.
-pub(super) struct NodeTestVerdict {
+pub(super) struct Verdict {
     /// The facts with which the node was compared.
-    pub(super) expected: NodeFacts,
+    pub(super) expected: Facts,
     pub(super) look: Look,
     /// The regressions that are not accepted.
     pub(super) losses: Vec<Loss>,
@@ -65,8 +65,8 @@ pub(super) struct NodeTestVerdict {
     pub(super) has_record: bool,
 }
 
-impl NodeTestVerdict {
-    pub(super) async fn of(cx: &Context, node: &Node, history: &mut History) -> Result<NodeTestVerdict> {
+impl Verdict {
+    pub(super) async fn of(cx: &Context, node: &Node, history: &mut History) -> Result<Verdict> {
         let kube = api::client(&cx.ports)?;
         let object = in_api::node(&kube, &node.name).await?;
         let (before, mut asked) = noted(cx, node, history.follows_soak);
@@ -123,7 +123,7 @@ impl NodeTestVerdict {
         losses.extend(unproven(&expected, &lost, &look, !losses.is_empty()));
         name_uncompared(&baseline, &mut look);
 
-        let mut verdict = NodeTestVerdict {
+        let mut verdict = Verdict {
             expected,
             look,
             losses: Vec::new(),
@@ -180,10 +180,8 @@ impl NodeTestVerdict {
                 (None, Some(_)) => "it fails on other nodes too",
                 (None, None) => "it fails, and there is no baseline to compare with",
             };
-            old.push(observation::untested(
-                facts::subject_of(test),
-                &format!("{why}: {}", facts::failure_of(test)),
-            ));
+            let why = format!("{why}: {}", facts::failure_of(test));
+            old.push(observation::untested(facts::subject_of(test), &why));
         }
         for (port, result) in self.look.facts.get(NODE_PORT).into_iter().flatten() {
             if result != OK && facts::get(&self.expected, NODE_PORT, port) != Some(OK) {
@@ -236,7 +234,7 @@ fn noted(cx: &Context, node: &Node, follows_soak: bool) -> (NodeBaseline, Asked)
 }
 
 /// Returns the registries and the ports that the baseline has results for. An unchanged node gets the NodePorts of the plan.
-async fn extras(cx: &Context, node: &Node, expected: &NodeFacts, is_unchanged: bool) -> Result<Extras> {
+async fn extras(cx: &Context, node: &Node, expected: &Facts, is_unchanged: bool) -> Result<Extras> {
     let answered = expected.get(REGISTRY).into_iter().flatten().filter(|(_, answer)| *answer != FAILED);
     let repositories = answered.map(|(repository, _)| repository.clone()).collect();
 
@@ -281,7 +279,7 @@ fn await_unready_servers(ports: &[HostPort], waited: Duration, losses: &mut Vec<
 }
 
 /// Returns what a look should show and does not: the return of an earlier loss, and the facts that kup could read before.
-fn unproven(expected: &NodeFacts, lost: &NodeFacts, look: &Look, has_losses: bool) -> Vec<Loss> {
+fn unproven(expected: &Facts, lost: &Facts, look: &Look, has_losses: bool) -> Vec<Loss> {
     let loss = |group, name: &String, text| Loss {
         name: name.clone(),
         text,
@@ -311,7 +309,7 @@ fn unproven(expected: &NodeFacts, lost: &NodeFacts, look: &Look, has_losses: boo
 }
 
 /// Handles the tests that passed before, and now have neither a result nor an error.
-fn note_vanished_tests(expected: &NodeFacts, look: &mut Look) {
+fn note_vanished_tests(expected: &Facts, look: &mut Look) {
     let is_explained = !look.untested.is_empty() || !look.unknown.is_empty();
     for (test, before) in expected.get(TEST).into_iter().flatten() {
         if before != OK || facts::get(&look.facts, TEST, test).is_some() || look.unknown.contains_key(test) {
@@ -327,7 +325,7 @@ fn note_vanished_tests(expected: &NodeFacts, look: &mut Look) {
 }
 
 /// Names the facts that are unknown, or that only one side of the comparison has.
-fn name_uncompared(baseline: &NodeFacts, look: &mut Look) {
+fn name_uncompared(baseline: &Facts, look: &mut Look) {
     for (fact, error) in look.unknown.clone() {
         look.cannot_test(facts::subject_of(&fact), &error);
     }
@@ -349,7 +347,7 @@ fn name_uncompared(baseline: &NodeFacts, look: &mut Look) {
 }
 
 /// Expects the essential tests to pass even if nothing shows that they ever did. Returns why a policy may forbid them.
-async fn expect_essentials(cx: &Context, look: &Look, expected: &mut NodeFacts) -> Result<Option<String>> {
+async fn expect_essentials(cx: &Context, look: &Look, expected: &mut Facts) -> Result<Option<String>> {
     let is_open = |test: &&str| ESSENTIAL.contains(test) && facts::get(expected, TEST, test).is_none();
     let open: Vec<&str> = look.failed_tests().filter(is_open).collect();
     if open.iter().any(|test| *test != POD)
@@ -369,7 +367,7 @@ async fn expect_like_another_node(
     cx: &Context,
     node: &Node,
     look: &Look,
-    expected: &mut NodeFacts,
+    expected: &mut Facts,
     history: &mut History,
 ) -> Result<()> {
     let unknown: Vec<&str> =

@@ -10,8 +10,7 @@ use super::installable::{Ban, is_missing};
 use super::repository::{Repository, read_folder};
 use super::tool::{Conventions, Search, Tool};
 use super::{
-    CACHE, InstallMode, Package, PackageProject, Packages, kernels, numbers, other_repository, query,
-    words_of,
+    CACHE, InstallMode, Package, Packages, Product, kernels, numbers, other_repository, query, words_of,
 };
 use crate::host::{Host, failure};
 use crate::verb::Result;
@@ -264,8 +263,8 @@ async fn index(host: &Host, base: &str, search: &Search<'_>) -> Result<Vec<Packa
     let from = format!("{base}/{minor}/deb/Packages");
     // Checks of one node run at the same time, so each project has its own file.
     let file = match search.own.map(|own| own.project) {
-        Some(PackageProject::CriO) => format!("kup-cri-o-{minor}"),
-        Some(PackageProject::Kubernetes | PackageProject::Other) | None => format!("kup-packages-{minor}"),
+        Some(Product::CriO) => format!("kup-cri-o-{minor}"),
+        Some(Product::Kubernetes | Product::Other) | None => format!("kup-packages-{minor}"),
     };
     let mut content = download(host, &from, &file).await?.map_err(|output| not_fetched(&from, &output));
     // Some mirrors keep only a compressed index.

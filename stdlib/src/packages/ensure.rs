@@ -11,7 +11,7 @@ use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::{OrLog, if_available};
 
 use super::format::Format;
-use super::{InstallMode, KUBERNETES, Package, PackageProject, Packages, is_rancher, old_packages};
+use super::{InstallMode, KUBERNETES, Package, Packages, Product, is_rancher, old_packages};
 use crate::args::{EnsurePackagesArgs, VerbArgs};
 use crate::host::{FOLDER, Host, background};
 use crate::verb::{Result, done, needs_with, read_texts, record, texts};
@@ -144,7 +144,7 @@ async fn with_cause(cx: &Context, packages: &Packages<'_>, failure: Failure) -> 
 }
 
 pub(super) async fn of_user(host: &Host) -> Result<Packages<'_>> {
-    Ok(Packages::of(host).await?.of_project(PackageProject::Other))
+    Ok(Packages::of(host).await?.of_project(Product::Other))
 }
 
 fn format(packages: &Packages<'_>) -> Format {

@@ -11,10 +11,11 @@ use async_trait::async_trait;
 use dsl::value::{Value, Version};
 use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
+use runtime::address::Address;
 use runtime::download::Download;
 use runtime::failed_read::if_available;
 
-use super::{KUBERNETES, PackageProject, unowned};
+use super::{KUBERNETES, Product, unowned};
 use crate::args;
 use crate::host::binary::{self, Binary, RELEASES, version_of};
 use crate::host::{Host, background};
@@ -68,12 +69,12 @@ fn given(cx: &Context) -> Result<Option<String>> {
     let Some(base) = args::optional_text(cx, "base") else { return Ok(None) };
     let address = if base.starts_with('/') { format!("file://{base}") } else { base.to_string() };
     // The node keeps the address, and later runs print it.
-    if runtime::address::Address(&address).has_login() {
+    if Address(&address).has_login() {
         let hint = "put the credentials in the .curlrc of root and of your SSH user on each node, or use a directory on the nodes";
         return Err(Failure::last("the mirror URL contains credentials").with_hint(hint));
     }
     let is_url = ["https://", "http://", "file:///"].iter().any(|scheme| address.starts_with(scheme));
-    if is_url && PackageProject::Kubernetes.end_in(base).is_none() && !base.contains(char::is_whitespace) {
+    if is_url && Product::Kubernetes.end_in(base).is_none() && !base.contains(char::is_whitespace) {
         return Ok(Some(address.trim_end_matches('/').to_string()));
     }
     let hint = "this cluster was not installed from packages: use the part before /v1.34.2/bin/linux, such \

@@ -48,7 +48,7 @@ struct Handle {
 }
 
 /// The packages of a node before an installation.
-pub(crate) struct PreviousPackages {
+pub(crate) struct Before {
     pub(crate) installed: Vec<Package>,
     /// Whether an earlier attempt or run has left holds to restore. Then there is work, also at the right version.
     pub(crate) has_notes: bool,
@@ -57,15 +57,11 @@ pub(crate) struct PreviousPackages {
     takes_over: bool,
 }
 
-impl PreviousPackages {
-    pub(crate) async fn read(
-        cx: &Context,
-        packages: &Packages<'_>,
-        names: &[String],
-    ) -> Result<PreviousPackages> {
+impl Before {
+    pub(crate) async fn read(cx: &Context, packages: &Packages<'_>, names: &[String]) -> Result<Before> {
         let installed = packages.installed(names).await?;
         let notes = notes_of(cx, packages.host, names).await?;
-        PreviousPackages::with_holds(cx, packages, names, installed, &notes).await
+        Before::with_holds(cx, packages, names, installed, &notes).await
     }
 
     /// Does the same, unless all packages are installed, `fit`, and have their holds.
@@ -74,13 +70,13 @@ impl PreviousPackages {
         packages: &Packages<'_>,
         names: &[String],
         fits: impl Fn(&Package) -> bool,
-    ) -> Result<Option<PreviousPackages>> {
+    ) -> Result<Option<Before>> {
         let installed = packages.installed(names).await?;
         let notes = notes_of(cx, packages.host, names).await?;
         if installed.len() == names.len() && installed.iter().all(fits) && notes.is_empty() {
             return Ok(None);
         }
-        PreviousPackages::with_holds(cx, packages, names, installed, &notes).await.map(Some)
+        Before::with_holds(cx, packages, names, installed, &notes).await.map(Some)
     }
 
     async fn with_holds(
@@ -89,7 +85,7 @@ impl PreviousPackages {
         names: &[String],
         installed: Vec<Package>,
         notes: &[HoldNote],
-    ) -> Result<PreviousPackages> {
+    ) -> Result<Before> {
         let mut held = packages.held(names).await?;
         for name in notes.iter().flat_map(|note| &note.packages) {
             if names.contains(name) && !held.contains(name) {
@@ -98,7 +94,7 @@ impl PreviousPackages {
         }
 
         let takes_over = notes.iter().any(|note| note.path != held_file(cx));
-        Ok(PreviousPackages { installed, has_notes: !notes.is_empty(), held, takes_over })
+        Ok(Before { installed, has_notes: !notes.is_empty(), held, takes_over })
     }
 
     /// Returns the state for [`start`] and [`undo`]. With `is_lower`, the installation goes to an older version.

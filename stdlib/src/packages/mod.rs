@@ -1,7 +1,10 @@
 //! Uses the package manager of a node: installed and available packages, holds, installations and updates. Only this folder
 //! knows which one a node has. Versions are compared as Kubernetes versions, and never by a common prefix.
 
+use std::cmp::Reverse;
+
 use dsl::value::{Minor, Version};
+use dsl::written;
 use engine::inventory::PackageManager;
 use engine::problem::Failure;
 use runtime::failed_read::OrLog;
@@ -14,7 +17,7 @@ use crate::host::{Host, failure, words};
 use crate::verb::Result;
 
 pub use self::installation::released_holds;
-pub(crate) use self::project::PackageProject;
+pub(crate) use self::project::Product;
 pub(crate) use self::tool::manager_of;
 pub use self::tool::manager_of_system;
 
@@ -97,7 +100,7 @@ pub(crate) struct Packages<'a> {
     pub(crate) host: &'a Host,
     tool: &'static dyn Tool,
     /// Whose repository the methods mean.
-    project: PackageProject,
+    project: Product,
     /// Additional options for commands that read a repository.
     pub(crate) options: Vec<String>,
 }
@@ -122,11 +125,11 @@ impl<'a> Packages<'a> {
     }
 
     fn with(host: &'a Host, manager: PackageManager) -> Packages<'a> {
-        Packages { host, tool: tool::of(manager), project: PackageProject::Kubernetes, options: Vec::new() }
+        Packages { host, tool: tool::of(manager), project: Product::Kubernetes, options: Vec::new() }
     }
 
     /// Chooses another project.
-    pub(crate) fn of_project(self, project: PackageProject) -> Packages<'a> {
+    pub(crate) fn of_project(self, project: Product) -> Packages<'a> {
         Packages { project, ..self }
     }
 
@@ -138,7 +141,7 @@ impl<'a> Packages<'a> {
     /// Returns the repository of the project, if kup can point it at another minor release. Otherwise the packages come from
     /// whichever repository of the node offers them.
     pub(crate) async fn repository(&self) -> Result<Option<Repository>> {
-        if self.project == PackageProject::Other { Ok(None) } else { Ok(Repository::find(self).await?.ok()) }
+        if self.project == Product::Other { Ok(None) } else { Ok(Repository::find(self).await?.ok()) }
     }
 
     /// Uses the repository of a minor release from now on, or that of a mirror, without changing the
@@ -162,7 +165,7 @@ impl<'a> Packages<'a> {
     /// Uses the repository with the minor release of an older package from now on, with a new index. The node's file stays.
     async fn use_repository_of(&mut self, old: &Package) -> Result<()> {
         let mut is_fresh = false;
-        if self.project != PackageProject::Other
+        if self.project != Product::Other
             && let Some(version) = kubernetes(&old.version)
         {
             let base = self.base_for(&version).await?;
@@ -217,7 +220,7 @@ impl<'a> Packages<'a> {
         base: Option<&str>,
     ) -> Result<Vec<Package>> {
         let own = self.repository().await?;
-        self.search(&Search { own: own.as_ref(), names, minor, base, is_enough: &never }).await
+        self.search(&Search { own: own.as_ref(), names, minor, base, is_enough: &|_| false }).await
     }
 
     /// Finds the exact package versions for a Kubernetes version. Returns `None` if a package does not have it.
@@ -385,12 +388,8 @@ async fn query(host: &Host, command: Command, expected: [&str; 2]) -> Result<Out
     if is_expected { Ok(output) } else { failure::expect(&words(&command), output) }
 }
 
-fn never(_: &[Package]) -> bool {
-    false
-}
-
 fn newest_first(mut packages: Vec<Package>) -> Vec<Package> {
-    packages.sort_by_cached_key(|package| std::cmp::Reverse(numbers(without_epoch(&package.version))));
+    packages.sort_by_cached_key(|package| Reverse(numbers(without_epoch(&package.version))));
     packages
 }
 
@@ -423,7 +422,7 @@ pub(crate) enum InstallMode {
 /// Returns the Kubernetes version of a package version: `1.34.4` for `1.34.4-1.1`, `1.35.0-rc.1` for `1.35.0~rc.1-1.1`.
 pub(crate) fn kubernetes(version: &str) -> Option<Version> {
     // Unlike in what people write, all text after the dash is the revision.
-    dsl::written::version(version.split('-').next()?).ok()
+    written::version(version.split('-').next()?).ok()
 }
 
 /// Returns whether a text is a valid package version, and therefore safe in a command.

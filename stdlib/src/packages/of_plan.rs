@@ -4,16 +4,16 @@
 use std::path::Path;
 use std::time::Duration;
 
-use dsl::program::{Property, VerbKind};
+use dsl::program::{Kind, Property};
 use engine::claim::Name;
 use engine::inventory::Node;
-use engine::plan::effects::{Certainty, HostChange, HostEffects};
+use engine::plan::effects::{Certainty, Change, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
 use runtime::action::Context;
 use runtime::failed_read::retried;
-use runtime::local_files;
+use runtime::{local_files, throttling};
 
 use super::Packages;
 use super::dry_run::{self, Refusal};
@@ -83,7 +83,7 @@ fn requests<'p>(plan: &'p Plan, playbook_dir: &Path) -> IndexMap<&'p str, Vec<Re
         let effects = local_files::effects(step, playbook_dir);
         let Some(node) = step.node.as_deref() else {
             // It may publish a package, or configure the nodes with another tool.
-            has_local_command |= !effects.only(&[HostChange::Files]);
+            has_local_command |= !effects.only(&[Change::Files]);
             continue;
         };
         let earlier = nodes.entry(node).or_default();
@@ -112,10 +112,10 @@ fn may_change_packages(step: &Step, effects: &HostEffects) -> bool {
     if EnsurePackagesArgs::is_of(step) {
         return !step.later.is_empty();
     }
-    [HostChange::Repositories, HostChange::Packages, HostChange::Holds]
+    [Change::Repositories, Change::Packages, Change::Holds]
         .iter()
         .any(|change| effects.does(*change) != Certainty::No)
-        || (step.kind == VerbKind::File && step.written_file().is_none())
+        || (step.kind == Kind::File && step.written_file().is_none())
         || Name::Repository.is_in(&step.ensures)
         || step.has(Property::ChangesPackages)
 }
@@ -129,8 +129,7 @@ async fn first_finding(
 ) -> Option<(StepId, bool, Finding)> {
     let host = Host::named(cx, node);
     for request in requests {
-        let answer =
-            runtime::throttling::timeout(TIMEOUT, retried(&cx.ports, || request.refusal(&host))).await;
+        let answer = throttling::timeout(TIMEOUT, retried(&cx.ports, || request.refusal(&host))).await;
         let refusal = match answer.unwrap_or_else(|| Err(Failure::last("the dry run timed out"))) {
             Ok(None) => continue,
             Ok(Some(refusal)) => refusal,

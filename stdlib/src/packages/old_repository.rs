@@ -5,7 +5,7 @@ use dsl::value::{Minor, Value};
 use engine::problem::Failure;
 use runtime::action::Context;
 
-use super::PackageProject;
+use super::Product;
 use super::repository::Repository;
 use crate::host::{FOLDER, Host, hash};
 use crate::verb::{Result, text_fields};
@@ -27,7 +27,7 @@ pub(crate) fn minors(file: &Repository) -> String {
 /// Makes the copy if the state needs one, and returns the old file. `is_new` recognizes the work of an earlier attempt.
 pub(crate) async fn keep(
     host: &Host,
-    project: PackageProject,
+    project: Product,
     state: &Value,
     is_new: impl Fn(&Repository) -> bool,
 ) -> Result<Repository> {
@@ -41,7 +41,7 @@ pub(crate) async fn keep(
 }
 
 /// Returns the old file.
-pub(crate) async fn read(host: &Host, project: PackageProject, state: &Value) -> Result<Repository> {
+pub(crate) async fn read(host: &Host, project: Product, state: &Value) -> Result<Repository> {
     let path = field(state, "path")?.to_string();
     let Ok(copy) = field(state, "copy") else {
         return Ok(Repository { project, path, content: field(state, "content")?.to_string() });
@@ -59,7 +59,7 @@ pub(crate) async fn read(host: &Host, project: PackageProject, state: &Value) ->
         .with_hint(format!("manually change the URL in {path} to {old}")))
 }
 
-async fn current(host: &Host, project: PackageProject, state: &Value) -> Result<Repository> {
+async fn current(host: &Host, project: Product, state: &Value) -> Result<Repository> {
     let path = field(state, "path")?.to_string();
     let content =
         host.read(&path).await?.ok_or_else(|| Failure::last(format!("{} has no {path}", host.name)))?;

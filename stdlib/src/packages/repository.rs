@@ -10,14 +10,14 @@ use engine::problem::Failure;
 use runtime::port::Command;
 
 use super::tool::Conventions;
-use super::{PackageProject, Packages};
+use super::{Packages, Product};
 use crate::host::{Host, failure, try_together, words};
 use crate::verb::Result;
 
 /// The file that configures the repository of a project.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Repository {
-    pub(crate) project: PackageProject,
+    pub(crate) project: Product,
     /// The path of the file.
     pub(crate) path: String,
     /// The whole content of the file.
@@ -289,7 +289,7 @@ struct UrlInLine<'a> {
 }
 
 impl<'a> UrlInLine<'a> {
-    fn of(project: PackageProject, line: &'a str) -> Option<UrlInLine<'a>> {
+    fn of(project: Product, line: &'a str) -> Option<UrlInLine<'a>> {
         if is_comment(line) {
             return None;
         }

@@ -14,7 +14,7 @@ use super::format::Format;
 use super::repository::Repository;
 use super::signing_key::{Keyring, signed_at};
 use super::tool::Conventions;
-use super::{PackageProject, Packages, apt, numbers};
+use super::{Packages, Product, apt, numbers};
 use crate::host::{FOLDER, Host, failure};
 use crate::verb::Result;
 
@@ -297,7 +297,7 @@ fn curl(repository: &Repository, url: &str) -> Command {
 /// Returns the name in the key of a repository, because a shared store does not record which repository a key is from. The packages
 /// of CRI-O had the key of Kubernetes while they were on pkgs.k8s.io.
 fn owner(repository: &Repository) -> &'static str {
-    let is_of_crio = repository.project == PackageProject::CriO && !repository.used().contains("/addons");
+    let is_of_crio = repository.project == Product::CriO && !repository.used().contains("/addons");
     if is_of_crio { "isv:cri-o " } else { "isv:kubernetes " }
 }
 

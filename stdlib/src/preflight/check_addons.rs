@@ -60,7 +60,7 @@ struct Minimum {
 }
 
 /// The verdict of the table about a release. The texts follow the name and the release of the add-on.
-enum AddonSupport {
+enum Support {
     Fits,
     /// It needs no change before the upgrade, as far as kup knows.
     Note(String),
@@ -101,20 +101,20 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let stops = stops_before(&cx.inventory, to);
     let first_move = first_move(&cx.inventory, &found, &stops, to);
     let mut known = Vec::new();
-    for InstalledAddon { addon, release, is_of_rancher } in found {
+    for Detected { addon, release, is_of_rancher } in found {
         let addon = &TABLE.addon[addon];
         let name = format!("{} {release}", addon.name).trim_end().to_string();
         match addon.judge(&release, to) {
-            AddonSupport::Fits => {
+            Support::Fits => {
                 if let Some(stop) = stops.iter().rfind(|stop| !addon.allows(&release, **stop)) {
                     findings.note(format!("{name} is not tested with {stop}, an intermediate version"));
                 }
             }
-            AddonSupport::Note(text) => findings.note(format!("{name} {text}")),
-            AddonSupport::Untested(text) if to_rke2 && is_of_rancher => {
+            Support::Note(text) => findings.note(format!("{name} {text}")),
+            Support::Untested(text) if to_rke2 && is_of_rancher => {
                 findings.note(format!("{name} {text}, but RKE2 upgrades the add-ons that it installed"));
             }
-            AddonSupport::Untested(text) => {
+            Support::Untested(text) => {
                 let finding = ADDON.at(&addon.name, format!("{name} {text}; see {}", addon.source));
                 let hint = addon.hint.as_ref().filter(|_| addon.releases.iter().all(|tested| tested.to < to));
                 let hint = match (&first_move, hint) {
@@ -143,15 +143,10 @@ fn stops_before(cluster: &Inventory, to: Minor) -> Vec<Minor> {
 
 /// Returns how to begin an upgrade during which add-ons must change. Often no release supports both ends, so the
 /// cluster first goes as far as all add-ons allow.
-fn first_move(
-    cluster: &Inventory,
-    found: &BTreeSet<InstalledAddon>,
-    stops: &[Minor],
-    to: Minor,
-) -> Option<Advice> {
+fn first_move(cluster: &Inventory, found: &BTreeSet<Detected>, stops: &[Minor], to: Minor) -> Option<Advice> {
     let next = *stops.first()?;
     let mut limits: Vec<(&Addon, Option<Minor>)> = Vec::new();
-    for InstalledAddon { addon, release, .. } in found {
+    for Detected { addon, release, .. } in found {
         let addon = &TABLE.addon[*addon];
         if !release.is_empty() && !addon.allows(release, to) {
             limits.push((addon, stops.iter().copied().rfind(|stop| addon.allows(release, *stop))));
@@ -179,7 +174,7 @@ fn first_move(
 
 /// An add-on in the cluster.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct InstalledAddon {
+struct Detected {
     /// Its place in the table.
     addon: usize,
     /// Its release, without `v`; empty if it is unknown.
@@ -188,14 +183,14 @@ struct InstalledAddon {
 }
 
 /// Returns the add-ons in a workload. If the tag of an image is not a release, a label can have it.
-fn addons_of(meta: &ObjectMeta, template: &PodTemplateSpec) -> Vec<InstalledAddon> {
+fn addons_of(meta: &ObjectMeta, template: &PodTemplateSpec) -> Vec<Detected> {
     let found = |image: &String| {
         let addon = TABLE.addon.iter().position(|addon| addon.has(image))?;
         let metas = template.metadata.iter().chain([meta]);
         let labels = metas.filter_map(|meta| api::label(meta, "app.kubernetes.io/version"));
         let release = api::tag(image).into_iter().chain(labels).find(|text| numbers(text).len() > 1);
         let release = release.unwrap_or_default().trim_start_matches('v').to_string();
-        Some(InstalledAddon { addon, release, is_of_rancher: image.split('/').any(|part| part == "rancher") })
+        Some(Detected { addon, release, is_of_rancher: image.split('/').any(|part| part == "rancher") })
     };
     images_of(template).filter_map(found).collect()
 }
@@ -217,7 +212,7 @@ impl Addon {
     }
 
     fn allows(&self, release: &str, to: Minor) -> bool {
-        !matches!(self.judge(release, to), AddonSupport::Untested(_))
+        !matches!(self.judge(release, to), Support::Untested(_))
     }
 
     /// Names the newest release that supports both a minor version and the next one: `Calico to 3.31`.
@@ -229,47 +224,42 @@ impl Addon {
     }
 
     /// Compares a release with a minor release of Kubernetes.
-    fn judge(&self, release: &str, to: Minor) -> AddonSupport {
+    fn judge(&self, release: &str, to: Minor) -> Support {
         let of = numbers(release);
         if of.is_empty() {
-            return AddonSupport::Untested(
+            return Support::Untested(
                 "has an unknown version, because its image has no version tag".to_string(),
             );
         }
         if let Some(from) = self.supported_from.as_deref().filter(|from| of < numbers(from)) {
-            return AddonSupport::Untested(format!(
+            return Support::Untested(format!(
                 "is no longer supported; its vendor supports {from} and later"
             ));
         }
         let is_unmet = |needs: &&Minimum| needs.from <= to && of < numbers(&needs.release);
         if let Some(needs) = self.needs.iter().rfind(is_unmet) {
-            return AddonSupport::Untested(format!(
-                "is too old for {to}, which needs {} or later",
-                needs.release
-            ));
+            return Support::Untested(format!("is too old for {to}, which needs {} or later", needs.release));
         }
         if self.same_minor {
             return match to.minor.saturating_sub(of[1]) {
-                0 => AddonSupport::Fits,
-                1 => AddonSupport::Note(format!("should be upgraded to {to} after the control plane")),
-                _ => {
-                    AddonSupport::Untested(format!("is tested with v{}.{} only, not with {to}", of[0], of[1]))
-                }
+                0 => Support::Fits,
+                1 => Support::Note(format!("should be upgraded to {to} after the control plane")),
+                _ => Support::Untested(format!("is tested with v{}.{} only, not with {to}", of[0], of[1])),
             };
         }
         self.judge_by_tests(&of, to)
     }
 
     /// Compares a release with those that the vendor has tested.
-    fn judge_by_tests(&self, of: &[u32], to: Minor) -> AddonSupport {
+    fn judge_by_tests(&self, of: &[u32], to: Minor) -> Support {
         let Some(TestedRange { release: first, .. }) = self.releases.first() else {
-            return AddonSupport::Fits;
+            return Support::Fits;
         };
         let is_before = |release: &str| of < numbers(release).as_slice();
         let own = self.releases.iter().find(|tested| of.starts_with(&numbers(&tested.release)));
         let newer = self.releases.iter().find(|newer| is_before(&newer.release) && newer.to < to);
-        AddonSupport::Untested(match (own, newer) {
-            (Some(own), _) if (own.from..=own.to).contains(&to) => return AddonSupport::Fits,
+        Support::Untested(match (own, newer) {
+            (Some(own), _) if (own.from..=own.to).contains(&to) => return Support::Fits,
             (Some(own), _) => format!("is tested with {} to {}, not with {to}", own.from, own.to),
             _ if is_before(first) && self.supported_from.is_none() => {
                 format!("is older than the first release in kup's data table ({first})")
@@ -277,7 +267,7 @@ impl Addon {
             (_, Some(newer)) => {
                 format!("is not in kup's data table, and even {} is not tested with {to}", newer.release)
             }
-            (_, None) => return AddonSupport::Note("is not in kup's data table".to_string()),
+            (_, None) => return Support::Note("is not in kup's data table".to_string()),
         })
     }
 }

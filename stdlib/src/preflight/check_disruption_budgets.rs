@@ -9,7 +9,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use runtime::action::Context;
 
 use crate::checks::{Findings, MOST_NAMED};
-use crate::drain_forecast::{self, BudgetOutlook, ForecastCluster, for_the_run, read_budgets};
+use crate::drain_forecast::{self, BudgetOutlook, Cluster, for_the_run, read_budgets};
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
 use crate::scheduling::budget_operators;
 use crate::scheduling::budgets::{expected, spare_one, why_exhausted};
@@ -92,7 +92,7 @@ async fn try_surge(
     let mut cluster = match drain_forecast::read(&cx.ports).await {
         Ok((cluster, _)) => cluster,
         // Without the rights for a forecast, no budget counts as freed.
-        Err(failure) if failure.class == Class::Final => ForecastCluster::default(),
+        Err(failure) if failure.class == Class::Final => Cluster::default(),
         Err(failure) => return Err(failure),
     };
     drain_forecast::expect_waits(kube, &mut cluster, true).await?;

@@ -12,7 +12,7 @@ use runtime::action::Context;
 use crate::api::{self, ListSource};
 use crate::args::{self, DrainArgs, VerbArgs};
 use crate::checks::{Findings, MOST_NAMED, nameless};
-use crate::drain_forecast::{self, AvailabilityChange, DrainForecast, DrainStep, DrainVerdict};
+use crate::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
 use crate::node::drain;
 use crate::node::drain::data_loss::Losses;
 use crate::node::drain::permissions::Permissions;
@@ -83,7 +83,7 @@ fn drained(cx: &Context) -> Vec<&Node> {
 }
 
 /// Returns the drains of an upgrade: the control plane nodes and the first worker one at a time, then the batches.
-fn turns(cx: &Context, drain: &DrainArgs) -> Vec<AvailabilityChange> {
+fn turns(cx: &Context, drain: &DrainArgs) -> Vec<Turn> {
     let (mut workers, control_plane): (Vec<&Node>, Vec<&Node>) =
         drained(cx).into_iter().partition(|node| node.is_worker());
     workers.sort_by_key(|node| (node.windows, node.gpu > 0));
@@ -95,8 +95,7 @@ fn turns(cx: &Context, drain: &DrainArgs) -> Vec<AvailabilityChange> {
         control_plane.into_iter().map(|node| vec![node]).chain(plan::batches(&cx.inventory, workers, sizes));
     let mut turns = Vec::new();
     for (number, nodes) in (0..).zip(groups) {
-        let turn =
-            |node: &Node, at, drain| AvailabilityChange { at, node: node.name.clone(), drain, is_new: false };
+        let turn = |node: &Node, at, drain| Turn { at, node: node.name.clone(), drain, is_new: false };
         let start = number * OUT_OF_SERVICE;
         turns.extend(nodes.iter().map(|node| turn(node, start, Some(drain_of(drain, node)))));
         turns.extend(nodes.iter().map(|node| turn(node, start + OUT_OF_SERVICE, None)));

@@ -12,7 +12,7 @@ use crate::checks::Findings;
 use crate::components::configuration::CLUSTER;
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::{KUBEADM_CONFIGURATION, REMOVED_FLAG};
-use crate::host::facts::{self, HostFacts};
+use crate::host::facts::{self, Facts};
 use crate::host::flags::{self, Flags, MANIFESTS};
 use crate::host::try_together;
 use crate::kubeadm::expected_pod;
@@ -67,12 +67,12 @@ async fn read(cx: &Context, node: &Node) -> Result<Kubelet> {
     Ok(kubelet)
 }
 
-fn pods(facts: &HostFacts) -> impl Iterator<Item = (&'static str, Json)> {
+fn pods(facts: &Facts) -> impl Iterator<Item = (&'static str, Json)> {
     let there = MANIFESTS.into_iter().filter(|(component, _)| !facts.of(component).is_empty());
     there.filter_map(|(component, _)| Some((component, document::object(facts.of(component))?)))
 }
 
-fn of_static_pods(facts: &HostFacts, to: Minor) -> Vec<String> {
+fn of_static_pods(facts: &Facts, to: Minor) -> Vec<String> {
     let mut found = Vec::new();
     for (component, pod) in pods(facts) {
         let flags = settings::flags_of(component, &pod);

@@ -14,7 +14,7 @@ use crate::components::configuration::CLUSTER;
 use crate::components::settings::{self, Kubelet};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::IMAGE_REGISTRY;
-use crate::host::runtimes::{CONTAINERD, Runtime};
+use crate::host::runtimes::containerd_file;
 use crate::host::{Host, facts};
 use crate::kubeadm::registry::{self, DEFAULT, text};
 use crate::release::{self, Dated};
@@ -46,7 +46,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let wanted = args::optional_text(cx, "registry").map(|registry| registry.trim_end_matches('/'));
     let kept = CLUSTER.read(&api::client(&cx.ports)?).await?.value;
     let nodes = cx.inventory.nodes.values().filter(|node| !node.outside_cluster);
-    let all = settings::kubelets(cx, nodes.collect(), &[facts::file(containerd())]).await?;
+    let all = settings::kubelets(cx, nodes.collect(), &[facts::file(containerd_file())]).await?;
     let mut findings = Findings::default();
     let main = text(&kept, "/imageRepository").unwrap_or(DEFAULT);
     if let Some(wanted) = wanted.filter(|wanted| *wanted != main) {
@@ -117,17 +117,12 @@ fn retired(image: &str) -> Option<&'static RetiredRegistry> {
 
 /// Returns the sandbox image of a node: `sandbox_image` of containerd 1, `sandbox` of containerd 2, or the kubelet's flag.
 fn sandbox(kubelet: &Kubelet) -> Option<&str> {
-    let set = kubelet.facts.of(containerd()).lines().find_map(|line| {
+    let set = kubelet.facts.of(containerd_file()).lines().find_map(|line| {
         let (key, value) = line.split_once('=')?;
         let value = value.trim().trim_matches(['"', '\'']);
         (matches!(key.trim(), "sandbox_image" | "sandbox") && value.contains('/')).then_some(value)
     });
     set.or_else(|| kubelet.flag("pod-infra-container-image"))
-}
-
-/// Returns the configuration file of containerd.
-fn containerd() -> &'static str {
-    Runtime::named(CONTAINERD).map_or("", |runtime| &runtime.configuration)
 }
 
 #[cfg(test)]

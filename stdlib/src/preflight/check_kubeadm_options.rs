@@ -17,7 +17,7 @@ use crate::finding::{CGROUPS, CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::runtimes::{self, Runtime};
 use crate::host::{Host, facts};
 use crate::kubeadm::options::{self, Options, UpgradeCommand};
-use crate::kubeadm::patches::KubeadmPatches;
+use crate::kubeadm::patches::Patches;
 use crate::kubeadm::upgrade::addons::{self, DNS, PROXY, Spared, pods_of};
 use crate::kubeadm::upgrade::graceful_shutdown;
 use crate::kubeadm::{installer, registry};
@@ -62,9 +62,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let upgraded = facts::control_planes(cx).filter(|node| node.apiserver.as_ref() != Some(&to)).last();
     let patches = match (upgraded, &options.patches) {
         (Some(node), Some(folder)) => {
-            KubeadmPatches::read(&Host::named(cx, node), folder).await?.unwrap_or_default()
+            Patches::read(&Host::named(cx, node), folder).await?.unwrap_or_default()
         }
-        _ => KubeadmPatches::default(),
+        _ => Patches::default(),
     };
     let addon = |name: &'static str, part, patch: (&'static str, u32), pods: Option<PodTemplateSpec>| {
         let target = if to.minor >= patch.1 { patch.0 } else { "" };

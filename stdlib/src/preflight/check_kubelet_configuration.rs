@@ -14,7 +14,7 @@ use crate::host::facts::{self, NamedCommand};
 use crate::host::{Host, try_together};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::kubeadm::kubelet_files::INSTANCE;
-use crate::kubeadm::patches::KubeadmPatches;
+use crate::kubeadm::patches::Patches;
 use crate::kubeadm::reconfigure::upload_configuration;
 use crate::kubeadm::{options, overwrite_edits};
 use crate::preflight::check_machines::{SWAPS, has_swap};
@@ -156,7 +156,7 @@ fn stays(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> bool {
 async fn wanted(cx: &Context, node: &Node, folder: Option<&str>, kept: &Json) -> Result<Json> {
     let mut wanted = kept.clone();
     if let Some(folder) = folder
-        && let Some(patches) = KubeadmPatches::read(&Host::named(cx, node), folder).await?
+        && let Some(patches) = Patches::read(&Host::named(cx, node), folder).await?
     {
         patches
             .apply("kubeletconfiguration", &mut wanted)

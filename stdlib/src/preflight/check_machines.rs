@@ -16,15 +16,15 @@ use crate::components::settings::{self, Holds, Kubelet};
 use crate::container_runtime::{cgroup_driver, configuration, step};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::{ALL_MACHINES, CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, UNNAMED};
-use crate::host::facts::{self, HostFacts, NamedCommand, Query, TIME};
+use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
 use crate::host::flags::{self, MANIFESTS};
 use crate::host::runtimes::Runtime;
 use crate::host::{failure, try_together};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
-use crate::preflight::of_plan::after_reboot::SELINUX_NOW;
 use crate::preflight::of_plan::kubelet_start;
+use crate::preflight::of_plan::reboot::SELINUX_NOW;
 use crate::preflight::tools;
-use crate::release::{Dated, numbers};
+use crate::release::{Dated, is_older};
 use crate::verb::Result;
 use crate::{args, document};
 
@@ -278,7 +278,7 @@ fn amount(threshold: &Json, all: f64) -> Option<f64> {
 }
 
 /// Returns whether the output of [`SWAPS`] shows active swap.
-pub(super) fn has_swap(facts: &HostFacts) -> bool {
+pub(super) fn has_swap(facts: &Facts) -> bool {
     facts.of(SWAPS.0).lines().skip(1).any(|line| !line.trim().is_empty())
 }
 
@@ -293,14 +293,14 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
                     std/kubeadm-config --set from=FILE --set omitted=keep`, and upgrade with `--set ignore_preflight_errors=SystemVerification`";
         findings.refuse(CGROUPS.on(&node.name, text).with_hint(hint));
     }
-    if to >= TABLE.kernel.from && older(&node.kernel, &TABLE.kernel.least) {
+    if to >= TABLE.kernel.from && is_older(&node.kernel, &TABLE.kernel.least) {
         let text = format!("kernel {}; cgroups v2 needs {} or later", node.kernel, TABLE.kernel.least);
         findings.warn(CGROUPS.on(&node.name, text));
     }
 }
 
 /// Warns of the release from which a volume is mounted with one SELinux label.
-fn selinux(facts: &HostFacts, to: Minor, findings: &mut Findings) {
+fn selinux(facts: &Facts, to: Minor, findings: &mut Findings) {
     let Some(Since { from }) = &TABLE.selinux else { return };
     let is_new = to >= *from && facts.node.kubelet.as_ref().is_none_or(|kubelet| kubelet.minor() < *from);
     if is_new && facts.of(SELINUX_NOW).trim() == "1" {
@@ -314,7 +314,7 @@ fn selinux(facts: &HostFacts, to: Minor, findings: &mut Findings) {
 }
 
 /// Reports a range of the user `kubelet` with which the kubelet does not start. A line is `kubelet:FIRST:COUNT`.
-fn id_ranges(facts: &HostFacts, to: Minor, findings: &mut Findings) {
+fn id_ranges(facts: &Facts, to: Minor, findings: &mut Findings) {
     let end = |line: &str| {
         let (first, count) = line.trim().strip_prefix("kubelet:")?.split_once(':')?;
         Some(first.parse::<u64>().ok()?.saturating_add(count.parse().ok()?))
@@ -333,12 +333,6 @@ fn id_ranges(facts: &HostFacts, to: Minor, findings: &mut Findings) {
     }
 }
 
-/// Compares the numbers of two versions. A text without a version does not count as older.
-fn older(version: &str, than: &str) -> bool {
-    let version = numbers(version);
-    !version.is_empty() && version < numbers(than)
-}
-
 /// Returns the clock that counts as correct, with its uncertainty: the median of these clocks and kup's own. With an even
 /// number of clocks, the middle one that is closer to kup's clock counts.
 fn median_clock(of_nodes: impl Iterator<Item = (f64, f64)>) -> (f64, f64) {
@@ -355,7 +349,7 @@ fn clock_error((ahead, doubt): (f64, f64), (median, median_doubt): (f64, f64)) -
 }
 
 /// Compares the clocks of all nodes and kup's own clock.
-fn clocks(all: &[HostFacts], findings: &mut Findings) {
+fn clocks(all: &[Facts], findings: &mut Findings) {
     let median = median_clock(all.iter().filter_map(|facts| facts.ahead));
     for facts in all {
         if let Some(off) = facts.ahead.and_then(|clock| clock_error(clock, median)) {
@@ -368,7 +362,7 @@ fn clocks(all: &[HostFacts], findings: &mut Findings) {
 
 /// Reports nodes with the same machine ID, which is the result of cloning. kubeadm requires unique
 /// IDs, and network plugins and journals confuse such nodes.
-fn duplicate_machine_ids(all: &[HostFacts], findings: &mut Findings) {
+fn duplicate_machine_ids(all: &[Facts], findings: &mut Findings) {
     let mut by_id: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for facts in all.iter().filter(|facts| !facts.node.machine_id.is_empty()) {
         by_id.entry(&facts.node.machine_id).or_default().push(&facts.node.name);
@@ -557,8 +551,12 @@ mod tests {
 
     #[test]
     fn compares_versions_by_their_numbers() {
-        assert!(older("1.5.9", "1.6") && !older("1.7.27-k3s1", "1.6") && !older("2.0.0-rc.1", "2.0"));
-        assert!(older("5.4.0-26-generic", "5.8") && !older("6.1.0-37-amd64", "5.8") && !older("", "5.8"));
+        assert!(
+            is_older("1.5.9", "1.6") && !is_older("1.7.27-k3s1", "1.6") && !is_older("2.0.0-rc.1", "2.0")
+        );
+        assert!(
+            is_older("5.4.0-26-generic", "5.8") && !is_older("6.1.0-37-amd64", "5.8") && !is_older("", "5.8")
+        );
     }
 
     #[tokio::test]

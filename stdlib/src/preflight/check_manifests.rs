@@ -13,12 +13,12 @@ use crate::checks::Findings;
 use crate::components::configuration::{self, CLUSTER};
 use crate::components::settings;
 use crate::finding::{DANGEROUS_LOSS, ETCD_FILES, LOST_FLAG, PATCHES, STRAY_MANIFEST};
-use crate::host::facts::{self, HostFacts, NamedCommand};
+use crate::host::facts::{self, Facts, NamedCommand};
 use crate::host::flags::MANIFESTS;
 use crate::host::{Host, try_together};
-use crate::kubeadm::expected_pod::{self, DATA_FOLDER, PodSettings, TABLE};
-use crate::kubeadm::overwrite_edits::ManifestChange;
-use crate::kubeadm::patches::KubeadmPatches;
+use crate::kubeadm::expected_pod::{self, DATA_FOLDER, PodFlags, TABLE};
+use crate::kubeadm::overwrite_edits::PodDiff;
+use crate::kubeadm::patches::Patches;
 use crate::kubeadm::reconfigure::upload_configuration;
 use crate::kubeadm::{manifest, options, own_flags};
 use crate::node::service::member_list;
@@ -96,9 +96,9 @@ fn missing_folder(node: &str, folder: &str) -> Finding {
 }
 
 /// Reads all files in the folder of manifests, and the files that the flags of the API server name.
-async fn read(cx: &Context, node: &Node) -> Result<HostFacts> {
+async fn read(cx: &Context, node: &Node) -> Result<Facts> {
     let queries = [&MANIFESTS[..], &[FOLDER, (USUAL, "ls -A /etc/kubernetes/patches")]].concat();
-    let mut facts = HostFacts::read(cx, node, facts::queries(&queries)).await?;
+    let mut facts = Facts::read(cx, node, facts::queries(&queries)).await?;
     let server = member_list::original(&Host::named(cx, node), facts.of(APISERVER)).await?;
     facts.set(APISERVER, server);
 
@@ -110,10 +110,10 @@ async fn read(cx: &Context, node: &Node) -> Result<HostFacts> {
 }
 
 /// Reads the patches of a node. Without a folder there are no patches. Returns `None` if the folder does not exist on the node.
-async fn read_patches(cx: &Context, node: &Node, folder: Option<&str>) -> Result<Option<KubeadmPatches>> {
+async fn read_patches(cx: &Context, node: &Node, folder: Option<&str>) -> Result<Option<Patches>> {
     match folder {
-        Some(folder) => KubeadmPatches::read(&Host::named(cx, node), folder).await,
-        None => Ok(Some(KubeadmPatches::default())),
+        Some(folder) => Patches::read(&Host::named(cx, node), folder).await,
+        None => Ok(Some(Patches::default())),
     }
 }
 
@@ -150,7 +150,7 @@ struct Report<'a> {
 
 impl Report<'_> {
     /// `target` is the configuration from which kubeadm will write the static pods of this node.
-    fn of_node(&mut self, facts: &HostFacts, target: &Json, patches: &KubeadmPatches) {
+    fn of_node(&mut self, facts: &Facts, target: &Json, patches: &Patches) {
         let name = facts.node.name.as_str();
         for file in &patches.ignored {
             let text = format!("kubeadm ignores {file}, because it is not named like a patch");
@@ -183,10 +183,10 @@ impl Report<'_> {
     /// Compares a manifest with the one that kubeadm would write. Returns the settings that only the patches add.
     fn of_manifest(
         &mut self,
-        facts: &HostFacts,
+        facts: &Facts,
         component: &str,
         target: &Json,
-        patches: &KubeadmPatches,
+        patches: &Patches,
     ) -> Vec<String> {
         let name = facts.node.name.as_str();
         let Some(pod) = document::object(facts.of(component)) else {
@@ -196,7 +196,7 @@ impl Report<'_> {
         };
         let written = |cluster, patches| expected_pod::after_upgrade(component, &pod, cluster, patches);
         let kept = own_flags::with_node(&self.kept, facts);
-        let no_patches = KubeadmPatches::default();
+        let no_patches = Patches::default();
         let then = match written(target, patches) {
             Ok(then) => then,
             Err(why) => {
@@ -207,12 +207,12 @@ impl Report<'_> {
         let unpatched = written(target, &no_patches).unwrap_or_default();
         // Settings from the old configuration may change. Only the others can be lost.
         let before = self.next.as_ref().and_then(|_| written(&kept, patches).ok()).unwrap_or_default();
-        self.of_change(name, &ManifestChange::new(facts, component, &pod, &then), &before);
+        self.of_change(name, &PodDiff::new(facts, component, &pod, &then), &before);
         then.into_keys().filter(|setting| !unpatched.contains_key(setting)).collect()
     }
 
     /// Reports the settings that a pod loses or gets, except for the values in `may_change`.
-    fn of_change(&mut self, node: &str, change: &ManifestChange<'_>, may_change: &PodSettings) {
+    fn of_change(&mut self, node: &str, change: &PodDiff<'_>, may_change: &PodFlags) {
         let mut now = change.now.clone();
         now.retain(|name, value| may_change.get(name) != Some(value));
         for (setting, is_lost, text) in differences(&now, change.then, self.folder) {
@@ -232,7 +232,7 @@ impl Report<'_> {
     }
 
     /// Returns how to keep a setting whose loss is dangerous.
-    fn advice(&self, setting: &str, now: &PodSettings) -> Advice {
+    fn advice(&self, setting: &str, now: &PodFlags) -> Advice {
         self.with_patches(&match now.get(setting) {
             Some(path) if setting == DATA_FOLDER => format!(
                 "set `etcd.local.dataDir: {path}` with `kubectl -n kube-system edit configmap kubeadm-config`. If the nodes have \
@@ -280,7 +280,7 @@ fn is_written(component: &str, now: &Json, next: &Json) -> bool {
 
 /// Returns the paths in the folder that kubeadm does not write. The kubelet leaves out names that begin with a dot.
 /// <https://kubernetes.io/docs/tasks/configure-pod-container/static-pod/#configuration-files>
-fn other_files(facts: &HostFacts) -> Vec<String> {
+fn other_files(facts: &Facts) -> Vec<String> {
     let is_own = |file: &str| file.strip_suffix(".yaml").is_some_and(is_component);
     let others = facts.of(FOLDER.0).lines().filter(|file| !is_own(file) && !file.starts_with('.'));
     others.map(|file| format!("/etc/kubernetes/manifests/{file}")).collect()
@@ -292,7 +292,7 @@ fn is_component(name: &str) -> bool {
 
 /// Reports files that define the same pod as another file. The kubelet runs only one of them. Other static pods, such as
 /// a KMS plugin or a load balancer, are not a problem.
-fn copies(facts: &HostFacts, findings: &mut Findings) {
+fn copies(facts: &Facts, findings: &mut Findings) {
     let mut known: IndexMap<String, String> = IndexMap::new();
     for path in other_files(facts) {
         let documents = document::documents(facts.of(&path)).unwrap_or_default();
@@ -315,8 +315,8 @@ fn copies(facts: &HostFacts, findings: &mut Findings) {
 
 /// Returns the changes that an upgrade makes. Each has the name of its setting, and whether that is lost.
 fn differences<'a>(
-    now: &'a PodSettings,
-    then: &'a PodSettings,
+    now: &'a PodFlags,
+    then: &'a PodFlags,
     folder: Option<&str>,
 ) -> Vec<(&'a str, bool, String)> {
     let sources = match folder {

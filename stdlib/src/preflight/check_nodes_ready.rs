@@ -59,7 +59,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         // The node may become Ready a moment later.
         return failed.map_err(|failure| Failure {
             class: Class::Transient,
-            root_cause: first.root_cause.clone(),
+            cause: first.cause.clone(),
             ..failure
         });
     }

@@ -20,7 +20,7 @@ use crate::packages::installable::Installable;
 use crate::packages::repository::Repository;
 use crate::packages::trusted_key::{SOON, TrustedKey};
 use crate::packages::{Packages, files, other_channel, unowned};
-use crate::release::FactWeight;
+use crate::release::Weight;
 use crate::verb::{Result, timestamp};
 
 /// The hint for a kubelet that is not from a package, in a cluster for which kup has no playbook.
@@ -45,13 +45,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         match answer {
             Ok(None) => {}
             Ok(Some((weight, finding))) => {
-                is_transient &= weight != FactWeight::Refuse;
-                findings.put(weight == FactWeight::Refuse, finding);
+                is_transient &= weight != Weight::Refuse;
+                findings.put(weight == Weight::Refuse, finding);
             }
             Err(failure) => {
                 is_transient &= failure.class == Class::Transient || failure.is_absence();
                 if failure.is_absence() {
-                    absence.clone_from(&failure.root_cause);
+                    absence.clone_from(&failure.cause);
                 }
                 busy &= failure.busy;
                 findings.refuse(PACKAGES_UNKNOWN.on(&node.name, failure.message).with_hint(failure.hint));
@@ -66,7 +66,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     };
     findings
         .conclude(summary, "fix the package repository on these nodes, or choose a different version")
-        .map_err(|failure| Failure { class, busy: busy && is_transient, root_cause: absence, ..failure })
+        .map_err(|failure| Failure { class, busy: busy && is_transient, cause: absence, ..failure })
 }
 
 /// Returns the hint for a kubelet that is not from a package: the playbook that fits the cluster, if there is one.
@@ -85,20 +85,17 @@ fn is_at(node: &Node, version: &Version) -> bool {
 }
 
 /// The finding about one node, if there is one, and whether it prevents the upgrade.
-type PackageFinding = Option<(FactWeight, Finding)>;
+type Judged = Option<(Weight, Finding)>;
 
 /// Checks one node.
-async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -> Result<PackageFinding> {
+async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -> Result<Judged> {
     let host = Host::named(cx, node);
     if host.has_kubeadm_files() {
         return files::check(cx, &host).await.map(|()| None);
     }
     let (verdict, unpackaged) = futures::join!(of_repository(cx, &host, version, base), unpackaged(&host));
     let Some(why) = if_available(unpackaged)?.flatten() else { return verdict };
-    Ok(Some((
-        FactWeight::Refuse,
-        UNPACKAGED_KUBELET.on(&node.name, why).with_hint(other_tool(&cx.inventory)),
-    )))
+    Ok(Some((Weight::Refuse, UNPACKAGED_KUBELET.on(&node.name, why).with_hint(other_tool(&cx.inventory)))))
 }
 
 /// Returns a finding if the kubelet of a node was not installed from a package. A package would install a second kubelet next to it.
@@ -115,13 +112,8 @@ async fn unpackaged(host: &Host) -> Result<Option<String>> {
 }
 
 /// Checks that the repository of a node has the version, and that its key is valid.
-async fn of_repository(
-    cx: &Context,
-    host: &Host,
-    version: &Version,
-    base: Option<&str>,
-) -> Result<PackageFinding> {
-    let missing = |why: String| Some((FactWeight::Refuse, NO_PACKAGES.on(&host.name, why)));
+async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Option<&str>) -> Result<Judged> {
+    let missing = |why: String| Some((Weight::Refuse, NO_PACKAGES.on(&host.name, why)));
     if host.packages().is_none() {
         let os = host.node.as_ref().map_or("", |node| &node.os);
         return Ok(missing(format!("no supported package manager for {os:?}")));
@@ -155,10 +147,10 @@ async fn of_repository(
             } else {
                 NO_PACKAGES.on(&host.name, text).with_hint(&other.hint)
             };
-            Ok(Some((FactWeight::Refuse, finding)))
+            Ok(Some((Weight::Refuse, finding)))
         }
         (Some(why), _) => Ok(Some((
-            FactWeight::Refuse,
+            Weight::Refuse,
             NO_PACKAGES.on(&host.name, why).with_hint(channel_hint.unwrap_or_default()),
         ))),
         (None, Ok(repository)) => key(cx, &packages, &repository.pointed_at(version.minor(), base)).await,
@@ -167,7 +159,7 @@ async fn of_repository(
 }
 
 /// Checks when the signing keys of the repository expire. Ignores a keyring that cannot be read.
-async fn key(cx: &Context, packages: &Packages<'_>, repository: &Repository) -> Result<PackageFinding> {
+async fn key(cx: &Context, packages: &Packages<'_>, repository: &Repository) -> Result<Judged> {
     let Some(key) = TrustedKey::find(packages, repository).await? else { return Ok(None) };
     if package_repository::fetches(cx) {
         return key.expect_renewable(cx).map(|()| None);
@@ -177,8 +169,7 @@ async fn key(cx: &Context, packages: &Packages<'_>, repository: &Repository) -> 
     let Some(ends) = key.ends().filter(|ends| *ends <= now + SOON) else {
         return Ok(None);
     };
-    let weight =
-        if ends <= now && key.blocks_repository().await? { FactWeight::Refuse } else { FactWeight::Note };
+    let weight = if ends <= now && key.blocks_repository().await? { Weight::Refuse } else { Weight::Note };
     let verb = if ends <= now { "expired" } else { "expires" };
     let text =
         format!("the signing key in {} {verb} on {}", key.place(), timestamp(ends).strftime("%Y-%m-%d"));

@@ -19,11 +19,11 @@ use crate::components::component::server_address;
 use crate::components::installers::is_kubeadm;
 use crate::components::settings;
 use crate::finding::{NO_METRICS, REMOVED_API, STORED_VERSION};
-use crate::host::facts::{self, HostFacts};
+use crate::host::facts::{self, Facts};
 use crate::host::flags::SERVER_MANIFEST;
 use crate::host::quote::quoted_if_needed;
 use crate::host::try_together;
-use crate::preflight::removed_apis::{self, RemovedVersion};
+use crate::preflight::removed_apis::{self, Removed};
 use crate::verb::{Result, count};
 use crate::{api, args, document};
 
@@ -49,7 +49,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     };
 
     let from = cx.inventory.version.as_ref().map(|version| version.minor());
-    let going = |api: &&RemovedVersion| api.removed <= to && from.is_none_or(|from| api.removed > from);
+    let going = |api: &&Removed| api.removed <= to && from.is_none_or(|from| api.removed > from);
     for api in removed_apis::TABLE.api.iter().filter(going) {
         written(&kube, api, refuse, &mut findings).await?;
     }
@@ -98,8 +98,8 @@ async fn ask_api(
 }
 
 /// Reads the metrics of the apiserver of a node. Its counters are only reliable if the process has been running for some time.
-async fn metrics(cx: &Context, node: &Node) -> Result<HostFacts> {
-    let mut facts = HostFacts::read(cx, node, facts::queries(&[SERVER_MANIFEST])).await?;
+async fn metrics(cx: &Context, node: &Node) -> Result<Facts> {
+    let mut facts = Facts::read(cx, node, facts::queries(&[SERVER_MANIFEST])).await?;
     let line = format!(
         "{} | grep '^apiserver_requested_deprecated_apis{{\\|^process_start_time_seconds'",
         ask_metrics(&facts)
@@ -109,7 +109,7 @@ async fn metrics(cx: &Context, node: &Node) -> Result<HostFacts> {
 }
 
 /// Returns the command that asks the apiserver of a node where its manifest says, regardless of the load balancer in admin.conf.
-fn ask_metrics(facts: &HostFacts) -> String {
+fn ask_metrics(facts: &Facts) -> String {
     let (component, _) = SERVER_MANIFEST;
     let pod = document::object(facts.of(component)).unwrap_or_default();
     let address = server_address(&settings::flags_of(component, &pod));
@@ -120,13 +120,7 @@ fn ask_metrics(facts: &HostFacts) -> String {
 }
 
 /// Reads which deprecated APIs clients have requested since an apiserver started.
-fn asked_for(
-    facts: &HostFacts,
-    to: Minor,
-    now: f64,
-    (refuse, unseen): (bool, bool),
-    findings: &mut Findings,
-) {
+fn asked_for(facts: &Facts, to: Minor, now: f64, (refuse, unseen): (bool, bool), findings: &mut Findings) {
     let node = &facts.node.name;
     if !read_counters(node, facts.of("metrics"), to, now, refuse, findings) {
         let text = "kup cannot read the API server's metrics, so it cannot tell which APIs are in use";
@@ -187,12 +181,7 @@ fn deprecated(line: &str) -> Option<DeprecatedRequest> {
 }
 
 /// Lists the objects of the kinds that lose a version, and reports those that were written or applied in that version.
-async fn written(
-    kube: &kube::Client,
-    gone: &RemovedVersion,
-    refuse: bool,
-    findings: &mut Findings,
-) -> Result<()> {
+async fn written(kube: &kube::Client, gone: &Removed, refuse: bool, findings: &mut Findings) -> Result<()> {
     let Some(instead) = &gone.instead else { return Ok(()) };
     let (group, version) = instead.split_once('/').unwrap_or(("", instead));
     for kind in &gone.kinds {

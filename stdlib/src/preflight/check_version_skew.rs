@@ -2,7 +2,7 @@
 //! release at most and never down, and all components must stay within the limits of Kubernetes' version skew policy.
 
 use dsl::value::{Minor, Version};
-use engine::component::kubelet_skew;
+use engine::component::max_skew;
 use engine::inventory::Inventory;
 use engine::problem::{Advice, Failure, Finding, Note, Remedy};
 use jiff::civil::Date;
@@ -187,7 +187,7 @@ fn upward(low: &Version, unfinished: &str, to: &Version) -> Result<()> {
 
 /// Returns a text about a kubelet that is too old for an apiserver of the version `to`, or `None` if it is not.
 fn too_old(node: &str, kubelet: &Version, to: &Version) -> Option<String> {
-    let allowed = kubelet_skew(kubelet.minor);
+    let allowed = max_skew(kubelet.minor);
     (to.minor.saturating_sub(kubelet.minor) > allowed).then(|| {
         format!("kubelet on {node} is {kubelet}: too old for {to}, which allows a skew of {allowed} minor versions")
     })

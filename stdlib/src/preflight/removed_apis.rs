@@ -13,12 +13,12 @@ pub(crate) struct Table {
     #[serde(flatten)]
     pub(crate) dated: Dated,
     /// The API versions, sorted by the release that removed them.
-    pub(crate) api: Vec<RemovedVersion>,
+    pub(crate) api: Vec<Removed>,
 }
 
 /// Kinds that are no longer served in an API version.
 #[derive(Debug, Deserialize)]
-pub(crate) struct RemovedVersion {
+pub(crate) struct Removed {
     /// The first minor release without them.
     pub(crate) removed: Minor,
     /// The API group and version: `policy/v1beta1`
@@ -41,12 +41,12 @@ pub(crate) struct RemovedKind {
 pub(crate) static TABLE: DatedTable<Table> = table!("removed_apis.toml");
 
 /// Returns the table entry of a version and a kind if the target no longer serves them.
-pub(crate) fn find(version: &str, kind: &str, to: Minor) -> Option<&'static RemovedVersion> {
+pub(crate) fn find(version: &str, kind: &str, to: Minor) -> Option<&'static Removed> {
     let mut gone = TABLE.api.iter().filter(|api| api.removed <= to && api.version == version);
     gone.find(|api| api.kinds.iter().any(|known| known.kind == kind))
 }
 
-impl RemovedVersion {
+impl Removed {
     /// Returns the release that removed the API, and its replacement.
     pub(crate) fn advice(&self) -> String {
         match &self.instead {

@@ -4,7 +4,7 @@ use dsl::value::Version;
 use serde::Deserialize;
 
 use crate::dated_table::{DatedTable, table};
-use crate::release::{Dated, FactWeight};
+use crate::release::{Dated, Weight};
 
 #[derive(Deserialize)]
 pub(crate) struct Table {
@@ -18,7 +18,7 @@ pub(crate) struct Table {
 pub(crate) struct BadRelease {
     from: Version,
     pub(crate) fixed: Version,
-    pub(crate) weight: FactWeight,
+    pub(crate) weight: Weight,
     pub(crate) what: String,
     pub(crate) source: String,
 }
@@ -27,7 +27,7 @@ pub(crate) static TABLE: DatedTable<Table> = table!("bad_releases.toml" in "../p
 
 /// Returns the bug for which this check refuses a release.
 pub(crate) fn why_refused(version: &Version) -> Option<&'static str> {
-    bugs_of(version).find(|bad| bad.weight == FactWeight::Refuse).map(|bad| bad.what.as_str())
+    bugs_of(version).find(|bad| bad.weight == Weight::Refuse).map(|bad| bad.what.as_str())
 }
 
 pub(crate) fn bugs_of(version: &Version) -> impl Iterator<Item = &'static BadRelease> {

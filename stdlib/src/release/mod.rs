@@ -201,7 +201,7 @@ impl Dated {
 /// Whether a fact in a table prevents an upgrade.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum FactWeight {
+pub(crate) enum Weight {
     /// The fact prevents the upgrade.
     Refuse,
     /// The fact is only reported.
@@ -213,6 +213,12 @@ pub(crate) fn numbers(release: &str) -> Vec<u32> {
     let release = release.trim_start_matches('v');
     let head = release.split(|c: char| !c.is_ascii_digit() && c != '.').next().unwrap_or_default();
     head.split('.').map_while(|number| number.parse().ok()).collect()
+}
+
+/// Returns whether a release is older than another one. A string without a release is not older.
+pub(crate) fn is_older(release: &str, than: &str) -> bool {
+    let release = numbers(release);
+    !release.is_empty() && release < numbers(than)
 }
 
 #[cfg(test)]

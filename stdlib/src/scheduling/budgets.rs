@@ -1,6 +1,8 @@
 //! Finds out why a disruption budget can never allow an eviction, and what helps. The check, the forecast and the drain all
 //! take their advice from here.
 
+use std::cmp::Ordering;
+
 use engine::problem::{Advice, Remedy};
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
@@ -69,10 +71,10 @@ fn text(value: &IntOrString) -> String {
 /// Says why a budget allows no eviction. The text follows its name.
 pub(crate) fn why_exhausted(needs: i32, has: i32) -> String {
     match has.cmp(&needs) {
-        std::cmp::Ordering::Less => format!("needs {needs} healthy pods, has {has}"),
-        std::cmp::Ordering::Equal => format!("allows no disruptions: {has} healthy, {needs} required"),
+        Ordering::Less => format!("needs {needs} healthy pods, has {has}"),
+        Ordering::Equal => format!("allows no disruptions: {has} healthy, {needs} required"),
         // The API server has just allowed an eviction, and the controller has not counted the pods again.
-        std::cmp::Ordering::Greater => "allows no more disruptions yet".to_string(),
+        Ordering::Greater => "allows no more disruptions yet".to_string(),
     }
 }
 

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use engine::plan::{Plan, StepId};
-use engine::problem::WaitReason;
-use engine::soak::{SoakPart, SoakPhase, SoakReport, SoakTask};
+use engine::problem::Reason;
+use engine::soak::{Report, SoakPart, SoakPhase, Task};
 use runtime::action::Context;
 use runtime::failed_read::{OrLog, retried};
-use runtime::node_tests::CheckpointMoment;
+use runtime::node_tests::Moment;
 use runtime::session::Session;
 use runtime::soak::Soaker;
 use runtime::step_warnings::warn_in_step;
@@ -43,19 +43,13 @@ pub(crate) struct CanarySoaker;
 struct Soak<'a> {
     cx: &'a Context,
     plan: &'a Plan,
-    task: &'a SoakTask,
+    task: &'a Task,
     waiting: OnWait<'a>,
 }
 
 #[async_trait]
 impl Soaker for CanarySoaker {
-    async fn perform(
-        &self,
-        cx: &Context,
-        plan: &Plan,
-        task: &SoakTask,
-        waiting: OnWait<'_>,
-    ) -> Result<SoakReport> {
+    async fn perform(&self, cx: &Context, plan: &Plan, task: &Task, waiting: OnWait<'_>) -> Result<Report> {
         let soak = Soak { cx, plan, task, waiting };
         match &task.part {
             SoakPart::Choose(workloads) => retried(&cx.ports, || soak.choose(workloads)).await,
@@ -79,7 +73,7 @@ impl Soak<'_> {
         first_of(&self.task.nodes, MOST_NAMED)
     }
 
-    async fn begin(&self) -> Result<SoakReport> {
+    async fn begin(&self) -> Result<Report> {
         let mut parts = self.move_pods().await?;
         parts.extend(self.describe_pods().await.or_log().flatten());
         if !self.time().is_zero() {
@@ -120,7 +114,7 @@ impl Soak<'_> {
     }
 
     /// Waits for the moved pods and for the `rest` of the soak time, and fails at the first regression.
-    async fn watch(&self, rest: Duration, tests: &[StepId]) -> Result<SoakReport> {
+    async fn watch(&self, rest: Duration, tests: &[StepId]) -> Result<Report> {
         // A slow start must not use up the soak.
         self.await_moved_pods().await?;
         let end = self.cx.ports.clock.now() + rest;
@@ -167,7 +161,7 @@ impl Soak<'_> {
                 }
                 next_checkpoint = clock.now() + interval;
             }
-            (self.waiting)(WaitReason::default());
+            (self.waiting)(Reason::default());
             clock.sleep(POLL_INTERVAL.min(end.saturating_sub(clock.now()))).await;
         }
         Ok(())
@@ -180,6 +174,6 @@ impl Soak<'_> {
 
     async fn checkpoint(&self) -> Result<()> {
         let Some(tests) = &self.cx.node_tests else { return Ok(()) };
-        tests.checkpoint(self.cx, self.task.step, CheckpointMoment::Soak, self.waiting).await
+        tests.checkpoint(self.cx, self.task.step, Moment::Soak, self.waiting).await
     }
 }

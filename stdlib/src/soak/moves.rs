@@ -5,17 +5,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::plan::Step;
-use engine::soak::{ChosenPod, SoakPhase, SoakReport};
+use engine::soak::{ChosenPod, Report, SoakPhase};
 use runtime::failed_read::retried;
+use runtime::pod;
 
 use super::{MOST_NAMED, Soak};
 use crate::api::{self, ListSource};
 use crate::args::DrainArgs;
 use crate::node::drain::data_loss::Losses;
-use crate::node::drain::eviction::{self, EvictionResult, EvictionTarget};
+use crate::node::drain::eviction::{self, Evictee, EvictionResult};
 use crate::node::drain::permissions::Permissions;
 use crate::node::drain::pods::pods_on;
 use crate::node::old_workers;
+use crate::pod_owner::namespace_of;
 use crate::verb::{Result, count, first_of, next_poll};
 use crate::workloads::health::crashes;
 use crate::workloads::{PodState, Watch, canary, title};
@@ -46,13 +48,9 @@ impl Outcomes {
     }
 }
 
-fn namespace_of(workload: &str) -> &str {
-    workload.split('/').next().unwrap_or_default()
-}
-
 impl Soak<'_> {
     /// Chooses the newest pod of each workload that can spare one. It usually replaced the pod of the canary.
-    pub(super) async fn choose(&self, workloads: &BTreeSet<String>) -> Result<SoakReport> {
+    pub(super) async fn choose(&self, workloads: &BTreeSet<String>) -> Result<Report> {
         let mut pods = Vec::new();
         let mut outcomes = Outcomes::default();
         if let Some(watch) = Watch::of(self.cx) {
@@ -79,7 +77,7 @@ impl Soak<'_> {
             number => format!("moving {} back to {}", count(number, "pod"), self.canaries()),
         }];
         parts.extend(outcomes.texts());
-        Ok(SoakReport { pods, ..self.task.report(SoakPhase::Moving, parts.join("; ")) })
+        Ok(Report { pods, ..self.task.report(SoakPhase::Moving, parts.join("; ")) })
     }
 
     async fn has_open_canary(&self) -> Result<bool> {
@@ -107,7 +105,7 @@ impl Soak<'_> {
         let pod =
             pods.iter().find(|pod| pod.target.namespace == namespace_of(workload) && pod.target.name == name);
         let Some(pod) = pod else { return Ok(Err("its pods are changing")) };
-        if runtime::pod::uid().as_ref() == Some(&pod.target.uid) {
+        if pod::uid().as_ref() == Some(&pod.target.uid) {
             return Ok(Err("kup runs in it"));
         }
 
@@ -160,7 +158,7 @@ impl Soak<'_> {
 
         let kube = api::client(&self.cx.ports)?;
         let namespace = namespace_of(&pod.workload).to_string();
-        let target = EvictionTarget { uid: pod.uid.clone(), namespace, name: pod.name.clone() };
+        let target = Evictee { uid: pod.uid.clone(), namespace, name: pod.name.clone() };
         let grace = self.drain_for(&pod.node).and_then(|drain| DrainArgs::of_planned(drain).grace_seconds());
         watch.evict(&pod.uid);
         let why = match eviction::evict(&kube, &target, grace, None).await {

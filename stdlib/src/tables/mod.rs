@@ -5,11 +5,13 @@
 
 mod moved_rows;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
 use jiff::civil::Date;
+use runtime::file;
 use runtime::hinted_error::Hinted;
 use runtime::syntax::toml_mistake;
 use serde::Deserialize;
@@ -145,7 +147,7 @@ impl Tables {
         for (folder, shown) in folders {
             files.extend(read_folder(folder, shown)?);
         }
-        files.sort_by_key(|file| std::cmp::Reverse(file.known_until));
+        files.sort_by_key(|file| Reverse(file.known_until));
         let mut tables = Tables::default();
         for file in files {
             let other = tables.newer.get(&file.name).cloned();
@@ -228,7 +230,7 @@ fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, Hinted> {
         let entry = entry.map_err(|e| failed(folder, e))?;
         let name = entry.file_name().to_string_lossy().into_owned();
         if name.ends_with(".toml") && !name.starts_with('.') {
-            let text = runtime::file::read_text(&entry.path()).map_err(|e| failed(&entry.path(), e))?;
+            let text = file::read_text(&entry.path()).map_err(|e| failed(&entry.path(), e))?;
             files.push(TableFile::new(&name, &origin, &text)?);
         }
     }

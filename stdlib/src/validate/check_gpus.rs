@@ -1,7 +1,7 @@
 //! `check gpus`: checks that every node with GPUs offers all of them, and that the GPU vendor's pods are healthy.
 //! If the device plugin or the driver did not come back, the node is Ready but accepts no GPU workloads.
 
-use engine::problem::{Class, Failure, Note, RootCause, WaitReason};
+use engine::problem::{Class, Failure, Note, Reason, RootCause};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
 
@@ -23,7 +23,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let through_dra = devices::gpus_by_node(&kube, &cx.inventory).await?;
     let mut findings = Findings::default();
     let mut offered = 0;
-    let mut root_cause = None;
+    let mut cause = None;
     for node in &nodes {
         let name = api::name(&node.metadata);
         if cx.inventory.excluded.iter().any(|excluded| excluded == name) {
@@ -43,7 +43,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             Ok(None) => (present && now == 0).then(|| format!("{name} has GPUs but advertises none")),
         };
         if problem.is_some() {
-            root_cause.get_or_insert_with(|| Box::new(RootCause::node(name)));
+            cause.get_or_insert_with(|| Box::new(RootCause::node(name)));
         }
         findings.against.extend(problem);
     }
@@ -52,14 +52,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     let pods = api::all::<Pod>("list the pods", &kube).await?;
     let sick = pods.iter().filter(|pod| is_vendors(pod) && !api::is_finished(pod) && !is_excluded(cx, pod));
-    let sick: Vec<WaitReason> = sick.filter_map(not_ready_anywhere).collect();
-    findings.against.extend(sick.iter().map(WaitReason::to_string));
+    let sick: Vec<Reason> = sick.filter_map(not_ready_anywhere).collect();
+    findings.against.extend(sick.iter().map(Reason::to_string));
     // The message ends with the causes of the last pod.
     let causes = Some(sick.last().map(|why| why.causes().into()).unwrap_or_default());
     let hint = "check the device plugin or GPU operator, and `nvidia-smi` on that node";
     // After a kubelet restarts, the device plugin must register again. This takes a moment.
     let concluded = findings.conclude(format!("nodes advertise {}", count(offered, "GPU")), hint);
-    concluded.map_err(|failure| Failure { class: Class::Transient, causes, root_cause, ..failure })
+    concluded.map_err(|failure| Failure { class: Class::Transient, causes, cause, ..failure })
 }
 
 #[cfg(test)]

@@ -52,12 +52,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         let is_worker =
             |name: &String| cx.inventory.nodes.get(name).is_some_and(|known| !known.control_plane);
         let has_good_worker = nodes.iter().any(|node| is_worker(&node.name) && kubelet(node).is_none());
-        let root_cause = match nodes.iter().find(|node| kubelet(node).is_some()) {
+        let cause = match nodes.iter().find(|node| kubelet(node).is_some()) {
             Some(node) if has_good_worker => RootCause::node(&node.name),
             Some(_) | None => RootCause::cluster(),
         };
         return Err(Failure::last(format!("not at {target}: {}", others.join(", ")))
-            .blaming(root_cause.lasting())
+            .blaming(cause.lasting())
             .with_hint("`kup plan` shows what is left to do"));
     }
     let nodes = count(nodes.len(), "node");

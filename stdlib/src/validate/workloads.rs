@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::plan;
-use engine::problem::{Class, Failure, WaitReason};
+use engine::problem::{Class, Failure, Reason};
 use engine::workloads::{Count, WorkloadBaseline};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
@@ -40,10 +40,10 @@ use crate::verb::{
     Result, count, done, ending_with, is_last_check, needs, next_poll, number, pending, record, steady,
     timestamp,
 };
-use crate::workloads::health::controller_status::{self, ControllerStatuses};
-use crate::workloads::health::{self, WorkloadHealth, crashes};
+use crate::workloads::health::controller_status::{self, Statuses};
+use crate::workloads::health::{self, Health, crashes};
 use crate::workloads::recovery::all_workloads::judge_all;
-use crate::workloads::wait::WaitOutcome;
+use crate::workloads::wait::Polled;
 use crate::workloads::{Watch, title};
 
 /// Implements `record workloads`, which a later step of the run needs. Without a folder, it writes only to the journal.
@@ -239,11 +239,11 @@ impl Action for WaitWorkloads {
         let mut before = noted.unwrap_or_else(|| complete(cx, &now));
         before.workloads.extend(of_run);
         let (worse, warnings) = match judge(cx, &before, &now).await? {
-            WaitOutcome::Waits(reason) => (Some(reason), Vec::new()),
-            WaitOutcome::Passes(warnings) if is_last_check(passes) => {
+            Polled::Waits(reason) => (Some(reason), Vec::new()),
+            Polled::Passes(warnings) if is_last_check(passes) => {
                 (stale_pod(cx, |pod| api::controller(&pod.metadata).is_some()).await, warnings)
             }
-            WaitOutcome::Passes(warnings) => (None, warnings),
+            Polled::Passes(warnings) => (None, warnings),
         };
 
         // A pod that was just evicted is still counted for a moment, so one check is not enough.
@@ -276,7 +276,7 @@ async fn baseline_of_run(cx: &Context) -> Result<Option<WorkloadBaseline>> {
 }
 
 /// Returns a baseline in which each workload has all its pods.
-fn complete(cx: &Context, now: &ControllerStatuses) -> WorkloadBaseline {
+fn complete(cx: &Context, now: &Statuses) -> WorkloadBaseline {
     let mut workloads = BTreeMap::new();
     for (name, row) in now {
         workloads.insert(name.clone(), Count { ready: row.count.wanted, ..row.count });
@@ -285,18 +285,18 @@ fn complete(cx: &Context, now: &ControllerStatuses) -> WorkloadBaseline {
 }
 
 /// Decides whether the step waits. A run that began before kup 0.4.0 has no watch, and only compares the numbers.
-async fn judge(cx: &Context, before: &WorkloadBaseline, now: &ControllerStatuses) -> Result<WaitOutcome> {
+async fn judge(cx: &Context, before: &WorkloadBaseline, now: &Statuses) -> Result<Polled> {
     let remark = cordoned(&cx.inventory);
     if let Some(watch) = Watch::of(cx) {
         return judge_all(watch, cx, before, now, &remark).await;
     }
 
     let (found, first) = compare(cx, before, now);
-    let Some(first) = first else { return Ok(WaitOutcome::Passes(Vec::new())) };
+    let Some(first) = first else { return Ok(Polled::Passes(Vec::new())) };
     let (namespace, _) = first.split_once('/').unwrap_or_default();
     let pod = find_unready(cx, namespace, &now[first].selector, not_ready_anywhere).await.unwrap_or_default();
-    let reason = WaitReason::from(join_first(&found.against)).because(pod);
-    Ok(WaitOutcome::Waits(ending_with(&reason, &remark)))
+    let reason = Reason::from(join_first(&found.against)).because(pod);
+    Ok(Polled::Waits(ending_with(&reason, &remark)))
 }
 
 /// Implements `check workloads`.
@@ -399,11 +399,7 @@ fn optional_kinds(cx: &Context, noted: &BTreeMap<String, Count>) -> Vec<&'static
     kinds
 }
 
-async fn list_kind<K: ResourceKind>(
-    kube: &kube::Client,
-    kind: &str,
-    optional: &[&str],
-) -> Result<ControllerStatuses> {
+async fn list_kind<K: ResourceKind>(kube: &kube::Client, kind: &str, optional: &[&str]) -> Result<Statuses> {
     let all = controller_status::list_kind::<K>(kube, kind, optional.contains(&kind)).await?;
     if all.is_none() {
         warn_in_step(format!(
@@ -413,7 +409,7 @@ async fn list_kind<K: ResourceKind>(
     Ok(all.unwrap_or_default())
 }
 
-async fn list(kube: &kube::Client, optional: &[&str]) -> Result<ControllerStatuses> {
+async fn list(kube: &kube::Client, optional: &[&str]) -> Result<Statuses> {
     let (deployments, daemons, sets) = futures::try_join!(
         list_kind::<Deployment>(kube, "Deployment", optional),
         list_kind::<DaemonSet>(kube, "DaemonSet", optional),
@@ -423,11 +419,7 @@ async fn list(kube: &kube::Client, optional: &[&str]) -> Result<ControllerStatus
 }
 
 /// Returns findings for the workloads that are worse than before, and the name of the first one.
-fn compare<'w>(
-    cx: &Context,
-    before: &WorkloadBaseline,
-    now: &'w ControllerStatuses,
-) -> (Findings, Option<&'w str>) {
+fn compare<'w>(cx: &Context, before: &WorkloadBaseline, now: &'w Statuses) -> (Findings, Option<&'w str>) {
     let mut findings = Findings::default();
     let mut first = None;
     let mut gone = before.workloads.clone();
@@ -448,12 +440,10 @@ fn compare<'w>(
             continue;
         }
         match health::judge(&evidence) {
-            WorkloadHealth::Healthy if is_complete => {}
-            WorkloadHealth::Healthy | WorkloadHealth::Degraded => findings.note(text),
-            WorkloadHealth::Excused(excuse) => findings.note(format!("{text} ({excuse})")),
-            WorkloadHealth::Suspect | WorkloadHealth::Crashing => {
-                findings.note(format!("{text} (crashed recently)"))
-            }
+            Health::Healthy if is_complete => {}
+            Health::Healthy | Health::Degraded => findings.note(text),
+            Health::Excused(excuse) => findings.note(format!("{text} ({excuse})")),
+            Health::Suspect | Health::Crashing => findings.note(format!("{text} (crashed recently)")),
         }
     }
     gone.keys().for_each(|name| findings.note(format!("{} was deleted", title(name))));

@@ -7,12 +7,12 @@ use engine::problem::Failure;
 use engine::soak::ChosenPod;
 use runtime::workloads::OnWait;
 
-use super::controller::{self, Controller, ControllerLookup, parts};
+use super::controller::{self, Controller, Found, parts};
 use super::health::crashes::refuse_crashes;
 use super::health::evidence::watched_evidence;
 use super::wait::obstacle::first_shortage;
-use super::wait::{WorkloadReadiness, stale_cache, wait_until_ready};
-use super::watch::reads::ReadMoment;
+use super::wait::{Readiness, stale_cache, wait_until_ready};
+use super::watch::reads::When;
 use super::watch::{PodState, Watch};
 use crate::verb::Result;
 
@@ -68,7 +68,7 @@ pub(crate) async fn why_immovable(watch: &Watch, name: &str) -> Result<Option<&'
     if parts(name).1 != "Deployment" {
         return Ok(Some("not a Deployment"));
     }
-    let ControllerLookup::Object(object) = controller::find(&watch.kube, "apps/v1", name).await? else {
+    let Found::Object(object) = controller::find(&watch.kube, "apps/v1", name).await? else {
         return Ok(Some("kup cannot read it"));
     };
 
@@ -118,19 +118,18 @@ pub(crate) async fn await_replacements(
     wait_until_ready(watch, node, waiting, || check_replacements(watch, node, pods)).await
 }
 
-async fn check_replacements(watch: &Watch, node: &str, pods: &[ChosenPod]) -> Result<WorkloadReadiness> {
+async fn check_replacements(watch: &Watch, node: &str, pods: &[ChosenPod]) -> Result<Readiness> {
     if let Some(unknown) = stale_cache(watch, node) {
         return Ok(unknown);
     }
     refuse_crashes(watch).await?;
 
     let mut workloads = Vec::from_iter(pods.iter().filter_map(|pod| watch.state().pods.id_of(&pod.workload)));
-    watch.read_controllers(&workloads, ReadMoment::Check).await?;
+    watch.read_controllers(&workloads, When::Check).await?;
 
     let now = watch.now();
     let mut state = watch.state();
     watch.count_accepted(&mut state, node);
     workloads.retain(|index| watched_evidence(&state, *index, now).is_degraded());
-    Ok(first_shortage(&mut state, workloads, now)
-        .map_or(WorkloadReadiness::Ready, WorkloadReadiness::Blocked))
+    Ok(first_shortage(&mut state, workloads, now).map_or(Readiness::Ready, Readiness::Blocked))
 }

@@ -78,7 +78,7 @@ pub(crate) fn has_emptydir(spec: &Json) -> bool {
 
 /// Returns whether the annotation of a Deployment would give its only pod a second one, and it does not have it yet.
 pub(crate) async fn lacks_surge(kube: &kube::Client, workload: &str) -> bool {
-    let Some(ControllerLookup::Object(object)) = find(kube, "apps/v1", workload).await.or_log() else {
+    let Some(Found::Object(object)) = find(kube, "apps/v1", workload).await.or_log() else {
         return false;
     };
     let controller = Controller::new(&object);
@@ -86,7 +86,7 @@ pub(crate) async fn lacks_surge(kube: &kube::Client, workload: &str) -> bool {
 }
 
 /// The result of a request for a controller.
-pub(super) enum ControllerLookup {
+pub(super) enum Found {
     Object(Json),
     Missing,
     /// kup lacks this right, such as `list deployments.apps`.
@@ -96,7 +96,7 @@ pub(super) enum ControllerLookup {
 }
 
 /// Reads the controller with the name `NAMESPACE/KIND/NAME`. The request is a list, because roles of older versions allow only that.
-pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str) -> Result<ControllerLookup> {
+pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str) -> Result<Found> {
     let (namespace, kind, name) = parts(workload);
     let root = if api_version.contains('/') {
         format!("/apis/{api_version}")
@@ -109,18 +109,16 @@ pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str)
         "apps/v1" | "v1" => Some(format!("{}s", kind.to_lowercase())),
         _ => plural_of(kube, &root, kind, &what).await?,
     };
-    let Some(plural) = plural else { return Ok(ControllerLookup::UnknownKind) };
+    let Some(plural) = plural else { return Ok(Found::UnknownKind) };
 
     let path = format!("{root}/namespaces/{namespace}/{plural}");
     let params = ListParams::default();
     let list = api::objects(&what, kube, &path, params.fields(&format!("metadata.name={name}"))).await?;
     Ok(match list {
-        Some(objects) => {
-            objects.into_iter().next().map_or(ControllerLookup::Missing, ControllerLookup::Object)
-        }
+        Some(objects) => objects.into_iter().next().map_or(Found::Missing, Found::Object),
         None => {
             let group = api_version.split_once('/').map(|(group, _)| format!(".{group}"));
-            ControllerLookup::Forbidden(format!("list {plural}{}", group.unwrap_or_default()))
+            Found::Forbidden(format!("list {plural}{}", group.unwrap_or_default()))
         }
     })
 }

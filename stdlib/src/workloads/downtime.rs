@@ -12,15 +12,15 @@ use engine::workload_history::UnrelatedCause;
 use engine::workloads::WorkloadSettings;
 use kube::client::Body;
 use runtime::credentials::mask;
-use runtime::port::Command;
+use runtime::port::{AskOnce, Command};
 use runtime::session::Session;
 use runtime::workloads::Observation;
 
 use super::health::attribution::unrelated;
 use super::health::history::Recorder;
-use super::watch::pod_cache::{DrainRole, WorkloadId};
-use super::watch::reads::ReadMoment;
-use super::watch::state::WatchState;
+use super::watch::pod_cache::{Fate, WorkloadId};
+use super::watch::reads::When;
+use super::watch::state::State;
 use super::watch::{Watch, lock};
 use crate::health::address;
 use crate::host::Host;
@@ -70,12 +70,9 @@ impl DowntimeMeter {
             return self.record_reading(subject, Reading::NotMeasured, Duration::ZERO);
         }
 
-        let WorkloadSettings { max_api_downtime, max_downtime, .. } = self.watch.settings;
-        let (setting, budget) = if subject == API {
-            ("max_api_downtime", max_api_downtime)
-        } else {
-            ("max_downtime", max_downtime)
-        };
+        let WorkloadSettings { max_api_downtime: api, max_downtime: url, .. } = self.watch.settings;
+        let (setting, budget) =
+            if subject == API { ("max_api_downtime", api) } else { ("max_downtime", url) };
         let mut budget = budget.map(Duration::from_millis);
 
         // The journal gets only the changes of the reading.
@@ -142,7 +139,7 @@ impl DowntimeMeter {
         let ask = async |connection: &str| {
             let request = http::Request::get(OBJECT)
                 .header(http::header::CONNECTION, connection)
-                .extension(runtime::port::AskOnce)
+                .extension(AskOnce)
                 .body(Body::empty())
                 .ok()?;
             let answer = self.watch.kube.send(request).await.ok()?;
@@ -180,11 +177,11 @@ impl DowntimeMeter {
     }
 
     /// Handles the workloads whose pods have changed: records a lowest number of ready pods, and its end.
-    pub(crate) fn pods_changed(&self, state: &mut WatchState) {
+    pub(crate) fn pods_changed(&self, state: &mut State) {
         self.history.note_incidents(state);
         while let Some(index) = state.pods.changed.pop_first() {
             self.history.note_cause(state, index);
-            if state.pods.workloads[index].role != DrainRole::Moves {
+            if state.pods.workloads[index].role != Fate::Moves {
                 continue;
             }
 
@@ -226,7 +223,7 @@ impl DowntimeMeter {
                 let lasting = self.lasting_shortages(&state).into_iter();
                 lasting.filter(|index| expected_pods(&state, *index) < most_pods(&state, *index)).collect()
             };
-            if self.watch.read_controllers(&unexplained, ReadMoment::Wait).await.is_err() {
+            if self.watch.read_controllers(&unexplained, When::Wait).await.is_err() {
                 continue;
             }
 
@@ -242,7 +239,7 @@ impl DowntimeMeter {
         }
     }
 
-    fn lasting_shortages(&self, state: &WatchState) -> Vec<WorkloadId> {
+    fn lasting_shortages(&self, state: &State) -> Vec<WorkloadId> {
         let now = self.watch.now();
         let is_lasting = |index: &WorkloadId| now >= state.pods.workloads[*index].changed_at + LASTING;
         lock(&self.short).iter().copied().filter(is_lasting).collect()
@@ -250,7 +247,7 @@ impl DowntimeMeter {
 }
 
 /// Returns how many ready pods a workload had before. A pod whose loss a user has accepted is still missing.
-fn pods_before(state: &WatchState, index: WorkloadId) -> u32 {
+fn pods_before(state: &State, index: WorkloadId) -> u32 {
     if state.pods.workloads[index].is_deleted() {
         return 0;
     }
@@ -260,19 +257,19 @@ fn pods_before(state: &WatchState, index: WorkloadId) -> u32 {
 }
 
 /// Returns how many pods a workload wants, whoever has taken the missing ones.
-fn pods_wanted(state: &WatchState, index: WorkloadId) -> u32 {
+fn pods_wanted(state: &State, index: WorkloadId) -> u32 {
     let workload = &state.pods.workloads[index];
     if workload.is_deleted() { 0 } else { workload.size() }
 }
 
 /// Returns the number of ready pods below which a workload may lack some.
-fn most_pods(state: &WatchState, index: WorkloadId) -> u32 {
+fn most_pods(state: &State, index: WorkloadId) -> u32 {
     pods_before(state, index).max(pods_wanted(state, index))
 }
 
 /// Returns how many pods of a workload kup expects at most. Pods that have ended without a drain and without a successor
 /// were scaled away, unless the controller has said otherwise since.
-fn expected_pods(state: &WatchState, index: WorkloadId) -> u32 {
+fn expected_pods(state: &State, index: WorkloadId) -> u32 {
     let workload = &state.pods.workloads[index];
     let seen = workload.living + workload.taken.values().sum::<u32>();
     let is_current = workload.controller.as_ref().is_some_and(|(_, read_at)| *read_at > workload.changed_at);
@@ -280,12 +277,7 @@ fn expected_pods(state: &WatchState, index: WorkloadId) -> u32 {
 }
 
 /// Returns the reading of a workload if the journal needs it. `is_lasting` says that its pods have not changed for a while.
-fn new_reading(
-    state: &mut WatchState,
-    index: WorkloadId,
-    is_lasting: bool,
-    now: Duration,
-) -> Option<Reading> {
+fn new_reading(state: &mut State, index: WorkloadId, is_lasting: bool, now: Duration) -> Option<Reading> {
     let before = pods_before(state, index).min(expected_pods(state, index));
     // Accepted crashes are still the run's downtime.
     let unrelated = unrelated(state, index, now).filter(|found| found.cause != UnrelatedCause::Accepted);

@@ -68,7 +68,7 @@ pub(crate) struct OtherDrains {
 
 /// Whether a workload lets the drain of a node begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CordonDecision {
+pub(crate) enum Cordon {
     Proceed,
     /// The node has its only ready pod, whose eviction would wait.
     KeepsLastPod,
@@ -136,7 +136,7 @@ impl InjectorOutage {
 
 /// What a drain does with a pod now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum EvictionDecision {
+pub(crate) enum Decision {
     Evict,
     /// It starts a new pod first.
     Surge,
@@ -200,31 +200,26 @@ impl Counts {
     }
 
     /// Decides whether the drain of a node can begin. `is_awaited` says whether the run waits for the workload after another drain.
-    pub(crate) fn cordon(
-        &self,
-        own: OwnPods,
-        others: OtherDrains,
-        is_awaited: impl Fn() -> bool,
-    ) -> CordonDecision {
+    pub(crate) fn cordon(&self, own: OwnPods, others: OtherDrains, is_awaited: impl Fn() -> bool) -> Cordon {
         if self.need == 1 && own.ready == 1 && self.available == 1 && self.keeps_last_pod() {
-            return CordonDecision::KeepsLastPod;
+            return Cordon::KeepsLastPod;
         }
         if self.need == 0 {
-            return CordonDecision::Proceed;
+            return Cordon::Proceed;
         }
         if self.has_budget {
             // The API has no queue, so one of many drains could lose against the others for ever.
             let is_booked = self.spare.is_some_and(|spare| others.reserved >= spare.max(1));
-            return if is_booked && own.ready > 0 { CordonDecision::Queued } else { CordonDecision::Proceed };
+            return if is_booked && own.ready > 0 { Cordon::Queued } else { Cordon::Proceed };
         }
         if own.ready == 0 {
             // A broken pod can leave, and this may repair it. But one that replaces the pod of another drain gets its time.
-            return if is_awaited() { CordonDecision::Recovering } else { CordonDecision::Proceed };
+            return if is_awaited() { Cordon::Recovering } else { Cordon::Proceed };
         }
 
         let lacks_only_own = others.reserved == 0 && self.steady + own.gone >= self.need;
         let has_enough = self.steady >= self.floor() + others.reserved + own.steady;
-        if lacks_only_own || has_enough { CordonDecision::Proceed } else { CordonDecision::TooFewReady }
+        if lacks_only_own || has_enough { Cordon::Proceed } else { Cordon::TooFewReady }
     }
 
     /// Returns whether its `own` ready pods on a drained node leave before the ready pods of other workloads. Its budget lets
@@ -243,44 +238,42 @@ impl Counts {
     }
 
     /// Decides whether a drain may evict a pod now.
-    pub(crate) fn eviction(&self, pod: PodFacts, missing: MissingPodState) -> EvictionDecision {
+    pub(crate) fn eviction(&self, pod: PodFacts, missing: MissingPodState) -> Decision {
         let decision = match self.by_numbers(pod, missing) {
-            _ if pod.is_expendable => EvictionDecision::Evict,
+            _ if pod.is_expendable => Decision::Evict,
             // The rollout can still count the evicted pod, and stop the only other one. kubeadm starts one for CoreDNS just
             // before a drain.
             _ if pod.has_pending_rollout && self.available == 2 && self.keeps_last_pod() => {
-                EvictionDecision::Delay(
-                    "the controller manager has not observed the change to its Deployment yet",
-                )
+                Decision::Delay("the controller manager has not observed the change to its Deployment yet")
             }
-            wait @ EvictionDecision::Wait(_) => wait,
-            _ if pod.is_suspect => EvictionDecision::Hold,
+            wait @ Decision::Wait(_) => wait,
+            _ if pod.is_suspect => Decision::Hold,
             // A rollout stops the old pods as soon as it counts a new one, and the watch shows this a moment later.
-            EvictionDecision::Evict if pod.is_just_available && self.size == 2 && self.keeps_last_pod() => {
-                EvictionDecision::Delay("it only just became Ready, and its Deployment is rolling out")
+            Decision::Evict if pod.is_just_available && self.size == 2 && self.keeps_last_pod() => {
+                Decision::Delay("it only just became Ready, and its Deployment is rolling out")
             }
             other => other,
         };
 
         // With `health=warn`, a drain waits only for a new pod that kup itself asks for.
-        let is_own_request = decision == EvictionDecision::Surge || pod.is_replaced;
-        if pod.only_warns && !is_own_request { EvictionDecision::Evict } else { decision }
+        let is_own_request = decision == Decision::Surge || pod.is_replaced;
+        if pod.only_warns && !is_own_request { Decision::Evict } else { decision }
     }
 
-    fn by_numbers(&self, pod: PodFacts, missing: MissingPodState) -> EvictionDecision {
+    fn by_numbers(&self, pod: PodFacts, missing: MissingPodState) -> Decision {
         if pod.surges && !pod.is_replaced && !self.may_stop {
-            return EvictionDecision::Surge;
+            return Decision::Surge;
         }
 
         // The pod can leave if no wait can save the workload, if it needs no protection, or if it keeps enough steady pods.
         let others = self.steady.saturating_sub(u32::from(pod.is_steady));
         let is_kept = self.keeps_last_pod() || (pod.is_replaced && !self.may_stop);
         if pod.is_pinned || (self.need < 2 && !is_kept) || others >= self.floor() {
-            return EvictionDecision::Evict;
+            return Decision::Evict;
         }
 
         if missing.is_ending {
-            return EvictionDecision::Delay("another pod of its workload must be replaced first");
+            return Decision::Delay("another pod of its workload must be replaced first");
         }
 
         // Wait for pods that are starting or settling, because they will soon count.
@@ -290,18 +283,18 @@ impl Counts {
         let has_lost_to_drains = self.need > 1 && missing.is_drained;
         let is_only_one = is_last && !has_lost_to_drains && !pod.is_replaced;
         if missing.is_starting || is_settling || is_only_one {
-            return EvictionDecision::Wait(None);
+            return Decision::Wait(None);
         }
 
         // No new pod is on its way: it finds no node, or does not exist. The last pod then stays, unless its successor finds no node
         // and a budget protects it anyway. Other pods leave, but first give the controller some time to create one.
         match (missing.is_unschedulable, is_last) {
-            (true, true) if self.has_budget => EvictionDecision::Evict,
-            (true, true) if missing.quiet < NO_NODE => EvictionDecision::Wait(Some(NO_NODE - missing.quiet)),
-            (true, true) => EvictionDecision::NoNode,
-            (false, true) => EvictionDecision::Wait(None),
-            (false, false) if missing.quiet < NO_POD => EvictionDecision::Wait(Some(NO_POD - missing.quiet)),
-            (_, false) => EvictionDecision::Evict,
+            (true, true) if self.has_budget => Decision::Evict,
+            (true, true) if missing.quiet < NO_NODE => Decision::Wait(Some(NO_NODE - missing.quiet)),
+            (true, true) => Decision::NoNode,
+            (false, true) => Decision::Wait(None),
+            (false, false) if missing.quiet < NO_POD => Decision::Wait(Some(NO_POD - missing.quiet)),
+            (_, false) => Decision::Evict,
         }
     }
 }
@@ -321,51 +314,23 @@ mod tests {
         let alone = OtherDrains::default();
         let with_pdb = Counts { has_budget: true, spare: Some(1), ..deployment(2, 3) };
         for (what, counts, here, others, is_awaited, expected) in [
-            ("all pods on the node", deployment(3, 3), 3, alone, false, CordonDecision::Proceed),
+            ("all pods on the node", deployment(3, 3), 3, alone, false, Cordon::Proceed),
             (
                 "a quarter may be down",
                 deployment(8, 8),
                 1,
                 OtherDrains { reserved: 1 },
                 false,
-                CordonDecision::Proceed,
+                Cordon::Proceed,
             ),
-            (
-                "but no more",
-                deployment(8, 8),
-                1,
-                OtherDrains { reserved: 2 },
-                false,
-                CordonDecision::TooFewReady,
-            ),
-            ("degraded", deployment(2, 3), 1, alone, false, CordonDecision::TooFewReady),
-            ("the API enforces a PDB", with_pdb, 1, alone, false, CordonDecision::Proceed),
-            (
-                "another drain waits for it",
-                with_pdb,
-                1,
-                OtherDrains { reserved: 1 },
-                false,
-                CordonDecision::Queued,
-            ),
-            (
-                "but not for a broken pod",
-                with_pdb,
-                0,
-                OtherDrains { reserved: 1 },
-                false,
-                CordonDecision::Proceed,
-            ),
-            (
-                "last of two",
-                Counts { need: 1, ..deployment(1, 2) },
-                1,
-                alone,
-                false,
-                CordonDecision::KeepsLastPod,
-            ),
-            ("a broken pod", deployment(2, 3), 0, alone, false, CordonDecision::Proceed),
-            ("a starting replacement", deployment(2, 3), 0, alone, true, CordonDecision::Recovering),
+            ("but no more", deployment(8, 8), 1, OtherDrains { reserved: 2 }, false, Cordon::TooFewReady),
+            ("degraded", deployment(2, 3), 1, alone, false, Cordon::TooFewReady),
+            ("the API enforces a PDB", with_pdb, 1, alone, false, Cordon::Proceed),
+            ("another drain waits for it", with_pdb, 1, OtherDrains { reserved: 1 }, false, Cordon::Queued),
+            ("but not for a broken pod", with_pdb, 0, OtherDrains { reserved: 1 }, false, Cordon::Proceed),
+            ("last of two", Counts { need: 1, ..deployment(1, 2) }, 1, alone, false, Cordon::KeepsLastPod),
+            ("a broken pod", deployment(2, 3), 0, alone, false, Cordon::Proceed),
+            ("a starting replacement", deployment(2, 3), 0, alone, true, Cordon::Recovering),
         ] {
             let own = OwnPods { ready: here, steady: here, gone: 0 };
             assert_eq!(counts.cordon(own, others, || is_awaited), expected, "{what}");
@@ -378,16 +343,16 @@ mod tests {
         let drained = MissingPodState { is_drained: true, ..MissingPodState::default() };
         let pending = MissingPodState { is_unschedulable: true, ..drained };
         for (missing, expected) in [
-            (MissingPodState { is_starting: true, ..drained }, EvictionDecision::Wait(None)),
-            (pending, EvictionDecision::Wait(Some(NO_NODE))),
-            (MissingPodState { quiet: NO_NODE, ..pending }, EvictionDecision::NoNode),
-            (MissingPodState { quiet: NO_NODE, is_drained: false, ..pending }, EvictionDecision::Wait(None)),
+            (MissingPodState { is_starting: true, ..drained }, Decision::Wait(None)),
+            (pending, Decision::Wait(Some(NO_NODE))),
+            (MissingPodState { quiet: NO_NODE, ..pending }, Decision::NoNode),
+            (MissingPodState { quiet: NO_NODE, is_drained: false, ..pending }, Decision::Wait(None)),
         ] {
             assert_eq!(deployment(1, 2).eviction(pod, missing), expected, "{missing:?}");
         }
         assert!(matches!(
             deployment(1, 2).eviction(pod, MissingPodState { is_ending: true, ..drained }),
-            EvictionDecision::Delay(_)
+            Decision::Delay(_)
         ));
     }
 

@@ -9,10 +9,10 @@ use dsl::CheckedProgram;
 use dsl::program::Program;
 use engine::event::{Event, Outcome};
 use engine::plan::Plan;
-use operations::plan::planning::{PlanRefusal, PlanRequest, plan};
+use operations::plan::planning::{PlanRequest, Refusal, plan};
 use runtime::journal::Store;
 use runtime::port::{Command, Encryption, HttpMock, Output, Ports, Shell, ShellError, Shells};
-use runtime::script::ScriptAnswer;
+use runtime::script::Reply;
 
 use crate::support::service_hosts;
 use crate::support::simulation::{Job, SimulatedRun};
@@ -55,10 +55,10 @@ impl Probe {
 }
 
 impl HttpMock for Probe {
-    fn answer(&self, method: &str, url: &str, _: Option<&str>) -> Option<ScriptAnswer> {
+    fn answer(&self, method: &str, url: &str, _: Option<&str>) -> Option<Reply> {
         let usual = if self.mode == Mode::Hangs { 202 } else { 200 };
         let status = if self.fails(format!("{method} {url}")) { 503 } else { usual };
-        Some(ScriptAnswer { status, ..ScriptAnswer::default() })
+        Some(Reply { status, ..Reply::default() })
     }
 }
 
@@ -127,7 +127,7 @@ pub(super) fn refusal(program: &Program) -> Option<&'static str> {
             needs_sudo: false,
         };
         match plan(&cluster.ports(), request).await.err()? {
-            PlanRefusal::Playbook(found) => Some(found[0].code),
+            Refusal::Playbook(found) => Some(found[0].code),
             other => panic!("{other:?}"),
         }
     })

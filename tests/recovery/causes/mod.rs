@@ -58,13 +58,10 @@ fn wrong_root_cause(kup: &Kup, row: &Row) -> Option<String> {
         return None;
     }
     let status = kup.run("status --json").json().remove(0);
-    let root_cause = &status["culprits"][0];
-    let name = root_cause["name"].as_str().filter(|name| !name.is_empty()).or(root_cause["kind"].as_str());
-    let named = format!(
-        "{}{}",
-        name.unwrap_or_default(),
-        if root_cause["waiting_helps"] == false { "!" } else { "" }
-    );
+    let cause = &status["culprits"][0];
+    let name = cause["name"].as_str().filter(|name| !name.is_empty()).or(cause["kind"].as_str());
+    let named =
+        format!("{}{}", name.unwrap_or_default(), if cause["waiting_helps"] == false { "!" } else { "" });
     if named != row.root_cause.trim_end_matches('*') {
         return Some(format!("the culprit is {named}, and not {}", row.root_cause));
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use operations::environment::Environment;
 use operations::options::{GlobalOptions, RunOptions};
-use operations::{CommandContext, Listener, Notice, PasswordSource};
+use operations::{Context, Listener, Notice, PasswordSource};
 use serde_json::Value as Json;
 use sim::world::{World, lock};
 
@@ -45,9 +45,9 @@ impl PasswordSource for Nobody {
     }
 }
 
-pub(super) fn context(kup: &Kup) -> CommandContext {
+pub(super) fn context(kup: &Kup) -> Context {
     let global = GlobalOptions { state_dir: Some(kup.state()), ..GlobalOptions::default() };
-    CommandContext { global, listener: Arc::new(Nobody), passwords: Arc::new(Nobody) }
+    Context { global, listener: Arc::new(Nobody), passwords: Arc::new(Nobody) }
 }
 
 /// Looks at the cluster of its first run. The operator has `repaired` some nodes, and kup need not undo that. The last run has

@@ -40,9 +40,9 @@ impl Operator {
     }
 
     /// Fails if the first run pauses with the servers of its root cause stopped, although the old kubelet would start them.
-    fn judge_servers(&self, root_cause: &str) -> Result<(), Wrong> {
+    fn judge_servers(&self, cause: &str) -> Result<(), Wrong> {
         let can_start = self.case.faults.iter().all(|fault| fault.spares_the_old_kubelet());
-        if !can_start || self.runs.len() > 1 || !self.case.servers.iter().any(|server| server == root_cause) {
+        if !can_start || self.runs.len() > 1 || !self.case.servers.iter().any(|server| server == cause) {
             return Ok(());
         }
 

@@ -6,7 +6,7 @@ use dsl::value::Value;
 
 use super::*;
 use crate::event::Event;
-use crate::problem::{Awaited, Failure, WaitReason};
+use crate::problem::{Awaited, Failure, Reason};
 
 /// Drains, reboots and uncordons each worker.
 fn reboots() -> Plan {
@@ -62,8 +62,8 @@ fn a_node_is_out_of_service_from_a_repeated_drain_until_its_uncordon() {
     let plan = reboots();
     let [drain, reboot, uncordon] = ["drain", "reboot", "uncordon"].map(|verb| find(&plan, verb, "w1"));
     let undo = |step| Event::UndoStarted { step, attempt: 1 };
-    let waits = |reason: WaitReason| Event::StepWaiting { step: reboot, attempt: 1, reason };
-    let drains = || waits(WaitReason::from("another drain").awaiting(Awaited::AnotherDrain));
+    let waits = |reason: Reason| Event::StepWaiting { step: reboot, attempt: 1, reason };
+    let drains = || waits(Reason::from("another drain").awaiting(Awaited::AnotherDrain));
     let mut out = OutOfService::default();
     let mut after = |at, event: Event| add(&mut out, &plan, at, &event);
     // The undo of the `uncordon` contains the drain.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::thread::{self, available_parallelism};
 
-use dsl::program::{self, Binding, Block, Claim, Effect, ExprKind, Program, Set, Stmt, VerbKind};
+use dsl::program::{self, Binding, Block, Claim, Effect, ExprKind, Kind, Program, Set, Stmt};
 use dsl::value::{Type, Value, Version};
 use petgraph::Direction;
 use petgraph::algo::toposort;
@@ -112,7 +112,7 @@ fn random_program(dice: &mut Dice, nodes: Vec<(String, bool)>) -> Program {
     let mut reboot = program.tasks[RESTART as usize].clone();
     reboot.name = "reboot".into();
     // As in the standard library. A rollback would repeat a service restart, and the enumeration has no rollbacks.
-    reboot.header.kind = VerbKind::Ordinary;
+    reboot.header.kind = Kind::Ordinary;
     reboot.header.follows.clear();
     reboot.header.ensures = vec![Claim { of: vec![local(0)], ..claim("kubelet_restarted") }];
     let mut controllers = program.tasks[APPLY as usize].clone();

@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::program::{
-    self, Attachment, Expr, ExprKind, ParamRole, Point, Policy, Program, TaskBody, Timeout, VerbKind,
+    self, Attachment, Expr, ExprKind, Kind, ParamRole, Point, Policy, Program, TaskBody, Timeout,
 };
 use dsl::span::Span;
 use dsl::value::{Value, duration};
@@ -73,13 +73,13 @@ impl Use {
 pub(super) struct Source {
     pub(super) setting: u32,
     pub(super) attachment: usize,
-    /// The index in [`AttachmentEffects::uses`]. `None` in an `undo` block, where a `set` only replaces others.
+    /// The index in [`Effects::uses`]. `None` in an `undo` block, where a `set` only replaces others.
     pub(super) used: Option<usize>,
 }
 
 /// The lines of all attachments at all their points.
 #[derive(Default)]
-pub(super) struct AttachmentEffects {
+pub(super) struct Effects {
     uses: Vec<Use>,
     /// The indexes of those whose points are being expanded, outermost first.
     open: Vec<usize>,
@@ -93,13 +93,10 @@ pub(super) struct AttachmentEffects {
     read_outside: RefCell<IndexSet<u32>>,
 }
 
-impl AttachmentEffects {
-    pub(super) fn new(program: &Program) -> AttachmentEffects {
+impl Effects {
+    pub(super) fn new(program: &Program) -> Effects {
         let lines = program.attachments.iter().flat_map(|attachment| &attachment.settings);
-        AttachmentEffects {
-            assigned: lines.map(|(setting, _)| *setting).collect(),
-            ..AttachmentEffects::default()
-        }
+        Effects { assigned: lines.map(|(setting, _)| *setting).collect(), ..Effects::default() }
     }
 
     /// Returns the index of the next line that begins.
@@ -267,7 +264,7 @@ impl<'p> Draft<'p> {
             let used = &self.effects.uses[index];
             let winner = match used.line {
                 // The timeout stops while this step waits for workloads.
-                Line::Timeout if step.kind == VerbKind::Recovery => None,
+                Line::Timeout if step.kind == Kind::Recovery => None,
                 Line::Timeout => timeout,
                 Line::Retry => policies.innermost(|policy| policy.retry.is_some()),
                 Line::Window if step.can_change() => policies.innermost(|policy| self.sets_window(policy)),
@@ -353,7 +350,7 @@ fn replacement(uses: &[&Use]) -> Option<usize> {
 /// has the line at each of its points, and is not empty.
 fn idle_line(
     program: &Program,
-    effects: &AttachmentEffects,
+    effects: &Effects,
     uses: &[&Use],
     applies_somewhere: bool,
 ) -> Option<IdleLine> {
@@ -399,12 +396,7 @@ fn idle_line(
 }
 
 /// Says where a line belongs that the steps of a point have ignored.
-fn hint_for_ignored(
-    program: &Program,
-    effects: &AttachmentEffects,
-    used: &Use,
-    applies_elsewhere: bool,
-) -> String {
+fn hint_for_ignored(program: &Program, effects: &Effects, used: &Use, applies_elsewhere: bool) -> String {
     let attachment = &program.attachments[used.attachment];
     let recovery_point =
         program.recovery.as_ref().map(|call| Point::Verb(program.tasks[call.task.0 as usize].name.clone()));
@@ -431,7 +423,7 @@ fn hint_for_ignored(
 }
 
 /// Says at which point a `set` has an effect.
-fn place_of_setting(program: &Program, effects: &AttachmentEffects, id: u32) -> String {
+fn place_of_setting(program: &Program, effects: &Effects, id: u32) -> String {
     let param = program.param(id);
     let name = &param.name;
     if param.role == Some(ParamRole::Window) {

@@ -3,11 +3,11 @@
 
 use std::fmt::Write;
 
-use dsl::program::{self, VerbHeader, VerbKind};
+use dsl::program::{self, Header, Kind};
 use dsl::value::Value;
 
 use super::{Draft, Frame, Result};
-use crate::claim::{ANY, Name, PlanClaim};
+use crate::claim::{ANY, Claim, Name};
 use crate::component::components;
 use crate::inventory::Inventory;
 use crate::plan::step::changes_node;
@@ -17,7 +17,7 @@ impl Draft<'_> {
     /// Returns the claims of a header for these arguments. A verb that changes its `node` also ensures `changed(node)`.
     pub(super) fn claims(
         &mut self,
-        header: &VerbHeader,
+        header: &Header,
         args: &[Value],
         node: Option<&str>,
         here: Option<&str>,
@@ -31,9 +31,9 @@ impl Draft<'_> {
         if let Some(node) = node
             && changes_node(header.effect)
         {
-            let changed = PlanClaim::from(format!("changed({node})"));
+            let changed = Claim::from(format!("changed({node})"));
             // A restart follows any change of its node, because kup cannot know every file that a service reads.
-            if header.kind == VerbKind::Restart {
+            if header.kind == Kind::Restart {
                 add(&mut follows, changed.clone());
             }
             add(&mut ensures, changed);
@@ -52,12 +52,7 @@ impl Draft<'_> {
     }
 
     /// Returns those of the written claims that apply to these arguments, with their subjects.
-    fn claims_for(
-        &mut self,
-        written: &[program::Claim],
-        args: &[Value],
-        here: Option<&str>,
-    ) -> Vec<PlanClaim> {
+    fn claims_for(&mut self, written: &[program::Claim], args: &[Value], here: Option<&str>) -> Vec<Claim> {
         let mut claims = Vec::with_capacity(written.len());
         for claim in written {
             claims.extend(self.keep(self.fact(claim, args, here)).flatten());
@@ -66,13 +61,7 @@ impl Draft<'_> {
     }
 
     /// Adds the claims of a task that is written in kup to its steps. `first` is the index of its first step.
-    pub(super) fn add_task_claims(
-        &mut self,
-        header: &VerbHeader,
-        frame: &Frame,
-        scope: ScopeId,
-        first: usize,
-    ) {
+    pub(super) fn add_task_claims(&mut self, header: &Header, frame: &Frame, scope: ScopeId, first: usize) {
         let has_claims = !(header.needs.is_empty() && header.ensures.is_empty() && header.ends.is_empty());
         if !has_claims || first == self.plan.steps.len() {
             return;
@@ -120,7 +109,7 @@ impl Draft<'_> {
     }
 
     /// Returns the fact if the claim applies to these arguments.
-    fn fact(&self, claim: &program::Claim, args: &[Value], here: Option<&str>) -> Result<Option<PlanClaim>> {
+    fn fact(&self, claim: &program::Claim, args: &[Value], here: Option<&str>) -> Result<Option<Claim>> {
         if !self.applies(&claim.when, args, here)? {
             return Ok(None);
         }
@@ -146,14 +135,14 @@ impl Draft<'_> {
     }
 }
 
-fn add(claims: &mut Vec<PlanClaim>, claim: PlanClaim) {
+fn add(claims: &mut Vec<Claim>, claim: Claim) {
     if !claims.contains(&claim) {
         claims.push(claim);
     }
 }
 
 /// Returns whether a step needs the drain of a host that is not a Kubernetes node. `ensures` are the claims of the step.
-fn is_needless_drain(need: &PlanClaim, ensures: &[PlanClaim], inventory: &Inventory) -> bool {
+fn is_needless_drain(need: &Claim, ensures: &[Claim], inventory: &Inventory) -> bool {
     let drained = Some(need).filter(|need| need.name == Name::Drained);
     let Some(node) = drained.and_then(|need| inventory.nodes.get(need.subject())) else { return false };
     // With `--no-cluster`, kup does not know the nodes. But a host with a control plane or a kubelet is one.

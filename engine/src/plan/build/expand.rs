@@ -5,16 +5,14 @@ use std::rc::Rc;
 use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::partial_eval::display;
-use dsl::program::{
-    self, Block, Expr, ExprKind, If, Point, Policy, Stmt, Task, TaskBody, TaskParam, VerbKind,
-};
+use dsl::program::{self, Block, Expr, ExprKind, If, Kind, Point, Policy, Stmt, Task, TaskBody, TaskParam};
 use dsl::span::Span;
 use dsl::value::{LOCAL, Value};
 
 use super::attach::{Matches, Outages};
 use super::policies::Policies;
 use super::{Args, Draft, Frame, plan_error};
-use crate::claim::PlanClaim;
+use crate::claim::Claim;
 use crate::plan::{Branch, Gate, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work, service};
 
 /// The maximum depth of task calls. No hand-written playbook reaches it, and `check` already rejects recursion.
@@ -283,7 +281,7 @@ impl<'p> Draft<'p> {
         if let Some((binding, result)) = step.result.as_ref().zip(result) {
             frame.bind(binding.slot, result);
         }
-        if self.task(step).header.kind == VerbKind::Release
+        if self.task(step).header.kind == Kind::Release
             && let Some(node) = self.plan.steps.get(first).and_then(|release| release.node.clone())
         {
             self.attach_unfinished(Some(&node), place, frame);
@@ -488,7 +486,7 @@ impl<'p> Draft<'p> {
 
     /// Returns that a step runs, unless these claims cordon a host outside the cluster. The same steps then
     /// work for the members of a stacked and of an external etcd.
-    fn work_before_probes(&self, claims: &[PlanClaim]) -> Work {
+    fn work_before_probes(&self, claims: &[Claim]) -> Work {
         let inventory = self.cluster.inventory;
         let is_outside = |node: &&str| inventory.nodes.get(*node).is_some_and(|node| node.outside_cluster);
         match service::cordoned(claims).filter(is_outside).filter(|_| !inventory.cluster.is_empty()) {

@@ -7,7 +7,7 @@ use dsl::value::Value;
 
 use super::policies::Policies;
 use super::{Draft, Frame};
-use crate::plan::effects::{Certainty, HostChange, HostEffects};
+use crate::plan::effects::{Certainty, Change, HostEffects};
 use crate::plan::placeholders::{mark, unmarked};
 use crate::plan::{Plan, PlanHook, ScopeId, Step};
 
@@ -53,8 +53,8 @@ fn download_lanes(plan: &Plan) -> HashSet<ScopeId> {
 
 fn only_downloads(step: &Step) -> bool {
     let effects = HostEffects::of(step, None);
-    let is_users = effects.does(HostChange::Download) == Certainty::Yes
-        && effects.only(&[HostChange::Download, HostChange::Repositories]);
+    let is_users = effects.does(Change::Download) == Certainty::Yes
+        && effects.only(&[Change::Download, Change::Repositories]);
     step.only_downloads() || is_users
 }
 

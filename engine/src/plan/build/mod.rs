@@ -46,13 +46,13 @@ use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
 use self::attach::Outages;
-use self::attachment_effects::{AttachmentEffects, PartialSet, Source};
+use self::attachment_effects::{Effects, PartialSet, Source};
 use self::expand::Place;
 use self::missing_facts::none_in_text;
 use self::node_tests::Untested;
 use self::policies::Policies;
 use super::batches::{pool_sizes, takes_pods};
-use super::{Gate, Plan, PlanAttachment, PlanNote, ScopeId, Step, Takes, Work};
+use super::{Gate, Plan, PlanAttachment, PlanNote, ScopeId, Step, Takes, Work, scope};
 use crate::claim::Name;
 use crate::inventory::Inventory;
 use crate::workloads::{NodeSettings, WorkloadSettings};
@@ -190,7 +190,7 @@ struct Draft<'p> {
     /// The values of the parameters and settings, by their IDs.
     params: &'p [Value],
     outages: Outages,
-    effects: AttachmentEffects,
+    effects: Effects,
     untested: Untested,
     /// The settings for workloads that attachments give to nodes.
     node_settings: BTreeMap<String, NodeSettings>,
@@ -308,7 +308,7 @@ impl<'p> Draft<'p> {
             program,
             params,
             outages: Outages::default(),
-            effects: AttachmentEffects::new(program),
+            effects: Effects::new(program),
             untested: Untested::default(),
             node_settings: BTreeMap::new(),
             empty_canary_loops: Vec::new(),
@@ -543,7 +543,7 @@ impl<'p> Draft<'p> {
             if !key.is_empty() {
                 key.push('/');
             }
-            key.extend(super::scope::key_part(part));
+            key.extend(scope::key_part(part));
         }
         self.unique(key)
     }

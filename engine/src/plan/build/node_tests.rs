@@ -2,12 +2,12 @@
 
 use std::collections::HashSet;
 
-use dsl::program::{self, VerbKind};
+use dsl::program::{self, Kind};
 
 use super::expand::Place;
 use super::policies::Policies;
 use super::{Draft, Frame};
-use crate::claim::{Name, PlanClaim};
+use crate::claim::{Claim, Name};
 use crate::plan::{Plan, service};
 
 /// What the steps so far have done to the nodes.
@@ -68,7 +68,7 @@ impl<'p> Draft<'p> {
     /// Adds the test of a node. `call` returns the node afterwards.
     pub(super) fn test_node(&mut self, node: String, call: &program::Step, place: &Place<'p>, frame: &Frame) {
         let Some(test) = &self.program.node_test else { return };
-        let changed = PlanClaim::from(format!("changed({node})"));
+        let changed = Claim::from(format!("changed({node})"));
 
         // The policies of the block are meant for the user's steps.
         let place =
@@ -77,7 +77,7 @@ impl<'p> Draft<'p> {
         self.call(test, &place, &mut Frame { here: Some(node), ..frame.clone() });
 
         // Unlike a test that the user has written, it needs a reason to run.
-        for step in self.plan.steps[first..].iter_mut().filter(|step| step.kind == VerbKind::NodeTest) {
+        for step in self.plan.steps[first..].iter_mut().filter(|step| step.kind == Kind::NodeTest) {
             step.follows.push(changed.clone());
         }
     }

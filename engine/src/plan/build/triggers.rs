@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dsl::program::{ArgumentRole, Read, VerbKind};
+use dsl::program::{Kind, Read, Role};
 use dsl::value::Value;
 
 use crate::plan::triggers::results;
@@ -51,7 +51,7 @@ pub(super) fn pass(plan: &mut Plan) {
         // The limits of a result must not fail a command whose output is unused.
         let step = &mut plan.steps[trigger.source.0 as usize];
         let is_read = !trigger.dependents.is_empty() || !trigger.checks.is_empty();
-        if step.kind == VerbKind::Command && is_read && !used_values.contains(&trigger.source) {
+        if step.kind == Kind::Command && is_read && !used_values.contains(&trigger.source) {
             step.gives = None;
         }
     }
@@ -83,9 +83,8 @@ fn is_adoptable(plan: &Plan, step: &Step) -> bool {
         return false;
     }
 
-    let keeps_files =
-        matches!(step.arg(ArgumentRole::KeptFiles), Some(Value::List(paths)) if !paths.is_empty());
-    let has_guard = step.text_arg(ArgumentRole::Guard).is_some();
+    let keeps_files = matches!(step.arg(Role::KeptFiles), Some(Value::List(paths)) if !paths.is_empty());
+    let has_guard = step.text_arg(Role::Guard).is_some();
     step.undo == Undo::Itself || (!step.undo.steps().is_empty() && (keeps_files || has_guard))
 }
 

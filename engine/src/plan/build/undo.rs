@@ -3,7 +3,7 @@
 
 use dsl::code;
 use dsl::law::Law;
-use dsl::program::{Binding, Block, Effect, Policy, Step as Call, Stmt, TaskBody, UndoClass, VerbKind};
+use dsl::program::{Binding, Block, Effect, Kind, Policy, Step as Call, Stmt, TaskBody, UndoClass};
 use dsl::value::Value;
 
 use super::each::elements;
@@ -19,7 +19,7 @@ impl Draft<'_> {
 
         // The files that a command `keeps` come back before the steps of its block.
         let mut steps = Vec::new();
-        if self.task(call).header.kind == VerbKind::Command {
+        if self.task(call).header.kind == Kind::Command {
             steps.extend_from_slice(self.undo_of_header(call, args, frame)?.steps());
         }
         steps.extend(self.flatten(block, frame, 0)?);

@@ -1,6 +1,6 @@
 //! The table of known binaries: what each one changes, and which files it writes.
 
-use super::HostChange::{self, *};
+use super::Change::{self, *};
 use super::HostEffects;
 use crate::shell::{SimpleCommand, name_of};
 
@@ -18,7 +18,7 @@ const RELOADS: &str = "reload daemon-reload daemon-reexec --reload --reload-rule
 
 /// The binaries, the arguments that select the row, and the changes. The first match counts. An empty list matches all, `a+b`
 /// needs both arguments, and `a*` is a prefix.
-const TABLE: &[(&str, &str, &[HostChange])] = &[
+const TABLE: &[(&str, &str, &[Change])] = &[
     (READERS, "", &[]),
     ("chmod chown mkdir mktemp restorecon rm rmdir touch", "", &[Files]),
     ("cp dd install ln mv rsync scp tar truncate unzip", "", &[Content]),
@@ -107,7 +107,7 @@ const WRITERS: &[(&str, Written)] = &[
 ];
 
 /// Returns the changes of a command, or `None` if its binary is unknown.
-pub(super) fn changes(words: &[String]) -> Option<Vec<HostChange>> {
+pub(super) fn changes(words: &[String]) -> Option<Vec<Change>> {
     let binary = name_of(words.first()?);
     let args: Vec<&str> = words[1..].iter().map(String::as_str).collect();
     let has = |wanted: &str| match wanted.strip_suffix('*') {

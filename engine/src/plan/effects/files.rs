@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::HostChange::{self, *};
+use super::Change::{self, *};
 use super::{Certainty, names};
 use crate::shell::{SimpleCommand, UNKNOWN_VALUE};
 
 /// A change through a file.
 #[derive(Clone, Debug)]
 pub(super) struct Edit {
-    pub(super) change: HostChange,
+    pub(super) change: Change,
     /// The subjects of the change.
     pub(super) names: Vec<String>,
     pub(super) answer: Certainty,
@@ -33,7 +33,7 @@ const NETWORK_FILES: &str =
 const PACKAGE_FILES: &str = "/etc/apt /etc/dnf /etc/pki /etc/yum /etc/zypp /usr/share/keyrings";
 
 /// The beginnings of paths, and the change that an edit makes.
-const TABLE: &[(&str, When, HostChange)] = &[
+const TABLE: &[(&str, When, Change)] = &[
     (KUBELET_FILES, When::Always, Kubelet),
     (KUBELET_FILES, When::About("swap"), Swap),
     (

@@ -6,7 +6,7 @@ mod files;
 #[cfg(test)]
 mod tests;
 
-use dsl::program::{ArgumentRole, VerbKind};
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
 
 use self::files::Edit;
@@ -26,7 +26,7 @@ pub enum Certainty {
 
 /// Something that a step does on its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HostChange {
+pub enum Change {
     /// Creates or deletes files, or changes their permissions.
     Files,
     /// Writes into a file.
@@ -87,11 +87,11 @@ pub enum HostChange {
 
 /// One command of a step, or the work of a verb such as `write file`.
 #[derive(Clone, Debug, Default)]
-pub struct ParsedCommand {
+pub struct Command {
     /// The binary and its arguments.
     words: Vec<String>,
     /// The effect of the binary; `None` if it is unknown.
-    changes: Option<Vec<HostChange>>,
+    changes: Option<Vec<Change>>,
     /// The paths, units, ports and other names in its arguments.
     names: Vec<String>,
     /// The effects of the files that it writes.
@@ -102,33 +102,33 @@ pub struct ParsedCommand {
 
 /// The effects of one or more steps, in order.
 #[derive(Clone, Debug, Default)]
-pub struct HostEffects(Vec<ParsedCommand>);
+pub struct HostEffects(Vec<Command>);
 
 impl HostEffects {
     /// Returns what a user's step does. `script` is the text of its script, if that is for a shell.
     pub fn of(step: &Step, script: Option<&str>) -> HostEffects {
-        let content: Vec<String> = step.args_with(ArgumentRole::Content).flat_map(texts).collect();
-        if step.kind == VerbKind::File {
+        let content: Vec<String> = step.args_with(Role::Content).flat_map(texts).collect();
+        if step.kind == Kind::File {
             let path = step.written_file().unwrap_or(UNKNOWN_VALUE);
-            let edits = files::of_verb(path, &content.join("\n"), step.text_arg(ArgumentRole::Replaced));
-            return HostEffects(vec![ParsedCommand {
-                changes: Some(vec![HostChange::Content]),
+            let edits = files::of_verb(path, &content.join("\n"), step.text_arg(Role::Replaced));
+            return HostEffects(vec![Command {
+                changes: Some(vec![Change::Content]),
                 edits,
-                ..ParsedCommand::default()
+                ..Command::default()
             }]);
         }
-        if step.kind == VerbKind::Setup {
-            return HostEffects(vec![ParsedCommand::of_setup(step)]);
+        if step.kind == Kind::Setup {
+            return HostEffects(vec![Command::of_setup(step)]);
         }
-        if step.kind != VerbKind::Command {
+        if step.kind != Kind::Command {
             return HostEffects::default();
         }
 
-        let Some(file) = step.text_arg(ArgumentRole::Script) else {
+        let Some(file) = step.text_arg(Role::Script) else {
             // A line that uses a result is unknown until the run.
-            return HostEffects::of_line(step.text_arg(ArgumentRole::Command).unwrap_or(UNKNOWN_VALUE));
+            return HostEffects::of_line(step.text_arg(Role::Command).unwrap_or(UNKNOWN_VALUE));
         };
-        let call = ParsedCommand::unknown([&[file.to_string()], &content[..]].concat());
+        let call = Command::unknown([&[file.to_string()], &content[..]].concat());
         let Some(text) = script else { return HostEffects(vec![call]) };
 
         // A script has many arguments of its own, so only those of the step say what its unknown binaries are about.
@@ -148,7 +148,7 @@ impl HostEffects {
         let parsed = simple_commands(text, args);
         let unnamed_file = files::of_unnamed(&parsed);
         let mut directory = "";
-        let mut commands: Vec<ParsedCommand> = Vec::new();
+        let mut commands: Vec<Command> = Vec::new();
         for (index, simple) in parsed.iter().enumerate() {
             if let [program, path] = &simple.words[..]
                 && program == "cd"
@@ -156,14 +156,14 @@ impl HostEffects {
                 directory = path;
             }
 
-            let mut command = ParsedCommand::of(simple, directory, &unnamed_file);
+            let mut command = Command::of(simple, directory, &unnamed_file);
             if simple.words.iter().any(|word| word == "start")
                 && let Some(stop) = commands.iter_mut().find(|stop| starts_again(&stop.words, &simple.words))
             {
-                stop.changes = Some(vec![HostChange::Reload, HostChange::Interrupt]);
-                command.changes.get_or_insert_default().push(HostChange::Reload);
+                stop.changes = Some(vec![Change::Reload, Change::Interrupt]);
+                command.changes.get_or_insert_default().push(Change::Reload);
             }
-            if command.is(HostChange::Reload) {
+            if command.is(Change::Reload) {
                 for substitution in &mut commands[index - simple.substitutions..] {
                     substitution.is_for_restart = true;
                 }
@@ -179,13 +179,13 @@ impl HostEffects {
     }
 
     /// Returns the commands.
-    pub fn commands(&self) -> &[ParsedCommand] {
+    pub fn commands(&self) -> &[Command] {
         &self.0
     }
 
     /// Returns whether a command makes a change. Any unknown binary may make it.
-    pub fn does(&self, change: HostChange) -> Certainty {
-        let answer = |command: &ParsedCommand| {
+    pub fn does(&self, change: Change) -> Certainty {
+        let answer = |command: &Command| {
             let doubt = if command.changes.is_none() { Certainty::Unknown } else { Certainty::No };
             command.does_to(change, None).max(doubt)
         };
@@ -194,13 +194,13 @@ impl HostEffects {
 
     /// Returns whether a change to a mount, a unit or another subject is in place at the end. An unknown binary may make it only if
     /// its arguments name the subject, or without one, a file that matters for the change.
-    pub fn does_to(&self, change: HostChange, subject: Option<&str>) -> Certainty {
+    pub fn does_to(&self, change: Change, subject: Option<&str>) -> Certainty {
         self.cause(change, subject).map_or(Certainty::No, |command| command.does_to(change, subject))
     }
 
     /// Returns the command that decides the answer of [`HostEffects::does_to`], unless that is no.
-    pub fn cause(&self, change: HostChange, subject: Option<&str>) -> Option<&ParsedCommand> {
-        let mut causes: Vec<&ParsedCommand> = Vec::new();
+    pub fn cause(&self, change: Change, subject: Option<&str>) -> Option<&Command> {
+        let mut causes: Vec<&Command> = Vec::new();
         for command in &self.0 {
             if command.reverts(change, subject) {
                 // An edit still applies at the next boot.
@@ -214,7 +214,7 @@ impl HostEffects {
 
     /// Returns the first binary that kup does not know.
     pub fn unknown_binary(&self) -> Option<&str> {
-        self.0.iter().find(|command| command.changes.is_none()).map(ParsedCommand::binary)
+        self.0.iter().find(|command| command.changes.is_none()).map(Command::binary)
     }
 
     /// Returns whether kup has stopped reading the commands, because they are nested too deeply.
@@ -223,28 +223,28 @@ impl HostEffects {
     }
 
     /// Returns whether all binaries are known, and make only these changes besides those through files.
-    pub fn only(&self, allowed: &[HostChange]) -> bool {
+    pub fn only(&self, allowed: &[Change]) -> bool {
         self.0.iter().all(|command| command.only(allowed))
     }
 
     /// Returns whether the commands at most restart or reboot, so that they cannot be the repair of swap or a disk.
     pub fn only_restart(&self) -> bool {
-        self.only(&[HostChange::Reboot, HostChange::Interrupt, HostChange::Reload, HostChange::Start])
-            && self.does(HostChange::Swap) == Certainty::No
+        self.only(&[Change::Reboot, Change::Interrupt, Change::Reload, Change::Start])
+            && self.does(Change::Swap) == Certainty::No
     }
 
     /// Returns whether the commands only restart, reload or check, such as `nginx -t && systemctl reload nginx`.
     pub(crate) fn only_reload(&self) -> bool {
-        let is_repeatable = |command: &ParsedCommand| {
-            command.is(HostChange::Reload)
+        let is_repeatable = |command: &Command| {
+            command.is(Change::Reload)
                 || command.only(&[])
                 || (command.is_for_restart && command.changes.is_none())
         };
-        self.0.iter().any(|command| command.is(HostChange::Reload)) && self.0.iter().all(is_repeatable)
+        self.0.iter().any(|command| command.is(Change::Reload)) && self.0.iter().all(is_repeatable)
     }
 }
 
-impl ParsedCommand {
+impl Command {
     /// Returns the binary, or the file of a script.
     pub fn binary(&self) -> &str {
         match self.words.first().map(String::as_str) {
@@ -259,26 +259,23 @@ impl ParsedCommand {
     }
 
     /// Describes a parsed command. `unnamed_file` has the changes through a path that only the run knows.
-    fn of(simple: &SimpleCommand, directory: &str, unnamed_file: &[Edit]) -> ParsedCommand {
+    fn of(simple: &SimpleCommand, directory: &str, unnamed_file: &[Edit]) -> Command {
         let words = simple.words.clone();
         let mut command = match binaries::changes(&words) {
-            Some(changes) => ParsedCommand {
-                changes: Some(changes),
-                names: names(&words[1..]),
-                words,
-                ..ParsedCommand::default()
-            },
-            None => ParsedCommand::unknown(words),
+            Some(changes) => {
+                Command { changes: Some(changes), names: names(&words[1..]), words, ..Command::default() }
+            }
+            None => Command::unknown(words),
         };
 
         let written = binaries::written_paths(simple);
-        let is_deletion = command.is(HostChange::Files) && simple.file.is_none();
+        let is_deletion = command.is(Change::Files) && simple.file.is_none();
         // A restart may write a log.
         if let Some(changes) = &mut command.changes
             && !written.is_empty()
             && !is_deletion
         {
-            changes.push(HostChange::Content);
+            changes.push(Change::Content);
         }
         for path in written {
             let path = if path.starts_with(['/', '$']) { path } else { format!("{directory}/{path}") };
@@ -287,53 +284,44 @@ impl ParsedCommand {
         command
     }
 
-    fn unknown(words: Vec<String>) -> ParsedCommand {
-        ParsedCommand {
-            names: names(&words[1..]),
-            edits: files::of_unknown(&words),
-            words,
-            ..ParsedCommand::default()
-        }
+    fn unknown(words: Vec<String>) -> Command {
+        Command { names: names(&words[1..]), edits: files::of_unknown(&words), words, ..Command::default() }
     }
 
     /// Describes a step that sets up a service or packages.
-    fn of_setup(step: &Step) -> ParsedCommand {
-        let Some(service) = step.text_arg(ArgumentRole::Service) else {
+    fn of_setup(step: &Step) -> Command {
+        let Some(service) = step.text_arg(Role::Service) else {
             let names = names(&Vec::from_iter(step.args.values().flat_map(texts)));
-            return ParsedCommand {
-                changes: Some(vec![HostChange::Packages]),
-                names,
-                ..ParsedCommand::default()
-            };
+            return Command { changes: Some(vec![Change::Packages]), names, ..Command::default() };
         };
 
         let mut changes = Vec::new();
         for (name, value) in step.args.iter() {
             let Value::Bool(is_on) = value else { continue };
-            changes.push(match (step.traits.param(ArgumentRole::Running) == Some(name), is_on) {
-                (true, true) => HostChange::Start,
-                (true, false) => HostChange::Stop,
-                (false, true) => HostChange::Enable,
-                (false, false) => HostChange::Disable,
+            changes.push(match (step.traits.param(Role::Running) == Some(name), is_on) {
+                (true, true) => Change::Start,
+                (true, false) => Change::Stop,
+                (false, true) => Change::Enable,
+                (false, false) => Change::Disable,
             });
         }
-        ParsedCommand { changes: Some(changes), names: names(&[service]), ..ParsedCommand::default() }
+        Command { changes: Some(changes), names: names(&[service]), ..Command::default() }
     }
 
-    fn is(&self, change: HostChange) -> bool {
+    fn is(&self, change: Change) -> bool {
         self.changes.as_ref().is_some_and(|changes| changes.contains(&change))
     }
 
-    fn only(&self, allowed: &[HostChange]) -> bool {
+    fn only(&self, allowed: &[Change]) -> bool {
         self.changes.as_ref().is_some_and(|changes| changes.iter().all(|change| allowed.contains(change)))
     }
 
-    fn does_to(&self, change: HostChange, subject: Option<&str>) -> Certainty {
+    fn does_to(&self, change: Change, subject: Option<&str>) -> Certainty {
         let own = match &self.changes {
             Some(changes) if changes.contains(&change) && is_named(subject, &self.names) => Certainty::Yes,
-            Some(_) if change == HostChange::Swap && self.may_change_swap() => Certainty::Yes,
+            Some(_) if change == Change::Swap && self.may_change_swap() => Certainty::Yes,
             None if subject.is_some() && is_named(subject, &self.names) => Certainty::Unknown,
-            None if change == HostChange::Swap && self.may_change_swap() => Certainty::Unknown,
+            None if change == Change::Swap && self.may_change_swap() => Certainty::Unknown,
             Some(_) | None => Certainty::No,
         };
         let edits = self.edits.iter().filter(|edit| edit.change == change && is_named(subject, &edit.names));
@@ -344,18 +332,18 @@ impl ParsedCommand {
     fn may_change_swap(&self) -> bool {
         let is_about_swap =
             |word: &String| word.replace("swappiness", "").contains("swap") || word.contains("zram");
-        !self.only(&[HostChange::Content, HostChange::Harmless, HostChange::Other])
+        !self.only(&[Change::Content, Change::Harmless, Change::Other])
             && self.words.iter().chain(&self.names).any(is_about_swap)
     }
 
     /// Returns whether the command ends an earlier change, as `mount` ends `umount`.
-    fn reverts(&self, change: HostChange, subject: Option<&str>) -> bool {
+    fn reverts(&self, change: Change, subject: Option<&str>) -> bool {
         let opposite = [
-            (HostChange::Unmount, HostChange::Mount),
-            (HostChange::Stop, HostChange::Start),
-            (HostChange::Disable, HostChange::Enable),
+            (Change::Unmount, Change::Mount),
+            (Change::Stop, Change::Start),
+            (Change::Disable, Change::Enable),
         ];
-        let is_for_all = self.is(HostChange::Mount) && self.words.iter().any(|word| word == "-a");
+        let is_for_all = self.is(Change::Mount) && self.words.iter().any(|word| word == "-a");
         opposite.iter().any(|(first, second)| *first == change && self.is(*second))
             && (is_for_all || is_named(subject, &self.names))
     }

@@ -1,5 +1,5 @@
 use super::Certainty::{No, Unknown, Yes};
-use super::HostChange::*;
+use super::Change::*;
 use super::*;
 
 #[test]

@@ -5,7 +5,7 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
 use super::ProbeResult;
 use crate::check::Check;
@@ -35,7 +35,7 @@ impl<'p> Blocks<'p> {
     /// Finds the unfinished blocks in the probes of their last steps.
     pub(super) fn note_unfinished(&mut self, probes: &[Option<&ProbeResult>]) {
         let has_record = |i: usize| {
-            self.plan.steps[i].kind == VerbKind::AttachmentEnd
+            self.plan.steps[i].kind == Kind::AttachmentEnd
                 && matches!(probes[i], Some(Ok(Check::Needs { .. })))
         };
 

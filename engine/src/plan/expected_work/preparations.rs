@@ -16,7 +16,7 @@
 
 use std::collections::HashSet;
 
-use super::{Expectation, StepFacts};
+use super::{Expectation, StepFacts, Sweep};
 use crate::claim::Name;
 use crate::plan::step::changes_node;
 use crate::plan::{Gate, Plan, ScopeId, Step, StepId, service};
@@ -62,7 +62,7 @@ impl Expectation<'_> {
         // The sweeps go backward, so they hold the needs and the changes of the later steps.
         let backward = true;
         let mut needed = self.sweep(backward);
-        let mut changes = super::Sweep::new(self.plan, self.order, backward, any_cordon + 1);
+        let mut changes = Sweep::new(self.plan, self.order, backward, any_cordon + 1);
 
         for id in self.order.steps.iter().rev().copied() {
             let i = id.0 as usize;

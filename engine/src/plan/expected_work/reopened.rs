@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
 use super::order::{Order, Sweep, number};
 use crate::plan::{Plan, Step, StepId};
@@ -82,34 +82,34 @@ impl<'p> Places<'p> {
 fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
     let host = step.node.as_deref();
     match step.kind {
-        VerbKind::Command if host.is_some() => vec![Place::Host(host)],
+        Kind::Command if host.is_some() => vec![Place::Host(host)],
         // A command on this machine can ask the cluster. In the lane of a node, it is usually about this node.
-        VerbKind::Command => match plan.lane_node(step.scope) {
+        Kind::Command => match plan.lane_node(step.scope) {
             Some(node) => vec![Place::Host(None), Place::Host(Some(node))],
             None => vec![Place::Anything],
         },
-        VerbKind::File => [Place::Files(host)]
+        Kind::File => [Place::Files(host)]
             .into_iter()
             .chain(step.written_file().map(|path| Place::File(host, path)))
             .collect(),
-        VerbKind::Setup => vec![Place::Host(host)],
+        Kind::Setup => vec![Place::Host(host)],
         // The work on another node does not change the labels of this one, and must not cause its drain.
-        VerbKind::Object if step.edits_own_node() => vec![Place::Host(host)],
-        VerbKind::Object => vec![Place::Anything],
-        VerbKind::Ordinary
-        | VerbKind::Restart
-        | VerbKind::Query
-        | VerbKind::Condition
-        | VerbKind::Restore
-        | VerbKind::Drain
-        | VerbKind::Soak
-        | VerbKind::Wait
-        | VerbKind::Recovery
-        | VerbKind::NodeTest
-        | VerbKind::AttachmentBegin
-        | VerbKind::AttachmentEnd
-        | VerbKind::Release
-        | VerbKind::DrainCheck => Vec::new(),
+        Kind::Object if step.edits_own_node() => vec![Place::Host(host)],
+        Kind::Object => vec![Place::Anything],
+        Kind::Ordinary
+        | Kind::Restart
+        | Kind::Query
+        | Kind::Condition
+        | Kind::Restore
+        | Kind::Drain
+        | Kind::Soak
+        | Kind::Wait
+        | Kind::Recovery
+        | Kind::NodeTest
+        | Kind::AttachmentBegin
+        | Kind::AttachmentEnd
+        | Kind::Release
+        | Kind::DrainCheck => Vec::new(),
     }
 }
 

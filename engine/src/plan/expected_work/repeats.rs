@@ -5,13 +5,13 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 
-use dsl::program::{ArgumentRole, Effect, Property};
+use dsl::program::{Effect, Property, Role};
 use dsl::value::{Minor, Value, Version};
 
 use super::order::{Order, Sweep, number};
 use super::{ProbeResult, is_done, own_claims};
 use crate::check::Check;
-use crate::claim::{Name, PlanClaim};
+use crate::claim::{Claim, Name};
 use crate::plan::{Plan, Step, StepId};
 
 /// Why a step has no work if the cluster already has a newer version.
@@ -73,7 +73,7 @@ fn is_version(value: &Value) -> bool {
 /// follow a downgrade, so the permission for that does not count.
 fn series_key(step: &Step) -> String {
     let mut key = format!("{} {:?}", step.action, step.node);
-    let downgrade = step.traits.param(ArgumentRole::Downgrade);
+    let downgrade = step.traits.param(Role::Downgrade);
     for (name, value) in
         step.args.iter().filter(|(name, value)| !is_version(value) && Some(name.as_str()) != downgrade)
     {
@@ -145,7 +145,7 @@ fn keep_needed_tools(plan: &Plan, probes: &HashMap<StepId, ProbeResult>, surpass
     }
 
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| !helps(step)) {
-        let has_agreed = step.traits.param(ArgumentRole::Downgrade).is_some()
+        let has_agreed = step.traits.param(Role::Downgrade).is_some()
             && matches!(probes.get(&id), Some(Ok(Check::Needs { .. })));
         if has_agreed && needed.contains(&(version(step), step.node.as_deref())) {
             surpassed[id.0 as usize] = false;
@@ -160,7 +160,7 @@ fn helps(step: &Step) -> bool {
 
 /// Adds the steps without a version, such as `restart kubelet`. They bring the version of the last step that they follow.
 fn add_followers(plan: &Plan, order: &Order, surpassed: &mut [bool]) {
-    let mut brought: HashMap<&PlanClaim, StepId> = HashMap::new();
+    let mut brought: HashMap<&Claim, StepId> = HashMap::new();
     for id in order.steps.iter().copied() {
         let step = plan.step(id);
         if version(step).is_some() {

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use dsl::law::Law;
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
 use super::waits::is_users_check;
 use super::{Planner, RollbackStep, Undos};
@@ -106,7 +106,7 @@ impl Planner<'_> {
                 earlier.entry(plan.owner(id)).or_default().push(id);
                 continue;
             }
-            let has_no_undo = step.kind == VerbKind::Command && step.undo == Undo::Nothing;
+            let has_no_undo = step.kind == Kind::Command && step.undo == Undo::Nothing;
             if !has_no_undo || !step.allows(Law::UndoOrSaySo) || !progress.has_found_work {
                 continue;
             }

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use dsl::program::{ArgumentRole, VerbKind};
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
 
 use super::{Planner, Replays};
@@ -265,7 +265,7 @@ pub(crate) fn is_needless_restart(
 ) -> bool {
     let restart = plan.step(id);
     // A command of the user runs as often as the playbook says.
-    if !plan.repeats_in_rollback(id) || restart.kind == VerbKind::Command {
+    if !plan.repeats_in_rollback(id) || restart.kind == Kind::Command {
         return false;
     }
 
@@ -289,10 +289,8 @@ fn locate(visit_of: &mut [Option<usize>], visits: &[Visit], first: usize) {
 /// Returns whether a change may install something for the whole cluster.
 fn may_install(plan: &Plan, id: StepId) -> bool {
     let step = plan.step(id);
-    let only_edits = step.arg(ArgumentRole::Key).is_some();
-    plan.outer_lane(step.scope).is_none()
-        && matches!(step.kind, VerbKind::Command | VerbKind::Object)
-        && !only_edits
+    let only_edits = step.arg(Role::Key).is_some();
+    plan.outer_lane(step.scope).is_none() && matches!(step.kind, Kind::Command | Kind::Object) && !only_edits
 }
 
 fn group_of(plan: &Plan, id: StepId) -> ScopeId {
@@ -310,7 +308,7 @@ fn can_move(plan: &Plan, id: StepId, restart: StepId) -> bool {
 fn has_own_rollout(plan: &Plan, change: StepId) -> bool {
     let is_sign = |id: StepId| {
         let step = plan.step(id);
-        step.is_wait() || plan.brings_back(id) || (is_restart(plan, id) && step.kind != VerbKind::Command)
+        step.is_wait() || plan.brings_back(id) || (is_restart(plan, id) && step.kind != Kind::Command)
     };
     plan.owner(change).is_some() && plan.steps_beside(change).filter(|id| *id > change).any(is_sign)
 }
@@ -326,11 +324,11 @@ fn must_follow(plan: &Plan, id: StepId, other: StepId) -> bool {
     }
 
     // The undo of a command for the whole run can remove anything that other undos need, such as a backup.
-    (step.kind == VerbKind::Command && plan.owner(id).is_none()) || have_same_target(step, plan.step(other))
+    (step.kind == Kind::Command && plan.owner(id).is_none()) || have_same_target(step, plan.step(other))
 }
 
 fn have_same_target(a: &Step, b: &Step) -> bool {
-    let object = |step: &Step| step.text_arg(ArgumentRole::Object).map(str::to_lowercase);
+    let object = |step: &Step| step.text_arg(Role::Object).map(str::to_lowercase);
     object(a) == object(b) && (object(a).is_some() || a.node == b.node)
 }
 
@@ -344,13 +342,12 @@ fn restore_before_starts(plan: &Plan, stops: &HashSet<StepId>, visit: &mut [Step
     let mut stop: Option<usize> = None;
     for (index, id) in Vec::from(&*visit).into_iter().enumerate() {
         let step = plan.step(id);
-        let keeps_files =
-            matches!(step.arg(ArgumentRole::KeptFiles), Some(Value::List(paths)) if !paths.is_empty());
+        let keeps_files = matches!(step.arg(Role::KeptFiles), Some(Value::List(paths)) if !paths.is_empty());
 
         if stops.contains(&id) {
             stop = stop.or(Some(index));
         } else if let Some(place) = stop
-            && (step.kind == VerbKind::File || keeps_files)
+            && (step.kind == Kind::File || keeps_files)
             && step.node == plan.step(visit[place]).node
         {
             visit[place..=index].rotate_right(1);

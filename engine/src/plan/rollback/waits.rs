@@ -2,7 +2,7 @@
 //! repeated wait as the undo of that wait, so a retry never repeats the undo before it.
 
 use dsl::law::Law;
-use dsl::program::{ArgumentRole, Property, VerbKind};
+use dsl::program::{Kind, Property, Role};
 
 use super::{Lines, Omission, Planner, Replays, RollbackStep};
 use crate::plan::{Plan, ScriptGate, Step, StepId};
@@ -119,7 +119,7 @@ impl Planner<'_> {
         if is_requested {
             return of_line.filter(|omission| *omission == Omission::Skipped);
         }
-        if of_line.is_some() || step.kind == VerbKind::Wait {
+        if of_line.is_some() || step.kind == Kind::Wait {
             return of_line;
         }
         self.omission_of_command(wait, node)
@@ -163,7 +163,7 @@ impl Planner<'_> {
         let has_later_wait = later.first().is_some_and(|change| {
             node.is_some() && own.iter().any(|id| id > change && is_users_check(plan.step(*id)))
         });
-        let polls = step.arg(ArgumentRole::Interval).is_some() || step.script_gate.is_some();
+        let polls = step.arg(Role::Interval).is_some() || step.script_gate.is_some();
         if is_temporary || has_later_wait || (!polls && !self.is_server(node)) {
             return Some(Omission::ChecksRun);
         }
@@ -191,11 +191,10 @@ impl Planner<'_> {
         }
 
         // A service that the lane has stopped and started again is not new.
-        let Some(service) = plan.step(*last).text_arg(ArgumentRole::Service) else {
-            return plan.step(*last).kind == VerbKind::Setup;
+        let Some(service) = plan.step(*last).text_arg(Role::Service) else {
+            return plan.step(*last).kind == Kind::Setup;
         };
-        let mut setups =
-            changes.iter().map(|id| plan.step(*id)).filter(|change| change.kind == VerbKind::Setup);
+        let mut setups = changes.iter().map(|id| plan.step(*id)).filter(|change| change.kind == Kind::Setup);
         let first = setups.find(|setup| setup.args.values().any(|value| value.to_string().contains(service)));
         first.is_some_and(|setup| !setup.stops_service())
     }
@@ -211,13 +210,13 @@ impl Planner<'_> {
 
         let later: Vec<StepId> = plan.steps_beside(id).filter(|other| *other > id).collect();
         let may_restart = self.analysis.commands.change_manifest.contains(&id)
-            || later.iter().any(|other| plan.step(*other).kind == VerbKind::Soak);
+            || later.iter().any(|other| plan.step(*other).kind == Kind::Soak);
         may_restart && !later.iter().any(|wait| plan.step(*wait).is_wait() && self.repeats_wait(*wait, node))
     }
 }
 
 pub(super) fn is_users_check(step: &Step) -> bool {
-    step.kind == VerbKind::Query || step.script_gate.is_some()
+    step.kind == Kind::Query || step.script_gate.is_some()
 }
 
 /// Returns whether a wait follows a restart outside the lanes of nodes, such as that of a namespace's pods.

@@ -528,7 +528,7 @@ fn a_stored_plan_without_kinds_gets_those_of_its_verbs() {
     }
     let old: Plan = serde_json::from_str(&text).unwrap();
     assert_eq!(old.steps, plan.steps);
-    assert_eq!(old.step(id(&old, "s/w1/drain")).kind, dsl::program::VerbKind::Drain);
+    assert_eq!(old.step(id(&old, "s/w1/drain")).kind, dsl::program::Kind::Drain);
 }
 
 #[test]

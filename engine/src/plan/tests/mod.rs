@@ -76,12 +76,12 @@ fn claim(fact: &str, of: Expr) -> Claim {
     Claim { fact: fact.into(), of: vec![of], when: None }
 }
 
-fn role(role: ArgumentRole, param: &str) -> Arc<Traits> {
+fn role(role: Role, param: &str) -> Arc<Traits> {
     Arc::new(Traits { roles: vec![(role, param.into())], properties: Vec::new() })
 }
 
 /// Creates a native verb. Parameters with a default come last.
-fn native(name: &str, params: &[(&str, Option<Expr>)], header: VerbHeader) -> Task {
+fn native(name: &str, params: &[(&str, Option<Expr>)], header: Header) -> Task {
     let params = params.iter().map(|(name, default)| TaskParam {
         name: name.to_string(),
         ty: Type::Text,
@@ -117,8 +117,8 @@ pub(crate) const UPDATES: u32 = 12;
 #[expect(clippy::too_many_lines, reason = "a table of verbs")]
 fn verbs() -> Vec<Task> {
     let node = || ("node", Some(here()));
-    let changes = VerbHeader { effect: Effect::ChangesNode, ..VerbHeader::default() };
-    let disrupts = VerbHeader { effect: Effect::DisruptsNode, ..VerbHeader::default() };
+    let changes = Header { effect: Effect::ChangesNode, ..Header::default() };
+    let disrupts = Header { effect: Effect::DisruptsNode, ..Header::default() };
     let itself = || vec![(UndoClass::Itself, None)];
     let one_way = || UndoClass::OneWay("kubeadm cannot downgrade a control plane".into());
     let is_control_plane = |slot| binary(Op::In, local(slot), set(Set::ControlPlane));
@@ -133,33 +133,29 @@ fn verbs() -> Vec<Task> {
         call(HEALTHY, vec![word("node"), local(0)]),
         call(UNCORDON, vec![local(0)]),
     ];
-    let mut worker = native("upgrade worker", &[node(), ("to", None)], VerbHeader::default());
+    let mut worker = native("upgrade worker", &[node(), ("to", None)], Header::default());
     worker.body = TaskBody::Steps { policy: Policy::default(), body: Block(steps), gives: None, slots: 2 };
     vec![
-        native("check nodes ready", &[], VerbHeader { preflight: true, ..VerbHeader::default() }),
+        native("check nodes ready", &[], Header { preflight: true, ..Header::default() }),
         native(
             "etcd snapshot",
             &[("node", Some(first(set(Set::Etcd))))],
-            VerbHeader {
+            Header {
                 effect: Effect::ChangesHere,
                 ensures: vec![claim("snapshot", word("cluster"))],
                 prepares: true,
-                ..VerbHeader::default()
+                ..Header::default()
             },
         ),
         native(
             "install kubeadm",
             &[("version", None), node()],
-            VerbHeader {
-                ensures: vec![claim("kubeadm_installed", local(1))],
-                undo: itself(),
-                ..changes.clone()
-            },
+            Header { ensures: vec![claim("kubeadm_installed", local(1))], undo: itself(), ..changes.clone() },
         ),
         native(
             "kubeadm upgrade apply",
             &[("to", None), node()],
-            VerbHeader {
+            Header {
                 needs: vec![claim("snapshot", word("cluster"))],
                 ensures: vec![claim("applied", word("cluster"))],
                 undo: vec![(one_way(), None)],
@@ -171,7 +167,7 @@ fn verbs() -> Vec<Task> {
         native(
             "kubeadm upgrade node",
             &[node()],
-            VerbHeader {
+            Header {
                 needs: vec![Claim { when: Some(is_control_plane(0)), ..claim("snapshot", word("cluster")) }],
                 follows: vec![claim("applied", word("cluster")), claim("kubeadm_installed", local(0))],
                 undo: vec![(one_way(), Some(is_control_plane(0))), (UndoClass::Itself, None)],
@@ -181,7 +177,7 @@ fn verbs() -> Vec<Task> {
         native(
             "drain",
             &[node()],
-            VerbHeader {
+            Header {
                 ensures: vec![claim("drained", local(0))],
                 prepares: true,
                 undo: vec![(UndoClass::By(Box::new(said(UNCORDON, vec![local(0)]))), None)],
@@ -192,7 +188,7 @@ fn verbs() -> Vec<Task> {
         native(
             "install kubelet",
             &[("version", None), node()],
-            VerbHeader {
+            Header {
                 needs: vec![claim("drained", local(1))],
                 ensures: vec![claim("kubelet_installed", local(1))],
                 undo: itself(),
@@ -202,8 +198,8 @@ fn verbs() -> Vec<Task> {
         native(
             "restart kubelet",
             &[node()],
-            VerbHeader {
-                kind: VerbKind::Restart,
+            Header {
+                kind: Kind::Restart,
                 needs: vec![claim("drained", local(0))],
                 follows: vec![claim("kubelet_installed", local(0))],
                 ..disrupts.clone()
@@ -212,7 +208,7 @@ fn verbs() -> Vec<Task> {
         native(
             "uncordon",
             &[node()],
-            VerbHeader {
+            Header {
                 follows: vec![claim("drained", local(0))],
                 ends: vec![claim("drained", local(0))],
                 ..changes.clone()
@@ -221,18 +217,18 @@ fn verbs() -> Vec<Task> {
         native(
             "wait healthy",
             &[("scope", Some(word("node"))), node()],
-            VerbHeader {
+            Header {
                 follows: vec![claim("changed", local(1))],
-                traits: role(ArgumentRole::HealthScope, "scope"),
-                ..VerbHeader::default()
+                traits: role(Role::HealthScope, "scope"),
+                ..Header::default()
             },
         ),
         native(
             "run command",
             &[("line", None), ("on", Some(here()))],
-            VerbHeader {
-                kind: VerbKind::Command,
-                traits: role(ArgumentRole::Command, "line"),
+            Header {
+                kind: Kind::Command,
+                traits: role(Role::Command, "line"),
                 undo: vec![(UndoClass::OneWay("nobody knows what it changes".into()), None)],
                 gives: Some(Type::Text),
                 ..changes.clone()
@@ -242,12 +238,12 @@ fn verbs() -> Vec<Task> {
         native(
             "os updates",
             &[node()],
-            VerbHeader {
+            Header {
                 gives: Some(Type::Record(vec![
                     ("wanted".into(), Type::Bool),
                     ("count".into(), Type::Number),
                 ])),
-                ..VerbHeader::default()
+                ..Header::default()
             },
         ),
     ]

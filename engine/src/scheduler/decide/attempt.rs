@@ -8,10 +8,10 @@ use super::lifecycle::AfterStop;
 use crate::check::{Check, Returned};
 use crate::event::Event;
 use crate::plan::StepId;
-use crate::problem::{Class, Failure, WaitReason};
+use crate::problem::{Class, Failure, Reason};
 use crate::retry;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{AttemptPhase, Mode, Operation, RunState, Scheduler, StepState};
+use crate::scheduler::{Mode, Operation, Phase, RunState, Scheduler, StepState};
 use crate::stop::StopCause;
 
 /// The work that a probe has found.
@@ -39,7 +39,7 @@ impl Scheduler {
         let record = self.state.step(step);
         let attempt = record.attempt;
         let operation = match (record.state, record.handle.clone()) {
-            (StepState::Running { phase: AttemptPhase::Following }, Some(handle)) => {
+            (StepState::Running { phase: Phase::Following }, Some(handle)) => {
                 Operation::Follow { step, attempt, handle }
             }
             _ => Operation::Probe(step, attempt),
@@ -72,7 +72,7 @@ impl Scheduler {
     }
 
     /// Returns the phase of an attempt, or `None` if its answer is no longer waited for.
-    pub(super) fn phase(&self, step: StepId, attempt: u32) -> Option<AttemptPhase> {
+    pub(super) fn phase(&self, step: StepId, attempt: u32) -> Option<Phase> {
         let record = self.state.steps.get(step.0 as usize)?;
         let StepState::Running { phase } = record.state else { return None };
         let is_awaited = self.run.active && record.attempt == attempt && !self.run.abandoned.contains(&step);
@@ -82,7 +82,7 @@ impl Scheduler {
     /// Handles the answer of a probe: the step is skipped, is done, or starts its work as soon as it may. An answer for
     /// another attempt is ignored.
     pub(super) fn probed(&mut self, step: StepId, attempt: u32, check: Check) {
-        if self.phase(step, attempt) != Some(AttemptPhase::Probing) {
+        if self.phase(step, attempt) != Some(Phase::Probing) {
             return;
         }
 
@@ -129,13 +129,13 @@ impl Scheduler {
     }
 
     pub(super) fn work_started(&mut self, step: StepId, attempt: u32, handle: Value) {
-        if self.phase(step, attempt) == Some(AttemptPhase::Starting) {
+        if self.phase(step, attempt) == Some(Phase::Starting) {
             self.emit(Event::WorkBegan { step, attempt, handle: handle.clone() });
             self.operations.push_back(Operation::Follow { step, attempt, handle });
         }
     }
 
-    pub(super) fn waiting(&mut self, step: StepId, attempt: u32, reason: WaitReason) {
+    pub(super) fn waiting(&mut self, step: StepId, attempt: u32, reason: Reason) {
         let is_awaited = self.phase(step, attempt).is_some() || self.is_undoing(step, attempt);
         if !is_awaited {
             return;
@@ -150,7 +150,7 @@ impl Scheduler {
     }
 
     pub(super) fn done(&mut self, step: StepId, attempt: u32, returned: Returned) {
-        if matches!(self.phase(step, attempt), Some(AttemptPhase::Starting | AttemptPhase::Following)) {
+        if matches!(self.phase(step, attempt), Some(Phase::Starting | Phase::Following)) {
             self.step_done(step, attempt, returned);
         }
     }
@@ -327,10 +327,10 @@ impl Scheduler {
         let attempt = self.cancel(step);
         let record = self.state.step(step);
         let failure = timeout(self.plan.step(drain.unwrap_or(step)).timeout, &record.reason);
-        let root_cause = self.usual_root_cause(step, &failure);
-        let failure = failure.blaming(root_cause);
+        let cause = self.usual_root_cause(step, &failure);
+        let failure = failure.blaming(cause);
 
-        if record.state != (StepState::Running { phase: AttemptPhase::Following }) && drain.is_none() {
+        if record.state != (StepState::Running { phase: Phase::Following }) && drain.is_none() {
             return self.attempt_failed(step, attempt, failure);
         }
         // The work ran for its full timeout, so another attempt would take too long again.
@@ -343,7 +343,7 @@ impl Scheduler {
 }
 
 /// Returns the failure of an attempt that has reached its timeout. `reason` says what it has waited for.
-pub(super) fn timeout(limit: u64, reason: &WaitReason) -> Failure {
+pub(super) fn timeout(limit: u64, reason: &Reason) -> Failure {
     let failure = Failure::transient(format!("timed out after {}", Value::Duration(limit)));
     Failure { timed_out: true, ..failure }.waiting_for(reason)
 }

@@ -7,7 +7,7 @@ use dsl::program::Effect;
 
 use crate::law::{self, Law, LiveCluster};
 use crate::plan::{ScopeKind, StepId, Work, service};
-use crate::scheduler::{AttemptPhase, Operation, Scheduler, StepState};
+use crate::scheduler::{Operation, Phase, Scheduler, StepState};
 
 /// The state of the drains of a run.
 #[derive(Clone, Debug, Default)]
@@ -138,7 +138,7 @@ impl Scheduler {
 
     /// Continues with a step after its drain was repeated.
     pub(super) fn drained_again(&mut self, step: StepId, attempt: u32) {
-        if self.phase(step, attempt) == Some(AttemptPhase::Probing)
+        if self.phase(step, attempt) == Some(Phase::Probing)
             && let Some(drain) = self.run.drains.awaited.remove(&step)
         {
             self.run.drains.done.insert(drain, self.now);

@@ -86,7 +86,7 @@ impl Scheduler {
     /// a check runs when the window opens, and one worker must not cost the others their window.
     pub(super) fn worker_to_postpone(&self, check: StepId, failure: &Failure) -> Option<String> {
         let OnFailure::Continue(allowed) = self.plan.on_failure else { return None };
-        let node = &failure.root_cause.as_ref().filter(|root_cause| root_cause.is_down)?.name;
+        let node = &failure.cause.as_ref().filter(|cause| cause.is_down)?.name;
         let is_worker = self.guard.as_ref().is_some_and(|guard| !guard.is_server(node));
         let is_allowed =
             self.state.postponed.contains(node) || self.state.failures(&self.plan) < allowed as usize;

@@ -1,6 +1,6 @@
 //! A rollback uncordons a node only if it is healthy. Otherwise the pods of the next node would go there, and would not start.
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use dsl::value::Value;
 
 use crate::claim::Name;
@@ -128,7 +128,7 @@ impl Scheduler {
                 return !plan.takes_out(*id) && !step.is_wait();
             }
             let is_shared =
-                plan.owner(*id).is_none() && (step.kind == VerbKind::Object || !step.undo_after.is_empty());
+                plan.owner(*id).is_none() && (step.kind == Kind::Object || !step.undo_after.is_empty());
             (is_on_node || is_shared) && plan.needs_replay(*id)
         };
         if !next.iter().any(may_repair) {
@@ -149,5 +149,5 @@ fn asks_for_health(step: &Step, node: &str) -> bool {
     // A wait with a command or a version can expect the very change that was undone.
     let is_plain = step.args.values().all(|value| matches!(value, Value::Word(_) | Value::Node(_)));
     let follows_node = step.follows.iter().any(|claim| claim.is(Name::Changed, node));
-    step.kind == VerbKind::Wait && is_plain && follows_node
+    step.kind == Kind::Wait && is_plain && follows_node
 }

@@ -15,7 +15,7 @@ use crate::law::{self, Conflict, Law, LiveCluster, Places, ServerSeverity};
 use crate::plan::{Step, StepId, service};
 use crate::problem::Failure;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{AttemptPhase, Operation, Scheduler, StepState};
+use crate::scheduler::{Operation, Phase, Scheduler, StepState};
 
 /// How long the state of the cluster is valid, in milliseconds. Several steps share it, because the list of 5,000 nodes
 /// is large. A step that takes a control plane node out of service always needs a new one, because another node may have
@@ -63,7 +63,7 @@ struct HeldStep {
 }
 
 /// Whether a held step can start.
-enum LawVerdict {
+enum Permit {
     Starts,
     /// A part of the state of the cluster is unknown, because kup lacks this.
     StartsWithout(String),
@@ -130,8 +130,7 @@ impl Scheduler {
             };
 
             if conflict.law == Law::OneControlPlaneAtATime
-                && let Some(broken) =
-                    conflict.reason.root_cause.as_ref().and_then(|root_cause| root_cause.as_node())
+                && let Some(broken) = conflict.reason.cause.as_ref().and_then(|cause| cause.as_node())
                 && self.give_way_to(broken, id)
             {
                 continue;
@@ -248,22 +247,22 @@ impl Scheduler {
         for (id, step) in steps {
             match self.verdict(id, &step) {
                 // The step may have waited for hours, so it is probed again.
-                LawVerdict::Starts | LawVerdict::StartsWithout(_) if step.conflict.is_some() => {
+                Permit::Starts | Permit::StartsWithout(_) if step.conflict.is_some() => {
                     self.continue_attempt(id)
                 }
-                LawVerdict::Starts => self.start_work(id, step.attempt, step.work),
-                LawVerdict::StartsWithout(missing) => {
+                Permit::Starts => self.start_work(id, step.attempt, step.work),
+                Permit::StartsWithout(missing) => {
                     let node = self.plan.step(id).node.clone();
                     self.emit(Event::Warned { node, text: format!("kup did not get {missing}") });
                     self.waiting(id, step.attempt, missing.into());
                     self.start_work(id, step.attempt, step.work);
                 }
-                LawVerdict::NeedsDrain(drain) => self.drain_again(id, step.attempt, drain),
-                LawVerdict::NeedsState => {
+                Permit::NeedsDrain(drain) => self.drain_again(id, step.attempt, drain),
+                Permit::NeedsState => {
                     needs_state = true;
                     self.run.cluster.held.insert(id, step);
                 }
-                LawVerdict::Waits(conflict) => {
+                Permit::Waits(conflict) => {
                     self.clear_timeout(id);
                     self.waiting(id, step.attempt, conflict.reason.clone());
                     self.poll_later();
@@ -312,31 +311,28 @@ impl Scheduler {
     /// Removes and returns the held steps. Steps that have reached their timeout in the meantime are left out.
     fn take_held_steps(&mut self) -> BTreeMap<StepId, HeldStep> {
         let mut held = std::mem::take(&mut self.run.cluster.held);
-        held.retain(|id, step| self.phase(*id, step.attempt) == Some(AttemptPhase::Probing));
+        held.retain(|id, step| self.phase(*id, step.attempt) == Some(Phase::Probing));
         held
     }
 
     /// Decides from the last state of the cluster whether a step that has found work can start it.
-    fn verdict(&self, id: StepId, held: &HeldStep) -> LawVerdict {
+    fn verdict(&self, id: StepId, held: &HeldStep) -> Permit {
         // The state must be newer than the work or fit to be shared, and have the answers of the servers if the step
         // needs them.
-        let Some((requested, cluster)) = &self.run.cluster.last else { return LawVerdict::NeedsState };
+        let Some((requested, cluster)) = &self.run.cluster.last else { return Permit::NeedsState };
         let is_newer = *requested >= held.since;
         let is_shared = cluster.as_ref().is_some_and(|cluster| self.can_share(id, *requested, cluster));
         if (!is_newer && !is_shared) || (self.asks_servers(id) && !self.run.cluster.has_answers) {
-            return LawVerdict::NeedsState;
+            return Permit::NeedsState;
         }
 
         // The request has got no answer at all.
         let Some(cluster) = cluster else {
             if self.asks_servers(id) {
-                return LawVerdict::Waits(law::unanswered());
+                return Permit::Waits(law::unanswered());
             }
             // The step itself finds out whether it needs an API that does not answer.
-            return held
-                .conflict
-                .clone()
-                .map_or(LawVerdict::StartsWithout(UNJUDGED.into()), LawVerdict::Waits);
+            return held.conflict.clone().map_or(Permit::StartsWithout(UNJUDGED.into()), Permit::Waits);
         };
 
         // Look for a law that the work would break now.
@@ -354,7 +350,7 @@ impl Scheduler {
         // Only the servers have answered, so an earlier conflict that only the API can show still counts.
         if cluster.is_api_silent {
             let conflict = conflict.or_else(|| unrefuted(held.conflict.clone(), cluster));
-            return conflict.map_or(LawVerdict::StartsWithout(UNJUDGED.into()), LawVerdict::Waits);
+            return conflict.map_or(Permit::StartsWithout(UNJUDGED.into()), Permit::Waits);
         }
 
         // A drain that is repeated must break no law either.
@@ -367,16 +363,16 @@ impl Scheduler {
         }
 
         match (conflict, drain) {
-            (None, Some(drain)) => LawVerdict::NeedsDrain(drain),
+            (None, Some(drain)) => Permit::NeedsDrain(drain),
             (None, None) => match &cluster.missing_access {
                 Some(missing) if self.takes_another_worker(id, cluster) => {
-                    LawVerdict::StartsWithout(missing.clone())
+                    Permit::StartsWithout(missing.clone())
                 }
-                _ => LawVerdict::Starts,
+                _ => Permit::Starts,
             },
             // The conflict comes from an older state, and the node may be healthy again.
-            (Some(_), _) if !is_newer => LawVerdict::NeedsState,
-            (Some(conflict), _) => LawVerdict::Waits(conflict),
+            (Some(_), _) if !is_newer => Permit::NeedsState,
+            (Some(conflict), _) => Permit::Waits(conflict),
         }
     }
 
@@ -472,7 +468,7 @@ fn undo_cannot_start(conflict: &Conflict) -> Failure {
         _ => "repair that node first, then try again",
     };
     let failure = Failure::last(format!("the undo cannot start: {}", conflict.reason)).with_hint(hint);
-    Failure { root_cause: conflict.reason.root_cause.clone(), ..failure }
+    Failure { cause: conflict.reason.cause.clone(), ..failure }
 }
 
 /// Returns an earlier conflict that a new state cannot end, because only the API could show this.

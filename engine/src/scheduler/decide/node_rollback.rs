@@ -6,10 +6,10 @@
 
 use std::collections::BTreeSet;
 
-use dsl::program::ArgumentRole;
+use dsl::program::Role;
 
 use super::lifecycle::AfterStop;
-use crate::claim::{Name, PlanClaim};
+use crate::claim::{Claim, Name};
 use crate::event::Event;
 use crate::plan::{ScopeId, StepId, Undo};
 use crate::scheduler::{Mode, Scheduler, StepState};
@@ -119,9 +119,9 @@ impl Scheduler {
         let plan = &self.plan;
         let step = plan.step(id);
         let lane = plan.lane_or_stage(id);
-        let installs = |it: &PlanClaim| it.name == Name::Repository || it.parts().0.ends_with("_installed");
+        let installs = |it: &Claim| it.name == Name::Repository || it.parts().0.ends_with("_installed");
         let mut claims = step.ensures.iter().chain(&step.follows);
-        let is_package = claims.any(installs) || step.arg(ArgumentRole::Packages).is_some();
+        let is_package = claims.any(installs) || step.arg(Role::Packages).is_some();
         let is_own = plan.node_of(lane).is_some_and(|node| plan.subject(id) == Some(node));
         let mut later = plan.ids().skip(id.0 as usize);
         let is_hop = |hop: StepId| Name::ApiServer.is_in(&plan.step(hop).ensures) && self.has_changed(hop);

@@ -1,7 +1,7 @@
 //! An outage comes first. If workloads are down because a node with a failure is cordoned, and pods work there, the run
 //! returns it to service before it pauses. A resumed run drains it again.
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 
 use crate::claim::Name;
 use crate::plan::{StepId, Undo, service};
@@ -110,7 +110,7 @@ impl Scheduler {
             return true;
         }
         // A restart or a wait that has failed says nothing about a node that was restored since.
-        if step.kind == VerbKind::Restart || step.effect == Effect::Reads {
+        if step.kind == Kind::Restart || step.effect == Effect::Reads {
             let is_restored = |other: &StepId| {
                 let change = self.state.step(*other);
                 *other < id && change.state == StepState::Undone && change.ended_at >= record.ended_at

@@ -4,10 +4,10 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
-use crate::claim::{Name, PlanClaim};
-use crate::component::ComponentKind;
+use crate::claim::{Claim, Name};
+use crate::component;
 use crate::event::Event;
 use crate::plan::{ScopeId, Step, StepId, Work};
 use crate::problem::Note;
@@ -21,7 +21,7 @@ impl Scheduler {
     /// another one.
     pub fn lasting_steps(&self) -> Vec<StepId> {
         let mut lasting = Vec::new();
-        let mut replaced: HashSet<&PlanClaim> = HashSet::new();
+        let mut replaced: HashSet<&Claim> = HashSet::new();
         for id in (0..self.plan.steps.len() as u32).rev().map(StepId) {
             let step = self.plan.step(id);
             let record = self.state.step(id);
@@ -75,7 +75,7 @@ impl Scheduler {
                 continue;
             }
             open.retain(|id| !self.state.step(*id).passed && !plan.step(*id).prepares);
-            let installs = |step: &Step| has_version(step) && step.kind != VerbKind::Restart;
+            let installs = |step: &Step| has_version(step) && step.kind != Kind::Restart;
             if let Some(last) = open.iter().rposition(|id| installs(plan.step(*id))) {
                 open.swap(0, last);
                 lanes.push((lane, open));
@@ -99,7 +99,7 @@ impl Scheduler {
         let open: Vec<StepId> = self.plan.ids().filter(is_open).collect();
         for id in open {
             let step = &mut Arc::make_mut(&mut self.plan).steps[id.0 as usize];
-            let follows_change = !step.follows.is_empty() && step.kind != VerbKind::Wait;
+            let follows_change = !step.follows.is_empty() && step.kind != Kind::Wait;
             if !step.work.is_wanted() {
                 continue;
             }
@@ -161,8 +161,8 @@ impl Scheduler {
 }
 
 /// Returns whether a claim is about the version of a single program of Kubernetes, or of its repository.
-fn names_version(claim: &PlanClaim) -> bool {
-    ComponentKind::of(claim.name).is_some()
+fn names_version(claim: &Claim) -> bool {
+    component::Kind::of(claim.name).is_some()
         || matches!(
             claim.parts().0,
             "applied" | "repository" | "kubeadm_installed" | "k3s_installed" | "rke2_installed"

@@ -5,7 +5,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
 use super::lifecycle::AfterStop;
 use crate::claim::Name;
@@ -53,10 +53,7 @@ impl Scheduler {
             self.run.restores.decided.insert(id);
             let step = self.plan.step(id);
             let may_be_lost = step.node.as_ref().is_some_and(|node| self.state.absent_nodes.contains(node));
-            if step.kind == VerbKind::Restart
-                && self.state.step(id).state == StepState::Failed
-                && !may_be_lost
-            {
+            if step.kind == Kind::Restart && self.state.step(id).state == StepState::Failed && !may_be_lost {
                 self.run.restores.next = self.restoring_undos(id);
             } else if self.guard.is_some() {
                 self.run.restores.asked = Some(id);
@@ -118,10 +115,10 @@ impl Scheduler {
             return None;
         }
 
-        if step.kind == VerbKind::Restart {
+        if step.kind == Kind::Restart {
             return if self.has_found_work(id) { Some(id) } else { None };
         }
-        if step.kind != VerbKind::Wait || state != StepState::Failed {
+        if step.kind != Kind::Wait || state != StepState::Failed {
             return None;
         }
         self.restart_before(id)
@@ -137,10 +134,10 @@ impl Scheduler {
             *other < id
                 && has_run
                 && earlier.node == step.node
-                && matches!(earlier.kind, VerbKind::Restart | VerbKind::Wait)
+                && matches!(earlier.kind, Kind::Restart | Kind::Wait)
         };
         let last = plan.steps_beside(id).rfind(is_restart_or_wait)?;
-        if plan.step(last).kind == VerbKind::Restart { Some(last) } else { None }
+        if plan.step(last).kind == Kind::Restart { Some(last) } else { None }
     }
 
     /// Returns whether the next state of the cluster decides about a restore.
@@ -154,7 +151,7 @@ impl Scheduler {
         let node = self.plan.step(id).node.as_deref().unwrap_or_default();
         let Some(problem) = cluster.and_then(|cluster| cluster.problem_of(node)) else { return };
 
-        let is_lost = problem.reason.root_cause.as_ref().is_some_and(|root_cause| root_cause.is_down);
+        let is_lost = problem.reason.cause.as_ref().is_some_and(|cause| cause.is_down);
         if !is_lost && matches!(problem.severity, ServerSeverity::ApiServer | ServerSeverity::Member) {
             self.run.restores.next = self.restoring_undos(id);
         }

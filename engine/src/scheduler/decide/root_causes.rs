@@ -14,8 +14,7 @@ impl Scheduler {
     pub fn is_stopped_by_a_problem(&self) -> bool {
         let has_problem = |id: StepId| {
             let record = self.state.step(id);
-            let waits =
-                matches!(record.state, StepState::Running { .. }) && record.reason.root_cause.is_some();
+            let waits = matches!(record.state, StepState::Running { .. }) && record.reason.cause.is_some();
             record.failed || record.state == StepState::UndoFailed || waits
         };
         let pause = self.state.stops.pause.as_ref();
@@ -32,10 +31,10 @@ impl Scheduler {
     /// Gives a host that is blamed the name of its node, and decides whether the step waits for it.
     pub(super) fn identify_root_cause(&self, input: &mut Input) {
         if let Input::Waiting(_, _, reason) = input
-            && let Some(root_cause) = &mut reason.root_cause
-            && let Some(node) = self.blamed_node(root_cause)
+            && let Some(cause) = &mut reason.cause
+            && let Some(node) = self.blamed_node(cause)
         {
-            root_cause.name.clone_from(&node.name);
+            cause.name.clone_from(&node.name);
         } else if let Input::Failed(step, _, failure) | Input::NodeGone(step, _, failure) = input {
             self.identify_in_failure(*step, failure, false);
         } else if let Input::Undone(step, _, Err(failure)) = input {
@@ -46,21 +45,21 @@ impl Scheduler {
     /// Gives the root cause of a failure its name in the inventory. If it is down, also decides whether waiting for it can
     /// help.
     pub(super) fn identify_in_failure(&self, step: StepId, failure: &mut Failure, is_undo: bool) {
-        let Some(root_cause) = &mut failure.root_cause else { return };
-        let Some(node) = self.blamed_node(root_cause) else {
+        let Some(cause) = &mut failure.cause else { return };
+        let Some(node) = self.blamed_node(cause) else {
             let is_excluded =
-                self.inventory.as_ref().is_some_and(|known| known.excluded.contains(&root_cause.name));
-            if root_cause.is_down && is_excluded {
+                self.inventory.as_ref().is_some_and(|known| known.excluded.contains(&cause.name));
+            if cause.is_down && is_excluded {
                 // It was down before the run, so no step waits for it.
-                root_cause.waiting_helps = false;
-            } else if root_cause.is_down {
+                cause.waiting_helps = false;
+            } else if cause.is_down {
                 // It is not a node of the run, but for example the machine that runs kup.
-                failure.root_cause = None;
+                failure.cause = None;
             }
             return;
         };
-        root_cause.name.clone_from(&node.name);
-        if !root_cause.is_down {
+        cause.name.clone_from(&node.name);
+        if !cause.is_down {
             return;
         }
 
@@ -77,12 +76,12 @@ impl Scheduler {
         let policy = self.plan.step(step);
         let may_repeat =
             failure.class != Class::Unknown || policy.effect == Effect::Reads || policy.retry.times > 0;
-        root_cause.waiting_helps &= has_answered && !is_given_up && may_repeat;
+        cause.waiting_helps &= has_answered && !is_given_up && may_repeat;
     }
 
     /// Returns the node that is blamed by its own name, or by its name for ssh.
-    fn blamed_node(&self, root_cause: &RootCause) -> Option<&Node> {
-        let name = root_cause.as_node()?;
+    fn blamed_node(&self, cause: &RootCause) -> Option<&Node> {
+        let name = cause.as_node()?;
         let nodes = &self.inventory.as_ref()?.nodes;
         nodes.get(name).or_else(|| nodes.values().find(|node| node.ssh == name))
     }
@@ -93,9 +92,9 @@ impl Scheduler {
         | Event::StepFailed { step, failure, .. }
         | Event::UndoRetried { step, failure, .. }
         | Event::UndoFailed { step, failure } = event
-            && failure.root_cause.is_none()
+            && failure.cause.is_none()
         {
-            failure.root_cause = Some(Box::new(self.usual_root_cause(*step, failure)));
+            failure.cause = Some(Box::new(self.usual_root_cause(*step, failure)));
         }
     }
 
@@ -104,11 +103,11 @@ impl Scheduler {
         let is_node =
             |name: &&String| self.inventory.as_ref().is_some_and(|known| known.nodes.contains_key(*name));
         let found = failure.findings.iter().flat_map(|finding| &finding.places).find(is_node);
-        let root_cause = RootCause { waiting_helps: failure.class != Class::Final, ..RootCause::cluster() };
+        let cause = RootCause { waiting_helps: failure.class != Class::Final, ..RootCause::cluster() };
 
         match found.or(self.plan.step(step).node.as_ref()) {
-            Some(node) => RootCause { kind: RootCauseKind::Node, name: node.clone(), ..root_cause },
-            None => root_cause,
+            Some(node) => RootCause { kind: RootCauseKind::Node, name: node.clone(), ..cause },
+            None => cause,
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::event::Event;
 use crate::plan::{Gate, Lanes, ScopeId, StepId};
 use crate::problem::RootCause;
 use crate::scheduler::{Operation, Scheduler, StepState};
-use crate::soak::{SoakPart, SoakPhase, SoakReport, SoakTask};
+use crate::soak::{Report, SoakPart, SoakPhase, Task};
 
 impl Scheduler {
     /// Returns whether the run waits for a part of a soak.
@@ -30,7 +30,7 @@ impl Scheduler {
         true
     }
 
-    fn next_part_of_soak(&self, each: ScopeId, lanes: &Lanes) -> Option<SoakTask> {
+    fn next_part_of_soak(&self, each: ScopeId, lanes: &Lanes) -> Option<Task> {
         let plan = &self.plan;
         let record = self.state.scope(each);
         let soak = self.state.soaks.by_each.get(&each)?;
@@ -71,11 +71,11 @@ impl Scheduler {
             SoakPart::Start
         };
         let pods = soak.pods.clone().unwrap_or_default();
-        Some(SoakTask { each, step: *steps.last()?, nodes: Vec::from_iter(nodes), pods, part })
+        Some(Task { each, step: *steps.last()?, nodes: Vec::from_iter(nodes), pods, part })
     }
 
     /// Handles a report about the running part of a soak.
-    pub(super) fn soaked(&mut self, mut report: SoakReport) {
+    pub(super) fn soaked(&mut self, mut report: Report) {
         let each = report.scope;
         if !self.is_going() || !self.run.soaking.contains(&each) {
             return;
@@ -83,7 +83,7 @@ impl Scheduler {
 
         if let (Some(step), Some(failure)) = (report.step, &mut report.failure) {
             self.identify_in_failure(step, failure, false);
-            failure.root_cause.get_or_insert_with(|| Box::new(RootCause::cluster()));
+            failure.cause.get_or_insert_with(|| Box::new(RootCause::cluster()));
         }
         self.emit(Event::CanarySoak(Box::new(report.clone())));
         match report.phase {

@@ -1,12 +1,12 @@
 //! Handles requests to stop: the run records the request, starts nothing new, and lets its running steps finish.
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Outcome};
 use crate::plan::StepId;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{AttemptPhase, Mode, Scheduler, StepState};
+use crate::scheduler::{Mode, Phase, Scheduler, StepState};
 use crate::stop::{Stop, StopAction, StopCause};
 
 impl Scheduler {
@@ -63,9 +63,7 @@ impl Scheduler {
         for id in self.plan.ids() {
             let is_followed = !self.only_waits(id) && !self.state.rollback_started;
             match self.state.step(id).state {
-                StepState::Running { phase: AttemptPhase::Following } if is_followed => {
-                    self.continue_attempt(id)
-                }
+                StepState::Running { phase: Phase::Following } if is_followed => self.continue_attempt(id),
                 StepState::Running { .. } => drop(self.run.abandoned.insert(id)),
                 // A rollback repeats the undo in its own order.
                 StepState::Undoing if action != StopAction::Rollback && !self.rolls_back(id) => {
@@ -154,7 +152,7 @@ impl Scheduler {
         for id in self.plan.ids() {
             let StepState::Running { phase } = self.state.step(id).state else { continue };
             let step = self.plan.step(id);
-            let waits = step.kind == VerbKind::Wait || phase == AttemptPhase::Following;
+            let waits = step.kind == Kind::Wait || phase == Phase::Following;
             let only_reads = step.effect == Effect::Reads && !step.long && step.tested_node().is_none();
             if waits && only_reads && !self.verifies_server_restart(id) {
                 self.let_go(id);
@@ -166,7 +164,7 @@ impl Scheduler {
     fn verifies_server_restart(&self, id: StepId) -> bool {
         let step = self.plan.step(id);
         let is_on_server = step.node.as_ref().is_some_and(|node| self.servers.contains(node));
-        is_on_server && step.kind == VerbKind::Wait && self.restart_before(id).is_some()
+        is_on_server && step.kind == Kind::Wait && self.restart_before(id).is_some()
     }
 
     /// Stops waiting for running steps, except for steps marked `long`: commands such as dpkg and kubeadm are
@@ -175,7 +173,7 @@ impl Scheduler {
     fn cancel_what_is_safe(&mut self) {
         for id in self.plan.ids() {
             let is_running = matches!(self.state.step(id).state, StepState::Running { .. });
-            if is_running && self.plan.step(id).kind == VerbKind::Restart && self.may_need_restore(id) {
+            if is_running && self.plan.step(id).kind == Kind::Restart && self.may_need_restore(id) {
                 continue;
             }
             if is_running && (!self.plan.step(id).long || self.run.drains.awaited.contains_key(&id)) {
@@ -193,7 +191,7 @@ impl Scheduler {
 
     /// Handles a step that waits for a time that is far away. If nothing else is left to do, the run pauses.
     pub(super) fn waits_long(&mut self, step: StepId, attempt: u32) {
-        if !self.stays && self.phase(step, attempt) == Some(AttemptPhase::Following) {
+        if !self.stays && self.phase(step, attempt) == Some(Phase::Following) {
             self.let_go(step);
         }
     }
@@ -201,8 +199,7 @@ impl Scheduler {
     /// Returns whether a step only waits for a time or for a state of the cluster, so that nothing is lost without it.
     fn only_waits(&self, id: StepId) -> bool {
         let step = self.plan.step(id);
-        let is_following =
-            self.state.step(id).state == (StepState::Running { phase: AttemptPhase::Following });
+        let is_following = self.state.step(id).state == (StepState::Running { phase: Phase::Following });
         let reads = step.effect == Effect::Reads && step.node.is_none() && !step.long;
         (is_following && reads) || self.only_awaits_workloads(id)
     }

@@ -4,7 +4,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 
 use super::attempt::timeout;
@@ -235,8 +235,8 @@ impl Scheduler {
     fn pauses_before_undo(&self, id: StepId) -> bool {
         let plan = &self.plan;
         let step = plan.step(id);
-        let is_for_node = step.kind == VerbKind::Command && step.node.is_none() && plan.owner(id).is_some();
-        let runs_command = step.undo_claims().any(|undo| undo.kind == VerbKind::Command);
+        let is_for_node = step.kind == Kind::Command && step.node.is_none() && plan.owner(id).is_some();
+        let runs_command = step.undo_claims().any(|undo| undo.kind == Kind::Command);
         is_for_node && runs_command && plan.needs_replay(id) && self.state.pauses_after(plan, id)
     }
 

@@ -11,7 +11,7 @@ use crate::exceptions::KUP;
 use crate::plan::{NewSettings, ScopeId, StepId, Vertex, Work};
 use crate::problem::Failure;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{AttemptPhase, Mode, Scheduler, StepState};
+use crate::scheduler::{Mode, Phase, Scheduler, StepState};
 
 impl Scheduler {
     /// Returns whether the step may still start, so that a user can decide about it.
@@ -62,7 +62,7 @@ impl Scheduler {
     /// Returns whether an attempt has only probed the step, and no attempt has ever found work. So nothing has changed.
     fn is_only_probed(&self, step: StepId) -> bool {
         let record = self.state.step(step);
-        record.state == (StepState::Running { phase: AttemptPhase::Probing }) && record.undo_state.is_none()
+        record.state == (StepState::Running { phase: Phase::Probing }) && record.undo_state.is_none()
     }
 
     /// Skips a step. It keeps its place in the order: its successors still wait for its predecessors.

@@ -8,9 +8,9 @@ use dsl::program::Effect;
 use super::lifecycle::AfterStop;
 use crate::event::Event;
 use crate::plan::{Lanes, ScopeId, StepId};
-use crate::problem::{Awaited, Failure, WaitReason};
+use crate::problem::{Awaited, Failure, Reason};
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{AttemptPhase, Mode, Operation, Scheduler, StepState};
+use crate::scheduler::{Mode, Operation, Phase, Scheduler, StepState};
 use crate::stop::StopCause;
 
 /// The choices of the next lane, by their `each`. `None` while the answer is missing.
@@ -58,8 +58,8 @@ impl Scheduler {
     }
 
     /// Stops the timeout of a step during a wait that has its own time limit, and starts it again afterwards.
-    pub(super) fn time_the_wait(&mut self, step: StepId, reason: &WaitReason) {
-        let has_own_limit = |reason: &WaitReason| {
+    pub(super) fn time_the_wait(&mut self, step: StepId, reason: &Reason) {
+        let has_own_limit = |reason: &Reason| {
             matches!(reason.awaited, Some(Awaited::Workloads | Awaited::NodeTest | Awaited::Checkpoint))
         };
         if has_own_limit(reason) {
@@ -83,7 +83,7 @@ impl Scheduler {
 
     /// Returns whether a step waits for workloads before it takes their pods.
     fn awaits_its_turn(&self, step: StepId) -> bool {
-        let is_probing = self.state.step(step).state == StepState::Running { phase: AttemptPhase::Probing };
+        let is_probing = self.state.step(step).state == StepState::Running { phase: Phase::Probing };
         is_probing && self.awaits_workloads(step) && self.drain_of(step) == step
     }
 

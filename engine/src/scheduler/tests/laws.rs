@@ -3,7 +3,7 @@
 use super::*;
 use crate::event::Outcome;
 use crate::law::{LiveCluster, LiveServer, ServerProblem, ServerSeverity};
-use crate::problem::{Awaited, WaitReason};
+use crate::problem::{Awaited, Reason};
 
 /// Starts a run that enforces the laws.
 fn started(elements: &[Element]) -> TestDriver {
@@ -699,7 +699,7 @@ fn a_node_that_a_rollback_drains_again_is_out_of_service_until_it_is_uncordoned(
     driver.put(roll_back());
     driver.back("w2/label");
     assert_eq!(out(&driver), [""; 0]);
-    let reason = WaitReason::from("another drain").awaiting(Awaited::AnotherDrain);
+    let reason = Reason::from("another drain").awaiting(Awaited::AnotherDrain);
     driver.put(Input::Waiting(driver.id("w2/install"), 1, reason));
     assert_eq!(out(&driver), ["w2"]);
 

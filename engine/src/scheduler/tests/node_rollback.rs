@@ -1,6 +1,6 @@
 //! One node goes back: because a user asks for it, or because its servers do not start.
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 
 use super::*;
 use crate::event::Outcome;
@@ -89,10 +89,10 @@ fn upgrade(on_failure: OnFailure) -> Arc<Plan> {
             "drain" => step.ensures = claim("drained"),
             "install" => step.ensures = claim("binaries"),
             "restart" => {
-                (step.kind, step.undo, step.follows) = (VerbKind::Restart, Undo::Nothing, claim("binaries"))
+                (step.kind, step.undo, step.follows) = (Kind::Restart, Undo::Nothing, claim("binaries"))
             }
             "wait" => {
-                (step.kind, step.effect) = (VerbKind::Wait, Effect::Reads);
+                (step.kind, step.effect) = (Kind::Wait, Effect::Reads);
                 (step.undo, step.follows) = (Undo::Nothing, claim("changed"));
             }
             "uncordon" => (step.undo, step.ends) = (Undo::Nothing, claim("drained")),

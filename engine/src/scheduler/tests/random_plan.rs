@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::*;
-use dsl::program::{HookEvent, HookSubject, VerbKind};
+use dsl::program::{HookEvent, HookSubject, Kind};
 
 use crate::plan::tests::dice::Dice;
 use crate::plan::{Gate, PlanHook};
@@ -105,7 +105,7 @@ fn add_recoveries(plan: &mut Plan) {
         };
         let step = &mut plan.steps[last as usize];
         if step.scope == lane && step.gives.is_none() && step.work == Work::Runs && !step.preflight {
-            (step.kind, step.effect, step.node) = (VerbKind::Recovery, Effect::Reads, Some(node));
+            (step.kind, step.effect, step.node) = (Kind::Recovery, Effect::Reads, Some(node));
         }
     }
 }

@@ -135,7 +135,7 @@ impl World {
             },
             Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
                 let is_start = matches!(operation, Operation::Start { .. });
-                if self.plan.step(step).kind == dsl::program::VerbKind::Recovery {
+                if self.plan.step(step).kind == dsl::program::Kind::Recovery {
                     self.send(Input::Waiting(step, attempt, "a pod is starting".into()));
                 }
                 // The failure may have happened before or after the change was made.

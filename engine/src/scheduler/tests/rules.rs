@@ -5,7 +5,7 @@ use dsl::value::Value;
 
 use super::*;
 use crate::event::Outcome;
-use crate::scheduler::{AttemptPhase, Mode, StepState};
+use crate::scheduler::{Mode, Phase, StepState};
 
 fn pausing() -> OnFailure {
     OnFailure::Pause("look at it".into())
@@ -585,7 +585,7 @@ fn the_second_interrupt_cancels_what_is_not_long_and_the_third_leaves() {
     assert_eq!(driver.last(), &finished(Outcome::Paused));
     assert_eq!(driver.scheduler.poll_timeout(), None);
     let record = driver.scheduler.state().step(driver.id("b"));
-    assert_eq!((record.state, record.attempt), (StepState::Running { phase: AttemptPhase::Starting }, 1));
+    assert_eq!((record.state, record.attempt), (StepState::Running { phase: Phase::Starting }, 1));
 }
 
 #[test]

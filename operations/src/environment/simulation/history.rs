@@ -3,7 +3,7 @@
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use engine::event::Event;
@@ -16,6 +16,8 @@ use runtime::lock::Lock;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
 use runtime::session::Session;
+use sim::{Cluster, world};
+use stdlib::inventory;
 
 use super::{Simulation, other_run};
 use crate::environment::secrets;
@@ -23,7 +25,7 @@ use crate::identity::lock_owner;
 use crate::options::sim::SIMULATION_FILE;
 use crate::record::run_record::RunRecord;
 use crate::record::simulation_turns::{self, SimulationTurn, name};
-use crate::{CommandContext, Error, Exit, Notice, Result};
+use crate::{Context, Error, Exit, Notice, Result, library};
 
 /// The simulated time in which a person types the command for another run. The cluster notices a lost node in this time.
 const BETWEEN_RUNS: Duration = Duration::from_secs(300);
@@ -47,7 +49,7 @@ impl History {
 
     /// Locks the cluster, unless this process has the lock. Fails if another process has it.
     pub(super) fn lock(&self) -> Result<()> {
-        let mut locked = self.locked.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut locked = self.locked.lock().unwrap_or_else(PoisonError::into_inner);
         if locked.is_some() {
             return Ok(());
         }
@@ -61,7 +63,7 @@ impl History {
     }
 
     pub(super) fn unlock(&self) {
-        self.locked.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
+        self.locked.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 
     fn busy(&self) -> Error {
@@ -88,7 +90,7 @@ impl History {
     }
 
     /// Notes that a person repairs a node now. The last run keeps the cluster, because it may be interrupted.
-    pub(super) fn repair(&self, cx: &CommandContext, node: &str) -> Result<()> {
+    pub(super) fn repair(&self, cx: &Context, node: &str) -> Result<()> {
         self.lock()?;
         let last = self.turns()?.pop().map_or_else(|| self.first.run().to_string(), |turn| turn.run);
         let saved = RunRecord::load(cx, other_run(&self.first, &last)?)?;
@@ -106,10 +108,10 @@ impl History {
     /// record if it has started before.
     pub(super) async fn rebuild(
         &self,
-        cx: &CommandContext,
+        cx: &Context,
         next: &Simulation,
         own: Option<&RunRecord>,
-    ) -> Result<sim::Cluster> {
+    ) -> Result<Cluster> {
         self.lock()?;
         // Another process can have continued the run while this one waited for the lock.
         if let Some(own) = own
@@ -139,11 +141,11 @@ impl History {
     /// instead of after it, and its rollout has stopped an old one. No wait can undo that.
     async fn repeat(
         &self,
-        cx: &CommandContext,
+        cx: &Context,
         turns: &[SimulationTurn],
         own: Option<&RunRecord>,
         variant: u64,
-    ) -> Result<Option<sim::Cluster>> {
+    ) -> Result<Option<Cluster>> {
         let cluster = Simulation::load(&self.first)?.start();
         if variant > 0 {
             cluster.vary(variant);
@@ -186,7 +188,7 @@ impl History {
                 others: failed.len() - 1,
             });
         }
-        sim::world::lock(&cluster.world).pod_lag = Duration::ZERO;
+        world::lock(&cluster.world).pod_lag = Duration::ZERO;
         Ok(Some(cluster))
     }
 }
@@ -216,7 +218,7 @@ fn must_be_stopped(saved: &RunRecord) -> Result<()> {
 }
 
 /// Lets the time between two runs pass. A new run adds its faults and answers.
-async fn change_run(cluster: &sim::Cluster, new: Option<&Simulation>) {
+async fn change_run(cluster: &Cluster, new: Option<&Simulation>) {
     tokio::time::sleep(BETWEEN_RUNS).await;
     if let Some(new) = new {
         cluster.add(&new.faults, &new.shape.answers);
@@ -260,16 +262,15 @@ impl Replay<'_> {
             }
             let had_logins = stored.inventory.nodes.values().any(|node| !node.cgroup.is_empty());
             let needs_login = |_: &_| had_logins;
-            let read =
-                stdlib::inventory::read_for(&looking, Some(&hosts), &stored.inventory.excluded, &needs_login);
+            let read = inventory::read_for(&looking, Some(&hosts), &stored.inventory.excluded, &needs_login);
             let (inventory, _) = read.await.map_err(|e| Error::environment(e.to_string()).in_run(folder))?;
             let session = Session { inventory: Arc::new(inventory), ..session.clone() };
-            driver::probe(&plan, &crate::library::actions(), &session).await;
+            driver::probe(&plan, &library::actions(), &session).await;
         }
         let cluster = &stored.inventory.cluster;
         let lock = Lock::acquire(&self.ports, folder.path(), cluster, folder.run(), &lock_owner()).await?;
         let scheduler = Scheduler::replay(plan, recorded.header.seed, earlier.iter().cloned());
-        let failed = driver::rebuild(session, crate::library::actions(), scheduler, &events).await;
+        let failed = driver::rebuild(session, library::actions(), scheduler, &events).await;
         // A killed kup has not released its lock.
         if self.until.is_some() || matches!(self.saved.state().mode, Mode::Finished(_)) {
             lock.release().await;

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use sim::{Fault, Pool, Shape, WorkloadKind};
+
 use crate::files::loader;
 use crate::options::sim::{DEFAULT_NODES, EXAMPLE_ETCD, EXAMPLE_VERSION, is_shape_file};
 use crate::{Error, Result};
@@ -19,11 +21,11 @@ const MAX_MEMBERS: usize = 100;
 /// The maximum number of pods for which the nodes have no room.
 const MAX_PENDING: usize = 5000;
 
-pub(super) fn parse_shape(text: &str) -> Result<sim::Shape> {
+pub(super) fn parse_shape(text: &str) -> Result<Shape> {
     let mut shape = match is_shape_file(text) {
-        true => sim::Shape::from_toml(&loader::read(Path::new(text), "cluster spec")?)
+        true => Shape::from_toml(&loader::read(Path::new(text), "cluster spec")?)
             .map_err(|e| Error::usage(format!("`{text}`: {}", loader::in_plain_words(&e.to_string()))))?,
-        false => sim::Shape::parse(text).map_err(|e| {
+        false => Shape::parse(text).map_err(|e| {
             Error::usage(format!("`--sim {text}`: {e}"))
                 .hint(format!(
                     "use a cluster spec such as `{DEFAULT_NODES}@{EXAMPLE_VERSION}`, or a .toml file"
@@ -40,7 +42,7 @@ pub(super) fn parse_shape(text: &str) -> Result<sim::Shape> {
 }
 
 /// Returns how many of which things a shape has, if they are too many, and a hint.
-fn exceeded_limit(shape: &sim::Shape) -> Option<(usize, &'static str, String)> {
+fn exceeded_limit(shape: &Shape) -> Option<(usize, &'static str, String)> {
     let sum = |counts: &mut dyn Iterator<Item = usize>| counts.fold(0, usize::saturating_add);
     let etcd = shape.external_etcd().map_or(0, |etcd| etcd.hosts);
     let others = [shape.control_plane, etcd, shape.hosts.len(), shape.joins.len()];
@@ -55,27 +57,23 @@ fn exceeded_limit(shape: &sim::Shape) -> Option<(usize, &'static str, String)> {
         }
     }
     let pods = sum(&mut shape.workloads.iter().flatten().map(|workload| match workload.kind {
-        sim::WorkloadKind::DaemonSet => {
-            let is_used =
-                |pool: &&sim::Pool| workload.pools.is_empty() || workload.pools.contains(&pool.name);
+        WorkloadKind::DaemonSet => {
+            let is_used = |pool: &&Pool| workload.pools.is_empty() || workload.pools.contains(&pool.name);
             shape.pools.iter().filter(is_used).map(|pool| pool.count).sum()
         }
-        sim::WorkloadKind::Deployment | sim::WorkloadKind::StatefulSet | sim::WorkloadKind::Pod => {
-            workload.replicas
-        }
+        WorkloadKind::Deployment | WorkloadKind::StatefulSet | WorkloadKind::Pod => workload.replicas,
     }));
-    let room =
-        |pool: &sim::Pool| pool.count.saturating_mul(pool.pods.map_or(PODS_PER_NODE, |pods| pods as usize));
+    let room = |pool: &Pool| pool.count.saturating_mul(pool.pods.map_or(PODS_PER_NODE, |pods| pods as usize));
     let most =
         sum(&mut shape.pools.iter().map(room).chain([shape.control_plane * PODS_PER_NODE, MAX_PENDING]))
             .min(MAX_PODS);
     (pods > most).then(|| (pods, "pods", format!("kup simulates at most {most} pods on these nodes")))
 }
 
-pub(super) fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault> {
+pub(super) fn parse_fault(text: &str, shape: &Shape) -> Result<Fault> {
     let wrong = |why: String| Error::usage(format!("`--fault {text}`: {why}"));
-    let fault = sim::Fault::parse(text)
-        .map_err(|e| wrong(e).hint("use a fault code and a node, such as `F26@w2`"))?;
+    let fault =
+        Fault::parse(text).map_err(|e| wrong(e).hint("use a fault code and a node, such as `F26@w2`"))?;
     must_have_node(shape, &fault.node, wrong)?;
     if !shape.has_cluster() {
         fault.check_host().map_err(wrong)?;
@@ -84,7 +82,7 @@ pub(super) fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault> 
 }
 
 /// Fails if a shape lacks a node or a host. `wrong` makes the error from its reason.
-pub(super) fn must_have_node(shape: &sim::Shape, node: &str, wrong: impl Fn(String) -> Error) -> Result<()> {
+pub(super) fn must_have_node(shape: &Shape, node: &str, wrong: impl Fn(String) -> Error) -> Result<()> {
     if shape.has_node(node) {
         return Ok(());
     }
@@ -98,8 +96,7 @@ pub(super) fn must_have_node(shape: &sim::Shape, node: &str, wrong: impl Fn(Stri
         [name] => Some(format!("`{name}`")),
         [first, .., last] => Some(format!("`{first}` to `{last}`")),
     };
-    let nodes: Vec<String> =
-        groups.chain(shape.pools.iter().map(sim::Pool::names)).filter_map(range).collect();
+    let nodes: Vec<String> = groups.chain(shape.pools.iter().map(Pool::names)).filter_map(range).collect();
     Err(wrong(format!("the cluster has no node `{node}`"))
         .hint(format!("its nodes are {}", nodes.join(", "))))
 }

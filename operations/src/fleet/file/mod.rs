@@ -8,9 +8,10 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use dsl::CheckedProgram;
 use dsl::eval::Data;
 use dsl::value::Version;
-use dsl::written::{WantedVersion, Written};
+use dsl::written::{Desired, Written};
 use jiff::civil::Date;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -23,7 +24,7 @@ use crate::escape::is_unsafe;
 use crate::files::loader;
 use crate::files::paths::{absolute, path_from, short};
 use crate::library::shipped;
-use crate::options::connection::ConnectionSettings;
+use crate::options::connection::AccessFlags;
 use crate::options::run::is_extension_file;
 use crate::options::sim::with_path;
 use crate::options::{GlobalOptions, RunOptions};
@@ -173,7 +174,7 @@ struct File {
     playbook: Option<PathBuf>,
     #[serde(default)]
     with: Vec<PathBuf>,
-    target: Option<Spanned<WantedVersion>>,
+    target: Option<Spanned<Desired>>,
     age: Option<Spanned<Written<Duration>>>,
     bad: Option<Spanned<Vec<Written<Version>>>>,
     releases: Option<Spanned<String>>,
@@ -303,7 +304,7 @@ impl Fleet {
     }
 
     /// Reads and checks the playbook.
-    pub(super) fn compile(&self) -> Result<dsl::CheckedProgram> {
+    pub(super) fn compile(&self) -> Result<CheckedProgram> {
         let RunOptions { file, path, with, .. } = self.shared_args(&self.folder);
         compile::read(&file.unwrap_or_default(), &path, &with)
     }
@@ -410,8 +411,7 @@ impl Fleet {
         if cluster.access.sim.is_some() {
             return GlobalOptions { state_dir: global.state_dir.clone(), ..GlobalOptions::default() };
         }
-        let ConnectionSettings { kubeconfig, context, ssh_config, .. } =
-            cluster.access.connection(&self.folder);
+        let AccessFlags { kubeconfig, context, ssh_config, .. } = cluster.access.connection(&self.folder);
         let is_by_name = kubeconfig.is_none() && context.is_none();
         GlobalOptions {
             context: context.or_else(|| is_by_name.then(|| cluster.name.clone())),
@@ -460,10 +460,10 @@ impl FleetCluster {
 
 impl ClusterAccess {
     /// Returns the keys that a values file also has. With `serde(flatten)`, errors would lose their line numbers.
-    fn connection(&self, folder: &Path) -> ConnectionSettings {
+    fn connection(&self, folder: &Path) -> AccessFlags {
         let ClusterAccess { kubeconfig, context, ssh, hosts, ssh_config, sim: _, window: _, with: _ } =
             self.clone();
-        ConnectionSettings { kubeconfig, context, ssh, ssh_config, hosts, with: Vec::new() }.resolved(folder)
+        AccessFlags { kubeconfig, context, ssh, ssh_config, hosts, with: Vec::new() }.resolved(folder)
     }
 
     /// Returns the value of `--sim`. The path of a shape file starts at this folder.

@@ -2,12 +2,12 @@
 
 use stdlib::drain_forecast::{Bypass, Impact};
 
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
 use crate::wording::first_of;
 
 /// Returns a warning for each bypassed PDB.
-pub(super) fn warnings(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
     let mut all = Vec::new();
     for Bypass { budget, operator, workloads } in &review.forecast.drains.bypassed {
         let mut text = "bypassed, so kup deletes its pods one at a time".to_string();
@@ -17,7 +17,7 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<VerdictReason> {
         if !workloads.is_empty() {
             text += &format!("; {}", first_of(&workloads.iter().map(cost).collect::<Vec<String>>()));
         }
-        all.push(VerdictReason::new(Topic::Outage, format!("PDB {budget}"), text));
+        all.push(Concern::new(Topic::Outage, format!("PDB {budget}"), text));
     }
     all
 }

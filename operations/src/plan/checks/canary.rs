@@ -6,7 +6,7 @@ use dsl::program::FIRST_WORKERS;
 use engine::plan::{Lanes, Plan, ScopeId};
 use stdlib::os::Risk;
 
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
 use crate::wording::first_of;
 
@@ -28,7 +28,7 @@ pub fn expected(plan: &Plan, each: &Lanes) -> Vec<ScopeId> {
     lanes
 }
 
-pub(super) fn warnings(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
     let PlanReview { plan, session, .. } = review;
     let risks =
         plan.steps.iter().filter_map(|step| Some((plan.outer_lane(step.scope)?, Risk::of_step(step)?)));
@@ -53,7 +53,7 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<VerdictReason> {
 
         let (canaries, nodes) = (names(&canaries), names(&risky));
         let text = format!("does not test the {update} update for {}", first_of(&nodes));
-        let mut warning = VerdictReason::new(Topic::Check, format!("canary {}", first_of(&canaries)), text);
+        let mut warning = Concern::new(Topic::Check, format!("canary {}", first_of(&canaries)), text);
 
         // The setting moves no node past a control plane node, or against `order by`.
         let is_server =

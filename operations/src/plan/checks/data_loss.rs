@@ -1,24 +1,26 @@
 //! Describes what the drains of a plan destroy: one warning for all emptyDirs, and one for the work that does not come back.
 
+use std::cmp::Reverse;
+
 use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
 use stdlib::drain_forecast::{Loss, LossDecision, LossKind, Losses, is_refusal};
 
-use crate::plan::reasons::{ReasonEntry, Topic, VerdictReason};
+use crate::plan::reasons::{Affected, Concern, Topic};
 use crate::plan::review::PlanReview;
 use crate::wording::count;
 
 const WAIT: &str = "`--set job_wait=1h` makes each drain wait for these pods to finish; `job_selector` selects them by label";
 
 /// Returns the warnings that released versions had for the losses which the user has chosen.
-pub(crate) fn chosen(losses: &Losses, plan: &Plan) -> Vec<VerdictReason> {
+pub(crate) fn chosen(losses: &Losses, plan: &Plan) -> Vec<Concern> {
     let chosen = losses.with(LossDecision::Allowed).into_iter().filter(|loss| loss.is_chosen_in(plan));
     let (data, work): (Vec<&Loss>, Vec<&Loss>) = chosen.partition(|loss| loss.kind == LossKind::EmptyDirs);
     emptydirs(&data).into_iter().chain(lost_work(&work)).collect()
 }
 
 /// Returns the warnings about the losses that the drains do not refuse, and about which the user has not decided.
-pub(super) fn warnings(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
     let (losses, plan) = (&review.forecast.drains.losses, &review.plan);
     let allowed = losses.with(LossDecision::Allowed).into_iter().filter(|loss| !loss.is_chosen_in(plan));
     let (data, work): (Vec<&Loss>, Vec<&Loss>) = allowed.partition(|loss| loss.kind == LossKind::EmptyDirs);
@@ -30,7 +32,7 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<VerdictReason> {
         .collect()
 }
 
-fn emptydirs(losses: &[&Loss]) -> Option<VerdictReason> {
+fn emptydirs(losses: &[&Loss]) -> Option<Concern> {
     let fix = |finding: &str| {
         format!(
             "back up the data or confirm that you do not need it, then record that with `--accept {finding} --why \"...\"`"
@@ -39,7 +41,7 @@ fn emptydirs(losses: &[&Loss]) -> Option<VerdictReason> {
     if let [loss] = losses {
         let text = format!("data loss: draining {} deletes its emptyDirs: {}", loss.nodes(), loss.details());
         let finding = format!("data-loss@{}", loss.workload);
-        return Some(VerdictReason::new(Topic::DataLoss, &loss.workload, text).with_fix(fix(&finding)));
+        return Some(Concern::new(Topic::DataLoss, &loss.workload, text).with_fix(fix(&finding)));
     }
 
     let mut text = "data loss: drains delete their emptyDirs (PVCs are not affected)".to_string();
@@ -53,7 +55,7 @@ fn emptydirs(losses: &[&Loss]) -> Option<VerdictReason> {
     Some(group(Topic::DataLoss, losses, text)?.with_fix(fix("data-loss")))
 }
 
-fn lost_work(losses: &[&Loss]) -> Option<VerdictReason> {
+fn lost_work(losses: &[&Loss]) -> Option<Concern> {
     let mut fixes = Vec::new();
     if losses.iter().any(|loss| loss.ends_by_itself) {
         fixes.push(WAIT);
@@ -65,12 +67,12 @@ fn lost_work(losses: &[&Loss]) -> Option<VerdictReason> {
     let reason = match losses {
         [loss] if loss.kind == LossKind::BarePod => {
             let text = format!("data loss: a drain deletes {}", loss.details());
-            VerdictReason::new(Topic::LostWork, &loss.workload, text)
+            Concern::new(Topic::LostWork, &loss.workload, text)
         }
         [loss] => {
             let text =
                 format!("a drain terminates {}; the Job restarts or fails permanently", loss.details());
-            VerdictReason::new(Topic::LostWork, &loss.workload, text)
+            Concern::new(Topic::LostWork, &loss.workload, text)
         }
         _ => {
             group(Topic::LostWork, losses, "drains terminate these pods, and their work is lost".to_string())?
@@ -79,35 +81,33 @@ fn lost_work(losses: &[&Loss]) -> Option<VerdictReason> {
     Some(reason.with_fix(fixes.join("; ")))
 }
 
-fn shut_down(machines: &[&Loss]) -> Option<VerdictReason> {
+fn shut_down(machines: &[&Loss]) -> Option<Concern> {
     let text =
         "drains shut down virtual machines that have no eviction strategy or cannot migrate".to_string();
     let fix = "set `evictionStrategy: LiveMigrate` on them, or shut them down yourself before the run";
     Some(group(Topic::LostWork, machines, text)?.with_fix(fix))
 }
 
-fn awaited(losses: &[&Loss]) -> Option<VerdictReason> {
+fn awaited(losses: &[&Loss]) -> Option<Concern> {
     let text =
         "drains wait for these pods to finish; the estimated duration does not include that".to_string();
     group(Topic::Delay, losses, text)
 }
 
 /// Returns one reason for some losses, or `None` if there are none.
-fn group(topic: Topic, losses: &[&Loss], text: String) -> Option<VerdictReason> {
+fn group(topic: Topic, losses: &[&Loss], text: String) -> Option<Concern> {
     if losses.is_empty() {
         return None;
     }
-    Some(VerdictReason::new(topic, count(losses.len(), "application"), text).with_entries(entries(losses)))
+    Some(Concern::new(topic, count(losses.len(), "application"), text).with_entries(entries(losses)))
 }
 
 /// Returns an entry for each loss. The oldest work comes first.
-pub(crate) fn entries(losses: &[&Loss]) -> Vec<ReasonEntry> {
+pub(crate) fn entries(losses: &[&Loss]) -> Vec<Affected> {
     let mut losses = losses.to_vec();
-    losses.sort_by_key(|loss| {
-        std::cmp::Reverse(if loss.kind == LossKind::EmptyDirs { None } else { loss.age })
-    });
+    losses.sort_by_key(|loss| Reverse(if loss.kind == LossKind::EmptyDirs { None } else { loss.age }));
 
-    let entry = |loss: &Loss| ReasonEntry {
+    let entry = |loss: &Loss| Affected {
         workload: loss.workload.clone(),
         text: loss.details(),
         stands_out: loss.stands_out(),

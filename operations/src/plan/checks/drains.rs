@@ -1,6 +1,6 @@
 //! Describes the forecast of the drains: which nodes are slow or blocked, why, and what to change.
 
-use dsl::program::VerbKind;
+use dsl::program::Kind;
 use engine::inventory::Inventory;
 use engine::plan::{self, Plan, StepId};
 use engine::problem::{Advice, Failure, Finding, Remedy};
@@ -14,11 +14,11 @@ use stdlib::checks::nameless;
 use stdlib::finding::{
     DISRUPTION_BUDGET, NO_OTHER_NODE, PREDICTED_PAUSE, SHARED_BUDGET, blocks_drains, is_about_budget,
 };
-use stdlib::preflight::of_plan::StepFinding;
+use stdlib::preflight::of_plan::Issue;
 
 use super::in_place;
 use crate::plan::failed_checks::FailedChecks;
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
 use crate::wording::first_of;
 
@@ -50,10 +50,10 @@ impl Group<'_> {
 }
 
 /// Returns what else can disturb the drains, and what the forecast could not read.
-pub(super) fn other_findings(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn other_findings(review: &PlanReview) -> Vec<Concern> {
     let PlanForecast { warnings, unknown, .. } = &review.forecast.drains;
-    let found = warnings.iter().map(|finding| VerdictReason::of_finding(Topic::Drains, "drains", finding));
-    found.chain(unknown.iter().map(|why| VerdictReason::new(Topic::Drains, "drain forecast", why))).collect()
+    let found = warnings.iter().map(|finding| Concern::of_finding(Topic::Drains, "drains", finding));
+    found.chain(unknown.iter().map(|why| Concern::new(Topic::Drains, "drain forecast", why))).collect()
 }
 
 /// Returns the advice for each cause at which the run must pause, or for which a check refuses it.
@@ -71,13 +71,9 @@ fn refused(review: &PlanReview) -> impl Iterator<Item = &Finding> {
 }
 
 /// Returns a finding for each cause that is certain to stop the run.
-pub(crate) fn certain_failures(
-    plan: &Plan,
-    inventory: &Inventory,
-    drains: &PlanForecast,
-) -> Vec<StepFinding> {
+pub(crate) fn certain_failures(plan: &Plan, inventory: &Inventory, drains: &PlanForecast) -> Vec<Issue> {
     let skips_budgets = plan.acceptance("check-disruption-budgets").is_some();
-    let has_check = plan.steps.iter().any(|step| step.kind == VerbKind::DrainCheck);
+    let has_check = plan.steps.iter().any(|step| step.kind == Kind::DrainCheck);
     if let Some(why) = &drains.failure
         && (has_check && !skips_budgets && !is_repair(plan, inventory))
         && let Some(step) = plan.ids().find(|id| plan.step(*id).drains() && plan.step(*id).changes())
@@ -86,7 +82,7 @@ pub(crate) fn certain_failures(
         finding.kind = "check-disruption-budgets".into();
         let hint =
             "try again, or check the PDBs yourself and add `--accept check-disruption-budgets --why \"...\"`";
-        return vec![StepFinding { step, refuses: true, finding: finding.with_hint(hint) }];
+        return vec![Issue { step, refuses: true, finding: finding.with_hint(hint) }];
     }
 
     let is_accepted = |budget: &str| plan.acceptance(&NO_OTHER_NODE.at(budget, "").name()).is_some();
@@ -103,15 +99,13 @@ pub(crate) fn certain_failures(
             [budget] => DISRUPTION_BUDGET.at(budget, text),
             [budget, ..] => SHARED_BUDGET.at(budget.split('/').next().unwrap_or_default(), text),
         };
-        all.entry(finding.name()).or_insert(StepFinding { step, refuses: true, finding });
+        all.entry(finding.name()).or_insert(Issue { step, refuses: true, finding });
     }
 
     // A check already shows the acceptances that it has used.
     all.retain(|name, _| !plan.acceptance(name).is_some_and(|accepted| accepted.found));
     let pauses = drains.dangers.iter().filter_map(|danger| Some((danger.stops?, of_danger(danger))));
-    all.into_values()
-        .chain(pauses.map(|(step, finding)| StepFinding { step, refuses: true, finding }))
-        .collect()
+    all.into_values().chain(pauses.map(|(step, finding)| Issue { step, refuses: true, finding })).collect()
 }
 
 fn of_danger(Danger { workload, text, fix, .. }: &Danger) -> Finding {
@@ -150,11 +144,11 @@ pub(crate) fn advise_on_budgets(
 }
 
 /// Returns a warning for each cause that keeps drains from finishing, unless it blocks the plan already.
-pub(super) fn blocked_drains(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn blocked_drains(review: &PlanReview) -> Vec<Concern> {
     blocked(&review.forecast.drains, &review.failed.blockers)
 }
 
-fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<VerdictReason> {
+fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Concern> {
     let has_refusal = forecast.losses.refusal().is_some();
     let provider = forecast.replacement.as_ref().and_then(|replacement| replacement.provider);
 
@@ -177,28 +171,27 @@ fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Verdi
         };
         let text = format!("{result}: {text}: {}", first_of(&pods));
         all.push(
-            VerdictReason::new(topic, format!("drain of {}", node_names(&group)), text)
-                .with_fix(group.advice()),
+            Concern::new(topic, format!("drain of {}", node_names(&group)), text).with_fix(group.advice()),
         );
     }
     all
 }
 
 /// Returns a warning for each pause that is accepted, or only possible.
-pub(super) fn pauses(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn pauses(review: &PlanReview) -> Vec<Concern> {
     let mut all = Vec::new();
     for danger in review.forecast.drains.dangers.iter().filter(|danger| danger.kind == DangerKind::Pause) {
         if refused(review).any(|finding| finding.text == of_danger(danger).text) {
             continue;
         }
         let topic = if danger.certain { Topic::Pause } else { Topic::PossiblePause };
-        all.push(VerdictReason::new(topic, &danger.workload, &danger.text).with_fix(&danger.fix));
+        all.push(Concern::new(topic, &danger.workload, &danger.text).with_fix(&danger.fix));
     }
     all
 }
 
 /// Returns the workloads with several replicas that lose all of them.
-pub(super) fn stopped_workloads(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn stopped_workloads(review: &PlanReview) -> Vec<Concern> {
     let forecast = &review.forecast.drains;
     let fix = if forecast.replacement.is_some() {
         "add a PDB for each of them, or notify their owners"
@@ -217,7 +210,7 @@ pub(super) fn stopped_workloads(review: &PlanReview) -> Vec<VerdictReason> {
         let names: Vec<String> = apps.iter().map(|app| app.workload.clone()).collect();
         if !names.is_empty() {
             let text = format!("these workloads {verb} their last ready pod: {}", first_of(&names));
-            all.push(VerdictReason::new(Topic::Outage, "drains", text).with_fix(&fix));
+            all.push(Concern::new(Topic::Outage, "drains", text).with_fix(&fix));
         }
     }
     all
@@ -230,7 +223,7 @@ pub fn slow_lines(forecast: &PlanForecast) -> Vec<String> {
 }
 
 /// Returns the nodes that stay cordoned although some pods need them, each with these pods' workloads and what to do.
-pub(super) fn cordoned_nodes(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn cordoned_nodes(review: &PlanReview) -> Vec<Concern> {
     let drains = &review.forecast.drains.drains;
     let mut apps_of: IndexMap<&str, IndexSet<String>> = IndexMap::new();
     for short in drains.iter().flat_map(|drain| &drain.short).filter(|short| !short.cordoned.is_empty()) {
@@ -244,7 +237,7 @@ pub(super) fn cordoned_nodes(review: &PlanReview) -> Vec<VerdictReason> {
             "{node} was cordoned before the run and stays cordoned, so some pods will stay Pending: {apps}"
         );
         let fix = Advice::new("", Remedy::shell(&["kubectl", "uncordon", node]), "");
-        all.push(VerdictReason::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix));
+        all.push(Concern::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix));
     }
     all
 }
@@ -305,23 +298,17 @@ fn node_names(group: &Group<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use stdlib::drain_forecast::DelayCause;
+    use stdlib::drain_forecast::Delay;
 
     use super::*;
 
-    fn drain(node: &str, verdict: DrainVerdict, causes: Vec<DelayCause>) -> DrainForecast {
+    fn drain(node: &str, verdict: DrainVerdict, causes: Vec<Delay>) -> DrainForecast {
         DrainForecast { node: node.to_string(), verdict, causes, ..DrainForecast::default() }
     }
 
-    fn cause(text: &str, pod: &str, fix: &str) -> DelayCause {
+    fn cause(text: &str, pod: &str, fix: &str) -> Delay {
         let fix = Advice::with_remedies(fix, vec![engine::problem::Remedy::Shell { command: fix.into() }]);
-        DelayCause {
-            text: text.into(),
-            pods: vec![pod.into()],
-            fix,
-            stops: Some(StepId(0)),
-            ..DelayCause::default()
-        }
+        Delay { text: text.into(), pods: vec![pod.into()], fix, stops: Some(StepId(0)), ..Delay::default() }
     }
 
     #[test]
@@ -373,9 +360,6 @@ mod tests {
             "drain of w2, w4: cannot finish, so the run will pause: budget shop/web allows 0 pods: shop/web-1, shop/web-2. \
              Fix: `kubectl patch pdb web`, and revert this after the run",
         ];
-        assert_eq!(
-            blocked(&forecast, &[]).iter().map(VerdictReason::line).collect::<Vec<String>>(),
-            expected
-        );
+        assert_eq!(blocked(&forecast, &[]).iter().map(Concern::line).collect::<Vec<String>>(), expected);
     }
 }

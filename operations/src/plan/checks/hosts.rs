@@ -1,25 +1,25 @@
 //! Warns of hosts that kup cannot reach, or does not know.
 
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
 
 /// Returns the nodes that do not answer, although the plan can run without them.
-pub(super) fn unreachable(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn unreachable(review: &PlanReview) -> Vec<Concern> {
     let mut all = Vec::new();
     for lost in &review.lost {
         let text = format!("unreachable, but the plan does not need this node: {}", lost.reason);
-        all.push(VerdictReason::new(Topic::Other, &lost.node, text));
+        all.push(Concern::new(Topic::Other, &lost.node, text));
     }
     all
 }
 
-pub(super) fn hosts_file(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn hosts_file(review: &PlanReview) -> Vec<Concern> {
     let warnings = review.session.inventory.warnings.iter();
-    warnings.map(|text| VerdictReason::new(Topic::Other, "hosts file", text)).collect()
+    warnings.map(|text| Concern::new(Topic::Other, "hosts file", text)).collect()
 }
 
 /// Returns the servers whose health kup cannot check before it takes another one out of service.
-pub(super) fn unasked_servers(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn unasked_servers(review: &PlanReview) -> Vec<Concern> {
     let warnings = stdlib::unasked_servers(&review.plan, &review.session.inventory);
-    warnings.into_iter().map(|text| VerdictReason::new(Topic::Other, "control plane", text)).collect()
+    warnings.into_iter().map(|text| Concern::new(Topic::Other, "control plane", text)).collect()
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::{Property, VerbKind};
+use dsl::program::{Kind, Property};
 use dsl::value::Value;
 use engine::check::Check;
 use engine::claim::Name;
@@ -13,7 +13,7 @@ use engine::plan::{Plan, ProbeResult, StepId, Work};
 use engine::problem::{Advice, Failure, Remedy};
 use stdlib::args::{K3sArgs, VerbArgs};
 
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
 use crate::wording::count;
 
@@ -44,7 +44,7 @@ pub(crate) fn keep_runtimes(plan: &mut Plan, probes: &HashMap<StepId, ProbeResul
         return;
     }
     for (id, step) in plan.ids().zip(&mut plan.steps) {
-        if step.kind == VerbKind::Restart
+        if step.kind == Kind::Restart
             && step.has(Property::RestartsRuntime)
             && step.work.is_wanted()
             && let Some(Ok(Check::Done(note))) = probes.get(&id)
@@ -71,7 +71,7 @@ pub(crate) fn blocker(plan: &Plan, violations: &mut Vec<Violation>) -> Option<(S
 }
 
 /// Warns about kubelets that are upgraded without a drain. An extension can set `in_place` for only some nodes.
-pub(super) fn warning(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn warning(review: &PlanReview) -> Vec<Concern> {
     let plan = &review.plan;
     // k3s has a parameter with the same name, which is on by default for a single node.
     if !plan.params.contains_key(SETTING) || plan.steps.iter().any(|step| K3sArgs::of_step(step).is_some()) {
@@ -96,5 +96,5 @@ pub(super) fn warning(review: &PlanReview) -> Vec<VerdictReason> {
          fails, and PDBs do not protect them",
         count(nodes, "node")
     );
-    vec![VerdictReason::new(Topic::Drains, SETTING, text)]
+    vec![Concern::new(Topic::Drains, SETTING, text)]
 }

@@ -4,22 +4,23 @@ use std::collections::HashSet;
 
 use engine::claim::Name;
 use engine::plan::Step;
-use engine::plan::effects::{Certainty, HostChange};
-use runtime::local_files;
+use engine::plan::effects::{Certainty, Change};
+use runtime::{local_files, pod};
+use stdlib::inventory;
 
 use crate::plan::planning::Planned;
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 
 /// Warns if the plan can reboot the node that kup is running on.
-pub(crate) async fn warning(planned: &Planned) -> Option<VerdictReason> {
+pub(crate) async fn warning(planned: &Planned) -> Option<Concern> {
     // The drain moves kup's pod to another node, where the run continues.
-    if runtime::pod::uid().is_some() {
+    if pod::uid().is_some() {
         return None;
     }
 
     let rebooted: HashSet<&str> = reboots(planned).filter_map(|step| step.node.as_deref()).collect();
     let nodes = planned.session.inventory.nodes.values().filter(|node| rebooted.contains(node.name.as_str()));
-    let node = &stdlib::inventory::local_node(&planned.session.ports, nodes.collect()).await?;
+    let node = &inventory::local_node(&planned.session.ports, nodes.collect()).await?;
     let is_certain = reboots(planned).any(|step| step.node.as_ref() == Some(node) && !step.maybe);
     let (topic, will) = if is_certain { (Topic::Pause, "will") } else { (Topic::PossiblePause, "may") };
 
@@ -28,14 +29,14 @@ pub(crate) async fn warning(planned: &Planned) -> Option<VerdictReason> {
         text += &format!(", and {node} stays cordoned");
     }
     let fix = format!("after the reboot, run `kup resume` on {node}; or start this run on another machine");
-    Some(VerdictReason::new(topic, node, text).with_fix(fix))
+    Some(Concern::new(topic, node, text).with_fix(fix))
 }
 
 /// Returns the steps that can reboot their node, including the user's commands.
 fn reboots(planned: &Planned) -> impl Iterator<Item = &Step> {
     planned.plan.steps.iter().filter(|step| step.changes()).filter(|step| {
         Name::Kernel.is_in(&step.ensures)
-            || local_files::effects(step, &planned.session.playbook_dir).does(HostChange::Reboot)
+            || local_files::effects(step, &planned.session.playbook_dir).does(Change::Reboot)
                 == Certainty::Yes
     })
 }

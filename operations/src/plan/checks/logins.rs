@@ -5,13 +5,13 @@ use runtime::credentials::contains_credential;
 
 use super::commands::COMMANDS;
 use crate::plan::logins::{any_text, has_login};
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
 
 const SECRET: &str = "declare it as a `secret`, and pass it to the command with `stdin=`";
 
 /// Returns a warning for each parameter with a login, a password or a token, or one for the playbook.
-pub(super) fn stored_as_plain_text(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn stored_as_plain_text(review: &PlanReview) -> Vec<Concern> {
     let plan = &review.plan;
     let is_open = |value: &Value| any_text(value, has_credential);
     let mut all = Vec::new();
@@ -19,12 +19,12 @@ pub(super) fn stored_as_plain_text(review: &PlanReview) -> Vec<VerdictReason> {
         if is_open(value) {
             let what = if any_text(value, has_login) { "credentials" } else { "a password or token" };
             let text = format!("`{name}` contains {what}, which the run would store in plain text");
-            all.push(VerdictReason::new(Topic::Other, "login", text).with_fix(safe_way(name)));
+            all.push(Concern::new(Topic::Other, "login", text).with_fix(safe_way(name)));
         }
     }
     if all.is_empty() && plan.values().any(is_open) {
         let text = "the playbook contains credentials or a token, which the run would store in plain text";
-        all.push(VerdictReason::new(Topic::Other, "login", text).with_fix(SECRET));
+        all.push(Concern::new(Topic::Other, "login", text).with_fix(SECRET));
     }
     all
 }

@@ -28,11 +28,11 @@ mod upgrade;
 pub(super) mod urls;
 
 use self::duplicate_findings::Reported;
-use super::reasons::{VerdictReason, ranked};
+use super::reasons::{Concern, ranked};
 use super::review::PlanReview;
 
 /// Each source of warnings. If two report the same finding, the earlier one keeps it.
-const WARNINGS: &[fn(&PlanReview) -> Vec<VerdictReason>] = &[
+const WARNINGS: &[fn(&PlanReview) -> Vec<Concern>] = &[
     |review| review.early_warnings.clone(),
     steps::failing_now,
     steps::warnings_of_checks,
@@ -65,7 +65,7 @@ const WARNINGS: &[fn(&PlanReview) -> Vec<VerdictReason>] = &[
 ];
 
 /// Returns the blockers and the warnings of a plan, the most urgent one first.
-pub(super) fn all(review: &PlanReview) -> (Vec<VerdictReason>, Vec<VerdictReason>) {
+pub(super) fn all(review: &PlanReview) -> (Vec<Concern>, Vec<Concern>) {
     let blockers = steps::blockers(review);
     let mut reported = Reported::default();
     reported.add(blockers.iter().flat_map(|blocker| &blocker.findings));

@@ -4,32 +4,28 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use dsl::program::VerbKind;
-use engine::plan::effects::{Certainty, HostChange};
+use dsl::program::Kind;
+use engine::plan::effects::{Certainty, Change};
 use engine::plan::{Plan, Step};
 use runtime::local_files;
 
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
 
 /// The changes that interrupt no service.
-const HARMLESS: &[HostChange] = {
-    use HostChange::*;
+const HARMLESS: &[Change] = {
+    use Change::*;
     &[Files, Content, Reload, Start, Enable, Disable, HugePages, Repositories, Download, Holds, Harmless]
 };
 
 /// Returns a warning for each line of the playbook that runs such a command on nodes that are not drained. The certain ones come
 /// first.
-pub(super) fn warnings(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
     let PlanReview { plan, session, .. } = review;
     let mut lines = HashSet::new();
-    let mut found: Vec<(Certainty, VerdictReason)> = Vec::new();
+    let mut found: Vec<(Certainty, Concern)> = Vec::new();
     for step in &plan.steps {
-        if step.kind == VerbKind::Command
-            && step.changes()
-            && step.touches_cluster()
-            && lines.insert(step.span)
-        {
+        if step.kind == Kind::Command && step.changes() && step.touches_cluster() && lines.insert(step.span) {
             found.extend(warning(plan, step, &session.playbook_dir));
         }
     }
@@ -39,7 +35,7 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<VerdictReason> {
 }
 
 /// Returns whether the command of a step interrupts a service, and the warning, if the step needs one.
-fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Certainty, VerdictReason)> {
+fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Certainty, Concern)> {
     let lane = plan.lane_of(step.scope)?;
     let each = plan.lanes(plan.each_of(lane)?)?;
     let nodes = each.lanes.len();
@@ -53,7 +49,7 @@ fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Certainty, 
     // An unknown binary gets a milder warning. So does a package, whose scripts can restart its service.
     let effects = local_files::effects(step, playbook_dir);
     let doubt = if effects.only(HARMLESS) { Certainty::No } else { Certainty::Unknown };
-    let answer = effects.does(HostChange::Interrupt).max(doubt);
+    let answer = effects.does(Change::Interrupt).max(doubt);
     let danger = match answer {
         Certainty::No => return None,
         Certainty::Unknown => {
@@ -66,5 +62,5 @@ fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Certainty, 
         step.text
     );
     let fix = "use `batch=1`, and add `wait until` to wait for the service to recover";
-    Some((answer, VerdictReason::new(Topic::Other, "commands", text).with_fix(fix)))
+    Some((answer, Concern::new(Topic::Other, "commands", text).with_fix(fix)))
 }

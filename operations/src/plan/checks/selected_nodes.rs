@@ -10,8 +10,8 @@ use engine::plan::{self, Plan, Step};
 use engine::selection::WORKERS;
 
 use crate::plan::params::Given;
-use crate::plan::planning::PlanRefusal;
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::planning::Refusal;
+use crate::plan::reasons::{Concern, Topic};
 use crate::wording::first_of;
 
 /// The parameter that extends `std/os-patch` to the control plane.
@@ -37,7 +37,7 @@ pub(in crate::plan) fn check(
     inventory: &Inventory,
     plan: &Plan,
     names: &[String],
-) -> Result<Vec<VerdictReason>, PlanRefusal> {
+) -> Result<Vec<Concern>, Refusal> {
     let mut warnings = Vec::new();
     if names.is_empty() {
         return Ok(warnings);
@@ -67,7 +67,7 @@ pub(in crate::plan) fn check(
 
     if plan::reads_selected_state(program, inventory, &values) {
         let text = format!("this playbook skips {}: not covered, or already up to date", first_of(&skipped));
-        warnings.push(VerdictReason::new(Topic::Check, "--only", text));
+        warnings.push(Concern::new(Topic::Check, "--only", text));
         return Ok(warnings);
     }
 
@@ -83,9 +83,9 @@ pub(in crate::plan) fn check(
             "with these parameters, it covers {}; change `--only`, or find another playbook with `kup doc playbooks`",
             first_of(&others)
         );
-        return Err(PlanRefusal::Usage { message: format!("`--only`: {message}"), hint });
+        return Err(Refusal::Usage { message: format!("`--only`: {message}"), hint });
     }
-    warnings.push(VerdictReason::new(Topic::Check, "--only", message));
+    warnings.push(Concern::new(Topic::Check, "--only", message));
     Ok(warnings)
 }
 
@@ -113,17 +113,17 @@ fn nodes_with<'a>(plan: &'a Plan, inventory: &'a Inventory, matches: fn(&Step) -
 }
 
 /// Warns if `--without` cancels a name of `--only`. Excluding a part of a pool is deliberate.
-fn excluded(inventory: &Inventory, names: &[String]) -> Option<VerdictReason> {
+fn excluded(inventory: &Inventory, names: &[String]) -> Option<Concern> {
     let mut canceled = names.to_vec();
     canceled.retain(|name| {
         inventory.select(std::slice::from_ref(name)).iter().all(|node| !inventory.nodes.contains_key(node))
     });
     let text = format!("the run skips {} because of `--without`", first_of(&canceled));
-    (!canceled.is_empty()).then(|| VerdictReason::new(Topic::Check, "--only", text))
+    (!canceled.is_empty()).then(|| Concern::new(Topic::Check, "--only", text))
 }
 
 /// Warns if `workers` is one of several pools, because it reads like all workers.
-fn other_workers(inventory: &Inventory, names: &[String]) -> Option<VerdictReason> {
+fn other_workers(inventory: &Inventory, names: &[String]) -> Option<Concern> {
     if !names.iter().any(|name| name == WORKERS) || inventory.has_node(WORKERS) {
         return None;
     }
@@ -139,5 +139,5 @@ fn other_workers(inventory: &Inventory, names: &[String]) -> Option<VerdictReaso
         names.join(","),
         Vec::from_iter(pools).join(",")
     );
-    Some(VerdictReason::new(Topic::Check, "--only", "`workers` is one of several node pools").with_fix(fix))
+    Some(Concern::new(Topic::Check, "--only", "`workers` is one of several node pools").with_fix(fix))
 }

@@ -8,11 +8,11 @@ use engine::claim::Name;
 use stdlib::args::snapshot_directory;
 
 use crate::files::paths::normalized;
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
 
 /// Returns a warning if a plan saves a snapshot in a work tree. A simulation writes no file.
-pub(super) fn warning(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn warning(review: &PlanReview) -> Vec<Concern> {
     if review.cluster.simulated {
         return Vec::new();
     }
@@ -27,7 +27,7 @@ pub(super) fn warning(review: &PlanReview) -> Vec<VerdictReason> {
 }
 
 /// Returns a warning if a folder for snapshots is in a work tree. The folder need not exist.
-pub fn in_work_tree(folder: &Path) -> Option<VerdictReason> {
+pub fn in_work_tree(folder: &Path) -> Option<Concern> {
     let folder = normalized(folder);
     // A link can lead out of the work tree.
     let existing = folder.ancestors().find_map(|path| path.canonicalize().ok())?;
@@ -40,5 +40,5 @@ pub fn in_work_tree(folder: &Path) -> Option<VerdictReason> {
         folder.display()
     );
     let fix = "use a directory outside it, such as /var/lib/kup/snapshots";
-    Some(VerdictReason::new(Topic::Other, "snapshots", text).with_fix(fix))
+    Some(Concern::new(Topic::Other, "snapshots", text).with_fix(fix))
 }

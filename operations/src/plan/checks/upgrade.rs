@@ -4,18 +4,18 @@ use std::collections::HashSet;
 
 use engine::claim::Name;
 use engine::component::versioned;
-use engine::plan::effects::{Certainty, HostChange};
+use engine::plan::effects::{Certainty, Change};
 use engine::plan::{self, Step};
 use indexmap::IndexSet;
 use runtime::local_files::effects;
 use stdlib::args::{KubeadmUpgradeArgs, VerbArgs};
 use stdlib::preflight::of_plan::rehearsal::restarts_kubelet;
 
-use crate::plan::reasons::{Topic, VerdictReason};
+use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
 
 /// Warns of the nodes that kubeadm upgrades, but whose kubelet stays old. The packages do not restart it.
-pub(super) fn old_kubelets(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn old_kubelets(review: &PlanReview) -> Vec<Concern> {
     let PlanReview { plan, session, .. } = review;
     let is_old = |node: &str| {
         session
@@ -34,7 +34,7 @@ pub(super) fn old_kubelets(review: &PlanReview) -> Vec<VerdictReason> {
             waiting.insert(node);
         }
         if waiting.contains(node)
-            || effects(step, &session.playbook_dir).does(HostChange::Packages) != Certainty::No
+            || effects(step, &session.playbook_dir).does(Change::Packages) != Certainty::No
         {
             installed.insert(node);
         }
@@ -52,7 +52,7 @@ pub(super) fn old_kubelets(review: &PlanReview) -> Vec<VerdictReason> {
                 plan::names(&Vec::from_iter(nodes))
             );
             all.push(
-                VerdictReason::new(Topic::Check, "kubelet", text)
+                Concern::new(Topic::Check, "kubelet", text)
                     .with_fix("the node needs `install kubelet`, and then `restart kubelet`"),
             );
         }
@@ -61,7 +61,7 @@ pub(super) fn old_kubelets(review: &PlanReview) -> Vec<VerdictReason> {
 }
 
 /// Warns if nothing checks the cluster before an upgrade. The checks inside an upgrade task only cover its own steps.
-pub(super) fn no_preflight(review: &PlanReview) -> Vec<VerdictReason> {
+pub(super) fn no_preflight(review: &PlanReview) -> Vec<Concern> {
     let steps = &review.plan.steps;
     let is_upgrade = |step: &&Step| versioned(step).next().is_some() && !step.may_downgrade();
     let lines: HashSet<_> = steps.iter().filter(is_upgrade).map(|step| step.span).collect();
@@ -74,5 +74,5 @@ pub(super) fn no_preflight(review: &PlanReview) -> Vec<VerdictReason> {
     let text =
         "this upgrade has no preflight check, so kup has not looked for removed APIs or unhealthy nodes";
     let fix = "begin with `stage preflight { check kubeadm upgrade to=target }`; `kup doc std/preflight` lists other checks";
-    vec![VerdictReason::new(Topic::Check, "preflight", text).with_fix(fix)]
+    vec![Concern::new(Topic::Check, "preflight", text).with_fix(fix)]
 }

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 use engine::check::Check;
 use engine::event::{Event, HookEnd, Outcome};
 use engine::inventory::Inventory;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, Step, StepId, Undo};
-use engine::problem::{Awaited, WaitReason};
+use engine::problem::{Awaited, Reason};
 use engine::scheduler::{Input, Operation, Scheduler};
 use runtime::driver::Windows;
 use stdlib::drain_forecast::{Pace, Seen, Timeline};
@@ -93,8 +93,7 @@ impl Estimate {
 
 /// Returns whether [`ALLOWANCE`] is a usual limit for a step. A command can take any time.
 fn is_short(step: &Step) -> bool {
-    !matches!(step.kind, VerbKind::Command | VerbKind::Query)
-        && (step.prepares || step.effect == Effect::Reads)
+    !matches!(step.kind, Kind::Command | Kind::Query) && (step.prepares || step.effect == Effect::Reads)
 }
 
 /// Everything that is needed to estimate a run.
@@ -259,7 +258,7 @@ impl Estimator<'_> {
             course.inputs.push_back(Input::Waiting(
                 id,
                 attempt,
-                WaitReason::default().awaiting(Awaited::Workloads),
+                Reason::default().awaiting(Awaited::Workloads),
             ));
         }
 
@@ -282,7 +281,7 @@ impl Estimator<'_> {
         course.estimate.steps += 1;
         course.estimate.unknown.extend(usual.is_none().then_some(id));
         let own = match usual {
-            Some(time) if step.kind == VerbKind::Soak => time,
+            Some(time) if step.kind == Kind::Soak => time,
             Some(time) if self.pace == Pace::Slow && step.only_downloads() => {
                 self.pace.of_step(time).max(ALLOWANCE)
             }
@@ -294,7 +293,7 @@ impl Estimator<'_> {
         let started = self.summary.steps.get(&id).and_then(|step| step.active_since);
         let gone = started.map_or(0, |started| self.now.saturating_sub(started));
         let end = course.now + (delay.unwrap_or(0) + own).saturating_sub(gone);
-        if step.kind != VerbKind::Soak {
+        if step.kind != Kind::Soak {
             course.works_until = course.works_until.max(course.now + own);
             course.awaits_until = course.awaits_until.max(end);
         }

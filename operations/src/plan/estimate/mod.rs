@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 use engine::inventory::Inventory;
 use engine::plan::{self, Plan, Step, Takes};
 use engine::scheduler::Scheduler;
@@ -15,17 +15,18 @@ use runtime::journal::RunDir;
 use stdlib::args::{SoakArgs, VerbArgs};
 use stdlib::drain_forecast::{Pace, Timeline};
 
-pub(crate) use self::estimator::ALLOWANCE;
-pub use self::estimator::Estimate;
 use self::estimator::Estimator;
-use crate::CommandContext;
-use crate::library::shipped;
+use crate::Context;
+use crate::library::{self, shipped};
 use crate::options::RunOptions;
 use crate::options::stored::{is_run_of, load_run_options};
 use crate::playbook::compile;
 use crate::record::run_record::RunRecord;
 use crate::record::summary::{Activity, RunSummary, StepResult};
 use crate::wording::without_node;
+
+pub(crate) use self::estimator::ALLOWANCE;
+pub use self::estimator::Estimate;
 
 /// The number of earlier runs among which kup looks for one with the same playbook.
 const MAX_EARLIER_RUNS: usize = 20;
@@ -42,7 +43,7 @@ const BUILT_IN_COMMAND: u64 = 5_000;
 /// The durations in the headers of all verbs, for the stored plans of older versions. Other plans contain them, because it
 /// takes time to check all modules.
 static SHIPPED: LazyLock<BTreeMap<String, Takes>> = LazyLock::new(|| {
-    let uses: String = crate::library::modules().iter().map(|(name, _)| format!("use {name}\n")).collect();
+    let uses: String = library::modules().iter().map(|(name, _)| format!("use {name}\n")).collect();
     let text = uses + "playbook \"all\"\nstage all { soak 1s }\n";
     compile::check(Path::new("all.kup"), &text, &[]).program.as_ref().map(plan::durations).unwrap_or_default()
 });
@@ -69,7 +70,7 @@ impl Durations {
     /// Returns what the last real run of the same playbook has measured. `run` is the run that needs the durations, or
     /// an empty string before it starts. A simulated cluster is faster or slower than a real one, so it uses only the
     /// headers.
-    pub(crate) fn of_last_run(cx: &CommandContext, args: &RunOptions, run: &str) -> Durations {
+    pub(crate) fn of_last_run(cx: &Context, args: &RunOptions, run: &str) -> Durations {
         let mut durations = args.file.as_deref().map(Durations::of_playbook).unwrap_or_default();
         let Some(store) = cx.store().ok().filter(|_| args.sim.is_none()) else { return durations };
         let runs = store.begun().unwrap_or_default();
@@ -92,7 +93,7 @@ impl Durations {
     }
 
     /// Returns what was known about the steps of a stored run when it started.
-    pub fn before(cx: &CommandContext, folder: &RunDir) -> Durations {
+    pub fn before(cx: &Context, folder: &RunDir) -> Durations {
         let args = load_run_options(folder);
         let known =
             args.map_or_else(Durations::default, |args| Durations::of_last_run(cx, &args, folder.run()));
@@ -151,7 +152,7 @@ impl Durations {
         {
             return Some(total / count);
         }
-        if has_delay && step.kind == VerbKind::Drain {
+        if has_delay && step.kind == Kind::Drain {
             return Some(DRAIN_REQUESTS);
         }
         let verbs = if plan.takes.is_empty() { &SHIPPED } else { &plan.takes };
@@ -161,7 +162,7 @@ impl Durations {
         if let Some(takes) = verbs.get(&step.action) {
             return Some(of_role(takes) * repetitions(inventory, step));
         }
-        let is_command = matches!(step.kind, VerbKind::Command | VerbKind::Query);
+        let is_command = matches!(step.kind, Kind::Command | Kind::Query);
         if is_command && self.is_built_in && plan.attached_block(step.scope).is_none() {
             return Some(BUILT_IN_COMMAND);
         }
@@ -174,7 +175,7 @@ impl Durations {
 /// the control plane.
 fn kind(inventory: &Inventory, step: &Step) -> (String, bool) {
     let node = step.node.as_deref().unwrap_or_default();
-    let name = match matches!(step.kind, VerbKind::Command | VerbKind::Query) {
+    let name = match matches!(step.kind, Kind::Command | Kind::Query) {
         true => without_node(&step.text, node),
         false => step.action.clone(),
     };

@@ -6,7 +6,7 @@ mod selection;
 use std::collections::{HashMap, HashSet};
 
 use dsl::diagnostic::{Diagnostic, Severity};
-use dsl::program::{ArgumentRole, Effect, Param, ParamRole, Program, TaskBody, VerbKind};
+use dsl::program::{Effect, Kind, Param, ParamRole, Program, Role, TaskBody};
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
 use engine::claim::Name;
@@ -14,7 +14,7 @@ use engine::component::KUBELET_SKEW;
 use engine::inventory::{GROUPS, Inventory, Node, PackageManager};
 use engine::law::{self, Law};
 use engine::params::{self, GivenValue};
-use engine::plan::effects::{Certainty, HostChange, HostEffects};
+use engine::plan::effects::{Certainty, Change, HostEffects};
 use engine::plan::{self, Plan, Step};
 use engine::upgrade_path::ReleaseTable;
 use indexmap::IndexMap;
@@ -363,9 +363,8 @@ impl Versions {
 /// Returns whether a playbook installs the package of the kubelet, and nothing that leads to another minor version. Each minor
 /// version has its own package repository, which a step or a command would have to change.
 fn keeps_repository(plan: &Plan) -> bool {
-    let installs = |step: &Step| {
-        step.arg(ArgumentRole::Packages).is_some() && Name::KubeletInstalled.is_in(&step.ensures)
-    };
+    let installs =
+        |step: &Step| step.arg(Role::Packages).is_some() && Name::KubeletInstalled.is_in(&step.ensures);
     let changes_minor = |step: &Step| {
         let is_source = |value: &Value| SOURCES.iter().any(|folder| value.to_string().contains(folder));
         Name::Repository.is_in(&step.ensures)
@@ -379,13 +378,13 @@ fn keeps_repository(plan: &Plan) -> bool {
 /// soon as it is given the target version.
 fn upgrades_by_command(step: &Step, target: &Version) -> Certainty {
     let is_on_server = step.node.as_ref().is_some_and(|node| node.starts_with(SERVER));
-    if step.kind != VerbKind::Command || !is_on_server {
+    if step.kind != Kind::Command || !is_on_server {
         return Certainty::No;
     }
     let release = format!("{}.{}.{}", target.major, target.minor, target.patch);
-    let mut given = step.args_with(ArgumentRole::Command).chain(step.args_with(ArgumentRole::Content));
+    let mut given = step.args_with(Role::Command).chain(step.args_with(Role::Content));
     let has_release = given.any(|value| value.to_string().contains(&release));
-    match HostEffects::of(step, None).does(HostChange::ControlPlane) {
+    match HostEffects::of(step, None).does(Change::ControlPlane) {
         Certainty::Unknown if !has_release => Certainty::No,
         answer => answer,
     }
@@ -453,15 +452,11 @@ impl Shape {
             names("gpu", self.gpu_workers).map(|name| Node { gpu: 8, ..node(name, Some(&versions.workers)) });
 
         let nodes = control_plane.chain(etcd).chain(workers).chain(gpu_workers);
-        let minors = (0..=10).map(|by| other_minor(&versions.control_plane, by).release());
+        let releases = (0..=10).map(|by| other_minor(&versions.control_plane, by).release()).collect();
         Inventory {
             cluster: "example".to_string(),
             version: Some(versions.control_plane.clone()),
-            releases: ReleaseTable {
-                releases: minors.collect(),
-                kubelet_skew: KUBELET_SKEW,
-                kubelet_stops: Vec::new(),
-            },
+            releases: ReleaseTable { releases, kubelet_skew: KUBELET_SKEW, kubelet_stops: Vec::new() },
             nodes: nodes.map(|node| (node.name.clone(), node)).collect(),
             ..Inventory::default()
         }

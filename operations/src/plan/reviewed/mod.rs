@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
+use stdlib::verb;
+
 use self::checksum::Checksum;
 use self::risks::{Kind, NAME_DIGITS, Risk, risks};
 use crate::plan::estimate::rounded;
@@ -174,7 +176,7 @@ impl Reviewed {
 
 fn texts(risks: &[&Risk]) -> String {
     let texts: Vec<String> = risks.iter().map(|risk| risk.text.clone()).collect();
-    stdlib::verb::first_of(&texts, MOST_DESCRIBED)
+    verb::first_of(&texts, MOST_DESCRIBED)
 }
 
 impl fmt::Display for Reviewed {

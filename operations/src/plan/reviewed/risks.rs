@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use stdlib::drain_forecast::{
-    DangerKind, DrainVerdict, ForecastCluster, Impact, Loss, LossDecision, LossKind, PlanForecast,
+    Cluster, DangerKind, DrainVerdict, Impact, Loss, LossDecision, LossKind, PlanForecast,
 };
 
 use super::MINUTE;
@@ -107,7 +107,7 @@ impl Risk {
     }
 
     /// Adds the names that kup 0.4.0 had for its workload.
-    pub(super) fn add_former_names(&mut self, cluster: &ForecastCluster) {
+    pub(super) fn add_former_names(&mut self, cluster: &Cluster) {
         self.former.extend(cluster.former_names(&self.subject).into_iter().map(str::to_string));
     }
 

@@ -6,7 +6,10 @@ use dsl::value::Version;
 use engine::inventory::{Inventory, Node};
 use engine::problem::Failure;
 use sim::quantity::thousandths;
-use sim::{Components, EtcdHosts, EtcdLayout, EtcdPlace, PackageManager, Pool, Provider, Shape};
+use sim::{
+    Components, EtcdHosts, EtcdLayout, EtcdPlace, PackageManager, Pool, Provider, Shape, System, node,
+};
+use stdlib::packages;
 
 use super::{Differences, Nodes};
 
@@ -135,7 +138,7 @@ fn containerd(node: &Node) -> Option<String> {
     let is_release =
         release.split('.').count() == 3 && release.split('.').all(|part| part.parse::<u32>().is_ok());
 
-    let usual = sim::node::usual_containerd(u16::try_from(node.kubelet.as_ref()?.minor().minor).ok()?);
+    let usual = node::usual_containerd(u16::try_from(node.kubelet.as_ref()?.minor().minor).ok()?);
     (is_release && release != usual).then(|| release.to_string())
 }
 
@@ -188,7 +191,7 @@ fn text(version: &Version) -> String {
 
 /// Returns the package manager of an operating system, or `None` if kup does not know it.
 fn package_manager(os: &str) -> Option<PackageManager> {
-    Some(match stdlib::packages::manager_of_system(os)? {
+    Some(match packages::manager_of_system(os)? {
         engine::inventory::PackageManager::Apt => PackageManager::Apt,
         engine::inventory::PackageManager::Dnf => PackageManager::Dnf,
         engine::inventory::PackageManager::Zypper => PackageManager::Zypper,
@@ -232,7 +235,7 @@ fn pools(
             taints: kind.taints,
             gpu: kind.gpu,
             packages: kind.packages,
-            os: if kind.is_windows { sim::System::Windows } else { sim::System::Linux },
+            os: if kind.is_windows { System::Windows } else { System::Linux },
             version: kind.version,
             zones: zones(&nodes),
             name,

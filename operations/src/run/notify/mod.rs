@@ -13,12 +13,14 @@ use std::path::Path;
 use dsl::value::Secret;
 use runtime::secret::Secrets;
 use serde::Deserialize;
+use stdlib::hosts;
 
-pub(crate) use self::owners::Owners;
-pub(crate) use self::silences::Silences;
 use crate::files::loader;
 use crate::files::paths::folder_of;
 use crate::{Error, Result};
+
+pub(crate) use self::owners::Owners;
+pub(crate) use self::silences::Silences;
 
 const SEE_EXAMPLE: &str = "see `kup doc monitoring` for an example";
 
@@ -81,7 +83,7 @@ impl Notify {
             }
             // A secret is written as in a values file.
             let neither = format!("`{name}` must be a string or a reference such as `{{ env = \"NAME\" }}`");
-            let mut secret = stdlib::hosts::secret_reference(value).ok_or_else(|| wrong(&neither))?;
+            let mut secret = hosts::secret_reference(value).ok_or_else(|| wrong(&neither))?;
             if let Secret::File(file) = &mut secret {
                 *file = folder.join(&*file).to_string_lossy().into_owned();
             }

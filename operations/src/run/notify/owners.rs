@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::plan::estimate::about;
 use crate::wording::count;
-use crate::{CommandContext, Notice};
+use crate::{Context, Notice};
 
 /// The file in the folder of a run with the namespaces whose owners were notified.
 const NOTIFIED: &str = "notified.json";
@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Owners {
     /// The addresses of webhooks, by the name that the annotation of a namespace has.
     addresses: BTreeMap<String, String>,
-    cx: CommandContext,
+    cx: Context,
     folder: RunDir,
     /// The copies that send the messages share this.
     namespaces: Arc<Mutex<Namespaces>>,
@@ -45,7 +45,7 @@ struct Namespaces {
 
 impl Owners {
     /// Creates the owners for a run.
-    pub(crate) fn new(addresses: BTreeMap<String, String>, folder: &RunDir, cx: CommandContext) -> Owners {
+    pub(crate) fn new(addresses: BTreeMap<String, String>, folder: &RunDir, cx: Context) -> Owners {
         let notified: BTreeSet<String> = folder.read_json(NOTIFIED).unwrap_or_default();
         let namespaces = Arc::new(Mutex::new(Namespaces { settled: notified.clone(), notified }));
         Owners { addresses, cx, folder: folder.clone(), namespaces }
@@ -141,7 +141,7 @@ mod tests {
     use indexmap::IndexMap;
     use kube::api::{Api, Patch, PatchParams};
     use runtime::journal::Store;
-    use runtime::script::ScriptAnswer;
+    use runtime::script::Reply;
     use sim::{Cluster, Shape};
 
     use super::*;
@@ -154,11 +154,11 @@ mod tests {
 
     #[async_trait]
     impl HttpClient for Fake {
-        async fn send(&self, method: &str, url: &str, _: &[(String, String)], body: &str) -> ScriptAnswer {
+        async fn send(&self, method: &str, url: &str, _: &[(String, String)], body: &str) -> Reply {
             let mut requests = self.0.lock().unwrap();
             requests.push((format!("{method} {url}"), body.to_string()));
             let status = if requests.len() == 1 { 500 } else { 200 };
-            ScriptAnswer { status, ..ScriptAnswer::default() }
+            Reply { status, ..Reply::default() }
         }
     }
 
@@ -167,9 +167,9 @@ mod tests {
 
     #[async_trait]
     impl HttpClient for Slow {
-        async fn send(&self, _: &str, _: &str, _: &[(String, String)], _: &str) -> ScriptAnswer {
+        async fn send(&self, _: &str, _: &str, _: &[(String, String)], _: &str) -> Reply {
             tokio::time::sleep(Duration::from_secs(3600)).await;
-            ScriptAnswer { status: 200, ..ScriptAnswer::default() }
+            Reply { status: 200, ..Reply::default() }
         }
     }
 

@@ -11,6 +11,7 @@ use engine::event::Event;
 use engine::law::OutOfService;
 use engine::plan::Plan;
 use futures::future::join_all;
+use runtime::driver::millis;
 use runtime::port::{Clock, HttpClient, Ports};
 use runtime::secret::without_secrets;
 use serde_json::{Value as Json, json};
@@ -18,9 +19,9 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::Alertmanager;
-use crate::record::run_record::{RunRecord, millis};
+use crate::record::run_record::RunRecord;
 use crate::wording::utc_time;
-use crate::{CommandContext, Notice};
+use crate::{Context, Notice};
 
 /// How long a silence lasts if kup does not renew it.
 const LIFETIME: Duration = Duration::from_secs(5 * 60);
@@ -45,7 +46,7 @@ impl Silences {
         alertmanager: Alertmanager,
         run: &RunRecord,
         ports: &Ports,
-        cx: CommandContext,
+        cx: Context,
     ) -> Option<Silences> {
         let http = ports.http.clone()?;
         let clock = ports.clock.clone();
@@ -191,7 +192,7 @@ mod tests {
     use async_trait::async_trait;
     use dsl::value::Secret;
     use runtime::real::LocalSecrets;
-    use runtime::script::ScriptAnswer;
+    use runtime::script::Reply;
     use runtime::secret::Secrets;
 
     use super::*;
@@ -222,9 +223,9 @@ mod tests {
 
     #[async_trait]
     impl HttpClient for Fake {
-        async fn send(&self, method: &str, url: &str, _: &[(String, String)], body: &str) -> ScriptAnswer {
+        async fn send(&self, method: &str, url: &str, _: &[(String, String)], body: &str) -> Reply {
             if *self.is_down.lock().unwrap() {
-                return ScriptAnswer { error: "Connection refused".to_string(), ..ScriptAnswer::default() };
+                return Reply { error: "Connection refused".to_string(), ..Reply::default() };
             }
             let mut silences = self.silences.lock().unwrap();
             let (_, path) = url.split_once("http://a:9093/api/v2/").unwrap();
@@ -260,7 +261,7 @@ mod tests {
                 }
                 other => panic!("{other}"),
             };
-            ScriptAnswer { status: 200, body: body.to_string(), ..ScriptAnswer::default() }
+            Reply { status: 200, body: body.to_string(), ..Reply::default() }
         }
     }
 
@@ -286,12 +287,8 @@ mod tests {
 
     #[async_trait]
     impl HttpClient for Refusing {
-        async fn send(&self, _: &str, _: &str, headers: &[(String, String)], _: &str) -> ScriptAnswer {
-            ScriptAnswer {
-                status: 401,
-                body: format!("unknown: {}", headers[0].1),
-                ..ScriptAnswer::default()
-            }
+        async fn send(&self, _: &str, _: &str, headers: &[(String, String)], _: &str) -> Reply {
+            Reply { status: 401, body: format!("unknown: {}", headers[0].1), ..Reply::default() }
         }
     }
 

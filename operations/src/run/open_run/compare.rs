@@ -22,15 +22,15 @@ use crate::record::new_settings::{SettingsChange, SettingsRefusal, change};
 use crate::record::run_record::RunRecord;
 use crate::record::stored_playbook::{self, CheckedPlaybook};
 use crate::run::checkout::{Checkout, EDITED, content};
-use crate::run::decision::{ResumeChanges, must_be_excludable, must_keep_work};
+use crate::run::decision::{Changes, must_be_excludable, must_keep_work};
 
 /// The reason in the journal that distinguishes a repeated command from `kup resume --set`.
 const REPEATED: &str = "repeated command";
 
 /// Returns what a command changes in its run, or why it needs a new run.
-pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<ResumeChanges, String> {
+pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, String> {
     let args = &request.args;
-    let mut changes = ResumeChanges::default();
+    let mut changes = Changes::default();
     let playbook = stored_playbook::read(saved).ok_or("its playbook has changed since it started")?;
     let texts = changed_values(saved, &playbook, request, &mut changes.notes)?;
     if texts.contains_key("target") {

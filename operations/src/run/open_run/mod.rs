@@ -8,15 +8,13 @@ mod should_resume;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use engine::component;
 use engine::event::Event;
 use engine::plan::Plan;
 use engine::stop::{StopAction, StopCause};
 use stdlib::playbook_id::PlaybookId;
 
-pub use self::compare::compare;
-pub use self::new_run::{check_new_plan, kept_options};
-pub use self::should_resume::cost_of_starting_over;
-use crate::CommandContext;
+use crate::Context;
 use crate::environment::Environment;
 use crate::options::RunOptions;
 use crate::options::stored::{StoredOptions, has_playbook_of};
@@ -27,8 +25,12 @@ use crate::record::{cluster_identity, open_runs};
 use crate::run::cluster_notes;
 use crate::run::decision::is_idle;
 
+pub use self::compare::compare;
+pub use self::new_run::{check_new_plan, kept_options};
+pub use self::should_resume::cost_of_starting_over;
+
 /// Returns the open runs of a command's playbook on its cluster, the newest first.
-pub fn find(cx: &CommandContext, args: &RunOptions) -> Vec<RunRecord> {
+pub fn find(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
     // `kup upgrade` chooses its playbook itself.
     let is_any_upgrade = args.file.is_none() || args.upgrade.is_some();
     find_where(cx, args, |saved| {
@@ -37,16 +39,12 @@ pub fn find(cx: &CommandContext, args: &RunOptions) -> Vec<RunRecord> {
 }
 
 /// Returns the newest open run with the playbook ID of a request. The request's playbook counts as a copy.
-pub fn find_original(cx: &CommandContext, request: &RunRequest) -> Option<RunRecord> {
+pub fn find_original(cx: &Context, request: &RunRequest) -> Option<RunRecord> {
     let id = PlaybookId::of(&request.program.title);
     find_where(cx, &request.args, |saved| PlaybookId::of(&saved.plan().title) == id).into_iter().next()
 }
 
-fn find_where(
-    cx: &CommandContext,
-    args: &RunOptions,
-    matches: impl Fn(&RunRecord) -> bool,
-) -> Vec<RunRecord> {
+fn find_where(cx: &Context, args: &RunOptions, matches: impl Fn(&RunRecord) -> bool) -> Vec<RunRecord> {
     let mut runs = unfinished(cx, args);
     runs.retain(|saved| saved.state().can_go_forward() && matches(saved));
 
@@ -77,7 +75,7 @@ pub fn abort_command(saved: &RunRecord) -> String {
 }
 
 /// Returns the runs that could continue, on all real clusters or on the simulated cluster of a command.
-fn unfinished(cx: &CommandContext, args: &RunOptions) -> Vec<RunRecord> {
+fn unfinished(cx: &Context, args: &RunOptions) -> Vec<RunRecord> {
     let mut runs = open_runs::for_command(cx, args);
     // The cluster lock protects a run that is executing.
     runs.retain(|saved| {
@@ -88,7 +86,7 @@ fn unfinished(cx: &CommandContext, args: &RunOptions) -> Vec<RunRecord> {
 }
 
 /// Returns whether a run works on the machines of a command. `cluster` is the ID of their cluster, if it is known.
-fn is_on_cluster(cx: &CommandContext, saved: &RunRecord, args: &RunOptions, cluster: Option<&str>) -> bool {
+fn is_on_cluster(cx: &Context, saved: &RunRecord, args: &RunOptions, cluster: Option<&str>) -> bool {
     let inventory = &saved.stored.inventory;
     match cluster {
         _ if args.sim.is_some() => true,
@@ -109,7 +107,7 @@ fn is_on_cluster(cx: &CommandContext, saved: &RunRecord, args: &RunOptions, clus
 }
 
 /// Returns whether a later run has superseded this one, or has taken over its nodes with the same playbook.
-fn is_replaced(cx: &CommandContext, saved: &RunRecord) -> bool {
+fn is_replaced(cx: &Context, saved: &RunRecord) -> bool {
     let later = LaterRuns::of(cx, saved);
     if later.must_allow(later.own_direction()).is_err() && later.must_allow(Direction::Back(None)).is_err() {
         return true;
@@ -124,5 +122,5 @@ fn changed_nodes(plan: &Plan) -> BTreeSet<Option<&str>> {
 
 fn is_upgrade(plan: &Plan) -> bool {
     plan.params.contains_key("target")
-        && plan.steps.iter().any(|step| engine::component::versioned(step).next().is_some())
+        && plan.steps.iter().any(|step| component::versioned(step).next().is_some())
 }

@@ -1,5 +1,6 @@
 //! A new run beside an open one keeps its options, and must not override the decisions of its users.
 
+use dsl::aliases;
 use dsl::value::Type;
 use engine::plan::Plan;
 use runtime::failed_read::OrLog;
@@ -16,7 +17,7 @@ use crate::record::later_runs::ChangingRun;
 use crate::record::remote_runs;
 use crate::record::run_record::RunRecord;
 use crate::wording::first_of;
-use crate::{CommandContext, Error, Exit, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// Returns the options of a command together with those of the open run that it omits. Returns `None` if it omits none, or if
 /// it applies the playbook to other nodes, for which a value such as `gone=true` may be wrong.
@@ -71,7 +72,7 @@ pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOption
     let params = &program.as_ref().unwrap_or(&request.program).params;
     let is_omitted = |pair: &String| {
         let find = |name: &str| params.iter().find(|param| param.name == name);
-        let param = split_setting(pair).and_then(|(name, _)| dsl::aliases::find(name, find));
+        let param = split_setting(pair).and_then(|(name, _)| aliases::find(name, find));
         param.is_some_and(|param| !given.contains_key(&param.name))
     };
     args.set.extend(first.set.into_iter().filter(is_omitted));
@@ -83,7 +84,7 @@ pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOption
 /// or machine. `key` has the options that give the new run its key.
 #[runtime::boxed(?Send)]
 pub async fn check_new_plan(
-    cx: &CommandContext,
+    cx: &Context,
     args: &RunOptions,
     key: &str,
     review: &PlanReview,
@@ -119,7 +120,7 @@ pub async fn check_new_plan(
 }
 
 fn must_not_override(
-    cx: &CommandContext,
+    cx: &Context,
     saved: &RunRecord,
     args: &RunOptions,
     key: &str,

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
+use runtime::credentials;
 use runtime::port::HttpClient;
 use runtime::real::http_client;
 use serde_json::{Value as Json, json};
@@ -176,7 +177,7 @@ impl Worker {
     /// has in the field `counter`, or `None` if the request has failed. Source: <https://opentelemetry.io/docs/specs/otlp/#failures>
     /// `pauses` has the wait before each attempt.
     fn send(&self, pauses: &[Duration], endpoint: &Endpoint, body: &Json, counter: &str) -> Option<usize> {
-        let body = runtime::credentials::mask(&body.to_string()).into_owned();
+        let body = credentials::mask(&body.to_string()).into_owned();
         for pause in pauses {
             thread::sleep(self.not_before.get().saturating_duration_since(Instant::now()).max(*pause));
             let answer =

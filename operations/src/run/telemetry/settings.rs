@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use percent_encoding::percent_decode_str;
+use runtime::address::Address;
 
 /// The settings of a process.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,7 +28,7 @@ pub(super) struct Endpoint {
 impl Endpoint {
     /// Returns the host and the port. The rest of the URL can contain a password.
     pub(super) fn server(&self) -> &str {
-        runtime::address::Address(&self.url).server()
+        Address(&self.url).server()
     }
 }
 

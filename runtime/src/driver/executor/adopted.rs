@@ -1,6 +1,6 @@
 //! Undoes the changes that a run has adopted. Each verb receives the unfinished run's ID and key, so it finds that run's backup.
 
-use dsl::program::{ArgumentRole, VerbKind};
+use dsl::program::{Kind, Role};
 use dsl::value::Value;
 use engine::plan::{Step, UndoStep};
 use engine::problem::{Advice, Failure, Remedy};
@@ -43,7 +43,7 @@ impl Executor {
             let run = &adopted.change.run;
             let step = self.plan.step(adopted.step);
             let restore = step.undo.steps().iter().find(|undo| restores_kept_files(step, undo));
-            let is_file = restore.is_some() || step.kind == VerbKind::File;
+            let is_file = restore.is_some() || step.kind == Kind::File;
             let is_overwritten = has_own_change || index > 0;
 
             // A file's backup describes itself, but other verbs need their recorded state.
@@ -157,7 +157,7 @@ impl Executor {
 
 /// Returns whether an undo step restores the files that a command keeps.
 pub(super) fn restores_kept_files(step: &Step, undo: &UndoStep) -> bool {
-    step.arg(ArgumentRole::KeptFiles).is_some_and(|paths| undo.args.values().next() == Some(paths))
+    step.arg(Role::KeptFiles).is_some_and(|paths| undo.args.values().next() == Some(paths))
 }
 
 fn unknown_state(run: &str) -> String {

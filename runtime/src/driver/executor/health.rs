@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use engine::law::{ServerSeverity, kept_out};
 use engine::plan::StepId;
-use engine::problem::{Class, Failure, RootCause, WaitReason};
+use engine::problem::{Class, Failure, Reason, RootCause};
 use engine::scheduler::{Call, HEALTH_TIMEOUT, HealthCheck, Input};
 
 use super::{Calls, Executor, Job, OnWait};
@@ -32,7 +32,7 @@ impl Executor {
         calls: Vec<Call>,
     ) -> Result<(), Failure> {
         let job = self.step(wait, attempt, calls)?;
-        let waiting = |reason: WaitReason, _: Duration| self.send(Input::Waiting(wait, attempt, reason));
+        let waiting = |reason: Reason, _: Duration| self.send(Input::Waiting(wait, attempt, reason));
         self.run_to_end(&job, &waiting).await.map(drop)
     }
 
@@ -74,7 +74,7 @@ impl Executor {
         let job = self.step(wait, attempt, vec![call])?;
 
         // Run the wait of the playbook for a limited time, and report its last reason at intervals.
-        let shared_reason = Mutex::new(WaitReason::default());
+        let shared_reason = Mutex::new(Reason::default());
         let last_reason = || shared_reason.lock().unwrap_or_else(PoisonError::into_inner);
         let on_wait = |reason, _| *last_reason() = reason;
         let mut work = pin!(self.run_with_retries(&job, &on_wait));
@@ -90,15 +90,12 @@ impl Executor {
         let cause = match result {
             Some(Ok(())) => {
                 // An empty reason means that the wait is over.
-                self.send(Input::Waiting(drain, attempt, WaitReason::default()));
+                self.send(Input::Waiting(drain, attempt, Reason::default()));
                 return Ok(());
             }
             // A node test has its own hint, and findings that a user can accept.
             Some(Err(failure)) if step.tested_node().is_some() && !failure.findings.is_empty() => {
-                return Err(Failure {
-                    root_cause: Some(Box::new(RootCause::node(node).lasting())),
-                    ..failure
-                });
+                return Err(Failure { cause: Some(Box::new(RootCause::node(node).lasting())), ..failure });
             }
             Some(Err(failure)) => failure.reason(),
             // The time is up.
@@ -107,8 +104,8 @@ impl Executor {
         let failure = Failure::last(format!("{node} is not healthy, so it stays cordoned"));
         let failure = failure.because(cause).with_hint(format!("repair {node}, then retry the rollback"));
         // The root cause shows later screens that the node still has its cordon, also if the API is away.
-        let of_a_node = failure.root_cause.clone().filter(|root_cause| root_cause.as_node().is_some());
-        Err(Failure { root_cause: of_a_node.or_else(|| Some(Box::new(RootCause::node(node)))), ..failure })
+        let of_a_node = failure.cause.clone().filter(|root_cause| root_cause.as_node().is_some());
+        Err(Failure { cause: of_a_node.or_else(|| Some(Box::new(RootCause::node(node)))), ..failure })
     }
 
     /// Repeats a wait until it has a result. The previous undo may have restarted the only API server, and a failed read says

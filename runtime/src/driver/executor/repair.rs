@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use dsl::value::Value;
 use engine::plan::StepId;
-use engine::problem::{Failure, WaitReason, root_cause::LastingProblem};
+use engine::problem::{Failure, Reason, root_cause::LastingProblem};
 use engine::scheduler::Input;
 
 use super::{Calls, Executor, Job, guarded};
-use crate::node_tests::CheckpointMoment;
+use crate::node_tests::Moment;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -29,10 +29,10 @@ impl Executor {
             self.send(Input::Waiting(step, attempt, reason));
             cx.ports.clock.sleep(POLL_INTERVAL).await;
         }
-        self.send(Input::Waiting(step, attempt, WaitReason::default()));
+        self.send(Input::Waiting(step, attempt, Reason::default()));
 
         // The run pauses anyway, and the checkpoint's own hint must stay.
-        let compared = self.pass_checkpoint(step, CheckpointMoment::Undone, &cx).await;
+        let compared = self.pass_checkpoint(step, Moment::Undone, &cx).await;
         compared.map_err(|failure| Failure { pauses: false, ..failure })
     }
 }

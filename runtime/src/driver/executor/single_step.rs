@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use dsl::value::Value;
 use engine::plan::{StepId, UndoStep, WrittenLimits};
-use engine::problem::{Class, Failure, WaitReason};
+use engine::problem::{Class, Failure, Reason};
+use engine::retry;
 
 use super::{Executor, Job, OnWait};
 use crate::driver::within;
@@ -41,8 +42,8 @@ impl Executor {
                 // The next attempt would only find the failed unit.
                 job.action.clean(&job.cx).await;
             }
-            let delay = Duration::from_millis(engine::retry::delay(&retry, 0, StepId(0), attempt, attempt));
-            waiting(WaitReason::from(format!("attempt {}", attempt + 1)).because(failure.message), delay);
+            let delay = Duration::from_millis(retry::delay(&retry, 0, StepId(0), attempt, attempt));
+            waiting(Reason::from(format!("attempt {}", attempt + 1)).because(failure.message), delay);
             job.cx.ports.clock.sleep(delay).await;
         }
     }
@@ -54,8 +55,8 @@ impl Executor {
         timeout: Option<u64>,
         waiting: OnWait<'_>,
     ) -> Result<Value, Failure> {
-        let last = Mutex::new(WaitReason::default());
-        let waiting = |reason: WaitReason, again| {
+        let last = Mutex::new(Reason::default());
+        let waiting = |reason: Reason, again| {
             last.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&reason);
             waiting(reason, again);
         };

@@ -3,9 +3,9 @@
 use std::sync::{Mutex, PoisonError};
 
 use engine::event::Event;
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use engine::scheduler::Input;
-use engine::soak::{SoakPhase, SoakTask};
+use engine::soak::{SoakPhase, Task};
 
 use super::{Calls, Executor, guarded};
 use crate::driver::within;
@@ -16,10 +16,10 @@ const REMOVAL_TIMEOUT: u64 = 30_000;
 
 impl Executor {
     /// Performs a part of a soak, and sends its reports.
-    pub(super) async fn soak(&self, task: &SoakTask, calls: Calls) {
+    pub(super) async fn soak(&self, task: &Task, calls: Calls) {
         let cx = self.context(calls.unwrap_or_default().pop().unwrap_or_default(), 1, None, false);
-        let shown = Mutex::new(WaitReason::default());
-        let waiting = |reason: WaitReason| {
+        let shown = Mutex::new(Reason::default());
+        let waiting = |reason: Reason| {
             let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
             if *shown != reason {
                 self.send(Input::Soaked(Box::new(task.report(SoakPhase::Waiting, reason.to_string()))));

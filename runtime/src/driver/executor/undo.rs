@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use dsl::value::Value;
 use engine::check::is_pending;
-use engine::problem::{Advice, Awaited, Remedy, WaitReason};
+use engine::problem::{Advice, Awaited, Reason, Remedy};
 
 use crate::action::Check;
 use engine::plan::{StepId, Undo, UndoStep};
@@ -37,7 +37,7 @@ impl Executor {
         while guarded(work.is_running(&cx)).await? {
             cx.ports.clock.sleep(Duration::from_secs(1)).await;
         }
-        self.send(Input::Waiting(step, undo, WaitReason::default()));
+        self.send(Input::Waiting(step, undo, Reason::default()));
         Ok(())
     }
 
@@ -56,7 +56,7 @@ impl Executor {
         let what = self.plan.step(step);
 
         // An empty reason means that the undo continues.
-        let continues = || self.send(Input::Waiting(step, attempt, WaitReason::default()));
+        let continues = || self.send(Input::Waiting(step, attempt, Reason::default()));
         if let Some(drain) = drain {
             self.drain_again(step, attempt, drain, calls.remove(0), is_drained).await?;
             continues();
@@ -111,10 +111,10 @@ impl Executor {
         call: Call,
         has_siblings: bool,
     ) -> Result<(), Failure> {
-        let waiting = |mut reason: WaitReason, _| {
+        let waiting = |mut reason: Reason, _| {
             // The event names only the step that is undone, so the reason says which step of the block waits.
             if has_siblings && !reason.is_empty() && reason.awaited.is_none() {
-                reason = WaitReason::from(format!("`{}`", undo.text)).because(reason);
+                reason = Reason::from(format!("`{}`", undo.text)).because(reason);
             }
             self.send(Input::Waiting(step, attempt, reason));
         };
@@ -183,9 +183,9 @@ impl Executor {
             Ok(check @ Check::Needs { .. }) => {
                 // Report each wait of the drain as a wait of the step that needs it.
                 let why = format!("another drain, because {node} is no longer drained");
-                let why = WaitReason::from(why).awaiting(Awaited::AnotherDrain);
+                let why = Reason::from(why).awaiting(Awaited::AnotherDrain);
                 self.send(Input::Waiting(step, attempt, why.clone()));
-                let waiting = |cause: WaitReason| {
+                let waiting = |cause: Reason| {
                     let awaited = cause.awaited.unwrap_or(Awaited::AnotherDrain);
                     self.send(Input::Waiting(step, attempt, why.clone().because(cause).awaiting(awaited)));
                 };

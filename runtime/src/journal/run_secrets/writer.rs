@@ -1,7 +1,7 @@
 //! Writes the journal of a run to its Secrets.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError, Weak, mpsc};
 use std::time::Duration;
 
 use kube::api::PostParams;
@@ -200,7 +200,7 @@ pub fn run_on<T: Send + 'static>(
     runtime: &Handle,
     task: impl Future<Output = T> + Send + 'static,
 ) -> io::Result<T> {
-    let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+    let (sender, receiver) = mpsc::sync_channel(1);
     runtime.spawn(async move {
         // This cannot fail, because the receiver waits below.
         let _ = sender.send(task.await);

@@ -14,6 +14,7 @@ use tokio::process::Command;
 
 use super::kubeconfig::{SelectedContext, optional, reason, text};
 use super::oidc;
+use crate::file;
 use crate::hinted_error::Hinted;
 
 /// How long the content of a token file is used before the file is read again.
@@ -101,7 +102,7 @@ fn token(user: &Json) -> Result<Option<ExpiringToken>, String> {
     if file.is_empty() {
         return Ok(fallback);
     }
-    let why = match crate::file::read_text(file.as_ref()).as_deref().map(str::trim) {
+    let why = match file::read_text(file.as_ref()).as_deref().map(str::trim) {
         Ok("") => format!("its token file `{file}` is empty"),
         Ok(token) => return Ok(Some((token.to_string(), Some(Timestamp::now() + TOKEN_FILE_MAX_AGE)))),
         Err(e) => format!("cannot read its token file `{file}`: {}", reason(e)),
@@ -131,7 +132,7 @@ pub(super) fn pem(map: &Json, field: &str) -> Result<Option<Vec<u8>>, String> {
         return Ok(None);
     }
     let failed = |e| format!("cannot read its {field} `{file}`: {}", reason(&e));
-    Ok(Some(crate::file::read_text(file.as_ref()).map_err(failed)?.into_bytes()))
+    Ok(Some(file::read_text(file.as_ref()).map_err(failed)?.into_bytes()))
 }
 
 /// Runs a credential plugin. <https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins>

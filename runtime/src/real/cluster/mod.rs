@@ -6,7 +6,7 @@ mod oidc;
 mod renewal;
 mod server_certificate;
 mod starting_server;
-mod user_agent_and_throttling;
+mod throttle;
 
 #[cfg(test)]
 mod tests;
@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::hash::Sha256;
 use http::header::PROXY_AUTHORIZATION;
 use http::{Request, Uri};
 use hyper_util::client::proxy::matcher::Intercept;
@@ -31,13 +32,14 @@ use tower_http::decompression::DecompressionLayer;
 use self::credential::{Credential, Identity, pem};
 use self::kubeconfig::{Kubeconfig, SelectedContext, optional, text};
 use self::renewal::RenewingClient;
-pub use self::user_agent_and_throttling::for_run;
 use super::http_client::connector::TlsConnector;
 use super::http_client::proxy;
 use super::with_causes;
-use crate::certificate;
 use crate::hinted_error::Hinted;
 use crate::port::{WITHOUT_API, api_message};
+use crate::{certificate, throttling};
+
+pub use self::throttle::for_run;
 
 /// The command line options that select the cluster.
 #[derive(Clone, Debug, Default)]
@@ -166,7 +168,7 @@ pub fn endpoint_of(options: &Connect) -> Result<Endpoint, ConnectError> {
     let target = Source::of(options).read()?;
     let mut authorities = Vec::new();
     for certificate in target.config.root_cert.iter().flatten() {
-        let mut hash = engine::hash::Sha256::default();
+        let mut hash = Sha256::default();
         hash.update(certificate);
         authorities.push(hash.hex());
     }
@@ -198,8 +200,7 @@ impl ClusterClient {
 
     /// Requests the version of the API server.
     pub async fn reach(&self) -> Result<String, ConnectError> {
-        let asked =
-            crate::throttling::timeout(Duration::from_secs(15), self.client.apiserver_version()).await;
+        let asked = throttling::timeout(Duration::from_secs(15), self.client.apiserver_version()).await;
         let reason = match asked {
             Some(Ok(version)) => return Ok(version.git_version),
             Some(Err(kube::Error::Api(status))) => {

@@ -15,15 +15,15 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value as Json;
 
-use super::authorities;
 use super::credential::{ExpiringToken, basic, pem};
 use super::kubeconfig::text;
+use super::{authorities, server_certificate};
 use crate::hinted_error::Hinted;
 use crate::port::Shell;
 use crate::real::http_client::connector::TlsConnector;
 use crate::real::http_client::{self, proxy};
 use crate::real::local::LocalHost;
-use crate::script::{ScriptAnswer, url_encoded};
+use crate::script::{Reply, url_encoded};
 
 /// How long before its expiry a token is replaced, because clocks differ.
 const EXPIRY_MARGIN: SignedDuration = SignedDuration::from_secs(10);
@@ -84,7 +84,7 @@ async fn exchange(config: &Json, refresh: &str) -> Result<Json, String> {
     json(ask(config, post().body(form(&fields))).await?)
 }
 
-fn json(answer: ScriptAnswer) -> Result<Json, String> {
+fn json(answer: Reply) -> Result<Json, String> {
     if answer.status != 200 {
         return Err(format!("HTTP status {}", answer.status));
     }
@@ -92,11 +92,11 @@ fn json(answer: ScriptAnswer) -> Result<Json, String> {
 }
 
 /// Sends a request to the provider. The kubeconfig can contain its certificate authority.
-async fn ask(config: &Json, request: http::Result<Request<String>>) -> Result<ScriptAnswer, String> {
+async fn ask(config: &Json, request: http::Result<Request<String>>) -> Result<Reply, String> {
     let request = request.map_err(|e| e.to_string())?;
     let mut trust = kube::Config::new(request.uri().clone());
     trust.root_cert = pem(config, "idp-certificate-authority")?.map(|pem| authorities(&pem)).transpose()?;
-    let tls = super::server_certificate::tls(&trust).map_err(|e| e.to_string())?;
+    let tls = server_certificate::tls(&trust).map_err(|e| e.to_string())?;
     let proxy = proxy::by_go(request.uri(), proxy::variable);
     http_client::send(TlsConnector { tls: Arc::new(tls), name: None, proxy }, request).await
 }

@@ -19,7 +19,8 @@ use tokio::sync::Mutex;
 use tower::BoxError;
 
 use super::credential::Credential;
-use super::{ConnectError, Source, Target, starting_server, user_agent_and_throttling};
+use super::{ConnectError, Source, Target, starting_server, throttle};
+use crate::throttling;
 
 /// The timeout for one answer of the API.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -56,15 +57,15 @@ impl RenewingClient {
 
     /// Sends a request, and repeats it while the API server throttles it.
     async fn send_patiently(self: Arc<Self>, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        for _ in 0..user_agent_and_throttling::MOST_REPEATS {
+        for _ in 0..throttle::MOST_REPEATS {
             let (first, again) = with_copy(request);
             let answer = self.clone().send(first).await?;
             let Some(again) = again else { return Ok(answer) };
-            let Some(wait) = user_agent_and_throttling::wait_before_repeat(&again, &answer) else {
+            let Some(wait) = throttle::wait_before_repeat(&again, &answer) else {
                 return Ok(answer);
             };
 
-            crate::throttling::wait(wait).await;
+            throttling::wait(wait).await;
             request = again;
         }
         self.send(request).await
@@ -143,7 +144,7 @@ impl Login {
     }
 
     pub(super) async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
-        user_agent_and_throttling::add_agent(&mut request);
+        throttle::add_agent(&mut request);
         if let Some(header) = &self.credential.header {
             request.headers_mut().insert(AUTHORIZATION, header.clone());
         }

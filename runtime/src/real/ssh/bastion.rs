@@ -15,7 +15,7 @@ use super::control_master::{ALIVE_INTERVAL, CONNECT_TIMEOUT, IDLE_TIMEOUT};
 use super::login_gate::LoginGate;
 use super::persistent_shell::random;
 use super::socket_folder::entries;
-use crate::port::SshObstacle;
+use crate::port::SshFault;
 
 /// The maximum number of logins through a bastion at the same time. By default, sshd begins to refuse them at ten.
 const MAX_LOGINS: usize = 8;
@@ -79,21 +79,21 @@ pub(super) fn refusal(said: &str, host: &str) -> Refusal {
     let lower = said.to_lowercase();
     let has = |signs: &[&str]| signs.iter().any(|sign| lower.contains(sign));
     if let Some((line, forget)) = changed_key(said) {
-        return (SshObstacle::ChangedKey { forget }, line.to_string());
+        return (SshFault::ChangedKey { forget }, line.to_string());
     }
     if said.contains(NOT_FORWARDED) && !is_refused(said) {
-        return (SshObstacle::NoAnswer, "the bastion cannot connect to it".to_string());
+        return (SshFault::NoAnswer, "the bastion cannot connect to it".to_string());
     }
 
     let obstacle = if has(&KEY_REFUSED) {
-        SshObstacle::UnknownKey
+        SshFault::UnknownKey
     } else if has(&LOGIN_REFUSED) {
         // `Permission denied (publickey,password).` A key for a bastion cannot be installed through the name of a node.
-        SshObstacle::Login { takes_password: has(&["password)", "password,"]) && !is_turned_away(said) }
+        SshFault::Login { takes_password: has(&["password)", "password,"]) && !is_turned_away(said) }
     } else if lower.contains(&format!("could not resolve hostname {}:", host.to_lowercase())) {
-        SshObstacle::UnknownName
+        SshFault::UnknownName
     } else {
-        SshObstacle::NoAnswer
+        SshFault::NoAnswer
     };
     (obstacle, said.to_string())
 }
@@ -116,7 +116,7 @@ pub(super) fn is_refused_by_bastion(said: &str) -> bool {
 }
 
 /// The kind of a failed login, and its reason for people.
-pub(super) type Refusal = (SshObstacle, String);
+pub(super) type Refusal = (SshFault, String);
 
 /// The bastions, by the option that names them.
 #[derive(Default)]

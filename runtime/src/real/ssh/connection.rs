@@ -113,7 +113,7 @@ impl Connection {
     /// Runs a command, and returns its exit code, output and errors. With `sudo`, it runs as root, and sudo may ask
     /// for a password. This uses a persistent shell, or a separate channel if that shell is busy or the command
     /// reads input.
-    pub(super) async fn run(&self, command: Invocation, sudo: Option<&Arc<Sudo>>, stdin: &[u8]) -> SshResult {
+    pub(super) async fn run(&self, command: Invocation, sudo: Option<&Sudo>, stdin: &[u8]) -> SshResult {
         let shell = if sudo.is_some() { &self.root_shell } else { &self.shell };
         if stdin.is_empty()
             && let Ok(mut idle) = shell.try_lock()
@@ -140,7 +140,7 @@ impl Connection {
     pub(super) async fn run_in_channel(
         &self,
         command: Invocation,
-        sudo: Option<&Arc<Sudo>>,
+        sudo: Option<&Sudo>,
         stdin: Input<'_>,
         file: Option<&mut Part>,
     ) -> SshResult {
@@ -202,11 +202,7 @@ impl Connection {
     }
 
     /// Starts a command as root, with a sudo that may ask for a password. If sudo refuses, the error is its answer.
-    async fn start_as_root(
-        &self,
-        command: Invocation,
-        sudo: &Arc<Sudo>,
-    ) -> SshResult<Result<Started, RawOutput>> {
+    async fn start_as_root(&self, command: Invocation, sudo: &Sudo) -> SshResult<Result<Started, RawOutput>> {
         // The dialog must outlive a canceled caller, because PAM counts an unanswered prompt as a failed login.
         let (connection, sudo) = (self.clone(), sudo.clone());
         let dialog = tokio::spawn(async move { connection.answer_sudo(command, &sudo).await });

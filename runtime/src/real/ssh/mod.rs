@@ -33,11 +33,13 @@ use self::login_gate::LoginGate;
 use self::persistent_shell::{RawOutput, random};
 use self::quote::Invocation;
 use self::socket_folder::SocketFolder;
-pub use self::sudo::Passwords;
 use self::sudo::Sudo;
 use super::local::{LocalHost, Part};
 use crate::address::Address;
-use crate::port::{Command, Encryption, OnceOutput, Output, Shell, ShellError, Shells, SshObstacle};
+use crate::port::{Command, Encryption, OnceOutput, Output, Shell, ShellError, Shells, SshFault};
+use crate::secret;
+
+pub use self::sudo::Passwords;
 
 /// The maximum number of channels per connection. sshd allows 10 unless `MaxSessions` has another value, and
 /// a cancelled command may still use one.
@@ -103,7 +105,7 @@ struct SshShell {
     connection: tokio::sync::Mutex<Option<Connection>>,
     logins: LoginGate<Refusal>,
     /// sudo with a password. Without a password, sudo must not ask for one.
-    sudo: Option<Arc<Sudo>>,
+    sudo: Option<Sudo>,
     /// The answer of the first sudo without a password, if it has asked for one. Each further call could count as a failed login.
     first_refusal: OnceLock<Option<RawOutput>>,
     // This field comes after the connection, because the last owner deletes the directory.
@@ -138,7 +140,7 @@ impl Shells for Ssh {
                 channels: Semaphore::new(MAX_CHANNELS),
                 connection: tokio::sync::Mutex::default(),
                 logins: LoginGate::default(),
-                sudo: self.shared.options.passwords.on(ssh).map(Arc::new),
+                sudo: self.shared.options.passwords.on(ssh),
                 first_refusal: OnceLock::new(),
                 shared: self.shared.clone(),
             })
@@ -190,14 +192,14 @@ impl Drop for SshShell {
 
 impl SshShell {
     fn unreachable(&self, reason: impl Into<String>) -> ShellError {
-        self.not_connected((SshObstacle::NoAnswer, reason.into()))
+        self.not_connected((SshFault::NoAnswer, reason.into()))
     }
 
     fn not_connected(&self, (obstacle, reason): Refusal) -> ShellError {
         // ssh takes `ann:PASSWORD` for the name of a user, and repeats it when the login fails.
         let address = Address(&self.name);
         let reason = match self.name.rsplit_once('@').filter(|_| address.has_login()) {
-            Some((login, _)) => reason.replace(login, crate::secret::MASK),
+            Some((login, _)) => reason.replace(login, secret::MASK),
             None => reason,
         };
         ShellError::Unreachable { host: address.to_string(), reason, by_hand: self.by_hand(""), obstacle }
@@ -276,8 +278,8 @@ impl SshShell {
         match connected {
             Ok(Err(said)) => {
                 let mut why = bastion::refusal(&said, Address(&self.name).host());
-                if why.0 == SshObstacle::UnknownKey && bastion::discards_keys(&self.name, config).await {
-                    why.0 = SshObstacle::DiscardedKey;
+                if why.0 == SshFault::UnknownKey && bastion::discards_keys(&self.name, config).await {
+                    why.0 = SshFault::DiscardedKey;
                 }
                 if bastion::is_refused(&said) {
                     login.refused(why.clone()).await;
@@ -287,8 +289,8 @@ impl SshShell {
             Ok(Ok((connection, _))) if connection.login_shell.ends_with("csh") => {
                 let reason =
                     format!("the login shell is {}, which kup does not support", connection.login_shell);
-                login.refused((SshObstacle::CShell, reason.clone())).await;
-                Err(self.not_connected((SshObstacle::CShell, reason)))
+                login.refused((SshFault::CShell, reason.clone())).await;
+                Err(self.not_connected((SshFault::CShell, reason)))
             }
             Ok(Ok(connected)) => Ok(connected),
             Err(_) => Err(self.unreachable(format!(
@@ -313,11 +315,7 @@ impl SshShell {
 
     /// Returns whether the login is root. If sudo needs a password to become root, the command runs as root with the
     /// returned sudo.
-    async fn login(
-        &self,
-        open: &Connection,
-        as_root: bool,
-    ) -> Result<(bool, Option<&Arc<Sudo>>), ShellError> {
+    async fn login(&self, open: &Connection, as_root: bool) -> Result<(bool, Option<&Sudo>), ShellError> {
         match (&open.is_root, &self.sudo) {
             (Ok(false), Some(sudo)) if as_root => Ok((true, Some(sudo))),
             (Ok(is_root), _) => Ok((*is_root, None)),

@@ -49,7 +49,7 @@ impl Passwords {
     /// Returns how to use sudo on a node, or `None` if there is no password for it.
     pub(super) fn on(&self, ssh: &str) -> Option<Sudo> {
         let password = self.own.get(ssh).or(self.common.as_ref())?;
-        Some(Sudo { node: ssh.to_string(), password: password.clone(), gate: LoginGate::default() })
+        Some(Sudo { node: ssh.to_string(), password: password.clone(), gate: Arc::default() })
     }
 }
 
@@ -80,11 +80,12 @@ pub(super) fn demands_password((code, _, errors): &RawOutput) -> bool {
 }
 
 /// sudo on one node.
+#[derive(Clone)]
 pub(super) struct Sudo {
     node: String,
     password: Arc<Password>,
     /// Records whether this node accepts the password.
-    gate: LoginGate,
+    gate: Arc<LoginGate>,
 }
 
 /// Random words that no other program prints.

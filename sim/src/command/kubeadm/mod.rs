@@ -25,7 +25,7 @@ use indoc::formatdoc;
 use runtime::port::Output;
 use serde_json::Value;
 
-use crate::cli::{ToolArgs, ToolResult, failure, lines, success, unsupported};
+use crate::cli::{Args, ToolResult, failure, lines, success, unsupported};
 use crate::clock;
 use crate::node::process::Process;
 use crate::node::{certificates, kubelet};
@@ -40,7 +40,7 @@ const PREFLIGHT: &str = "error execution phase preflight:";
 pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
     let version = process.on(|n| first_on_path(n)).ok_or_else(|| super::not_found(&["kubeadm"]))?;
     let is_upgrade = args.first() == Some(&"upgrade");
-    let options = if is_upgrade { options::parse(args, version)? } else { ToolArgs::default() };
+    let options = if is_upgrade { options::parse(args, version)? } else { Args::default() };
     let words = if is_upgrade { options.words.clone() } else { args.to_vec() };
     let patches = options.value(&["--patches"]).map(str::to_string);
     let mut run =
@@ -83,7 +83,7 @@ struct Run<'a> {
     /// The version of kubeadm.
     version: Release,
     /// The arguments of `kubeadm upgrade`. Empty for other commands.
-    args: ToolArgs<'a>,
+    args: Args<'a>,
     /// The directory of patches. Other commands than `upgrade` read it from their configuration file.
     patches: Option<String>,
     stdout: String,

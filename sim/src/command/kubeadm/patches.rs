@@ -1,6 +1,7 @@
 //! `--patches DIR`: kubeadm applies the patch files in a directory to the files that it writes
 //! (cmd/kubeadm/app/util/patches/patches.go).
 
+use runtime::merge_patch;
 use serde_json::Value;
 
 use super::facts::FACTS;
@@ -81,7 +82,7 @@ fn apply_one(object: &mut Value, kind: Option<&str>, patch: Value) -> Result<(),
     match kind {
         Some("json") => json_patch::patch(object, &serde_json::from_value::<json_patch::Patch>(patch)?)?,
         Some("merge") => json_patch::merge(object, &patch),
-        _ => runtime::merge_patch::strategic(object, &patch),
+        _ => merge_patch::strategic(object, &patch),
     }
     Ok(())
 }

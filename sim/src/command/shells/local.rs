@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use async_trait::async_trait;
+use runtime::file;
 use runtime::port::{Command, Encryption, Output, Shell, ShellError};
 
 use super::save;
@@ -46,7 +47,7 @@ impl LocalShell {
 
     /// Returns the text of a file in the simulation, or else on the real disk.
     fn text(&self, path: &str) -> Option<String> {
-        self.files(|f| f.text(path)).or_else(|| runtime::file::read_text(Path::new(path)).ok())
+        self.files(|f| f.text(path)).or_else(|| file::read_text(Path::new(path)).ok())
     }
 
     /// Runs a script. Unless a shell runs it, its output consists of the answers to its lines.
@@ -114,7 +115,7 @@ impl Shell for LocalShell {
         let kept = self.files(|f| f.read(path).map(<[u8]>::to_vec));
         // `/proc` describes the process of kup, for example the volumes of its pod.
         let is_real = !path.starts_with("/proc/");
-        Ok(kept.or_else(|| is_real.then(|| runtime::file::read(Path::new(path)).ok()).flatten()))
+        Ok(kept.or_else(|| is_real.then(|| file::read(Path::new(path)).ok()).flatten()))
     }
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {

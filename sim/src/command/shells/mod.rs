@@ -6,7 +6,8 @@ mod ssh;
 use std::path::Path;
 use std::sync::Arc;
 
-use runtime::port::{Encryption, Shell, ShellError, Shells};
+use runtime::local_files;
+use runtime::port::{self, Encryption, Shell, ShellError, Shells};
 
 use self::local::LocalShell;
 use self::ssh::SshShell;
@@ -28,8 +29,7 @@ impl Shells for NodeShells {
 
 /// Returns the content that represents an uploaded file. A copy for each node would fill the memory.
 fn stand_in(file: &Path) -> Result<Vec<u8>, ShellError> {
-    let checksum =
-        runtime::local_files::checksum(file).map_err(|error| ShellError::unreadable(file, &error))?;
+    let checksum = local_files::checksum(file).map_err(|error| ShellError::unreadable(file, &error))?;
     Ok([STAND_IN, checksum.as_bytes()].concat())
 }
 
@@ -45,7 +45,7 @@ fn save(
         return Err(ShellError::Refused(format!("cat: {from}: No such file or directory")));
     };
     if let Some(encryption) = encryption {
-        content = runtime::port::encrypt(encryption, &content)
+        content = port::encrypt(encryption, &content)
             .map_err(|error| ShellError::Refused(format!("cannot encrypt the file: {error}")))?;
     }
     let size = content.len() as u64;

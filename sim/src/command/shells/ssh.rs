@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use runtime::port::{Command, Encryption, Output, Shell, ShellError};
+use runtime::port::{Command, Encryption, Output, Shell, ShellError, SshFault};
 
 use super::save;
 use crate::command::run_recorded;
@@ -34,7 +34,7 @@ impl SshShell {
             host: host.clone(),
             reason,
             by_hand: format!("ssh {host}"),
-            obstacle: runtime::port::SshObstacle::NoAnswer,
+            obstacle: SshFault::NoAnswer,
         };
         let timed_out = || unreachable(format!("ssh: connect to host {host} port 22: Connection timed out"));
         let Some(process) = Process::begin(&self.shared, host) else {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::command::tests::{TestCluster, on_cluster};
-use crate::node::network::{self, ConnectResult};
+use crate::node::network::{self, DialResult};
 use crate::object::{self, pod};
 
 async fn minutes(count: u64) {
@@ -104,7 +104,7 @@ fn f77_to_f79_last_from_the_first_new_apiserver_until_its_rollback() {
                 let api = w.store.get("apiservices", "", "v1beta1.custom.metrics.k8s.io").unwrap();
                 assert_eq!(object::condition(api, "Available"), works);
                 assert_eq!(
-                    network::connect(w, &w.nodes["d1"], true, "10.96.0.1", 443) == [ConnectResult::Open],
+                    network::connect(w, &w.nodes["d1"], true, "10.96.0.1", 443) == [DialResult::Open],
                     works
                 );
             });

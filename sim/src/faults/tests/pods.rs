@@ -261,17 +261,17 @@ fn the_pods_of_a_node_that_returns_in_time_are_ready_again() {
 
 #[test]
 fn f69_pods_start_and_reach_nothing_after_the_next_start_of_the_kubelet() {
-    use crate::node::network::{ConnectResult, connect};
+    use crate::node::network::{DialResult, connect};
 
     on_cluster(&["F69@w1"], |s| async move {
         let to_api = |is_pod| s.world(|w| connect(w, &w.nodes["w1"], is_pod, "10.96.0.1", 443)[0]);
-        assert_eq!(to_api(true), ConnectResult::Open);
+        assert_eq!(to_api(true), DialResult::Open);
 
         s.world(|w| crate::node::kubelet::start(w, "w1"));
         create(&s, "w1", "app:1").await;
         seconds(10).await;
         assert!(pod::ready(&get(&s, "new")));
-        assert_eq!((to_api(true), to_api(false)), (ConnectResult::Silent, ConnectResult::Open));
+        assert_eq!((to_api(true), to_api(false)), (DialResult::Silent, DialResult::Open));
     });
 }
 

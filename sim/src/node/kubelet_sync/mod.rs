@@ -18,12 +18,13 @@ use std::time::Duration;
 use self::mirror_pods::{detect_static_pod_changes, show_added_flags};
 use self::node_status::{detect_kubelet_changes, reports};
 use self::renewals::move_leader_leases;
+use super::network;
 use crate::world::{Shared, World, lock};
 
 /// Watches hosts and static pods for as long as the runtime lives.
 pub(crate) async fn watch_nodes(shared: Shared) {
     show_added_flags(&mut lock(&shared));
-    super::network::begin(&mut lock(&shared));
+    network::begin(&mut lock(&shared));
     node_status::show_expired(&shared, &mut lock(&shared));
     let mut changes = lock(&shared).watch_nodes();
     let mut seen = lock(&shared).static_pods.clone();

@@ -20,27 +20,27 @@ pub struct Etcd {
     term: u64,
     leader: Option<String>,
     /// The data that the last quorum had.
-    current_data: MemberData,
+    current_data: Disk,
 }
 
 /// The data on the disk of a member. Members with different data belong to different clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberData {
+pub struct Disk {
     /// The cluster ID. It depends on the token and on the list of members.
     pub cluster: u64,
     /// The revision of the snapshot that the data was restored from. `None` for a cluster that was never restored.
     pub revision: Option<u64>,
 }
 
-impl Default for MemberData {
-    fn default() -> MemberData {
-        MemberData::FIRST
+impl Default for Disk {
+    fn default() -> Disk {
+        Disk::FIRST
     }
 }
 
-impl MemberData {
+impl Disk {
     /// The data of a new cluster.
-    pub(crate) const FIRST: MemberData = MemberData { cluster: 0x1f2e_3d4c_5b6a_7988, revision: None };
+    pub(crate) const FIRST: Disk = Disk { cluster: 0x1f2e_3d4c_5b6a_7988, revision: None };
 
     /// Returns the path of the database file in a data directory.
     pub(crate) fn path(folder: &str) -> String {
@@ -48,22 +48,22 @@ impl MemberData {
     }
 
     /// Reads the data from a data directory.
-    pub(crate) fn read(files: &Files, folder: &str) -> Option<MemberData> {
-        serde_json::from_str(&files.text(&MemberData::path(folder))?).ok()
+    pub(crate) fn read(files: &Files, folder: &str) -> Option<Disk> {
+        serde_json::from_str(&files.text(&Disk::path(folder))?).ok()
     }
 
     /// Writes the data to a data directory.
     pub(crate) fn write(self, files: &mut Files, folder: &str) {
-        files.write(&MemberData::path(folder), json!(self).to_string(), 0o600);
+        files.write(&Disk::path(folder), json!(self).to_string(), 0o600);
     }
 
     /// Creates the data that a restore writes.
-    pub(crate) fn restored(token: &str, members: &str, revision: Option<u64>) -> MemberData {
+    pub(crate) fn restored(token: &str, members: &str, revision: Option<u64>) -> Disk {
         let mut members: Vec<&str> = members.split(',').collect();
         members.sort_unstable();
         let digest = Sha256::digest(format!("{token} {}", members.join(",")));
         let cluster = digest[..8].iter().fold(0, |id, byte| (id << 8) | u64::from(*byte));
-        MemberData { cluster, revision }
+        Disk { cluster, revision }
     }
 }
 
@@ -79,7 +79,7 @@ pub struct Member {
     /// The address for clients.
     pub address: String,
     /// The data of the member. `None` if its data directory is empty.
-    pub data: Option<MemberData>,
+    pub data: Option<Disk>,
     /// The size of the database on the disk, in bytes. [`IN_USE`] bytes of it are in use.
     pub size: u64,
     /// Whether the member receives the data, but does not vote yet.
@@ -119,7 +119,7 @@ impl Etcd {
     }
 
     /// Returns the data that the cluster serves.
-    pub(crate) fn data(&self) -> MemberData {
+    pub(crate) fn data(&self) -> Disk {
         self.current_data
     }
 
@@ -129,22 +129,22 @@ impl Etcd {
     }
 
     /// Returns the data that more than half of the members have and serve.
-    fn quorum_data(&self) -> Option<MemberData> {
+    fn quorum_data(&self) -> Option<Disk> {
         let voters = || self.members.values().filter(|m| !m.learner);
-        let having = |data: MemberData| voters().filter(|m| m.up && m.data == Some(data)).count();
+        let having = |data: Disk| voters().filter(|m| m.up && m.data == Some(data)).count();
         let mut all = self.members.values().filter_map(|m| m.data);
         all.find(|data| 2 * having(*data) > voters().count())
     }
 
     /// Returns the data that now has a quorum, if it differs from the data that had the last quorum.
-    pub(crate) fn new_data(&mut self) -> Option<MemberData> {
+    pub(crate) fn new_data(&mut self) -> Option<Disk> {
         let data = self.quorum_data().filter(|data| *data != self.current_data)?;
         self.current_data = data;
         Some(data)
     }
 
     /// Updates the data of a member at its start. Restored data gives the member a new ID.
-    pub(crate) fn set_data(&mut self, name: &str, data: Option<MemberData>) {
+    pub(crate) fn set_data(&mut self, name: &str, data: Option<Disk>) {
         let Some(member) = self.members.get_mut(name).filter(|m| m.data != data) else { return };
         member.data = data;
         member.size = IN_USE;

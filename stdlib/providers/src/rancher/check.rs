@@ -14,13 +14,13 @@ use stdlib::checks::{Findings, nameless};
 use stdlib::etcd::releases;
 use stdlib::health::etcd;
 use stdlib::host::rancher::layout::RancherLayout;
-use stdlib::host::rancher::{K3S, RKE2, RancherDistribution, RancherRelease, embedded_etcd};
+use stdlib::host::rancher::{Assets, K3S, RKE2, RancherDistribution, embedded_etcd};
 use stdlib::host::{Host, binary, everywhere, systemd};
 use stdlib::preflight::selects;
 use stdlib::verb::Result;
-use stdlib::{api, args};
+use stdlib::{api, args, packages};
 
-use crate::rancher::{ingress, snapshot};
+use crate::rancher::ingress;
 
 /// Implements `check k3s` and `check rke2`.
 pub(crate) async fn check(distribution: &'static RancherDistribution, cx: &Context) -> Result<Note> {
@@ -29,7 +29,7 @@ pub(crate) async fn check(distribution: &'static RancherDistribution, cx: &Conte
     plans(cx, distribution).await?;
     let nodes = everywhere(cx, |host| async move {
         let path = distribution.binary(&host).await?;
-        stdlib::packages::unowned(&host, &path).await?;
+        packages::unowned(&host, &path).await?;
         agent(&host).await?;
         let release = distribution.release(from, version, &host);
         binary::reaches(&host, &release.binary, distribution.name).await?;
@@ -119,12 +119,7 @@ async fn plans(cx: &Context, distribution: &RancherDistribution) -> Result<()> {
 /// Rejects a node that loads its images from a local folder, if they belong to another release: the server would not start
 /// again. Returns the path of an archive if no release has one with this name.
 /// <https://docs.rke2.io/install/airgap>, <https://docs.k3s.io/installation/airgap>
-async fn images(
-    host: &Host,
-    data: &str,
-    release: &RancherRelease,
-    version: &Version,
-) -> Result<Option<String>> {
+async fn images(host: &Host, data: &str, release: &Assets, version: &Version) -> Result<Option<String>> {
     let folder = format!("{data}/agent/images");
     let listed = host.run(Command::read(["ls", "-A", &folder]).as_root()).await?;
     let archives: BTreeSet<&str> = listed.stdout.lines().filter(|name| name.contains(".tar")).collect();
@@ -186,7 +181,7 @@ async fn has_sqlite(cx: &Context) -> Result<bool> {
 
     let host = Host::named(cx, server);
     match RancherLayout::read(&K3S, &host).await?.sqlite {
-        Some(file) => snapshot::exists(&host, &file).await,
+        Some(file) => host.exists(&file).await,
         None => Ok(false),
     }
 }
@@ -218,7 +213,7 @@ mod tests {
         }
         let host = Host::of(&fixture.step(&[])).unwrap();
         let release =
-            RancherRelease { binary: String::new(), hashes: "file:///srv/sums".into(), asset: String::new() };
+            Assets { binary: String::new(), hashes: "file:///srv/sums".into(), asset: String::new() };
         let version = version.parse().unwrap();
         images(&host, &format!("/var/lib/rancher/{}", distribution.name), &release, &version)
             .await

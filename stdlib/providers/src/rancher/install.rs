@@ -8,7 +8,7 @@ use runtime::action::{Action, Check, Context, Progress};
 use runtime::download::Download;
 use stdlib::args::{self, K3sArgs, VerbArgs};
 use stdlib::host::binary::{self, Binary, version_of};
-use stdlib::host::rancher::{RancherDistribution, RancherRelease};
+use stdlib::host::rancher::{Assets, RancherDistribution};
 use stdlib::host::{Host, background};
 use stdlib::node::restart_kubelet::wait_for_version;
 use stdlib::verb::{Result, done, needs_with, record};
@@ -83,7 +83,7 @@ impl Action for RancherInstall {
 /// Returns the binary that a step names.
 pub(super) async fn wanted(distribution: &RancherDistribution, cx: &Context, host: &Host) -> Result<Binary> {
     let version = distribution.version(cx, "version")?;
-    let RancherRelease { binary: address, hashes, asset } =
+    let Assets { binary: address, hashes, asset } =
         distribution.release(args::text(cx, "from")?, &version, host);
     Ok(Binary {
         path: distribution.binary(host).await?,

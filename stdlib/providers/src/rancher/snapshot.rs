@@ -30,7 +30,7 @@ impl Action for RancherSnapshot {
 
         let host = Host::of(cx)?;
         let token = RancherLayout::read(self.0, &host).await?.token();
-        if !exists(&host, &token).await? {
+        if !host.exists(&token).await? {
             let unit = self.0.unit(&host);
             return Err(Failure::last(format!(
                 "{} has no {token}, so kup cannot find the data directory",
@@ -85,11 +85,6 @@ impl RancherSnapshot {
         }
         copied
     }
-}
-
-/// Returns whether a node has a file that only root may see.
-pub(super) async fn exists(host: &Host, path: &str) -> Result<bool> {
-    Ok(host.run(Command::read(["test", "-e", path]).as_root()).await?.ok())
 }
 
 /// Finds the saved file. The server adds the node's name and the time to the file name, and `.zip` if it is compressed.

@@ -285,10 +285,10 @@ impl MemberHealth {
         let who =
             if name.is_empty() { format!("etcd at {at}") } else { format!("etcd member {name} at {at}") };
         // kubeadm gives a member the name of its node.
-        let root_cause =
+        let cause =
             if name.is_empty() { RootCause::cluster() } else { RootCause::node(failure::printable(name)) };
         Failure::transient(format!("{who} is not healthy"))
-            .blaming(root_cause)
+            .blaming(cause)
             .with_output(failure::tail(&self.error))
             .with_hint("never upgrade while a member is down: if another one fails, etcd loses quorum")
     }

@@ -53,7 +53,7 @@ fn a_budget_is_not_lowered_because_of_a_webhook() {
     let cause = |table: &Table| {
         let mut forecast = forecast(table, &[]);
         assert_eq!((forecast.verdict, forecast.causes.len()), (DrainVerdict::Blocked, 1), "{forecast:?}");
-        let DelayCause { text, fix, .. } = forecast.causes.remove(0);
+        let Delay { text, fix, .. } = forecast.causes.remove(0);
         (text, fix.to_string())
     };
     let mut table = Table::new();

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use super::Timeline;
-use crate::drain_forecast::DrainObstacle;
+use crate::drain_forecast::Blocker;
 use crate::drain_forecast::ids::{BudgetId, PodId};
 use crate::workloads::rules::PdbVerdict;
 
 impl Timeline {
     /// Returns why some budgets would keep pods on a node even if every pod that can recover became Ready.
-    pub(super) fn obstacle(&self, budgets: &[BudgetId], kept: &[PodId]) -> Option<DrainObstacle> {
+    pub(super) fn obstacle(&self, budgets: &[BudgetId], kept: &[PodId]) -> Option<Blocker> {
         let pods = &self.cluster.pods;
-        let [id] = budgets else { return Some(DrainObstacle::Spec) };
+        let [id] = budgets else { return Some(Blocker::Spec) };
         let budget = &self.cluster.budgets[*id];
         if budget.never.is_some() {
-            return Some(DrainObstacle::Spec);
+            return Some(Blocker::Spec);
         }
 
         let is_own = |pod: &&PodId| pods[**pod].budgets.contains(id);
@@ -31,8 +31,8 @@ impl Timeline {
         };
         let failing: BTreeSet<&PodId> = failing.collect();
         if blocks(failing.len().max(budget.stranded.lost)) {
-            return Some(DrainObstacle::Health);
+            return Some(Blocker::Health);
         }
-        blocks(failing.union(&pending).count()).then_some(DrainObstacle::Room)
+        blocks(failing.union(&pending).count()).then_some(Blocker::Room)
     }
 }

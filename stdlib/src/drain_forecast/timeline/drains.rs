@@ -1,5 +1,5 @@
 //! The part of kup in a timeline: the turn of a node, the rounds of its drain, and the recovery after it. The decisions come from
-//! `applications/rules.rs`, as in a run.
+//! `workloads/rules.rs`, as in a run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,9 +9,7 @@ use crate::drain_forecast::Pace;
 use crate::drain_forecast::ids::{AppId, BudgetId, NodeId, PodId};
 use crate::node::drain::kubevirt;
 use crate::node::drain::pods::Migration;
-use crate::workloads::rules::{
-    CordonDecision, Counts, EvictionDecision, MissingPodState, OtherDrains, OwnPods, PodFacts,
-};
+use crate::workloads::rules::{Cordon, Counts, Decision, MissingPodState, OtherDrains, OwnPods, PodFacts};
 
 /// The result of a look.
 enum Next {
@@ -120,7 +118,7 @@ impl Timeline {
             let is_recovering = |node: &NodeId| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
             let others = OtherDrains { reserved: reserved as u32 };
             let is_awaited = || state.taken.keys().any(is_recovering);
-            self.counts(*app).cordon(*own, others, is_awaited) != CordonDecision::Proceed
+            self.counts(*app).cordon(*own, others, is_awaited) != Cordon::Proceed
         };
         all.into_iter().filter(must_wait).map(|(app, _)| app)
     }
@@ -321,22 +319,22 @@ impl Timeline {
         // Ask the rules. `successor` is the node of a new pod that starts before this one ends.
         let mut successor = None;
         match self.decide(pod, drain) {
-            EvictionDecision::Evict => {}
-            EvictionDecision::Surge if self.cluster.allows_with_second_pod(pod) => {
+            Decision::Evict => {}
+            Decision::Surge if self.cluster.allows_with_second_pod(pod) => {
                 successor = self.node_for_successor(pod, node, answering);
             }
-            EvictionDecision::Surge => {}
+            Decision::Surge => {}
             // A wait would not help, because no drained node can run the new pod after its return.
-            EvictionDecision::NoNode if !self.is_node_expected(pod, node) => {}
-            EvictionDecision::Wait(Some(time)) => {
+            Decision::NoNode if !self.is_node_expected(pod, node) => {}
+            Decision::Wait(Some(time)) => {
                 self.schedule(time.as_millis() as u64, TimelineEvent::Look(node));
                 return Attempt::Kept;
             }
-            EvictionDecision::NoNode => {
+            Decision::NoNode => {
                 self.awaiting_room.insert(node);
                 return Attempt::Kept;
             }
-            EvictionDecision::Wait(None) | EvictionDecision::Delay(_) | EvictionDecision::Hold => {
+            Decision::Wait(None) | Decision::Delay(_) | Decision::Hold => {
                 return Attempt::Kept;
             }
         }
@@ -396,9 +394,9 @@ impl Timeline {
     }
 
     /// Asks the rules about a pod.
-    fn decide(&self, pod: PodId, drain: &Drain) -> EvictionDecision {
+    fn decide(&self, pod: PodId, drain: &Drain) -> Decision {
         if !drain.options.has_rounds || !self.cluster.pods[pod].is_healthy() {
-            return EvictionDecision::Evict;
+            return Decision::Evict;
         }
 
         let app = self.cluster.pods[pod].app;

@@ -1,4 +1,4 @@
-//! The order of evictions around injectors, as `applications/eviction/injectors.rs` keeps it in a run.
+//! The order of evictions around injectors, as `workloads/eviction/injectors.rs` keeps it in a run.
 
 use super::{Drain, Timeline};
 use crate::drain_forecast::ids::{AppId, NodeId, PodId};

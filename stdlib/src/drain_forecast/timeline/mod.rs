@@ -25,9 +25,9 @@ use engine::plan::{Step, StepId};
 
 use self::records::Record;
 pub(super) use self::stalls::{BlockedPods, NO_TARGET};
-use super::cluster::ForecastCluster;
+use super::cluster::Cluster;
 use super::ids::{AppId, DrainId, NodeId, PodId, index};
-use super::{AvailabilityChange, DrainForecast, DrainStep, Pace, returned_node};
+use super::{DrainForecast, DrainStep, Pace, Turn, returned_node};
 use crate::args::{HealthScope, KubeadmUpgradeArgs, VerbArgs, WaitHealthyArgs};
 
 /// How long Kubernetes needs to replace kube-proxy on one node. It takes one node at a time.
@@ -36,7 +36,7 @@ const PROXY_PER_NODE: u64 = 5_000;
 /// A cluster while a run drains its nodes.
 #[derive(Default)]
 pub struct Timeline {
-    cluster: ForecastCluster,
+    cluster: Cluster,
     pace: Pace,
     now: u64,
     /// The future changes, by their time and then in the order in which they were added.
@@ -89,7 +89,7 @@ pub struct Seen {
     pub(super) drains: Vec<DrainForecast>,
     pub(super) blocked: Vec<BlockedPods>,
     /// What the run has done with its nodes.
-    pub(super) turns: Vec<AvailabilityChange>,
+    pub(super) turns: Vec<Turn>,
     /// One entry for each workload of the cluster.
     pub(super) apps: Vec<AppSeen>,
     /// The nodes at which the run pauses, by workload and cause.
@@ -164,7 +164,7 @@ enum TimelineEvent {
     Look(NodeId),
 }
 
-/// The numbers of a workload, besides those that [`ForecastCluster`] has.
+/// The numbers of a workload, besides those that [`Cluster`] has.
 #[derive(Clone, Default)]
 struct AppState {
     /// The pods that are Ready, but not yet for long enough.
@@ -253,7 +253,7 @@ enum Wait {
 
 impl Timeline {
     /// Begins a run.
-    pub(super) fn new(cluster: ForecastCluster, pace: Pace) -> Timeline {
+    pub(super) fn new(cluster: Cluster, pace: Pace) -> Timeline {
         let seen = cluster.apps.values().map(|app| AppSeen { lowest: app.need, ..AppSeen::default() });
         let mut timeline = Timeline {
             apps: vec![AppState::default(); cluster.apps.len()],
@@ -310,12 +310,7 @@ impl Timeline {
     /// Adds the turn, the record and the task for the drain of a node. The next look at the node starts its work.
     fn begin_drain(&mut self, node: NodeId, options: DrainStep) {
         let name = self.cluster.placement.name(node).to_string();
-        let turn = AvailabilityChange {
-            at: self.now,
-            node: name.clone(),
-            drain: Some(options.clone()),
-            is_new: false,
-        };
+        let turn = Turn { at: self.now, node: name.clone(), drain: Some(options.clone()), is_new: false };
         self.seen.turns.push(turn);
 
         let record = DrainId(self.records.len());
@@ -352,7 +347,7 @@ impl Timeline {
     /// Returns a node to service. A new node with the same name is not cordoned.
     fn return_node(&mut self, node: NodeId, is_new: bool) {
         let name = self.cluster.placement.name(node).to_string();
-        self.seen.turns.push(AvailabilityChange { at: self.now, node: name, drain: None, is_new });
+        self.seen.turns.push(Turn { at: self.now, node: name, drain: None, is_new });
         self.cluster.placement.nodes[node].comes_back |= is_new;
         self.cluster.placement.nodes[node].is_absent = false;
         self.reopen(node);

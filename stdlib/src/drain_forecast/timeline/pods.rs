@@ -1,5 +1,7 @@
 //! The part of the cluster in a timeline: an evicted pod ends, and its controller creates a new one, which needs a node and some time.
 
+use std::cmp::Reverse;
+
 use super::{Drain, Eviction, NewPod, Pause, Timeline, TimelineEvent, Timeout};
 use crate::drain_forecast::ids::{AppId, DrainId, NodeId, PodId};
 use crate::drain_forecast::{DrainVerdict, Pace};
@@ -214,7 +216,7 @@ impl Timeline {
     fn sort_by_luck(&self, pods: &mut [PodId]) {
         pods.sort_by_key(|pod| {
             let pod = &self.cluster.pods[*pod];
-            (std::cmp::Reverse(pod.priority), pod.budgets.is_empty() == (self.pace == Pace::Fast))
+            (Reverse(pod.priority), pod.budgets.is_empty() == (self.pace == Pace::Fast))
         });
     }
 

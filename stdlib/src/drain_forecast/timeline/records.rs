@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::value::duration;
-use engine::problem::{Advice, WaitReason};
+use engine::problem::{Advice, Reason};
 use indexmap::IndexMap;
 
 use super::Timeline;
-use crate::drain_forecast::cluster::ForecastCluster;
+use crate::drain_forecast::cluster::Cluster;
 use crate::drain_forecast::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
-use crate::drain_forecast::{DelayCause, DrainForecast, DrainStep, DrainVerdict, ForecastShortage};
+use crate::drain_forecast::{Delay, DrainForecast, DrainStep, DrainVerdict, ForecastShortage};
 use crate::node::drain::filters::{allow_emptydir, allow_unmanaged};
 
 /// From how many seconds on a grace period is worth a warning. Most pods end long before theirs.
@@ -51,14 +51,12 @@ impl Record {
         let pod = pod.to_string();
         match causes.iter_mut().find(|cause| cause.text == text) {
             Some(cause) => cause.pods.push(pod),
-            None => {
-                causes.push(DelayCause { text: text.into(), pods: vec![pod], fix, ..DelayCause::default() })
-            }
+            None => causes.push(Delay { text: text.into(), pods: vec![pod], fix, ..Delay::default() }),
         }
     }
 
     /// Records the pods that the drain refuses before its first eviction.
-    pub(super) fn note_refusals(&mut self, cluster: &ForecastCluster, pods: &[PodId], options: &DrainStep) {
+    pub(super) fn note_refusals(&mut self, cluster: &Cluster, pods: &[PodId], options: &DrainStep) {
         let rules = [(options.emptydir, allow_emptydir()), (options.unmanaged, allow_unmanaged())];
         for pod in pods.iter().map(|pod| &cluster.pods[*pod]) {
             for ((is_allowed, fix), why) in rules.iter().zip(&pod.refusals) {
@@ -71,7 +69,7 @@ impl Record {
     }
 
     /// Returns what slows the drain down.
-    fn delays(&self, cluster: &ForecastCluster) -> Vec<String> {
+    fn delays(&self, cluster: &Cluster) -> Vec<String> {
         let mut texts: Vec<String> =
             self.kept_by.iter().map(|budget| cluster.budgets[*budget].delay()).collect();
         if let Some(app) = self.paused_by {
@@ -90,7 +88,7 @@ impl Record {
         };
         let whys: BTreeSet<&str> = self.short.values().map(|shortage| shortage.why.as_str()).collect();
         for why in whys.into_iter().filter(|why| !why.is_empty()) {
-            texts.push(WaitReason::from(waiting).because(why).to_string());
+            texts.push(Reason::from(waiting).because(why).to_string());
         }
 
         if self.grace >= LONG_GRACE {
@@ -102,7 +100,7 @@ impl Record {
         texts
     }
 
-    fn conclude(mut self, cluster: &ForecastCluster) -> DrainForecast {
+    fn conclude(mut self, cluster: &Cluster) -> DrainForecast {
         self.forecast.waits_ms += self.surge_ms;
         if self.forecast.verdict == DrainVerdict::Blocked {
             self.forecast.ms = 0;
@@ -110,7 +108,7 @@ impl Record {
             self.forecast.ms += self.grace * 1000;
             for text in self.delays(cluster) {
                 self.forecast.verdict = DrainVerdict::Slow;
-                self.forecast.causes.push(DelayCause { text, ..DelayCause::default() });
+                self.forecast.causes.push(Delay { text, ..Delay::default() });
             }
         }
 

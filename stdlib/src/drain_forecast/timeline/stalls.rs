@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::pods::no_answer;
 use super::{Drain, Pause, Timeline};
 use crate::drain_forecast::budget::Loosening;
-use crate::drain_forecast::cluster::{ForecastCluster, existing};
+use crate::drain_forecast::cluster::{Cluster, existing};
 use crate::drain_forecast::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
-use crate::drain_forecast::{DrainObstacle, DrainVerdict};
+use crate::drain_forecast::{Blocker, DrainVerdict};
 
 /// The fix for a virtual machine that has no node to migrate to.
 pub(in crate::drain_forecast) const NO_TARGET: &str =
@@ -27,7 +27,7 @@ pub(in crate::drain_forecast) struct BlockedPods {
     /// Whether the budgets wait for pods that find no node.
     pub(in crate::drain_forecast) lacks_room: bool,
     /// What keeps them, unless it may pass by itself.
-    pub(in crate::drain_forecast) obstacle: Option<DrainObstacle>,
+    pub(in crate::drain_forecast) obstacle: Option<Blocker>,
     /// Whether the setting `surge` would start their new pods first.
     pub(in crate::drain_forecast) could_surge: bool,
     /// The smallest change that releases them, if they have only one budget.
@@ -269,7 +269,7 @@ impl Timeline {
         order.retain(|pod| self.cluster.silent_webhook(*pod, &answering).is_none());
 
         // Place them all again. The budget loses those of its pods that find no node.
-        let ForecastCluster { placement, pods: all, budgets, .. } = &mut self.cluster;
+        let Cluster { placement, pods: all, budgets, .. } = &mut self.cluster;
         let order: Vec<_> = order.into_iter().map(|pod| (pod, &all[pod].demand, all[pod].node)).collect();
         let found = placement.movable(&order).into_iter().filter(|pod| all[*pod].counts_for(budget)).count();
         (budgets[budget].healthy - own.len() as i32 + found as i32, found > 0)

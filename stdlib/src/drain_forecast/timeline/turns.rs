@@ -1,16 +1,16 @@
-//! Plays a timeline from a list of [`AvailabilityChange`]s, without a plan. kup uses this to try a change: another budget, order or batch.
+//! Plays a timeline from a list of [`Turn`]s, without a plan. kup uses this to try a change: another budget, order or batch.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use super::{Seen, Timeline};
 use crate::drain_forecast::ids::NodeId;
-use crate::drain_forecast::{AvailabilityChange, ForecastCluster, Pace};
+use crate::drain_forecast::{Cluster, Pace, Turn};
 
 /// A drain with the return of its node, or a return without a drain.
 struct Lane<'t> {
     node: NodeId,
-    first: &'t AvailabilityChange,
-    back: Option<&'t AvailabilityChange>,
+    first: &'t Turn,
+    back: Option<&'t Turn>,
     /// How many lanes must have closed before it opens.
     follows: usize,
 }
@@ -33,14 +33,14 @@ struct Lanes<'t> {
     late: u64,
 }
 
-impl ForecastCluster {
+impl Cluster {
     /// Plays some turns through at the usual pace.
-    pub(in crate::drain_forecast) fn play(&self, turns: &[AvailabilityChange]) -> Seen {
+    pub(in crate::drain_forecast) fn play(&self, turns: &[Turn]) -> Seen {
         self.play_at(turns, Pace::Usual)
     }
 
     /// Does the same at any pace.
-    pub(in crate::drain_forecast) fn play_at(&self, turns: &[AvailabilityChange], pace: Pace) -> Seen {
+    pub(in crate::drain_forecast) fn play_at(&self, turns: &[Turn], pace: Pace) -> Seen {
         let mut lanes = Lanes {
             timeline: Timeline::new(self.clone(), pace),
             waiting: self.lanes(turns),
@@ -60,7 +60,7 @@ impl ForecastCluster {
 
     /// Pairs each drain with the return of its node.
     /// A lane `follows` as many lanes as have closed before it in `turns`. A return without a drain is a lane of its own.
-    fn lanes<'t>(&self, turns: &'t [AvailabilityChange]) -> VecDeque<Lane<'t>> {
+    fn lanes<'t>(&self, turns: &'t [Turn]) -> VecDeque<Lane<'t>> {
         let mut lanes: VecDeque<Lane<'t>> = VecDeque::new();
         let mut lane_of_drained: HashMap<NodeId, usize> = HashMap::new();
         let mut returned = 0;

@@ -2,7 +2,7 @@
 
 use dsl::value::Version;
 use engine::inventory::Node;
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 use runtime::action::Context;
 use runtime::port::{Command, Output, ShellError};
 
@@ -62,7 +62,7 @@ pub(crate) fn kubelet_unit(host: &Host) -> &'static str {
 }
 
 /// The files of a release for one CPU architecture.
-pub struct RancherRelease {
+pub struct Assets {
     /// The URL of the binary.
     pub binary: String,
     /// The URL of the list of hashes.
@@ -99,7 +99,7 @@ impl RancherDistribution {
     }
 
     /// Returns the files of a release for a node. `from` is the URL of the folder with all releases.
-    pub fn release(&self, from: &str, version: &Version, host: &Host) -> RancherRelease {
+    pub fn release(&self, from: &str, version: &Version, host: &Host) -> Assets {
         let arch = binary::arch(host);
         let asset = match (self.name, arch) {
             ("k3s", "amd64") => "k3s".to_string(),
@@ -108,11 +108,7 @@ impl RancherDistribution {
             (name, arch) => format!("{name}.linux-{arch}"),
         };
         let base = format!("{}/{}", from.trim_end_matches('/'), version.to_string().replace('+', "%2B"));
-        RancherRelease {
-            binary: format!("{base}/{asset}"),
-            hashes: format!("{base}/sha256sum-{arch}.txt"),
-            asset,
-        }
+        Assets { binary: format!("{base}/{asset}"), hashes: format!("{base}/sha256sum-{arch}.txt"), asset }
     }
 
     /// Requests `/readyz` from the apiserver on a server.
@@ -123,11 +119,11 @@ impl RancherDistribution {
     }
 
     /// Queries the apiserver on a server. Returns `None` if it is ready.
-    pub async fn unready(&self, host: &Host, binary: &str) -> Option<WaitReason> {
+    pub async fn unready(&self, host: &Host, binary: &str) -> Option<Reason> {
         match self.ask_readyz(host, binary).await {
             Ok(output) if output.ok() => None,
             Ok(output) => {
-                let reason = WaitReason::from(format!("the API server on {} is not ready", host.name));
+                let reason = Reason::from(format!("the API server on {} is not ready", host.name));
                 Some(reason.because(failure::tail(&output.stderr).lines().last().unwrap_or_default()))
             }
             Err(_) => Some(host.no_answer()),

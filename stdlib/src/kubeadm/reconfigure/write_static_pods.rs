@@ -16,10 +16,10 @@ use serde_json::json;
 
 use crate::components::component::{self, SERVER};
 use crate::components::configuration::{CLUSTER, StoredConfiguration};
-use crate::components::settings;
+use crate::components::{settings, yaml};
 use crate::host::Host;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
-use crate::kubeadm::upgrade::{self, ControlPlanePod};
+use crate::kubeadm::upgrade::{self, ServerPod};
 use crate::kubeadm::{options, warnings};
 use crate::verb::{Result, done, needs_with, pending, read_text, text_fields};
 use crate::{api, document, handle};
@@ -82,7 +82,7 @@ impl Action for WriteStaticPods {
             return Err(Failure::last("the saved state of `write static pods` is invalid"));
         };
 
-        let is_new = |pod: &ControlPlanePod| was.is_empty() || pod.hash != was;
+        let is_new = |pod: &ServerPod| was.is_empty() || pod.hash != was;
         match manifest::missing(cx, &host, name, &format!("{name} again"), is_new).await {
             None => match next(cx, at + 1).await {
                 // The apiserver has just restarted and may not be stable yet.
@@ -110,7 +110,7 @@ impl Action for WriteStaticPods {
             let text = read_text(old.get("text"));
             let hash = read_text(old.get("hash"));
             if manifest::replace(&host, name, text).await? {
-                let is_old = |pod: &ControlPlanePod| hash.is_empty() || pod.hash == hash;
+                let is_old = |pod: &ServerPod| hash.is_empty() || pod.hash == hash;
                 manifest::wait(cx, &host, name, &format!("{name} again"), is_old).await?;
             }
         }
@@ -119,7 +119,7 @@ impl Action for WriteStaticPods {
 }
 
 /// Returns the hash of a component's pod; empty if the API does not show it.
-fn hash_of(pods: &[ControlPlanePod], name: &str) -> String {
+fn hash_of(pods: &[ServerPod], name: &str) -> String {
     pods.iter().find(|pod| pod.name == name).map(|pod| pod.hash.clone()).unwrap_or_default()
 }
 
@@ -185,7 +185,7 @@ async fn configuration(cx: &Context, host: &Host, kept: &StoredConfiguration) ->
     if let Some(folder) = options::patches(cx)? {
         own["patches"] = json!({ "directory": folder });
     }
-    Ok(format!("{}---\n{}", crate::components::yaml::yaml(&own), kept.text))
+    Ok(format!("{}---\n{}", yaml::yaml(&own), kept.text))
 }
 
 /// Returns the address and the port that the API server of a node advertises.

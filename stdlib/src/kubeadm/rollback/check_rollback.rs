@@ -3,7 +3,7 @@
 //! after all kubelets, and only with the manifests that kubeadm has backed up. etcd can never go back.
 
 use dsl::value::Version;
-use engine::component::kubelet_skew;
+use engine::component::max_skew;
 use engine::inventory::Inventory;
 use engine::problem::{Advice, Failure, Finding, Note, Remedy};
 use runtime::action::Context;
@@ -77,7 +77,7 @@ fn kubelets(cluster: &Inventory, to: &Version) -> Result<String> {
         return Err(Failure::last(format!("{to} is newer than the oldest API server ({oldest})"))
             .with_hint("a kubelet must not be newer than any API server: choose an older version"));
     }
-    let allowed = kubelet_skew(to.minor);
+    let allowed = max_skew(to.minor);
     if to.major != newest.major || newest.minor - to.minor > allowed {
         return Err(Failure::last(format!("{to} is too old for the API servers ({newest})"))
             .with_hint(format!("kubelets can be at most {allowed} minor versions older")));

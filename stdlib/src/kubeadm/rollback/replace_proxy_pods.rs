@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::{Value, Version};
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Action, Check, Context, Progress};
 use serde::{Deserialize, Serialize};
 
-use crate::node::drain::eviction::{self, EvictionResult, EvictionTarget};
+use crate::node::drain::eviction::{self, Evictee, EvictionResult};
 use crate::verb::{Result, count, done, needs, next_poll, pending};
 use crate::{api, args, handle};
 
@@ -80,10 +80,10 @@ impl Action for ReplaceProxyPods {
             return Ok(Progress::Done(Value::None));
         };
 
-        let mut reason = WaitReason::from(format!("waiting for kube-proxy {to} on {node}"));
+        let mut reason = Reason::from(format!("waiting for kube-proxy {to} on {node}"));
         let stays =
             |pod: &&Pod| api::node_name(pod) == Some(node) && pod.metadata.deletion_timestamp.is_none();
-        let targets: Vec<EvictionTarget> = pods.newer(&to).filter(stays).map(target).collect();
+        let targets: Vec<Evictee> = pods.newer(&to).filter(stays).map(target).collect();
         for target in targets {
             match eviction::evict(&kube, &target, None, None).await {
                 EvictionResult::Accepted | EvictionResult::Gone => {}
@@ -128,8 +128,8 @@ fn is_newer(pod: &Pod, to: &Version) -> bool {
     api::image_version(pod, PROXY).is_some_and(|version| version.release() > *to)
 }
 
-fn target(pod: &Pod) -> EvictionTarget {
-    EvictionTarget {
+fn target(pod: &Pod) -> Evictee {
+    Evictee {
         uid: pod.metadata.uid.clone().unwrap_or_default(),
         namespace: api::SYSTEM.to_string(),
         name: api::name(&pod.metadata).to_string(),

@@ -12,9 +12,9 @@ use runtime::step_warnings::warn_in_step;
 use serde_json::{Value as Json, json};
 
 use crate::components::configuration::CLUSTER;
-use crate::kubeadm::expected_pod::{self, PodSettings};
+use crate::kubeadm::expected_pod::{self, PodFlags};
 use crate::kubeadm::options::{self, Options};
-use crate::kubeadm::patches::KubeadmPatches;
+use crate::kubeadm::patches::Patches;
 use crate::kubeadm::registry;
 use crate::release::numbers;
 use crate::verb::Result;
@@ -170,12 +170,7 @@ fn image<'a>(name: &str, pods: &'a PodTemplateSpec) -> Option<&'a str> {
 
 /// Returns the names of the settings in the pods of an add-on that kubeadm would remove or change. `target` is its name
 /// in a folder of patches.
-pub(crate) fn lost(
-    name: &str,
-    target: &str,
-    pods: &PodTemplateSpec,
-    patches: &KubeadmPatches,
-) -> Vec<String> {
+pub(crate) fn lost(name: &str, target: &str, pods: &PodTemplateSpec, patches: &Patches) -> Vec<String> {
     let Some(mut new) = TEMPLATES.iter().find(|one| one["metadata"]["name"] == name).cloned() else {
         return Vec::new();
     };
@@ -194,7 +189,7 @@ pub(crate) fn lost(
 }
 
 /// The type of the API gives all fields the same order. Values that have the same meaning get the same spelling.
-fn settings(name: &str, pods: &PodTemplateSpec) -> PodSettings {
+fn settings(name: &str, pods: &PodTemplateSpec) -> PodFlags {
     let mut all = expected_pod::settings(name, &serde_json::to_value(pods).unwrap_or_default());
     all.values_mut().for_each(|value| {
         *value = value.replace("\"apiVersion\":\"v1\",", "").replace("[\"all\"]", "[\"ALL\"]")
@@ -214,7 +209,7 @@ mod tests {
         merge(&mut pods["spec"]["containers"][0], &container);
         merge(&mut pods, &pod);
         let name = TEMPLATES[at]["metadata"]["name"].as_str().unwrap();
-        lost(name, "", &serde_json::from_value(pods).unwrap(), &KubeadmPatches::default())
+        lost(name, "", &serde_json::from_value(pods).unwrap(), &Patches::default())
     }
 
     #[test]

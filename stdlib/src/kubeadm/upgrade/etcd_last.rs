@@ -16,7 +16,7 @@ use crate::components::component::SERVER;
 use crate::host::quote::in_one_shell;
 use crate::host::{Host, background};
 use crate::kubeadm::options::{KEEP_ETCD, Options};
-use crate::kubeadm::patches::KubeadmPatches;
+use crate::kubeadm::patches::Patches;
 use crate::kubeadm::upgrade::graceful_shutdown::ServerChange;
 use crate::kubeadm::{etcd_servers, expected_pod};
 use crate::node::service::member_list::{self, PATCHES};
@@ -64,7 +64,7 @@ async fn wants_list(cx: &Context, host: &Host, options: &Options, cluster: &Json
     }
 
     let Some(folder) = &options.patches else { return Ok(true) };
-    let patches = KubeadmPatches::read(host, folder).await?;
+    let patches = Patches::read(host, folder).await?;
     Ok(patches.is_some_and(|patches| !patches.sets_flag(SERVER, etcd_servers::FLAG)))
 }
 

@@ -22,7 +22,7 @@ use crate::finding::IMAGE_REGISTRY;
 use crate::host::{Host, background};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::registry;
-use crate::kubeadm::upgrade::{ControlPlanePod, download_images};
+use crate::kubeadm::upgrade::{ServerPod, download_images};
 use crate::verb::{Result, done, needs, needs_with, pending, with_fields};
 use crate::{api, args, document, handle, release};
 
@@ -254,7 +254,7 @@ struct Images {
     new: String,
 }
 
-fn runs(pod: &ControlPlanePod, release: &Version) -> bool {
+fn runs(pod: &ServerPod, release: &Version) -> bool {
     pod.version.as_ref().is_some_and(|version| version.release() == *release)
 }
 

@@ -14,10 +14,10 @@ use crate::components::shutdown::{DELAY, WATCHES};
 use crate::components::yaml::yaml;
 use crate::host::{Host, facts, flags};
 use crate::kubeadm::etcd_servers::FLAG as MEMBERS;
-use crate::kubeadm::expected_pod::{self, PodSettings};
+use crate::kubeadm::expected_pod::{self, PodFlags};
 use crate::kubeadm::manifest;
 use crate::kubeadm::options::Options;
-use crate::kubeadm::patches::KubeadmPatches;
+use crate::kubeadm::patches::Patches;
 use crate::verb::Result;
 use crate::{api, document};
 
@@ -53,9 +53,9 @@ async fn to_add(cx: &Context, options: &Options, cluster: &Json) -> Result<Vec<&
     Ok(names)
 }
 
-async fn patches_of(host: &Host, options: &Options) -> Result<KubeadmPatches> {
-    let Some(folder) = &options.patches else { return Ok(KubeadmPatches::default()) };
-    Ok(KubeadmPatches::read(host, folder).await?.unwrap_or_default())
+async fn patches_of(host: &Host, options: &Options) -> Result<Patches> {
+    let Some(folder) = &options.patches else { return Ok(Patches::default()) };
+    Ok(Patches::read(host, folder).await?.unwrap_or_default())
 }
 
 /// Returns the note of a plan: the offer of the setting, or what it adds.
@@ -96,8 +96,8 @@ pub(crate) async fn configure(cx: &Context, options: &Options) -> Result<()> {
 
 /// The API server of a node as it is, and as kubeadm will write it.
 pub(crate) struct ServerChange {
-    now: PodSettings,
-    then: PodSettings,
+    now: PodFlags,
+    then: PodFlags,
 }
 
 impl ServerChange {
@@ -110,9 +110,8 @@ impl ServerChange {
 
     /// Returns whether the server uses only one member of etcd now, and will use several.
     pub(crate) fn gains_members(&self) -> bool {
-        let members = |all: &PodSettings| {
-            all.get(&format!("--{MEMBERS}")).map_or(0, |list| flags::listed(list).count())
-        };
+        let members =
+            |all: &PodFlags| all.get(&format!("--{MEMBERS}")).map_or(0, |list| flags::listed(list).count());
         members(&self.now) == 1 && members(&self.then) > 1
     }
 

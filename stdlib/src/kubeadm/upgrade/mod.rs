@@ -76,7 +76,7 @@ pub(super) fn verbs() -> Vec<Verb> {
 const MOST_ATTEMPTS: u32 = 16;
 
 /// A static pod of a control plane node.
-pub(crate) struct ControlPlanePod {
+pub(crate) struct ServerPod {
     /// The name of the component, e.g. `kube-apiserver`.
     pub(crate) name: String,
     /// The node on which it runs.
@@ -92,10 +92,10 @@ pub(crate) struct ControlPlanePod {
 }
 
 /// Returns the static pods of all control plane nodes.
-pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<ControlPlanePod>> {
+pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<ServerPod>> {
     let component = |pod: &Pod| {
         let name = api::component(pod)?;
-        Some(ControlPlanePod {
+        Some(ServerPod {
             name: name.to_string(),
             node: api::node_name(pod).map(str::to_string),
             version: api::image_version(pod, name),
@@ -108,7 +108,7 @@ pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<ControlPlaneP
 }
 
 /// Returns the static pods of a node.
-pub(crate) async fn components(kube: &kube::Client, node: &str) -> Result<Vec<ControlPlanePod>> {
+pub(crate) async fn components(kube: &kube::Client, node: &str) -> Result<Vec<ServerPod>> {
     Ok(static_pods(kube).await?.into_iter().filter(|pod| pod.node.as_deref() == Some(node)).collect())
 }
 
@@ -161,16 +161,14 @@ async fn pods_lack(
     for name in VERSIONED {
         let lacks = match components.iter().find(|component| component.name == name) {
             None => format!("no {name}"),
-            Some(ControlPlanePod { version: None, .. }) => format!("{name} with a custom image"),
-            Some(ControlPlanePod { version: Some(other), .. }) if other != target => {
+            Some(ServerPod { version: None, .. }) => format!("{name} with a custom image"),
+            Some(ServerPod { version: Some(other), .. }) if other != target => {
                 format!("{name} {other}")
             }
-            Some(ControlPlanePod { emulates: Some(old), .. })
-                if !options.emulate && *old < target.minor() =>
-            {
+            Some(ServerPod { emulates: Some(old), .. }) if !options.emulate && *old < target.minor() => {
                 format!("{name} emulating {old}")
             }
-            Some(ControlPlanePod { ready: false, .. }) => format!("{name} is not Ready"),
+            Some(ServerPod { ready: false, .. }) => format!("{name} is not Ready"),
             Some(_) => continue,
         };
         return Ok(Some(lacks));
@@ -202,8 +200,8 @@ async fn old_proxy(
 /// Returns whether the apiservers of all other nodes run the target version.
 async fn is_last(kube: &kube::Client, node: &str, target: &Version) -> Result<bool> {
     let is_other_server =
-        |pod: &&ControlPlanePod| pod.name == "kube-apiserver" && pod.node.as_deref() != Some(node);
-    let is_upgraded = |pod: &ControlPlanePod| {
+        |pod: &&ServerPod| pod.name == "kube-apiserver" && pod.node.as_deref() != Some(node);
+    let is_upgraded = |pod: &ServerPod| {
         pod.version.as_ref() == Some(target) && pod.emulates.is_none_or(|old| old >= target.minor())
     };
     Ok(static_pods(kube).await?.iter().filter(is_other_server).all(is_upgraded))

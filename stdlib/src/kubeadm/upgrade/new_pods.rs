@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use dsl::value::Value;
-use engine::problem::{Failure, WaitReason};
+use engine::problem::{Failure, Reason};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Context, Progress};
 use serde::{Deserialize, Serialize};
@@ -46,7 +46,7 @@ pub(super) async fn poll(cx: &Context, host: &Host, handle: &Value, result: Valu
     let now = cx.ports.clock.wall().as_secs();
     let since = handle::read::<Handle>(handle)?.upgraded_at.unwrap_or(now);
     let handle = handle::add(handle, &Handle { upgraded_at: Some(since) });
-    let wait = |reason: WaitReason| Ok(pending(&handle, reason, next_poll(cx, POLL_INTERVAL)));
+    let wait = |reason: Reason| Ok(pending(&handle, reason, next_poll(cx, POLL_INTERVAL)));
 
     // A failed attempt would run kubeadm again.
     let pods = match api::static_pods(&api::client(&cx.ports)?).await {
@@ -67,7 +67,7 @@ pub(super) async fn poll(cx: &Context, host: &Host, handle: &Value, result: Valu
     let component = api::component(crashed).unwrap_or_default();
     let cause =
         unready_pod::unready(cx, crashed).await.unwrap_or_default().advising(hint(host, component).into());
-    let mut reason = WaitReason::from(format!("waiting for the new {component}")).because(cause);
+    let mut reason = Reason::from(format!("waiting for the new {component}")).because(cause);
     if now < since + LONGEST {
         return wait(reason);
     }

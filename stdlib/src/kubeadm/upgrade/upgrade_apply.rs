@@ -3,6 +3,7 @@
 
 use async_trait::async_trait;
 use dsl::value::{Value, Version};
+use engine::check;
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::download::Download;
 
@@ -42,8 +43,7 @@ impl Action for KubeadmApply {
         };
         if !options.emulate {
             let spares_node = configured == target && has_upgraded_node(cx, &host, &target, &options).await?;
-            let before =
-                if spares_node { engine::check::outside_of_node() } else { Value::Version(configured) };
+            let before = if spares_node { check::outside_of_node() } else { Value::Version(configured) };
             return Ok(needs_with(now, target.to_string(), before));
         }
         let kept = CLUSTER.read(&kube).await?;
@@ -85,7 +85,7 @@ async fn begin(cx: &Context, before: &Value) -> Result<Progress> {
     upgrade::fits(&host, &target).await?;
     let mut options = Options::of(cx)?;
     upgrade::prepare(cx, &host, &target, &mut options).await?;
-    if engine::check::is_outside_of_node(before) {
+    if check::is_outside_of_node(before) {
         options.spared.extend(KUBELET_PHASES.map(String::from));
     }
 

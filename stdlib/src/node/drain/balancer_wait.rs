@@ -10,7 +10,7 @@ use super::work::DrainState;
 use crate::api::{self, ListSource, LiveNode};
 use crate::args::{DrainArgs, VerbArgs};
 use crate::scheduling::{balancers, node_marks};
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 use crate::workloads::{Drains, Watch};
 
 /// Marks a node for load balancers and autoscalers. The wait begins if the node has left a load balancer that has an address.
@@ -92,7 +92,7 @@ pub(super) async fn delay_pods(
 }
 
 /// Returns why a drain cannot end while the wait lasts.
-pub(super) fn reason(work: &DrainState, node: &str, now: Duration) -> Problem {
+pub(super) fn reason(work: &DrainState, node: &str, now: Duration) -> Trouble {
     let lasts = work.leaves_balancers.is_some_and(|until| now < until);
     lasts.then(|| format!("waiting for load balancers to stop sending traffic to {node}").into())
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::problem::{RootCause, WaitReason};
+use engine::problem::{Reason, RootCause};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
@@ -19,7 +19,7 @@ use crate::scheduling::budget_operators;
 use crate::scheduling::budgets::{
     allow_second_pod, commands, for_the_run, only_bypass, or_bypass, spare_one,
 };
-use crate::verb::{Problem, and_more, first_of};
+use crate::verb::{Trouble, and_more, first_of};
 use crate::workloads::lacks_surge;
 use crate::workloads::placement::cordoned_for;
 use crate::workloads::rules::{Pdb, PdbVerdict};
@@ -37,7 +37,7 @@ pub(super) async fn causes(
     drained: &str,
     namespace: &str,
     name: &str,
-) -> Option<(WaitReason, Vec<String>)> {
+) -> Option<(Reason, Vec<String>)> {
     let budgets = Api::<PodDisruptionBudget>::namespaced(kube.clone(), namespace);
     let budgets = api::list("list PDBs", &budgets, ListParams::default()).await.or_log()?;
     let budget = budgets.iter().find(|budget| api::name(&budget.metadata) == name)?;
@@ -60,13 +60,13 @@ pub(super) async fn causes(
     // Pods that others replace, or that their startup probes still allow to start, need no repair.
     let mut sick = pods.iter().filter(|pod| !api::is_finished(pod) && !api::is_ready(pod)).peekable();
     if (sick.peek().is_some() || causes.is_empty()) && sick.all(|pod| is_starting(cx, pod)) {
-        causes.root_cause = Some(Box::new(RootCause::cluster().blocking(drained)));
+        causes.cause = Some(Box::new(RootCause::cluster().blocking(drained)));
     }
     // A pod that finds no other node needs the drained one.
-    if let Some(root_cause) = causes.root_cause.as_mut().filter(|root_cause| root_cause.as_node().is_none())
+    if let Some(cause) = causes.cause.as_mut().filter(|cause| cause.as_node().is_none())
         && pods.iter().any(|pod| health::pod::unschedulable(pod).is_some())
     {
-        root_cause.blocks = drained.to_string();
+        cause.blocks = drained.to_string();
     }
     let allows_none = budget.status.is_some() && at_best(budget).verdict() != PdbVerdict::Eventually;
     Some((causes, if allows_none { only_own() } else { nodes }))
@@ -81,7 +81,7 @@ fn is_starting(cx: &Context, pod: &Pod) -> bool {
 
 /// Returns the pod that cannot be replaced because its node has failed, and what helps. Kubernetes deletes the pods of such a node
 /// after five minutes, but they end only when the node is back, and a StatefulSet waits for this. A ReplicaSet does not wait.
-async fn on_failed_node(cx: &Context, kube: &kube::Client, pods: &[Pod]) -> Problem {
+async fn on_failed_node(cx: &Context, kube: &kube::Client, pods: &[Pod]) -> Trouble {
     let is_replaced =
         |pod: &Pod| pod.metadata.deletion_timestamp.is_some() && api::is_owned_by(pod, "ReplicaSet");
     let sick = pods.iter().filter(|pod| !api::is_finished(pod) && !api::is_ready(pod) && !is_replaced(pod));
@@ -95,7 +95,7 @@ async fn on_failed_node(cx: &Context, kube: &kube::Client, pods: &[Pod]) -> Prob
             return Some(causes.into_iter().flatten().collect());
         };
         let text = format!("pod {} is on {node}, which is NotReady", api::full_name(&pod.metadata));
-        let reason = WaitReason::from(text).advising(absence.pod_advice(&cx.inventory, node).into());
+        let reason = Reason::from(text).advising(absence.pod_advice(&cx.inventory, node).into());
         return Some(reason.blaming(RootCause::node(node).down()));
     }
     None
@@ -107,7 +107,7 @@ async fn on_sick_pod(
     budget: &PodDisruptionBudget,
     pods: &[Pod],
     cordoned: &[String],
-) -> Problem {
+) -> Trouble {
     let unfinished = pods.iter().filter(|pod| !api::is_finished(pod));
     let sick: Vec<_> =
         unfinished.filter_map(|pod| Some((pod, health::pod::not_ready_anywhere(pod)?))).collect();
@@ -120,14 +120,14 @@ async fn on_sick_pod(
     let mut reason = first.because(health::unready_pod::judge(cx, pod).await);
     if let Some(mut node) = health::unready_pod::accepted_regression(cx, pod).await {
         node.waiting_helps &= !reason.is_lasting();
-        reason.root_cause = Some(Box::new(node));
+        reason.cause = Some(Box::new(node));
     }
 
     // The other pods can be enough for the budget.
     let spare =
         budget.status.as_ref().and_then(|status| Some(status.expected_pods? - status.desired_healthy?));
     if usize::try_from(spare.unwrap_or_default()).is_ok_and(|spare| stuck.len() < spare) {
-        reason.root_cause.iter_mut().for_each(|root_cause| root_cause.waiting_helps = true);
+        reason.cause.iter_mut().for_each(|cause| cause.waiting_helps = true);
     }
 
     // A node that is left out does not come back in this run.
@@ -141,7 +141,7 @@ async fn on_sick_pod(
 
 /// Returns a pod that a budget counts as evicted although it is not ending. The API notes an eviction in the budget before it deletes
 /// the pod, and a client that is killed in between leaves this note: `DeletionTimeout` in pkg/controller/disruption/disruption.go.
-fn on_unfinished_eviction(budget: &PodDisruptionBudget, pods: &[Pod]) -> Problem {
+fn on_unfinished_eviction(budget: &PodDisruptionBudget, pods: &[Pod]) -> Trouble {
     let noted = budget.status.as_ref()?.disrupted_pods.as_ref()?;
     let mut living = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let pod = living.find(|pod| noted.contains_key(api::name(&pod.metadata)))?;
@@ -164,19 +164,14 @@ fn at_best(budget: &PodDisruptionBudget) -> Pdb {
 }
 
 /// Returns why a budget allows no eviction although all its pods are Ready; empty if its numbers do not show this.
-async fn on_numbers(
-    cx: &Context,
-    kube: &kube::Client,
-    budget: &PodDisruptionBudget,
-    pods: &[Pod],
-) -> WaitReason {
+async fn on_numbers(cx: &Context, kube: &kube::Client, budget: &PodDisruptionBudget, pods: &[Pod]) -> Reason {
     let pdb = at_best(budget);
     let expected = pdb.remaining + 1;
-    let reason = WaitReason::from(match usize::try_from(expected) {
+    let reason = Reason::from(match usize::try_from(expected) {
         Ok(expected) if pods.len() < expected => {
             return format!("{} of its {expected} pods exist", pods.len()).into();
         }
-        _ if expected < 1 || pdb.verdict() == PdbVerdict::Eventually => return WaitReason::default(),
+        _ if expected < 1 || pdb.verdict() == PdbVerdict::Eventually => return Reason::default(),
         Ok(1) => "it never allows its only pod to be evicted".to_string(),
         _ => format!("it allows none of its {expected} pods to be evicted"),
     });

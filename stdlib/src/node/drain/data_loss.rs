@@ -4,12 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use engine::problem::{Advice, Failure, WaitReason};
+use engine::plan::{self, Plan};
+use engine::problem::{self, Advice, Failure, Reason};
 
 use super::filters::{AllowedEvictions, PodAction, SortedPods, allow_emptydir, allow_unmanaged, verdict};
 use super::permissions::Permissions;
 use super::pods::{DrainedPod, claims};
-use crate::verb::{Problem, Result, and_more, count, duration_value, first_of};
+use crate::finding;
+use crate::verb::{Result, Trouble, and_more, count, duration_value, first_of};
 
 /// How many workloads or pods a sentence names.
 const NAMED: usize = 3;
@@ -84,7 +86,7 @@ impl Loss {
     }
 
     /// Returns whether the user has set the parameter that allows it. This is a decision, like the acceptance of its finding.
-    pub fn is_chosen_in(&self, plan: &engine::plan::Plan) -> bool {
+    pub fn is_chosen_in(&self, plan: &Plan) -> bool {
         match self.kind {
             LossKind::EmptyDirs => plan.is_set("emptydir"),
             LossKind::BarePod => plan.is_set("unmanaged"),
@@ -94,7 +96,7 @@ impl Loss {
 
     /// Returns the nodes of its pods.
     pub fn nodes(&self) -> String {
-        engine::plan::names(&self.nodes.iter().map(String::as_str).collect::<Vec<&str>>())
+        plan::names(&self.nodes.iter().map(String::as_str).collect::<Vec<&str>>())
     }
 
     /// Returns its paths, or the place and the age of its pods.
@@ -248,11 +250,11 @@ impl Losses {
     pub fn emptydir_findings(&self) -> Vec<String> {
         let refused =
             self.with(LossDecision::Refused).into_iter().filter(|loss| loss.kind == LossKind::EmptyDirs);
-        refused.map(|loss| crate::finding::DATA_LOSS.at(&loss.workload, "").name()).collect()
+        refused.map(|loss| finding::DATA_LOSS.at(&loss.workload, "").name()).collect()
     }
 
     /// Returns why a drain waits before its first eviction, if it does.
-    pub(super) fn awaited(&self) -> Problem {
+    pub(super) fn awaited(&self) -> Trouble {
         let awaited = self.with(LossDecision::Awaited);
         let first = awaited.first()?;
         let pods: usize = awaited.iter().map(|loss| loss.pods.len()).sum();
@@ -263,7 +265,7 @@ impl Losses {
             "the node stays cordoned for up to {}, then the drain {then}",
             duration_value(first.wait)
         );
-        Some(WaitReason::from(pod).because(limit))
+        Some(Reason::from(pod).because(limit))
     }
 
     /// Returns the one failure that names all pods which must not be evicted, if there are any.
@@ -278,7 +280,7 @@ impl Losses {
             let names: Vec<&str> = data.iter().map(|loss| loss.workload.as_str()).collect();
             let names = if names.len() > NAMED { count(names.len(), "workload") } else { names.join(", ") };
             texts.push(format!("the emptyDir data of {names}"));
-            let accept = engine::problem::accepting(&self.emptydir_findings());
+            let accept = problem::accepting(&self.emptydir_findings());
             hints.push(allow_emptydir().reworded(format!(
                 "`{}` deletes only this data; `--set emptydir=delete` also covers every other workload",
                 accept.trim_start()

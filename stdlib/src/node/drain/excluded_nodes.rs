@@ -7,7 +7,7 @@ use runtime::action::Quarantine;
 use runtime::session::Session;
 use serde_json::json;
 
-use super::eviction::{self, EvictionResult, EvictionTarget};
+use super::eviction::{self, Evictee, EvictionResult};
 use crate::api::{self, ListSource};
 use crate::health::{self, unready_pod};
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, cordon_owner};
@@ -73,8 +73,8 @@ pub(crate) async fn stuck_because_of<'p>(session: &Session, node: &str, pods: &'
     let stuck: Vec<&Pod> =
         pods.iter().filter(|pod| unready_pod::is_stuck(session, pod)).take(MOST_JUDGED).collect();
     for pod in stuck {
-        let root_cause = unready_pod::judge(session, pod).await.root_cause;
-        if root_cause.is_some_and(|root_cause| root_cause.as_node() == Some(node)) {
+        let cause = unready_pod::judge(session, pod).await.cause;
+        if cause.is_some_and(|cause| cause.as_node() == Some(node)) {
             return Some(pod);
         }
     }
@@ -94,7 +94,7 @@ fn can_start_elsewhere(pod: &Pod) -> bool {
 /// Evicts a pod, and returns whether the API has accepted this. No disruption budget holds a pod that is `Pending`
 /// (kubernetes: pkg/registry/core/pod/storage/eviction.go).
 async fn evict(kube: &kube::Client, pod: &Pod) -> bool {
-    let target = EvictionTarget {
+    let target = Evictee {
         uid: pod.metadata.uid.clone().unwrap_or_default(),
         namespace: api::namespace(&pod.metadata).to_string(),
         name: api::name(&pod.metadata).to_string(),

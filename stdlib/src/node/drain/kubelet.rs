@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::problem::root_cause::ABSENCE;
-use engine::problem::{RootCause, WaitReason};
+use engine::problem::{Reason, RootCause};
 use runtime::action::Context;
 
 use super::pods::{DrainedPod, overdue};
@@ -11,7 +11,7 @@ use super::work::DrainState;
 use crate::api::LiveNode;
 use crate::args::{DrainArgs, VerbArgs};
 use crate::health;
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 
 /// A kubelet that only restarts is back after this time. Then kup asks its node.
 const USUAL_RESTART: Duration = Duration::from_secs(30);
@@ -24,7 +24,7 @@ pub(super) async fn problem(
     pods: &[DrainedPod],
     work: &mut DrainState,
     now: Duration,
-) -> Result<Problem> {
+) -> Result<Trouble> {
     let name = node.map_or("", |node| node.name.as_str());
     let was_ready = cx.inventory.nodes.get(name).is_some_and(|known| known.ready);
     let Some(why) = node.filter(|_| was_ready).and_then(|node| judge(node, pods, now)) else {
@@ -34,7 +34,7 @@ pub(super) async fn problem(
 
     let waited = now.saturating_sub(*work.away.get_or_insert(now));
     if waited < USUAL_RESTART {
-        return Ok(Some(WaitReason::from(why).blaming(RootCause::node(name))));
+        return Ok(Some(Reason::from(why).blaming(RootCause::node(name))));
     }
 
     // The run gives up earlier if the node answers, and its kubelet stays stopped.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Awaited, Class, Note, RootCause, WaitReason};
+use engine::problem::{Awaited, Class, Note, Reason, RootCause};
 use filters::SortedPods;
 use k8s_openapi::api::core::v1::Pod;
 use permissions::Permissions;
@@ -28,7 +28,7 @@ use crate::node_test::baseline;
 use crate::scheduling::cordon::{self, CordonOwner};
 use crate::scheduling::volumes::Volumes;
 use crate::verb::{
-    Problem, Result, and_more, count, done, duration_value, needs, next_poll, pending, read_texts,
+    Result, Trouble, and_more, count, done, duration_value, needs, next_poll, pending, read_texts,
 };
 use crate::workloads::{Drains, Watch};
 
@@ -146,7 +146,7 @@ async fn begin_drain(
     kube: &kube::Client,
     node: &str,
     work: &mut DrainState,
-) -> Result<Problem> {
+) -> Result<Trouble> {
     let mut permissions = Permissions::of(cx)?;
     let since = work.awaits_jobs.unwrap_or(permissions.now);
     permissions.waited = permissions.now.saturating_sub(since);
@@ -187,7 +187,7 @@ async fn step(
     node: &str,
     work: &mut DrainState,
     own: Option<&str>,
-) -> Result<Problem> {
+) -> Result<Trouble> {
     if work.awaits_jobs.is_some()
         && let Some(reason) = begin_drain(cx, kube, node, work).await?
     {
@@ -246,7 +246,7 @@ async fn finish(
     work: &mut DrainState,
     pods: &[DrainedPod],
     now: Duration,
-) -> Result<Problem> {
+) -> Result<Trouble> {
     balancer_wait::leave_late(cx, kube, node, work).await?;
     if let Some(reason) = balancer_wait::reason(work, node, now) {
         return Ok(Some(reason));
@@ -310,8 +310,8 @@ fn reason(
     pods: &[DrainedPod],
     now: Duration,
     own: Option<&str>,
-) -> WaitReason {
-    let root_cause = |pod: &eviction::EvictionTarget| {
+) -> Reason {
+    let root_cause = |pod: &eviction::Evictee| {
         RootCause::workload(format!("{}/Pod/{}", pod.namespace, pod.name)).blocking(node)
     };
     let waits = pass::waits_for_others(work, pods, own);
@@ -322,9 +322,9 @@ fn reason(
         let others = held.iter().skip(1).filter(|victim| !pass::is_postponed(victim)).count();
         let pod = format!("pod {}{}", first.target, and_more(1 + others));
         let workload = Watch::of(cx).and_then(|watch| watch.workload_name(&first.target.uid));
-        let root_cause = workload
+        let cause = workload
             .map_or_else(|| root_cause(&first.target), |name| RootCause::workload(name).blocking(node));
-        let reason = WaitReason::from(pod).because(first.why.clone()).blaming(root_cause);
+        let reason = Reason::from(pod).because(first.why.clone()).blaming(cause);
         // The timeout starts again when a PDB makes progress.
         if Watch::of(cx)
             .is_some_and(|watch| held.iter().any(|victim| watch.has_budget_gained(&victim.target.uid)))
@@ -333,12 +333,12 @@ fn reason(
         }
         // The timeout of the drain continues as long as a pod waits for anything else.
         let awaited = first.why.awaited.filter(|_| held.iter().all(|victim| victim.why.awaited.is_some()));
-        return awaited.into_iter().fold(reason, WaitReason::awaiting);
+        return awaited.into_iter().fold(reason, Reason::awaiting);
     }
     let is_victim = |pod: &DrainedPod| work.pods.iter().any(|victim| victim.target == pod.target);
     let stuck: Vec<&DrainedPod> = pods.iter().filter(|pod| overdue(pod, now) && is_victim(pod)).collect();
     if let Some(DrainedPod { target, finalizers, .. }) = stuck.first() {
-        let pod = |what: &str| WaitReason::from(format!("pod {target} {what}{}", and_more(stuck.len())));
+        let pod = |what: &str| Reason::from(format!("pod {target} {what}{}", and_more(stuck.len())));
         return match finalizers.join(", ").as_str() {
             "" => pod("is still Terminating after its grace period")
                 .because("the container runtime may be unresponsive"),

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use engine::problem::{Awaited, WaitReason};
+use engine::problem::{Awaited, Reason};
 use runtime::action::Context;
 use runtime::step_warnings::warn_in_step;
 
-use super::eviction::{self, EvictionResult, EvictionTarget};
+use super::eviction::{self, Evictee, EvictionResult};
 use super::pods::{DrainedPod, pods_on};
 use super::work::{DrainState, PodToEvict};
 use super::{budget, surge};
@@ -109,7 +109,7 @@ async fn postpone(
     });
     for victim in work.pods.iter_mut().filter(|victim| order.later.contains(&victim.target.uid)) {
         // The pods that go first decide whether the timeout of the drain runs.
-        victim.why = WaitReason::from(format!("{} {POSTPONED}", order.who)).awaiting(Awaited::Workloads);
+        victim.why = Reason::from(format!("{} {POSTPONED}", order.who)).awaiting(Awaited::Workloads);
     }
     Ok(order.later)
 }
@@ -147,7 +147,7 @@ async fn decide(
 async fn bypass_pdb(
     cx: &Context,
     kube: &kube::Client,
-    target: &EvictionTarget,
+    target: &Evictee,
     version: Option<&str>,
     answer: EvictionResult,
 ) -> Result<EvictionResult> {
@@ -222,7 +222,7 @@ async fn note_answers(
     {
         let (mut causes, nodes) =
             budget::causes(cx, kube, node, &target.namespace, &budget).await.unwrap_or_default();
-        if causes.root_cause.is_none()
+        if causes.cause.is_none()
             && causes.advice.is_none()
             && let Some(watch) = Watch::of(cx)
         {

@@ -6,6 +6,7 @@ use engine::plan::{Plan, Step};
 use engine::problem::{Failure, named};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use runtime::action::Context;
+use runtime::pod;
 
 use super::filters::AllowedEvictions;
 use super::pods::DrainedPod;
@@ -81,7 +82,7 @@ impl Permissions {
         };
         let job_wait = drain.job_wait.or(job_selector.as_ref().map(|_| timeout));
 
-        let own = runtime::pod::uid();
+        let own = pod::uid();
         Ok(Permissions {
             allow,
             accepted,

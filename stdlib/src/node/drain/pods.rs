@@ -13,7 +13,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::eviction::EvictionTarget;
+use super::eviction::Evictee;
 use super::pod_contents::Contents;
 use crate::api::{self, ListSource, PodObject};
 use crate::pod_owner::PodIdentity;
@@ -29,7 +29,7 @@ thread_local! {
 /// A pod of a node that is drained.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct DrainedPod {
-    pub(crate) target: EvictionTarget,
+    pub(crate) target: Evictee,
     pub(super) labels: BTreeMap<String, String>,
     /// Its controller.
     pub(crate) owner: Option<OwnerReference>,
@@ -134,7 +134,7 @@ impl DrainedPod {
 
         Ok(DrainedPod {
             contents,
-            target: EvictionTarget {
+            target: Evictee {
                 namespace: metadata.namespace.into_owned(),
                 name: metadata.name.into_owned(),
                 uid: metadata.uid.into_owned(),

@@ -14,7 +14,7 @@ use super::pods::claims;
 use super::work::DrainState;
 use crate::api;
 use crate::scheduling::attachments::Attachments;
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 use crate::workloads::Drains;
 
 /// How long to wait until the volumes of evicted pods are detached. The attach-detach controller
@@ -31,7 +31,7 @@ pub(super) async fn wait(
     node: &str,
     work: &mut DrainState,
     now: Duration,
-) -> Result<Problem> {
+) -> Result<Trouble> {
     if work.volumes.is_empty() || now.saturating_sub(*work.gone.get_or_insert(now)) > DETACH_TIMEOUT {
         return Ok(None);
     }

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use dsl::value::Value;
-use engine::problem::{Advice, Failure, Remedy, WaitReason};
+use engine::problem::{Advice, Failure, Reason, Remedy};
 use serde_json::json;
 
-use super::eviction::EvictionTarget;
+use super::eviction::Evictee;
 use super::pods::DrainedPod;
 use crate::verb::{Result, count, number, read_text, read_texts, record, texts};
 
@@ -41,13 +41,13 @@ pub(crate) struct DrainState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PodToEvict {
     /// The identity of the pod.
-    pub(crate) target: EvictionTarget,
+    pub(crate) target: Evictee,
     /// Whether the API accepted the eviction.
     pub(crate) evicted: bool,
     /// The time of the next request, since the Unix epoch.
     pub(crate) retry: Duration,
     /// Why the last request was not accepted.
-    pub(crate) why: WaitReason,
+    pub(crate) why: Reason,
 }
 
 impl PodToEvict {
@@ -67,7 +67,7 @@ impl DrainState {
     pub(crate) fn new(pods: Vec<DrainedPod>, volumes: Vec<String>) -> DrainState {
         let victim = |DrainedPod { target, end, .. }| {
             // A pod that is already ending needs no eviction.
-            PodToEvict { target, evicted: end.is_some(), retry: Duration::ZERO, why: WaitReason::default() }
+            PodToEvict { target, evicted: end.is_some(), retry: Duration::ZERO, why: Reason::default() }
         };
         let total = pods.len();
         DrainState { total, pods: pods.into_iter().map(victim).collect(), volumes, ..DrainState::default() }
@@ -86,15 +86,15 @@ impl DrainState {
     pub(crate) fn to_value(&self) -> Value {
         // A record for each pod would need several times the memory, and a large cluster has very many pods.
         let pod = |PodToEvict { target, evicted, retry, why }: &PodToEvict| {
-            let EvictionTarget { uid, namespace, name } = target;
+            let Evictee { uid, namespace, name } = target;
             let text = |why: &str| format!("{namespace}/{name}/{uid}/{evicted}/{}/{why}", retry.as_millis());
             let parts: Vec<String> = why.parts().into_iter().map(str::to_string).collect();
-            if why.root_cause.is_none() && why.advice.is_none() && parts.len() < 2 {
+            if why.cause.is_none() && why.advice.is_none() && parts.len() < 2 {
                 return Value::Text(text(why));
             }
 
             let mut items =
-                vec![Value::Text(text("")), texts(&parts), Value::Text(json!(why.root_cause).to_string())];
+                vec![Value::Text(text("")), texts(&parts), Value::Text(json!(why.cause).to_string())];
             if let Some(advice) = &why.advice {
                 items.push(Value::Text(json!((advice.to_string(), advice.remedies())).to_string()));
             }
@@ -124,8 +124,8 @@ fn read(value: &Value) -> Option<DrainState> {
         Value::Text(text) => pod_of_text(text),
         // The pod has a reason with causes.
         Value::List(items) => {
-            let mut why: WaitReason = read_texts(items.get(1)).into_iter().collect();
-            why.root_cause = serde_json::from_str(read_text(items.get(2))).ok();
+            let mut why: Reason = read_texts(items.get(1)).into_iter().collect();
+            why.cause = serde_json::from_str(read_text(items.get(2))).ok();
             if let Ok((text, remedies)) =
                 serde_json::from_str::<(String, Vec<Remedy>)>(read_text(items.get(3)))
             {
@@ -164,7 +164,7 @@ fn pod_of_text(text: &str) -> Option<PodToEvict> {
     let parts: Vec<&str> = text.splitn(6, '/').collect();
     let [namespace, name, uid, evicted, retry, why] = parts[..] else { return None };
     Some(PodToEvict {
-        target: EvictionTarget { uid: uid.into(), namespace: namespace.into(), name: name.into() },
+        target: Evictee { uid: uid.into(), namespace: namespace.into(), name: name.into() },
         evicted: evicted == "true",
         retry: Duration::from_millis(retry.parse().ok()?),
         why: why.into(),
@@ -175,7 +175,7 @@ fn pod_of_text(text: &str) -> Option<PodToEvict> {
 fn pod_of_record(pod: &Value) -> Option<PodToEvict> {
     let text = |field: &str| pod.get(field)?.as_text().map(str::to_string);
     Some(PodToEvict {
-        target: EvictionTarget { uid: text("uid")?, namespace: text("ns")?, name: text("name")? },
+        target: Evictee { uid: text("uid")?, namespace: text("ns")?, name: text("name")? },
         evicted: pod.get("evicted")? == &Value::Bool(true),
         retry: read_time(pod.get("retry")?)?,
         why: text("why")?.into(),
@@ -190,8 +190,7 @@ mod tests {
     use crate::verb::with_fields;
 
     fn state() -> DrainState {
-        let target =
-            |name: &str| EvictionTarget { uid: "u-1".into(), namespace: "shop".into(), name: name.into() };
+        let target = |name: &str| Evictee { uid: "u-1".into(), namespace: "shop".into(), name: name.into() };
         let pod = |name: &str| DrainedPod { target: target(name), ..DrainedPod::default() };
         let mut state = DrainState::new(vec![pod("db-0"), pod("db-1")], vec!["pv-7".into()]);
         let retry = Duration::from_millis(1_795_262_585_123);
@@ -234,7 +233,7 @@ mod tests {
     #[test]
     fn the_handle_keeps_the_causes_of_a_blocked_pod() {
         let mut state = DrainState::new(vec![DrainedPod::default()], Vec::new());
-        state.pods[0].why = WaitReason::from("PDB shop/db")
+        state.pods[0].why = Reason::from("PDB shop/db")
             .because("a <- b")
             .because("c")
             .blaming(RootCause::node("w2"))

@@ -6,6 +6,7 @@
 //! The mark of the node has the flag before the manifest does, so each `return to service` finds it.
 
 use runtime::action::Context;
+use runtime::address::Address;
 use runtime::failed_read::{OrLog, retried};
 use runtime::port::Command;
 
@@ -15,7 +16,7 @@ use crate::components::etcd::cluster::EtcdClient;
 use crate::components::etcd::member::MANIFESTS;
 use crate::health::servers;
 use crate::host::{Host, containers};
-use crate::verb::{Problem, Result};
+use crate::verb::{Result, Trouble};
 
 const FLAG: &str = "--etcd-servers=";
 
@@ -63,7 +64,7 @@ async fn other_members(host: &Host) -> Result<Option<Vec<String>>> {
     let mut urls = Vec::new();
     for member in &members {
         let mut answering = member.urls.iter().filter(|url| healthy.contains(url));
-        let Some(url) = answering.find(|url| !runtime::address::Address(url).is_loopback()) else {
+        let Some(url) = answering.find(|url| !Address(url).is_loopback()) else {
             return Ok(None);
         };
         if member.is_learner {
@@ -115,7 +116,7 @@ pub(super) async fn prepare_removal(host: &Host) -> Result<Option<Vec<String>>> 
 }
 
 /// Removes the list from a running API server. Returns what kup waits for, until a server without the list works.
-pub(super) async fn remove(cx: &Context, host: &Host, mark: &mut Mark) -> Result<Problem> {
+pub(super) async fn remove(cx: &Context, host: &Host, mark: &mut Mark) -> Result<Trouble> {
     if mark.members.is_some() && mark.server_with_members.is_none() {
         host.change(&["rm", "-rf", PATCHES]).await?;
     }

@@ -18,7 +18,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::node_command::for_node;
 use dsl::value::Value;
-use engine::problem::{Failure, Note, RootCause, WaitReason};
+use engine::problem::{Failure, Note, Reason, RootCause};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::OrLog;
 use runtime::port::Command;
@@ -28,8 +28,8 @@ use self::peers::has_other_server;
 use crate::args::{self, LeaveServiceArgs, VerbArgs};
 use crate::etcd::move_leader;
 use crate::health::servers;
-use crate::host::{Host, failure};
-use crate::verb::{Problem, Result, done, needs, pending};
+use crate::host::{self, Host, failure};
+use crate::verb::{Result, Trouble, done, needs, pending};
 use crate::workloads::decide_alone;
 
 pub(crate) use self::mark::MARK;
@@ -55,7 +55,7 @@ pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
 
 /// Returns a holder of virtual addresses that runs on several of these hosts. A host that does not answer has none.
 pub(super) async fn shared_holder(hosts: &[Host]) -> Option<String> {
-    let answers = crate::host::together(hosts.iter().map(address::Holder::running_on).collect()).await;
+    let answers = host::together(hosts.iter().map(address::Holder::running_on).collect()).await;
     let all: Vec<address::Holder> =
         answers.into_iter().filter_map(|answer| answer.or_log()).flatten().collect();
     all.iter().find(|holder| all.iter().filter(|other| other == holder).count() > 1).map(ToString::to_string)
@@ -204,7 +204,7 @@ impl Action for ReturnToService {
 }
 
 /// Gives a node back what its mark names. Returns what it still waits for.
-async fn come_back(cx: &Context, host: &Host) -> Result<Problem> {
+async fn come_back(cx: &Context, host: &Host) -> Result<Trouble> {
     let Some(mut mark) = Mark::read(host).await? else { return Ok(None) };
     let Some(node) = &host.node else { return Ok(None) };
     // `/readyz` does not prove that the member on this node works, if the API server also uses the other ones.
@@ -233,7 +233,7 @@ async fn come_back(cx: &Context, host: &Host) -> Result<Problem> {
         Mark { members: mark.members, ..Mark::default() }.write(host).await?;
         let name = &host.name;
         let text = format!("the API server on {name} must restart with only its local etcd member");
-        return Ok(Some(WaitReason::from(text).because("no other API server is healthy")));
+        return Ok(Some(Reason::from(text).because("no other API server is healthy")));
     }
     Mark::delete(host).await.map(|()| None)
 }

@@ -4,7 +4,7 @@
 use dsl::program::Property;
 use engine::checkpoint::is_addon;
 use engine::inventory::Node;
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
 use runtime::action::Context;
@@ -23,7 +23,7 @@ const BATCH: usize = 32;
 
 /// Adds the tests that pass on each node to the cluster baseline.
 #[runtime::boxed]
-pub(super) async fn add_to_baseline(cx: &Context, tester: &Tester, baseline: &mut NodeFacts) -> Result<()> {
+pub(super) async fn add_to_baseline(cx: &Context, tester: &Tester, baseline: &mut Facts) -> Result<()> {
     let has_addons = tester.plan.ids().any(|id| is_manifest_or_chart(&tester.plan, id));
     if !has_addons || facts::get(baseline, TEST, POD) != Some(OK) {
         return Ok(());
@@ -56,7 +56,7 @@ pub(super) fn is_manifest_or_chart(plan: &Plan, id: StepId) -> bool {
 
 /// Returns the regressions of a node that no longer works as in the baseline, if the last change was an add-on.
 #[runtime::boxed]
-pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &NodeFacts) -> Result<Vec<Regression>> {
+pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> Result<Vec<Regression>> {
     let witnesses = witnesses(cx, tester, expected);
     for batch in witnesses.chunks(BATCH) {
         let mut comparisons = Vec::new();
@@ -81,11 +81,7 @@ pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &NodeFacts)
 }
 
 /// Returns each node with the expected tests that it passed in the baseline.
-fn witnesses<'c>(
-    cx: &'c Context,
-    tester: &Tester,
-    expected: &NodeFacts,
-) -> Vec<(&'c Node, Vec<&'static str>)> {
+fn witnesses<'c>(cx: &'c Context, tester: &Tester, expected: &Facts) -> Vec<(&'c Node, Vec<&'static str>)> {
     let notes = tester.notes();
     let Some(baseline) = notes.cluster.baseline.as_ref().filter(|_| !notes.cluster.addons.is_empty()) else {
         return Vec::new();

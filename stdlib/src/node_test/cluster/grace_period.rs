@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::node_test::NodeFacts;
-use engine::problem::WaitReason;
+use engine::node_test::Facts;
+use engine::problem::Reason;
 use engine::problem::root_cause::LastingProblem;
 use runtime::action::Context;
 use runtime::workloads::OnWait;
@@ -50,7 +50,7 @@ impl Suspects {
     }
 
     /// Removes the facts that hold and are costly to test again.
-    fn narrow(&self, expected: &mut NodeFacts) {
+    fn narrow(&self, expected: &mut Facts) {
         if !self.has_group(TEST) {
             expected.remove(TEST);
         }
@@ -64,7 +64,7 @@ impl Suspects {
 pub(super) async fn compare(
     cx: &Context,
     tester: &Tester,
-    baseline: &NodeFacts,
+    baseline: &Facts,
     waiting: OnWait<'_>,
 ) -> Result<Round> {
     let clock = &cx.ports.clock;
@@ -93,7 +93,7 @@ pub(super) async fn compare(
                     return Err(pause::without_answer(failure));
                 }
                 waiting(
-                    WaitReason::from("kup cannot compare the cluster with its baseline")
+                    Reason::from("kup cannot compare the cluster with its baseline")
                         .because(failure.reason()),
                 );
                 clock.sleep(usual_pause).await;
@@ -119,7 +119,7 @@ pub(super) async fn compare(
             if waited < GRACE
                 && let Some((name, _)) = rolling
             {
-                waiting(WaitReason::from(format!("{name} is still rolling out")));
+                waiting(Reason::from(format!("{name} is still rolling out")));
                 expected.extend(baseline.get(TEST).map(|tests| (TEST.to_string(), tests.clone())));
                 clock.sleep(usual_pause).await;
                 continue;
@@ -160,7 +160,7 @@ pub(super) async fn compare(
         }
 
         let cause = format!("{}{}", first.finding.text, and_more(round.regressions.len()));
-        waiting(WaitReason::from("waiting for the cluster to recover").because(outcome::shown(cx, &cause)));
+        waiting(Reason::from("waiting for the cluster to recover").because(outcome::shown(cx, &cause)));
         clock.sleep(usual_pause).await;
     }
 }

@@ -27,17 +27,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use dsl::value::Value;
-use engine::checkpoint::{CheckpointRecord, WORKLOAD};
+use engine::checkpoint::{Checked, WORKLOAD};
 use engine::checkpoint_schedule::{Schedule, can_compare};
 use engine::event::Event;
 use engine::inventory::Inventory;
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use engine::plan::{Step, StepId, service};
-use engine::problem::{Failure, Finding, WaitReason};
+use engine::problem::{Failure, Finding, Reason};
 use engine::workloads::Count;
 use runtime::action::Context;
 use runtime::failed_read::{OrLog, retried};
-use runtime::node_tests::CheckpointMoment;
+use runtime::node_tests::Moment;
 use runtime::session::Session;
 use runtime::workloads::OnWait;
 
@@ -108,14 +108,14 @@ impl Tester {
         !self.notes().cluster.addons.is_empty()
     }
 
-    pub(super) fn is_checkpoint_due(&self, step: StepId, moment: CheckpointMoment) -> bool {
+    pub(super) fn is_checkpoint_due(&self, step: StepId, moment: Moment) -> bool {
         let Some(checkpoints) = &self.checkpoints else { return false };
         let notes = self.notes();
         match moment {
-            CheckpointMoment::Before => checkpoints.schedule.is_due_before(&self.plan, &notes.cluster, step),
-            CheckpointMoment::Undone | CheckpointMoment::Soak => can_compare(&notes.cluster),
-            CheckpointMoment::End => checkpoints.schedule.is_due_at_end(&notes.cluster),
-            CheckpointMoment::After => checkpoints.schedule.is_due_after(&self.plan, &notes.cluster, step),
+            Moment::Before => checkpoints.schedule.is_due_before(&self.plan, &notes.cluster, step),
+            Moment::Undone | Moment::Soak => can_compare(&notes.cluster),
+            Moment::End => checkpoints.schedule.is_due_at_end(&notes.cluster),
+            Moment::After => checkpoints.schedule.is_due_after(&self.plan, &notes.cluster, step),
         }
     }
 
@@ -131,7 +131,7 @@ impl Tester {
         &self,
         cx: &Context,
         step: StepId,
-        moment: CheckpointMoment,
+        moment: Moment,
         waiting: OnWait<'_>,
     ) -> Result<()> {
         let Some(checkpoints) = &self.checkpoints else { return Ok(()) };
@@ -139,7 +139,7 @@ impl Tester {
         if self.needs_baseline(step) {
             self.take_baseline(cx).await?;
         }
-        if moment == CheckpointMoment::Before && self.lacks_scheduler(step) {
+        if moment == Moment::Before && self.lacks_scheduler(step) {
             self.await_scheduler(cx, waiting).await?;
             checkpoints.trusts_scheduler.store(true, Ordering::Relaxed);
         }
@@ -150,7 +150,7 @@ impl Tester {
         let notes = self.notes().cluster.clone();
         let mut expected = notes.baseline.clone().unwrap_or_default();
         // Admission costs requests for each workload, and each drain tests it for its own pods.
-        let follows_nodes = moment == CheckpointMoment::Soak || !notes.unchecked.is_empty();
+        let follows_nodes = moment == Moment::Soak || !notes.unchecked.is_empty();
         if follows_nodes && checkpoints.schedule.last_cluster_wide(&notes).is_none() {
             expected.remove(ADMISSION);
         }
@@ -163,22 +163,18 @@ impl Tester {
         let round = grace_period::compare(cx, self, &expected, waiting).await?;
         if !round.regressions.is_empty() {
             let failure = pause::failure(cx, &self.plan, &notes, Some(step), round.regressions);
-            return Err(if moment == CheckpointMoment::Undone {
-                pause::despite_undo(&failure)
-            } else {
-                failure
-            });
+            return Err(if moment == Moment::Undone { pause::despite_undo(&failure) } else { failure });
         }
         unresolved::clear(cx, &expected).await.or_log();
         self.warn(cx, round.warnings);
-        self.record(CheckpointRecord { updated: round.updated, ..CheckpointRecord::default() });
+        self.record(Checked { updated: round.updated, ..Checked::default() });
         Ok(())
     }
 
     async fn await_scheduler(&self, cx: &Context, waiting: OnWait<'_>) -> Result<()> {
-        let mut expected = NodeFacts::new();
+        let mut expected = Facts::new();
         facts::set(&mut expected, TEST, SCHEDULER, OK);
-        let reason = WaitReason::from(pause::NO_RETURN).because(facts::failure_of(SCHEDULER));
+        let reason = Reason::from(pause::NO_RETURN).because(facts::failure_of(SCHEDULER));
         waiting(reason);
 
         let mut round = grace_period::compare(cx, self, &expected, &|_| ()).await?;
@@ -196,11 +192,7 @@ impl Tester {
             policy::warn_if_blocked(cx, self, &baseline).await;
             let inherited = unresolved::inherit(cx, &self.plan, &mut baseline, &mut warnings).await?;
             self.warn(cx, warnings);
-            self.record(CheckpointRecord {
-                baseline: Some(baseline),
-                inherited,
-                ..CheckpointRecord::default()
-            });
+            self.record(Checked { baseline: Some(baseline), inherited, ..Checked::default() });
             Ok(())
         };
         read.await.map_err(pause::without_baseline)
@@ -224,7 +216,7 @@ impl Tester {
         }
     }
 
-    fn record(&self, checked: CheckpointRecord) {
+    fn record(&self, checked: Checked) {
         let event = Event::ClusterChecked(Box::new(checked));
         // Other steps must know it before the journal does.
         self.notes().add(&self.plan, &event);
@@ -253,9 +245,9 @@ pub(crate) fn workloads_before(cx: &Context) -> BTreeMap<String, Count> {
 
 /// Fails if an unchanged node fails a test because the whole cluster has regressed since the last checkpoint. Otherwise the run's
 /// own damage would become the baseline of each further node.
-pub(super) async fn refuse_regression(cx: &Context, of_node: &NodeFacts) -> Result<()> {
+pub(super) async fn refuse_regression(cx: &Context, of_node: &Facts) -> Result<()> {
     let Some(tester) = Tester::of(cx).filter(|tester| tester.checkpoints.is_some()) else { return Ok(()) };
-    let mut expected = NodeFacts::new();
+    let mut expected = Facts::new();
     for test in test_pod::TESTS.into_iter().filter(|test| facts::get(of_node, TEST, test) == Some(FAILED)) {
         let notes = tester.notes();
         let before = notes.cluster.baseline.as_ref().and_then(|baseline| facts::get(baseline, TEST, test));
@@ -278,7 +270,7 @@ pub(super) async fn refuse_regression(cx: &Context, of_node: &NodeFacts) -> Resu
 
 /// Returns the failure of the cluster, if a node fails its test after an API server upgrade and other nodes fail it too.
 #[runtime::boxed]
-pub(super) async fn regression_by_upgrade(cx: &Context, of_node: &NodeFacts) -> Option<Failure> {
+pub(super) async fn regression_by_upgrade(cx: &Context, of_node: &Facts) -> Option<Failure> {
     let tester = Tester::of(cx)?;
     let changes = tester.notes().cluster.unchecked.clone();
     if !changes.iter().any(|id| service::upgraded_server(tester.plan.step(*id)).is_some()) {

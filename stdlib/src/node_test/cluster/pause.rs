@@ -1,6 +1,6 @@
 //! The failures of a checkpoint: what has regressed, after which steps, and which rollback can help.
 
-use dsl::program::{Effect, VerbKind};
+use dsl::program::{Effect, Kind};
 use engine::checkpoint::{CheckpointNotes, node_in_turn};
 use engine::plan::{Plan, StepId, Undo};
 use engine::problem::{Advice, Class, Failure, Finding, RootCause};
@@ -26,12 +26,12 @@ pub(super) fn failure(
     step: Option<StepId>,
     regressions: Vec<Regression>,
 ) -> Failure {
-    let mut root_cause = match regressions.first().map(|first| &first.fact) {
+    let mut cause = match regressions.first().map(|first| &first.fact) {
         Some((WORKLOAD, name)) if notes.addons.is_empty() => RootCause::workload(name),
         _ => RootCause::cluster(),
     };
     if !step.is_some_and(|step| can_undo_own_node(plan, notes, step)) {
-        root_cause = root_cause.everywhere();
+        cause = cause.everywhere();
     }
 
     let mut findings = Vec::new();
@@ -48,13 +48,13 @@ pub(super) fn failure(
     if let Some(addon) = notes.addons.last().filter(|_| !notes.inherited) {
         let addon = plan.step(*addon).short_text();
         hints.insert(0, format!("`{addon}` is the likely cause: undo it first, then fix it").into());
-    } else if notes.unchecked.iter().any(|id| plan.step(*id).kind == VerbKind::Object) {
+    } else if notes.unchecked.iter().any(|id| plan.step(*id).kind == Kind::Object) {
         hints.push("if the new manifest or chart is the cause, apply the previous one".into());
     }
 
     let failure = Failure::last(format!("the cluster regressed {}: {problems}", when(plan, notes, step)));
     Failure { findings, pauses: true, is_regression: true, ..failure.with_hint(Advice::join(&hints)) }
-        .blaming(root_cause.lasting())
+        .blaming(cause.lasting())
 }
 
 /// Returns the failure of an undo that has not ended a regression.
@@ -81,7 +81,7 @@ fn when(plan: &Plan, notes: &CheckpointNotes, step: Option<StepId>) -> String {
         return "during an earlier run".to_string();
     }
     if notes.unchecked.is_empty() {
-        let is_soak = step.is_some_and(|step| plan.step(step).kind == VerbKind::Soak);
+        let is_soak = step.is_some_and(|step| plan.step(step).kind == Kind::Soak);
         return if is_soak { "during the soak" } else { "during this run, since its last checkpoint" }
             .to_string();
     }
@@ -90,7 +90,7 @@ fn when(plan: &Plan, notes: &CheckpointNotes, step: Option<StepId>) -> String {
     let takes_effect = |id: &StepId| {
         let step = plan.step(*id);
         !step.prepares
-            && (step.effect != Effect::ChangesNode || step.is_custom() || step.kind == VerbKind::Restart)
+            && (step.effect != Effect::ChangesNode || step.is_custom() || step.kind == Kind::Restart)
     };
     let mut changes = Vec::from_iter(notes.unchecked.iter().copied().filter(takes_effect));
     if changes.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use engine::problem::Failure;
 use runtime::action::Context;
 
@@ -26,7 +26,7 @@ pub(super) struct Round {
     pub(super) regressions: Vec<Regression>,
     pub(super) warnings: Vec<String>,
     /// The workloads that have completed a rollout.
-    pub(super) updated: NodeFacts,
+    pub(super) updated: Facts,
     /// The workloads whose pod template has changed.
     pub(super) rolled_out: BTreeSet<String>,
     /// The DaemonSets among them that are not complete, each with whether it replaces its pods by itself.
@@ -39,7 +39,7 @@ pub(super) struct Round {
 
 /// Returns the facts before the first change, and warnings about the permanent gaps in them.
 #[runtime::boxed]
-pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(NodeFacts, Vec<String>)> {
+pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Vec<String>)> {
     let kube = api::client(&cx.ports)?;
     // A failed read must not cancel the pod test, which deletes its pod at its end.
     let (tests, workloads, services, admitted) = futures::join!(
@@ -68,7 +68,7 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(NodeFacts
 }
 
 /// Tests the admission of all workloads that the run evicts, or `only` of those in some facts.
-async fn test_admission(cx: &Context, only: Option<&NodeFacts>) -> Result<BTreeMap<String, Admission>> {
+async fn test_admission(cx: &Context, only: Option<&Facts>) -> Result<BTreeMap<String, Admission>> {
     let Some(drains) = Drains::of(cx) else { return Ok(BTreeMap::new()) };
     let tests = &drains.pre_cordon.admission;
     let Some(expected) = only else { return tests.test_admission_of(|_: &str| true).await };
@@ -78,7 +78,7 @@ async fn test_admission(cx: &Context, only: Option<&NodeFacts>) -> Result<BTreeM
 
 impl Round {
     /// Compares the cluster with some facts. It reads only the groups that these have.
-    pub(super) async fn of(cx: &Context, tester: &Tester, expected: &NodeFacts) -> Result<Round> {
+    pub(super) async fn of(cx: &Context, tester: &Tester, expected: &Facts) -> Result<Round> {
         let (of_pod, round) = futures::join!(
             test_pod::compare(cx, tester, expected),
             Box::pin(Round::of_objects(cx, expected))
@@ -106,7 +106,7 @@ impl Round {
         Ok(round)
     }
 
-    async fn of_objects(cx: &Context, expected: &NodeFacts) -> Result<Round> {
+    async fn of_objects(cx: &Context, expected: &Facts) -> Result<Round> {
         let kube = api::client(&cx.ports)?;
         let mut round = Round::default();
         if let Some(before) = expected.get(WORKLOAD) {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use engine::inventory::Node;
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use engine::problem::Failure;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
@@ -35,8 +35,8 @@ const CANDIDATES: usize = 5;
 
 /// Returns the results before the first change, and warnings about the gaps in them.
 #[runtime::boxed]
-pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(NodeFacts, Vec<String>)> {
-    let mut results = NodeFacts::new();
+pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Vec<String>)> {
+    let mut results = Facts::new();
     let mut gaps = Vec::new();
     for node in candidates(cx, tester).into_iter().take(WITNESSES) {
         let Some(mut look) = try_on(cx, node).await? else { continue };
@@ -76,7 +76,7 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(NodeFacts
 
 /// Repeats the tests that have passed. A healthy cluster usually needs one pod.
 #[runtime::boxed]
-pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &NodeFacts) -> Result<Round> {
+pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> Result<Round> {
     let mut open = passed(expected);
     let mut failed = BTreeMap::new();
     let mut unknown = None;
@@ -116,7 +116,7 @@ pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &NodeFacts)
     Ok(round)
 }
 
-pub(super) fn passed(results: &NodeFacts) -> Vec<&'static str> {
+pub(super) fn passed(results: &Facts) -> Vec<&'static str> {
     TESTS.into_iter().filter(|test| facts::get(results, TEST, test) == Some(OK)).collect()
 }
 
@@ -179,7 +179,7 @@ async fn look_at(cx: &Context, node: &Node) -> Result<Look> {
     let (object, tools) = (object?, tools?);
 
     // Without an image there is no pod, so a failed permission check does not matter.
-    let image = tools.image(&object, &NodeFacts::new());
+    let image = tools.image(&object, &Facts::new());
     let missing_right = if image.is_some() { missing_right? } else { missing_right.or_log().flatten() };
 
     let mut look = Look::default();
@@ -247,7 +247,7 @@ async fn try_pod(cx: &Context, node: &Node, manifest: Json, tools: &Tools, look:
     let state = found.status.as_ref().and_then(|status| status.reason.as_deref()).unwrap_or_default();
     if let Some(running) = pod::running(&found) {
         look.tested(POD, Ok(()));
-        network::try_from_pod(cx, node, &running, tools, &[], &NodeFacts::new(), look).await?;
+        network::try_from_pod(cx, node, &running, tools, &[], &Facts::new(), look).await?;
     } else if is_unschedulable(&found) || state.starts_with("OutOf") {
         look.cannot_test(subject_of(POD), "the node has no room for a pod");
     } else {

@@ -2,7 +2,7 @@
 //! baseline, and drain the workers.
 
 use engine::claim::Name;
-use engine::node_test::NodeFacts;
+use engine::node_test::Facts;
 use engine::plan::{Plan, Step};
 use engine::problem::Finding;
 use runtime::action::Context;
@@ -29,12 +29,12 @@ pub(super) struct Regressions {
     /// The title of the playbook.
     playbook: String,
     /// The regressed facts, as the baseline had them.
-    facts: NodeFacts,
+    facts: Facts,
 }
 
 /// Returns the record for the places of some findings, or `None` without any.
-pub(super) fn record_of(plan: &Plan, baseline: &NodeFacts, findings: &[Finding]) -> Option<Regressions> {
-    let mut lost = NodeFacts::new();
+pub(super) fn record_of(plan: &Plan, baseline: &Facts, findings: &[Finding]) -> Option<Regressions> {
+    let mut lost = Facts::new();
     // Each plan tests admission without a baseline.
     let kept = findings.iter().filter(|finding| !ADMISSION.is(finding)).take(MOST_SAVED);
     for name in kept.flat_map(|finding| &finding.places) {
@@ -54,7 +54,7 @@ pub(super) fn record_of(plan: &Plan, baseline: &NodeFacts, findings: &[Finding])
 }
 
 /// Removes the record after a checkpoint has passed with these facts. A run that has not inherited them proves nothing.
-pub(super) async fn clear(cx: &Context, baseline: &NodeFacts) -> Result<()> {
+pub(super) async fn clear(cx: &Context, baseline: &Facts) -> Result<()> {
     match read(cx).await? {
         Content::Valid(record) if still_lost(&record, baseline).is_empty() => write(cx, None).await,
         Content::Valid(_) | Content::Absent | Content::Unparsable(_) => Ok(()),
@@ -66,7 +66,7 @@ pub(super) async fn clear(cx: &Context, baseline: &NodeFacts) -> Result<()> {
 pub(super) async fn inherit(
     cx: &Context,
     plan: &Plan,
-    baseline: &mut NodeFacts,
+    baseline: &mut Facts,
     warnings: &mut Vec<String>,
 ) -> Result<bool> {
     let record = match retried(&cx.ports, || read(cx)).await? {
@@ -94,8 +94,8 @@ pub(super) async fn inherit(
 }
 
 /// Returns the recorded facts that are worse in a baseline.
-fn still_lost(record: &Regressions, baseline: &NodeFacts) -> NodeFacts {
-    let mut lost = NodeFacts::new();
+fn still_lost(record: &Regressions, baseline: &Facts) -> Facts {
+    let mut lost = Facts::new();
     for (group, values) in &record.facts {
         for (name, before) in values {
             let Some(now) = facts::get(baseline, group, name) else { continue };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::inventory::Node;
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
@@ -13,24 +13,23 @@ use runtime::failed_read::if_available;
 
 use super::all_nodes::is_manifest_or_chart;
 use super::round::Round;
-use super::{Regression, WORKLOAD};
+use super::{Regression, WORKLOAD, test_pod};
 use crate::api;
 use crate::finding::NOT_RECOVERED;
 use crate::health::pod::not_ready_anywhere;
 use crate::health::unready_pod::find_unready;
 use crate::node_test::{Tester, facts};
+use crate::pod_owner::namespace_of;
 use crate::verb::{Result, count};
 use crate::workloads::health::Evidence;
-use crate::workloads::health::controller_status::{
-    ControllerStatus, ControllerStatuses, RecordedWorkload, list_kind,
-};
+use crate::workloads::health::controller_status::{ControllerStatus, RecordedWorkload, Statuses, list_kind};
 use crate::workloads::{Watch, title};
 
 /// How many regressed workloads get their cause, which costs a few requests each.
 const MOST_EXPLAINED: usize = 3;
 
 /// Returns `None` without the permissions.
-pub(super) async fn list(kube: &kube::Client) -> Result<Option<ControllerStatuses>> {
+pub(super) async fn list(kube: &kube::Client) -> Result<Option<Statuses>> {
     let is_optional = true;
     let lists = futures::try_join!(
         list_kind::<Deployment>(kube, "Deployment", is_optional),
@@ -41,7 +40,7 @@ pub(super) async fn list(kube: &kube::Client) -> Result<Option<ControllerStatuse
     Ok(Some(deployments.into_iter().chain(sets).chain(daemons).collect()))
 }
 
-pub(super) fn facts_of(all: &ControllerStatuses) -> BTreeMap<String, String> {
+pub(super) fn facts_of(all: &Statuses) -> BTreeMap<String, String> {
     all.iter().map(|(name, workload)| (name.clone(), workload.fact())).collect()
 }
 
@@ -49,7 +48,7 @@ pub(super) fn facts_of(all: &ControllerStatuses) -> BTreeMap<String, String> {
 pub(super) async fn compare(
     cx: &Context,
     before: &BTreeMap<String, String>,
-    now: &ControllerStatuses,
+    now: &Statuses,
     round: &mut Round,
 ) -> Result<()> {
     find_emptied(cx, before, now, round);
@@ -70,16 +69,16 @@ pub(super) async fn compare(
 
         let wanted = workload.count.wanted;
         let mut reason =
-            WaitReason::from(format!("{}: {ready} of {wanted} pods are ready (was {needed})", title(name)));
+            Reason::from(format!("{}: {ready} of {wanted} pods are ready (was {needed})", title(name)));
         if let Some(refusal) = &workload.refusal {
             reason = reason.because(format!("FailedCreate: {refusal}"));
         } else if round.regressions.len() < MOST_EXPLAINED {
-            let pod = find_unready(cx, namespace(name), &workload.selector, not_ready_anywhere).await;
+            let pod = find_unready(cx, namespace_of(name), &workload.selector, not_ready_anywhere).await;
             reason = reason.because(pod.unwrap_or_default());
         }
 
         let hint =
-            format!("check the pods' logs and events: `kubectl -n {} get pods -o wide`", namespace(name));
+            format!("check the pods' logs and events: `kubectl -n {} get pods -o wide`", namespace_of(name));
         let finding = NOT_RECOVERED.at(name, reason.parts().join(": ")).with_hint(hint);
         round.regressions.push(Regression { fact: (WORKLOAD, name.to_string()), finding });
         round.missing_pods += needed - ready;
@@ -88,12 +87,7 @@ pub(super) async fn compare(
 }
 
 /// Finds the DaemonSets that the run's own manifest or chart has left without a node. Their rollout counts as complete.
-fn find_emptied(
-    cx: &Context,
-    before: &BTreeMap<String, String>,
-    now: &ControllerStatuses,
-    round: &mut Round,
-) {
+fn find_emptied(cx: &Context, before: &BTreeMap<String, String>, now: &Statuses, round: &mut Round) {
     let Some(tester) = Tester::of(cx) else { return };
     let addons = tester.notes().cluster.addons.clone();
     let follows_manifest =
@@ -133,7 +127,7 @@ struct Degraded<'w> {
 fn find_degraded<'w>(
     cx: &Context,
     before: &'w BTreeMap<String, String>,
-    now: &'w ControllerStatuses,
+    now: &'w Statuses,
     round: &mut Round,
 ) -> Vec<Degraded<'w>> {
     let watch = Watch::of(cx);
@@ -183,12 +177,8 @@ fn find_degraded<'w>(
 /// Notes that a workload may be down, which also excuses the APIs that it serves.
 fn excuse(round: &mut Round, workload: &str, ready: u32) {
     if ready == 0 {
-        round.excused_namespaces.insert(namespace(workload).to_string());
+        round.excused_namespaces.insert(namespace_of(workload).to_string());
     }
-}
-
-fn namespace(workload: &str) -> &str {
-    workload.split('/').next().unwrap_or_default()
 }
 
 /// The nodes that cannot take their pods. The laws and the waits for nodes decide whether the run continues without them.
@@ -224,13 +214,13 @@ impl AbsentNodes {
         }
 
         let Ok(selector) = Selector::try_from(workload.selector.clone()) else { return Ok(0) };
-        let pods = Api::<Pod>::namespaced(api::client(&cx.ports)?, namespace(name));
+        let pods = Api::<Pod>::namespaced(api::client(&cx.ports)?, namespace_of(name));
         let pods = api::list("list the pods", &pods, ListParams::default().labels_from(&selector)).await;
         let pods: Vec<Pod> = if_available(pods)?.unwrap_or_default();
 
         let is_stranded = |pod: &&Pod| match api::node_name(pod) {
             Some(node) => self.down.contains(node) && !api::is_ready(pod),
-            None => super::test_pod::is_unschedulable(pod),
+            None => test_pod::is_unschedulable(pod),
         };
         Ok(pods.iter().filter(is_stranded).count() as u32)
     }

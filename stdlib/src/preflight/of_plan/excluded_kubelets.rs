@@ -3,13 +3,13 @@
 
 use dsl::value::{Value, Version};
 use engine::claim::Name;
-use engine::component::kubelet_skew;
+use engine::component::max_skew;
 use engine::plan::{self, Plan, StepId};
 use engine::problem::{Advice, Remedy};
 use runtime::action::Context;
 use runtime::failed_read::retried;
 
-use super::{StepFinding, is_inevitable};
+use super::{Issue, is_inevitable};
 use crate::api;
 use crate::args::{KubeadmUpgradeArgs, VerbArgs};
 use crate::checks::nameless;
@@ -24,7 +24,7 @@ struct Excluded {
 }
 
 /// Returns a finding for the first `kubeadm upgrade apply` that an excluded kubelet is too old for.
-pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<StepFinding> {
+pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<Issue> {
     if cx.inventory.excluded.is_empty() {
         return None;
     }
@@ -35,13 +35,13 @@ pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<StepFinding> {
         Ok(excluded) => excluded,
         Err(failure) => {
             let text = format!("kup cannot check the versions of the excluded nodes: {}", failure.message);
-            return Some(StepFinding { step: *first, refuses: false, finding: nameless(text) });
+            return Some(Issue { step: *first, refuses: false, finding: nameless(text) });
         }
     };
 
     let mut furthest = None;
     for (step, to) in hops {
-        let is_too_old = |node: &&Excluded| to.minor > node.kubelet.minor + kubelet_skew(node.kubelet.minor);
+        let is_too_old = |node: &&Excluded| to.minor > node.kubelet.minor + max_skew(node.kubelet.minor);
         let old: Vec<&Excluded> = excluded.iter().filter(is_too_old).collect();
         let Some(oldest) = old.iter().map(|node| &node.kubelet).min() else {
             furthest = Some(to);
@@ -63,7 +63,7 @@ pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<StepFinding> {
         }
 
         let finding = VERSION_SKEW.here(text).with_hint(hint);
-        return Some(StepFinding { step, refuses: is_inevitable(plan, step), finding });
+        return Some(Issue { step, refuses: is_inevitable(plan, step), finding });
     }
     None
 }

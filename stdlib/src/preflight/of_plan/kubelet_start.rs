@@ -10,7 +10,7 @@ use crate::checks::Findings;
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::container_runtime::configuration;
 use crate::finding::{BROKEN_CONFIGURATION, KUBELET_TOO_NEW, NOT_ENABLED, SWAP};
-use crate::host::facts::{self, HostFacts, NamedCommand, Query};
+use crate::host::facts::{self, Facts, NamedCommand, Query};
 use crate::host::{failure, rancher, systemd};
 use crate::preflight::check_machines::{SWAPS, has_swap};
 
@@ -75,12 +75,12 @@ pub(crate) fn kubelet(kubelet: &Kubelet, findings: &mut Findings) {
 }
 
 /// Returns whether the unit of a kubelet turns swap off before each start.
-pub(super) fn turns_swap_off(facts: &HostFacts) -> bool {
+pub(super) fn turns_swap_off(facts: &Facts) -> bool {
     facts.of(KUBELET_START.0).contains("swapoff")
 }
 
 /// Reports a kubelet that was installed, but has not run yet. A restart would upgrade the node.
-pub(super) fn installed_version(facts: &HostFacts, cluster: &Inventory, findings: &mut Findings) {
+pub(super) fn installed_version(facts: &Facts, cluster: &Inventory, findings: &mut Findings) {
     let node = &facts.node;
     let installed =
         facts.of(INSTALLED.0).split_whitespace().last().and_then(|word| word.parse::<Version>().ok());

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::{ArgumentRole, Effect, Property, VerbKind};
+use dsl::program::{Effect, Kind, Property, Role};
 use dsl::value::{Value, Version};
 use engine::claim::Name;
 use engine::component::versioned;
 use engine::inventory::{Inventory, Node};
-use engine::plan::effects::HostChange::Start;
-use engine::plan::effects::{Certainty, HostChange, HostEffects};
+use engine::plan::effects::Change::Start;
+use engine::plan::effects::{Certainty, Change, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
@@ -30,6 +30,7 @@ use crate::host::{Host, failure, runtimes, together};
 use crate::inventory::other_tools;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::os::holds;
+use crate::packages::of_plan;
 use crate::preflight::check_machines::has_swap;
 use crate::scheduling::webhooks;
 use crate::sudo::node_of;
@@ -37,12 +38,12 @@ use crate::verb::Result;
 use crate::workloads::pre_cordon::admission_dry_runs;
 use crate::{document, node_test};
 
-pub(super) mod after_reboot;
 mod bypass;
 pub mod certificates;
 mod excluded_kubelets;
 pub(super) mod kubelet_start;
 mod l2_announcements;
+pub(super) mod reboot;
 pub mod rehearsal;
 mod swap;
 pub mod unfinished_runs;
@@ -50,7 +51,7 @@ pub mod unfinished_runs;
 pub use crate::node_test::relaxed::notes as relaxed_tests;
 
 /// A finding, with the first step that it concerns.
-pub struct StepFinding {
+pub struct Issue {
     /// The step.
     pub step: StepId,
     /// Whether it prevents the run. Otherwise it is a warning.
@@ -84,7 +85,7 @@ struct NodeSteps {
 
 /// Checks a plan. The session must be that for probes.
 #[runtime::boxed]
-pub async fn check(plan: &Plan, session: Session) -> Vec<StepFinding> {
+pub async fn check(plan: &Plan, session: Session) -> Vec<Issue> {
     let cx = context(session);
     let configures_swap = uploads_swap_setting(&cx, plan).await;
 
@@ -105,7 +106,7 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<StepFinding> {
         merge(&mut all, found);
     }
     for (step, finding) in node_test::of_plan::lost_at_boot(&cx, &reboots).await {
-        merge(&mut all, StepFinding { step, refuses: false, finding });
+        merge(&mut all, Issue { step, refuses: false, finding });
     }
     for found in unfinished_runs::check(&cx, plan).await {
         merge(&mut all, found);
@@ -118,12 +119,12 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<StepFinding> {
     all.extend(l2_announcements::warning(&cx, plan).await);
     all.extend(refused_pods(&cx, plan).await);
     all.extend(bypass::check(&cx, plan).await);
-    for (step, refuses, finding) in crate::packages::of_plan::check(&cx, plan).await {
-        all.push(StepFinding { step, refuses, finding });
+    for (step, refuses, finding) in of_plan::check(&cx, plan).await {
+        all.push(Issue { step, refuses, finding });
     }
     let untested = node_test::of_plan::warnings(&cx, plan).await;
     for (step, finding) in untested.into_iter().chain(node_test::relaxed::warnings(&cx, plan).await) {
-        all.push(StepFinding { step, refuses: false, finding });
+        all.push(Issue { step, refuses: false, finding });
     }
     all
 }
@@ -152,23 +153,23 @@ fn context(session: Session) -> Context {
 
 /// Returns whether a step is certain to run into a problem that exists now. An earlier command of the user could fix it.
 pub fn is_inevitable(plan: &Plan, id: StepId) -> bool {
-    let is_command = |step: &Step| step.kind == VerbKind::Command && step.work.is_wanted();
+    let is_command = |step: &Step| step.kind == Kind::Command && step.work.is_wanted();
     !plan.step(id).maybe && !plan.steps[..id.0 as usize].iter().any(is_command)
 }
 
 /// Returns a finding if kup cannot read all commands of a step, because the other checks would miss what they do.
-fn too_deep(cx: &Context, plan: &Plan) -> Option<StepFinding> {
+fn too_deep(cx: &Context, plan: &Plan) -> Option<Issue> {
     let step = plan.ids().find(|id| local_files::effects(plan.step(*id), &cx.playbook_dir).is_too_deep())?;
     let finding = nameless("its shell commands are nested too deeply to check; use variables".to_string());
-    Some(StepFinding { step, refuses: true, finding })
+    Some(Issue { step, refuses: true, finding })
 }
 
 /// Returns a finding if the plan changes a version on a node that another tool owns.
-fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<StepFinding> {
+fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<Issue> {
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes()) {
         let changed: Vec<&str> = versioned(step).collect();
         if let Some(finding) = other_tools::cluster_api(inventory, &changed) {
-            return Some(StepFinding { step: id, refuses: true, finding });
+            return Some(Issue { step: id, refuses: true, finding });
         }
     }
     None
@@ -176,7 +177,7 @@ fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<StepFinding> {
 
 /// Returns a finding if `container_runtime` is set, and the playbook upgrades a kubelet without its runtime. The copy of an older
 /// playbook does this.
-fn runtime_excluded(plan: &Plan, inventory: &Inventory) -> Option<StepFinding> {
+fn runtime_excluded(plan: &Plan, inventory: &Inventory) -> Option<Issue> {
     plan.steps.iter().find(|step| step.action == "check runtime")?;
     let upgraded: BTreeSet<&str> =
         plan.steps.iter().filter(|step| InstallRuntimeArgs::is_of(step)).filter_map(node_of).collect();
@@ -195,7 +196,7 @@ fn runtime_excluded(plan: &Plan, inventory: &Inventory) -> Option<StepFinding> {
     let text = "`container_runtime` is set, but this playbook does not upgrade the runtime here";
     let hint = "add `use std/runtime`, and `upgrade runtime to=target` after the `drain` of these nodes";
     let finding = Finding { places: excluded, ..RUNTIME.on("", text).with_hint(hint) };
-    Some(StepFinding { step: first?, refuses: true, finding })
+    Some(Issue { step: first?, refuses: true, finding })
 }
 
 /// Returns what the steps with work do with each node.
@@ -218,9 +219,9 @@ fn turns<'p>(cx: &Context, plan: &'p Plan) -> IndexMap<&'p str, NodeSteps> {
         // An unknown binary does not count as a restart, or each script would get these checks.
         let effects = local_files::effects(step, &cx.playbook_dir);
         let starts =
-            |unit| step.kind == VerbKind::Command && effects.does_to(Start, Some(unit)) == Certainty::Yes;
-        let boots = effects.does(HostChange::Reboot) == Certainty::Yes || Name::Kernel.is_in(&step.ensures);
-        let restarts_runtime = step.kind == VerbKind::Restart && step.has(Property::RestartsRuntime);
+            |unit| step.kind == Kind::Command && effects.does_to(Start, Some(unit)) == Certainty::Yes;
+        let boots = effects.does(Change::Reboot) == Certainty::Yes || Name::Kernel.is_in(&step.ensures);
+        let restarts_runtime = step.kind == Kind::Restart && step.has(Property::RestartsRuntime);
         let starts_runtime = boots || restarts_runtime || runtimes::units(node).into_iter().any(starts);
         if starts_runtime || writes_settings || node_test::restarts_kubelet(step, &effects) {
             if *turn.restart.get_or_insert(id) == id {
@@ -257,8 +258,7 @@ fn changes_minor(step: &Step, node: &Node) -> bool {
 
 /// Returns whether the new settings that the plan gives to all kubelets have `failSwapOn`.
 async fn uploads_swap_setting(cx: &Context, plan: &Plan) -> bool {
-    let Some(file) = plan.steps.iter().find_map(|step| step.text_arg(ArgumentRole::KubeletConfiguration))
-    else {
+    let Some(file) = plan.steps.iter().find_map(|step| step.text_arg(Role::KubeletConfiguration)) else {
         return false;
     };
     // The step itself reports a file that it cannot read.
@@ -267,7 +267,7 @@ async fn uploads_swap_setting(cx: &Context, plan: &Plan) -> bool {
     text.ok().flatten().is_some_and(|settings| settings.contains("failSwapOn"))
 }
 
-async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: NodeSteps) -> Vec<StepFinding> {
+async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: NodeSteps) -> Vec<Issue> {
     let mut results = Vec::new();
     if let Some(step) = turn.restart {
         let result = retried(&cx.ports, || comes_back(cx, node, &turn)).await;
@@ -288,13 +288,9 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: NodeSteps) -> 
         for mut finding in findings.named {
             // A node that is down has nothing to lose, and the plan may be its repair.
             let refuses = (node.ready || node.outside_cluster) && !may_repair(&turn, node, &mut finding);
-            all.push(StepFinding { step, refuses, finding });
+            all.push(Issue { step, refuses, finding });
         }
-        all.extend(findings.warnings.into_iter().map(|finding| StepFinding {
-            step,
-            refuses: false,
-            finding,
-        }));
+        all.extend(findings.warnings.into_iter().map(|finding| Issue { step, refuses: false, finding }));
     }
     all
 }
@@ -306,7 +302,7 @@ async fn comes_back(cx: &Context, node: &Node, turn: &NodeSteps) -> Result<Findi
     queries.push(kubelet_certificate::query());
     queries.extend(kubelet_start::other_queries(node));
     if turn.boots {
-        queries.extend(after_reboot::queries(&host, node));
+        queries.extend(reboot::queries(&host, node));
         queries.extend(swap::queries());
     }
     let mut kubelet = Kubelet::read(cx, node, queries).await?;
@@ -328,7 +324,7 @@ async fn comes_back(cx: &Context, node: &Node, turn: &NodeSteps) -> Result<Findi
         }
     }
     if turn.boots {
-        after_reboot::judge(cx, &host, &mut kubelet.facts, &mut findings).await?;
+        reboot::judge(cx, &host, &mut kubelet.facts, &mut findings).await?;
     }
     Ok(findings)
 }
@@ -336,8 +332,7 @@ async fn comes_back(cx: &Context, node: &Node, turn: &NodeSteps) -> Result<Findi
 /// Fails if swap or a missing disk would keep a node from returning. The run asks this just before a restart or a reboot, because
 /// the plan cannot tell what the user's steps achieve, or what changes during an approval.
 pub(crate) async fn check_restart(cx: &Context, node: &Node, (boots, ends_swap): (bool, bool)) -> Result<()> {
-    let queries =
-        [kubelet_start::queries(), after_reboot::queries(&Host::named(cx, node), node), swap::queries()];
+    let queries = [kubelet_start::queries(), reboot::queries(&Host::named(cx, node), node), swap::queries()];
     // Without the permission to read this, the plan has warned.
     let read = if_available(Kubelet::read(cx, node, queries.concat()).await)?;
     let Some(mut kubelet) = read else { return Ok(()) };
@@ -351,7 +346,7 @@ pub(crate) async fn check_restart(cx: &Context, node: &Node, (boots, ends_swap):
         kubelet_start::kubelet(&kubelet, &mut findings);
     }
     if boots {
-        after_reboot::mounts(cx, &mut kubelet.facts, &mut findings).await?;
+        reboot::mounts(cx, &mut kubelet.facts, &mut findings).await?;
     }
 
     // A step whose findings are all accepted would count as done, without its restart.
@@ -368,16 +363,15 @@ fn may_repair(turn: &NodeSteps, node: &Node, finding: &mut Finding) -> bool {
     }
 
     let mut repairs = vec![
-        (SWAP, HostChange::Swap, None),
-        (BROKEN_CONFIGURATION, HostChange::Kubelet, None),
-        (BROKEN_CONFIGURATION, HostChange::Runtime, None),
-        (LOST_AT_BOOT, HostChange::Disks, None),
-        (UNHELD_PACKAGES, HostChange::Holds, None),
-        (NOT_ENABLED, HostChange::Enable, Some("kubelet")),
+        (SWAP, Change::Swap, None),
+        (BROKEN_CONFIGURATION, Change::Kubelet, None),
+        (BROKEN_CONFIGURATION, Change::Runtime, None),
+        (LOST_AT_BOOT, Change::Disks, None),
+        (UNHELD_PACKAGES, Change::Holds, None),
+        (NOT_ENABLED, Change::Enable, Some("kubelet")),
     ];
-    repairs
-        .extend(runtimes::units(node).into_iter().map(|unit| (NOT_ENABLED, HostChange::Enable, Some(unit))));
-    repairs.extend(turn.boots.then_some((SWAP, HostChange::Disks, None)));
+    repairs.extend(runtimes::units(node).into_iter().map(|unit| (NOT_ENABLED, Change::Enable, Some(unit))));
+    repairs.extend(turn.boots.then_some((SWAP, Change::Disks, None)));
 
     repairs.retain(|(kind, ..)| kind.is(finding));
     let best = repairs.iter().max_by_key(|(_, change, subject)| turn.earlier.does_to(*change, *subject));
@@ -400,7 +394,7 @@ fn doubt_about(binary: &str) -> String {
 }
 
 /// Adds a finding. Equal ones of several nodes become one.
-fn merge(all: &mut Vec<StepFinding>, new: StepFinding) {
+fn merge(all: &mut Vec<Issue>, new: Issue) {
     for known in all.iter_mut().filter(|known| known.refuses == new.refuses && known.finding.leads) {
         let Finding { kind, text, hint, places, .. } = &mut known.finding;
         if *kind == new.finding.kind && *text == new.finding.text && *hint == new.finding.hint {
@@ -412,7 +406,7 @@ fn merge(all: &mut Vec<StepFinding>, new: StepFinding) {
 }
 
 /// Returns why the evicted pods could not be created again.
-async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<StepFinding> {
+async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<Issue> {
     let tested = admission_dry_runs::test_plan(cx, plan).await;
     let dead = dead_webhooks(cx, plan, &tested.admitted).await;
 
@@ -425,24 +419,24 @@ async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<StepFinding> {
         let is_addon = |step: &Step| step.changes() && step.has(Property::InstallsAddon);
         let may_be_repaired =
             plan.step(step).drains() && plan.ids().any(|id| id < step && is_addon(plan.step(id)));
-        all.push(StepFinding { step, refuses: refuses && !may_be_repaired, finding });
+        all.push(Issue { step, refuses: refuses && !may_be_repaired, finding });
     }
     all.extend(dead);
     all
 }
 
 /// Returns the webhooks without which the pods of the drained nodes cannot be created again.
-async fn dead_webhooks(cx: &Context, plan: &Plan, admitted: &BTreeSet<String>) -> Vec<StepFinding> {
+async fn dead_webhooks(cx: &Context, plan: &Plan, admitted: &BTreeSet<String>) -> Vec<Issue> {
     let drains = || plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes() && step.drains());
     let (Some((step, _)), Some(kube)) = (drains().next(), &cx.ports.kube) else { return Vec::new() };
     let nodes: BTreeSet<&str> =
         drains().filter_map(|(_, drain)| Name::Drained.subject_in(&drain.ensures)).collect();
 
     match retried(&cx.ports, || webhooks::dead_for_pods_of(kube, &nodes, admitted)).await {
-        Ok(dead) => dead.into_iter().map(|finding| StepFinding { step, refuses: true, finding }).collect(),
+        Ok(dead) => dead.into_iter().map(|finding| Issue { step, refuses: true, finding }).collect(),
         Err(failure) => {
             let finding = nameless(format!("kup cannot check the admission webhooks: {failure}"));
-            vec![StepFinding { step, refuses: false, finding: finding.with_hint(failure.hint) }]
+            vec![Issue { step, refuses: false, finding: finding.with_hint(failure.hint) }]
         }
     }
 }

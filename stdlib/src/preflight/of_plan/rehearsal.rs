@@ -5,7 +5,7 @@ use std::path::Path;
 
 use dsl::value::{Value, Version};
 use engine::claim::Name;
-use engine::plan::effects::{Certainty, HostChange};
+use engine::plan::effects::{Certainty, Change};
 use engine::plan::{Plan, Step, StepId};
 use runtime::action::Context;
 use runtime::failed_read::OrLog;
@@ -22,14 +22,14 @@ use crate::verb::Result;
 const MOST_NODES: usize = 8;
 
 /// The changes with which a user's step can do what the playbook seems to lack.
-const MAY_HELP: [HostChange; 7] = [
-    HostChange::Packages,
-    HostChange::Repositories,
-    HostChange::Kubelet,
-    HostChange::Runtime,
-    HostChange::StaticPods,
-    HostChange::ControlPlane,
-    HostChange::Other,
+const MAY_HELP: [Change; 7] = [
+    Change::Packages,
+    Change::Repositories,
+    Change::Kubelet,
+    Change::Runtime,
+    Change::StaticPods,
+    Change::ControlPlane,
+    Change::Other,
 ];
 
 /// Returns the first step of the same playbook line that is certain to fail as well. The session must be that for probes.
@@ -62,7 +62,7 @@ pub fn doubt<'p>(plan: &'p Plan, playbook_dir: &Path, id: StepId) -> Option<&'p 
         let effects = effects(step, playbook_dir);
         step.maybe
             || MAY_HELP.iter().any(|change| effects.does(*change) != Certainty::No)
-            || binaries.iter().any(|path| effects.does_to(HostChange::Content, Some(path)) != Certainty::No)
+            || binaries.iter().any(|path| effects.does_to(Change::Content, Some(path)) != Certainty::No)
     })
 }
 
@@ -71,8 +71,8 @@ pub fn restarts_kubelet(step: &Step, playbook_dir: &Path) -> bool {
     let effects = effects(step, playbook_dir);
     [Name::Kubelet, Name::Kernel].iter().any(|name| name.is_in(&step.ensures))
         || node_test::restarts_kubelet(step, &effects)
-        || effects.does(HostChange::Reboot) == Certainty::Yes
-        || effects.does_to(HostChange::Start, Some("kubelet")) != Certainty::No
+        || effects.does(Change::Reboot) == Certainty::Yes
+        || effects.does_to(Change::Start, Some("kubelet")) != Certainty::No
 }
 
 async fn must_fail(cx: &Context, plan: &Plan, id: StepId) -> Result<bool> {
@@ -108,8 +108,7 @@ async fn must_fail(cx: &Context, plan: &Plan, id: StepId) -> Result<bool> {
         ("check versions", _) => keeps_old_kubelet(cx, &earlier, version).await,
         ("wait healthy", _) => {
             let stops = |earlier: &&Step| {
-                effects(earlier, &cx.playbook_dir).does_to(HostChange::Stop, Some("kubelet"))
-                    == Certainty::Yes
+                effects(earlier, &cx.playbook_dir).does_to(Change::Stop, Some("kubelet")) == Certainty::Yes
             };
             Ok(earlier.iter().any(stops))
         }

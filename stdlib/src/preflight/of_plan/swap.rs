@@ -2,12 +2,12 @@
 
 use runtime::action::Context;
 
-use super::after_reboot::{self, FSTAB};
 use super::kubelet_start;
+use super::reboot::{self, FSTAB};
 use crate::checks::Findings;
 use crate::components::settings::Kubelet;
 use crate::finding::SWAP;
-use crate::host::facts::{self, HostFacts, NamedCommand, Query};
+use crate::host::facts::{self, Facts, NamedCommand, Query};
 use crate::host::{failure, systemd};
 use crate::verb::Result;
 
@@ -24,7 +24,7 @@ const AT_BOOT: [&str; 5] =
 /// Returns the first commands that [`at_boot`] needs.
 pub(super) fn queries() -> Vec<Query> {
     let mut queries = facts::queries(&[TARGET]);
-    queries.extend(SERVICES.map(after_reboot::unit));
+    queries.extend(SERVICES.map(reboot::unit));
     queries
 }
 
@@ -71,13 +71,12 @@ pub(super) async fn at_boot(cx: &Context, kubelet: &mut Kubelet, findings: &mut 
 }
 
 /// Returns the lines of /etc/fstab that turn swap on, each with its hint.
-async fn of_fstab(cx: &Context, facts: &mut HostFacts) -> Result<Vec<(String, String)>> {
-    let mut entries = after_reboot::entries(facts.of(FSTAB));
+async fn of_fstab(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String)>> {
+    let mut entries = reboot::entries(facts.of(FSTAB));
     entries.retain(|entry| entry.kind == "swap" && !entry.has_option("noauto"));
-    let unit = |entry: &after_reboot::Entry| after_reboot::unit_name(&entry.device(), "swap");
-    let queries = entries
-        .iter()
-        .flat_map(|entry| [after_reboot::unit(&unit(entry)), after_reboot::exists(&entry.device())]);
+    let unit = |entry: &reboot::Entry| reboot::unit_name(&entry.device(), "swap");
+    let queries =
+        entries.iter().flat_map(|entry| [reboot::unit(&unit(entry)), reboot::exists(&entry.device())]);
     let queries: Vec<Query> = queries.collect();
     facts.add(cx, queries).await?;
 
@@ -85,7 +84,7 @@ async fn of_fstab(cx: &Context, facts: &mut HostFacts) -> Result<Vec<(String, St
     for entry in &entries {
         let device = entry.device();
         // A device can appear during the boot, for example an encrypted one. A deleted file cannot.
-        let is_deleted = !device.starts_with("/dev/") && !after_reboot::is_there(facts, &device);
+        let is_deleted = !device.starts_with("/dev/") && !reboot::is_there(facts, &device);
         if !is_deleted && systemd::property(facts.of(&unit(entry)), "LoadState") != "masked" {
             let source = format!("`{}` in {FSTAB}", failure::printable(&entry.source));
             // After the reload, the next plan sees a partition that systemd finds by its type.
@@ -96,13 +95,13 @@ async fn of_fstab(cx: &Context, facts: &mut HostFacts) -> Result<Vec<(String, St
 }
 
 /// Returns the other swap units, such as those for zram or for a partition that systemd finds by its type.
-async fn of_units(cx: &Context, facts: &mut HostFacts) -> Result<Vec<(String, String)>> {
+async fn of_units(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String)>> {
     let target = facts.of(TARGET.0);
     let listed = format!("{} {}", systemd::property(target, "Wants"), systemd::property(target, "Requires"));
     // systemctl quotes a name with a backslash, and doubles the backslash.
     let names = listed.split_whitespace().map(|name| name.trim_matches('"').replace("\\\\", "\\"));
     let units: Vec<String> = names.filter(|name| name.ends_with(".swap")).collect();
-    facts.add(cx, units.iter().map(|unit| after_reboot::unit(unit)).collect()).await?;
+    facts.add(cx, units.iter().map(|unit| reboot::unit(unit)).collect()).await?;
 
     let mut sources = Vec::new();
     for unit in &units {
@@ -120,7 +119,7 @@ async fn of_units(cx: &Context, facts: &mut HostFacts) -> Result<Vec<(String, St
 }
 
 /// Returns a file that can turn swap off during a boot.
-async fn script_with_swapoff(cx: &Context, facts: &mut HostFacts) -> Result<Option<String>> {
+async fn script_with_swapoff(cx: &Context, facts: &mut Facts) -> Result<Option<String>> {
     let search = |path: &str| {
         let (name, line) = facts::folder(path);
         (name, format!("{line} | grep swapoff"))
@@ -129,7 +128,7 @@ async fn script_with_swapoff(cx: &Context, facts: &mut HostFacts) -> Result<Opti
 
     for path in AT_BOOT {
         for line in facts.of(path).lines() {
-            let (file, text) = after_reboot::without_file(line, path);
+            let (file, text) = reboot::without_file(line, path);
             // A service that turns swap on has `swapoff` for its stop.
             if !text.trim_start().starts_with('#') && !text.contains("ExecStop") {
                 return Ok(Some(failure::printable(file)));

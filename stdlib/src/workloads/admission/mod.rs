@@ -9,7 +9,7 @@ pub(super) mod replacement;
 
 use engine::problem::{Class, Failure, Finding};
 use runtime::failed_read::{OrLog, if_available};
-use runtime::port::Clock;
+use runtime::port::{self, Clock};
 use serde_json::{Value as Json, json};
 
 use self::dry_run_error::NO_PERMISSION;
@@ -119,7 +119,7 @@ async fn judge(
         };
 
     let kube::Error::Api(status) = &error else { return Err(api::failure(WHAT, &error)) };
-    let words = runtime::port::api_message(status);
+    let words = port::api_message(status);
     // Quotas come after all other admission plugins.
     if words.contains("exceeded quota") {
         let old = sample.read_pod(kube).await?.unwrap_or_default();

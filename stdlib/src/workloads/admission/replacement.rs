@@ -7,8 +7,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Value as Json, json};
 
 use crate::verb::Result;
-use crate::workloads::controller::{self, Controller, ControllerLookup, parts};
-use crate::workloads::watch::pod_cache::{DrainRole, PodCache};
+use crate::workloads::controller::{self, Controller, Found, parts};
+use crate::workloads::watch::pod_cache::{Fate, PodCache};
 
 pub(super) const REPLICA_SET_USER: &str = "system:serviceaccount:kube-system:replicaset-controller";
 const STATEFUL_SET_USER: &str = "system:serviceaccount:kube-system:statefulset-controller";
@@ -27,7 +27,7 @@ pub(crate) struct Sample {
 impl Sample {
     pub(super) async fn read_pod(&self, kube: &kube::Client) -> Result<Option<Json>> {
         let name = format!("{}/Pod/{}", parts(&self.workload).0, self.pod);
-        let ControllerLookup::Object(pod) = controller::find(kube, "v1", &name).await? else {
+        let Found::Object(pod) = controller::find(kube, "v1", &name).await? else {
             return Ok(None);
         };
         Ok(Some(pod))
@@ -40,7 +40,7 @@ pub(crate) fn samples<'n>(pods: &PodCache, nodes: impl IntoIterator<Item = &'n s
     for pod in nodes.into_iter().flat_map(|node| pods.on(node)) {
         let workload = &pods.workloads[pod.workload];
         let name = pods.name(pod.workload);
-        let is_protected = workload.role == DrainRole::Moves && workload.is_awaited();
+        let is_protected = workload.role == Fate::Moves && workload.is_awaited();
         if !is_protected || pod.ready_since.is_none() || samples.contains_key(name) {
             continue;
         }
@@ -74,10 +74,10 @@ impl ReplacementPod {
         if api_version == "apps/v1" {
             let mut found =
                 controller::find(kube, api_version, &format!("{namespace}/{kind}/{name}")).await?;
-            if workload_kind == "Deployment" && !matches!(found, ControllerLookup::Object(_)) {
+            if workload_kind == "Deployment" && !matches!(found, Found::Object(_)) {
                 found = controller::find(kube, api_version, &sample.workload).await?;
             }
-            if let ControllerLookup::Object(object) = found {
+            if let Found::Object(object) = found {
                 let owner = Controller::new(&object);
                 if owner.is_deleted || owner.is_ignored || owner.wanted == Some(0) {
                     return Ok(None);

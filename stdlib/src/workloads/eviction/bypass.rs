@@ -8,8 +8,8 @@ use crate::workloads::controller::title;
 use crate::workloads::health::evidence::counts;
 use crate::workloads::rules::{Counts, MissingPodState};
 use crate::workloads::watch::Watch;
-use crate::workloads::watch::pod_cache::{DrainRole, WorkloadId};
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::pod_cache::{Fate, WorkloadId};
+use crate::workloads::watch::state::State;
 
 /// How long after its grace period a Terminating pod delays deletions. On a dead node, it never ends.
 const OVERDUE: Duration = Duration::from_secs(60);
@@ -45,16 +45,16 @@ pub(crate) fn reserve_deletion(watch: &Watch, node: &str, uid: &str, budget: &st
     None
 }
 
-fn has_ending_pod(state: &WatchState, index: WorkloadId, wall: Duration) -> bool {
+fn has_ending_pod(state: &State, index: WorkloadId, wall: Duration) -> bool {
     let overdue = timestamp(wall.saturating_sub(OVERDUE)).as_second();
     let mut endings = state.pods.ending(index).filter_map(|pod| pod.ending.as_ref());
     state.pods.of(index).any(|pod| pod.is_leaving)
         || (state.pods.workloads[index].ending > 0 && endings.any(|end| end.limit.0.as_second() > overdue))
 }
 
-fn awaits_replacement(state: &WatchState, index: WorkloadId, node: &str, now: Duration) -> bool {
+fn awaits_replacement(state: &State, index: WorkloadId, node: &str, now: Duration) -> bool {
     let workload = &state.pods.workloads[index];
-    if workload.role != DrainRole::Moves {
+    if workload.role != Fate::Moves {
         return false;
     }
 

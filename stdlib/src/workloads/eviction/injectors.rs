@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use engine::problem::{Awaited, WaitReason};
+use engine::problem::{Awaited, Reason};
 use runtime::action::Context;
 use runtime::failed_read::if_available;
 
 use crate::scheduling::webhooks::{self, Webhook};
 use crate::verb::Result;
-use crate::workloads::controller::{self, ControllerLookup, parts, title};
+use crate::workloads::controller::{self, Found, parts, title};
 use crate::workloads::rules::InjectorOutage;
-use crate::workloads::wait::obstacle::{WaitObstacle, shortage};
-use crate::workloads::watch::pod_cache::{DrainRole, WorkloadId};
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::wait::obstacle::{Obstacle, shortage};
+use crate::workloads::watch::pod_cache::{Fate, WorkloadId};
+use crate::workloads::watch::state::State;
 use crate::workloads::watch::{Watch, lock, returns_in_lane};
 
 /// How long kup uses its list of the injectors.
@@ -46,8 +46,8 @@ pub(crate) struct Injectors {
 /// Why a pod stays.
 pub(crate) enum InjectorHold {
     /// It is an injector's last pod.
-    ForClient(WaitReason),
-    ForInjector(Box<WaitObstacle>),
+    ForClient(Reason),
+    ForInjector(Box<Obstacle>),
 }
 
 impl Injectors {
@@ -55,7 +55,7 @@ impl Injectors {
     pub(crate) fn hold(
         &self,
         watch: &Watch,
-        state: &mut WatchState,
+        state: &mut State,
         cx: &Context,
         node: &str,
         uid: &str,
@@ -75,21 +75,20 @@ impl Injectors {
                 server.failing == 0 && now < server.changed_at.max(server.progress.1) + ROLLBACK_WAIT;
             if !goes_back || is_starting {
                 let mut obstacle = shortage(state, index, now);
-                obstacle.reason = WaitReason::from(format!("its replacement needs the webhook {webhook}"))
+                obstacle.reason = Reason::from(format!("its replacement needs the webhook {webhook}"))
                     .because(obstacle.reason);
                 return Some(InjectorHold::ForInjector(Box::new(obstacle)));
             }
         }
 
         let client = title(state.pods.name(self.awaited_client(state, uid, kept, now)?));
-        let reason = WaitReason::from(format!(
-            "it is the last pod of an admission webhook, so {client} is evicted first"
-        ));
+        let reason =
+            Reason::from(format!("it is the last pod of an admission webhook, so {client} is evicted first"));
         Some(InjectorHold::ForClient(reason.awaiting(Awaited::Workloads)))
     }
 
     /// Notes the workloads whose new pods a required webhook refuses until it has a node again.
-    pub(crate) fn note_refusals(&self, state: &mut WatchState, now: Duration) {
+    pub(crate) fn note_refusals(&self, state: &mut State, now: Duration) {
         state.refused.clear();
         for injector in self.all.iter().filter(|injector| injector.webhook.must_answer) {
             let Some(server) = stopped_server(state, injector, now) else { continue };
@@ -109,7 +108,7 @@ impl Injectors {
     /// Returns the injector that a pod on a drained node waits for. `returns` says whether a drained node comes back by itself.
     fn awaited_injector(
         &self,
-        state: &WatchState,
+        state: &State,
         node: &str,
         uid: &str,
         returns: impl Fn(&str) -> bool,
@@ -140,13 +139,7 @@ impl Injectors {
     }
 
     /// Returns the workload for which the last pod of an injector stays. `kept` are the pods that its drain has not evicted yet.
-    fn awaited_client(
-        &self,
-        state: &WatchState,
-        uid: &str,
-        kept: &[String],
-        now: Duration,
-    ) -> Option<WorkloadId> {
+    fn awaited_client(&self, state: &State, uid: &str, kept: &[String], now: Duration) -> Option<WorkloadId> {
         let own = state.pods.get(uid).filter(|pod| pod.ready_since.is_some())?.workload;
         for injector in self.all.iter().filter(|injector| injector.servers.contains(&own)) {
             if injector.servers.iter().map(|index| state.pods.workloads[*index].available()).sum::<u32>() > 1
@@ -169,7 +162,7 @@ impl Injectors {
     }
 
     /// Returns whether a workload leaves a node before an injector. Those that could be waiting for the injector's pod do not.
-    fn leaves_before(&self, state: &WatchState, injector: &Injector, index: WorkloadId) -> bool {
+    fn leaves_before(&self, state: &State, injector: &Injector, index: WorkloadId) -> bool {
         let workload = &state.pods.workloads[index];
         if !workload.budgets.is_empty() && (workload.spare.is_none() || workload.needs_neighbours) {
             return false;
@@ -182,20 +175,20 @@ impl Injectors {
     }
 }
 
-fn is_client(state: &WatchState, injector: &Injector, index: WorkloadId) -> bool {
+fn is_client(state: &State, injector: &Injector, index: WorkloadId) -> bool {
     let (namespace, kind, _) = parts(state.pods.name(index));
     kind != "Pod"
         && !injector.servers.contains(&index)
         && injector.webhook.covers(namespace, Some(&state.pods.workloads[index].labels))
 }
 
-fn finds_no_node(state: &WatchState, index: WorkloadId) -> bool {
+fn finds_no_node(state: &State, index: WorkloadId) -> bool {
     let workload = &state.pods.workloads[index];
     workload.unschedulable > 0 && workload.unschedulable == workload.living
 }
 
 /// Returns the workload of an injector that is down after a drain of this run.
-fn stopped_server(state: &WatchState, injector: &Injector, now: Duration) -> Option<WorkloadId> {
+fn stopped_server(state: &State, injector: &Injector, now: Duration) -> Option<WorkloadId> {
     let is_up = injector.servers.iter().any(|index| state.pods.workloads[*index].steady(now) > 0);
     let was_drained = |index: &WorkloadId| {
         state.notes.counts.contains_key(state.pods.name(*index)) && state.need(*index) > 0
@@ -204,7 +197,7 @@ fn stopped_server(state: &WatchState, injector: &Injector, now: Duration) -> Opt
 }
 
 /// Returns whether a controller is about to replace an evicted pod.
-fn awaits_creation(state: &WatchState, index: WorkloadId, now: Duration) -> bool {
+fn awaits_creation(state: &State, index: WorkloadId, now: Duration) -> bool {
     let workload = &state.pods.workloads[index];
     let limit = if workload.ending > 0 { TERMINATION_TIME } else { CREATION_TIME };
     let lacks_pod = workload.living < workload.size().max(state.need(index));
@@ -212,15 +205,11 @@ fn awaits_creation(state: &WatchState, index: WorkloadId, now: Duration) -> bool
 }
 
 /// Returns the workloads that a Service selects, and that drains move.
-fn selected_by(state: &WatchState, namespace: &str, selector: &BTreeMap<String, String>) -> Vec<WorkloadId> {
+fn selected_by(state: &State, namespace: &str, selector: &BTreeMap<String, String>) -> Vec<WorkloadId> {
     let mut selected = Vec::new();
     for (name, workload) in &state.pods.workloads {
         let has_labels = selector.iter().all(|(key, value)| workload.labels.get(key) == Some(value));
-        if has_labels
-            && !selector.is_empty()
-            && workload.role == DrainRole::Moves
-            && parts(name).0 == namespace
-        {
+        if has_labels && !selector.is_empty() && workload.role == Fate::Moves && parts(name).0 == namespace {
             selected.extend(state.pods.id_of(name));
         }
     }
@@ -245,8 +234,8 @@ pub(crate) async fn read_injectors(watch: &Watch, known: &Mutex<Injectors>) -> R
         let Some(service) = &webhook.service else { continue };
         let name = format!("{}/Service/{}", service.namespace, service.name);
         let found = controller::find(&watch.kube, "v1", &name).await?;
-        is_complete &= !matches!(found, ControllerLookup::Forbidden(_));
-        let ControllerLookup::Object(object) = found else { continue };
+        is_complete &= !matches!(found, Found::Forbidden(_));
+        let Found::Object(object) = found else { continue };
 
         let selector = serde_json::from_value(object["spec"]["selector"].clone()).unwrap_or_default();
         let servers = selected_by(&watch.state(), &service.namespace, &selector);
@@ -270,7 +259,7 @@ mod tests {
     const NOW: Duration = Duration::from_secs(1000);
 
     /// Shows the watch the only pod of a StatefulSet, with a condition such as `Ready=True`. Without one, the pod is gone.
-    fn see(state: &mut WatchState, name: &str, condition: &str) {
+    fn see(state: &mut State, name: &str, condition: &str) {
         let (kind, status) = condition.split_once('=').unwrap_or_default();
         let owner = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": name, "uid": name, "controller": true });
         let metadata = json!({ "namespace": "shop", "name": name, "uid": name, "ownerReferences": [owner] });
@@ -281,8 +270,8 @@ mod tests {
     }
 
     /// Returns workloads with their drained nodes. All but `web` are injectors for all pods.
-    fn drained(workloads: &[(&str, &str)]) -> (WatchState, Injectors) {
-        let mut state = WatchState::default();
+    fn drained(workloads: &[(&str, &str)]) -> (State, Injectors) {
+        let mut state = State::default();
         let mut injectors = Injectors::default();
         for (name, node) in workloads {
             see(&mut state, name, "Ready=True");
@@ -314,7 +303,7 @@ mod tests {
     #[test]
     fn a_client_waits_only_for_an_injector_that_can_start() {
         let (mut state, injectors) = drained(&[("mesh", "w1"), ("web", "w2")]);
-        let waits = |state: &WatchState, node: &str, returns: bool| {
+        let waits = |state: &State, node: &str, returns: bool| {
             injectors.awaited_injector(state, node, "web", |_| returns, NOW).is_some()
         };
         assert!(!waits(&state, "w2", true));

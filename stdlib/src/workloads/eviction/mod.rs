@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use runtime::action::Context;
 
 use self::injectors::{InjectorHold, Injectors, read_injectors};
@@ -16,12 +16,12 @@ use super::controller::parts;
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::health::evidence::counts;
 use super::placement::{are_excluded, cordoned_for, ensure_room, no_room, pinned_workloads};
-use super::rules::{EvictionDecision, PodFacts};
+use super::rules::{Decision, PodFacts};
 use super::wait::explain;
-use super::wait::obstacle::{WaitObstacle, shortage};
-use super::watch::pod_cache::{DrainRole, Pod, SETTLE, WorkloadId};
-use super::watch::reads::ReadMoment;
-use super::watch::state::{CacheStatus, WatchState};
+use super::wait::obstacle::{Obstacle, shortage};
+use super::watch::pod_cache::{Fate, Pod, SETTLE, WorkloadId};
+use super::watch::reads::When;
+use super::watch::state::{CacheStatus, State};
 use super::watch::{Watch, lock};
 use crate::args::{DrainArgs, VerbArgs};
 use crate::verb::Result;
@@ -37,7 +37,7 @@ pub(crate) enum Eviction {
     /// The pod is the only one of its Deployment, and the user wants a new one first.
     Surge,
     /// The reason, and the cordoned nodes that the pod waits for.
-    Later(WaitReason, Vec<String>),
+    Later(Reason, Vec<String>),
 }
 
 /// The pods that leave a node before others.
@@ -110,7 +110,7 @@ impl Evictions {
         kept: &[String],
     ) -> Result<Eviction> {
         let watch = &*self.watch;
-        let later = |reason: WaitReason| Ok(Eviction::Later(reason, Vec::new()));
+        let later = |reason: Reason| Ok(Eviction::Later(reason, Vec::new()));
 
         // Begin the wait of the node if it has none, and find the workload, unless the pods are not known.
         watch.start_of_wait(node);
@@ -123,7 +123,7 @@ impl Evictions {
                 CacheStatus::Watching | CacheStatus::Listed(_) => {}
             }
             let workload = state.pods.get(uid).map(|pod| pod.workload);
-            workload.filter(|index| state.pods.workloads[*index].role == DrainRole::Moves)
+            workload.filter(|index| state.pods.workloads[*index].role == Fate::Moves)
         };
 
         refuse_crashes_beside(watch, node).await?;
@@ -133,7 +133,7 @@ impl Evictions {
             if watch.state().pods.workloads[index].controller.is_none() {
                 watch.read_budgets().await?;
             }
-            watch.read_controllers(&[index], ReadMoment::Eviction).await?;
+            watch.read_controllers(&[index], When::Eviction).await?;
         }
 
         let drain = DrainArgs::of(cx)?;
@@ -149,22 +149,20 @@ impl Evictions {
             let injectors = Some(lock(&self.injectors)).filter(|_| drain.orders_injectors && !only_warns);
             match (injectors.and_then(|all| all.hold(watch, &mut state, cx, node, uid, kept)), decision) {
                 (Some(InjectorHold::ForClient(reason)), _) => return later(reason),
-                (Some(InjectorHold::ForInjector(obstacle)), _) => {
-                    (EvictionDecision::Wait(None), Some(*obstacle))
-                }
-                (None, EvictionDecision::Evict) => {
+                (Some(InjectorHold::ForInjector(obstacle)), _) => (Decision::Wait(None), Some(*obstacle)),
+                (None, Decision::Evict) => {
                     // No other drain may decide before it sees that this pod leaves.
                     state.evict(uid, now);
                     return Ok(Eviction::Now(version_to_evict(&state, uid, now)));
                 }
-                (None, EvictionDecision::Delay(why)) => return later(why.into()),
+                (None, Decision::Delay(why)) => return later(why.into()),
                 (None, _) => (decision, obstacle),
             }
         };
 
         // A wait gets its reason only now, because this needs requests.
         match obstacle {
-            Some(obstacle) if decision == EvictionDecision::NoNode => {
+            Some(obstacle) if decision == Decision::NoNode => {
                 self.without_node(cx, node, uid, obstacle).await
             }
             Some(obstacle) => later(explain(watch, node, obstacle).await?),
@@ -179,7 +177,7 @@ impl Evictions {
         cx: &Context,
         node: &str,
         uid: &str,
-        obstacle: WaitObstacle,
+        obstacle: Obstacle,
     ) -> Result<Eviction> {
         let watch = &*self.watch;
         let name = obstacle.pod.as_ref().map_or("", |(name, _)| name);
@@ -210,15 +208,15 @@ impl Evictions {
 /// Collects the facts about a pod, and asks the rules. A decision to wait for a pod comes with its obstacle. The tuple has the
 /// drain's `surge`, and whether `health` is `warn`.
 fn ask_rules(
-    state: &mut WatchState,
+    state: &mut State,
     uid: &str,
     pinned: &HashMap<String, Vec<String>>,
     (surge, only_warns): (bool, bool),
     now: Duration,
-) -> (EvictionDecision, Option<WaitObstacle>) {
+) -> (Decision, Option<Obstacle>) {
     // An earlier decision about this pod does not count.
     state.pods.set_leaving(uid, false);
-    let Some(pod) = state.pods.get(uid) else { return (EvictionDecision::Evict, None) };
+    let Some(pod) = state.pods.get(uid) else { return (Decision::Evict, None) };
     let index = pod.workload;
     let (workload, name) = (&state.pods.workloads[index], state.pods.name(index));
     let node = state.pods.node_of(pod);
@@ -228,7 +226,7 @@ fn ask_rules(
 
     let is_new = |after: Duration| pod.is_steady(after, now) && !pod.is_steady(after + SETTLE, now);
     let facts = PodFacts {
-        is_expendable: pod.ready_since.is_none() || workload.role != DrainRole::Moves,
+        is_expendable: pod.ready_since.is_none() || workload.role != Fate::Moves,
         is_steady: pod.is_steady(workload.settle(), now),
         surges: workload.living == 1 && deployment.is_some_and(|own| own.surges(surge)),
         is_replaced: pod.is_replaced,
@@ -240,21 +238,19 @@ fn ask_rules(
     };
 
     match counts(state, index, now).eviction(facts, state.missing(index, now)) {
-        EvictionDecision::Hold => (EvictionDecision::Hold, crash),
-        wait @ EvictionDecision::Wait(_) => (wait, Some(shortage(state, index, now))),
-        EvictionDecision::NoNode => {
+        Decision::Hold => (Decision::Hold, crash),
+        wait @ Decision::Wait(_) => (wait, Some(shortage(state, index, now))),
+        Decision::NoNode => {
             let without_node = state.refused.get(&index).copied().unwrap_or(index);
-            (EvictionDecision::NoNode, Some(shortage(state, without_node, now)))
+            (Decision::NoNode, Some(shortage(state, without_node, now)))
         }
-        other @ (EvictionDecision::Evict | EvictionDecision::Surge | EvictionDecision::Delay(_)) => {
-            (other, None)
-        }
+        other @ (Decision::Evict | Decision::Surge | Decision::Delay(_)) => (other, None),
     }
 }
 
 /// Returns the version in which a pod of a Deployment is not Ready. If it becomes Ready before its eviction arrives, a rollout
 /// stops the old pods, and it can be the last one. With a disruption budget, the API itself decides.
-fn version_to_evict(state: &WatchState, uid: &str, now: Duration) -> Option<String> {
+fn version_to_evict(state: &State, uid: &str, now: Duration) -> Option<String> {
     let pod = state.pods.get(uid)?;
     let version = pod.unready_version.as_deref()?;
     let (_, kind, _) = parts(state.pods.name(pod.workload));
@@ -263,13 +259,7 @@ fn version_to_evict(state: &WatchState, uid: &str, now: Duration) -> Option<Stri
 }
 
 /// Returns the order of the pods that a drain has not evicted yet.
-fn eviction_order(
-    state: &WatchState,
-    injectors: &Injectors,
-    node: &str,
-    uids: &[&str],
-    now: Duration,
-) -> Order {
+fn eviction_order(state: &State, injectors: &Injectors, node: &str, uids: &[&str], now: Duration) -> Order {
     let mut ready: BTreeMap<WorkloadId, Vec<&str>> = BTreeMap::new();
     for uid in uids {
         if let Some(pod) = state.pods.get(uid)
@@ -314,10 +304,7 @@ fn eviction_order(
             || (!workload.budgets.is_empty() && workload.spare.is_none());
         if workload.has_claim && workload.size() == 1 {
             order.later.extend(pods_here.into_iter().map(str::to_string));
-        } else if !workload.has_claim
-            && workload.role == DrainRole::Moves
-            && workload.size() > 1
-            && !awaits_others
+        } else if !workload.has_claim && workload.role == Fate::Moves && workload.size() > 1 && !awaits_others
         {
             order.first.extend(pods_here.into_iter().map(str::to_string));
         }
@@ -336,7 +323,7 @@ mod tests {
     const START: Duration = Duration::from_secs(1000);
 
     /// Shows the watch a pod of CoreDNS. If it is new and Ready, it has been so for a minute.
-    fn see(state: &mut WatchState, uid: &str, version: &str, ready: &str, now: Duration) {
+    fn see(state: &mut State, uid: &str, version: &str, ready: &str, now: Duration) {
         let owner = json!({
             "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "coredns-5d78c9869d", "uid": "set", "controller": true,
         });
@@ -354,8 +341,8 @@ mod tests {
     }
 
     /// Returns two ready pods, and a new one that is starting.
-    fn rollout() -> (WatchState, WorkloadId) {
-        let mut state = WatchState::default();
+    fn rollout() -> (State, WorkloadId) {
+        let mut state = State::default();
         see(&mut state, "old-1", "1", "True", START);
         see(&mut state, "old-2", "2", "True", START);
         see(&mut state, "new", "3", "False", START);
@@ -369,7 +356,7 @@ mod tests {
     #[test]
     fn a_pod_with_a_negative_priority_that_finds_no_node_is_not_needed() {
         for (priority, need) in [(-10, 1), (0, 2)] {
-            let mut state = WatchState::default();
+            let mut state = State::default();
             let mut show = |uid: &str, condition: Json| {
                 let owner = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "spare", "uid": "set", "controller": true });
                 let metadata =
@@ -393,7 +380,7 @@ mod tests {
         let (mut state, index) = rollout();
         assert!(matches!(
             ask_rules(&mut state, "new", &HashMap::new(), (false, false), START).0,
-            EvictionDecision::Evict
+            Decision::Evict
         ));
         assert_eq!(version_to_evict(&state, "new", START).as_deref(), Some("3"));
         assert_eq!(version_to_evict(&state, "old-1", START), None);
@@ -411,11 +398,11 @@ mod tests {
 
         assert!(matches!(
             ask_rules(&mut state, "new", &HashMap::new(), (false, false), START).0,
-            EvictionDecision::Delay(_)
+            Decision::Delay(_)
         ));
         assert!(matches!(
             ask_rules(&mut state, "new", &HashMap::new(), (false, false), START + SETTLE).0,
-            EvictionDecision::Evict
+            Decision::Evict
         ));
     }
 

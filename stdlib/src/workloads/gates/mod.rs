@@ -11,14 +11,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use engine::workloads::{GateProblems, NodeNote, Noted};
 
 use self::operators::{OperatorObject, Wanted};
 use super::controller::title;
-use super::wait::obstacle::WaitObstacle;
+use super::wait::obstacle::Obstacle;
 use super::watch::Watch;
-use super::watch::state::WatchState;
+use super::watch::state::State;
 use crate::verb::{Result, duration_value, timestamp};
 
 pub(crate) use self::matches::GateMatches;
@@ -61,7 +61,7 @@ impl Gates {
         &self,
         node: &str,
         note: &NodeNote,
-    ) -> Result<Option<WaitObstacle>> {
+    ) -> Result<Option<Obstacle>> {
         let Some(first) = note.objects.first() else { return Ok(None) };
         let watch = &self.watch;
         let back_for = watch.state().back_since.get(node).map_or(Duration::ZERO, |at| watch.now() - *at);
@@ -88,12 +88,12 @@ impl Gates {
             return Ok(None);
         }
         let reason = format!("{} must stay healthy for {}", title(first), duration_value(HOLD));
-        Ok(Some(WaitObstacle { since, limit: 2 * HOLD, ..WaitObstacle::other(first, reason) }))
+        Ok(Some(Obstacle { since, limit: 2 * HOLD, ..Obstacle::other(first, reason) }))
     }
 }
 
 /// Returns the first object that is worse than before, unless a user has just accepted it.
-fn worse_object(state: &WatchState, objects: &[OperatorObject]) -> Option<WaitObstacle> {
+fn worse_object(state: &State, objects: &[OperatorObject]) -> Option<Obstacle> {
     for object in objects {
         if state.notes.accepted.contains(&object.name) {
             continue;
@@ -102,12 +102,9 @@ fn worse_object(state: &WatchState, objects: &[OperatorObject]) -> Option<WaitOb
 
         for (problem, size) in &object.problems {
             if before.get(problem).is_none_or(|known| size > known) {
-                let reason = WaitReason::from(format!("{} has not recovered", title(&object.name)))
+                let reason = Reason::from(format!("{} has not recovered", title(&object.name)))
                     .because(problem.as_str());
-                return Some(WaitObstacle {
-                    limit: object.limit,
-                    ..WaitObstacle::other(&object.name, reason)
-                });
+                return Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) });
             }
         }
     }
@@ -116,11 +113,11 @@ fn worse_object(state: &WatchState, objects: &[OperatorObject]) -> Option<WaitOb
 
 /// Returns the first object that cannot spare a node: it is worse than before, or another one of its nodes is away.
 pub(crate) fn obstacle_of_objects(
-    state: &WatchState,
+    state: &State,
     node: &str,
     objects: &[OperatorObject],
     now: Duration,
-) -> Option<WaitObstacle> {
+) -> Option<Obstacle> {
     for object in objects {
         if !object.is_about_nodes || state.notes.accepted.contains(&object.name) {
             continue;
@@ -135,10 +132,7 @@ pub(crate) fn obstacle_of_objects(
             if is_away {
                 let name = title(&object.name);
                 let reason = format!("{name} also depends on {other}, which must return to service first");
-                return Some(WaitObstacle {
-                    limit: object.limit,
-                    ..WaitObstacle::other(&object.name, reason)
-                });
+                return Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) });
             }
         }
     }
@@ -148,10 +142,7 @@ pub(crate) fn obstacle_of_objects(
 }
 
 /// Returns the problems of the objects that kup sees for the first time, or that a user has accepted.
-pub(crate) fn objects_to_note(
-    state: &WatchState,
-    objects: &[OperatorObject],
-) -> BTreeMap<String, GateProblems> {
+pub(crate) fn objects_to_note(state: &State, objects: &[OperatorObject]) -> BTreeMap<String, GateProblems> {
     let is_new = |object: &&OperatorObject| {
         !state.notes.objects.contains_key(&object.name) || state.notes.accepted.contains(&object.name)
     };

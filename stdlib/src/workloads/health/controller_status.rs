@@ -135,15 +135,15 @@ impl ControllerStatus {
 }
 
 /// The workloads by `NAMESPACE/KIND/NAME`.
-pub(crate) type ControllerStatuses = BTreeMap<String, ControllerStatus>;
+pub(crate) type Statuses = BTreeMap<String, ControllerStatus>;
 
 /// Returns `None` without the permission, if the kind `is_optional`.
 pub(crate) async fn list_kind<K: ResourceKind>(
     kube: &kube::Client,
     kind: &str,
     is_optional: bool,
-) -> Result<Option<ControllerStatuses>> {
-    let mut all = ControllerStatuses::new();
+) -> Result<Option<Statuses>> {
+    let mut all = Statuses::new();
     let add = |object: Object| {
         if object.metadata.deletion_timestamp.is_none() {
             let name = format!("{}/{kind}/{}", api::namespace(&object.metadata), api::name(&object.metadata));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::plan;
-use engine::problem::{Failure, Finding, RootCause, WaitReason};
+use engine::problem::{Failure, Finding, Reason, RootCause};
 use engine::workload_history::Crashes;
 use runtime::action::Context;
 use runtime::failed_read::{OrLog, retried};
@@ -15,17 +15,17 @@ use super::evidence::watched_evidence;
 use super::history::{RECORD, Unresolved};
 use super::hold::{USUAL_HOLD, hold};
 use super::stability::{judge_pod, stability, worst_crash};
-use super::{Stability, WorkloadHealth, judge};
+use super::{Health, Stability, judge};
 use crate::finding::NOT_RECOVERED;
 use crate::host::{Host, pod_log};
 use crate::verb::{Result, and_more, count, duration_value};
 use crate::workloads::controller::{parts, title};
-use crate::workloads::wait::obstacle::WaitObstacle;
-use crate::workloads::wait::{WorkloadReadiness, stale_cache, wait_until_ready};
+use crate::workloads::wait::obstacle::Obstacle;
+use crate::workloads::wait::{Readiness, stale_cache, wait_until_ready};
 use crate::workloads::watch::Watch;
 use crate::workloads::watch::pod_cache::{Pod, WorkloadId};
-use crate::workloads::watch::reads::ReadMoment;
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::reads::When;
+use crate::workloads::watch::state::State;
 
 /// The kubelet delays a restart by up to this time.
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5 * 60);
@@ -37,7 +37,7 @@ const LOG_LINES: usize = 5;
 const REMEMBERED: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Returns the workloads with a crash that is still open. None holds up a rollback.
-fn crashed_workloads(state: &WatchState, now: Duration) -> Vec<WorkloadId> {
+fn crashed_workloads(state: &State, now: Duration) -> Vec<WorkloadId> {
     if state.notes.changes.is_undoing || state.notes.goes_back {
         return Vec::new();
     }
@@ -46,13 +46,13 @@ fn crashed_workloads(state: &WatchState, now: Duration) -> Vec<WorkloadId> {
 }
 
 /// Judges only the crashes of a workload, whichever pods it lacks.
-fn judge_crashes(state: &WatchState, index: WorkloadId, now: Duration) -> WorkloadHealth {
+fn judge_crashes(state: &State, index: WorkloadId, now: Duration) -> Health {
     let mut evidence = watched_evidence(state, index, now);
     evidence.now = evidence.before;
     judge(&evidence)
 }
 
-fn crashes_on(state: &WatchState, index: WorkloadId, node: &str, now: Duration) -> bool {
+fn crashes_on(state: &State, index: WorkloadId, node: &str, now: Duration) -> bool {
     let mut all = state.pods.workloads[index].history.crashes.iter();
     all.any(|(name, one)| {
         one.on_changed_node && one.node == node && judge_pod(state, index, name, one, now) > Stability::Stable
@@ -61,30 +61,30 @@ fn crashes_on(state: &WatchState, index: WorkloadId, node: &str, now: Duration) 
 
 /// Returns the first of some workloads that must still prove that it stays up.
 pub(crate) fn suspect(
-    state: &WatchState,
+    state: &State,
     is_meant: impl Fn(WorkloadId) -> bool,
     now: Duration,
-) -> Option<WaitObstacle> {
+) -> Option<Obstacle> {
     let mut meant = crashed_workloads(state, now).into_iter().filter(|index| is_meant(*index));
-    let index = meant.find(|index| judge_crashes(state, *index, now) != WorkloadHealth::Healthy)?;
+    let index = meant.find(|index| judge_crashes(state, *index, now) != Health::Healthy)?;
     let (_, crashes) = worst_crash(state, index, now)?;
 
     let name = state.pods.name(index);
     let time = duration_value(hold(crashes));
     let reason =
-        WaitReason::from(format!("{} crashed on {}, and must stay up for {time}", title(name), crashes.node));
-    let obstacle = WaitObstacle::other(name, reason.because(crashes.exit.clone()));
+        Reason::from(format!("{} crashed on {}, and must stay up for {time}", title(name), crashes.node));
+    let obstacle = Obstacle::other(name, reason.because(crashes.exit.clone()));
     // The verdict can need an exit in an outage, and two crashes.
-    Some(WaitObstacle { limit: 3 * (LONGEST_BACKOFF + hold(crashes)), ..obstacle })
+    Some(Obstacle { limit: 3 * (LONGEST_BACKOFF + hold(crashes)), ..obstacle })
 }
 
 /// Returns a suspect workload that holds up the drain of a node. With `only`, other workloads do not count.
 pub(crate) fn held_on(
-    state: &WatchState,
+    state: &State,
     node: &str,
     only: Option<WorkloadId>,
     now: Duration,
-) -> Option<WaitObstacle> {
+) -> Option<Obstacle> {
     // The clients of a workload that needs this node recover only after its drain.
     let needs_node = state.outages.need_node(&state.pods, node);
     let is_held = |index: WorkloadId| {
@@ -126,15 +126,15 @@ pub(crate) async fn protect_good_pods(watch: &Watch, node: &str, waiting: OnWait
         let state = watch.state();
         Ok(obstacle
             .filter(|_| !state.outages.need_node(&state.pods, node))
-            .map_or(WorkloadReadiness::Ready, WorkloadReadiness::Blocked))
+            .map_or(Readiness::Ready, Readiness::Blocked))
     };
     wait_until_ready(watch, node, waiting, check).await?;
-    waiting(WaitReason::default());
+    waiting(Reason::default());
     Ok(())
 }
 
 /// Describes the restarts of a workload on changed or on unchanged nodes.
-fn restarts_on(state: &WatchState, index: WorkloadId, is_changed: bool) -> String {
+fn restarts_on(state: &State, index: WorkloadId, is_changed: bool) -> String {
     let known = &state.pods.workloads[index].history.crashes;
     let mut restarts = 0;
     let mut nodes = BTreeSet::new();
@@ -153,12 +153,12 @@ fn restarts_on(state: &WatchState, index: WorkloadId, is_changed: bool) -> Strin
     format!("{} on {kind} nodes ({})", count(restarts, "restart"), plan::names(&Vec::from_iter(nodes)))
 }
 
-fn follows_upgrade(state: &WatchState, crashes: &Crashes) -> bool {
+fn follows_upgrade(state: &State, crashes: &Crashes) -> bool {
     !crashes.on_changed_node && state.notes.changes.has_new_server
 }
 
 /// Blames a node only if it has been changed, and the same workload works on another one.
-fn root_cause(state: &WatchState, index: WorkloadId, crashes: &Crashes, now: Duration) -> RootCause {
+fn root_cause(state: &State, index: WorkloadId, crashes: &Crashes, now: Duration) -> RootCause {
     let known = &state.pods.workloads[index].history.crashes;
     let works_elsewhere = state.pods.of(index).any(|pod| {
         let is_stable =
@@ -176,7 +176,7 @@ fn root_cause(state: &WatchState, index: WorkloadId, crashes: &Crashes, now: Dur
     }
 }
 
-fn crash_finding(state: &WatchState, index: WorkloadId, crashes: &Crashes) -> Finding {
+fn crash_finding(state: &State, index: WorkloadId, crashes: &Crashes) -> Finding {
     let name = state.pods.name(index);
     let when = if follows_upgrade(state, crashes) { " since the API server upgrade" } else { "" };
     let comparison = format!("{}, {}", restarts_on(state, index, true), restarts_on(state, index, false));
@@ -210,10 +210,10 @@ pub(crate) async fn refuse_crashes_beside(watch: &Watch, node: &str) -> Result<(
     }
 
     // A controller can exempt its workload. Without an answer, kup keeps the last one.
-    watch.read_controllers(&crashed, ReadMoment::Wait).await.or_log();
+    watch.read_controllers(&crashed, When::Wait).await.or_log();
     crashed.retain(|index| {
         let state = watch.state();
-        judge_crashes(&state, *index, watch.now()) == WorkloadHealth::Crashing
+        judge_crashes(&state, *index, watch.now()) == Health::Crashing
             && !crashes_on(&state, *index, node, watch.now())
     });
     Box::pin(crash_failure(watch, &crashed)).await.map_or(Ok(()), Err)
@@ -227,13 +227,12 @@ pub(crate) async fn await_stability(watch: &Watch, cx: &Context, waiting: OnWait
     wait_until_ready(watch, &cx.key, waiting, || check_crashes(watch, &cx.key)).await
 }
 
-async fn check_crashes(watch: &Watch, wait: &str) -> Result<WorkloadReadiness> {
+async fn check_crashes(watch: &Watch, wait: &str) -> Result<Readiness> {
     if let Some(unknown) = stale_cache(watch, wait) {
         return Ok(unknown);
     }
     refuse_crashes(watch).await?;
-    Ok(suspect(&watch.state(), |_| true, watch.now())
-        .map_or(WorkloadReadiness::Ready, WorkloadReadiness::Blocked))
+    Ok(suspect(&watch.state(), |_| true, watch.now()).map_or(Readiness::Ready, Readiness::Blocked))
 }
 
 /// Returns the pause for some workloads, with the details of the first one, and records them for later runs.
@@ -249,10 +248,10 @@ async fn crash_failure(watch: &Watch, workloads: &[WorkloadId]) -> Option<Failur
         let nodes = state.pods.workloads[index].history.crashes.values().map(|one| one.node.clone());
         unresolved.nodes.insert(name.clone(), nodes.collect());
         findings.push(crash_finding(&state, index, crashes));
-        let root_cause = root_cause(&state, index, crashes, watch.now());
-        first.get_or_insert((name, pod.to_string(), crashes.clone(), root_cause));
+        let cause = root_cause(&state, index, crashes, watch.now());
+        first.get_or_insert((name, pod.to_string(), crashes.clone(), cause));
     }
-    let (name, pod, crashes, root_cause) = first?;
+    let (name, pod, crashes, cause) = first?;
     let (namespace, ..) = parts(&name);
 
     let write = || RECORD.write(&watch.kube, &unresolved);
@@ -266,8 +265,8 @@ async fn crash_failure(watch: &Watch, workloads: &[WorkloadId]) -> Option<Failur
         .with_hint(format!(
             "check `kubectl -n {namespace} logs {pod} --previous`, and fix the cause before you resume"
         ));
-    let is_regression = root_cause.is_everywhere;
-    Some(Failure { findings, pauses: true, is_regression, ..failure }.blaming(root_cause))
+    let is_regression = cause.is_everywhere;
+    Some(Failure { findings, pauses: true, is_regression, ..failure }.blaming(cause))
 }
 
 async fn last_lines(watch: &Watch, namespace: &str, pod: &str, crashes: &Crashes) -> String {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use engine::workload_history::{ExitKind, History, UnrelatedCause};
 
 use crate::api::ContainerExit;
-use crate::workloads::watch::pod_cache::{DrainRole, Pod};
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::pod_cache::{Fate, Pod};
+use crate::workloads::watch::state::State;
 
 /// Crashes that are further apart are not a loop, in seconds.
 pub(super) const LONGEST_LOOP: u64 = 3600;
@@ -36,7 +36,7 @@ fn completes(exit: &ContainerExit, wall: Duration) -> bool {
 }
 
 /// Adds the habits of a workload's pods to its history.
-pub(super) fn note_habits(history: &mut History, pods: &[&Pod], role: DrainRole, wall: Duration) {
+pub(super) fn note_habits(history: &mut History, pods: &[&Pod], role: Fate, wall: Duration) {
     for pod in pods {
         let Some(exit) = pod.exit.as_deref().filter(|_| !history.crashes.contains_key(&*pod.name)) else {
             continue;
@@ -51,8 +51,8 @@ pub(super) fn note_habits(history: &mut History, pods: &[&Pod], role: DrainRole,
 
     // Any runner can get the next job.
     history.is_habit_shared = 2 * history.flapping.len() > pods.len();
-    history.completes = history.habits.contains_key(&ExitKind::Success)
-        && (role == DrainRole::Moves || history.is_habit_shared);
+    history.completes =
+        history.habits.contains_key(&ExitKind::Success) && (role == Fate::Moves || history.is_habit_shared);
 }
 
 fn add_habit(history: &mut History, exit: &ContainerExit) {
@@ -74,7 +74,7 @@ pub(super) fn is_habit(history: &History, pod: &Pod, exit: &ContainerExit) -> bo
 }
 
 /// Lets a pod that has exited inherit the habit of one that is gone. On an unchanged node, a habit can also get a new form.
-pub(super) fn follow_habit(state: &WatchState, history: &mut History, pod: &Pod, exit: &ContainerExit) {
+pub(super) fn follow_habit(state: &State, history: &mut History, pod: &Pod, exit: &ContainerExit) {
     if history.flapping.contains(&*pod.name) {
         if !state.is_on_touched_node(pod) && !history.habits.is_empty() && !is_usual(history, exit) {
             add_habit(history, exit);

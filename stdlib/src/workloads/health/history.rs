@@ -23,8 +23,8 @@ use crate::api::lease::{CRASHING, Content, Record};
 use crate::pod_owner::has_equal_pods;
 use crate::verb::Result;
 use crate::workloads::controller::{parts, title};
-use crate::workloads::watch::pod_cache::{DrainRole, Incident, Pod, WorkloadId};
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::pod_cache::{Fate, Incident, Pod, WorkloadId};
+use crate::workloads::watch::state::State;
 use crate::workloads::watch::{Watch, lock};
 
 /// How long after an API outage its restarts still arrive. The kubelet reports them only when it has reconnected.
@@ -96,7 +96,7 @@ impl Recorder {
     }
 
     /// Records when a node that has just returned was changed. A later process needs this to tell crashes from its restarts.
-    pub(crate) fn note_return(&self, state: &mut WatchState, node: String) {
+    pub(crate) fn note_return(&self, state: &mut State, node: String) {
         let ended = self.watch.wall().as_secs() as i64;
         let began = lock(&self.changing).remove(&node).map_or(0, |(first, _)| first);
         self.watch
@@ -104,7 +104,7 @@ impl Recorder {
     }
 
     /// Returns whether the change of a node can have ended a container that stays there.
-    fn is_restarted(&self, state: &WatchState, exit: &ContainerExit, node: &str) -> bool {
+    fn is_restarted(&self, state: &State, exit: &ContainerExit, node: &str) -> bool {
         let changes = &state.notes.changes;
         if !changes.changing.contains(node) {
             return changes.times.get(node).is_some_and(|time| exit.at <= time.ended);
@@ -117,7 +117,7 @@ impl Recorder {
 
     /// Adds the last exit of a pod, unless it is expected. If its cause `is_unclear`, it does not count as a crash, but the pod
     /// must stay up. Returns whether the pod has crashed repeatedly.
-    fn add_exit(&self, state: &WatchState, history: &mut History, pod: &Pod, is_unclear: bool) -> bool {
+    fn add_exit(&self, state: &State, history: &mut History, pod: &Pod, is_unclear: bool) -> bool {
         let (Some(exit), Some(node)) = (&pod.exit, state.pods.node_of(pod)) else { return false };
         let (changes, now) = (&state.notes.changes, self.watch.now());
         let is_new = history.crashes.get(&*pod.name).map_or(changes.has_begun, |known| known.at < exit.at);
@@ -135,8 +135,8 @@ impl Recorder {
             ExitKind::OutOfMemory => None,
             _ => state.outages.around(pod.workload, now).next().map(|_| UnrelatedCause::WorkloadOutage),
         };
-        let stays = state.pods.workloads[pod.workload].role == DrainRole::Stays
-            || !self.planned_drains.contains(node);
+        let stays =
+            state.pods.workloads[pod.workload].role == Fate::Stays || !self.planned_drains.contains(node);
         let is_changing = stays && changes.changing.contains(node);
         if (stays && self.is_restarted(state, exit, node))
             || (is_changing && outage == Some(UnrelatedCause::ApiOutage))
@@ -186,7 +186,7 @@ impl Recorder {
     }
 
     /// Adds the incidents since the last call.
-    pub(crate) fn note_incidents(&self, state: &mut WatchState) {
+    pub(crate) fn note_incidents(&self, state: &mut State) {
         let now = self.watch.now();
         for (incident, pod) in std::mem::take(&mut state.pods.incidents) {
             let index = pod.workload;
@@ -235,7 +235,7 @@ impl Recorder {
     }
 
     /// Notes why a workload whose pods have changed lacks some, for the summary.
-    pub(crate) fn note_cause(&self, state: &mut WatchState, index: WorkloadId) {
+    pub(crate) fn note_cause(&self, state: &mut State, index: WorkloadId) {
         follow_outage(state, index, false, self.watch.now());
         let workload = &state.pods.workloads[index];
         let mut history = workload.history.clone();
@@ -251,7 +251,7 @@ impl Recorder {
     }
 
     /// Notes the pods that are in a crash loop before the run's first change. Those that an earlier run broke are not excused.
-    pub(crate) fn note_flapping(&self, state: &mut WatchState, unresolved: &Unresolved) {
+    pub(crate) fn note_flapping(&self, state: &mut State, unresolved: &Unresolved) {
         let wall = self.watch.wall();
         for index in state.pods.ids() {
             let known = state.pods.workloads[index].history.clone();
@@ -274,7 +274,7 @@ impl Recorder {
                 .pods
                 .workloads
                 .iter()
-                .filter(|(_, one)| !one.revisions.is_empty() && one.role != DrainRole::Ends);
+                .filter(|(_, one)| !one.revisions.is_empty() && one.role != Fate::Ends);
             let revisions =
                 all.map(|(name, one)| (name.clone(), one.revisions.iter().cloned().collect())).collect();
             self.watch.record(state, Noted { revisions, ..Noted::default() });
@@ -282,7 +282,7 @@ impl Recorder {
     }
 
     /// Notes the rollouts and crashes that happened while kup was not running. It has not seen what else was down then.
-    pub(crate) fn catch_up(&self, state: &mut WatchState) {
+    pub(crate) fn catch_up(&self, state: &mut State) {
         let taken = state.notes.nodes.values().flat_map(|note| note.takes.keys());
         for index in Vec::from_iter(taken.filter_map(|name| state.pods.id_of(name))) {
             follow_outage(state, index, true, self.watch.now());
@@ -312,7 +312,7 @@ impl Recorder {
         }
     }
 
-    fn set_history(&self, state: &mut WatchState, index: WorkloadId, history: History) {
+    fn set_history(&self, state: &mut State, index: WorkloadId, history: History) {
         if state.pods.workloads[index].history == history {
             return;
         }
@@ -346,9 +346,9 @@ impl Recorder {
 
 /// Notes whether the run has taken a workload down. Any pod of a StatefulSet or an operator can be the only one that accepts
 /// writes. `was_taken` says that an earlier process has evicted its pods.
-fn follow_outage(state: &mut WatchState, index: WorkloadId, was_taken: bool, now: Duration) {
+fn follow_outage(state: &mut State, index: WorkloadId, was_taken: bool, now: Duration) {
     let workload = &state.pods.workloads[index];
-    let had = if workload.role == DrainRole::Moves { state.count(index).ready } else { 0 };
+    let had = if workload.role == Fate::Moves { state.count(index).ready } else { 0 };
     let needed = if has_equal_pods(parts(state.pods.name(index)).1) { had.min(1) } else { had };
     // Pods that fail for another reason would prolong the outage for ever.
     let needed = if workload.ready < needed { without_unrelated(state, index, needed, now) } else { needed };
@@ -363,23 +363,23 @@ fn follow_outage(state: &mut WatchState, index: WorkloadId, was_taken: bool, now
 }
 
 /// Returns whether a pod came to its node after the change, so that it cannot have restarted with the node.
-fn is_moved(state: &WatchState, pod: &Pod) -> bool {
+fn is_moved(state: &State, pod: &Pod) -> bool {
     state.notes.changes.drained.contains(state.pods.name(pod.workload)) && state.is_on_changed_node(pod)
 }
 
 /// Returns whether a workload has a history. Jobs may fail, and the control plane has its own checks.
-fn is_followed(state: &WatchState, index: WorkloadId) -> bool {
-    state.pods.workloads[index].role != DrainRole::Ends && parts(state.pods.name(index)).1 != "Pod"
+fn is_followed(state: &State, index: WorkloadId) -> bool {
+    state.pods.workloads[index].role != Fate::Ends && parts(state.pods.name(index)).1 != "Pod"
 }
 
 /// Returns whether a pod has a revision that its workload lacked before the run. Older versions did not record those.
-fn is_new_revision(state: &WatchState, pod: &Pod) -> Option<bool> {
+fn is_new_revision(state: &State, pod: &Pod) -> Option<bool> {
     let revision = &state.pods.workloads[pod.workload].revisions[pod.revision?];
     let all = Some(&state.notes.revisions).filter(|all| !all.is_empty())?;
     Some(all.get(state.pods.name(pod.workload)).is_none_or(|known| !known.contains(revision)))
 }
 
-fn add_rollout(state: &WatchState, history: &mut History, pod: &Pod) {
+fn add_rollout(state: &State, history: &mut History, pod: &Pod) {
     let (workload, name) = (&state.pods.workloads[pod.workload], state.pods.name(pod.workload));
     let Some(revision) = pod.revision.map(|revision| &workload.revisions[revision]) else { return };
     let is_new =

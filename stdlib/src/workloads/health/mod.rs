@@ -74,7 +74,7 @@ pub(crate) enum Stability {
 
 /// The verdict on a workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum WorkloadHealth {
+pub(crate) enum Health {
     Healthy,
     /// It lacks pods, but kup does not wait for them.
     Excused(Excuse),
@@ -99,34 +99,32 @@ pub(crate) enum Excuse {
     AwaitedElsewhere,
 }
 
-pub(crate) fn judge(evidence: &Evidence) -> WorkloadHealth {
+pub(crate) fn judge(evidence: &Evidence) -> Health {
     let is_waived = evidence.is_exempt || evidence.unawaited_on.is_some() || evidence.accepted.is_some();
     let stability = if is_waived { Stability::Stable } else { evidence.stability };
 
     match (stability, judge_numbers(evidence)) {
-        (Stability::Repeating, _) => WorkloadHealth::Crashing,
-        (Stability::Unproven, WorkloadHealth::Healthy | WorkloadHealth::Excused(_)) => {
-            WorkloadHealth::Suspect
-        }
+        (Stability::Repeating, _) => Health::Crashing,
+        (Stability::Unproven, Health::Healthy | Health::Excused(_)) => Health::Suspect,
         (Stability::Unproven | Stability::Undecided | Stability::Stable, health) => health,
     }
 }
 
-fn judge_numbers(evidence: &Evidence) -> WorkloadHealth {
+fn judge_numbers(evidence: &Evidence) -> Health {
     let Count { ready, wanted, .. } = evidence.now;
     let mut needed = evidence.had();
     if ready >= needed {
-        return WorkloadHealth::Healthy;
+        return Health::Healthy;
     }
 
     if evidence.is_exempt {
-        return WorkloadHealth::Excused(Excuse::Exempt);
+        return Health::Excused(Excuse::Exempt);
     }
     if let Some(node) = &evidence.unawaited_on {
-        return WorkloadHealth::Excused(Excuse::OnlyWarns(node.clone()));
+        return Health::Excused(Excuse::OnlyWarns(node.clone()));
     }
     if evidence.has_new_template {
-        return WorkloadHealth::Excused(Excuse::NewTemplate);
+        return Health::Excused(Excuse::NewTemplate);
     }
 
     // These can mean the same pods, so they do not add up.
@@ -136,25 +134,25 @@ fn judge_numbers(evidence: &Evidence) -> WorkloadHealth {
     for (excuse, limit) in limits {
         needed = needed.min(limit);
         if ready >= needed {
-            return WorkloadHealth::Excused(excuse);
+            return Health::Excused(excuse);
         }
     }
 
     if ready + evidence.excluded >= needed {
-        WorkloadHealth::Excused(Excuse::Excluded)
+        Health::Excused(Excuse::Excluded)
     } else if ready + evidence.on_absent_nodes >= needed {
-        WorkloadHealth::Excused(Excuse::AbsentNodes)
+        Health::Excused(Excuse::AbsentNodes)
     } else if ready + evidence.excluded + evidence.awaited_elsewhere >= needed {
-        WorkloadHealth::Excused(Excuse::AwaitedElsewhere)
+        Health::Excused(Excuse::AwaitedElsewhere)
     } else {
-        WorkloadHealth::Degraded
+        Health::Degraded
     }
 }
 
 impl Evidence {
     /// Returns whether the workload lacks pods without an excuse, whether or not it also crashes.
     pub(crate) fn is_degraded(&self) -> bool {
-        judge_numbers(self) == WorkloadHealth::Degraded
+        judge_numbers(self) == Health::Degraded
     }
 
     /// Returns how many ready pods it had, without those that were scaled away.
@@ -198,16 +196,16 @@ mod tests {
     #[test]
     fn the_surge_pods_of_a_broken_rollout_excuse_no_old_pod() {
         let unrelated = Some(Unrelated { cause: UnrelatedCause::Rollout, pods: 2, others: 3 });
-        let excused = WorkloadHealth::Excused(Excuse::Unrelated(UnrelatedCause::Rollout));
+        let excused = Health::Excused(Excuse::Unrelated(UnrelatedCause::Rollout));
         assert_eq!(judge(&Evidence { unrelated, ..of_four(3) }), excused);
-        assert_eq!(judge(&Evidence { unrelated, ..of_four(2) }), WorkloadHealth::Degraded);
+        assert_eq!(judge(&Evidence { unrelated, ..of_four(2) }), Health::Degraded);
     }
 
     #[test]
     fn only_a_user_can_excuse_repeated_crashes() {
         let crashing = Evidence { stability: Stability::Repeating, has_new_template: true, ..of_four(4) };
-        assert_eq!(judge(&crashing), WorkloadHealth::Crashing);
-        assert_eq!(judge(&Evidence { accepted: Some(4), ..crashing.clone() }), WorkloadHealth::Healthy);
-        assert_eq!(judge(&Evidence { is_exempt: true, ..crashing }), WorkloadHealth::Healthy);
+        assert_eq!(judge(&crashing), Health::Crashing);
+        assert_eq!(judge(&Evidence { accepted: Some(4), ..crashing.clone() }), Health::Healthy);
+        assert_eq!(judge(&Evidence { is_exempt: true, ..crashing }), Health::Healthy);
     }
 }

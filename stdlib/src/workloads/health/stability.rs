@@ -9,28 +9,24 @@ use super::attribution::{is_in_rollout, revision_uptime};
 use super::habits::is_habit;
 use super::hold::{hold, suspicious_uptime};
 use crate::workloads::watch::pod_cache::{Pod, WorkloadId};
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::state::State;
 
 /// For how many seconds kup waits while a workload crashes on changed and unchanged nodes alike.
 const PATIENCE: i64 = 10 * 60;
 
-pub(super) fn stability(state: &WatchState, index: WorkloadId, now: Duration) -> Stability {
+pub(super) fn stability(state: &State, index: WorkloadId, now: Duration) -> Stability {
     let all = state.pods.workloads[index].history.crashes.iter();
     all.map(|(name, crashes)| judge_pod(state, index, name, crashes, now)).max().unwrap_or_default()
 }
 
 /// Returns the crashed pod that weighs most against a workload.
-pub(super) fn worst_crash(
-    state: &WatchState,
-    index: WorkloadId,
-    now: Duration,
-) -> Option<(&String, &Crashes)> {
+pub(super) fn worst_crash(state: &State, index: WorkloadId, now: Duration) -> Option<(&String, &Crashes)> {
     let all = state.pods.workloads[index].history.crashes.iter();
     all.max_by_key(|(name, one)| (judge_pod(state, index, name, one, now), one.on_changed_node, one.at))
 }
 
 pub(super) fn judge_pod(
-    state: &WatchState,
+    state: &State,
     index: WorkloadId,
     name: &str,
     crashes: &Crashes,
@@ -94,7 +90,7 @@ pub(super) fn judge_pod(
 }
 
 /// Returns whether a crashed pod has yet to stay up, or to reach its usual end.
-fn is_open(state: &WatchState, index: WorkloadId, name: &str, crashes: &Crashes, now: Duration) -> bool {
+fn is_open(state: &State, index: WorkloadId, name: &str, crashes: &Crashes, now: Duration) -> bool {
     let history = &state.pods.workloads[index].history;
     let has_stayed_up = |pod: &&Pod| {
         // A pod that never becomes Ready again is simply missing.
@@ -117,7 +113,7 @@ fn is_open(state: &WatchState, index: WorkloadId, name: &str, crashes: &Crashes,
 }
 
 /// Returns how often at least half of the pods on unchanged nodes have crashed, unless they have outlived two of these crashes.
-fn crashes_elsewhere(state: &WatchState, index: WorkloadId, crashes: &Crashes, now: Duration) -> u32 {
+fn crashes_elsewhere(state: &State, index: WorkloadId, crashes: &Crashes, now: Duration) -> u32 {
     if state.notes.changes.has_new_server {
         return 0;
     }

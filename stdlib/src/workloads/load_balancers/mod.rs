@@ -16,9 +16,9 @@ use runtime::step_warnings::warn_in_step;
 use serde_json::Value as Json;
 
 use self::services::{
-    BackendNodes, Balancers, OtherBackends, group_that_needs, is_leaving, read_balancers, serving_groups,
+    Backends, Balancers, Others, group_that_needs, is_leaving, read_balancers, serving_groups,
 };
-use super::wait::obstacle::WaitObstacle;
+use super::wait::obstacle::Obstacle;
 use super::watch::{Watch, lock};
 use crate::api::{self, LiveNode, NO_TRAFFIC};
 use crate::finding::NOT_RECOVERED;
@@ -82,8 +82,7 @@ impl LoadBalancers {
         let Some(groups) = serving_groups(&self.watch, all).await? else {
             return Ok(Some(Traffic::Unmanaged));
         };
-        let service =
-            group_that_needs(&self.watch, &node.name, &groups, &mut OtherBackends::staying()).await?;
+        let service = group_that_needs(&self.watch, &node.name, &groups, &mut Others::staying()).await?;
         Ok(Some(service.map_or(Traffic::Excluded, Traffic::NeededBy)))
     }
 
@@ -105,7 +104,7 @@ impl LoadBalancers {
         cx: &Context,
         node: &str,
         drain: StepId,
-    ) -> Result<Option<WaitObstacle>> {
+    ) -> Result<Option<Obstacle>> {
         let Some(other) = self.node_to_await(node) else { return Ok(None) };
         if cx.repairs_node
             || self.watch.settings.only_warns_at(node)
@@ -121,7 +120,7 @@ impl LoadBalancers {
         }
         let reason =
             format!("the LoadBalancer Service {service} needs {node} while {other} is out of service");
-        Ok(Some(WaitObstacle::other(&place, reason)))
+        Ok(Some(Obstacle::other(&place, reason)))
     }
 
     /// Returns a drained node that will return to the load balancers, unless the drain of `node` has begun.
@@ -152,8 +151,8 @@ impl LoadBalancers {
     /// Returns a Service that only some nodes can serve, if this node is the last of them.
     async fn served_only_by(&self, node: &str) -> Result<Option<String>> {
         let mut groups = self.current_groups().await?.unwrap_or_default();
-        groups.retain(BackendNodes::is_limited);
-        group_that_needs(&self.watch, node, &groups, &mut OtherBackends::staying()).await
+        groups.retain(Backends::is_limited);
+        group_that_needs(&self.watch, node, &groups, &mut Others::staying()).await
     }
 
     /// Warns if the reboot of an empty node will take a Service down, as with the last pod of an ingress DaemonSet. Fails if the run
@@ -204,7 +203,7 @@ impl LoadBalancers {
 
         let _lock = self.watch.decisions.lock().await;
         let Some(groups) = self.current_groups().await? else { return Ok(()) };
-        let mut others = OtherBackends::serving();
+        let mut others = Others::serving();
         for node in &nodes {
             if let Some(service) = self.needed_by(node) {
                 // A DaemonSet pod is down while its node reboots, and must receive traffic as soon as it is back.
@@ -223,13 +222,11 @@ impl LoadBalancers {
     }
 
     /// Labels a node unless a Service needs it. The caller holds the lock for decisions.
-    async fn exclude_if_spare(&self, node: &str, groups: &[BackendNodes]) -> Result<()> {
+    async fn exclude_if_spare(&self, node: &str, groups: &[Backends]) -> Result<()> {
         if is_leaving(&self.watch, node) {
             return Ok(());
         }
-        if let Some(service) =
-            group_that_needs(&self.watch, node, groups, &mut OtherBackends::staying()).await?
-        {
+        if let Some(service) = group_that_needs(&self.watch, node, groups, &mut Others::staying()).await? {
             self.record_traffic(node, Traffic::NeededBy(service));
             return Ok(());
         }
@@ -244,7 +241,7 @@ impl LoadBalancers {
         Ok(())
     }
 
-    async fn current_groups(&self) -> Result<Option<Vec<BackendNodes>>> {
+    async fn current_groups(&self) -> Result<Option<Vec<Backends>>> {
         let _lock = self.watch.reads.lock().await;
         serving_groups(&self.watch, self.services().await?).await
     }

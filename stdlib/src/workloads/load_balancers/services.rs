@@ -30,7 +30,7 @@ pub(crate) struct Balancers {
 }
 
 /// The nodes that can get the traffic of a Service. One of them must stay in its load balancer.
-pub(crate) struct BackendNodes {
+pub(crate) struct Backends {
     service: String,
     /// `None` stands for all nodes.
     nodes: Option<BTreeSet<String>>,
@@ -38,7 +38,7 @@ pub(crate) struct BackendNodes {
     is_down: bool,
 }
 
-impl BackendNodes {
+impl Backends {
     pub(crate) fn is_outage_of(&self, service: &str) -> bool {
         self.is_down && self.service == service
     }
@@ -54,21 +54,21 @@ impl BackendNodes {
 }
 
 /// Which other nodes count, and what the API has said about them.
-pub(crate) struct OtherBackends {
+pub(crate) struct Others {
     /// Whether a node counts during its own drain.
     counts_drained: bool,
     gets_traffic: HashMap<String, bool>,
 }
 
-impl OtherBackends {
+impl Others {
     /// Counts only the nodes that no lane works on.
-    pub(crate) fn staying() -> OtherBackends {
-        OtherBackends { counts_drained: false, gets_traffic: HashMap::new() }
+    pub(crate) fn staying() -> Others {
+        Others { counts_drained: false, gets_traffic: HashMap::new() }
     }
 
     /// Counts each node that gets traffic now.
-    pub(crate) fn serving() -> OtherBackends {
-        OtherBackends { counts_drained: true, gets_traffic: HashMap::new() }
+    pub(crate) fn serving() -> Others {
+        Others { counts_drained: true, gets_traffic: HashMap::new() }
     }
 
     /// MetalLB ignores cordons, but skips a node with the label or with `NetworkUnavailable`. Cloud load balancers skip one that
@@ -116,7 +116,7 @@ pub(crate) async fn read_balancers(watch: &Watch) -> Result<Balancers> {
 
 /// Returns the groups of all Services, or `None` if kup lacks a right to find them.
 /// A group has the nodes that can take the traffic of a Service.
-pub(crate) async fn serving_groups(watch: &Watch, all: &Balancers) -> Result<Option<Vec<BackendNodes>>> {
+pub(crate) async fn serving_groups(watch: &Watch, all: &Balancers) -> Result<Option<Vec<Backends>>> {
     let local: Vec<&Json> = all.services.iter().filter(|service| balancers::is_local(service)).collect();
     let Some(mut endpoints) = balancers::endpoint_nodes(&watch.kube, &local).await? else {
         return Ok(None);
@@ -139,7 +139,7 @@ pub(crate) async fn serving_groups(watch: &Watch, all: &Balancers) -> Result<Opt
             nodes = endpoints.remove(&name).filter(|nodes| !nodes.is_empty());
         }
         let is_down = balancers::is_local(service) && nodes.is_none();
-        let group = BackendNodes { service: name, nodes, is_down };
+        let group = Backends { service: name, nodes, is_down };
 
         // Each advertisement can serve another network, so none of them replaces another one.
         for advertisement in all.advertisements.as_deref().unwrap_or_default() {
@@ -147,7 +147,7 @@ pub(crate) async fn serving_groups(watch: &Watch, all: &Balancers) -> Result<Opt
                 && let Some(mut nodes) = advertising_nodes(watch, advertisement)
             {
                 nodes.retain(|node| group.has(node));
-                groups.push(BackendNodes { service: group.service.clone(), nodes: Some(nodes), is_down });
+                groups.push(Backends { service: group.service.clone(), nodes: Some(nodes), is_down });
             }
         }
         groups.push(group);
@@ -176,8 +176,8 @@ fn advertising_nodes(watch: &Watch, advertisement: &Json) -> Option<BTreeSet<Str
 pub(crate) async fn group_that_needs(
     watch: &Watch,
     node: &str,
-    groups: &[BackendNodes],
-    others: &mut OtherBackends,
+    groups: &[Backends],
+    others: &mut Others,
 ) -> Result<Option<String>> {
     for group in groups {
         if group.has(node) && !has_other_node(watch, group, node, others).await? {
@@ -188,12 +188,7 @@ pub(crate) async fn group_that_needs(
 }
 
 /// Returns whether a node of the group other than `node` gets traffic. `others` says which nodes count, and keeps the answers.
-async fn has_other_node(
-    watch: &Watch,
-    group: &BackendNodes,
-    node: &str,
-    others: &mut OtherBackends,
-) -> Result<bool> {
+async fn has_other_node(watch: &Watch, group: &Backends, node: &str, others: &mut Others) -> Result<bool> {
     for other in watch.session.inventory.nodes.values() {
         let name = &other.name;
         let is_candidate = name != node && !other.outside_cluster && group.has(name);

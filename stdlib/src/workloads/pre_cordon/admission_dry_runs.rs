@@ -9,7 +9,7 @@ use dsl::value::Value;
 use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
-use engine::problem::{Finding, RootCause, WaitReason};
+use engine::problem::{Finding, Reason, RootCause};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use runtime::action::Context;
@@ -26,7 +26,7 @@ use crate::verb::{Result, first_of};
 use crate::workloads::admission::replacement::{self, Sample};
 use crate::workloads::admission::{self, Admission, on_server};
 use crate::workloads::controller::title;
-use crate::workloads::wait::obstacle::WaitObstacle;
+use crate::workloads::wait::obstacle::Obstacle;
 use crate::workloads::watch::pod_cache::{HEAD_START, PodCache};
 use crate::workloads::watch::state::CacheStatus;
 use crate::workloads::watch::{Watch, lock, returns_in_lane};
@@ -235,7 +235,7 @@ impl AdmissionTests {
     }
 
     /// Returns one obstacle for all workloads of a node whose new pods the API server does not admit.
-    pub(crate) async fn refused_workloads(&self, cx: &Context, node: &str) -> Option<WaitObstacle> {
+    pub(crate) async fn refused_workloads(&self, cx: &Context, node: &str) -> Option<Obstacle> {
         let _alone = self.watch.dry_runs.lock().await;
         let mut due = replacement::samples(&self.watch.state().pods, [node]);
         let workloads: Vec<String> = due.iter().map(|sample| sample.workload.clone()).collect();
@@ -278,14 +278,14 @@ impl AdmissionTests {
     }
 
     /// Returns the obstacle that follows from the last dry runs of a node's workloads.
-    fn known_refusals(&self, cx: &Context, node: &str, workloads: &[String]) -> Option<WaitObstacle> {
+    fn known_refusals(&self, cx: &Context, node: &str, workloads: &[String]) -> Option<Obstacle> {
         let mut first = None;
         let mut others = Vec::new();
         let mut findings: Vec<Finding> = Vec::new();
         for workload in workloads {
             let last = lock(&self.results).get(workload).map(|last| (last.result.clone(), last.since));
             let Some((result, since)) = last else { continue };
-            let mut root_cause = RootCause::workload(workload).blocking(node);
+            let mut cause = RootCause::workload(workload).blocking(node);
             let finding = match result {
                 Admission::Admitted => continue,
                 Admission::Untested(why) => {
@@ -293,7 +293,7 @@ impl AdmissionTests {
                     continue;
                 }
                 Admission::Unknown(why) => {
-                    root_cause = RootCause::cluster();
+                    cause = RootCause::cluster();
                     let text = format!(
                         "kup cannot test whether new pods of {} are admitted: {why}",
                         title(workload)
@@ -307,9 +307,9 @@ impl AdmissionTests {
                         if !is_lasting && self.has_stranded_workload(node) {
                             continue;
                         }
-                        root_cause = RootCause::cluster();
+                        cause = RootCause::cluster();
                     }
-                    root_cause.waiting_helps = !is_lasting;
+                    cause.waiting_helps = !is_lasting;
                     admission::finding(workload, &words)
                 }
             };
@@ -318,7 +318,7 @@ impl AdmissionTests {
                 continue;
             }
             if first.is_none() {
-                first = Some((workload, since, root_cause.everywhere()));
+                first = Some((workload, since, cause.everywhere()));
             } else {
                 others.push(title(workload));
             }
@@ -328,16 +328,12 @@ impl AdmissionTests {
             }
         }
 
-        let (workload, since, root_cause) = first?;
+        let (workload, since, cause) = first?;
         let mut text = findings.first()?.message();
         if !others.is_empty() {
             text += &format!("; also blocking the drain: {}", first_of(&others, MOST_NAMED));
         }
-        Some(WaitObstacle {
-            since,
-            findings,
-            ..WaitObstacle::other(workload, WaitReason::from(text).blaming(root_cause))
-        })
+        Some(Obstacle { since, findings, ..Obstacle::other(workload, Reason::from(text).blaming(cause)) })
     }
 
     /// Returns the host of a node if the run upgrades its API server, and kup's requests can reach another one.

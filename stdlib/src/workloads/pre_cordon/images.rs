@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::problem::{Awaited, Finding, WaitReason};
+use engine::problem::{Awaited, Finding, Reason};
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::{Container, Node, Pod};
 use runtime::action::Context;
@@ -102,7 +102,7 @@ impl ImageTests {
         }
         let text =
             format!("pulling the images of {}{}", title(&samples[0].workload), and_more(samples.len()));
-        waiting(WaitReason::from(text).awaiting(Awaited::Workloads));
+        waiting(Reason::from(text).awaiting(Awaited::Workloads));
         let findings = tests.await;
         // The pulls do not count towards the time that workloads have to recover.
         self.watch.begin_wait(node);

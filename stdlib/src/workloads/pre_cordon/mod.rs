@@ -12,7 +12,7 @@ pub(super) mod reservation;
 use std::sync::Arc;
 
 use engine::plan::StepId;
-use engine::problem::{Failure, RootCause, WaitReason};
+use engine::problem::{Failure, Reason, RootCause};
 use engine::workloads::{NodeNote, Noted, Traffic};
 use runtime::action::Context;
 use runtime::workloads::OnWait;
@@ -26,12 +26,12 @@ use super::gates::{Gates, objects_to_note, obstacle_of_objects};
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::load_balancers::LoadBalancers;
 use super::placement::release_pinned_pods;
-use super::wait::obstacle::WaitObstacle;
-use super::wait::{WorkloadReadiness, stale_cache};
+use super::wait::obstacle::Obstacle;
+use super::wait::{Readiness, stale_cache};
 use super::watch::Watch;
 use super::watch::pod_cache::WorkloadId;
-use super::watch::reads::ReadMoment;
-use super::watch::state::WatchState;
+use super::watch::reads::When;
+use super::watch::state::State;
 use crate::api;
 use crate::args::DrainArgs;
 use crate::verb::Result;
@@ -75,7 +75,7 @@ impl PreCordon {
         node: &str,
         step: StepId,
         waiting: OnWait<'_>,
-    ) -> Result<WorkloadReadiness> {
+    ) -> Result<Readiness> {
         if let Some(unknown) = stale_cache(&self.watch, node) {
             return Ok(unknown);
         }
@@ -87,26 +87,26 @@ impl PreCordon {
         let workloads: Vec<WorkloadId> =
             self.watch.state().workloads_on(node, self.watch.now()).map(|(index, _)| index).collect();
         self.watch.read_budgets().await?;
-        self.watch.read_controllers(&workloads, ReadMoment::Check).await?;
+        self.watch.read_controllers(&workloads, When::Check).await?;
         if self.watch.read_wait(node, |wait| wait.shown.is_none()) {
             release_pinned_pods(&self.watch, node).await?;
         }
         if let Some(obstacle) = self.obstacle_of_workloads(&mut self.watch.state(), node) {
-            return Ok(WorkloadReadiness::Blocked(obstacle));
+            return Ok(Readiness::Blocked(obstacle));
         }
         if let Some(obstacle) = Box::pin(self.obstacle_to_restart(cx, node, step, waiting)).await? {
-            return Ok(WorkloadReadiness::Blocked(obstacle));
+            return Ok(Readiness::Blocked(obstacle));
         }
 
         let Some(live) = api::find_live_node(&self.watch.kube, node).await? else {
-            return Ok(WorkloadReadiness::Ready);
+            return Ok(Readiness::Ready);
         };
         let _lock = self.watch.decisions.lock().await;
         let (labels, traffic) = self.labels.for_drain(&live, step, &self.balancers).await?;
         if matches!(traffic, Some(Traffic::NeededBy(_)))
             && let Some(obstacle) = Box::pin(self.balancers.obstacle_to_reboot(cx, node, step)).await?
         {
-            return Ok(WorkloadReadiness::Blocked(obstacle));
+            return Ok(Readiness::Blocked(obstacle));
         }
         let objects = self.gates.objects_of(node).await?;
 
@@ -115,10 +115,10 @@ impl PreCordon {
         if !self.watch.settings.only_warns_at(node)
             && let Some(obstacle) = obstacle_of_objects(&state, node, &objects, self.watch.now())
         {
-            return Ok(WorkloadReadiness::Blocked(obstacle));
+            return Ok(Readiness::Blocked(obstacle));
         }
         if let Some(obstacle) = self.obstacle_of_workloads(&mut state, node) {
-            return Ok(WorkloadReadiness::Blocked(obstacle));
+            return Ok(Readiness::Blocked(obstacle));
         }
 
         // A drain that is repeated adds to its earlier note.
@@ -143,11 +143,11 @@ impl PreCordon {
             self.watch.record(&mut state, noted);
         }
         state.waits.remove(node);
-        Ok(WorkloadReadiness::Ready)
+        Ok(Readiness::Ready)
     }
 
     /// Returns the first workload for which the drain of a node must wait, and notes its size.
-    fn obstacle_of_workloads(&self, state: &mut WatchState, node: &str) -> Option<WaitObstacle> {
+    fn obstacle_of_workloads(&self, state: &mut State, node: &str) -> Option<Obstacle> {
         self.watch.count_accepted(state, node);
         let obstacle = blocking_workload(state, node, self.watch.now())
             .or_else(|| held_on(state, node, None, self.watch.now()))?;
@@ -169,7 +169,7 @@ impl PreCordon {
         node: &str,
         step: StepId,
         waiting: OnWait<'_>,
-    ) -> Result<Option<WaitObstacle>> {
+    ) -> Result<Option<Obstacle>> {
         // A rollback may be the repair, and it takes no `--accept`. Only an undo drains for another kind of step.
         if self.watch.goes_back() || cx.repairs_node || !self.watch.drains.contains_key(&step) {
             return Ok(None);
@@ -195,8 +195,8 @@ impl PreCordon {
             return Ok(None);
         };
         // The scheduler repeats a wait for workloads while other nodes make progress, and each attempt would pull.
-        waiting(WaitReason::default());
-        let root_cause = RootCause::workload(first.places.concat()).blocking(node).lasting().everywhere();
-        Err(Failure { pauses: true, ..Failure::of(missing).blaming(root_cause) })
+        waiting(Reason::default());
+        let cause = RootCause::workload(first.places.concat()).blocking(node).lasting().everywhere();
+        Err(Failure { pauses: true, ..Failure::of(missing).blaming(cause) })
     }
 }

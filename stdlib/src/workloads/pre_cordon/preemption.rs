@@ -13,9 +13,9 @@ use runtime::port::Ports;
 use crate::finding::NOT_RECOVERED;
 use crate::verb::Result;
 use crate::workloads::controller::title;
-use crate::workloads::wait::obstacle::WaitObstacle;
-use crate::workloads::watch::pod_cache::DrainRole;
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::wait::obstacle::Obstacle;
+use crate::workloads::watch::pod_cache::Fate;
+use crate::workloads::watch::state::State;
 use crate::workloads::watch::{Watch, lock};
 
 /// The forecast reads all pods, so a cluster with room is not asked again for this long for each pod.
@@ -60,12 +60,7 @@ impl Preemptions {
     }
 
     /// Returns why a node must wait until others are back. Fails if its drain does the downtime alone.
-    pub(super) async fn obstacle(
-        &self,
-        watch: &Watch,
-        node: &str,
-        drain: &Step,
-    ) -> Result<Option<WaitObstacle>> {
+    pub(super) async fn obstacle(&self, watch: &Watch, node: &str, drain: &Step) -> Result<Option<Obstacle>> {
         if watch.settings.only_warns_at(node) || !has_important_pods(&watch.state(), node) {
             return Ok(None);
         }
@@ -103,7 +98,7 @@ impl Preemptions {
         let Some(Preemption { victim, by }) = found else { return Ok(None) };
         let text = format!("the drain of {node} would harm {}, because {}", title(&victim), why(&title(&by)));
         if !is_alone {
-            return Ok(Some(WaitObstacle::other(&victim, text)));
+            return Ok(Some(Obstacle::other(&victim, text)));
         }
         let finding = NOT_RECOVERED.at(&victim, text).with_hint(fix(&victim));
         Err(Failure {
@@ -114,15 +109,15 @@ impl Preemptions {
 }
 
 /// Returns whether a drain moves a pod that outranks another workload. Negative priorities mark placeholders.
-fn has_important_pods(state: &WatchState, node: &str) -> bool {
+fn has_important_pods(state: &State, node: &str) -> bool {
     let moving = state
         .pods
         .workloads
         .values()
-        .filter(|one| one.role == DrainRole::Moves && one.living > 0 && one.priority >= 0);
+        .filter(|one| one.role == Fate::Moves && one.living > 0 && one.priority >= 0);
     let lowest = moving.map(|one| one.priority).min().unwrap_or(0);
     let mut own = state.pods.on(node).map(|pod| &state.pods.workloads[pod.workload]);
-    own.any(|one| one.role != DrainRole::Stays && one.priority > lowest)
+    own.any(|one| one.role != Fate::Stays && one.priority > lowest)
 }
 
 /// Describes the downtime for the victim.

@@ -10,20 +10,13 @@ use rustc_hash::FxHashMap;
 
 use crate::workloads::controller::title;
 use crate::workloads::health::evidence::counts;
-use crate::workloads::rules::{CordonDecision, Counts, OtherDrains, OwnPods};
-use crate::workloads::wait::obstacle::{WaitObstacle, shortage};
-use crate::workloads::watch::pod_cache::{DrainRole, WorkloadId};
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::rules::{Cordon, Counts, OtherDrains, OwnPods};
+use crate::workloads::wait::obstacle::{Obstacle, shortage};
+use crate::workloads::watch::pod_cache::{Fate, WorkloadId};
+use crate::workloads::watch::state::State;
 
 /// Returns whether a workload can spare its pods on a node. `soon` are its pods on other nodes that are about to be reserved.
-fn can_spare(
-    state: &WatchState,
-    index: WorkloadId,
-    node: &str,
-    own: OwnPods,
-    soon: u32,
-    counts: Counts,
-) -> bool {
+fn can_spare(state: &State, index: WorkloadId, node: &str, own: OwnPods, soon: u32, counts: Counts) -> bool {
     let workload = &state.pods.workloads[index];
     let gone = workload.taken.get(node).map_or(0, |taken| taken.saturating_sub(own.ready));
     let own_reserved = if state.pods.is_reserved(node) { own.ready } else { 0 };
@@ -31,16 +24,16 @@ fn can_spare(
     let is_awaited = || workload.taken.keys().any(|other| other != node && is_active(state, other));
     // A node that is cordoned already has had its place in the queue.
     let counts = Counts { spare: counts.spare.filter(|_| own_reserved == 0), ..counts };
-    counts.cordon(OwnPods { gone, ..own }, others, is_awaited) == CordonDecision::Proceed
+    counts.cordon(OwnPods { gone, ..own }, others, is_awaited) == Cordon::Proceed
 }
 
 /// Returns whether the workloads of a noted node can still recover without another step of the run.
-fn is_active(state: &WatchState, node: &str) -> bool {
+fn is_active(state: &State, node: &str) -> bool {
     state.notes.nodes.get(node).is_some_and(|note| note.is_back && state.waits.contains_key(node))
 }
 
 /// Returns the first workload that cannot spare the pods of a node.
-pub(crate) fn blocking_workload(state: &mut WatchState, node: &str, now: Duration) -> Option<WaitObstacle> {
+pub(crate) fn blocking_workload(state: &mut State, node: &str, now: Duration) -> Option<Obstacle> {
     let (index, _) = state
         .workloads_on(node, now)
         .find(|(index, own)| !can_spare(state, *index, node, *own, 0, counts(state, *index, now)))?;
@@ -54,11 +47,11 @@ pub(crate) fn blocking_workload(state: &mut WatchState, node: &str, now: Duratio
 
     let (workload, others) = (title(&obstacle.place), plan::names(&others));
     let reason = format!("{workload} cannot lose more replicas while {others} is out of service");
-    Some(WaitObstacle { reason: reason.into(), ..obstacle })
+    Some(Obstacle { reason: reason.into(), ..obstacle })
 }
 
 /// Returns the place of the first node for which the fewest workloads would have to wait.
-pub(crate) fn least_blocked(state: &WatchState, nodes: &[&str], now: Duration) -> usize {
+pub(crate) fn least_blocked(state: &State, nodes: &[&str], now: Duration) -> usize {
     // The ready pods that each workload has on the nodes whose drain begins soon.
     let mut soon = vec![0; state.pods.workloads.len()];
     for node in &state.expected {
@@ -93,7 +86,7 @@ pub(crate) fn least_blocked(state: &WatchState, nodes: &[&str], now: Duration) -
 
 /// Adds the pods of a node to its note. Returns the sizes of the workloads whose note is missing or outdated.
 pub(crate) fn note_pods(
-    state: &WatchState,
+    state: &State,
     node: &str,
     note: &mut NodeNote,
     now: Duration,
@@ -129,13 +122,13 @@ pub(crate) fn note_pods(
         let name = state.pods.name(pod.workload);
         let workload = &state.pods.workloads[pod.workload];
         match workload.role {
-            DrainRole::Stays if pod.ready_since.is_some() && workload.is_awaited() => {
+            Fate::Stays if pod.ready_since.is_some() && workload.is_awaited() => {
                 note.stay.insert(name.to_string());
             }
-            DrainRole::Ends => {
+            Fate::Ends => {
                 note.ends.insert(name.to_string());
             }
-            DrainRole::Stays | DrainRole::Moves => {}
+            Fate::Stays | Fate::Moves => {}
         }
     }
     counts

@@ -4,21 +4,21 @@
 use std::time::Duration;
 
 use engine::plan;
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use engine::workloads::{Count, WorkloadBaseline};
 use runtime::action::Context;
 
 use crate::finding::NOT_RECOVERED;
 use crate::verb::Result;
 use crate::workloads::controller::title;
-use crate::workloads::health::controller_status::ControllerStatuses;
+use crate::workloads::health::controller_status::Statuses;
 use crate::workloads::health::crashes::{refuse_crashes, suspect};
-use crate::workloads::health::{Evidence, Excuse, WorkloadHealth, judge};
-use crate::workloads::wait::obstacle::{WaitObstacle, shortage_in_service};
-use crate::workloads::wait::{WaitOutcome, WorkloadReadiness, explain, stale_cache};
+use crate::workloads::health::{Evidence, Excuse, Health, judge};
+use crate::workloads::wait::obstacle::{Obstacle, shortage_in_service};
+use crate::workloads::wait::{Polled, Readiness, explain, stale_cache};
 use crate::workloads::watch::Watch;
-use crate::workloads::watch::pod_cache::DrainRole;
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::pod_cache::Fate;
+use crate::workloads::watch::state::State;
 
 /// The timeout in the header of `wait workloads`. Any other one is the choice of the playbook, and replaces `recovery_timeout`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -28,9 +28,9 @@ pub(crate) async fn judge_all(
     watch: &Watch,
     cx: &Context,
     baseline: &WorkloadBaseline,
-    all: &ControllerStatuses,
+    all: &Statuses,
     remark: &str,
-) -> Result<WaitOutcome> {
+) -> Result<Polled> {
     refuse_crashes(watch).await?;
     if watch.state().has_listed {
         // These notes belong to no node, so its name is empty.
@@ -41,37 +41,37 @@ pub(crate) async fn judge_all(
     for (name, workload) in all {
         let before = noted_size(&watch.state(), name, baseline, workload.count.wanted);
         let evidence = workload.evidence(cx, Some(watch), name, before);
-        if judge(&evidence) != WorkloadHealth::Healthy {
+        if judge(&evidence) != Health::Healthy {
             unhealthy.push((name.as_str(), evidence));
         }
     }
 
     let Some((first, evidence)) = unhealthy.first() else {
-        return Ok(WaitOutcome::Passes(watch.state().new_warnings()));
+        return Ok(Polled::Passes(watch.state().new_warnings()));
     };
     if watch.settings.only_warns {
         let short = unhealthy.iter().filter(|(_, evidence)| evidence.now.ready < evidence.had());
         let warnings =
             short.map(|(name, evidence)| format!("{}; `health` is `warn`", describe(name, evidence)));
-        return Ok(WaitOutcome::Passes(warnings.collect()));
+        return Ok(Polled::Passes(warnings.collect()));
     }
 
     // A run without drains begins to follow the pods only now.
-    if let Some(WorkloadReadiness::Unknown(why)) = stale_cache(watch, &cx.key) {
-        return Ok(WaitOutcome::Waits(WaitReason::from(describe(first, evidence)).because(why)));
+    if let Some(Readiness::Unknown(why)) = stale_cache(watch, &cx.key) {
+        return Ok(Polled::Waits(Reason::from(describe(first, evidence)).because(why)));
     }
 
     let (mut obstacles, warnings) = sort_shortages(watch, cx, &unhealthy, remark);
     // The one that has made no progress for longest reaches its time limit first.
     obstacles.sort_by_key(|obstacle| (obstacle.pod.is_none(), obstacle.since));
     if obstacles.is_empty() {
-        return Ok(WaitOutcome::Passes([warnings, watch.state().new_warnings()].concat()));
+        return Ok(Polled::Passes([warnings, watch.state().new_warnings()].concat()));
     }
 
     // Wait for this one, or fail if its time is over.
     let first = obstacles.remove(0);
     match explain(watch, &cx.key, first).await {
-        Ok(reason) => Ok(WaitOutcome::Waits(reason)),
+        Ok(reason) => Ok(Polled::Waits(reason)),
         Err(mut failure) => {
             // One command can then accept them all.
             let others =
@@ -88,7 +88,7 @@ fn sort_shortages(
     cx: &Context,
     unhealthy: &[(&str, Evidence)],
     remark: &str,
-) -> (Vec<WaitObstacle>, Vec<String>) {
+) -> (Vec<Obstacle>, Vec<String>) {
     let mut state = watch.state();
 
     // The `timeout` of the step replaces `recovery_timeout` if the playbook has set it.
@@ -104,18 +104,18 @@ fn sort_shortages(
         let text = describe(name, evidence);
         match judge(evidence) {
             // The run's summary lists unrelated trouble.
-            WorkloadHealth::Healthy | WorkloadHealth::Excused(Excuse::Unrelated(_)) => {}
-            WorkloadHealth::Excused(Excuse::Excluded) => {
+            Health::Healthy | Health::Excused(Excuse::Unrelated(_)) => {}
+            Health::Excused(Excuse::Excluded) => {
                 let nodes = Vec::from_iter(state.notes.excluded_nodes.iter().map(String::as_str));
                 warnings.push(format!("{text}; the run excludes {}", plan::names(&nodes)));
             }
-            WorkloadHealth::Excused(excuse) => warnings.push(format!("{text}; {excuse}")),
-            WorkloadHealth::Suspect | WorkloadHealth::Crashing => {
+            Health::Excused(excuse) => warnings.push(format!("{text}; {excuse}")),
+            Health::Suspect | Health::Crashing => {
                 obstacles.extend(suspect(&state, |index| state.pods.name(index) == *name, watch.now()));
             }
-            WorkloadHealth::Degraded => {
+            Health::Degraded => {
                 // Note the earlier size, or a later process would take the shortage as normal.
-                if state.pods.workloads.get(*name).is_some_and(|own| own.role == DrainRole::Moves) {
+                if state.pods.workloads.get(*name).is_some_and(|own| own.role == Fate::Moves) {
                     watch.count_once(&mut state, "", name, Count { ready: evidence.had(), ..evidence.now });
                 }
                 obstacles.push(obstacle_of(&mut state, name, text + remark, watch.now()));
@@ -131,12 +131,12 @@ fn describe(name: &str, evidence: &Evidence) -> String {
 }
 
 /// Returns the largest size that the run has noted for a workload. A new one is not in the baseline.
-fn noted_size(state: &WatchState, name: &str, baseline: &WorkloadBaseline, wanted: u32) -> Count {
+fn noted_size(state: &State, name: &str, baseline: &WorkloadBaseline, wanted: u32) -> Count {
     let counts = baseline.workloads.get(name).into_iter().chain(state.notes.counts.get(name));
     counts.copied().max_by_key(|count| count.kept(wanted)).unwrap_or_default()
 }
 
-fn obstacle_of(state: &mut WatchState, name: &str, reason: String, now: Duration) -> WaitObstacle {
-    let Some(index) = state.pods.id_of(name) else { return WaitObstacle::other(name, reason) };
-    WaitObstacle { reason: reason.into(), ..shortage_in_service(state, index, now) }
+fn obstacle_of(state: &mut State, name: &str, reason: String, now: Duration) -> Obstacle {
+    let Some(index) = state.pods.id_of(name) else { return Obstacle::other(name, reason) };
+    Obstacle { reason: reason.into(), ..shortage_in_service(state, index, now) }
 }

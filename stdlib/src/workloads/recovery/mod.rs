@@ -15,24 +15,24 @@ use self::node::obstacle_on_node;
 use super::gates::Gates;
 use super::health::crashes::{refuse_crashes, suspect};
 use super::wait::obstacle::first_shortage;
-use super::wait::{WorkloadReadiness, stale_cache};
+use super::wait::{Readiness, stale_cache};
 use super::watch::Watch;
 use super::watch::pod_cache::WorkloadId;
-use super::watch::reads::ReadMoment;
-use super::watch::state::WatchState;
+use super::watch::reads::When;
+use super::watch::state::State;
 use crate::api;
 use crate::verb::Result;
 
 /// Compares a node and its workloads with their state before its drain.
-pub(crate) async fn check_recovery(watch: &Watch, gates: &Gates, node: &str) -> Result<WorkloadReadiness> {
+pub(crate) async fn check_recovery(watch: &Watch, gates: &Gates, node: &str) -> Result<Readiness> {
     let Some(note) = watch.state().notes.nodes.get(node).cloned() else {
-        return Ok(WorkloadReadiness::Ready);
+        return Ok(Readiness::Ready);
     };
     if let Some(unknown) = stale_cache(watch, node) {
         return Ok(unknown);
     }
     if watch.settings.only_warns_at(node) {
-        return Ok(WorkloadReadiness::Ready);
+        return Ok(Readiness::Ready);
     }
 
     refuse_crashes(watch).await?;
@@ -42,7 +42,7 @@ pub(crate) async fn check_recovery(watch: &Watch, gates: &Gates, node: &str) -> 
         let state = watch.state();
         note.takes.keys().filter_map(|name| state.pods.id_of(name)).collect()
     };
-    watch.read_controllers(&workloads, ReadMoment::Check).await?;
+    watch.read_controllers(&workloads, When::Check).await?;
     let of_workloads = {
         let mut state = watch.state();
         watch.count_accepted(&mut state, node);
@@ -50,7 +50,7 @@ pub(crate) async fn check_recovery(watch: &Watch, gates: &Gates, node: &str) -> 
         first_shortage(&mut state, short, watch.now())
     };
     if let Some(obstacle) = of_workloads {
-        return Ok(WorkloadReadiness::Blocked(obstacle));
+        return Ok(Readiness::Blocked(obstacle));
     }
     count_healed(watch, &mut watch.state(), node, &workloads);
 
@@ -58,19 +58,16 @@ pub(crate) async fn check_recovery(watch: &Watch, gates: &Gates, node: &str) -> 
     if let Some(live) = api::find_live_node(&watch.kube, node).await?
         && let Some(obstacle) = obstacle_on_node(watch, &live, &note).await?
     {
-        return Ok(WorkloadReadiness::Blocked(obstacle));
+        return Ok(Readiness::Blocked(obstacle));
     }
     if let Some(obstacle) = suspect(&watch.state(), |_| true, watch.now()) {
-        return Ok(WorkloadReadiness::Blocked(obstacle));
+        return Ok(Readiness::Blocked(obstacle));
     }
-    Ok(gates
-        .obstacle_of_operators(node, &note)
-        .await?
-        .map_or(WorkloadReadiness::Ready, WorkloadReadiness::Blocked))
+    Ok(gates.obstacle_of_operators(node, &note).await?.map_or(Readiness::Ready, Readiness::Blocked))
 }
 
 /// Protects the only pod of some workloads again, if a user has given up the one before it.
-fn count_healed(watch: &Watch, state: &mut WatchState, node: &str, workloads: &[WorkloadId]) {
+fn count_healed(watch: &Watch, state: &mut State, node: &str, workloads: &[WorkloadId]) {
     let mut counts = BTreeMap::new();
     for index in workloads {
         let count = state.count(*index);

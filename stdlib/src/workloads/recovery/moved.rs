@@ -9,13 +9,13 @@ use crate::verb::{count, first_of};
 use crate::workloads::controller::title;
 use crate::workloads::health::attribution::without_unrelated;
 use crate::workloads::health::evidence::watched_evidence;
-use crate::workloads::health::{Evidence, Excuse, WorkloadHealth, judge};
+use crate::workloads::health::{Evidence, Excuse, Health, judge};
 use crate::workloads::watch::Watch;
 use crate::workloads::watch::pod_cache::WorkloadId;
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::state::State;
 
 /// Returns the evidence for each workload that the drain of a node has moved.
-fn moved_from(state: &WatchState, node: &str, now: Duration) -> Vec<(WorkloadId, Evidence)> {
+fn moved_from(state: &State, node: &str, now: Duration) -> Vec<(WorkloadId, Evidence)> {
     let Some(note) = state.notes.nodes.get(node) else { return Vec::new() };
 
     let mut moved = Vec::new();
@@ -34,7 +34,7 @@ fn moved_from(state: &WatchState, node: &str, now: Duration) -> Vec<(WorkloadId,
 }
 
 /// Returns the workloads for which a node waits after its drain.
-pub(crate) fn recovering_workloads(state: &WatchState, node: &str, now: Duration) -> Vec<WorkloadId> {
+pub(crate) fn recovering_workloads(state: &State, node: &str, now: Duration) -> Vec<WorkloadId> {
     let moved = moved_from(state, node, now).into_iter();
     moved.filter(|(_, evidence)| evidence.is_degraded()).map(|(index, _)| index).collect()
 }
@@ -50,7 +50,7 @@ pub(crate) fn recovery_summary(watch: &Watch, node: &str) -> Note {
     let mut short = Vec::new();
     for (index, mut evidence) in moved_from(state, node, watch.now()) {
         evidence.now.ready = state.pods.workloads[index].available();
-        if matches!(judge(&evidence), WorkloadHealth::Degraded | WorkloadHealth::Excused(Excuse::Excluded)) {
+        if matches!(judge(&evidence), Health::Degraded | Health::Excused(Excuse::Excluded)) {
             short.push(title(state.pods.name(index)));
         }
     }

@@ -4,16 +4,16 @@
 use std::time::Duration;
 
 use dsl::value::Value;
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use engine::workloads::NodeNote;
 
 use crate::api::LiveNode;
 use crate::health;
 use crate::scheduling::cordon::UNSCHEDULABLE;
-use crate::verb::{Problem, Result, duration_value};
-use crate::workloads::controller::{self, Controller, ControllerLookup, parts, title};
+use crate::verb::{Result, Trouble, duration_value};
+use crate::workloads::controller::{self, Controller, Found, parts, title};
 use crate::workloads::health::attribution::is_unrelated;
-use crate::workloads::wait::obstacle::WaitObstacle;
+use crate::workloads::wait::obstacle::Obstacle;
 use crate::workloads::watch::Watch;
 use crate::workloads::watch::pod_cache::{Pod, SETTLE};
 
@@ -26,7 +26,7 @@ fn is_good(condition: &str) -> bool {
 }
 
 /// Returns why a node is not as healthy as before its drain, for `wait healthy`.
-pub(crate) async fn problem_of_node(watch: &Watch, node: &LiveNode) -> Result<Problem> {
+pub(crate) async fn problem_of_node(watch: &Watch, node: &LiveNode) -> Result<Trouble> {
     let Some(mut note) = watch.state().notes.nodes.get(&node.name).cloned() else { return Ok(None) };
     if watch.settings.only_warns_at(&node.name) {
         return Ok(None);
@@ -36,7 +36,7 @@ pub(crate) async fn problem_of_node(watch: &Watch, node: &LiveNode) -> Result<Pr
     let has_unschedulable = {
         let state = watch.state();
         if let Some(unknown) = state.status.problem(Duration::ZERO) {
-            return Ok(Some(WaitReason::from("listing the cluster's pods").because(unknown)));
+            return Ok(Some(Reason::from("listing the cluster's pods").because(unknown)));
         }
         let mut workloads = note.takes.keys().filter_map(|name| state.pods.id_of(name));
         workloads.any(|index| state.pods.workloads[index].unschedulable > 0)
@@ -69,7 +69,7 @@ pub(crate) async fn obstacle_on_node(
     watch: &Watch,
     node: &LiveNode,
     note: &NodeNote,
-) -> Result<Option<WaitObstacle>> {
+) -> Result<Option<Obstacle>> {
     match changed_node(watch, node, note) {
         Some(obstacle) => Ok(Some(obstacle)),
         None => unready_agent(watch, &node.name, note, SETTLE).await,
@@ -77,13 +77,13 @@ pub(crate) async fn obstacle_on_node(
 }
 
 /// Returns a condition or a taint that has become worse.
-fn changed_node(watch: &Watch, node: &LiveNode, note: &NodeNote) -> Option<WaitObstacle> {
+fn changed_node(watch: &Watch, node: &LiveNode, note: &NodeNote) -> Option<Obstacle> {
     let name = &node.name;
     let problem = first_change(node, note, |key| is_in_playbook(watch, key))?;
     if watch.state().notes.accepted.contains(name) {
         return None;
     }
-    Some(WaitObstacle::other(name, format!("node {name} {problem}")))
+    Some(Obstacle::other(name, format!("node {name} {problem}")))
 }
 
 /// Describes the first way in which a node is worse than before its drain. `is_intended` excuses a taint.
@@ -121,7 +121,7 @@ async fn unready_agent(
     node: &str,
     note: &NodeNote,
     settle: Duration,
-) -> Result<Option<WaitObstacle>> {
+) -> Result<Option<Obstacle>> {
     for name in &note.stay {
         // Find the pod of this DaemonSet or static pod on the node. Of several, a Ready one counts.
         let pod: Option<Pod> = {
@@ -141,7 +141,7 @@ async fn unready_agent(
             Some(Pod { ready_since: Some(_), .. }) => {
                 let reason =
                     format!("{} on {node} must stay Ready for {}", title(name), duration_value(settle));
-                return Ok(Some(WaitObstacle::other(name, reason)));
+                return Ok(Some(Obstacle::other(name, reason)));
             }
             Some(_) => format!("{} was healthy on {node} before the drain", title(name)),
             None => format!("{} has no pod on {node}, but had one before the drain", title(name)),
@@ -150,7 +150,7 @@ async fn unready_agent(
         // The playbook may have removed it on purpose.
         if is_wanted(watch, name, pod.is_some()).await? {
             let pod = pod.map(|pod| (pod.name.to_string(), Some(node.to_string())));
-            return Ok(Some(WaitObstacle { pod, ..WaitObstacle::other(name, reason) }));
+            return Ok(Some(Obstacle { pod, ..Obstacle::other(name, reason) }));
         }
     }
     Ok(None)
@@ -162,13 +162,13 @@ async fn is_wanted(watch: &Watch, name: &str, exists: bool) -> Result<bool> {
         return Ok(exists);
     }
     Ok(match controller::find(&watch.kube, "apps/v1", name).await? {
-        ControllerLookup::Object(set) => {
+        Found::Object(set) => {
             let number = |field: &str| set["status"][field].as_u64().unwrap_or(0);
             let lacks_pods = number("numberReady") < number("desiredNumberScheduled");
             !Controller::new(&set).is_ignored && (exists || lacks_pods)
         }
-        ControllerLookup::Missing => false,
-        ControllerLookup::Forbidden(_) | ControllerLookup::UnknownKind => exists,
+        Found::Missing => false,
+        Found::Forbidden(_) | Found::UnknownKind => exists,
     })
 }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use engine::problem::{RootCause, WaitReason};
+use engine::problem::{Reason, RootCause};
 use kube::api::ListParams;
 use runtime::failed_read::OrLog;
 use serde_json::Value as Json;
@@ -19,13 +19,13 @@ use crate::workloads::watch::pod_cache::WorkloadId;
 const EVENT_AGE: Duration = Duration::from_secs(20 * 60);
 
 /// Returns why a workload lacks pods, if its controller reports an error. Otherwise the reason is empty.
-pub(crate) async fn failed_create(watch: &Watch, index: WorkloadId) -> WaitReason {
+pub(crate) async fn failed_create(watch: &Watch, index: WorkloadId) -> Reason {
     let (name, owners, mut words) = {
         let state = watch.state();
         let workload = &state.pods.workloads[index];
         let has_surged = workload.living == 1 && workload.available() == 1;
         if workload.living >= workload.size().max(state.need(index)) && !has_surged {
-            return WaitReason::default();
+            return Reason::default();
         }
         let owners: Vec<String> = workload.owners.iter().map(|owner| owner.name.clone()).collect();
         let condition = workload.controller.as_ref().and_then(|(controller, _)| controller.failure.clone());
@@ -35,19 +35,19 @@ pub(crate) async fn failed_create(watch: &Watch, index: WorkloadId) -> WaitReaso
         words = last_failed_create(watch, &name, &owners).await;
     }
 
-    let Some(words) = words else { return WaitReason::default() };
-    let root_cause = RootCause { waiting_helps: !admission::is_lasting(&words), ..RootCause::workload(name) };
+    let Some(words) = words else { return Reason::default() };
+    let cause = RootCause { waiting_helps: !admission::is_lasting(&words), ..RootCause::workload(name) };
     let hint = "after the fix, the controller can back off for up to 17 minutes before it retries";
     let line: Vec<&str> = words.split_whitespace().collect();
-    WaitReason::from(format!("FailedCreate: {}", line.join(" ")))
-        .blaming(root_cause.everywhere())
+    Reason::from(format!("FailedCreate: {}", line.join(" ")))
+        .blaming(cause.everywhere())
         .advising(hint.into())
 }
 
 /// The same for the workload of a pod.
-pub(crate) async fn failed_create_beside(watch: &Watch, uid: &str) -> WaitReason {
+pub(crate) async fn failed_create_beside(watch: &Watch, uid: &str) -> Reason {
     let index = watch.state().pods.get(uid).map(|pod| pod.workload);
-    let Some(index) = index else { return WaitReason::default() };
+    let Some(index) = index else { return Reason::default() };
     failed_create(watch, index).await
 }
 

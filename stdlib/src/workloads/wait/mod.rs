@@ -6,19 +6,19 @@ pub(super) mod obstacle;
 
 use std::time::Duration;
 
-use engine::problem::{Advice, Awaited, Class, Failure, RootCause, WaitReason};
+use engine::problem::{Advice, Awaited, Class, Failure, Reason, RootCause};
 use engine::workload_history::{Crashes, ExitKind};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use runtime::failed_read::OrLog;
 use runtime::workloads::OnWait;
 
 use self::failed_create::failed_create;
-use self::obstacle::WaitObstacle;
+use self::obstacle::Obstacle;
 use super::controller::parts;
 use super::watch::Watch;
 use super::watch::pod_cache::WorkloadId;
-use super::watch::reads::ReadMoment;
-use super::watch::state::{CacheStatus, WatchState};
+use super::watch::reads::When;
+use super::watch::state::{CacheStatus, State};
 use crate::api::ContainerExit;
 use crate::finding::NOT_RECOVERED;
 use crate::health::unready_pod;
@@ -40,40 +40,40 @@ const MOST_READ: usize = 10;
 const LONGEST: Duration = Duration::from_secs(2 * 3600);
 
 /// The result of one check of the workloads of a node.
-pub(crate) enum WorkloadReadiness {
+pub(crate) enum Readiness {
     /// The node can continue.
     Ready,
     /// kup does not know enough now.
-    Unknown(WaitReason),
-    Blocked(WaitObstacle),
+    Unknown(Reason),
+    Blocked(Obstacle),
 }
 
 /// The result of one poll of `wait pods` or `wait workloads`.
-pub(crate) enum WaitOutcome {
-    Waits(WaitReason),
+pub(crate) enum Polled {
+    Waits(Reason),
     /// The warnings name the workloads that lack pods, and why kup does not wait for them.
     Passes(Vec<String>),
 }
 
 /// Returns the result of a check if the pod cache is older than the wait of a node.
-pub(crate) fn stale_cache(watch: &Watch, node: &str) -> Option<WorkloadReadiness> {
+pub(crate) fn stale_cache(watch: &Watch, node: &str) -> Option<Readiness> {
     let began = watch.start_of_wait(node);
     let state = watch.state();
     match state.status {
-        CacheStatus::Forbidden => Some(WorkloadReadiness::Ready),
-        _ => state.status.problem(began).map(WorkloadReadiness::Unknown),
+        CacheStatus::Forbidden => Some(Readiness::Ready),
+        _ => state.status.problem(began).map(Readiness::Unknown),
     }
 }
 
 /// Repeats a check until a node can continue.
-pub(crate) async fn wait_until_ready<F: Future<Output = Result<WorkloadReadiness>>>(
+pub(crate) async fn wait_until_ready<F: Future<Output = Result<Readiness>>>(
     watch: &Watch,
     node: &str,
     waiting: OnWait<'_>,
     check: impl Fn() -> F,
 ) -> Result<()> {
     watch.begin_wait(node);
-    let mut last = WaitReason::default();
+    let mut last = Reason::default();
     while let Some((reason, again)) = next_wait(watch, node, check().await).await? {
         if reason != last && !reason.is_empty() {
             waiting(reason.clone());
@@ -88,14 +88,14 @@ pub(crate) async fn wait_until_ready<F: Future<Output = Result<WorkloadReadiness
 pub(crate) async fn next_wait(
     watch: &Watch,
     node: &str,
-    check: Result<WorkloadReadiness>,
-) -> Result<Option<(WaitReason, Duration)>> {
+    check: Result<Readiness>,
+) -> Result<Option<(Reason, Duration)>> {
     let usual = POLL_INTERVAL.max(Duration::from_millis(watch.session.inventory.nodes.len() as u64));
     match check {
-        Ok(WorkloadReadiness::Ready) => Ok(None),
-        Ok(WorkloadReadiness::Unknown(reason)) if reason.is_empty() => Ok(Some((reason, MOMENT))),
-        Ok(WorkloadReadiness::Unknown(reason)) => Ok(Some((reason, usual))),
-        Ok(WorkloadReadiness::Blocked(obstacle)) => {
+        Ok(Readiness::Ready) => Ok(None),
+        Ok(Readiness::Unknown(reason)) if reason.is_empty() => Ok(Some((reason, MOMENT))),
+        Ok(Readiness::Unknown(reason)) => Ok(Some((reason, usual))),
+        Ok(Readiness::Blocked(obstacle)) => {
             let waited = watch.now() - watch.start_of_wait(node);
             // After a minute, a few seconds more do not matter.
             Ok(Some((explain(watch, node, obstacle).await?, usual.max((waited / 60).min(SHOWN_FOR)))))
@@ -107,7 +107,7 @@ pub(crate) async fn next_wait(
 }
 
 /// Returns the reason for an obstacle, with its causes. Fails if its time limit is over.
-pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: WaitObstacle) -> Result<WaitReason> {
+pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: Obstacle) -> Result<Reason> {
     // Keep a recent reason, because each new one is a record in the journal.
     let now = watch.now();
     if let Some((reason, at)) = watch.read_wait(node, |wait| wait.shown.clone())
@@ -124,7 +124,7 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: WaitObstacle) -
     if let Some(index) = obstacle.workload {
         // The next check uses the answer. Without one, kup keeps the last.
         let need = watch.state().need(index);
-        watch.read_controllers(&[index], ReadMoment::Wait).await.or_log();
+        watch.read_controllers(&[index], When::Wait).await.or_log();
         if watch.state().need(index) < need {
             // After a scale-down, the obstacle may be gone.
             return Ok(reason.awaiting(Awaited::Workloads));
@@ -162,9 +162,9 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: WaitObstacle) -
     let mut reason = reason.blaming(root_cause_of(&obstacle.place));
     if reason.is_lasting()
         && (awaits_other || can_recover_anyway(watch, node, &obstacle).await)
-        && let Some(root_cause) = &mut reason.root_cause
+        && let Some(cause) = &mut reason.cause
     {
-        root_cause.waiting_helps = true;
+        cause.waiting_helps = true;
     }
 
     // A pod that finds no other node needs the one that is drained.
@@ -172,9 +172,9 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: WaitObstacle) -
     let is_drained = watch.state().notes.nodes.get(node).is_some_and(|note| !note.is_back);
     if is_unschedulable
         && is_drained
-        && let Some(root_cause) = &mut reason.root_cause
+        && let Some(cause) = &mut reason.cause
     {
-        root_cause.blocks = node.to_string();
+        cause.blocks = node.to_string();
     }
 
     // Give up if waiting cannot help, or if the time is over.
@@ -196,7 +196,7 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: WaitObstacle) -
 }
 
 /// Returns when the run's last outage has ended, if the pods of a workload exit, and whether waiting may help them.
-fn outages_around(state: &WatchState, name: &str, now: Duration) -> (Duration, bool) {
+fn outages_around(state: &State, name: &str, now: Duration) -> (Duration, bool) {
     let Some(index) = state.pods.id_of(name) else { return (Duration::ZERO, false) };
     // One crash can be chance. Crashes on unchanged nodes point to an outage outside the cluster.
     let is_external =
@@ -217,7 +217,7 @@ fn outages_around(state: &WatchState, name: &str, now: Duration) -> (Duration, b
 }
 
 /// Returns how long an obstacle may make no progress.
-fn time_limit(watch: &Watch, node: &str, obstacle: &WaitObstacle) -> Duration {
+fn time_limit(watch: &Watch, node: &str, obstacle: &Obstacle) -> Duration {
     let own = watch.read_wait(node, |wait| wait.limit);
     let usual = own.unwrap_or(Duration::from_millis(watch.settings.recovery_timeout_at(node)));
     let mut limit = usual.max(obstacle.limit);
@@ -230,7 +230,7 @@ fn time_limit(watch: &Watch, node: &str, obstacle: &WaitObstacle) -> Duration {
 }
 
 /// Returns whether a workload can get the pods that it needs although some are stuck, because these were missing before.
-async fn can_recover_anyway(watch: &Watch, node: &str, obstacle: &WaitObstacle) -> bool {
+async fn can_recover_anyway(watch: &Watch, node: &str, obstacle: &Obstacle) -> bool {
     let Some(index) = obstacle.workload else { return false };
     let (spare, unready) = {
         let state = watch.state();
@@ -271,7 +271,7 @@ fn root_cause_of(place: &str) -> RootCause {
 }
 
 /// Adds the finding with which a user can accept an obstacle to a failure.
-fn not_recovered(obstacle: &WaitObstacle, failure: Failure) -> Failure {
+fn not_recovered(obstacle: &Obstacle, failure: Failure) -> Failure {
     if let Some(finding) = obstacle.findings.first() {
         let findings = obstacle.findings.clone();
         return Failure { findings, pauses: true, ..failure.with_hint(finding.hint.clone()) };

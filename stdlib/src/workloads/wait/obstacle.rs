@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-use engine::problem::{Finding, WaitReason};
+use engine::problem::{Finding, Reason};
 
 use crate::verb::{count, duration_value};
 use crate::workloads::controller::title;
 use crate::workloads::watch::pod_cache::WorkloadId;
-use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::state::State;
 
 /// Something that a node waits for.
 #[derive(Default)]
-pub(crate) struct WaitObstacle {
+pub(crate) struct Obstacle {
     /// The workload that lacks pods; `None` for a pod that stays on the node, the node itself, or the object of an operator.
     pub(crate) workload: Option<WorkloadId>,
     /// The name with which a user accepts it.
     pub(crate) place: String,
-    pub(crate) reason: WaitReason,
+    pub(crate) reason: Reason,
     /// The name and the node of a pod that can show the cause. It is in the namespace of the place.
     pub(crate) pod: Option<(String, Option<String>)>,
     /// When it last made progress.
@@ -29,10 +29,10 @@ pub(crate) struct WaitObstacle {
     pub(crate) findings: Vec<Finding>,
 }
 
-impl WaitObstacle {
+impl Obstacle {
     /// Creates an obstacle that is not a workload.
-    pub(crate) fn other(place: &str, reason: impl Into<WaitReason>) -> WaitObstacle {
-        WaitObstacle { place: place.to_string(), reason: reason.into(), ..WaitObstacle::default() }
+    pub(crate) fn other(place: &str, reason: impl Into<Reason>) -> Obstacle {
+        Obstacle { place: place.to_string(), reason: reason.into(), ..Obstacle::default() }
     }
 }
 
@@ -40,7 +40,7 @@ impl WaitObstacle {
 const USUAL_END: Duration = Duration::from_secs(60);
 
 /// Describes a workload that lacks pods, and records its progress.
-pub(crate) fn shortage(state: &mut WatchState, index: WorkloadId, now: Duration) -> WaitObstacle {
+pub(crate) fn shortage(state: &mut State, index: WorkloadId, now: Duration) -> Obstacle {
     let name = state.pods.name(index).to_string();
     let need = state.need(index);
     let keeps_last_pod = state.is_about_last_pod(index);
@@ -75,7 +75,7 @@ pub(crate) fn shortage(state: &mut WatchState, index: WorkloadId, now: Duration)
             format!("the new pods of {} must stay Ready for {}", title(&name), duration_value(settle)).into()
         }
         None if !has_all_pods && !is_ending => {
-            WaitReason::from(numbers).because("its controller has not created a new pod")
+            Reason::from(numbers).because("its controller has not created a new pod")
         }
         Some(_) if available >= need && size < 2 => {
             format!("{} is starting a surge pod", title(&name)).into()
@@ -83,24 +83,20 @@ pub(crate) fn shortage(state: &mut WatchState, index: WorkloadId, now: Duration)
         _ => numbers.into(),
     };
 
-    WaitObstacle { workload: Some(index), pod, since, keeps_last_pod, ..WaitObstacle::other(&name, reason) }
+    Obstacle { workload: Some(index), pod, since, keeps_last_pod, ..Obstacle::other(&name, reason) }
 }
 
 /// Describes a workload that lacks pods. A pod on a node that is left out is the cause only if there is no other.
-pub(crate) fn shortage_in_service(state: &mut WatchState, index: WorkloadId, now: Duration) -> WaitObstacle {
+pub(crate) fn shortage_in_service(state: &mut State, index: WorkloadId, now: Duration) -> Obstacle {
     let obstacle = shortage(state, index, now);
 
     let pod = state.unready_in_service(index).min_by_key(|pod| (pod.is_unschedulable, pod.name.clone()));
     let pod = pod.map(|pod| (pod.name.to_string(), state.pods.node_of(pod).map(str::to_string)));
-    WaitObstacle { pod: pod.or(obstacle.pod), ..obstacle }
+    Obstacle { pod: pod.or(obstacle.pod), ..obstacle }
 }
 
 /// Describes one of the workloads that are `short` of pods.
-pub(crate) fn first_shortage(
-    state: &mut WatchState,
-    short: Vec<WorkloadId>,
-    now: Duration,
-) -> Option<WaitObstacle> {
+pub(crate) fn first_shortage(state: &mut State, short: Vec<WorkloadId>, now: Duration) -> Option<Obstacle> {
     // The one that has made no progress for longest reaches its time limit first.
     let mut ranks = Vec::new();
     for index in short {

@@ -19,8 +19,8 @@ use runtime::action::Context;
 use runtime::session::Session;
 use runtime::workloads::{Observation, WatchedRun};
 
-use self::pod_cache::{DrainRole, Ending, HEAD_START};
-use self::state::{CacheStatus, WatchState, WorkloadWait};
+use self::pod_cache::{Ending, Fate, HEAD_START};
+use self::state::{CacheStatus, State, Wait};
 use super::controller::parts;
 use crate::args::DrainArgs;
 use crate::pod_owner::is_known_to_end;
@@ -37,7 +37,7 @@ pub(crate) struct Watch {
     pub(crate) drains: HashMap<StepId, String>,
     pub(crate) is_at_work: tokio::sync::watch::Sender<bool>,
     /// Lock this before the state of any part.
-    state: Mutex<WatchState>,
+    state: Mutex<State>,
     /// Held while a lane reads what all lanes need, so that no other one sends the same requests.
     pub(crate) reads: tokio::sync::Mutex<()>,
     /// Held while a step decides whether the cluster can spare something, and records this. Otherwise two lanes could each count
@@ -71,7 +71,7 @@ impl Watch {
     /// Creates the watch, unless an older version has made the plan, or the run has no cluster.
     pub(crate) fn new(run: WatchedRun) -> Option<Watch> {
         let WatchedRun { plan, session, notes, measures, send } = run;
-        let state = WatchState::new(notes, session.inventory.clone(), HEAD_START + session.ports.clock.now());
+        let state = State::new(notes, session.inventory.clone(), HEAD_START + session.ports.clock.now());
         Some(Watch {
             settings: plan.workloads.clone()?,
             kube: session.ports.kube.clone()?,
@@ -88,7 +88,7 @@ impl Watch {
         })
     }
 
-    pub(in crate::workloads) fn state(&self) -> MutexGuard<'_, WatchState> {
+    pub(in crate::workloads) fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
     }
 
@@ -137,33 +137,33 @@ impl Watch {
     }
 
     /// Adds notes at once, so that no other lane can take the same pods, and sends them to the journal.
-    pub(crate) fn record(&self, state: &mut WatchState, noted: Noted) {
+    pub(crate) fn record(&self, state: &mut State, noted: Noted) {
         let event = Event::WorkloadsNoted(Box::new(noted));
         self.apply(state, &event);
         (self.send)(Observation::Event(Box::new(event)));
     }
 
     /// Adds an event of the journal to the notes.
-    pub(crate) fn apply(&self, state: &mut WatchState, event: &Event) {
+    pub(crate) fn apply(&self, state: &mut State, event: &Event) {
         for node in state.notes.add(&self.plan, event) {
             state.note_changed(&node, self.now());
         }
     }
 
     /// Records the sizes of some workloads, if there are any.
-    pub(crate) fn record_counts(&self, state: &mut WatchState, node: &str, counts: BTreeMap<String, Count>) {
+    pub(crate) fn record_counts(&self, state: &mut State, node: &str, counts: BTreeMap<String, Count>) {
         if !counts.is_empty() {
             self.record(state, Noted { node: node.to_string(), counts, ..Noted::default() });
         }
     }
 
     /// Records the workloads that a user has accepted, with as many ready pods as they have now.
-    pub(crate) fn count_accepted(&self, state: &mut WatchState, node: &str) {
+    pub(crate) fn count_accepted(&self, state: &mut State, node: &str) {
         let mut counts = BTreeMap::new();
         for name in &state.notes.accepted {
             let Some(index) = state.pods.id_of(name) else { continue };
             let workload = &state.pods.workloads[index];
-            if workload.role == DrainRole::Moves {
+            if workload.role == Fate::Moves {
                 let count = state.count(index);
                 let ready = count.ready.min(workload.available());
                 let may_stop = count.may_stop || state.is_about_last_pod(index);
@@ -174,7 +174,7 @@ impl Watch {
     }
 
     /// Notes the size of a workload for which a step waits, unless it has a note. The next process would take it as normal.
-    pub(crate) fn count_once(&self, state: &mut WatchState, node: &str, name: &str, count: Count) {
+    pub(crate) fn count_once(&self, state: &mut State, node: &str, name: &str, count: Count) {
         if !state.notes.counts.contains_key(name) {
             self.record_counts(state, node, BTreeMap::from([(name.to_string(), count)]));
         }
@@ -182,23 +182,16 @@ impl Watch {
 
     /// Begins a new wait for a node.
     pub(crate) fn begin_wait(&self, node: &str) {
-        self.state()
-            .waits
-            .insert(node.to_string(), WorkloadWait { began: self.now(), ..WorkloadWait::default() });
+        self.state().waits.insert(node.to_string(), Wait { began: self.now(), ..Wait::default() });
     }
 
     /// Reads the wait of a node. A resumed step has none yet, so its wait begins now.
-    pub(crate) fn read_wait<T>(&self, node: &str, read: impl FnOnce(&WorkloadWait) -> T) -> T {
+    pub(crate) fn read_wait<T>(&self, node: &str, read: impl FnOnce(&Wait) -> T) -> T {
         let mut state = self.state();
         if let Some(wait) = state.waits.get(node) {
             return read(wait);
         }
-        read(
-            state
-                .waits
-                .entry(node.to_string())
-                .or_insert(WorkloadWait { began: self.now(), ..WorkloadWait::default() }),
-        )
+        read(state.waits.entry(node.to_string()).or_insert(Wait { began: self.now(), ..Wait::default() }))
     }
 
     /// Returns when the wait of a node has begun.
@@ -224,7 +217,7 @@ impl Watch {
     /// Returns how many pods of a workload have only just become Ready, as one in a crash loop does again and again.
     pub(crate) fn unsettled_pods(&self, name: &str) -> u32 {
         let state = self.state();
-        let workload = state.pods.workloads.get(name).filter(|own| own.role == DrainRole::Moves);
+        let workload = state.pods.workloads.get(name).filter(|own| own.role == Fate::Moves);
         workload.map_or(0, |own| own.available() - own.steady(self.now()))
     }
 
@@ -272,7 +265,7 @@ impl Watch {
         let state = self.state();
         let index = state.pods.get(uid).filter(|pod| !pod.is_ending())?.workload;
         let name = state.pods.name(index);
-        (state.pods.workloads[index].role == DrainRole::Ends && is_known_to_end(parts(name).1))
+        (state.pods.workloads[index].role == Fate::Ends && is_known_to_end(parts(name).1))
             .then(|| name.to_string())
     }
 

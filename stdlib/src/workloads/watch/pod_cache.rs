@@ -183,7 +183,7 @@ pub(crate) fn is_steady(ready_since: Option<Duration>, settle: Duration, now: Du
 
 /// What happens to the pods of a workload in a drain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum DrainRole {
+pub(crate) enum Fate {
     /// Their controller creates new ones.
     #[default]
     Moves,
@@ -196,7 +196,7 @@ pub(crate) enum DrainRole {
 /// The pods of one controller.
 #[derive(Default)]
 pub(crate) struct CachedWorkload {
-    pub(crate) role: DrainRole,
+    pub(crate) role: Fate,
     pub(crate) api_version: String,
     /// The direct owners of its pods, such as the ReplicaSets of a Deployment.
     pub(crate) owners: Vec<OwnerReference>,
@@ -683,11 +683,11 @@ impl PodCache {
         });
 
         let role = match found.kind {
-            "DaemonSet" if found.api_version.starts_with("apps/") => DrainRole::Stays,
-            "Pod" if metadata.annotations.mirror.is_some() => DrainRole::Stays,
-            "Pod" | "Job" => DrainRole::Ends,
-            _ if matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure")) => DrainRole::Ends,
-            _ => DrainRole::Moves,
+            "DaemonSet" if found.api_version.starts_with("apps/") => Fate::Stays,
+            "Pod" if metadata.annotations.mirror.is_some() => Fate::Stays,
+            "Pod" | "Job" => Fate::Ends,
+            _ if matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure")) => Fate::Ends,
+            _ => Fate::Moves,
         };
 
         let entry = self.workloads.entry(found.to_string());

@@ -11,13 +11,13 @@ use runtime::failed_read::OrLog;
 
 use super::Watch;
 use super::pod_cache::WorkloadId;
-use super::state::WatchState;
+use super::state::State;
 use crate::api::{self, LiveNode};
 use crate::scheduling::budget_index::BudgetIndex;
 use crate::scheduling::budgets::spare;
 use crate::scheduling::{budget_operators, selects};
 use crate::verb::Result;
-use crate::workloads::controller::{self, Controller, ControllerLookup, parts};
+use crate::workloads::controller::{self, Controller, Found, parts};
 
 /// How many controllers are read at the same time.
 const AT_ONCE: usize = 8;
@@ -36,7 +36,7 @@ const NODE_AGE: Duration = Duration::from_secs(5);
 
 /// The moment at which kup needs a controller. It decides how old the last answer may be.
 #[derive(Clone, Copy)]
-pub(crate) enum ReadMoment {
+pub(crate) enum When {
     /// kup compares the pods with their notes.
     Check,
     /// A drain is about to evict a pod.
@@ -47,7 +47,7 @@ pub(crate) enum ReadMoment {
 
 impl Watch {
     /// Reads the controllers of those of some workloads that kup has not read, or that may have changed.
-    pub(crate) async fn read_controllers(&self, workloads: &[WorkloadId], moment: ReadMoment) -> Result<()> {
+    pub(crate) async fn read_controllers(&self, workloads: &[WorkloadId], moment: When) -> Result<()> {
         if self.due_controllers(workloads, moment).is_empty() {
             return Ok(());
         }
@@ -58,20 +58,20 @@ impl Watch {
         let reads = due.into_iter().map(|(index, version, name)| async move {
             controller::find(&self.kube, &version, &name).await.map(|found| (index, found))
         });
-        let found: Vec<(WorkloadId, ControllerLookup)> =
+        let found: Vec<(WorkloadId, Found)> =
             futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
 
         let mut state = self.state();
         for (index, found) in found {
             let controller = match found {
-                ControllerLookup::Object(object) => Controller::new(&object),
+                Found::Object(object) => Controller::new(&object),
                 // Pods can outlive their controller.
-                ControllerLookup::Missing => Controller { is_deleted: true, ..Controller::default() },
-                ControllerLookup::Forbidden(right) => {
+                Found::Missing => Controller { is_deleted: true, ..Controller::default() },
+                Found::Forbidden(right) => {
                     state.warn(format!("kup is not allowed to {right}, so it treats a scale-down of these workloads as missing pods"));
                     Controller::default()
                 }
-                ControllerLookup::UnknownKind => Controller::default(),
+                Found::UnknownKind => Controller::default(),
             };
             let workload = &mut state.pods.workloads[index];
             workload.controller = Some((controller, self.now()));
@@ -81,11 +81,7 @@ impl Watch {
     }
 
     /// Returns the workloads whose controller kup must read, each with its API version and its name.
-    fn due_controllers(
-        &self,
-        workloads: &[WorkloadId],
-        moment: ReadMoment,
-    ) -> Vec<(WorkloadId, String, String)> {
+    fn due_controllers(&self, workloads: &[WorkloadId], moment: When) -> Vec<(WorkloadId, String, String)> {
         let state = self.state();
         let now = self.now();
 
@@ -157,7 +153,7 @@ impl Watch {
     }
 }
 
-fn must_read_controller(state: &WatchState, index: WorkloadId, moment: ReadMoment, now: Duration) -> bool {
+fn must_read_controller(state: &State, index: WorkloadId, moment: When, now: Duration) -> bool {
     let workload = &state.pods.workloads[index];
     let Some((controller, read_at)) = &workload.controller else { return true };
     if workload.has_grown {
@@ -166,12 +162,12 @@ fn must_read_controller(state: &WatchState, index: WorkloadId, moment: ReadMomen
 
     let age = now.saturating_sub(*read_at);
     match moment {
-        ReadMoment::Check => false,
+        When::Check => false,
         // After this eviction, a rollout that begins could take the last pod.
-        ReadMoment::Eviction if workload.available() == 2 => controller.is_behind || age >= FEWER_PODS,
+        When::Eviction if workload.available() == 2 => controller.is_behind || age >= FEWER_PODS,
         // A controller can want a second pod, and fail to create it.
-        ReadMoment::Eviction => workload.wanted() == Some(1) && age >= FEWER_PODS,
-        ReadMoment::Wait if workload.living < state.need(index) => age >= FEWER_PODS,
-        ReadMoment::Wait => age >= UNREADY_PODS,
+        When::Eviction => workload.wanted() == Some(1) && age >= FEWER_PODS,
+        When::Wait if workload.living < state.need(index) => age >= FEWER_PODS,
+        When::Wait => age >= UNREADY_PODS,
     }
 }

@@ -5,15 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::inventory::Inventory;
-use engine::problem::WaitReason;
+use engine::problem::Reason;
 use engine::problem::root_cause::LastingProblem;
 use engine::workloads::{Count, WorkloadNotes};
 use rustc_hash::FxHashMap;
 
 use super::outages::WorkloadOutages;
-use super::pod_cache::{DrainRole, Pod, PodCache, WorkloadId, is_steady};
+use super::pod_cache::{Fate, Pod, PodCache, WorkloadId, is_steady};
 use crate::api::LiveNode;
-use crate::verb::Problem;
+use crate::verb::Trouble;
 use crate::workloads::rules::{MissingPodState, OwnPods};
 
 /// How current the pod cache is.
@@ -27,7 +27,7 @@ pub(crate) enum CacheStatus {
     /// It knows them as they were at this time, or later.
     Listed(Duration),
     /// The API does not answer.
-    Broken(WaitReason),
+    Broken(Reason),
     /// kup lacks the right to list them.
     Forbidden,
 }
@@ -38,11 +38,11 @@ impl CacheStatus {
     }
 
     /// Returns why the pods are not known as they are at a time, or later.
-    pub(crate) fn problem(&self, since: Duration) -> Problem {
+    pub(crate) fn problem(&self, since: Duration) -> Trouble {
         match self {
             CacheStatus::Watching | CacheStatus::Forbidden => None,
             CacheStatus::Listed(at) if *at >= since => None,
-            CacheStatus::Unread | CacheStatus::Listed(_) => Some(WaitReason::default()),
+            CacheStatus::Unread | CacheStatus::Listed(_) => Some(Reason::default()),
             CacheStatus::Broken(why) => Some(why.clone()),
         }
     }
@@ -50,20 +50,20 @@ impl CacheStatus {
 
 /// The state of one wait for workloads.
 #[derive(Default)]
-pub(crate) struct WorkloadWait {
+pub(crate) struct Wait {
     pub(crate) began: Duration,
     /// Since when the objects of operators have been healthy.
     pub(crate) healthy_since: Option<Duration>,
     /// How long it may make no progress, if its step has its own limit.
     pub(crate) limit: Option<Duration>,
     /// The last reason, and when kup made it.
-    pub(crate) shown: Option<(WaitReason, Duration)>,
+    pub(crate) shown: Option<(Reason, Duration)>,
     pub(crate) lasting: LastingProblem,
 }
 
 /// What the watch knows about the cluster.
 #[derive(Default)]
-pub(crate) struct WatchState {
+pub(crate) struct State {
     pub(crate) pods: PodCache,
     pub(crate) outages: WorkloadOutages,
     pub(crate) status: CacheStatus,
@@ -87,15 +87,15 @@ pub(crate) struct WatchState {
     /// The drained nodes, each with the time at which kup has read it.
     pub(crate) recent_nodes: HashMap<String, (Option<LiveNode>, Duration)>,
     /// The wait of each node or step.
-    pub(crate) waits: FxHashMap<String, WorkloadWait>,
+    pub(crate) waits: FxHashMap<String, Wait>,
     /// The warnings about things that kup cannot watch, each with whether a step has shown it.
     warnings: BTreeMap<String, bool>,
 }
 
-impl WatchState {
+impl State {
     /// Derives the state from the notes of earlier processes.
-    pub(crate) fn new(notes: WorkloadNotes, inventory: Arc<Inventory>, now: Duration) -> WatchState {
-        let mut state = WatchState { notes, inventory, ..WatchState::default() };
+    pub(crate) fn new(notes: WorkloadNotes, inventory: Arc<Inventory>, now: Duration) -> State {
+        let mut state = State { notes, inventory, ..State::default() };
         for (name, history) in &state.notes.history {
             let index = state.pods.add_name(name);
             state.pods.workloads[index].history.clone_from(history);
@@ -152,7 +152,7 @@ impl WatchState {
         by_workload.filter_map(move |pods| {
             let index = pods[0].workload;
             let workload = &self.pods.workloads[index];
-            if workload.role != DrainRole::Moves || !workload.is_awaited() {
+            if workload.role != Fate::Moves || !workload.is_awaited() {
                 return None;
             }
 

@@ -8,7 +8,7 @@ use super::kubelet_start;
 use crate::checks::Findings;
 use crate::components::settings::{self, Holds};
 use crate::finding::{LOST_AT_BOOT, NOT_ENABLED};
-use crate::host::facts::{self, HostFacts, Query};
+use crate::host::facts::{self, Facts, Query};
 use crate::host::quote::{quoted, quoted_if_needed};
 use crate::host::runtimes::{self, Runtime};
 use crate::host::{Host, failure, rancher, systemd};
@@ -97,7 +97,7 @@ pub(super) fn exists(path: &str) -> Query {
     (format!("exists {path}"), format!("test -e {} && echo yes", quoted(path)))
 }
 
-pub(super) fn is_there(facts: &HostFacts, path: &str) -> bool {
+pub(super) fn is_there(facts: &Facts, path: &str) -> bool {
     !facts.of(&exists(path).0).is_empty()
 }
 
@@ -140,7 +140,7 @@ fn services(host: &Host, node: &Node) -> Vec<String> {
 pub(super) async fn judge(
     cx: &Context,
     host: &Host,
-    facts: &mut HostFacts,
+    facts: &mut Facts,
     findings: &mut Findings,
 ) -> Result<()> {
     for service in services(host, &facts.node) {
@@ -173,7 +173,7 @@ fn stays_off(shown: &str) -> bool {
 }
 
 /// Reports a disk that the boot waits for in vain, and data on a disk that the boot does not mount.
-pub(super) async fn mounts(cx: &Context, facts: &mut HostFacts, findings: &mut Findings) -> Result<()> {
+pub(super) async fn mounts(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Result<()> {
     let mounted = entries(facts.of(MOUNTS));
     // Without this list, kup cannot tell what is in use.
     if mounted.is_empty() {
@@ -229,7 +229,7 @@ pub(super) async fn mounts(cx: &Context, facts: &mut HostFacts, findings: &mut F
 
 /// Warns of the settings for the network of pods that no file has. Some network plugins make them themselves, and flannel does not.
 /// <https://kubernetes.io/docs/setup/production-environment/container-runtimes/#prerequisite-ipv4-forwarding-optional>
-async fn kernel(cx: &Context, facts: &mut HostFacts, findings: &mut Findings) -> Result<()> {
+async fn kernel(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Result<()> {
     if !facts.of(MODULES).is_empty() && !is_in_files(cx, facts, &MODULE_FILES, "br_netfilter").await? {
         let text =
             "the br_netfilter module is not loaded at boot, and CNI plugins such as flannel fail without it";
@@ -245,7 +245,7 @@ async fn kernel(cx: &Context, facts: &mut HostFacts, findings: &mut Findings) ->
 }
 
 /// Returns whether a line of these files or folders has a word, and neither is a comment nor sets something to 0.
-async fn is_in_files(cx: &Context, facts: &mut HostFacts, paths: &[&str], word: &str) -> Result<bool> {
+async fn is_in_files(cx: &Context, facts: &mut Facts, paths: &[&str], word: &str) -> Result<bool> {
     facts.add(cx, paths.iter().map(|path| facts::folder(path)).collect()).await?;
     for path in paths {
         for line in facts.of(path).lines() {
@@ -264,7 +264,7 @@ pub(super) fn without_file<'t>(line: &'t str, path: &'t str) -> (&'t str, &'t st
 }
 
 /// Warns of a firewall and of SELinux that somebody has turned off only until the next boot.
-fn guards(facts: &HostFacts, findings: &mut Findings) {
+fn guards(facts: &Facts, findings: &mut Findings) {
     let node = &facts.node.name;
     let firewall = |name: &str| systemd::property(facts.of(FIREWALL), name);
     if firewall("ActiveState") == "inactive" && firewall("UnitFileState") == "enabled" {
