@@ -6,7 +6,7 @@
 //!
 //! End the comment of a new event with a JSON example, and add the event to `events()` in
 //! `runtime/src/journal/tests.rs`. Then check the lists that the compiler does not: `put_field` in
-//! `src/report/json_events.rs`, `Decision::of` (a user's decision), the decisions in `downtime.rs` (it can occur
+//! `src/report/json_events.rs`, `Decision::of` (a user's decision), the decisions in `downtime_totals.rs` (it can occur
 //! while no process runs), `is_important` (`--quiet` shows it), and `only_informs` (a crash may lose it).
 
 use dsl::value::Value;
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::Checked;
 use crate::default_fields::omits;
-use crate::downtime::Measured;
+use crate::downtime_totals::Measured;
 use crate::keys::known_hook;
 use crate::node_test::Tested;
 use crate::plan::{Gate, NewSettings, ScopeId, StepId};

@@ -9,9 +9,9 @@ use dsl::value::{Secret, Value, Version};
 use indexmap::IndexMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::component::is_combined;
 use crate::selection::WORKERS;
 use crate::upgrade_path::{ReleaseTable, UpgradeStop};
+use crate::version_skew::is_combined;
 
 /// A snapshot of a cluster, or of a list of plain hosts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -7,7 +7,7 @@ use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use crate::claim::Name;
-use crate::downtime::{Measured, Reading};
+use crate::downtime_totals::{Measured, Reading};
 use crate::event::Event;
 use crate::plan::{Plan, StepId};
 use crate::workload_history::{ChangeTime, History, RunChanges};

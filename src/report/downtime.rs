@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use engine::downtime::{API, Downtime, Lowest, MissingPods, Outages, Reading, WORKLOADS};
+use engine::downtime_totals::{API, Downtime, Lowest, MissingPods, Outages, Reading, WORKLOADS};
 use engine::plan::{Plan, Step};
 use engine::workload_history::UnrelatedCause;
 use indexmap::IndexMap;
@@ -504,7 +504,7 @@ pub(crate) fn downtime_now(downtime: &Downtime) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use engine::downtime::StatePeriod;
+    use engine::downtime_totals::StatePeriod;
 
     use super::*;
 

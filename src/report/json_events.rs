@@ -4,7 +4,7 @@
 
 use dsl::value::Value;
 use engine::event::{Event, Fired, Outcome};
-use engine::exceptions::Exceptions;
+use engine::excluded_nodes::Exceptions;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
 use engine::problem::{Accepted, Failure};
 use operations::record::cluster_name::ClusterName;

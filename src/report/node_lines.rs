@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::program::{Effect, Role};
 use dsl::value::Value;
-use engine::component::versioned;
 use engine::event::Outcome;
 use engine::law;
 use engine::plan::Step;
 use engine::scheduler::{Mode, Scheduler, StepState};
+use engine::version_skew::versioned;
 use indexmap::IndexMap;
 use operations::one_line;
 use operations::plan::rollback_options;

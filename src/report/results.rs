@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 
 use dsl::program::Kind;
 use engine::claim::Name;
-use engine::component::versioned;
-use engine::downtime::{Measured, Reading, WORKLOADS};
+use engine::downtime_totals::{Measured, Reading, WORKLOADS};
 use engine::event::{Event, HookEnd};
 use engine::law;
 use engine::plan::{Gate, Plan, ScopeId, Step, StepId};
 use engine::scheduler::{Scheduler, StepState};
 use engine::soak::SoakPhase;
 use engine::stop::StopCause;
+use engine::version_skew::versioned;
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::names::stage;

@@ -1,6 +1,6 @@
 //! The JSON format of `kup status` and `kup why`: the progress of a run, and why it waits.
 
-use engine::exceptions::Exceptions;
+use engine::excluded_nodes::Exceptions;
 use engine::plan::ScopeId;
 use engine::problem::RootCause;
 use engine::scheduler::StepState;

@@ -2,9 +2,9 @@
 //! stage and a row for each step that ended, waits or failed. Pipes and CI get one line for each event.
 
 use dsl::program::{Effect, Kind};
-use engine::downtime::{Measured, Reading};
+use engine::downtime_totals::{Measured, Reading};
 use engine::event::{Event, Fired, HookEnd, Outcome};
-use engine::exceptions::Exceptions;
+use engine::excluded_nodes::Exceptions;
 use engine::plan::{Gate, Plan, StepId};
 use engine::problem::{Accepted, Failure, Reason};
 use engine::scheduler::{self, Mode, StepState};

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use engine::component::versioned;
 use engine::event::{Event, HookEnd};
 use engine::stop::StopCause;
+use engine::version_skew::versioned;
 use operations::advice::addons::unapplied_correction;
 use operations::advice::next_command::{
     accepting, alternatives, explanation, for_person, for_script, node_rollbacks, verb_for_person,

@@ -86,7 +86,7 @@ pub fn actions() -> Actions {
     Actions::new(verbs.into_iter().flatten())
         .with_node_presence(Arc::new(inventory::presence::ApiPresence))
         .with_drain_check(Arc::new(node::drain::remaining::RemainingPods))
-        .with_quarantine(Arc::new(node::drain::excluded_nodes::CordonBrokenNode))
+        .with_quarantine(Arc::new(node::drain::cordon_broken_node::CordonBrokenNode))
         .with_background_work(Arc::new(host::background::Units))
         .with_pending_changes(Arc::new(commands::pending_changes::PendingRecords))
         .with_workloads(|run| workloads::new(run, drain_forecast::foresee_preemptions))
@@ -179,7 +179,8 @@ mod tests {
         let mut found = [files(source(), "rs"), files(&source().join("../providers/src"), "rs")].concat();
         found.retain(|path| *path != source().join("lib.rs") && notices(path));
         found.sort();
-        let allowed = ["workloads/downtime.rs", "workloads/watch/mod.rs", "validate/check_addresses.rs"];
+        let allowed =
+            ["workloads/downtime_budget.rs", "workloads/watch/mod.rs", "validate/check_addresses.rs"];
         assert_eq!(found, allowed.map(|path| source().join(path)));
     }
 

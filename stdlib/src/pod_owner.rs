@@ -142,7 +142,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the workload and the workload of a pod with a controller, unless `kind` is empty.
+    /// Returns the stable name and the workload of a pod with a controller, unless `kind` is empty.
     fn names(kind: &str, owner: &str, mut pod: Json) -> String {
         pod["namespace"] = json!("shop");
         pod["name"] = json!("pod-x7k2p");

@@ -12,7 +12,7 @@ const SEARCHES: [&str; 7] =
 
 /// These files read what an older kup has stored without its values.
 const OLD_JOURNALS: &[&str] =
-    &["engine/src/exceptions.rs", "engine/src/problem/reason.rs", "operations/src/record/root_causes.rs"];
+    &["engine/src/excluded_nodes.rs", "engine/src/problem/reason.rs", "operations/src/record/root_causes.rs"];
 
 /// These files only shorten, label or complete a sentence, or keep it from appearing twice.
 const DISPLAY: &[&str] = &[

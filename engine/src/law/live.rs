@@ -14,11 +14,11 @@ use super::etcd_quorum::{
 };
 use super::versions::{own_version, server_version};
 use crate::claim::Name;
-use crate::component::{Kind, components};
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{deleted, kept_out, rejoined, started, stopped, taken_out, upgraded_server};
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, Work};
 use crate::problem::{Reason, RootCause};
+use crate::version_skew::{Kind, components};
 
 /// The state of the cluster at one moment of a run, as far as the laws need it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

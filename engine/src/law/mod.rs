@@ -47,13 +47,13 @@ pub use self::out_of_service::OutOfService;
 use self::outages::Outages;
 use self::versions::Versions;
 use crate::claim::Name;
-pub use crate::component::is_combined;
 use crate::inventory::Inventory;
 pub(crate) use crate::plan::rollback::commands::MANIFESTS;
 pub use crate::plan::service::{
     kept_out, returned, rotated_in, rotated_out, started, stopped, upgraded_server,
 };
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, service};
+pub use crate::version_skew::is_combined;
 
 /// A schedule in which a plan breaks a law.
 #[derive(Clone, Debug, PartialEq, Eq)]

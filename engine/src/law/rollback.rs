@@ -14,10 +14,10 @@ use super::{
     Judge, Law, Violation, can_run, drains, interrupted, is_command, is_repeatable, line, needs_drained,
 };
 use crate::claim::{Absence, Claim, Name};
-use crate::component::{Kind, components};
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{cordoned, kept_out, rejoined, stopped, taken_out};
 use crate::plan::{Lanes, Plan, Step, StepId, Undo, UndoClaims, UndoStep, Work};
+use crate::version_skew::{Kind, components};
 
 pub(super) fn judge<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>) {
     let Judge { plan, inventory, .. } = *judge;

@@ -15,9 +15,9 @@ use super::facts::Fact;
 use super::order::Order;
 use super::{Judge, Law, is_command};
 use crate::claim::Name;
-use crate::component::{CLUSTER, Kind, components, is_combined};
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Step, StepId, Work};
+use crate::version_skew::{CLUSTER, Kind, components, is_combined};
 
 /// A step that changes the version of a component.
 #[derive(Clone, Copy)]

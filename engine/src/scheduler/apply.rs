@@ -77,7 +77,7 @@ use super::state::{
     LateStep, Mode, OpenHook, POSTPONER, Phase, RunState, ScopeRecord, StepRecord, StepState,
 };
 use crate::event::{Event, Fired, HookEnd, Outcome};
-use crate::exceptions::KUP;
+use crate::excluded_nodes::KUP;
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
 use crate::problem::{Failure, Reason};
 use crate::retry::Tries;

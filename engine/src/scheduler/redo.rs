@@ -5,8 +5,8 @@ use dsl::program::{Effect, Kind};
 
 use super::state::{Phase, RunState, StepState};
 use crate::claim::Name;
-use crate::component::versioned;
 use crate::plan::{Plan, StepId, Undo, rollback, service};
+use crate::version_skew::versioned;
 
 impl RunState {
     /// Records that the undo of a step starts. Does nothing for a step that has not succeeded, or in a rollback of the whole run.

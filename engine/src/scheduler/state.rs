@@ -12,7 +12,7 @@ use super::early_returns::EarlyReturns;
 use super::suspect_nodes::Suspects;
 use crate::check::UnfinishedChange;
 use crate::event::{Fired, Outcome};
-use crate::exceptions::Exceptions;
+use crate::excluded_nodes::Exceptions;
 use crate::law::OutOfService;
 use crate::node_test::NodeTestNotes;
 use crate::plan::rollback::Replays;

@@ -1,11 +1,11 @@
 //! The work that remains after a run for the nodes that it has excluded, lost or left behind, or that have joined, and the command for it.
 
 use engine::claim::Name;
-use engine::component::versioned;
 use engine::event::Outcome;
-use engine::exceptions::Exception;
+use engine::excluded_nodes::Exception;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
+use engine::version_skew::versioned;
 use runtime::journal::RunDir;
 
 use crate::options::sim::first_run;

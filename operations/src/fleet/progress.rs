@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use engine::event::Outcome;
-use engine::exceptions::Exceptions;
+use engine::excluded_nodes::Exceptions;
 use engine::problem::Reason;
 use engine::scheduler::{Mode, StepState};
 use jiff::Timestamp;

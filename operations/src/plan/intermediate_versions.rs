@@ -44,7 +44,7 @@ pub(super) async fn choose(
             CommonPatches::Unknown(_) => continue,
             CommonPatches::Unreadable(cause) => return Err(Refusal::Repository(minor, cause)),
         };
-        let choice = Patches::known().newest_offered(minor, &offered, DEFAULT_AGE, today());
+        let choice = Patches::known().latest_offered(minor, &offered, DEFAULT_AGE, today());
         stops.extend(choice.map(|choice| choice.version));
     }
     stops.retain(|stop| !inventory.releases.releases.contains(stop));

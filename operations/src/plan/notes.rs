@@ -91,11 +91,11 @@ fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
     all
 }
 
-/// Names the newest good patch if an upgrade leads to an older one. The versions of vendors follow their own dates.
+/// Names the latest usable patch if an upgrade leads to an older one. The versions of vendors follow their own dates.
 fn newer_patch(plan: &Plan, inventory: &Inventory) -> Option<String> {
     let target = plan.target()?;
     let is_upgrade = inventory.version.as_ref().is_some_and(|now| now < target) && target.vendor.is_empty();
-    let newest = Patches::known().newest_good(target.minor(), DEFAULT_AGE, today());
+    let newest = Patches::known().latest_usable(target.minor(), DEFAULT_AGE, today());
     let newest = newest.ok().filter(|newest| is_upgrade && newest.version > *target)?;
     Some(format!("{} has a newer patch than {target}: {}", target.minor(), newest.version))
 }

@@ -8,11 +8,11 @@ use std::time;
 use dsl::program::{Effect, Kind};
 use dsl::value::Version;
 use engine::claim::Name;
-use engine::component::{self, versioned};
 use engine::event::{Event, Outcome};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Remedy, Values};
 use engine::scheduler::StepState;
+use engine::version_skew::{self, versioned};
 use jiff::Timestamp;
 use runtime::driver::millis;
 use runtime::journal::RunDir;
@@ -544,6 +544,6 @@ fn versioned_by(saved: &RunRecord, steps: impl IntoIterator<Item = StepId>) -> B
 fn is_control_plane(saved: &RunRecord, name: &str) -> bool {
     match saved.stored.inventory.nodes.get(name) {
         Some(node) => node.control_plane,
-        None => name == component::CLUSTER,
+        None => name == version_skew::CLUSTER,
     }
 }

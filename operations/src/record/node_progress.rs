@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::value::{Value, Version};
 use engine::claim::Name;
-use engine::exceptions::Exception;
+use engine::excluded_nodes::Exception;
 use engine::inventory::Node;
 use engine::plan::StepId;
 use engine::problem::root_cause::RootCauseKind;

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use dsl::value::Version;
-use engine::component::versioned;
 use engine::event::{Event, Outcome};
-use engine::exceptions::Exceptions;
+use engine::excluded_nodes::Exceptions;
 use engine::params::Origin;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::{Input, Mode, RunState, Scheduler};
 use engine::stop::Stop;
+use engine::version_skew::versioned;
 use runtime::driver::millis;
 use runtime::journal::{Journal, JournalError, Records, RunDir, StoredPlan};
 use runtime::{file, local_files};

@@ -6,9 +6,9 @@ use std::collections::{BTreeSet, HashMap};
 
 use dsl::value::{Value, Version};
 use engine::checkpoint::rollout_wait;
-use engine::downtime::Downtime;
+use engine::downtime_totals::Downtime;
 use engine::event::Event;
-use engine::exceptions::KUP;
+use engine::excluded_nodes::KUP;
 use engine::law;
 use engine::plan::{Gate, Plan, StepId, Work};
 use engine::problem::{Accepted, Awaited, Failure, Note, Remedy};

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use dsl::value::{Value, Version};
 use engine::claim::Name;
-use engine::component::versioned;
 use engine::inventory::{Inventory, Node};
 use engine::plan::StepId;
 use engine::problem::Remedy;
 use engine::scheduler::StepState;
+use engine::version_skew::versioned;
 use runtime::failed_read::retried;
 use runtime::port::Ports;
 use stdlib::inventory;

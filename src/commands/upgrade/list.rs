@@ -1,4 +1,4 @@
-//! `kup upgrade` without a version: makes a plan for the newest good patch of each minor version, and prints the verdicts.
+//! `kup upgrade` without a version: makes a plan for the latest usable patch of each minor version, and prints the verdicts.
 
 use dsl::value::Minor;
 use dsl::written::Desired;

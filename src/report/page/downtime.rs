@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use engine::downtime::{Reading, WORKLOADS};
+use engine::downtime_totals::{Reading, WORKLOADS};
 use engine::plan::Plan;
 use operations::wording::took;
 

@@ -18,9 +18,9 @@ pub(crate) mod summary;
 pub(crate) mod verdict;
 
 use dsl::value::Version;
-use engine::component::versioned;
 use engine::plan::{self, Work};
 use engine::problem::Accepted;
+use engine::version_skew::versioned;
 use indexmap::IndexSet;
 use operations::library::shipped;
 use operations::options::{GlobalOptions, RunOptions};

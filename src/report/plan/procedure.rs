@@ -3,8 +3,8 @@
 
 use dsl::value::Version;
 use engine::checkpoint_schedule::each_around;
-use engine::component::versioned;
 use engine::plan::{self, Plan, ScopeId, ScopeKind, StepId};
+use engine::version_skew::versioned;
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::review::PlanReview;
 use operations::wording::count;

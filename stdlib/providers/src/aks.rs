@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 
 use async_trait::async_trait;
 use dsl::value::Version;
-use engine::component::max_skew;
 use engine::problem::{Failure, Finding, Note};
+use engine::version_skew::max_skew;
 use k8s_openapi::api::core::v1::Node;
 use runtime::action::Context;
 use serde_json::Value as Json;

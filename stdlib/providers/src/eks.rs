@@ -7,9 +7,9 @@
 
 use async_trait::async_trait;
 use dsl::value::{Minor, Value, Version};
-use engine::component::max_skew;
 use engine::inventory::Node;
 use engine::problem::{Failure, Note};
+use engine::version_skew::max_skew;
 use runtime::action::Context;
 use runtime::failed_read::OrLog;
 use serde_json::Value as Json;

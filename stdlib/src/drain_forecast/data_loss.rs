@@ -8,7 +8,7 @@ use engine::plan::Plan;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::ReplacedNodes;
-use crate::node::drain::data_loss::Losses;
+use crate::node::drain::emptydir_and_jobs::Losses;
 use crate::node::drain::permissions::Permissions;
 use crate::node::drain::pods::DrainedPod;
 

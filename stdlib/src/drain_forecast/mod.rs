@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   timeline/    What happens when, and can each drain finish?      -> durations, DrainForecast, Impact, Danger
-//!   changes.rs   Which change lets a blocked drain finish?          -> Cause
+//!   changes.rs   Which change lets a blocked drain finish?          -> Delay
 //!   by_provider.rs   The same for nodes that a provider replaces.
 //! ```
 
@@ -78,7 +78,7 @@ pub use self::predicted_stops::{Danger, DangerKind};
 pub(crate) use self::preemption::foresee as foresee_preemptions;
 pub use self::stop_certainty::{Blocker, is_repair};
 pub use self::timeline::{Seen, Timeline};
-pub use crate::node::drain::data_loss::{Loss, LossDecision, LossKind, Losses, is_refusal};
+pub use crate::node::drain::emptydir_and_jobs::{Loss, LossDecision, LossKind, Losses, is_refusal};
 pub use crate::node::drain::filters::allow_emptydir;
 pub use crate::scheduling::budget_index::BudgetIndex;
 pub use crate::scheduling::budgets::for_the_run;

@@ -15,7 +15,7 @@ use super::timeline::{Pause, Seen, Timeout};
 use super::workload::App;
 use super::{DrainForecast, DrainVerdict, Pace};
 use crate::finding::DATA_LOSS;
-use crate::node::drain::data_loss::{Loss, LossDecision, LossKind, Losses};
+use crate::node::drain::emptydir_and_jobs::{Loss, LossDecision, LossKind, Losses};
 use crate::workloads::pre_cordon::preemption;
 
 /// The step in which a longer timeout is proposed, in milliseconds.

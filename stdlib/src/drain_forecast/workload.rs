@@ -1,4 +1,4 @@
-//! A workload in the forecast: the pods of one workload, or of the workloads that follow each other under one name.
+//! A workload in the forecast: the pods of one controller, or of the controllers that follow each other under one name.
 
 use super::cluster::Labels;
 use super::ids::BudgetId;

@@ -18,7 +18,7 @@ use crate::args::{self, HealthScope, TryNodeArgs, VerbArgs, WaitHealthyArgs};
 use crate::etcd::static_pods;
 use crate::health::unready_pod;
 use crate::host::Host;
-use crate::node::drain::{excluded_nodes, surge};
+use crate::node::drain::{cordon_broken_node, surge};
 use crate::node::old_workers;
 use crate::node::service::{ReturnToService, graceful_stop};
 use crate::node::wait_healthy::WaitHealthy;
@@ -242,7 +242,7 @@ async fn stuck_pod(cx: &Context) -> Result<Trouble> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
     let name = args::node_of(cx)?;
     let pods = api::pods_of(kube, name, ListSource::Etcd).await?;
-    let Some(pod) = excluded_nodes::stuck_because_of(cx, name, &pods).await else { return Ok(None) };
+    let Some(pod) = cordon_broken_node::stuck_because_of(cx, name, &pods).await else { return Ok(None) };
 
     let reason = Reason::from(format!("pod {} is not running on it", api::full_name(&pod.metadata)));
     Ok(Some(reason.because(unready_pod::judge(cx, pod).await)))

@@ -2,21 +2,21 @@
 //! before it gets pods, and compares. What failed before is not the fault of the run, so no cluster needs a list of exceptions.
 //!
 //! ```text
-//! look       one try of a node: `pod` with `network`, `on_host`, `ports`, `settings`, `registries` and `in_api`
-//! baseline   the look before the first change
-//! compare    the losses and the other differences between two looks; `host_paths` says which mounts matter
-//! verdict    which of these losses count
-//! survey     a look at all nodes, before one is blamed
-//! step       the verb `try node`, which is declared in `node.kup`
-//! outcome    how that verb ends
-//! repeat     the same test after a canary soak
-//! hints      where to look after each regression
-//! new_node   the verb `try new node`, for nodes that a provider replaces
-//! turn       what the plan asks for on a node
-//! relaxed    what a test accepts because kup does not know a binary
-//! of_plan    the tests that a run will not be able to do
-//! policy     network policies that block the test pod
-//! cluster    the same idea for the whole cluster: one baseline, and checkpoints
+//! observation   one try of a node: `pod` with `network`, `on_host`, `ports`, `settings`, `registries` and `in_api`
+//! baseline      the look before the first change
+//! compare       the losses and the other differences between two looks; `host_paths` says which mounts matter
+//! verdict       which of these losses count
+//! survey        a look at all nodes, before one is blamed
+//! step          the verb `try node`, which is declared in `node.kup`
+//! outcome       how that verb ends
+//! repeat        the same test after a canary soak
+//! hints         where to look after each regression
+//! new_node      the verb `try new node`, for nodes that a provider replaces
+//! node_changes  what the plan asks for on a node
+//! relaxed       what a test accepts because kup does not know a binary
+//! of_plan       the tests that a run will not be able to do
+//! policy        network policies that block the test pod
+//! cluster       the same idea for the whole cluster: one baseline, and checkpoints
 //! ```
 //!
 //! Leave out facts that change on their own, or every run becomes noisy. A permanent gap is

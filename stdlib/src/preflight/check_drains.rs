@@ -14,7 +14,7 @@ use crate::args::{self, DrainArgs, VerbArgs};
 use crate::checks::{Findings, MOST_NAMED, nameless};
 use crate::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
 use crate::node::drain;
-use crate::node::drain::data_loss::Losses;
+use crate::node::drain::emptydir_and_jobs::Losses;
 use crate::node::drain::permissions::Permissions;
 use crate::verb::{Result, count, first_of};
 

@@ -2,9 +2,9 @@
 //! release at most and never down, and all components must stay within the limits of Kubernetes' version skew policy.
 
 use dsl::value::{Minor, Version};
-use engine::component::max_skew;
 use engine::inventory::Inventory;
 use engine::problem::{Advice, Failure, Finding, Note, Remedy};
+use engine::version_skew::max_skew;
 use jiff::civil::Date;
 use runtime::action::Context;
 
@@ -14,7 +14,7 @@ use crate::components::installers::is_kubeadm;
 use crate::finding::{KUBELET_TOO_NEW, PRE_RELEASE, VERSION_SKEW};
 use crate::kubeadm::{emulation, installer};
 use crate::release::RELEASES;
-use crate::release::skew::{apiservers, unknown_apiserver, versions};
+use crate::release::component_versions::{apiservers, unknown_apiserver, versions};
 use crate::verb::{Result, timestamp};
 use crate::{api, inventory};
 

@@ -2,13 +2,13 @@
 //! A release that is newer than the table is reported as unknown, but never rejected.
 
 pub(crate) mod bad_releases;
+pub mod component_versions;
 pub mod patches;
 pub mod removed_flags;
-pub mod skew;
 
 use dsl::value::{Minor, Version};
-use engine::component::KUBELET_SKEW;
 use engine::upgrade_path::ReleaseTable;
+use engine::version_skew::KUBELET_SKEW;
 use jiff::SignedDuration;
 use jiff::civil::Date;
 use serde::Deserialize;

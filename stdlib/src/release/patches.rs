@@ -1,4 +1,4 @@
-//! Chooses the newest good patch of a minor: the newest one in the nodes' repositories, or else in `patches.toml`, that is not
+//! Chooses the latest usable patch of a minor: the newest one in the nodes' repositories, or else in `patches.toml`, that is not
 //! known as bad and not too young.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,7 +36,7 @@ pub struct Patches {
     pub bad: Vec<Version>,
 }
 
-/// The newest good patch of a minor.
+/// The latest usable patch of a minor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Choice {
     /// The patch.
@@ -55,7 +55,7 @@ impl Patches {
 
     /// Returns the newest patch of a minor that is not known as bad, and has at least this age. Fails with the reason if
     /// there is none.
-    pub fn newest_good(&self, minor: Minor, age: Duration, today: Date) -> Result<Choice, String> {
+    pub fn latest_usable(&self, minor: Minor, age: Duration, today: Date) -> Result<Choice, String> {
         let choice = self.choose(minor, self.of(minor).map(|(version, _)| version), age, today, "")?;
         Ok(Choice {
             warning: self.end_of_life(minor).or_else(|| self.may_lack_patch(minor, today)),
@@ -65,7 +65,7 @@ impl Patches {
 
     /// Does the same for the patches that the nodes can install. One that is newer than the table has no known age or bugs, and
     /// is usable.
-    pub fn newest_offered(
+    pub fn latest_offered(
         &self,
         minor: Minor,
         offered: &BTreeSet<Version>,
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     fn choose(patches: &Patches, minor: &str, today: &str) -> Result<Choice, String> {
-        patches.newest_good(minor.parse().unwrap(), DEFAULT_AGE, today.parse().unwrap())
+        patches.latest_usable(minor.parse().unwrap(), DEFAULT_AGE, today.parse().unwrap())
     }
 
     #[test]
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn the_table_ends_with_the_same_patches_as_the_table_of_minors() {
         let minors: BTreeSet<Minor> = TABLE.released.keys().map(Version::minor).collect();
-        let newest = |minor| TABLE.newest_good(minor, Duration::ZERO, TABLE.known_until).ok();
+        let newest = |minor| TABLE.latest_usable(minor, Duration::ZERO, TABLE.known_until).ok();
         let newest: Vec<Version> =
             minors.into_iter().filter_map(newest).map(|choice| choice.version).collect();
         assert_eq!(newest, RELEASES.upgrade_releases().releases);
@@ -234,7 +234,7 @@ mod tests {
         let choose = |offered: &str, today: &str| {
             let offered: BTreeSet<Version> = offered.split(' ').map(|text| text.parse().unwrap()).collect();
             let minor = offered.first().unwrap().minor();
-            Patches::known().newest_offered(minor, &offered, DEFAULT_AGE, today.parse().unwrap()).unwrap()
+            Patches::known().latest_offered(minor, &offered, DEFAULT_AGE, today.parse().unwrap()).unwrap()
         };
         for (offered, today, version, is_unknown) in [
             ("v1.34.2 v1.34.3", "2027-01-03", "v1.34.3", false),

@@ -12,8 +12,8 @@ use runtime::pod;
 use super::{MOST_NAMED, Soak};
 use crate::api::{self, ListSource};
 use crate::args::DrainArgs;
-use crate::node::drain::data_loss::Losses;
-use crate::node::drain::eviction::{self, Evictee, EvictionResult};
+use crate::node::drain::emptydir_and_jobs::Losses;
+use crate::node::drain::evict_request::{self, Evictee, EvictionResult};
 use crate::node::drain::permissions::Permissions;
 use crate::node::drain::pods::pods_on;
 use crate::node::old_workers;
@@ -161,7 +161,7 @@ impl Soak<'_> {
         let target = Evictee { uid: pod.uid.clone(), namespace, name: pod.name.clone() };
         let grace = self.drain_for(&pod.node).and_then(|drain| DrainArgs::of_planned(drain).grace_seconds());
         watch.evict(&pod.uid);
-        let why = match eviction::evict(&kube, &target, grace, None).await {
+        let why = match evict_request::evict(&kube, &target, grace, None).await {
             EvictionResult::Accepted | EvictionResult::Gone => return Ok(None),
             EvictionResult::Later(why, _) | EvictionResult::Held(_, why, _) => why,
             EvictionResult::Refused(failure) => failure.message,

@@ -6,14 +6,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::downtime::{Reading, WORKLOADS};
+use engine::downtime_totals::{Reading, WORKLOADS};
 use engine::problem::Failure;
 use futures::AsyncBufReadExt;
 use kube::api::{ListParams, WatchParams};
 use kube::core::{ListMeta, Request};
 use serde::Deserialize;
 
-use super::downtime::DowntimeMeter;
+use super::downtime_budget::DowntimeMeter;
 use super::health::history::Recorder;
 use super::watch::Watch;
 use super::watch::state::CacheStatus;

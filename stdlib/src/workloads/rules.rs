@@ -15,9 +15,9 @@
 //! | question | function |
 //! | --- | --- |
 //! | Is a pod evicted or skipped, or does it block the drain? | `verdict` in `stdlib/src/node/drain/filters.rs` |
-//! | May a drain destroy an emptyDir, a Job or a pod without a controller? | `Losses::add` in `stdlib/src/node/drain/data_loss.rs` |
-//! | Is an eviction repeated after a 429? | `evict` in `stdlib/src/node/drain/eviction.rs` |
-//! | In which order do a node's pods leave? | `eviction_order` in `stdlib/src/workloads/eviction/mod.rs` |
+//! | May a drain destroy an emptyDir, a Job or a pod without a controller? | `Losses::add` in `stdlib/src/node/drain/emptydir_and_jobs.rs` |
+//! | Is an eviction repeated after a 429? | `evict` in `stdlib/src/node/drain/evict_request.rs` |
+//! | In which order do a node's pods leave? | `stdlib/src/workloads/eviction/order.rs` |
 //! | Would an evicted pod preempt another one? | `stdlib/src/workloads/pre_cordon/preemption.rs` |
 
 use std::time::Duration;

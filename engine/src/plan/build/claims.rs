@@ -8,10 +8,10 @@ use dsl::value::Value;
 
 use super::{Draft, Frame, Result};
 use crate::claim::{ANY, Claim, Name};
-use crate::component::components;
 use crate::inventory::Inventory;
 use crate::plan::step::changes_node;
 use crate::plan::{ScopeId, ScopeKind, Step, UndoClaims};
+use crate::version_skew::components;
 
 impl Draft<'_> {
     /// Returns the claims of a header for these arguments. A verb that changes its `node` also ensures `changed(node)`.

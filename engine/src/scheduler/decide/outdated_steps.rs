@@ -7,11 +7,11 @@ use std::sync::Arc;
 use dsl::program::Kind;
 
 use crate::claim::{Claim, Name};
-use crate::component;
 use crate::event::Event;
 use crate::plan::{ScopeId, Step, StepId, Work};
 use crate::problem::Note;
 use crate::scheduler::{Scheduler, StepState};
+use crate::version_skew;
 
 /// The maximum age of a snapshot when the first step that needs it starts, in milliseconds.
 const MAX_SNAPSHOT_AGE: u64 = 60 * 60 * 1000;
@@ -162,7 +162,7 @@ impl Scheduler {
 
 /// Returns whether a claim is about the version of a single program of Kubernetes, or of its repository.
 fn names_version(claim: &Claim) -> bool {
-    component::Kind::of(claim.name).is_some()
+    version_skew::Kind::of(claim.name).is_some()
         || matches!(
             claim.parts().0,
             "applied" | "repository" | "kubeadm_installed" | "k3s_installed" | "rke2_installed"

@@ -4,9 +4,9 @@
 
 use super::hold::Hold;
 use crate::claim::Name;
-use crate::component::versioned;
 use crate::plan::{ScopeId, StepId, Vertex};
 use crate::scheduler::{Scheduler, StepState};
+use crate::version_skew::versioned;
 
 impl Scheduler {
     /// Returns a vertex that has waited, and can start now.

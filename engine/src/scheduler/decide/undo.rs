@@ -11,7 +11,7 @@ use super::attempt::timeout;
 use super::health::HEALTH_TIMEOUT;
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Outcome};
-use crate::exceptions::KUP;
+use crate::excluded_nodes::KUP;
 use crate::law::{self, OutOfService};
 use crate::plan::rollback::RunProgress;
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, service};

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Outcome};
-use crate::exceptions::KUP;
+use crate::excluded_nodes::KUP;
 use crate::plan::{NewSettings, ScopeId, StepId, Vertex, Work};
 use crate::problem::Failure;
 use crate::scheduler::timers::Timer;

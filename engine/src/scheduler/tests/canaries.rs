@@ -1,7 +1,7 @@
 //! Finds the canaries of a random run in its journal.
 
 use super::*;
-use crate::exceptions::KUP;
+use crate::excluded_nodes::KUP;
 
 /// Returns when the lanes of an `each` have ended that count for its canaries and its batch.
 pub(super) fn counted_lanes(plan: &Plan, journal: &[(u64, Event)], each: ScopeId) -> Vec<u64> {

@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 
 use engine::claim::Name;
-use engine::component::versioned;
 use engine::plan::effects::{Certainty, Change};
 use engine::plan::{self, Step};
+use engine::version_skew::versioned;
 use indexmap::IndexSet;
 use runtime::local_files::effects;
 use stdlib::args::{KubeadmUpgradeArgs, VerbArgs};

@@ -10,13 +10,13 @@ use dsl::program::{Effect, Kind, Param, ParamRole, Program, Role, TaskBody};
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
 use engine::claim::Name;
-use engine::component::KUBELET_SKEW;
 use engine::inventory::{GROUPS, Inventory, Node, PackageManager};
 use engine::law::{self, Law};
 use engine::params::{self, GivenValue};
 use engine::plan::effects::{Certainty, Change, HostEffects};
 use engine::plan::{self, Plan, Step};
 use engine::upgrade_path::ReleaseTable;
+use engine::version_skew::KUBELET_SKEW;
 use indexmap::IndexMap;
 use stdlib::args::{UpgradeRange, VerbArgs, VersionSkewArgs};
 

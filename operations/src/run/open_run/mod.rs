@@ -8,10 +8,10 @@ mod should_resume;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use engine::component;
 use engine::event::Event;
 use engine::plan::Plan;
 use engine::stop::{StopAction, StopCause};
+use engine::version_skew;
 use stdlib::playbook_id::PlaybookId;
 
 use crate::Context;
@@ -122,5 +122,5 @@ fn changed_nodes(plan: &Plan) -> BTreeSet<Option<&str>> {
 
 fn is_upgrade(plan: &Plan) -> bool {
     plan.params.contains_key("target")
-        && plan.steps.iter().any(|step| component::versioned(step).next().is_some())
+        && plan.steps.iter().any(|step| version_skew::versioned(step).next().is_some())
 }

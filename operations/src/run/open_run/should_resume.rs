@@ -2,11 +2,11 @@
 //! backup would upload yesterday's dump. It is therefore reserved for runs that have something to lose.
 
 use dsl::program::{Effect, Kind, Property};
-use engine::component::versioned;
 use engine::event::Event;
 use engine::law::{self, OutOfService};
 use engine::plan::Step;
 use engine::scheduler::StepState;
+use engine::version_skew::versioned;
 
 use super::is_upgrade;
 use crate::record::later_runs::has_changed;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::time::Instant;
 
-use engine::downtime::Downtime;
+use engine::downtime_totals::Downtime;
 use engine::event::{Event, Outcome};
 use engine::law::OutOfService;
 use engine::plan::{Gate, Plan, StepId};

@@ -3,15 +3,15 @@
 //! after all kubelets, and only with the manifests that kubeadm has backed up. etcd can never go back.
 
 use dsl::value::Version;
-use engine::component::max_skew;
 use engine::inventory::Inventory;
 use engine::problem::{Advice, Failure, Finding, Note, Remedy};
+use engine::version_skew::max_skew;
 use runtime::action::Context;
 
 use crate::checks::nameless;
 use crate::host::Host;
 use crate::kubeadm::{installer, restore_static_pods};
-use crate::release::skew::{apiservers, unknown_apiserver};
+use crate::release::component_versions::{apiservers, unknown_apiserver};
 use crate::verb::Result;
 use crate::{api, args, inventory};
 

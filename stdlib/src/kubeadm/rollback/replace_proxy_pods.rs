@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Action, Check, Context, Progress};
 use serde::{Deserialize, Serialize};
 
-use crate::node::drain::eviction::{self, Evictee, EvictionResult};
+use crate::node::drain::evict_request::{self, Evictee, EvictionResult};
 use crate::verb::{Result, count, done, needs, next_poll, pending};
 use crate::{api, args, handle};
 
@@ -85,7 +85,7 @@ impl Action for ReplaceProxyPods {
             |pod: &&Pod| api::node_name(pod) == Some(node) && pod.metadata.deletion_timestamp.is_none();
         let targets: Vec<Evictee> = pods.newer(&to).filter(stays).map(target).collect();
         for target in targets {
-            match eviction::evict(&kube, &target, None, None).await {
+            match evict_request::evict(&kube, &target, None, None).await {
                 EvictionResult::Accepted | EvictionResult::Gone => {}
                 EvictionResult::Later(why, _) | EvictionResult::Held(_, why, _) => {
                     reason = reason.because(why)

@@ -35,9 +35,9 @@ pub(super) mod download_images;
 mod download_packages;
 mod etcd_last;
 mod etcd_patch;
-mod evidence;
 pub(crate) mod graceful_shutdown;
 mod new_pods;
+mod unchanged_node;
 mod upgrade_apply;
 mod upgrade_node;
 mod upgrade_plan;
@@ -344,7 +344,7 @@ impl UpgradeCommand {
                 let mut failure = with_component_log(host, failure, &said).await;
                 // With another exit code, kubeadm was killed or has crashed.
                 if output.code == 1 {
-                    failure = evidence::judge(cx, host, handle, failure).await;
+                    failure = unchanged_node::judge(cx, host, handle, failure).await;
                 }
                 let again = is_preflight(&said) || is_repeatable(&said);
                 Err(if again { failure } else { at_most_one_rerun(cx, host, self, failure) })

@@ -11,7 +11,7 @@ use crate::components::configuration::CLUSTER;
 use crate::host::{Host, background};
 use crate::kubeadm::options::{Options, UpgradeCommand};
 use crate::kubeadm::restore_static_pods;
-use crate::kubeadm::upgrade::{self, download_images, evidence};
+use crate::kubeadm::upgrade::{self, download_images, unchanged_node};
 use crate::verb::{Result, done, needs_with, with_fields};
 use crate::{api, args};
 
@@ -54,7 +54,7 @@ impl Action for KubeadmApply {
     }
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
-        evidence::around(cx, begin(cx, before)).await
+        unchanged_node::around(cx, begin(cx, before)).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {

@@ -56,7 +56,7 @@ impl Action for KubeadmNode {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        upgrade::evidence::around(cx, begin(cx)).await
+        upgrade::unchanged_node::around(cx, begin(cx)).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {

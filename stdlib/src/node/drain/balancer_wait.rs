@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use runtime::action::Context;
 
+use super::drain_state::DrainState;
 use super::pods::{DrainedPod, pods_on};
-use super::work::DrainState;
 use crate::api::{self, ListSource, LiveNode};
 use crate::args::{DrainArgs, VerbArgs};
 use crate::scheduling::{balancers, node_marks};

@@ -4,7 +4,7 @@ use engine::inventory::Node;
 use futures::{StreamExt, TryStreamExt};
 use runtime::action::Context;
 
-use super::data_loss::Losses;
+use super::emptydir_and_jobs::Losses;
 use super::filters::sort_pods;
 use super::permissions::Permissions;
 use crate::api::{self, ListSource};

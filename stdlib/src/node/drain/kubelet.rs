@@ -6,8 +6,8 @@ use engine::problem::root_cause::ABSENCE;
 use engine::problem::{Reason, RootCause};
 use runtime::action::Context;
 
+use super::drain_state::DrainState;
 use super::pods::{DrainedPod, overdue};
-use super::work::DrainState;
 use crate::api::LiveNode;
 use crate::args::{DrainArgs, VerbArgs};
 use crate::health;

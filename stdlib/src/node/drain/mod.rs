@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use drain_state::{DrainState, POLL_INTERVAL, PodToEvict};
 use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::problem::{Awaited, Class, Note, Reason, RootCause};
@@ -20,7 +21,6 @@ use permissions::Permissions;
 use pods::{DrainedPod, overdue, pods_on};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::pod;
-use work::{DrainState, POLL_INTERVAL, PodToEvict};
 
 use crate::api::{self, ListSource};
 use crate::args::{self, DrainArgs, VerbArgs};
@@ -37,9 +37,10 @@ pub(crate) use filters::sort_pods;
 mod balancer_wait;
 mod budget;
 pub(crate) mod by_provider;
-pub(crate) mod data_loss;
-pub(crate) mod eviction;
-pub(crate) mod excluded_nodes;
+pub(crate) mod cordon_broken_node;
+mod drain_state;
+pub(crate) mod emptydir_and_jobs;
+pub(crate) mod evict_request;
 pub(crate) mod filters;
 mod kubelet;
 pub(crate) mod kubevirt;
@@ -51,7 +52,6 @@ pub(crate) mod remaining;
 pub(crate) mod surge;
 mod volumes;
 mod watched;
-mod work;
 
 /// How often the node is polled while the drain waits for Jobs, which can take hours.
 const JOB_POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -128,7 +128,7 @@ impl Action for Drain {
     }
 
     fn blocked_by(&self, handle: &Value) -> Vec<String> {
-        read_texts(handle.get(work::BLOCKED_BY))
+        read_texts(handle.get(drain_state::BLOCKED_BY))
     }
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
@@ -311,7 +311,7 @@ fn reason(
     now: Duration,
     own: Option<&str>,
 ) -> Reason {
-    let root_cause = |pod: &eviction::Evictee| {
+    let root_cause = |pod: &evict_request::Evictee| {
         RootCause::workload(format!("{}/Pod/{}", pod.namespace, pod.name)).blocking(node)
     };
     let waits = pass::waits_for_others(work, pods, own);

@@ -7,9 +7,9 @@ use engine::problem::{Awaited, Reason};
 use runtime::action::Context;
 use runtime::step_warnings::warn_in_step;
 
-use super::eviction::{self, Evictee, EvictionResult};
+use super::drain_state::{DrainState, PodToEvict};
+use super::evict_request::{self, Evictee, EvictionResult};
 use super::pods::{DrainedPod, pods_on};
-use super::work::{DrainState, PodToEvict};
 use super::{budget, surge};
 use crate::api::ListSource;
 use crate::args::{self, DrainArgs, VerbArgs};
@@ -56,7 +56,7 @@ pub(super) async fn evict_due(
     let evict = |(at, version): (usize, Option<String>)| {
         let target = &work.pods[at].target;
         async move {
-            let answer = eviction::evict(kube, target, grace, version.as_deref()).await;
+            let answer = evict_request::evict(kube, target, grace, version.as_deref()).await;
             if !matches!(answer, EvictionResult::Accepted | EvictionResult::Gone) {
                 Watch::of(cx).into_iter().for_each(|watch| watch.keep(&target.uid));
             }
@@ -171,7 +171,7 @@ async fn bypass_pdb(
         return Ok(EvictionResult::Later(why, *wait));
     }
 
-    let result = Box::pin(eviction::delete(kube, target, drain.grace_seconds(), version)).await;
+    let result = Box::pin(evict_request::delete(kube, target, drain.grace_seconds(), version)).await;
     match result {
         EvictionResult::Accepted => warn_in_step(format!("deleted pod {target}, bypassing PDB {budget}")),
         EvictionResult::Gone => {}

@@ -13,7 +13,7 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::eviction::Evictee;
+use super::evict_request::Evictee;
 use super::pod_contents::Contents;
 use crate::api::{self, ListSource, PodObject};
 use crate::pod_owner::PodIdentity;

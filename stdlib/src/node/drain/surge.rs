@@ -11,8 +11,8 @@ use kube::api::{Api, ListParams, Patch, PatchParams};
 use runtime::action::Context;
 use serde_json::{Value as Json, json};
 
+use super::drain_state;
 use super::pods::{DrainedPod, pods_on};
-use super::work;
 use crate::api::{self, ListSource};
 use crate::pod_owner::REPLACED;
 use crate::verb::Result;
@@ -56,7 +56,7 @@ pub(super) async fn undo(cx: &Context, kube: &kube::Client, node: &str) -> Resul
     // Until its set has adopted a pod, the next attempt of the drain would refuse it as one without a controller.
     let limit = cx.ports.clock.now() + ADOPTION;
     while !returned.is_empty() && cx.ports.clock.now() < limit {
-        cx.ports.clock.sleep(work::POLL_INTERVAL).await;
+        cx.ports.clock.sleep(drain_state::POLL_INTERVAL).await;
         let pods = pods_on(kube, node, ListSource::Etcd).await?;
         returned.retain(|target| pods.iter().any(|pod| pod.target == *target && pod.owner.is_none()));
     }

@@ -9,9 +9,9 @@ use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use runtime::action::Context;
 use runtime::step_warnings::warn_in_step;
 
+use super::drain_state::DrainState;
 use super::filters::SortedPods;
 use super::pods::claims;
-use super::work::DrainState;
 use crate::api;
 use crate::scheduling::attachments::Attachments;
 use crate::verb::{Result, Trouble};

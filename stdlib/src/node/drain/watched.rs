@@ -14,8 +14,8 @@ use std::sync::Arc;
 
 use runtime::action::Context;
 
+use super::drain_state::DrainState;
 use super::pods::{DrainedPod, pods_on};
-use super::work::DrainState;
 use crate::api::{self, ListSource, LiveNode};
 use crate::verb::Result;
 use crate::workloads::{PodState, Watch};

@@ -11,7 +11,7 @@ use crate::api;
 use crate::args::DrainArgs;
 use crate::checks::nameless;
 use crate::finding::DISRUPTION_BUDGET;
-use crate::node::drain::eviction::grant_deletion;
+use crate::node::drain::evict_request::grant_deletion;
 use crate::verb::Result;
 
 pub(super) async fn check(cx: &Context, plan: &Plan) -> Vec<Issue> {

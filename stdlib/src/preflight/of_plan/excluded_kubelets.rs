@@ -3,9 +3,9 @@
 
 use dsl::value::{Value, Version};
 use engine::claim::Name;
-use engine::component::max_skew;
 use engine::plan::{self, Plan, StepId};
 use engine::problem::{Advice, Remedy};
+use engine::version_skew::max_skew;
 use runtime::action::Context;
 use runtime::failed_read::retried;
 

@@ -4,9 +4,9 @@
 use dsl::printed::printable;
 use dsl::program::Kind;
 use engine::check::UnfinishedChange;
-use engine::component::versioned;
 use engine::inventory::Node;
 use engine::plan::{Plan, Step, StepId, Trigger, Work, service};
+use engine::version_skew::versioned;
 use indexmap::IndexMap;
 use runtime::action::{Context, PendingChanges, lost_undos, parse_record};
 use runtime::failed_read::retried;

@@ -3,8 +3,9 @@
 
 pub(crate) mod bypass;
 mod injectors;
+mod order;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use engine::problem::Reason;
 use runtime::action::Context;
 
 use self::injectors::{InjectorHold, Injectors, read_injectors};
+use self::order::{Order, order};
 use super::controller::parts;
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::health::evidence::counts;
@@ -19,7 +21,7 @@ use super::placement::{are_excluded, cordoned_for, ensure_room, no_room, pinned_
 use super::rules::{Decision, PodFacts};
 use super::wait::explain;
 use super::wait::obstacle::{Obstacle, shortage};
-use super::watch::pod_cache::{Fate, Pod, SETTLE, WorkloadId};
+use super::watch::pod_cache::{Fate, SETTLE};
 use super::watch::reads::When;
 use super::watch::state::{CacheStatus, State};
 use super::watch::{Watch, lock};
@@ -38,17 +40,6 @@ pub(crate) enum Eviction {
     Surge,
     /// The reason, and the cordoned nodes that the pod waits for.
     Later(Reason, Vec<String>),
-}
-
-/// The pods that leave a node before others.
-#[derive(Default)]
-pub(crate) struct Order {
-    /// The UIDs of the ready pods that go first.
-    pub(crate) first: BTreeSet<String>,
-    /// The UIDs of the ready pods that wait for them.
-    pub(crate) later: BTreeSet<String>,
-    /// Describes the pods that go first.
-    pub(crate) who: &'static str,
 }
 
 /// Decides when drains may evict their pods.
@@ -91,7 +82,7 @@ impl Evictions {
             read_injectors(&self.watch, &self.injectors).await?;
         }
         let state = self.watch.state();
-        Ok(eviction_order(&state, &lock(&self.injectors), node, uids, self.watch.now()))
+        Ok(order(&state, &lock(&self.injectors), node, uids, self.watch.now()))
     }
 
     /// Returns whether a pod serves an injector.
@@ -258,60 +249,6 @@ fn version_to_evict(state: &State, uid: &str, now: Duration) -> Option<String> {
     (kind == "Deployment" && counts.keeps_last_pod() && !counts.has_budget).then(|| version.to_string())
 }
 
-/// Returns the order of the pods that a drain has not evicted yet.
-fn eviction_order(state: &State, injectors: &Injectors, node: &str, uids: &[&str], now: Duration) -> Order {
-    let mut ready: BTreeMap<WorkloadId, Vec<&str>> = BTreeMap::new();
-    for uid in uids {
-        if let Some(pod) = state.pods.get(uid)
-            && pod.ready_since.is_some()
-            && !pod.is_leaving
-        {
-            ready.entry(pod.workload).or_default().push(uid);
-        }
-    }
-
-    // Pods that their budget may never release go first. Otherwise the other workloads could lose their pods for nothing.
-    let mut order = Order { who: "pods that are covered by a PDB", ..Order::default() };
-    let mut others = Vec::new();
-    for (index, pods_here) in ready.clone() {
-        let workload = &state.pods.workloads[index];
-        // After a failed drain, the new pod can start on the same node. That does not show that another node has room.
-        let is_elsewhere = |pod: &Pod| !pod.is_unschedulable && state.pods.node_of(pod) != Some(node);
-        let starts_elsewhere = || state.pods.unready(index).any(is_elsewhere);
-        if let Some(spare) = workload.spare
-            && !workload.needs_neighbours
-            && !state.is_bypassed(index)
-            && counts(state, index, now).goes_first(pods_here.len() as u32, spare, starts_elsewhere)
-        {
-            order.first.extend(pods_here.into_iter().map(str::to_string));
-        } else {
-            others.extend(pods_here);
-        }
-    }
-
-    if !order.first.is_empty() {
-        order.later.extend(others.into_iter().map(str::to_string));
-        return order;
-    }
-
-    // A database with one pod leaves after its possible clients. Their new pods may not start without it, and the drain would wait
-    // for them while the database waits for its node.
-    order.who = "pods that may need its data";
-    for (index, pods_here) in ready {
-        let workload = &state.pods.workloads[index];
-        let awaits_others = workload.needs_neighbours
-            || injectors.is_injector(index)
-            || (!workload.budgets.is_empty() && workload.spare.is_none());
-        if workload.has_claim && workload.size() == 1 {
-            order.later.extend(pods_here.into_iter().map(str::to_string));
-        } else if !workload.has_claim && workload.role == Fate::Moves && workload.size() > 1 && !awaits_others
-        {
-            order.first.extend(pods_here.into_iter().map(str::to_string));
-        }
-    }
-    if order.first.is_empty() || order.later.is_empty() { Order::default() } else { order }
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::{Value as Json, json};
@@ -319,6 +256,7 @@ mod tests {
     use super::*;
     use crate::api::PodObject;
     use crate::workloads::controller::Controller;
+    use crate::workloads::watch::pod_cache::WorkloadId;
 
     const START: Duration = Duration::from_secs(1000);
 

@@ -6,7 +6,7 @@ use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::downtime::Reading;
+use engine::downtime_totals::Reading;
 use engine::workload_history::History;
 use indexmap::{IndexMap, IndexSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};

@@ -1,4 +1,4 @@
-//! The versions that the components of a cluster have. `engine/src/component.rs` defines the allowed skew.
+//! The versions that the components of a cluster have. `engine/src/version_skew.rs` defines the allowed skew.
 
 use dsl::value::Version;
 use engine::inventory::{Inventory, Node};

@@ -1,4 +1,4 @@
-//! The components of Kubernetes that have a version, and how far each may be from an API server.
+//! The version skew policy: how far the kubelet and the other components may be from an API server.
 
 use dsl::value::Version;
 

@@ -7,7 +7,7 @@ use dsl::value::Value;
 use engine::problem::{Advice, Failure, Reason, Remedy};
 use serde_json::json;
 
-use super::eviction::Evictee;
+use super::evict_request::Evictee;
 use super::pods::DrainedPod;
 use crate::verb::{Result, count, number, read_text, read_texts, record, texts};
 

@@ -3,7 +3,7 @@
 use dsl::program::{self, ExprKind};
 
 use super::Draft;
-use crate::plan::emptydir_refusal::{REFUSE, refusing_setting};
+use crate::plan::explicit_refusal::{REFUSE, refusing_setting};
 
 impl Draft<'_> {
     /// Records the drains of a call that has this argument. They are among the steps from the index `first` on.

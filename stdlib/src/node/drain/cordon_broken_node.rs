@@ -7,7 +7,7 @@ use runtime::action::Quarantine;
 use runtime::session::Session;
 use serde_json::json;
 
-use super::eviction::{self, Evictee, EvictionResult};
+use super::evict_request::{self, Evictee, EvictionResult};
 use crate::api::{self, ListSource};
 use crate::health::{self, unready_pod};
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, cordon_owner};
@@ -99,5 +99,5 @@ async fn evict(kube: &kube::Client, pod: &Pod) -> bool {
         namespace: api::namespace(&pod.metadata).to_string(),
         name: api::name(&pod.metadata).to_string(),
     };
-    eviction::evict(kube, &target, None, None).await == EvictionResult::Accepted
+    evict_request::evict(kube, &target, None, None).await == EvictionResult::Accepted
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::downtime::{API, Measured, Reading};
+use engine::downtime_totals::{API, Measured, Reading};
 use engine::event::Event;
 use engine::workload_history::UnrelatedCause;
 use engine::workloads::WorkloadSettings;
