@@ -120,7 +120,7 @@ impl FleetTarget {
                 None => Ok(Chosen { version: version.clone(), reason: format!("{version} is the `target`") }),
             },
             Desired::Minor(minor) => {
-                let choice = patches.latest_usable(*minor, self.age, today())?;
+                let choice = patches.latest_patch(*minor, self.age, today())?;
                 choice.warning.iter().for_each(|why| cx.report(Notice::PatchMayBeOld { why }));
                 let reason = format!("{} is {}", choice.version, choice.reason);
                 Ok(Chosen { version: choice.version, reason })

@@ -95,7 +95,7 @@ fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
 fn newer_patch(plan: &Plan, inventory: &Inventory) -> Option<String> {
     let target = plan.target()?;
     let is_upgrade = inventory.version.as_ref().is_some_and(|now| now < target) && target.vendor.is_empty();
-    let newest = Patches::known().latest_usable(target.minor(), DEFAULT_AGE, today());
+    let newest = Patches::known().latest_patch(target.minor(), DEFAULT_AGE, today());
     let newest = newest.ok().filter(|newest| is_upgrade && newest.version > *target)?;
     Some(format!("{} has a newer patch than {target}: {}", target.minor(), newest.version))
 }

@@ -71,7 +71,7 @@ impl Target {
                 ));
             }
             (Desired::Minor(minor), _) => {
-                let good = latest_usable(cluster, *minor)?;
+                let good = latest_patch(cluster, *minor)?;
                 let running =
                     cluster.versions().filter(|one| one.minor() == *minor).map(Version::release).max();
                 let (version, reason) = match running.filter(|running| *running > good.version) {
@@ -140,9 +140,9 @@ impl Target {
 }
 
 /// Returns the latest usable patch of a minor version, by the nodes' repositories if they are known.
-fn latest_usable(cluster: &KnownCluster, minor: Minor) -> Result<Choice> {
+fn latest_patch(cluster: &KnownCluster, minor: Minor) -> Result<Choice> {
     let patches = Patches::known();
-    let by_table = patches.latest_usable(minor, DEFAULT_AGE, today());
+    let by_table = patches.latest_patch(minor, DEFAULT_AGE, today());
     let choice = match cluster.offered.get(&minor) {
         Some(CommonPatches::Found(offered)) => patches.latest_offered(minor, offered, DEFAULT_AGE, today()),
         Some(CommonPatches::Unknown(cause)) => match by_table {

@@ -65,7 +65,7 @@ impl Action for EtcdMoveLeader {
 
 /// Moves the leadership away from a host that is about to restart, and returns the new leader. Each move can delay writes. So
 /// the leader goes to a host whose turn is over, or else to the last one, and moves at most twice in a run over all hosts.
-pub(crate) async fn hand_over(cx: &Context, host: &Host) -> Result<Option<String>> {
+pub(crate) async fn move_leader_away(cx: &Context, host: &Host) -> Result<Option<String>> {
     let members: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.etcd).collect();
     let Some(own) = members.iter().position(|node| node.name == host.name) else { return Ok(None) };
     // A member that does not answer cannot lead. That of k3s or RKE2 has no etcdctl.

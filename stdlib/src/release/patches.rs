@@ -55,7 +55,7 @@ impl Patches {
 
     /// Returns the newest patch of a minor that is not known as bad, and has at least this age. Fails with the reason if
     /// there is none.
-    pub fn latest_usable(&self, minor: Minor, age: Duration, today: Date) -> Result<Choice, String> {
+    pub fn latest_patch(&self, minor: Minor, age: Duration, today: Date) -> Result<Choice, String> {
         let choice = self.choose(minor, self.of(minor).map(|(version, _)| version), age, today, "")?;
         Ok(Choice {
             warning: self.end_of_life(minor).or_else(|| self.may_lack_patch(minor, today)),
@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     fn choose(patches: &Patches, minor: &str, today: &str) -> Result<Choice, String> {
-        patches.latest_usable(minor.parse().unwrap(), DEFAULT_AGE, today.parse().unwrap())
+        patches.latest_patch(minor.parse().unwrap(), DEFAULT_AGE, today.parse().unwrap())
     }
 
     #[test]
@@ -220,7 +220,7 @@ mod tests {
     #[test]
     fn the_table_ends_with_the_same_patches_as_the_table_of_minors() {
         let minors: BTreeSet<Minor> = TABLE.released.keys().map(Version::minor).collect();
-        let newest = |minor| TABLE.latest_usable(minor, Duration::ZERO, TABLE.known_until).ok();
+        let newest = |minor| TABLE.latest_patch(minor, Duration::ZERO, TABLE.known_until).ok();
         let newest: Vec<Version> =
             minors.into_iter().filter_map(newest).map(|choice| choice.version).collect();
         assert_eq!(newest, RELEASES.upgrade_releases().releases);

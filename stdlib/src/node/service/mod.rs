@@ -120,7 +120,7 @@ impl Action for LeaveService {
         }
 
         if moves_leader {
-            match move_leader::hand_over(cx, &host).await {
+            match move_leader::move_leader_away(cx, &host).await {
                 Ok(next) => results.extend(next.map(|next| format!("{next} is the etcd leader"))),
                 // A member that stops also hands over its leadership, only later.
                 Err(failure) => warnings.push(format!("could not move the etcd leader: {}", failure.message)),
