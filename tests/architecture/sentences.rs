@@ -26,6 +26,7 @@ const DISPLAY: &[&str] = &[
     "src/report/text.rs",
     "stdlib/src/host/log_cause.rs",
     "stdlib/src/node/drain/pass.rs",
+    "stdlib/src/packages/apt.rs",
     "stdlib/src/packages/mod.rs",
 ];
 

@@ -214,12 +214,12 @@ fn an_intermediate_version_is_chosen_like_the_target_and_survives_new_settings()
         .replace("known_until = \"20", "known_until = \"21");
     let pinned: Vec<&str> = table.lines().filter(|line| !line.contains("\"v1.36.8\"")).collect();
     let kup = Kup::new().with("t/patches.toml", pinned.join("\n")).env("KUP_TABLES", "t");
-    let kup = kup.with("ask.kup", "at hops { before { approve \"go on?\" } }\n");
+    let kup = kup.with("ask.kup", "at stage hops { approve \"go on?\" }\n");
 
-    let paused = kup.run("upgrade v1.37 --sim 1+1@v1.35.12 --with ask.kup --yes").exits(5);
+    let paused = kup.run("upgrade v1.37 --sim 1+1@v1.35.12 --with ask.kup --yes").exits(3);
     assert!(paused.stdout.contains("v1.36.7") && !paused.stdout.contains("v1.36.8"), "{}", paused.stdout);
-    kup.run("resume --yes --set drain_timeout=20m").exits(5);
-    let done = kup.run("approve --yes").exits(0);
+    kup.run("resume --yes --set drain_timeout=20m").exits(3);
+    let done = kup.run(&format!("approve {} --yes", super::run_id(&kup))).exits(0);
     assert!(done.stdout.contains("v1.36.7") && !done.stdout.contains("v1.36.8"), "{}", done.stdout);
 }
 

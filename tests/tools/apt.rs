@@ -597,7 +597,7 @@ fn old_package_lists_hide_neither_a_new_patch_nor_a_repository_that_is_down() {
             fs::remove_dir_all(system.file(folder)).unwrap();
             let down = patches(&cx, "v1.34").await;
             assert!(
-                down.starts_with("unreadable: a1: cannot read ") && down.contains("File not found"),
+                down.starts_with("unreadable: a1: cannot read ") && down.contains("No such file"),
                 "{down}"
             );
         });

@@ -194,7 +194,7 @@ fn intersect<'a>(
 
 /// Returns whether a server has answered that it has no such repository. pkgs.k8s.io answers with 403.
 pub(super) fn is_missing(failure: &Failure) -> bool {
-    let said = format!("{}\n{}", failure.message, failure.output);
-    ["HTTP status 40", "Status code: 403", "File not found"].iter().any(|sign| said.contains(sign))
-        || failure::known(&said).is_some_and(|known| known.name == "repository-gone")
+    let signs = [" 404 ", " 403 ", "File not found", "Failed to stat"];
+    signs.iter().any(|sign| failure.output.contains(sign))
+        || failure::known(&failure.output).is_some_and(|known| known.name == "repository-gone")
 }

@@ -436,7 +436,7 @@ mod tests {
         let new = check(&["cp1 v1.38.0 v1.38.0"], "v1.39.0", false);
         assert_eq!(
             new,
-            "v1.38.0 to v1.39.0, a minor upgrade; note: kup's release data ends before v1.39 (2026-12-28)"
+            "v1.38.0 to v1.39.0, a minor upgrade; note: kup's release data ends before v1.39 (2027-01-03)"
         );
         let old = check(&["cp1 v1.30.0 v1.30.0"], "v1.31.2", false);
         assert_eq!(old, "v1.30.0 to v1.31.2, a minor upgrade; note: v1.31 reached end of life on 2025-11-11");
