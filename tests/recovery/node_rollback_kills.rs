@@ -126,6 +126,8 @@ fn the_rollback_of_a_node_survives_a_kill() {
                 let root = tempfile::tempdir().unwrap();
                 let store = Store::new(root.path());
                 let run = upgrade(shape, node).await;
+                // The first run has read its state too. Other timing would lead to another number of evictions.
+                run.state().await;
                 run.begin(&store, None).await;
                 run.end(&store).await;
                 assert_eq!(

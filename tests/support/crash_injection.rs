@@ -26,6 +26,7 @@ struct Inner {
 impl ChangeLimit {
     /// Sets the number of changes.
     pub(crate) fn stop_after(&self, last: usize) {
+        assert!(last == 0 || last > self.changes(), "change {last} is over, so the run would hang");
         self.0.last.store(last, Ordering::Relaxed);
     }
 
