@@ -180,7 +180,7 @@ mod tests {
         found.retain(|path| *path != source().join("lib.rs") && notices(path));
         found.sort();
         let allowed =
-            ["workloads/downtime_budget.rs", "workloads/watch/mod.rs", "validate/check_addresses.rs"];
+            ["validate/check_addresses.rs", "workloads/downtime_budget.rs", "workloads/watch/mod.rs"];
         assert_eq!(found, allowed.map(|path| source().join(path)));
     }
 

@@ -165,7 +165,7 @@ fn the_files_of_a_drain_do_not_import_each_other_in_a_circle() {
 
     let imports: Imports<'_> =
         files.keys().map(|module| (module.as_str(), used_files(&files, module))).collect();
-    assert!(imports["node::drain::pass"].contains("applications::eviction"));
+    assert!(imports["node::drain::pass"].contains("workloads::eviction"));
     for (module, used) in &imports {
         let back = used.iter().find_map(|next| Some((next, way(&imports, next, module)?)));
         assert_eq!(back, None, "{module}");

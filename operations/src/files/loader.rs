@@ -158,7 +158,7 @@ pub(crate) fn in_plain_words(message: &str) -> String {
         "a boolean" => "`true` or `false`, without quotes",
         "a sequence" => "a list such as `[\"a\", \"b\"]`, or tables that start with `[[NAME]]`",
         "a map" => "a table such as `{ name = \"value\" }`",
-        "struct Access" => "a table such as `{ context = \"blue\" }`",
+        "struct ClusterAccess" => "a table such as `{ context = \"blue\" }`",
         _ => expected,
     };
     format!("{start}expected {words}")
