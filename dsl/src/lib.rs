@@ -15,6 +15,7 @@ pub mod ide;
 pub mod law;
 mod lexer;
 mod lint;
+pub mod maintenance_window;
 mod messages;
 pub mod node_command;
 mod parse;
@@ -30,7 +31,6 @@ pub mod span;
 mod synonyms;
 pub mod value;
 pub mod vocabulary;
-pub mod window;
 pub mod written;
 
 pub use apply_fixes::apply_fixes;

@@ -7,9 +7,9 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use dsl::eval::{ClusterFacts, Data, Env, eval, parse_value, read_data};
+use dsl::maintenance_window::Window;
 use dsl::program::{Expr, Param, ParamRole, Program, Set};
 use dsl::value::{LOCAL, Secret, Type, Value};
-use dsl::window::Window;
 use dsl::{aliases, nearest};
 use indexmap::IndexMap;
 

@@ -3,11 +3,11 @@
 mod absent_nodes;
 mod careful_rollback;
 mod causes;
-mod crash;
 mod downgrade_playbooks;
 mod downgrades;
 mod excluded_nodes;
 mod faults;
+mod kills;
 mod later_runs;
 pub(crate) mod leftovers;
 mod lost_nodes;

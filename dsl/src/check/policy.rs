@@ -3,13 +3,13 @@
 use super::settings::setting_of_slot;
 use crate::ast::{self, PolicyKind};
 use crate::law::Law;
+use crate::maintenance_window::{Window, WindowError};
 use crate::messages::Problem;
 use crate::program::{Block, Expr, ExprKind, ParamRole, Policy, Retry, Timeout, WindowPolicy};
 use crate::quantity::quantity;
 use crate::span::Span;
 use crate::value::{Type, Value};
 use crate::vocabulary::LAWS;
-use crate::window::{Window, WindowError};
 
 use super::block::Around;
 use super::expr::Frame;

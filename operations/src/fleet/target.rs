@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use dsl::maintenance_window::Window;
 use dsl::value::{Minor, Version};
-use dsl::window::Window;
 use dsl::written::Desired;
 use jiff::Timestamp;
 use runtime::real;

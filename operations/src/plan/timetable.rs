@@ -4,8 +4,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use dsl::maintenance_window::Window;
 use dsl::program::{Effect, Kind};
-use dsl::window::Window;
 use engine::plan::{self, Plan, ScopeId, Step, StepId, Work};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::drain_forecast::Pace;

@@ -3,9 +3,9 @@
 
 use dsl::aliases;
 use dsl::eval::Data;
+use dsl::maintenance_window::Window;
 use dsl::program::{Effect, Kind, Param, Program, Property, WINDOW};
 use dsl::value::{Batch, Value};
-use dsl::window::Window;
 use dsl::written::Desired;
 use engine::inventory::Inventory;
 use engine::params::{self, GivenValue, Origin, ParamError, RawValue};

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use dsl::maintenance_window::Window;
 use dsl::program::{Program, WINDOW};
 use dsl::value::{Batch, BatchSize, Value};
-use dsl::window::Window;
 use engine::params::Origin;
 use engine::plan::{self, Gate, Plan, StepId};
 use indexmap::IndexSet;

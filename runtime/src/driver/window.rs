@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dsl::window::Window;
+use dsl::maintenance_window::Window;
 
 use engine::plan::Plan;
 use engine::scheduler::{Input, Scheduler};

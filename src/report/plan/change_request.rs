@@ -1,7 +1,7 @@
 //! A plan as a change request in Markdown: what a board needs for its decision, and what the person on call needs in the night.
 
+use dsl::maintenance_window::Window;
 use dsl::value::Value;
-use dsl::window::Window;
 use engine::plan;
 use indexmap::{IndexMap, IndexSet};
 use operations::options::{GlobalOptions, RunOptions};
