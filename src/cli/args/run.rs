@@ -186,53 +186,30 @@ impl RunArgs {
 
     /// Returns the options for the operations. A version is still in the place of the playbook.
     pub(crate) fn options(&self) -> RunOptions {
-        let RunArgs {
-            file,
-            target,
-            window: _,
-            failures: _,
-            rollback_window: _,
-            with,
-            set,
-            set_file,
-            values,
-            path,
-            without,
-            only,
-            sim,
-            fault,
-            answer,
-            seed,
-            accept,
-            why,
-            ssh,
-            hosts,
-            no_cluster,
-            approval_codes,
-        } = self.clone();
+        let args = self.clone();
         let named = self.named_settings().into_iter().map(|(name, value)| format!("{name}={value}"));
-        let target = target.map(|version| format!("{TARGET}={version}"));
-        let set = target.into_iter().chain(named).chain(set).collect();
+        let target = args.target.map(|version| format!("{TARGET}={version}"));
+        let set = target.into_iter().chain(named).chain(args.set).collect();
 
         RunOptions {
-            file,
-            with,
+            file: args.file,
+            with: args.with,
             set,
-            set_file,
-            values,
-            path,
-            without,
-            only,
-            sim,
-            fault,
-            answer,
-            seed,
-            accept,
-            why,
-            ssh,
-            hosts,
-            no_cluster,
-            approval_codes,
+            set_file: args.set_file,
+            values: args.values,
+            path: args.path,
+            without: args.without,
+            only: args.only,
+            sim: args.sim,
+            fault: args.fault,
+            answer: args.answer,
+            seed: args.seed,
+            accept: args.accept,
+            why: args.why,
+            ssh: args.ssh,
+            hosts: args.hosts,
+            no_cluster: args.no_cluster,
+            approval_codes: args.approval_codes,
             upgrade: None,
         }
         .corrected()
