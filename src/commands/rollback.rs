@@ -5,8 +5,8 @@ use engine::scheduler::{Input, Mode};
 use operations::environment::reachability::Required;
 use operations::identity::whoami;
 use operations::record::control_socket::Request;
-use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
+use operations::record::superseded::{Direction, LaterRuns};
 use operations::run::decision::{find_node, reason};
 use operations::run::launch::{self, Claim};
 use operations::run::rollback::{

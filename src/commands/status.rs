@@ -8,9 +8,9 @@ use indexmap::IndexMap;
 use operations::advice::{next_command, remaining};
 use operations::plan::estimate::{Durations, about};
 use operations::plan::names::step_name;
-use operations::record::later_runs::LaterRuns;
 use operations::record::run_location::Place;
 use operations::record::run_record::RunRecord;
+use operations::record::superseded::LaterRuns;
 use operations::run::cluster_notes;
 use operations::wording::{count, first_of, said_by, step_label, took, utc_time};
 use operations::{Exit, Result, one_line, printable};
@@ -118,9 +118,9 @@ fn print_what_remains(cli: &Cli, run: &RunSnapshot<'_>, later: Option<&LaterRuns
     }
 
     // Only `kup resume` can accept a finding.
-    let is_overtaken = later.is_some_and(|later| later.overtaken_by(later.own_direction()).is_some());
+    let is_superseded = later.is_some_and(|later| later.superseded_by(later.own_direction()).is_some());
     if !run.alive
-        && !is_overtaken
+        && !is_superseded
         && let Some(line) = how_to_accept(saved)
     {
         console.result(&line);

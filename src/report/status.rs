@@ -7,9 +7,9 @@ use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use operations::plan::names::stage;
 use operations::record::cluster_name::ClusterName;
-use operations::record::later_runs::LaterRuns;
 use operations::record::node_progress::{self, NodeProgress};
 use operations::record::root_causes;
+use operations::record::superseded::LaterRuns;
 use operations::record::time_spent::TimeSpent;
 use operations::wording::utc_time;
 use serde::{Deserialize, Serialize};
@@ -199,7 +199,7 @@ pub(crate) fn status_line(
         cordoned: saved.summary().cordoned.iter().cloned().collect(),
         marked: node_lines::marks(saved),
         later_runs: later.iter().flat_map(|later| &later.all).map(|other| other.run.clone()).collect(),
-        overtaken_by: later.and_then(|later| Some(later.overtaken_by(later.own_direction())?.run.clone())),
+        overtaken_by: later.and_then(|later| Some(later.superseded_by(later.own_direction())?.run.clone())),
         closed_by: later.and_then(|later| Some(later.finished_by()?.run.clone())),
         open_runs: cluster.open_runs.iter().map(|open| open.id().to_string()).collect(),
         leftovers: cluster.leftovers.unwrap_or_default(),

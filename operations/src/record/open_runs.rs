@@ -8,8 +8,8 @@ use runtime::journal::RunDir;
 use crate::Context;
 use crate::options::RunOptions;
 use crate::options::sim::{OF_RUN, first_run};
-use crate::record::later_runs::{ChangingRun, LaterRuns};
 use crate::record::run_record::RunRecord;
+use crate::record::superseded::{ChangingRun, LaterRuns};
 
 /// How many bytes hold the last record of a run that is over.
 const LAST_RECORD: i64 = 256;
@@ -79,6 +79,6 @@ pub fn after_repair(cx: &Context, repair: &RunRecord) -> Option<RunRecord> {
     }
     let open = beside(cx, repair).into_iter().next()?;
     let later = LaterRuns::of(cx, &open);
-    let is_overtaken = later.overtaken_by(later.own_direction()).is_some() || later.redone_by(cx).is_some();
-    (!is_overtaken).then_some(open)
+    let is_superseded = later.superseded_by(later.own_direction()).is_some() || later.redone_by(cx).is_some();
+    (!is_superseded).then_some(open)
 }

@@ -6,7 +6,7 @@ use runtime::port::Ports;
 use runtime::real::{self, ConnectError};
 
 use crate::record::cluster_identity::{PATIENCE, ask, from_runs};
-use crate::record::later_runs::ChangingRun;
+use crate::record::superseded::ChangingRun;
 use crate::{Context, Error, Notice, one_line};
 
 /// Returns the notes on the cluster, or why they cannot be read.

@@ -15,8 +15,8 @@ use crate::options::sim::{first_run, has_simulation};
 use crate::options::stored::{StoredOptions, has_values_file, load_run_options};
 use crate::record::cluster_identity::{has_given_options, identify, real_runs};
 use crate::record::cluster_name::ClusterName;
-use crate::record::later_runs::{changed_by, successor};
 use crate::record::run_record::{RunRecord, SIMULATED};
+use crate::record::superseded::{changed_by, successor};
 use crate::record::{open_runs, remote_runs};
 use crate::{Context, Error, Exit, Notice, Result, one_line, shell_word};
 

@@ -14,8 +14,8 @@ use runtime::local_files::{checksum, has_changed, items, of_step};
 use crate::files::atomic_write;
 use crate::options::stored::change_paths;
 use crate::plan::request::RunRequest;
-use crate::record::later_runs;
 use crate::record::run_record::RunRecord;
+use crate::record::superseded;
 use crate::{Error, Exit, Result};
 
 /// Ends the reason why a command with an edited copy cannot continue a run.
@@ -144,7 +144,7 @@ pub(super) fn must_have_files(saved: &mut RunRecord, inputs: &[Input]) -> Result
 fn unusable(saved: &RunRecord, inputs: &[Input]) -> Option<PathBuf> {
     let (scheduler, state) = (saved.scheduler(), saved.state());
     let plan = scheduler.plan();
-    let changes = || plan.ids().filter(|id| later_runs::has_changed(saved, *id)).collect();
+    let changes = || plan.ids().filter(|id| superseded::has_changed(saved, *id)).collect();
     let undone = inputs.iter().find_map(|input| match input {
         Input::Rollback { .. } => Some(changes()),
         Input::RollbackNode { node, .. } => Some(scheduler.undos_of_node(node)),

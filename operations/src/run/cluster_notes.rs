@@ -11,10 +11,10 @@ use runtime::port::Ports;
 
 use crate::Context;
 use crate::record::cluster_identity;
-use crate::record::later_runs::ChangingRun;
 use crate::record::remote_runs::read;
 use crate::record::run_location::{Place, store_of};
 use crate::record::run_record::RunRecord;
+use crate::record::superseded::ChangingRun;
 use crate::run::access::RunAccess;
 
 /// How many notes stay, of the runs that have changed versions and of the others.

@@ -25,9 +25,9 @@ use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::playbook::compile::own_digest;
 use crate::record::cluster_name::ClusterName;
-use crate::record::later_runs::{Direction, LaterRuns};
 use crate::record::run_location::Place;
 use crate::record::run_record::{RunRecord, system_time};
+use crate::record::superseded::{Direction, LaterRuns};
 use crate::record::{remote_runs, stored_playbook};
 use crate::run::access::RunAccess;
 use crate::run::approval::Codes;
@@ -306,14 +306,14 @@ pub fn resume_if_reachable(
             Direction::Forward(_) => true,
         };
 
-        // Take the lock. Only then is it certain whether another run has overtaken this one.
+        // Take the lock. Only then is it certain whether another run has superseded this one.
         let on_conflict = claim.on_conflict(&saved.place);
         let store = cx.store()?;
         let inventory = Arc::new(saved.stored.inventory.clone());
         let dir = if environment.is_real() { store.root() } else { saved.folder.path() };
         let lock = take_lock(cx, &ports, dir, &inventory.cluster, saved.id(), on_conflict).await;
         let lock = lock.map_err(|error| access.explain(error))?;
-        if let Err(error) = must_not_be_overtaken(cx, &mut saved, &ports, &lock, &inputs).await {
+        if let Err(error) = must_not_be_superseded(cx, &mut saved, &ports, &lock, &inputs).await {
             lock.release().await;
             return Err(error);
         }
@@ -351,9 +351,9 @@ pub fn resume_if_reachable(
     })
 }
 
-/// Fails if a later run has overtaken this one, and reports the other later runs. With the lock, no further run can change the
+/// Fails if a later run has superseded this one, and reports the other later runs. With the lock, no further run can change the
 /// cluster.
-async fn must_not_be_overtaken(
+async fn must_not_be_superseded(
     cx: &Context,
     saved: &mut RunRecord,
     ports: &Ports,

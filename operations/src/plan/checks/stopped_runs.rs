@@ -12,9 +12,9 @@ use stdlib::preflight::of_plan::{Issue, unfinished_runs};
 use crate::Context;
 use crate::options::RunOptions;
 use crate::plan::planning::Planned;
-use crate::record::later_runs::LaterRuns;
 use crate::record::open_runs;
 use crate::record::run_record::RunRecord;
+use crate::record::superseded::LaterRuns;
 
 /// Returns the cordoned nodes that the plan would return too early, and the undos that it would lose.
 pub(crate) fn findings(cx: &Context, args: &RunOptions, planned: &Planned) -> Vec<Issue> {

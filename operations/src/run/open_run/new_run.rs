@@ -13,9 +13,9 @@ use crate::options::{RunOptions, split_setting};
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::playbook::compile;
-use crate::record::later_runs::ChangingRun;
 use crate::record::remote_runs;
 use crate::record::run_record::RunRecord;
+use crate::record::superseded::ChangingRun;
 use crate::wording::first_of;
 use crate::{Context, Error, Exit, Result};
 

@@ -9,8 +9,8 @@ use engine::scheduler::StepState;
 use engine::version_skew::versioned;
 
 use super::is_upgrade;
-use crate::record::later_runs::has_changed;
 use crate::record::run_record::RunRecord;
+use crate::record::superseded::has_changed;
 
 /// Completes the sentence "starting over would ...". Returns `None` if starting over is harmless.
 pub fn cost_of_starting_over(saved: &RunRecord) -> Option<&'static str> {

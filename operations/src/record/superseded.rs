@@ -1,5 +1,5 @@
 //! The runs that have changed the cluster of a run since its start. Most of them are repairs, after which the run can continue.
-//! One that has changed the versions on which the run depends has overtaken it: the journal no longer describes the cluster.
+//! One that has changed the versions on which the run depends has superseded it: the journal no longer describes the cluster.
 //! The same holds for the rollback of a change that a later run has adopted.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -182,8 +182,8 @@ impl<'r> LaterRuns<'r> {
         LaterRuns { saved, name: saved.name_on_nodes(), all }
     }
 
-    /// Returns the last run that has overtaken this one, for a command that moves it in a direction.
-    pub fn overtaken_by(&self, direction: Direction<'_>) -> Option<&ChangingRun> {
+    /// Returns the last run that has superseded this one, for a command that moves it in a direction.
+    pub fn superseded_by(&self, direction: Direction<'_>) -> Option<&ChangingRun> {
         self.changed_versions(direction).or_else(|| self.adopter(direction))
     }
 
@@ -285,11 +285,11 @@ impl<'r> LaterRuns<'r> {
         }
     }
 
-    /// Fails if a later run has overtaken this one.
+    /// Fails if a later run has superseded this one.
     pub fn must_allow(&self, direction: Direction<'_>) -> Result<()> {
         // The journal still describes a worker that no later run has changed.
         let can_undo_node = matches!(direction, Direction::Back(Some(node)) if !is_control_plane(self.saved, node))
-            && self.overtaken_by(direction).is_none();
+            && self.superseded_by(direction).is_none();
         if let Some(later) = self.finished_by().filter(|_| !can_undo_node) {
             let message = format!(
                 "run {} is closed, because a later run completed its work: {}",
@@ -324,7 +324,7 @@ impl<'r> LaterRuns<'r> {
             return commands.clear();
         }
         commands.retain(|command| match command.remedy() {
-            Some(Remedy::Rollback { node }) => self.overtaken_by(Direction::Back(node.as_deref())).is_none(),
+            Some(Remedy::Rollback { node }) => self.superseded_by(Direction::Back(node.as_deref())).is_none(),
             _ => true,
         });
         // A later run has taken this worker back already.
@@ -344,7 +344,7 @@ impl<'r> LaterRuns<'r> {
             return;
         }
 
-        let Some(later) = self.overtaken_by(self.own_direction()).or_else(|| self.redone_by(cx)) else {
+        let Some(later) = self.superseded_by(self.own_direction()).or_else(|| self.redone_by(cx)) else {
             return;
         };
         commands.retain(|command| {
@@ -376,7 +376,7 @@ impl<'r> LaterRuns<'r> {
         let without: Vec<String> = workers.iter().map(|worker| worker.to_string()).collect();
 
         let are_nodes = without.iter().all(|worker| saved.stored.inventory.nodes.contains_key(worker));
-        let helps = self.overtaken_by(Direction::Forward(&without)).is_none();
+        let helps = self.superseded_by(Direction::Forward(&without)).is_none();
         if without.is_empty() || !are_nodes || !helps || saved.scheduler().changes_only(&workers) {
             return None;
         }
@@ -396,7 +396,7 @@ impl<'r> LaterRuns<'r> {
         if let Some(later) = self.finished_by() {
             return vec![format!("closed: a later run completed its work: {}", later.text())];
         }
-        let by = self.overtaken_by(self.own_direction());
+        let by = self.superseded_by(self.own_direction());
         let word = |later| if Some(later) == by { "superseded" } else { "since it started" };
         self.all.iter().map(|later| format!("{}: {}", word(later), later.text())).collect()
     }

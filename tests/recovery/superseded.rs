@@ -92,7 +92,7 @@ fn a_run_continues_without_the_worker_that_a_later_run_has_taken_back() {
 }
 
 #[test]
-fn a_later_run_that_has_changed_only_a_package_repository_overtakes_too() {
+fn a_later_run_that_has_changed_only_a_package_repository_supersedes_too() {
     let kup = Kup::new();
     let run = id(&kup.run("upgrade v1.37.3 --sim 1+2@v1.36.8 --fault F29@w1 --yes").exits(3));
     kup.run(&format!("run std/rollback-worker --set to=v1.36.8 --sim run:{run} --yes")).exits(3);
@@ -101,7 +101,7 @@ fn a_later_run_that_has_changed_only_a_package_repository_overtakes_too() {
 }
 
 #[test]
-fn a_later_run_that_was_rolled_back_overtakes_nothing() {
+fn a_later_run_that_was_rolled_back_supersedes_nothing() {
     let (kup, run) = upgrade_after_its_canary();
     let back =
         id(&kup.run(&format!("run std/rollback-worker --set to=v1.36.8 --sim run:{run} --yes")).exits(0));
