@@ -16,7 +16,7 @@ use self::failed_create::failed_create;
 use self::obstacle::Obstacle;
 use super::controller::parts;
 use super::watch::Watch;
-use super::watch::pod_cache::WorkloadId;
+use super::watch::pod_cache::{SETTLE, WorkloadId};
 use super::watch::reads::When;
 use super::watch::state::{CacheStatus, State};
 use crate::api::ContainerExit;
@@ -201,8 +201,10 @@ fn outages_around(state: &State, name: &str, now: Duration) -> (Duration, bool) 
     // One crash can be chance. Crashes on unchanged nodes point to an outage outside the cluster.
     let is_external =
         |one: &Crashes| one.count > 0 && !one.on_changed_node && !state.notes.changes.has_new_server;
-    let may_pass =
-        state.pods.workloads[index].history.crashes.values().any(|one| one.count == 1 || is_external(one));
+    let history = &state.pods.workloads[index].history;
+    // A pod that usually runs for a while between its crashes is Ready again after the kubelet's backoff.
+    let returns = history.habits.values().any(|uptime| *uptime > 2 * SETTLE.as_secs());
+    let may_pass = returns || history.crashes.values().any(|one| one.count == 1 || is_external(one));
 
     // A container that exceeds its memory limit does not wait for another workload.
     let gives_up = |exit: &ContainerExit| exit.kind != ExitKind::OutOfMemory;
