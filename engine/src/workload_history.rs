@@ -52,6 +52,14 @@ impl History {
     pub fn has_crashed(&self) -> bool {
         self.crashes.values().any(|crashes| crashes.count > 0)
     }
+
+    /// Returns whether the revision before a rollout has failed repeatedly, and only on changed nodes. The rollout then excuses
+    /// nothing: it may be a repair that has failed. An exit in an outage counts if the pod has also crashed outside it.
+    pub fn had_regressed(&self) -> bool {
+        let mut old = self.crashes.values().filter(|one| one.count > 0 && !one.in_rollout);
+        let exits: u32 = old.clone().map(|one| one.count + u32::from(one.in_outage)).sum();
+        exits > 1 && old.all(|one| one.on_changed_node)
+    }
 }
 
 /// How a container has exited.

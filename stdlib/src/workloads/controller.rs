@@ -20,7 +20,7 @@ pub(crate) struct Controller {
     pub(crate) has_emptydir: bool,
     /// Whether it has not acted on its newest `spec` yet.
     pub(super) is_behind: bool,
-    /// Whether it is a StatefulSet that replaces all its pods after a change, without waiting for their deletion.
+    /// For a StatefulSet, whether it replaces all its pods after a change, without waiting for their deletion.
     pub(super) rolls_itself: bool,
     /// Its `minReadySeconds`.
     pub(crate) min_ready: Duration,
@@ -52,7 +52,7 @@ impl Controller {
             is_ignored: annotations::ignores(metadata["annotations"][HEALTH].as_str()),
             has_emptydir: has_emptydir(spec),
             is_behind: observed.is_some() && observed < metadata["generation"].as_i64(),
-            rolls_itself: object["kind"] == "StatefulSet" && spec["updateStrategy"]["type"] != "OnDelete",
+            rolls_itself: spec["updateStrategy"]["type"] != "OnDelete",
             min_ready: Duration::from_secs(number("minReadySeconds").unwrap_or(0).into()),
             surge: annotations::surge(object),
             failure: failure.and_then(|one| one["message"].as_str()).map(str::to_string),

@@ -187,7 +187,7 @@ impl Informer {
     /// Takes the numbers at the start, and what has happened before.
     async fn note_first_list(&self, has_missed_changes: bool) -> Result<()> {
         if has_missed_changes {
-            self.history.catch_up(&mut self.watch.state());
+            self.history.catch_up().await;
         } else {
             let unresolved = self.history.read_unresolved().await?;
             self.history.note_flapping(&mut self.watch.state(), &unresolved);

@@ -265,6 +265,9 @@ impl Kubelets {
             truth.before_rollout.0 += usize::from(!is_hidden && !truth.is_in_gap);
             truth.before_rollout.1 |= is_hidden && is_new_release(pod);
         }
+        if trouble.cause == Cause::BrokenRollout && self.outruns_fault(trouble, &node) {
+            lock(&self.truth).before_rollout.1 = true;
+        }
         self.log(
             now,
             format!("{name} on {node}: {:?}, {:?} after {}s", trouble.cause, trouble.exit, now - since),
@@ -295,6 +298,13 @@ impl Kubelets {
             Cause::Fault => None,
         };
         from.is_some_and(|from| now >= from.max(since) + trouble.seconds)
+    }
+
+    /// Returns whether a broken release ends its pod on a faulty node before the fault can.
+    fn outruns_fault(&self, release: &Trouble, node: &str) -> bool {
+        let fault = self.timeline.trouble(Cause::Fault).filter(|fault| fault.app == release.app);
+        fault.is_some_and(|fault| fault.is_everywhere || node == "w1")
+            && lock(&self.truth).changed.contains_key(node)
     }
 
     /// Returns whether the same exit could be seen without the fault.

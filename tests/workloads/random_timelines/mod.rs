@@ -232,9 +232,12 @@ async fn play(timeline: &Timeline, score: &Mutex<BTreeMap<&'static str, u64>>) -
     let failure = journal.lines().rfind(|line| line.contains("\"step_failed\"")).unwrap_or_default();
     let evidence = truth.faults.iter().find(|(_, _, is_hidden)| !is_hidden).map(|(at, ..)| *at);
     let is_blamed = truth.faults.first().is_some_and(|(_, app, _)| failure.contains(&format!("/{app}")));
+    let status = trial.kup.run("status").stdout;
+    let is_named = truth.faults.first().is_some_and(|(_, app, _)| status.contains(&format!("/{app} ")));
     let result = match outcome {
         Outcome::Done if timeline.trouble(Cause::Fault).is_none() => "finished without a fault",
         Outcome::Done if truth.faults.is_empty() => "excluded: the fault caused no exit",
+        Outcome::Done if !is_named => "WRONG: missed faults, without naming the workload",
         Outcome::Done if evidence.is_none() => "excluded: its exits looked like those of the other cause",
         Outcome::Done if matches!(truth.before_rollout, (0 | 1, true)) => {
             "excluded: it looked like one crash and a broken rollout"
@@ -248,10 +251,6 @@ async fn play(timeline: &Timeline, score: &Mutex<BTreeMap<&'static str, u64>>) -
     let is_late = |changed: &&u64| evidence.is_some_and(|seen| **changed > seen + 60);
     let mut score = score.lock().unwrap();
     *score.entry(result).or_default() += 1;
-    if let Some((_, app, _)) = truth.faults.first().filter(|_| result.starts_with("excluded")) {
-        let is_named = trial.kup.run("status").stdout.contains(&format!("/{app}"));
-        *score.entry("excluded, but `kup status` names the workload").or_default() += u64::from(is_named);
-    }
     *score.entry("nodes changed after the evidence").or_default() +=
         truth.changed.values().filter(is_late).count() as u64;
     if timeline
@@ -263,14 +262,13 @@ async fn play(timeline: &Timeline, score: &Mutex<BTreeMap<&'static str, u64>>) -
     }
 
     let log = truth.log.join("\n");
-    result
-        .starts_with("WRONG")
-        .then(|| format!("{result}\n{timeline:?}\n{log}\n{}", trial.kup.run("status").stdout))
+    let history = Vec::from_iter(journal.lines().filter(|line| line.contains("\"history\""))).join("\n");
+    result.starts_with("WRONG").then(|| format!("{result}\n{timeline:?}\n{log}\n{status}\n{history}"))
 }
 
-fn keep_score(seeds: u64, is_upgrade: bool) {
+fn keep_score(seeds: &[u64], is_upgrade: bool) {
     let score = Mutex::new(BTreeMap::new());
-    let wrong = side_by_side(&tier::seeds(seeds), |seed| {
+    let wrong = side_by_side(seeds, |seed| {
         let wrong = sim::runtime().block_on(play(&Timeline::random(*seed, is_upgrade), &score));
         Vec::from_iter(wrong.map(|why| format!("KUP_SEED={seed}: {why}")))
     });
@@ -280,10 +278,16 @@ fn keep_score(seeds: u64, is_upgrade: bool) {
 
 #[test]
 fn a_patch_run_stops_for_what_it_broke_and_for_nothing_else() {
-    keep_score(200, false);
+    keep_score(&tier::seeds(200), false);
 }
 
 #[test]
 fn an_upgrade_stops_for_what_it_broke_and_for_nothing_else() {
-    keep_score(40, true);
+    keep_score(&tier::seeds(40), true);
+}
+
+#[test]
+fn timelines_that_kup_has_misjudged_are_judged_rightly() {
+    keep_score(&[10033, 10331, 10645, 10808, 10879, 11335, 11450, 11504, 11890], false);
+    keep_score(&[20016, 20513, 20644, 20900, 20947, 20958, 21221, 21981], false);
 }

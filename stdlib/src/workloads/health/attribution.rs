@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::workload_history::UnrelatedCause;
+use engine::workload_history::{Crashes, History, UnrelatedCause};
 
 use super::Unrelated;
 use super::hold::hold_after;
-use crate::api;
+use crate::api::{self, ContainerExit};
 use crate::workloads::controller::parts;
 use crate::workloads::watch::pod_cache::{PROVEN, Pod, SETTLE, WorkloadId};
 use crate::workloads::watch::state::State;
@@ -65,15 +65,16 @@ pub(crate) fn is_unrelated(state: &State, pod: &Pod, now: Duration) -> bool {
 
 /// `proven` is the result of [`revision_uptime`].
 fn own_cause(state: &State, pod: &Pod, proven: Duration, now: Duration) -> Option<UnrelatedCause> {
-    let name = state.pods.name(pod.workload);
-    if state.pods.workloads[pod.workload].history.flapping.contains(&*pod.name) && pod.can_run() {
+    let (name, history) = (state.pods.name(pod.workload), &state.pods.workloads[pod.workload].history);
+    if history.flapping.contains(&*pod.name) && pod.can_run() {
         return Some(UnrelatedCause::Flapping);
     }
     if pod.exit.is_some() && has_accepted_crashes(state, pod.workload) {
         return Some(UnrelatedCause::Accepted);
     }
     let needed = pod.exit.as_ref().map_or(PROVEN, |exit| hold_after(exit.uptime).max(PROVEN));
-    if is_in_rollout(state, pod) && proven < needed && !fails_only_here(state, pod, now) {
+    let is_unproven = is_in_rollout(state, pod) && proven < needed;
+    if is_unproven && !history.had_regressed() && !fails_only_here(state, pod, now) {
         return Some(UnrelatedCause::Rollout);
     }
     let is_untouched = !state.is_on_touched_node(pod) && !may_have_evicted(state, name);
@@ -99,6 +100,17 @@ fn fails_only_here(state: &State, pod: &Pod, now: Duration) -> bool {
 /// Returns whether a pod has the revision that someone else is rolling out.
 pub(super) fn is_in_rollout(state: &State, pod: &Pod) -> bool {
     pod.revision.is_some() && pod.revision == state.pods.workloads[pod.workload].rolling_revision()
+}
+
+/// Returns whether that revision can be the cause of an exit. It is not if the one before it had failed in the same way.
+pub(super) fn follows_rollout(state: &State, history: &History, pod: &Pod, exit: &ContainerExit) -> bool {
+    if history.had_regressed() {
+        return is_in_rollout(state, pod) && !state.is_on_changed_node(pod);
+    }
+    let mut old = history.crashes.values().filter(|old| !old.in_rollout);
+    let is_alike = |old: &Crashes| old.exit.split(" after ").next() == exit.text.split(" after ").next();
+    is_in_rollout(state, pod)
+        && !old.any(|old| is_alike(old) && old.uptime.abs_diff(exit.uptime) <= 2 + exit.uptime / 10)
 }
 
 /// Returns the longest time for which a pod of that revision has stayed Ready.

@@ -7,12 +7,12 @@ use std::time::Duration;
 use engine::plan::{Step, service};
 use engine::workload_history::{ChangeTime, Crashes, ExitKind, History, UnrelatedCause};
 use engine::workloads::Noted;
-use runtime::failed_read::if_available;
+use runtime::failed_read::{OrLog, if_available};
 use serde::{Deserialize, Serialize};
 
 use super::Stability;
 use super::attribution::{
-    has_accepted_crashes, is_in_rollout, may_have_edited, may_have_evicted, may_have_preempted, unrelated,
+    follows_rollout, has_accepted_crashes, may_have_edited, may_have_evicted, may_have_preempted, unrelated,
     without_unrelated,
 };
 use super::habits::{LONGEST_LOOP, follow_habit, is_flapping, is_habit, note_habits};
@@ -24,6 +24,7 @@ use crate::pod_owner::has_equal_pods;
 use crate::verb::Result;
 use crate::workloads::controller::{parts, title};
 use crate::workloads::watch::pod_cache::{Fate, Incident, Pod, WorkloadId};
+use crate::workloads::watch::reads::When;
 use crate::workloads::watch::state::State;
 use crate::workloads::watch::{Watch, lock};
 
@@ -173,13 +174,14 @@ impl Recorder {
             .filter(|seconds| *seconds <= LONGEST_UPTIME);
         let own = changes.times.get(node).and_then(|time| survived(exit, *time)).unwrap_or(exit.uptime);
 
+        let in_rollout = follows_rollout(state, history, pod, exit);
         let crashes = note_exit(history, pod, exit, node);
         crashes.survived = Some(own.max(earlier.unwrap_or(0))).filter(|seconds| *seconds != exit.uptime);
         crashes.on_changed_node |= is_changed;
         if crashes.count == 0 && (outage.is_some() || is_unclear) {
             crashes.in_outage = outage == Some(UnrelatedCause::WorkloadOutage);
         }
-        crashes.in_rollout = is_in_rollout(state, pod);
+        crashes.in_rollout = in_rollout;
         let is_crash = outage.is_none() && !is_unclear && !is_changing;
         crashes.count += u32::from(is_crash);
         is_crash && crashes.count > 1
@@ -282,9 +284,13 @@ impl Recorder {
     }
 
     /// Notes the rollouts and crashes that happened while kup was not running. It has not seen what else was down then.
-    pub(crate) fn catch_up(&self, state: &mut State) {
-        let taken = state.notes.nodes.values().flat_map(|note| note.takes.keys());
-        for index in Vec::from_iter(taken.filter_map(|name| state.pods.id_of(name))) {
+    pub(crate) async fn catch_up(&self) {
+        let taken = taken_workloads(&self.watch.state());
+        // Only the controller shows whether a drain can have started a new revision.
+        self.watch.read_controllers(&taken, When::Check).await.or_log();
+
+        let state = &mut *self.watch.state();
+        for index in taken {
             follow_outage(state, index, true, self.watch.now());
         }
 
@@ -379,23 +385,23 @@ fn is_new_revision(state: &State, pod: &Pod) -> Option<bool> {
     Some(all.get(state.pods.name(pod.workload)).is_none_or(|known| !known.contains(revision)))
 }
 
+/// Returns the workloads whose pods the drains have taken.
+fn taken_workloads(state: &State) -> Vec<WorkloadId> {
+    let taken = BTreeSet::from_iter(state.notes.nodes.values().flat_map(|note| note.takes.keys()));
+    taken.into_iter().filter_map(|name| state.pods.id_of(name)).collect()
+}
+
 fn add_rollout(state: &State, history: &mut History, pod: &Pod) {
     let (workload, name) = (&state.pods.workloads[pod.workload], state.pods.name(pod.workload));
     let Some(revision) = pod.revision.map(|revision| &workload.revisions[revision]) else { return };
     let is_new =
         is_new_revision(state, pod).unwrap_or(workload.revisions.len() > 1 || workload.taken.is_empty());
-    // With `OnDelete`, the drain itself starts the new revision.
+    // With `OnDelete` or an operator, the drain itself can start the new revision.
+    let (_, kind, _) = parts(name);
     let rolls_itself = workload.controller.as_ref().is_some_and(|(controller, _)| controller.rolls_itself);
-    let follows_drain = !has_equal_pods(parts(name).1) && !rolls_itself && !workload.taken.is_empty();
-    // A rollout after crashes on changed nodes is an attempt to repair them, which can fail.
-    let ours = history.crashes.values().filter(|one| one.on_changed_node && !one.in_rollout);
-    let is_repair = ours.map(|one| one.count).sum::<u32>() > 1;
-    if is_new
-        && !follows_drain
-        && !is_repair
-        && !may_have_edited(state, name)
-        && history.rollout.as_ref() != Some(revision)
-    {
+    let rolls_itself = has_equal_pods(kind) || (kind == "StatefulSet" && rolls_itself);
+    let is_ours = (!rolls_itself && !workload.taken.is_empty()) || may_have_edited(state, name);
+    if is_new && !is_ours && history.rollout.as_ref() != Some(revision) {
         (history.rollout, history.proven) = (Some(revision.clone()), 0);
     }
 }

@@ -118,10 +118,14 @@ fn crashes_elsewhere(state: &State, index: WorkloadId, crashes: &Crashes, now: D
         return 0;
     }
 
+    // The crashes of a broken release say nothing about an older failure, and those of the pods that it has replaced still count.
     let history = &state.pods.workloads[index].history;
+    let mut gone = history.crashes.clone();
+    gone.retain(|_, one| !one.on_changed_node && one.at >= crashes.previous);
     let mut counts = Vec::new();
     for pod in state.pods.of(index) {
-        let own = history.crashes.get(&*pod.name);
+        gone.remove(&*pod.name);
+        let own = history.crashes.get(&*pod.name).filter(|own| crashes.in_rollout || !own.in_rollout);
         if state.is_on_changed_node(pod) || history.flapping.contains(&*pod.name) {
             continue;
         }
@@ -132,6 +136,7 @@ fn crashes_elsewhere(state: &State, index: WorkloadId, crashes: &Crashes, now: D
             None => 0,
         });
     }
+    counts.extend(gone.values().filter(|one| !one.in_rollout).map(|one| one.count));
     counts.sort_unstable();
     counts.get(counts.len() / 2).copied().unwrap_or(0)
 }
