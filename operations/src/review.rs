@@ -6,7 +6,7 @@ use dsl::program::Kind;
 use engine::plan::Plan;
 use runtime::driver;
 use stdlib::finding::{REHEARSAL_FAILURE, UNJUDGED_STEPS};
-use stdlib::node::own_steps::{self, Surroundings};
+use stdlib::node::extras::{self, Surroundings};
 use stdlib::preflight::of_plan::{Issue, certificates, rehearsal};
 
 use crate::Context;
@@ -33,7 +33,7 @@ pub async fn review(
     durations: Durations,
 ) -> PlanReview {
     let Planned { plan, session, .. } = &planned;
-    let address_holder = own_steps::address_holder(plan, session).await;
+    let address_holder = extras::address_holder(plan, session).await;
     let shape = request.environment.simulation().map(Simulation::shape);
     let mut rehearsed = judge(&planned, &request.program, shape, address_holder.as_deref());
     let forecast = Forecast::of(&planned, durations).await;
@@ -64,8 +64,8 @@ pub async fn review(
     }
     let around = Surroundings {
         address_holder,
-        node_ports: own_steps::node_ports(plan, session).await,
-        shortcuts: own_steps::shortcuts(plan, session).await,
+        node_ports: extras::node_ports(plan, session).await,
+        shortcuts: extras::shortcuts(plan, session).await,
         has_balancers: drains.has_balancers,
         has_autoscaler: drains.has_autoscaler,
     };
@@ -84,7 +84,7 @@ pub async fn review(
     violations.extend(rehearsed.violations.iter().filter(|_| !is_shipped).cloned());
 
     let review = PlanReview {
-        own_steps: own_steps::describe(&plan, &session.inventory, &around),
+        own_steps: extras::describe(&plan, &session.inventory, &around),
         cluster: ClusterName { simulated: !request.environment.is_real(), ..ClusterName::default() },
         verdict: PlanVerdict::default(),
         hash: OnceLock::new(),

@@ -3,6 +3,7 @@
 
 pub mod action;
 pub mod address;
+mod audit_trail;
 pub mod certificate;
 mod command_line;
 pub mod credentials;
@@ -22,13 +23,12 @@ pub mod port;
 pub mod preview;
 pub mod readonly;
 pub mod real;
-mod recording;
 pub mod script;
 pub mod secret;
 pub mod session;
 pub mod shell_script;
 pub mod soak;
-mod ssh_obstacle;
+mod ssh_errors;
 pub mod step_warnings;
 pub mod syntax;
 pub mod throttling;

@@ -13,7 +13,7 @@ use thiserror::Error;
 use crate::file;
 use crate::script::Reply;
 
-pub use crate::ssh_obstacle::{SshFault, advice};
+pub use crate::ssh_errors::{SshFault, advice};
 
 /// Marks a request to the API that the client must not repeat, because its sender measures the answers.
 #[derive(Clone, Copy)]

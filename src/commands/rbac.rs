@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use dsl::program::TaskBody;
-use operations::library::access::{RequiredAccess, Right, access};
+use operations::library::rbac::{RequiredAccess, Right, access};
 use operations::options::RunOptions;
 use operations::plan::default_cluster;
 use operations::playbook::compile;

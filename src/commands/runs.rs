@@ -10,7 +10,7 @@ use operations::record::cluster_name::ClusterName;
 use operations::record::run_record::RunRecord;
 use operations::record::selection::narrow_to_values;
 use operations::record::{key, remote_runs};
-use operations::run::archive;
+use operations::run::pack_and_prune;
 use operations::wording::count;
 use operations::{Exit, Result, one_line, printable};
 use serde_json::json;
@@ -152,7 +152,7 @@ fn state(saved: &RunRecord) -> &'static str {
 }
 
 fn prune(cli: &Cli, keep: usize) -> Result<Exit> {
-    let removed = archive::prune(&cli.context, keep)?;
+    let removed = pack_and_prune::prune(&cli.context, keep)?;
     for (folder, title) in &removed {
         cli.console.result(&format!("removed {}  {title}", printable(folder.run())));
     }
@@ -161,10 +161,10 @@ fn prune(cli: &Cli, keep: usize) -> Result<Exit> {
 }
 
 fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit> {
-    let saved = archive::pack(&cli.context, run, file)?;
+    let saved = pack_and_prune::pack(&cli.context, run, file)?;
     let file = file.display().to_string();
     cli.console.say(&format!("wrote run {} to `{}`", printable(saved.id()), printable(&file)));
-    for place in archive::unmasked_credentials(&saved) {
+    for place in pack_and_prune::unmasked_credentials(&saved) {
         cli.console.warn_always(&format!("the file contains an unmasked credential in {place}"));
     }
     cli.console.say(
@@ -175,7 +175,7 @@ fn pack(cli: &Cli, run: &str, file: &Path) -> Result<Exit> {
 }
 
 fn unpack(cli: &Cli, file: &Path) -> Result<Exit> {
-    let saved = archive::unpack(&cli.context, file)?;
+    let saved = pack_and_prune::unpack(&cli.context, file)?;
     cli.console.say(&format!("imported run {}", printable(saved.id())));
     cli.console.next(&saved.command("status"));
     let proposals = next_command::proposals(&cli.context, &saved, false);

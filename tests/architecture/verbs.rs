@@ -59,7 +59,7 @@ const SHORT: &[&str] = &[
     "stdlib/src/leftovers/attachments.rs",
     "stdlib/src/node/cordon.rs",
     "stdlib/src/node/old_workers.rs",
-    "stdlib/src/node/service/address.rs",
+    "stdlib/src/node/service/vip_holders.rs",
     "stdlib/src/node/uncordon.rs",
     "stdlib/src/os/os_updates.rs",
     "stdlib/src/validate/check_addresses.rs",

@@ -13,7 +13,7 @@ use engine::scheduler::{Input, Scheduler};
 use http::{Request, Response, StatusCode};
 use indexmap::IndexMap;
 use kube::client::Body;
-use operations::library::access::{RequiredAccess, Right, access};
+use operations::library::rbac::{RequiredAccess, Right, access};
 use runtime::driver::{self, Run};
 use runtime::journal::{Journal, Keys};
 use runtime::lock::Lock;

@@ -7,6 +7,7 @@
 //! `build/` has the passes that make a plan, and `expected_work/` those that predict its work. The other files describe a
 //! finished plan.
 
+mod approvals_and_windows;
 mod attachments;
 mod batches;
 mod branch;
@@ -16,7 +17,6 @@ mod drains;
 pub mod effects;
 mod expected_work;
 mod explicit_refusal;
-mod gates;
 mod lanes;
 mod new_settings;
 mod old_plans;

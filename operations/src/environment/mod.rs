@@ -28,7 +28,7 @@ use self::sudo::NodePassword;
 use self::tool_env::with_cluster;
 use crate::files::loader;
 use crate::files::paths::folder_of;
-use crate::library::access::needs_root;
+use crate::library::rbac::needs_root;
 use crate::options::RunOptions;
 use crate::options::stored::{StoredOptions, save_authorities};
 use crate::record::cluster_name::ClusterName;

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use indexmap::IndexMap;
 use runtime::port::{Command, Ports, ShellError, SshFault, advice};
 
-use crate::library::access::needs_root;
+use crate::library::rbac::needs_root;
 use crate::record::run_record::RunRecord;
 use crate::wording::count;
 use crate::{Error, Result, library, one_line, shell_word};

@@ -1,6 +1,6 @@
 //! The verbs and modules that come with kup: those of the standard library, and those of the providers.
 
-pub mod access;
+pub mod rbac;
 pub mod settings;
 pub mod shipped;
 

@@ -3,11 +3,11 @@
 pub mod connection;
 mod global;
 mod job;
-pub mod permissions;
 pub mod run;
 pub mod sim;
 pub mod stored;
 mod upgrade_form;
+pub mod waivers;
 
 pub use self::global::GlobalOptions;
 pub use self::job::{Job, UpgradeRequest};

@@ -11,7 +11,7 @@ use super::checks::drains::order_line;
 use super::params::today;
 use super::request::RunRequest;
 use super::review::PlanReview;
-use super::{laws, unpatched, windows};
+use super::{laws, maintenance_windows, unpatched};
 use crate::library::shipped;
 use crate::one_line;
 use crate::playbook::position::{SourcePosition, place};
@@ -43,7 +43,7 @@ pub(super) fn all(request: &RunRequest, review: &PlanReview) -> Vec<(NoteKind, S
 /// Names the accepted findings that no check reports, and the sets and texts that do not mean what one may expect.
 fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
     let plan = &review.plan;
-    let mut all = windows::notes(review, request.environment.is_real());
+    let mut all = maintenance_windows::notes(review, request.environment.is_real());
     all.extend(review.forecast.slow_budgets.clone());
     all.extend(unpatched::note(plan, &review.session.inventory));
     for Accepted { finding, .. } in

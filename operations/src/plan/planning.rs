@@ -30,7 +30,7 @@ use stdlib::sudo::NodeWithoutRoot;
 use stdlib::tables::Tables;
 
 use crate::environment::{secrets, sudo};
-use crate::library::access::needs_root;
+use crate::library::rbac::needs_root;
 use crate::plan::checks::{bypassed_steps, expired_kubelet, in_place, node_replace, selected_nodes, urls};
 use crate::plan::failed_checks::{Failed, FailedChecks};
 use crate::plan::names::step_name;

@@ -20,7 +20,7 @@ use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::options::connection::ACCEPT;
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
-use crate::plan::{accept, logins, params};
+use crate::plan::{accept, params, url_credentials};
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// A request to plan or run a playbook.
@@ -144,7 +144,7 @@ impl RunRequest {
 
     /// Fails if one of the values has a login, which a run would store as plain text.
     pub fn must_have_no_login(&self, given: &IndexMap<String, GivenValue>) -> Result<()> {
-        logins::refuse(&self.program, &self.sources, given)
+        url_credentials::refuse(&self.program, &self.sources, given)
     }
 
     /// Makes the plan for a connected cluster, with these values of the parameters.

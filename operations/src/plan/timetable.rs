@@ -12,9 +12,9 @@ use stdlib::drain_forecast::Pace;
 
 use crate::plan::estimate::{ALLOWANCE, Estimate, about, rounded};
 use crate::plan::forecast::Forecast;
+use crate::plan::maintenance_windows::seconds;
 use crate::plan::names;
 use crate::plan::planning::Planned;
-use crate::plan::windows::seconds;
 
 /// The estimated duration of a stage or of the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -6,11 +6,11 @@ pub use super::notes::NoteKind;
 pub use super::reasons::{Concern, Topic};
 
 use super::checks::{self, data_loss};
+use super::maintenance_windows::{self, Overrun};
 use super::names::step_name;
 use super::request::RunRequest;
 use super::review::PlanReview;
 use super::unused_settings::shadows_window;
-use super::windows::{self, Overrun};
 use super::{notes, other_upgrades};
 use crate::options::GlobalOptions;
 use crate::record::summary::RunSummary;
@@ -37,7 +37,7 @@ impl PlanVerdict {
             let text = "the playbook's `param window` shadows the maintenance window, so changes do not wait";
             warnings.push(Concern::new(Topic::Other, "window", text).with_fix("remove or rename it"));
         }
-        let overrun = windows::overrun(&request.program, review);
+        let overrun = maintenance_windows::overrun(&request.program, review);
         if let Some(Overrun { window, text, .. }) = &overrun {
             warnings.push(Concern::new(Topic::Overrun, format!("window {window}"), text));
         }

@@ -2,7 +2,7 @@
 
 use engine::problem::Remedy;
 
-use crate::options::{RunOptions, permissions};
+use crate::options::{RunOptions, waivers};
 use crate::record::run_record::RunRecord;
 
 /// A command with its purpose.
@@ -62,7 +62,7 @@ impl Proposal {
     pub fn plain_label(&self, saved: &RunRecord) -> String {
         match &self.command {
             ProposedCommand::NewRun(args) => args.label(&saved.run_options().unwrap_or_default()),
-            ProposedCommand::Remedy(_) => permissions::label(self.permissions(), false),
+            ProposedCommand::Remedy(_) => waivers::label(self.permissions(), false),
         }
     }
 
@@ -73,7 +73,7 @@ impl Proposal {
             ProposedCommand::Remedy(Remedy::Run { set, .. }) => (set, &[][..]),
             ProposedCommand::Remedy(_) => return None,
         };
-        permissions::describe(set.iter().map(|(name, value)| (name.as_str(), value.as_str())), accept)
+        waivers::describe(set.iter().map(|(name, value)| (name.as_str(), value.as_str())), accept)
     }
 
     /// Returns the command line, with the options by which it reaches the run.

@@ -2,7 +2,6 @@
 
 mod access;
 pub mod approval;
-pub mod archive;
 pub mod caller;
 pub mod changed_values;
 pub mod checkout;
@@ -17,6 +16,7 @@ pub mod leftovers;
 pub mod new_settings;
 mod notify;
 pub mod open_run;
+pub mod pack_and_prune;
 pub mod released_pods;
 pub mod rollback;
 pub mod rollback_goal;

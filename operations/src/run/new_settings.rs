@@ -5,7 +5,7 @@ use engine::params::GivenValue;
 use engine::plan::NewSettings;
 
 use crate::options::split_setting;
-use crate::plan::{logins, params, workload_settings};
+use crate::plan::{params, url_credentials, workload_settings};
 use crate::record::new_settings::{SettingsChange, SettingsRefusal, change};
 use crate::record::run_record::RunRecord;
 use crate::record::stored_playbook;
@@ -30,7 +30,7 @@ pub fn read(saved: &RunRecord, pairs: &[String], why: &str) -> Result<Option<New
     };
     let mut given = texts.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect();
     params::use_stored_names(&playbook.program, &mut given)?;
-    logins::refuse(&playbook.program, &playbook.sources, &given)?;
+    url_credentials::refuse(&playbook.program, &playbook.sources, &given)?;
 
     let stored_name = |name: &str| {
         if given.contains_key(name) { name.to_string() } else { aliases::stored(name).to_string() }

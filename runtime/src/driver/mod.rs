@@ -18,6 +18,7 @@ mod downloads;
 mod executor;
 mod hook;
 mod host_secrets;
+mod maintenance_windows;
 mod node_tests;
 mod pending_changes;
 mod previews;
@@ -28,7 +29,6 @@ mod root_causes;
 mod script_action;
 mod script_context;
 mod spans;
-mod window;
 mod workloads;
 
 #[cfg(test)]
@@ -50,19 +50,19 @@ use crate::journal::{Journal, JournalError};
 use crate::logs::CommandLog;
 use crate::port::Clock;
 use crate::session::Session;
-use crate::{local_files, recording};
+use crate::{audit_trail, local_files};
 use engine::event::{Event, Outcome};
 use engine::plan::{StepId, Undo};
 use engine::scheduler::{Input, Mode, Operation, Scheduler};
 
 pub use self::downloads::downloads;
 use self::executor::{Calls, Executor};
+pub use self::maintenance_windows::Windows;
 use self::pending_changes::Unsettled;
 pub use self::previews::previews;
 pub use self::probe::{done_by_hand, expect_work, probe, probe_again};
 pub use self::rebuild::rebuild;
 pub use self::script_action::unsendable;
-pub use self::window::Windows;
 
 /// The maximum number of inputs, and of operations, per sync. It limits how long events wait when there are many
 /// of either.
@@ -193,7 +193,7 @@ impl<'a> Driver<'a> {
             let sender = sender.clone();
             let send =
                 move |sent| drop(sender.send(Input::Observed(Box::new(Event::CommandSent(Box::new(sent))))));
-            session.ports = recording::ports(&session, log.clone(), send);
+            session.ports = audit_trail::ports(&session, log.clone(), send);
         }
         let mut executor = Executor::new(plan, actions, session, sender);
         executor.log = log;

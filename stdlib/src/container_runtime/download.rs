@@ -9,10 +9,10 @@ use runtime::download::Download;
 use runtime::port::{Command, Output};
 use serde::{Deserialize, Serialize};
 
-use super::archive::{self, GITHUB, Store};
 use super::installed::{Installed, Source, Subject, runtime_of};
 use super::releases::{AUTO, follows_kubernetes, step_to};
-use super::{configuration, new_program, step};
+use super::tarball::{self, GITHUB, Store};
+use super::{configuration, new_program, upgrade_path};
 use crate::host::runtimes::CONTAINERD;
 use crate::host::{Host, background, failure};
 use crate::node::package_repository;
@@ -114,7 +114,7 @@ impl Action for DownloadProgram {
         match source {
             Source::Package(name) => all.push(Download::package(node, name, &goal.0, "")),
             Source::Files(folder) => {
-                let mirror = archive::mirror(cx)?;
+                let mirror = tarball::mirror(cx)?;
                 let Ok(store) = Store::of_goal(cx, &host, &installed, folder).await else {
                     let text = format!(
                         "cannot find the latest {program} {goal} on the mirror; set an exact version to list its files"
@@ -166,7 +166,7 @@ impl DownloadProgram {
             && let Some(again) = self.0.read(cx, packages.host).await?
         {
             if again.goal != installed.goal {
-                step::expect_decided(cx, packages.host, &again).await?;
+                upgrade_path::expect_decided(cx, packages.host, &again).await?;
             }
             package = again.choose(&available);
         }

@@ -7,9 +7,9 @@ use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::OrLog;
 use serde::{Deserialize, Serialize};
 
-use super::archive::Store;
 use super::installed::{CRICTL, Installed, Source, Subject, release_of, runtime_of};
-use super::{limits, restart};
+use super::tarball::Store;
+use super::{open_files, restart};
 use crate::args::{InstallRuntimeArgs, VerbArgs};
 use crate::handle;
 use crate::host::{Host, background, failure};
@@ -122,7 +122,7 @@ impl Action for InstallProgram {
             Subject::Crictl => CRICTL,
         };
 
-        let drop_in = limits::drop_in(program, &release);
+        let drop_in = open_files::drop_in(program, &release);
         match folder.as_deref() {
             Some(folder) => put_back(&host, &Store { folder, program, release }).await?,
             None => drop(installation::undo(cx, self.0.packages(&host).await?, before).await?),
@@ -132,7 +132,7 @@ impl Action for InstallProgram {
         }
 
         if host.read(&drop_in).await?.is_some() {
-            limits::write(&host, &drop_in, &[]).await?;
+            open_files::write(&host, &drop_in, &[]).await?;
         }
         restart::go_back(cx, &host).await
     }
@@ -163,7 +163,7 @@ impl InstallProgram {
         let drops_limit = installed.release.starts_with("1.") && !text.starts_with("1.");
         if drops_limit
             && InstallRuntimeArgs::of(cx)?.keeps_limits
-            && limits::of_open_files(cx, host, installed.program).await?.is_some()
+            && open_files::of_open_files(cx, host, installed.program).await?.is_some()
         {
             text += ", keeping the old open-file limit in a drop-in";
         }
@@ -180,7 +180,7 @@ impl InstallProgram {
         if self.0 == Subject::Runtime && InstallRuntimeArgs::of(cx)?.keeps_limits {
             let UndoState { release, .. } = handle::read(before)?;
             let unit = runtime_of(host)?.unit();
-            limits::keep(cx, host, unit, drop_in.insert(limits::drop_in(unit, &release))).await?;
+            open_files::keep(cx, host, unit, drop_in.insert(open_files::drop_in(unit, &release))).await?;
         }
         follow(cx, host, installation::start(cx, &packages, &exact, before).await?, drop_in).await
     }
@@ -197,7 +197,7 @@ async fn follow(
     if let Progress::Pending { handle, .. } = &mut progress {
         *handle = handle::add(handle, &Handle { folder: None, limits: Some(path) });
     } else {
-        limits::shorten(cx, host, runtime_of(host)?.unit(), &path).await?;
+        open_files::shorten(cx, host, runtime_of(host)?.unit(), &path).await?;
     }
     Ok(progress)
 }

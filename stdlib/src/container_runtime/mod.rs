@@ -12,19 +12,19 @@ use runtime::action::{Verb, verb};
 use self::installed::Subject;
 use crate::checks::check;
 
-mod archive;
 pub(crate) mod cgroup_driver;
 mod changed_defaults;
 pub(crate) mod configuration;
 mod download;
 mod install;
 mod installed;
-mod limits;
 mod new_program;
+mod open_files;
 mod preflight;
 mod releases;
 mod restart;
-pub(crate) mod step;
+mod tarball;
+pub(crate) mod upgrade_path;
 
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {

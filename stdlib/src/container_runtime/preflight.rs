@@ -6,11 +6,11 @@ use engine::problem::{Advice, Failure, Note, Remedy};
 use indexmap::IndexMap;
 use runtime::action::Context;
 
-use super::archive::{self, Store};
 use super::changed_defaults::{self, ChangedDefault};
 use super::installed::{self, Installed, Source, Subject, runtime_of};
 use super::releases::{self, AUTO, follows_kubernetes, line, line_of};
-use super::{configuration, limits, step};
+use super::tarball::{self, Store};
+use super::{configuration, open_files, upgrade_path};
 use crate::args::{self, InstallRuntimeArgs, VerbArgs};
 use crate::checks::{Findings, nameless};
 use crate::finding::{NO_PACKAGES, RUNTIME};
@@ -59,7 +59,7 @@ struct Checked {
 
 /// Checks some nodes. With `is_strict`, a step that the makers of the runtime do not support prevents the upgrade.
 async fn check(cx: &Context, nodes: Vec<&Node>, is_strict: bool) -> Result<Note> {
-    archive::mirror(cx)?;
+    tarball::mirror(cx)?;
     let asks: Vec<_> = nodes.iter().map(|node| check_node(cx, node, is_strict)).collect();
 
     let mut findings = Findings::default();
@@ -122,7 +122,7 @@ async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option
     };
     // Without an offered release, `auto` has no step to judge.
     if (release.is_some() || setting != AUTO)
-        && let Some(finding) = step::judge(cx, &host, &installed).await?
+        && let Some(finding) = upgrade_path::judge(cx, &host, &installed).await?
     {
         findings.put(is_strict, finding);
     }
@@ -159,10 +159,10 @@ async fn check_limits(
     installed: &Installed,
     findings: &mut Findings,
 ) -> Result<()> {
-    let Some(limit) = limits::of_open_files(cx, host, installed.program).await? else { return Ok(()) };
+    let Some(limit) = open_files::of_open_files(cx, host, installed.program).await? else { return Ok(()) };
 
     if InstallRuntimeArgs::of(cx)?.keeps_limits {
-        let path = limits::drop_in(installed.program, &installed.release);
+        let path = open_files::drop_in(installed.program, &installed.release);
         findings.note(format!(
             "containers keep their open-file limit: if the new package does not set `{limit}`, kup \
              writes it to {path}. Use `--set turn_off=old_limits` for the new default"

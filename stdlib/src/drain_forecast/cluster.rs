@@ -11,15 +11,15 @@ use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ObjectMeta;
 
-use super::budget::BudgetState;
 use super::ids::{AppId, BudgetId, NodeId, PodId, index};
+use super::pdb::BudgetState;
 use super::placement::{Demand, Placement};
 use super::workload::App;
 use crate::health::lost_node::NodeAbsence;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::{DrainedPod, Migration};
 use crate::pod_owner::{Workload, has_equal_pods};
-use crate::scheduling::budget_index::BudgetIndex;
+use crate::scheduling::pdb_index::BudgetIndex;
 use crate::scheduling::volumes::Volumes;
 use crate::scheduling::webhooks::Webhook;
 use crate::workloads::wait::startup_allowance;

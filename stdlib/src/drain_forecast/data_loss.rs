@@ -8,8 +8,8 @@ use engine::plan::Plan;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::ReplacedNodes;
+use crate::node::drain::allowed_deletions::Permissions;
 use crate::node::drain::emptydir_and_jobs::Losses;
-use crate::node::drain::permissions::Permissions;
 use crate::node::drain::pods::DrainedPod;
 
 /// The losses of a plan so far.

@@ -3,16 +3,13 @@
 //!
 //! ```text
 //!   timeline/    What happens when, and can each drain finish?      -> durations, DrainForecast, Impact, Danger
-//!   changes.rs   Which change lets a blocked drain finish?          -> Delay
+//!   relax_pdb.rs Which change lets a blocked drain finish?          -> Delay
 //!   by_provider.rs   The same for nodes that a provider replaces.
 //! ```
 
 mod batches;
-mod budget;
-mod budget_outlook;
 mod by_provider;
 mod bypass;
-mod changes;
 mod cluster;
 mod data_loss;
 mod duration_range;
@@ -21,11 +18,14 @@ mod impact;
 mod later_pods;
 mod order;
 mod owners;
+mod pdb;
+mod pdb_node_down;
+mod pdb_outlook;
 mod placement;
 mod predicted_stops;
 mod preemption;
+mod relax_pdb;
 mod stop_certainty;
-mod stranded;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -59,14 +59,13 @@ use crate::args::{DrainArgs, Permission};
 use crate::node::drain::pods::{DrainedPod, WholePod};
 use crate::node::drain::{self, kubevirt};
 use crate::scheduling::webhooks::{self, Webhook};
-use crate::scheduling::{balancers, budget_operators};
+use crate::scheduling::{balancers, pdb_operators};
 use crate::verb::{Result, count};
 use crate::workloads::Controller;
 use crate::workloads::gates::GateMatches;
 use crate::workloads::pre_cordon::node_labels::has_autoscaler_status;
 
 pub(crate) use self::batches::stopped_by_batches;
-pub(crate) use self::budget_outlook::{BudgetOutlook, read_budgets};
 pub use self::by_provider::{Provider, ReplacedNodes};
 pub use self::bypass::Bypass;
 pub use self::cluster::Cluster;
@@ -74,14 +73,15 @@ pub use self::duration_range::Pace;
 pub use self::impact::Impact;
 pub use self::order::{BetterOrder, Disruption};
 pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
+pub(crate) use self::pdb_outlook::{BudgetOutlook, read_budgets};
 pub use self::predicted_stops::{Danger, DangerKind};
 pub(crate) use self::preemption::foresee as foresee_preemptions;
 pub use self::stop_certainty::{Blocker, is_repair};
 pub use self::timeline::{Seen, Timeline};
 pub use crate::node::drain::emptydir_and_jobs::{Loss, LossDecision, LossKind, Losses, is_refusal};
 pub use crate::node::drain::filters::allow_emptydir;
-pub use crate::scheduling::budget_index::BudgetIndex;
-pub use crate::scheduling::budgets::for_the_run;
+pub use crate::scheduling::pdb_index::BudgetIndex;
+pub use crate::scheduling::pdbs::for_the_run;
 pub use crate::scheduling::volumes::Volumes;
 
 /// A change of a node's availability: it is drained, or it returns to service.
@@ -217,7 +217,7 @@ impl PlanForecast {
         let all: &[&Seen] = &all.iter().copied().chain(&of_provider).collect::<Vec<&Seen>>();
         let Some(usual) = all.first() else { return };
 
-        self.drains = changes::propose(cluster, usual);
+        self.drains = relax_pdb::propose(cluster, usual);
         self.stopped = stopped_by_batches(cluster, &usual.turns, &self.drains);
         let is_by_provider = self.replacement.is_some();
         let doubts =
@@ -226,7 +226,7 @@ impl PlanForecast {
         if self.replacement.as_ref().is_none_or(|own| own.provider.is_some_and(|known| !known.deletes_pods)) {
             for DrainForecast { step, causes, .. } in &mut self.drains {
                 for cause in causes {
-                    let obstacle = changes::at_every_pace(cluster, cause, all);
+                    let obstacle = relax_pdb::at_every_pace(cluster, cause, all);
                     cause.stops = obstacle.and_then(|obstacle| doubts.certain_at(step, obstacle));
                 }
             }
@@ -253,7 +253,7 @@ impl Cluster {
     /// Forecasts some drains. After a blocked drain, the forecast continues as if a person had moved the blocked pods to a node
     /// that is not drained.
     pub fn forecast(&self, turns: &[Turn]) -> Vec<DrainForecast> {
-        changes::propose(self, &self.play(turns))
+        relax_pdb::propose(self, &self.play(turns))
     }
 }
 
@@ -490,7 +490,7 @@ fn replaced<'t>(plan: &Plan, started: &[(u64, StepId)], turns: &'t [Turn]) -> Ha
 
 /// Returns the domain of the operator that manages a budget, for example `longhorn.io`.
 pub fn budget_operator(budget: &PodDisruptionBudget) -> Option<&'static str> {
-    budget_operators::of(budget)?.domains.first().map(String::as_str)
+    pdb_operators::of(budget)?.domains.first().map(String::as_str)
 }
 
 /// Reads a cluster. Also returns the errors of optional objects, which the forecast does not consider then.

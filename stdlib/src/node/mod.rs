@@ -10,10 +10,10 @@ use crate::packages::files::{self, BySource};
 
 pub(crate) mod cordon;
 pub(crate) mod drain;
+pub mod extras;
 pub(crate) mod install;
 mod install_files;
 pub(crate) mod old_workers;
-pub mod own_steps;
 pub(crate) mod package_repository;
 pub(crate) mod reboot;
 pub mod restart_kubelet;

@@ -14,7 +14,7 @@ use serde_json::{Value as Json, json};
 
 use super::compare::PATIENCE;
 use super::facts::{self, FAILED, FULL, OK, TEST, TEST_POD};
-use super::node_changes::NodeChanges;
+use super::intended_changes::NodeChanges;
 use super::observation::{self, Extras, Look, untested};
 use super::{Tester, cluster, cluster_cache, host_ports, in_api, pod, ports, registries};
 use crate::api;

@@ -14,7 +14,7 @@ use super::facts::{
 };
 use super::host_paths::{HostPaths, is_within};
 use super::host_ports::START_PATIENCE;
-use super::node_changes::Asked;
+use super::intended_changes::Asked;
 use super::observation::Look;
 use super::reach::REFUSED;
 use super::registries::{self, LOGIN};

@@ -2,21 +2,21 @@
 //! before it gets pods, and compares. What failed before is not the fault of the run, so no cluster needs a list of exceptions.
 //!
 //! ```text
-//! observation   one try of a node: `pod` with `network`, `on_host`, `ports`, `settings`, `registries` and `in_api`
-//! baseline      the look before the first change
-//! compare       the losses and the other differences between two looks; `host_paths` says which mounts matter
-//! verdict       which of these losses count
-//! survey        a look at all nodes, before one is blamed
-//! step          the verb `try node`, which is declared in `node.kup`
-//! outcome       how that verb ends
-//! repeat        the same test after a canary soak
-//! hints         where to look after each regression
-//! new_node      the verb `try new node`, for nodes that a provider replaces
-//! node_changes  what the plan asks for on a node
-//! relaxed       what a test accepts because kup does not know a binary
-//! of_plan       the tests that a run will not be able to do
-//! policy        network policies that block the test pod
-//! cluster       the same idea for the whole cluster: one baseline, and checkpoints
+//! observation       one try of a node: `pod` with `network`, `on_host`, `ports`, `settings`, `registries` and `in_api`
+//! baseline          the look before the first change
+//! compare           the losses and the other differences between two looks; `host_paths` says which mounts matter
+//! verdict           which of these losses count
+//! survey            a look at all nodes, before one is blamed
+//! step              the verb `try node`, which is declared in `node.kup`
+//! outcome           how that verb ends
+//! repeat            the same test after a canary soak
+//! hints             where to look after each regression
+//! new_node          the verb `try new node`, for nodes that a provider replaces
+//! intended_changes  what the plan asks for on a node
+//! relaxed           what a test accepts because kup does not know a binary
+//! of_plan           the tests that a run will not be able to do
+//! network_policy    network policies that block the test pod
+//! cluster           the same idea for the whole cluster: one baseline, and checkpoints
 //! ```
 //!
 //! Leave out facts that change on their own, or every run becomes noisy. A permanent gap is
@@ -33,15 +33,15 @@ mod hints;
 mod host_paths;
 mod host_ports;
 mod in_api;
+mod intended_changes;
 mod network;
+mod network_policy;
 pub(crate) mod new_node;
-mod node_changes;
 mod observation;
 pub(crate) mod of_plan;
 mod on_host;
 pub(crate) mod outcome;
 pub(crate) mod pod;
-mod policy;
 mod ports;
 mod reach;
 mod registries;
@@ -79,7 +79,7 @@ use runtime::workloads::OnWait;
 use self::cluster::Checkpoints;
 use self::cluster_cache::Recent;
 use self::facts::{AT_BOOT, MOUNT};
-use self::node_changes::NodeChanges;
+use self::intended_changes::NodeChanges;
 use crate::host::Host;
 use crate::verb::Result;
 
@@ -89,7 +89,7 @@ type RestartCheck = for<'c> fn(&'c Context, &'c Node, (bool, bool)) -> BoxFuture
 
 /// Creates the tests of a run.
 pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTests> {
-    let turns = node_changes::of_plan(&run.plan);
+    let turns = intended_changes::of_plan(&run.plan);
     let is_test = |step: &Step| matches!(step.kind, Kind::NodeTest | Kind::Release);
     let checkpoints = Schedule::of(&run.plan, &run.inventory).map(Checkpoints::new);
     let starts_pods = checkpoints.is_some() || !turns.is_empty() || run.plan.steps.iter().any(is_test);
@@ -215,7 +215,7 @@ impl NodeTests for Tester {
         };
         if let Some(tested) = tested {
             if let Some(facts) = &tested.before {
-                policy::warn_if_blocked(cx, self, facts).await;
+                network_policy::warn_if_blocked(cx, self, facts).await;
             }
             let untested = tested.untested.iter().map(|gap| outcome::shown(cx, gap)).collect();
             self.report(Tested { node: name.to_string(), untested, ..tested });

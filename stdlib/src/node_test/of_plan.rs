@@ -14,7 +14,7 @@ use super::facts::{self, AT_BOOT, MOUNT, NOT_ENABLED, POD, subject_of};
 use super::host_paths::{HostPaths, is_within};
 use super::observation::untested;
 use super::on_host::{self, Tools};
-use super::{host_ports, in_api, node_changes, pod, policy, ports};
+use super::{host_ports, in_api, intended_changes, network_policy, pod, ports};
 use crate::api;
 use crate::checks::nameless;
 use crate::finding::LOST_AT_BOOT;
@@ -52,7 +52,7 @@ pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)
     // Without an answer, the run still warns before its first change.
     let mut warnings = Vec::new();
     if let Some((step, _)) = tested.values().next()
-        && let Some(Some(denial)) = retried(&cx.ports, || policy::denial(cx)).await.or_log()
+        && let Some(Some(denial)) = retried(&cx.ports, || network_policy::denial(cx)).await.or_log()
     {
         warnings.push((*step, denial));
     }
@@ -119,8 +119,9 @@ async fn refused(cx: &Context, node: &Node, tools: &Tools) -> Result<Vec<String>
 
 /// Names the NodePorts and host ports that a run of the plan connects to.
 pub async fn node_ports(plan: &Plan, session: &Session) -> Option<String> {
-    let connects =
-        |step: &&Step| step.work.is_wanted() && !step.is_turned_off() && node_changes::tries_node_ports(step);
+    let connects = |step: &&Step| {
+        step.work.is_wanted() && !step.is_turned_off() && intended_changes::tries_node_ports(step)
+    };
     plan.steps.iter().find(connects)?;
     let has_peers = session
         .inventory

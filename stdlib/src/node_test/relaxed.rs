@@ -13,7 +13,7 @@ use runtime::local_files;
 
 use super::compare::STORAGE_SERVICES;
 use super::facts::{MOUNT, PORT, ROUTE, SERVICE};
-use super::{node_changes, on_host};
+use super::{intended_changes, on_host};
 use crate::checks::nameless;
 use crate::host::{Host, failure, together};
 
@@ -36,7 +36,7 @@ const SETTINGS: [(Change, &str); 4] = [
 /// Returns a warning for each mount, port, route or service of a tested node that an unknown binary names.
 pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)> {
     let mut nodes = Vec::new();
-    for (name, turn) in node_changes::of_plan(plan) {
+    for (name, turn) in intended_changes::of_plan(plan) {
         let effects = turn.asked(plan, &cx.playbook_dir, &Default::default()).effects;
         if effects.commands().iter().any(|command| command.is_unknown_with_arguments())
             && let (Some(test), Some(node)) = (turn.last_test, cx.inventory.nodes.get(&name))
@@ -99,7 +99,7 @@ pub fn notes(plan: &Plan, playbook_dir: &Path) -> IndexSet<String> {
 
         let effects = local_files::effects(step, playbook_dir);
         let answer = |change| match change {
-            Change::Kubelet | Change::Runtime => node_changes::may_configure(step, &effects, change),
+            Change::Kubelet | Change::Runtime => intended_changes::may_configure(step, &effects, change),
             _ => effects.does_to(change, None),
         };
         let accepted = SETTINGS.iter().filter(|(change, _)| answer(*change) == Certainty::Unknown);

@@ -16,10 +16,10 @@ use super::facts::{
 };
 use super::host_paths::HostPaths;
 use super::host_ports::{self, HostPort, START_PATIENCE};
-use super::node_changes::Asked;
+use super::intended_changes::Asked;
 use super::observation::{self, Extras, Look};
 use super::{
-    Tester, baseline, cluster, cluster_cache, in_api, new_node, other_nodes, outcome, policy, ports,
+    Tester, baseline, cluster, cluster_cache, in_api, network_policy, new_node, other_nodes, outcome, ports,
     registries,
 };
 use crate::args::{TryNodeArgs, VerbArgs};
@@ -351,7 +351,7 @@ async fn expect_essentials(cx: &Context, look: &Look, expected: &mut Facts) -> R
     let is_open = |test: &&str| ESSENTIAL.contains(test) && facts::get(expected, TEST, test).is_none();
     let open: Vec<&str> = look.failed_tests().filter(is_open).collect();
     if open.iter().any(|test| *test != POD)
-        && let Some(restriction) = policy::egress_restriction(cx).await?
+        && let Some(restriction) = network_policy::egress_restriction(cx).await?
     {
         return Ok(Some(restriction));
     }

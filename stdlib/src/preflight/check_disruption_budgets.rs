@@ -11,8 +11,8 @@ use runtime::action::Context;
 use crate::checks::{Findings, MOST_NAMED};
 use crate::drain_forecast::{self, BudgetOutlook, Cluster, for_the_run, read_budgets};
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
-use crate::scheduling::budget_operators;
-use crate::scheduling::budgets::{expected, spare_one, why_exhausted};
+use crate::scheduling::pdb_operators;
+use crate::scheduling::pdbs::{expected, spare_one, why_exhausted};
 use crate::verb::{Result, first_of, read_texts};
 use crate::{api, args};
 
@@ -136,7 +136,7 @@ fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
         short.extend(exhausted(budget));
         if let Some(text) = outlook.stuck {
             match outlook.stranded {
-                Some(advice) if budget_operators::of(budget).is_none() => {
+                Some(advice) if pdb_operators::of(budget).is_none() => {
                     findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(advice))
                 }
                 Some(_) | None => report_stuck(budget, text, findings),
@@ -145,7 +145,7 @@ fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
         return;
     };
 
-    match budget_operators::of(budget) {
+    match pdb_operators::of(budget) {
         Some(operator) if outlook.is_lifted => {
             findings.note(format!("PDB {name} {why}; {} {}", operator.name, operator.does));
         }
@@ -155,7 +155,7 @@ fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
             findings.refuse(DISRUPTION_BUDGET.at(&name, text).with_hint(&operator.alone));
         }
         None => {
-            let hint = match budget_operators::owner_of(budget) {
+            let hint = match pdb_operators::owner_of(budget) {
                 Some(owner) => format!("{owner} manages this PDB; check what it is waiting for").into(),
                 None => spare_one(budget, outlook.expected, outlook.is_counted),
             };
@@ -173,7 +173,7 @@ fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
 /// Reports a budget that blocks a drain only because its pods fit on no other node.
 fn report_stuck(budget: &PodDisruptionBudget, text: String, findings: &mut Findings) {
     let name = api::full_name(&budget.metadata);
-    match (budget_operators::of(budget), budget_operators::owner_of(budget)) {
+    match (pdb_operators::of(budget), pdb_operators::owner_of(budget)) {
         (Some(operator), _) => findings.note(format!("PDB {name}: {} {}", operator.name, operator.does)),
         (None, Some(_)) => findings.warn(NO_OTHER_NODE.at(&name, text).with_hint(ADD_NODE)),
         (None, None) => {

@@ -14,8 +14,8 @@ use crate::args::{self, DrainArgs, VerbArgs};
 use crate::checks::{Findings, MOST_NAMED, nameless};
 use crate::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
 use crate::node::drain;
+use crate::node::drain::allowed_deletions::Permissions;
 use crate::node::drain::emptydir_and_jobs::Losses;
-use crate::node::drain::permissions::Permissions;
 use crate::verb::{Result, count, first_of};
 
 /// How many nodes are read at the same time.

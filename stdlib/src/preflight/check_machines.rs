@@ -13,7 +13,7 @@ use serde_json::Value as Json;
 
 use crate::checks::Findings;
 use crate::components::settings::{self, Holds, Kubelet};
-use crate::container_runtime::{cgroup_driver, configuration, step};
+use crate::container_runtime::{cgroup_driver, configuration, upgrade_path};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::{ALL_MACHINES, CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, UNNAMED};
 use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
@@ -22,7 +22,7 @@ use crate::host::runtimes::Runtime;
 use crate::host::{failure, try_together};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::preflight::of_plan::kubelet_start;
-use crate::preflight::of_plan::reboot::SELINUX_NOW;
+use crate::preflight::of_plan::lost_at_boot::SELINUX_NOW;
 use crate::preflight::tools;
 use crate::release::{Dated, is_older};
 use crate::verb::Result;
@@ -132,7 +132,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
     // With the setting, `check runtime` judges the release that the node gets.
     if args::optional_text(cx, "container_runtime").is_none() {
-        step::check_without_upgrade(cx, &nodes, to, &mut findings).await;
+        upgrade_path::check_without_upgrade(cx, &nodes, to, &mut findings).await;
     }
     for (kubelet, folders, certificate) in machines {
         disks(&kubelet, &folders, &mut findings);

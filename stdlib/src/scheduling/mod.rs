@@ -14,13 +14,13 @@ use crate::api;
 
 pub(crate) mod attachments;
 pub(crate) mod balancers;
-pub(crate) mod budget_index;
-pub(crate) mod budget_operators;
-pub(crate) mod budgets;
 pub(crate) mod cordon;
 pub(crate) mod kured;
 pub(crate) mod label_selector;
 pub(crate) mod node_marks;
+pub(crate) mod pdb_index;
+pub(crate) mod pdb_operators;
+pub(crate) mod pdbs;
 pub(crate) mod volumes;
 pub(crate) mod webhooks;
 

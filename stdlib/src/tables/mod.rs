@@ -32,7 +32,7 @@ static ALL: &[&dyn AnyTable] = &[
     &kubeadm::overwrite_edits::TABLE,
     &kubeadm::options::TABLE,
     &components::settings::TABLE,
-    &scheduling::budget_operators::TABLE,
+    &scheduling::pdb_operators::TABLE,
     &preflight::check_addons::TABLE,
     &release::bad_releases::TABLE,
     &release::removed_flags::TABLE,

@@ -7,6 +7,7 @@ use runtime::failed_read::OrLog;
 use serde_json::Value as Json;
 
 use super::annotations::{self, HEALTH};
+use super::may_surge::may_surge;
 use crate::api;
 use crate::verb::Result;
 
@@ -40,7 +41,6 @@ impl Controller {
         let metadata = &object["metadata"];
         let spec = &object["spec"];
         let number = |field: &str| spec[field].as_u64().and_then(|number| u32::try_from(number).ok());
-        let most = &spec["strategy"]["rollingUpdate"]["maxSurge"];
         let observed = object["status"]["observedGeneration"].as_i64();
         let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
         let failure = conditions.find(|one| one["reason"] == "FailedCreate" && one["status"] == "True");
@@ -57,7 +57,7 @@ impl Controller {
             surge: annotations::surge(object),
             failure: failure.and_then(|one| one["message"].as_str()).map(str::to_string),
             mistakes: annotations::mistakes(object),
-            may_surge: spec["strategy"]["type"] != "Recreate" && *most != 0 && *most != "0%",
+            may_surge: may_surge(&spec["strategy"]),
         }
     }
 

@@ -13,8 +13,8 @@ use kube::api::{ListParams, WatchParams};
 use kube::core::{ListMeta, Request};
 use serde::Deserialize;
 
-use super::downtime_budget::DowntimeMeter;
 use super::health::history::Recorder;
+use super::max_downtime::DowntimeMeter;
 use super::watch::Watch;
 use super::watch::state::CacheStatus;
 use crate::api::{self, PodObject};

@@ -8,8 +8,8 @@ use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 
 use super::attempt::timeout;
-use super::health::HEALTH_TIMEOUT;
 use super::lifecycle::AfterStop;
+use super::rollback_uncordon::HEALTH_TIMEOUT;
 use crate::event::{Event, Outcome};
 use crate::excluded_nodes::KUP;
 use crate::law::{self, OutOfService};

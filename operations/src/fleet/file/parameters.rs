@@ -11,7 +11,7 @@ use toml::Spanned;
 use super::{Fleet, Mistake, check_text, mistake};
 use crate::options::{RunOptions, split_setting};
 use crate::plan::request::playbook_dir;
-use crate::plan::{logins, params};
+use crate::plan::{params, url_credentials};
 use crate::playbook::compile;
 use crate::upgrade::parameter;
 use crate::{Error, Exit, Result};
@@ -73,7 +73,7 @@ impl Fleet {
         let mut known = Vec::new();
         for checked in std::iter::once(self.compile()).chain(others).flatten() {
             let Some(program) = checked.program else { continue };
-            logins::refuse(&program, &checked.sources, &values)
+            url_credentials::refuse(&program, &checked.sources, &values)
                 .map_err(|error| Error { message: format!("`{file}`: {}", error.message), ..error })?;
             self.must_have_one_patch(&program)?;
             known.extend(program.params);

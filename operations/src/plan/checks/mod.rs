@@ -5,7 +5,7 @@
 //! here.
 
 mod batch_size;
-mod bypass;
+mod bypass_pdbs;
 pub(super) mod bypassed_steps;
 pub mod canary;
 mod commands;
@@ -16,9 +16,9 @@ pub(super) mod expired_kubelet;
 mod hosts;
 pub(super) mod in_place;
 pub(crate) mod local_node;
-mod logins;
 pub(super) mod node_replace;
 mod outages;
+mod plain_text_secrets;
 mod rollback;
 pub(crate) mod selected_nodes;
 pub mod snapshots;
@@ -42,7 +42,7 @@ const WARNINGS: &[fn(&PlanReview) -> Vec<Concern>] = &[
     steps::broken_laws,
     drains::blocked_drains,
     drains::pauses,
-    bypass::warnings,
+    bypass_pdbs::warnings,
     data_loss::warnings,
     drains::cordoned_nodes,
     drains::stopped_workloads,
@@ -58,7 +58,7 @@ const WARNINGS: &[fn(&PlanReview) -> Vec<Concern>] = &[
     outages::warnings,
     urls::warnings,
     steps::rehearsal,
-    logins::stored_as_plain_text,
+    plain_text_secrets::stored_as_plain_text,
     commands::warnings,
     rollback::omissions,
     snapshots::warning,

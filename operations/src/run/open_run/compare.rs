@@ -16,7 +16,7 @@ use crate::library::shipped;
 use crate::options::run::is_extension_file;
 use crate::options::stored::{has_other_hosts, load_run_options};
 use crate::plan::request::RunRequest;
-use crate::plan::{logins, workload_settings};
+use crate::plan::{url_credentials, workload_settings};
 use crate::playbook::compile::own_digest;
 use crate::record::new_settings::{SettingsChange, SettingsRefusal, change};
 use crate::record::run_record::RunRecord;
@@ -147,7 +147,7 @@ fn changed_values(
     notes: &mut Vec<String>,
 ) -> Result<IndexMap<String, String>, String> {
     let all = request.given().map_err(|error| error.message)?;
-    logins::refuse(&playbook.program, &playbook.sources, &all).map_err(|error| error.message)?;
+    url_credentials::refuse(&playbook.program, &playbook.sources, &all).map_err(|error| error.message)?;
 
     let plan = saved.scheduler().plan();
     let mut texts = IndexMap::new();

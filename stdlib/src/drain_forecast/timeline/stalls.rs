@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::pods::no_answer;
 use super::{Drain, Pause, Timeline};
-use crate::drain_forecast::budget::Loosening;
 use crate::drain_forecast::cluster::{Cluster, existing};
 use crate::drain_forecast::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
+use crate::drain_forecast::pdb::Loosening;
 use crate::drain_forecast::{Blocker, DrainVerdict};
 
 /// The fix for a virtual machine that has no node to migrate to.

@@ -21,7 +21,7 @@ use crate::host::{Host, failure};
 use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::{kubelet_certificate, upgrade, warnings};
-use crate::node::service::address::{KUBE_VIP, kube_vip};
+use crate::node::service::vip_holders::{KUBE_VIP, kube_vip};
 use crate::verb::{Result, done, needs, pending};
 use crate::{args, handle, scripts};
 

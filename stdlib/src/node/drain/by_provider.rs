@@ -4,9 +4,9 @@ use engine::inventory::Node;
 use futures::{StreamExt, TryStreamExt};
 use runtime::action::Context;
 
+use super::allowed_deletions::Permissions;
 use super::emptydir_and_jobs::Losses;
 use super::filters::sort_pods;
-use super::permissions::Permissions;
 use crate::api::{self, ListSource};
 use crate::args::{NodeGroupArgs, VerbArgs};
 use crate::inventory;

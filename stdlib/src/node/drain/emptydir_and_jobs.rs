@@ -7,8 +7,8 @@ use std::time::Duration;
 use engine::plan::{self, Plan};
 use engine::problem::{self, Advice, Failure, Reason};
 
+use super::allowed_deletions::Permissions;
 use super::filters::{AllowedEvictions, PodAction, SortedPods, allow_emptydir, allow_unmanaged, verdict};
-use super::permissions::Permissions;
 use super::pods::{DrainedPod, claims};
 use crate::finding;
 use crate::verb::{Result, Trouble, and_more, count, duration_value, first_of};

@@ -9,7 +9,7 @@ use kube::api::{Api, DeleteParams, Preconditions};
 use kube::core::Status;
 
 use crate::api;
-use crate::scheduling::budgets::why_exhausted;
+use crate::scheduling::pdbs::why_exhausted;
 
 /// How long to wait after a response without `retryAfterSeconds`. kubectl waits for the same time.
 const RETRY_AFTER: Duration = Duration::from_secs(5);

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use allowed_deletions::Permissions;
 use async_trait::async_trait;
 use drain_state::{DrainState, POLL_INTERVAL, PodToEvict};
 use dsl::value::Value;
@@ -17,7 +18,6 @@ use engine::inventory::Inventory;
 use engine::problem::{Awaited, Class, Note, Reason, RootCause};
 use filters::SortedPods;
 use k8s_openapi::api::core::v1::Pod;
-use permissions::Permissions;
 use pods::{DrainedPod, overdue, pods_on};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::pod;
@@ -34,8 +34,9 @@ use crate::workloads::{Drains, Watch};
 
 pub(crate) use filters::sort_pods;
 
+pub(crate) mod allowed_deletions;
 mod balancer_wait;
-mod budget;
+mod blocked_by_pdb;
 pub(crate) mod by_provider;
 pub(crate) mod cordon_broken_node;
 mod drain_state;
@@ -45,7 +46,6 @@ pub(crate) mod filters;
 mod kubelet;
 pub(crate) mod kubevirt;
 mod pass;
-pub(crate) mod permissions;
 mod pod_contents;
 pub(crate) mod pods;
 pub(crate) mod remaining;

@@ -10,11 +10,11 @@ use runtime::step_warnings::warn_in_step;
 use super::drain_state::{DrainState, PodToEvict};
 use super::evict_request::{self, Evictee, EvictionResult};
 use super::pods::{DrainedPod, pods_on};
-use super::{budget, surge};
+use super::{blocked_by_pdb, surge};
 use crate::api::ListSource;
 use crate::args::{self, DrainArgs, VerbArgs};
 use crate::verb::Result;
-use crate::workloads::eviction::{Eviction, bypass};
+use crate::workloads::eviction::{Eviction, bypass_pdbs};
 use crate::workloads::wait::failed_create::failed_create_beside;
 use crate::workloads::{Drains, Watch};
 
@@ -166,7 +166,7 @@ async fn bypass_pdb(
         return Ok(EvictionResult::Held(name.clone(), why, *wait));
     }
 
-    if let Some(obstacle) = bypass::reserve_deletion(watch, args::node_of(cx)?, &target.uid, &budget) {
+    if let Some(obstacle) = bypass_pdbs::reserve_deletion(watch, args::node_of(cx)?, &target.uid, &budget) {
         let why = format!("the pods of PDB {budget} are deleted one at a time, and {obstacle}");
         return Ok(EvictionResult::Later(why, *wait));
     }
@@ -221,7 +221,7 @@ async fn note_answers(
         && let Some((target, budget)) = held.filter(|(target, _)| *target == first.target)
     {
         let (mut causes, nodes) =
-            budget::causes(cx, kube, node, &target.namespace, &budget).await.unwrap_or_default();
+            blocked_by_pdb::causes(cx, kube, node, &target.namespace, &budget).await.unwrap_or_default();
         if causes.cause.is_none()
             && causes.advice.is_none()
             && let Some(watch) = Watch::of(cx)

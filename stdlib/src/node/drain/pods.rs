@@ -18,7 +18,7 @@ use super::pod_contents::Contents;
 use crate::api::{self, ListSource, PodObject};
 use crate::pod_owner::PodIdentity;
 use crate::scheduling::cordon::UNSCHEDULABLE;
-use crate::scheduling::{budget_operators, is_about};
+use crate::scheduling::{is_about, pdb_operators};
 use crate::verb::Result;
 
 thread_local! {
@@ -140,7 +140,7 @@ impl DrainedPod {
                 uid: metadata.uid.into_owned(),
             },
             labels,
-            has_only_scratch: owner.as_ref().is_some_and(budget_operators::has_only_scratch),
+            has_only_scratch: owner.as_ref().is_some_and(pdb_operators::has_only_scratch),
             owner,
             is_static: metadata.annotations.mirror.is_some(),
             replaced: metadata.annotations.replaced,

@@ -2,7 +2,7 @@
 //! which then creates another one. The old pod still serves, and the Deployment itself never changes, so a crash leaves nothing to
 //! repair there. <https://kubernetes.io/docs/concepts/workloads/controllers/replicaset/#isolating-pods-from-a-replicaset>
 //!
-//! `may_surge` in `stdlib/src/workloads/controller.rs` decides whether the Deployment allows this.
+//! `stdlib/src/workloads/may_surge.rs` decides whether the Deployment allows this.
 
 use std::time::Duration;
 

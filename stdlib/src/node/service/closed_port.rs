@@ -16,8 +16,8 @@ use runtime::session::Session;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::address::{Endpoint, port_of};
 use super::firewall::{self, Rule};
+use super::vip_holders::{Endpoint, port_of};
 use crate::args::KubeadmApplyArgs;
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::member::MANIFESTS;

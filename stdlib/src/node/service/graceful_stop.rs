@@ -11,7 +11,7 @@ use runtime::action::Context;
 use runtime::failed_read::{OrLog, retried};
 use runtime::port::Command;
 
-use super::address::Endpoint;
+use super::vip_holders::Endpoint;
 use super::{has_other_server, member_list, peers};
 use crate::api;
 use crate::args::{KubeletRestartArgs, VerbArgs};

@@ -5,7 +5,7 @@ use engine::problem::Failure;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::address::Holder;
+use super::vip_holders::Holder;
 use crate::host::Host;
 use crate::verb::Result;
 

@@ -3,15 +3,15 @@
 //! The documented upgrade has none of the steps in this folder, so each one follows a rule: before kup takes something away, it
 //! counts only what can really take over. If that does not take over, kup gives it back at once.
 
-pub(crate) mod address;
 pub(crate) mod closed_port;
-mod failover;
 pub(crate) mod firewall;
 pub(crate) mod graceful_stop;
 mod mark;
 pub(crate) mod member_list;
 pub(crate) mod old_server;
 pub(crate) mod peers;
+mod vip_failover;
+pub(crate) mod vip_holders;
 
 use std::time::Duration;
 
@@ -55,8 +55,8 @@ pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
 
 /// Returns a holder of virtual addresses that runs on several of these hosts. A host that does not answer has none.
 pub(super) async fn shared_holder(hosts: &[Host]) -> Option<String> {
-    let answers = host::together(hosts.iter().map(address::Holder::running_on).collect()).await;
-    let all: Vec<address::Holder> =
+    let answers = host::together(hosts.iter().map(vip_holders::Holder::running_on).collect()).await;
+    let all: Vec<vip_holders::Holder> =
         answers.into_iter().filter_map(|answer| answer.or_log()).flatten().collect();
     all.iter().find(|holder| all.iter().filter(|other| other == holder).count() > 1).map(ToString::to_string)
 }
@@ -96,14 +96,14 @@ impl Action for LeaveService {
             mark.write(&host).await?;
             let others = peers::in_service(cx, &host).await;
             if hands_over {
-                warnings.extend(failover::choose(cx, &host, &others, &mut mark).await?);
+                warnings.extend(vip_failover::choose(cx, &host, &others, &mut mark).await?);
             }
             others
         };
 
         if !mark.holders.is_empty() {
             mark.write(&host).await?;
-            warnings.extend(failover::perform(cx, &host, &others, &mut mark).await?);
+            warnings.extend(vip_failover::perform(cx, &host, &others, &mut mark).await?);
             results.extend(mark.holders.iter().map(|holder| format!("{holder} is stopped")));
         }
 
@@ -150,14 +150,14 @@ impl Action for LeaveService {
 
 /// Takes a node out of the load balancer. If the API then stops answering, puts it back and fails.
 async fn leave_balancer(cx: &Context, host: &Host, leave: &str, mark: &mut Mark) -> Result<()> {
-    let has_answered = failover::api_answers_before(cx).await;
+    let has_answered = vip_failover::api_answers_before(cx).await;
     mark.balancer = true;
     mark.write(host).await?;
     tell_balancer(cx, host, "api_leave", leave).await?;
 
     let since = cx.ports.clock.now();
-    while has_answered && !failover::api_answers(cx).await {
-        if cx.ports.clock.now().saturating_sub(since) < failover::TAKEOVER {
+    while has_answered && !vip_failover::api_answers(cx).await {
+        if cx.ports.clock.now().saturating_sub(since) < vip_failover::TAKEOVER {
             cx.ports.clock.sleep(POLL_INTERVAL).await;
             continue;
         }

@@ -43,7 +43,7 @@ use runtime::workloads::OnWait;
 
 use self::round::Round;
 use super::facts::{self, FAILED, OK, SCHEDULER, TEST};
-use super::{Tester, outcome, policy};
+use super::{Tester, network_policy, outcome};
 use crate::verb::Result;
 use crate::workloads::health::controller_status::{RecordedWorkload, without_template};
 
@@ -189,7 +189,7 @@ impl Tester {
         let read = async {
             let (mut baseline, mut warnings) = retried(&cx.ports, || round::baseline(cx, self)).await?;
             all_nodes::add_to_baseline(cx, self, &mut baseline).await?;
-            policy::warn_if_blocked(cx, self, &baseline).await;
+            network_policy::warn_if_blocked(cx, self, &baseline).await;
             let inherited = unresolved::inherit(cx, &self.plan, &mut baseline, &mut warnings).await?;
             self.warn(cx, warnings);
             self.record(Checked { baseline: Some(baseline), inherited, ..Checked::default() });

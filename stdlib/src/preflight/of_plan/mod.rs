@@ -38,12 +38,12 @@ use crate::verb::Result;
 use crate::workloads::pre_cordon::admission_dry_runs;
 use crate::{document, node_test};
 
-mod bypass;
+mod bypass_pdbs;
 pub mod certificates;
 mod excluded_kubelets;
 pub(super) mod kubelet_start;
 mod l2_announcements;
-pub(super) mod reboot;
+pub(super) mod lost_at_boot;
 pub mod rehearsal;
 mod swap;
 pub mod unfinished_runs;
@@ -118,7 +118,7 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<Issue> {
     all.extend(excluded_kubelets::check(&cx, plan).await);
     all.extend(l2_announcements::warning(&cx, plan).await);
     all.extend(refused_pods(&cx, plan).await);
-    all.extend(bypass::check(&cx, plan).await);
+    all.extend(bypass_pdbs::check(&cx, plan).await);
     for (step, refuses, finding) in of_plan::check(&cx, plan).await {
         all.push(Issue { step, refuses, finding });
     }
@@ -302,7 +302,7 @@ async fn comes_back(cx: &Context, node: &Node, turn: &NodeSteps) -> Result<Findi
     queries.push(kubelet_certificate::query());
     queries.extend(kubelet_start::other_queries(node));
     if turn.boots {
-        queries.extend(reboot::queries(&host, node));
+        queries.extend(lost_at_boot::queries(&host, node));
         queries.extend(swap::queries());
     }
     let mut kubelet = Kubelet::read(cx, node, queries).await?;
@@ -324,7 +324,7 @@ async fn comes_back(cx: &Context, node: &Node, turn: &NodeSteps) -> Result<Findi
         }
     }
     if turn.boots {
-        reboot::judge(cx, &host, &mut kubelet.facts, &mut findings).await?;
+        lost_at_boot::judge(cx, &host, &mut kubelet.facts, &mut findings).await?;
     }
     Ok(findings)
 }
@@ -332,7 +332,8 @@ async fn comes_back(cx: &Context, node: &Node, turn: &NodeSteps) -> Result<Findi
 /// Fails if swap or a missing disk would keep a node from returning. The run asks this just before a restart or a reboot, because
 /// the plan cannot tell what the user's steps achieve, or what changes during an approval.
 pub(crate) async fn check_restart(cx: &Context, node: &Node, (boots, ends_swap): (bool, bool)) -> Result<()> {
-    let queries = [kubelet_start::queries(), reboot::queries(&Host::named(cx, node), node), swap::queries()];
+    let queries =
+        [kubelet_start::queries(), lost_at_boot::queries(&Host::named(cx, node), node), swap::queries()];
     // Without the permission to read this, the plan has warned.
     let read = if_available(Kubelet::read(cx, node, queries.concat()).await)?;
     let Some(mut kubelet) = read else { return Ok(()) };
@@ -346,7 +347,7 @@ pub(crate) async fn check_restart(cx: &Context, node: &Node, (boots, ends_swap):
         kubelet_start::kubelet(&kubelet, &mut findings);
     }
     if boots {
-        reboot::mounts(cx, &mut kubelet.facts, &mut findings).await?;
+        lost_at_boot::mounts(cx, &mut kubelet.facts, &mut findings).await?;
     }
 
     // A step whose findings are all accepted would count as done, without its restart.

@@ -3,7 +3,7 @@
 use runtime::action::Context;
 
 use super::kubelet_start;
-use super::reboot::{self, FSTAB};
+use super::lost_at_boot::{self, FSTAB};
 use crate::checks::Findings;
 use crate::components::settings::Kubelet;
 use crate::finding::SWAP;
@@ -24,7 +24,7 @@ const AT_BOOT: [&str; 5] =
 /// Returns the first commands that [`at_boot`] needs.
 pub(super) fn queries() -> Vec<Query> {
     let mut queries = facts::queries(&[TARGET]);
-    queries.extend(SERVICES.map(reboot::unit));
+    queries.extend(SERVICES.map(lost_at_boot::unit));
     queries
 }
 
@@ -72,11 +72,12 @@ pub(super) async fn at_boot(cx: &Context, kubelet: &mut Kubelet, findings: &mut 
 
 /// Returns the lines of /etc/fstab that turn swap on, each with its hint.
 async fn of_fstab(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String)>> {
-    let mut entries = reboot::entries(facts.of(FSTAB));
+    let mut entries = lost_at_boot::entries(facts.of(FSTAB));
     entries.retain(|entry| entry.kind == "swap" && !entry.has_option("noauto"));
-    let unit = |entry: &reboot::Entry| reboot::unit_name(&entry.device(), "swap");
-    let queries =
-        entries.iter().flat_map(|entry| [reboot::unit(&unit(entry)), reboot::exists(&entry.device())]);
+    let unit = |entry: &lost_at_boot::Entry| lost_at_boot::unit_name(&entry.device(), "swap");
+    let queries = entries
+        .iter()
+        .flat_map(|entry| [lost_at_boot::unit(&unit(entry)), lost_at_boot::exists(&entry.device())]);
     let queries: Vec<Query> = queries.collect();
     facts.add(cx, queries).await?;
 
@@ -84,7 +85,7 @@ async fn of_fstab(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String
     for entry in &entries {
         let device = entry.device();
         // A device can appear during the boot, for example an encrypted one. A deleted file cannot.
-        let is_deleted = !device.starts_with("/dev/") && !reboot::is_there(facts, &device);
+        let is_deleted = !device.starts_with("/dev/") && !lost_at_boot::is_there(facts, &device);
         if !is_deleted && systemd::property(facts.of(&unit(entry)), "LoadState") != "masked" {
             let source = format!("`{}` in {FSTAB}", failure::printable(&entry.source));
             // After the reload, the next plan sees a partition that systemd finds by its type.
@@ -101,7 +102,7 @@ async fn of_units(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String
     // systemctl quotes a name with a backslash, and doubles the backslash.
     let names = listed.split_whitespace().map(|name| name.trim_matches('"').replace("\\\\", "\\"));
     let units: Vec<String> = names.filter(|name| name.ends_with(".swap")).collect();
-    facts.add(cx, units.iter().map(|unit| reboot::unit(unit)).collect()).await?;
+    facts.add(cx, units.iter().map(|unit| lost_at_boot::unit(unit)).collect()).await?;
 
     let mut sources = Vec::new();
     for unit in &units {
@@ -128,7 +129,7 @@ async fn script_with_swapoff(cx: &Context, facts: &mut Facts) -> Result<Option<S
 
     for path in AT_BOOT {
         for line in facts.of(path).lines() {
-            let (file, text) = reboot::without_file(line, path);
+            let (file, text) = lost_at_boot::without_file(line, path);
             // A service that turns swap on has `swapoff` for its stop.
             if !text.trim_start().starts_with('#') && !text.contains("ExecStop") {
                 return Ok(Some(failure::printable(file)));

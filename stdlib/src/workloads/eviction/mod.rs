@@ -1,7 +1,7 @@
 //! Decides when a drain may evict a pod. A workload with several pods on the node loses them a few at a time, as if it had a PDB, and
 //! its last ready pod stays until another one is Ready.
 
-pub(crate) mod bypass;
+pub(crate) mod bypass_pdbs;
 mod injectors;
 mod order;
 

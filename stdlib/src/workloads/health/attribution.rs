@@ -7,7 +7,7 @@ use engine::inventory::Node;
 use engine::workload_history::{Crashes, History, UnrelatedCause};
 
 use super::Unrelated;
-use super::hold::hold_after;
+use super::watch_after_crash::hold_after;
 use crate::api::{self, ContainerExit};
 use crate::workloads::controller::parts;
 use crate::workloads::watch::pod_cache::{PROVEN, Pod, SETTLE, WorkloadId};

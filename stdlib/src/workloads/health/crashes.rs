@@ -13,8 +13,8 @@ use runtime::workloads::OnWait;
 
 use super::evidence::watched_evidence;
 use super::history::{RECORD, Unresolved};
-use super::hold::{USUAL_HOLD, hold};
 use super::stability::{judge_pod, stability, worst_crash};
+use super::watch_after_crash::{USUAL_HOLD, hold};
 use super::{Health, Stability, judge};
 use crate::finding::NOT_RECOVERED;
 use crate::host::{Host, pod_log};

@@ -16,8 +16,8 @@ use super::attribution::{
     without_unrelated,
 };
 use super::habits::{LONGEST_LOOP, follow_habit, is_flapping, is_habit, note_habits};
-use super::hold::{LONGEST_UPTIME, hold_after, suspicious_uptime};
 use super::stability::stability;
+use super::watch_after_crash::{LONGEST_UPTIME, hold_after, suspicious_uptime};
 use crate::api::ContainerExit;
 use crate::api::lease::{CRASHING, Content, Record};
 use crate::pod_owner::has_equal_pods;
@@ -285,7 +285,10 @@ impl Recorder {
 
     /// Notes the rollouts and crashes that happened while kup was not running. It has not seen what else was down then.
     pub(crate) async fn catch_up(&self) {
-        let taken = taken_workloads(&self.watch.state());
+        let notes = self.watch.state().notes.nodes.clone();
+        let names = BTreeSet::from_iter(notes.into_values().flat_map(|note| note.takes.into_keys()));
+        let taken = Vec::from_iter(names.iter().filter_map(|name| self.watch.state().pods.id_of(name)));
+
         // Only the controller shows whether a drain can have started a new revision.
         self.watch.read_controllers(&taken, When::Check).await.or_log();
 
@@ -383,12 +386,6 @@ fn is_new_revision(state: &State, pod: &Pod) -> Option<bool> {
     let revision = &state.pods.workloads[pod.workload].revisions[pod.revision?];
     let all = Some(&state.notes.revisions).filter(|all| !all.is_empty())?;
     Some(all.get(state.pods.name(pod.workload)).is_none_or(|known| !known.contains(revision)))
-}
-
-/// Returns the workloads whose pods the drains have taken.
-fn taken_workloads(state: &State) -> Vec<WorkloadId> {
-    let taken = BTreeSet::from_iter(state.notes.nodes.values().flat_map(|note| note.takes.keys()));
-    taken.into_iter().filter_map(|name| state.pods.id_of(name)).collect()
 }
 
 fn add_rollout(state: &State, history: &mut History, pod: &Pod) {

@@ -2,14 +2,14 @@
 //! `wait workloads`, `check workloads` and cluster checkpoints all ask [`judge`].
 //!
 //! ```text
-//! listed       workloads as their controllers report them
-//! hold         how long a pod must stay up after an exit
-//! habits       recognizes the exits that a workload had before the run
-//! attribution  finds the pods that fail through no fault of the run
-//! stability    decides whether the run makes a pod crash
-//! evidence     collects what the watch knows about one workload
-//! history      turns pod changes into the journal's history: crashes, rollouts and evictions
-//! crashes      holds good pods after one crash, and pauses after the next
+//! controller_status  workloads as their controllers report them
+//! watch_after_crash  how long a pod must stay up after an exit
+//! habits             recognizes the exits that a workload had before the run
+//! attribution        finds the pods that fail through no fault of the run
+//! stability          decides whether the run makes a pod crash
+//! evidence           collects what the watch knows about one workload
+//! history            turns pod changes into the journal's history: crashes, rollouts and evictions
+//! crashes            holds good pods after one crash, and pauses after the next
 //! ```
 
 pub(super) mod attribution;
@@ -18,8 +18,8 @@ pub(crate) mod crashes;
 pub(super) mod evidence;
 mod habits;
 pub(super) mod history;
-mod hold;
 mod stability;
+mod watch_after_crash;
 
 use std::fmt;
 

@@ -7,7 +7,7 @@ use engine::workload_history::{Crashes, UnrelatedCause};
 use super::Stability;
 use super::attribution::{is_in_rollout, revision_uptime};
 use super::habits::is_habit;
-use super::hold::{hold, suspicious_uptime};
+use super::watch_after_crash::{hold, suspicious_uptime};
 use crate::workloads::watch::pod_cache::{Pod, WorkloadId};
 use crate::workloads::watch::state::State;
 

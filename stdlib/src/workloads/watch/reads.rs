@@ -13,9 +13,9 @@ use super::Watch;
 use super::pod_cache::WorkloadId;
 use super::state::State;
 use crate::api::{self, LiveNode};
-use crate::scheduling::budget_index::BudgetIndex;
-use crate::scheduling::budgets::spare;
-use crate::scheduling::{budget_operators, selects};
+use crate::scheduling::pdb_index::BudgetIndex;
+use crate::scheduling::pdbs::spare;
+use crate::scheduling::{pdb_operators, selects};
 use crate::verb::Result;
 use crate::workloads::controller::{self, Controller, Found, parts};
 
@@ -124,7 +124,7 @@ impl Watch {
             workload.budgets = own.iter().map(|budget| api::full_name(&budget.metadata)).collect();
 
             // An operator such as Longhorn lifts its budget only after the other pods have left.
-            let is_managed = own.iter().any(|budget| budget_operators::of(budget).is_some());
+            let is_managed = own.iter().any(|budget| pdb_operators::of(budget).is_some());
             workload.spare = if is_managed { None } else { own.into_iter().map(spare).min() };
         }
 

@@ -15,10 +15,8 @@ use runtime::failed_read::OrLog;
 use crate::args::{DrainArgs, VerbArgs};
 use crate::health::lost_node::NodeAbsence;
 use crate::pod_owner::Workload;
-use crate::scheduling::budget_operators;
-use crate::scheduling::budgets::{
-    allow_second_pod, commands, for_the_run, only_bypass, or_bypass, spare_one,
-};
+use crate::scheduling::pdb_operators;
+use crate::scheduling::pdbs::{allow_second_pod, commands, for_the_run, only_bypass, or_bypass, spare_one};
 use crate::verb::{Trouble, and_more, first_of};
 use crate::workloads::lacks_surge;
 use crate::workloads::placement::cordoned_for;
@@ -159,7 +157,7 @@ fn at_best(budget: &PodDisruptionBudget) -> Pdb {
     Pdb {
         remaining: status.expected_pods.unwrap_or_default() - 1,
         required: status.desired_healthy.unwrap_or_default(),
-        is_lifted: budget_operators::of(budget).is_some(),
+        is_lifted: pdb_operators::of(budget).is_some(),
     }
 }
 
@@ -175,7 +173,7 @@ async fn on_numbers(cx: &Context, kube: &kube::Client, budget: &PodDisruptionBud
         Ok(1) => "it never allows its only pod to be evicted".to_string(),
         _ => format!("it allows none of its {expected} pods to be evicted"),
     });
-    if let Some(operator) = budget_operators::of(budget) {
+    if let Some(operator) = pdb_operators::of(budget) {
         return reason.because(format!("{} {}", operator.name, operator.does));
     }
 
@@ -197,7 +195,7 @@ async fn on_numbers(cx: &Context, kube: &kube::Client, budget: &PodDisruptionBud
 
     let mut names = DrainArgs::of(cx).or_log().and_then(|drain| drain.bypass_pdbs);
     names.iter_mut().for_each(|names| names.push(api::full_name(&budget.metadata)));
-    match (budget_operators::owner_of(budget), names) {
+    match (pdb_operators::owner_of(budget), names) {
         (Some(owner), Some(names)) => reason.advising(only_bypass(&names, &owner, "")),
         (Some(_), None) => reason,
         (None, Some(names)) => {

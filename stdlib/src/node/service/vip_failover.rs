@@ -12,8 +12,8 @@ use runtime::failed_read::{OrLog, retried};
 use runtime::port::Command;
 
 use super::POLL_INTERVAL;
-use super::address::{self, Endpoint, Holder};
 use super::mark::Mark;
+use super::vip_holders::{self, Endpoint, Holder};
 use crate::api;
 use crate::host::quote::in_one_shell;
 use crate::host::{Host, failure, together};
@@ -64,7 +64,7 @@ pub(super) async fn choose(
 
         // An address that several nodes have at once does not move.
         let elsewhere = addresses_of(cx, others).await;
-        let mut addresses = address::of(host).await?;
+        let mut addresses = vip_holders::of(host).await?;
         addresses.retain(|address| !elsewhere.contains(address));
         if holder.duties(host).await?.has_services
             && let Some(service) = stranded_service(cx, &addresses, &takers).await?
@@ -89,7 +89,7 @@ async fn stranded_service(cx: &Context, addresses: &[String], takers: &[String])
     for service in balancers::all(kube).await?.unwrap_or_default() {
         let mut is_here = false;
         for ingress in service["status"]["loadBalancer"]["ingress"].as_array().into_iter().flatten() {
-            let own = ingress["ip"].as_str().and_then(address::normalized);
+            let own = ingress["ip"].as_str().and_then(vip_holders::normalized);
             is_here |= own.is_some_and(|own| addresses.contains(&own));
         }
         if !is_here || !balancers::is_local(&service) {
@@ -248,7 +248,7 @@ impl<'h> Handover<'h> {
     }
 
     async fn shortfall(&self, asks_workers: bool) -> Result<Option<Shortfall>> {
-        let here = address::of(self.host).await?;
+        let here = vip_holders::of(self.host).await?;
         let elsewhere = addresses_of(self.cx, self.others).await;
         let mut lost = self.mark.addresses.clone();
         lost.retain(|address| !here.contains(address) && !elsewhere.contains(address));
@@ -284,7 +284,7 @@ impl<'h> Handover<'h> {
         for node in self.cx.inventory.nodes.values() {
             let host = Host::named(self.cx, node);
             if !node.control_plane && node.ready && host.has_systemd() {
-                asks.push(async move { address::of(&host).await });
+                asks.push(async move { vip_holders::of(&host).await });
             }
         }
 
@@ -311,7 +311,7 @@ impl<'h> Handover<'h> {
         let clock = &self.cx.ports.clock;
         let limit = clock.now() + HOLDER_TIMEOUT;
         while clock.now() < limit {
-            let mut found = address::of(self.host).await?;
+            let mut found = vip_holders::of(self.host).await?;
             found.extend(addresses_of(self.cx, self.others).await);
             let mut lost = self.mark.addresses.clone();
             lost.retain(|address| !found.contains(address));
@@ -338,7 +338,7 @@ async fn stop_guard(host: &Host) -> Result<()> {
 async fn addresses_of(cx: &Context, hosts: &[Host]) -> Vec<String> {
     let mut asks = Vec::new();
     for host in hosts {
-        asks.push(tokio::time::timeout(ANSWER_TIMEOUT, retried(&cx.ports, || address::of(host))));
+        asks.push(tokio::time::timeout(ANSWER_TIMEOUT, retried(&cx.ports, || vip_holders::of(host))));
     }
 
     let mut addresses = Vec::new();

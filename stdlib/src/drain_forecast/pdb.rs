@@ -9,9 +9,9 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 
 use super::ids::{AppId, BudgetId, PodId};
-use super::stranded::Stranded;
-use crate::scheduling::budget_operators::{self, PdbOperator};
-use crate::scheduling::budgets::{self, expected, never, sync_failure, uncounted};
+use super::pdb_node_down::Stranded;
+use crate::scheduling::pdb_operators::{self, PdbOperator};
+use crate::scheduling::pdbs::{self, expected, never, sync_failure, uncounted};
 use crate::scheduling::selects;
 use crate::verb::count;
 use crate::workloads::rules::{Pdb, PdbVerdict};
@@ -88,8 +88,8 @@ impl BudgetState {
         let counted = api::annotation(&budget.metadata, COUNTED).and_then(|count| count.parse().ok());
         BudgetState {
             failure: sync_failure(&budget).map(str::to_string),
-            manager: budget_operators::of(&budget),
-            owner: budget_operators::owner_of(&budget),
+            manager: pdb_operators::of(&budget),
+            owner: pdb_operators::owner_of(&budget),
             expected: expected(&budget),
             counted: counted.unwrap_or_default(),
             namespace: budget.metadata.namespace.unwrap_or_default(),
@@ -197,7 +197,7 @@ impl BudgetState {
     /// Proposes to bypass some PDBs, if this one has an owner.
     pub(super) fn bypass_advice(&self, names: &[String]) -> Option<Advice> {
         let other = self.manager.map_or("", |manager| &manager.alone);
-        Some(budgets::only_bypass(names, self.owner.as_ref()?, other))
+        Some(pdbs::only_bypass(names, self.owner.as_ref()?, other))
     }
 
     /// Returns how many pods it selects, and how many of them must stay healthy.
@@ -290,12 +290,11 @@ impl BudgetState {
             let delete =
                 Remedy::shell(&["kubectl", "delete", "pdb", name, "-n", namespace, "--ignore-not-found"]);
             return Some(
-                self.manager
-                    .map_or_else(|| budgets::commands(vec![delete]), |manager| (&manager.alone).into()),
+                self.manager.map_or_else(|| pdbs::commands(vec![delete]), |manager| (&manager.alone).into()),
             );
         }
 
-        let lowered = |needed| budgets::lowered(&self.spec, needed, self.expected, !self.is_uncounted);
+        let lowered = |needed| pdbs::lowered(&self.spec, needed, self.expected, !self.is_uncounted);
         let mut spec = change.needed.map(lowered).unwrap_or_default();
         if change.frees_unready {
             spec.insert("unhealthyPodEvictionPolicy".to_string(), json!("AlwaysAllow"));
@@ -309,7 +308,7 @@ impl BudgetState {
         } else {
             return None;
         };
-        Some(budgets::commands(vec![budgets::patch(namespace, name, &patch)]))
+        Some(pdbs::commands(vec![pdbs::patch(namespace, name, &patch)]))
     }
 }
 

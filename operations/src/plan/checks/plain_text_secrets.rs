@@ -4,9 +4,9 @@ use dsl::value::Value;
 use runtime::credentials::contains_credential;
 
 use super::commands::COMMANDS;
-use crate::plan::logins::{any_text, has_login};
 use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
+use crate::plan::url_credentials::{any_text, has_login};
 
 const SECRET: &str = "declare it as a `secret`, and pass it to the command with `stdin=`";
 

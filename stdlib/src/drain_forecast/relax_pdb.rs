@@ -6,14 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::problem::{Advice, Finding, Remedy};
 
-use super::budget::{BudgetChange, BudgetState};
 use super::cluster::{Cluster, existing};
 use super::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
+use super::pdb::{BudgetChange, BudgetState};
 use super::timeline::{BlockedPods, NO_TARGET, Seen};
 use super::{Blocker, Delay, DrainForecast, DrainStep, DrainVerdict, ForecastShortage, PlanForecast, Turn};
 use crate::api;
 use crate::finding::NO_OTHER_NODE;
-use crate::scheduling::budgets::{allow_second_pod, commands, or_bypass};
+use crate::scheduling::pdbs::{allow_second_pod, commands, or_bypass};
 use crate::scheduling::webhooks::Webhook;
 
 /// The fix for pods that find no room after their node has left.
