@@ -18,6 +18,7 @@ mod local_path;
 pub mod node_test;
 pub mod params;
 pub mod plan;
+pub mod pool_labels;
 pub mod problem;
 pub mod retry;
 pub mod scheduler;

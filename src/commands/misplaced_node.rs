@@ -3,7 +3,7 @@
 use operations::advice::next_command::verb_for_person;
 use operations::record::run_record::RunRecord;
 use operations::run::decision::{find_node, must_be_excludable, must_be_open, must_keep_work};
-use operations::run::rollback::{is_rolled_back, node_must_allow_rollback};
+use operations::run::rollback_refusals::{is_rolled_back, node_must_allow_rollback};
 use operations::{Context, Error, Exit, one_line, shell_word};
 
 use super::run_and_node::has_node;

@@ -9,10 +9,10 @@ use operations::record::run_record::RunRecord;
 use operations::record::superseded::{Direction, LaterRuns};
 use operations::run::decision::{find_node, reason};
 use operations::run::launch::{self, Claim};
-use operations::run::rollback::{
+use operations::run::rollback_goal;
+use operations::run::rollback_refusals::{
     is_rolled_back, kept_changes, must_allow_rollback, node_must_allow_rollback, open_for_node,
 };
-use operations::run::rollback_goal;
 use operations::{Exit, Result, one_line};
 
 use crate::cli::Cli;

@@ -8,7 +8,7 @@ use operations::record::run_record::RunRecord;
 use operations::record::superseded::LaterRuns;
 use operations::run::decision::reason;
 use operations::run::launch::{self, Claim};
-use operations::run::rollback::{open_for_step, step_must_allow_rollback};
+use operations::run::rollback_refusals::{open_for_step, step_must_allow_rollback};
 use operations::{Exit, Result, one_line};
 
 use crate::cli::Cli;

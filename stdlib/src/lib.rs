@@ -179,7 +179,8 @@ mod tests {
         let mut found = [files(source(), "rs"), files(&source().join("../providers/src"), "rs")].concat();
         found.retain(|path| *path != source().join("lib.rs") && notices(path));
         found.sort();
-        let allowed = ["validate/check_addresses.rs", "workloads/max_downtime.rs", "workloads/watch/mod.rs"];
+        let allowed =
+            ["validate/check_addresses.rs", "workloads/measured_downtime.rs", "workloads/watch/mod.rs"];
         assert_eq!(found, allowed.map(|path| source().join(path)));
     }
 

@@ -1,5 +1,6 @@
 //! Finds the point of no return: the first change without an undo. Often only the run decides which step this is: it
 //! decides about each `when` and about the order of some lanes, and lanes can run at the same time.
+//! `operations/src/run/rollback_refusals.rs` refuses a rollback after it.
 
 use super::{Plan, ScopeKind, StepId, Undo, Vertex};
 

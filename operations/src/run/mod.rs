@@ -18,7 +18,7 @@ mod notify;
 pub mod open_run;
 pub mod pack_and_prune;
 pub mod released_pods;
-pub mod rollback;
 pub mod rollback_goal;
+pub mod rollback_refusals;
 pub mod stay_paused;
 mod telemetry;

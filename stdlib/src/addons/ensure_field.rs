@@ -45,8 +45,7 @@ impl Action for Ensure {
     }
 
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let path = self.path(cx)?;
-        let target = Target::of(cx, *self).await?;
+        let (path, target) = (self.path(cx)?, Target::of(cx, *self).await?);
         let object = target.read().await?.ok_or_else(|| target.missing())?;
 
         let now = at(&object, &path);
@@ -58,8 +57,7 @@ impl Action for Ensure {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let path = self.path(cx)?;
-        let target = Target::of(cx, *self).await?;
+        let (path, target) = (self.path(cx)?, Target::of(cx, *self).await?);
         let object = target.read().await?.ok_or_else(|| target.missing())?;
         let mut wanted = self.wanted(cx, &target, at(&object, &path));
         if !target.stores_verbatim {
@@ -72,8 +70,7 @@ impl Action for Ensure {
     }
 
     async fn preview(&self, cx: &Context) -> Result<Vec<Preview>> {
-        let path = self.path(cx)?;
-        let target = Target::of(cx, *self).await?;
+        let (path, target) = (self.path(cx)?, Target::of(cx, *self).await?);
         let object = target.read().await?.ok_or_else(|| target.missing())?;
         let now = at(&object, &path);
         let wanted = self.wanted(cx, &target, now);
@@ -91,8 +88,7 @@ impl Action for Ensure {
         let old: Json = serde_json::from_str(read_text(Some(before))).map_err(|error| {
             Failure::last(format!("cannot read the previous value from the journal: {error}"))
         })?;
-        let path = self.path(cx)?;
-        let target = Target::of(cx, *self).await?;
+        let (path, target) = (self.path(cx)?, Target::of(cx, *self).await?);
         let Some(object) = target.read().await? else { return Ok(()) };
         let now = at(&object, &path);
         if *now == old {

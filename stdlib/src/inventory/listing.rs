@@ -4,7 +4,8 @@
 use std::collections::HashMap;
 
 use dsl::value::{Minor, Version};
-use engine::inventory::{GROUPS, Inventory, Node};
+use engine::inventory::{Inventory, Node};
+use engine::pool_labels::GROUPS;
 use k8s_openapi::api::core::v1 as core;
 use runtime::failed_read::if_available;
 

@@ -5,7 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::inventory::{GROUPS, Inventory, Node};
+use engine::inventory::{Inventory, Node};
+use engine::pool_labels::GROUPS;
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;

@@ -9,7 +9,6 @@ pub mod check_apis;
 mod check_bad_releases;
 mod check_certificate_requests;
 mod check_certificates;
-mod check_disruption_budgets;
 mod check_drains;
 mod check_etcd;
 mod check_flags;
@@ -21,6 +20,7 @@ pub(crate) mod check_machines;
 mod check_manifests;
 mod check_nodes_ready;
 mod check_packages;
+mod check_pdbs;
 mod check_removed_apis;
 mod check_requests;
 mod check_single_points;
@@ -40,7 +40,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         api_check("check nodes ready", |cx| Box::pin(check_nodes_ready::check(cx))),
         check("check certificates", |cx| Box::pin(check_certificates::check(cx))),
         check("check version skew", |cx| Box::pin(check_version_skew::check(cx))),
-        api_check("check disruption budgets", |cx| Box::pin(check_disruption_budgets::check(cx))),
+        api_check("check disruption budgets", |cx| Box::pin(check_pdbs::check(cx))),
         api_check("check evictions", |cx| Box::pin(check_drains::evictions(cx))),
         api_check("check drains", |cx| Box::pin(check_drains::drains(cx))),
         api_check("check requests", |cx| Box::pin(check_requests::check(cx))),

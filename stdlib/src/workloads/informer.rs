@@ -14,7 +14,7 @@ use kube::core::{ListMeta, Request};
 use serde::Deserialize;
 
 use super::health::history::Recorder;
-use super::max_downtime::DowntimeMeter;
+use super::measured_downtime::DowntimeMeter;
 use super::watch::Watch;
 use super::watch::state::CacheStatus;
 use crate::api::{self, PodObject};

@@ -2,20 +2,20 @@
 //! `node/drain/` only carries out these decisions. Each part imports only from those above it:
 //!
 //! ```text
-//! rules.rs         the decisions as pure functions, shared with the forecast
-//! watch/           the pod cache, each node's state before its drain, and the run's outages
-//! admission/       dry runs of replacement pods
-//! wait/            the loop that waits, explains and gives up
-//! health/          whether a workload has regressed, and whether the run is at fault
-//! max_downtime.rs  measures the API, URLs and ready pods, and enforces `max_downtime`
-//! informer.rs      lists and watches the pods
-//! gates/           the custom resources of operators
-//! load_balancers/  takes a node out of the load balancers of Services
-//! placement.rs     finds the pods that no other node can take
-//! pre_cordon/      the checks before a cordon
-//! eviction/        which pod may leave now
-//! recovery/        the wait after the uncordon
-//! canary.rs        the pods that a soak moves back
+//! rules.rs              the decisions as pure functions, shared with the forecast
+//! watch/                the pod cache, each node's state before its drain, and the run's outages
+//! admission/            dry runs of replacement pods
+//! wait/                 the loop that waits, explains and gives up
+//! health/               whether a workload has regressed, and whether the run is at fault
+//! measured_downtime.rs  measures the API, URLs and ready pods, and enforces `max_downtime`
+//! informer.rs           lists and watches the pods
+//! gates/                the custom resources of operators
+//! load_balancers/       takes a node out of the load balancers of Services
+//! placement.rs          finds the pods that no other node can take
+//! pre_cordon/           the checks before a cordon
+//! eviction/             which pod may leave now
+//! recovery/             the wait after the uncordon
+//! canary.rs             the pods that a soak moves back
 //! ```
 
 pub(crate) mod admission;
@@ -27,8 +27,8 @@ pub mod gates;
 pub(crate) mod health;
 mod informer;
 mod load_balancers;
-mod max_downtime;
 mod may_surge;
+mod measured_downtime;
 pub(crate) mod placement;
 pub(crate) mod pre_cordon;
 pub(crate) mod recovery;
@@ -50,7 +50,7 @@ use self::gates::Gates;
 use self::health::history::Recorder;
 use self::informer::Informer;
 use self::load_balancers::LoadBalancers;
-use self::max_downtime::DowntimeMeter;
+use self::measured_downtime::DowntimeMeter;
 use self::pre_cordon::PreCordon;
 use self::pre_cordon::preemption::Foresee;
 use self::pre_cordon::reservation::least_blocked;

@@ -11,7 +11,7 @@ use dsl::value::{Batch, BatchSize, Value};
 use super::attach::{Matches, Outages};
 use super::expand::Place;
 use super::policies::Policies;
-use super::pools::OwnPace;
+use super::pool_limits::OwnPace;
 use super::{Draft, Frame};
 use crate::inventory::Node;
 use crate::plan::{Gate, Lanes, PlanNote, ScopeId, ScopeKind, WrappedLane, service};

@@ -17,7 +17,7 @@ mod node_settings;
 mod node_state;
 mod node_tests;
 mod policies;
-mod pools;
+mod pool_limits;
 mod question;
 mod recovery;
 mod server_canary;
