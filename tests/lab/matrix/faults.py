@@ -44,7 +44,9 @@ class Fault:
             time.sleep(DURATION)
             self.cluster.call(HERE / "node.sh", "start", node)
             return time.sleep(30)
-        ssh, mirror = "INPUT -p tcp --dport 22 -j REJECT --reject-with tcp-reset", f"OUTPUT -d {self.cluster.vars['REPO']} -j REJECT"
+        ssh = "INPUT -p tcp --dport 22 -j REJECT --reject-with tcp-reset"
+        # The load balancer connects from the mirror's address, so a rule without the port would also cut off the API server.
+        mirror = f"OUTPUT -d {self.cluster.vars['REPO']} -p tcp --dport 80 -j REJECT"
         begin, end = {
             "lost connection": (f"iptables -I {ssh} && {{ pkill -KILL -f 'sshd(-session)?:[ ]root'; true; }}", f"iptables -D {ssh}"),
             "dead mirror": (f"iptables -I {mirror}", f"iptables -D {mirror}"),
