@@ -123,7 +123,8 @@ def fault_table(runs: list[dict]) -> list[str]:
         # Node names differ between the lab's clusters.
         step = run["fault"]["step"]
         role = "control plane" if re.search(r"/cp\d/", step) else "worker"
-        fault = [str(run["fault"]["seed"]), run["fault"]["kind"], f"{role}: `{step.split('/')[-1]}`"]
+        kind = run["fault"]["kind"] + (f" ({run['note']})" if "note" in run else "")
+        fault = [str(run["fault"]["seed"]), kind, f"{role}: `{step.split('/')[-1]}`"]
         rows.append([*fault, outcome(run), share(run, "failed_requests", "requests"), share(run, "lost_objects", "objects")])
 
     header = ["seed", "fault", "step", "upgrade", "failed application requests", "lost objects"]
