@@ -35,6 +35,19 @@ fn full_nodes_block_the_plan_and_the_printed_command_finishes() {
 }
 
 #[test]
+fn a_pod_that_may_lose_the_race_for_room_does_not_block_the_next_drain() {
+    let db = r#"name = "db", kind = "StatefulSet", replicas = 2, cpu = "1800m""#;
+    let api = r#"name = "api", replicas = 3, cpu = "1200m""#;
+    let budget = |name: &str| format!("{{ namespace = 'shop', name = '{name}', max_unavailable = 1 }}");
+    let cluster = shape(2, &[db, api]) + &format!("budget = [{}, {}]\n", budget("db"), budget("api"));
+    let kup = Kup::new().with("p.kup", REBOOT).with("c.toml", cluster);
+
+    let job = format!("{JOB} --set bypass_pdbs=shop/api,shop/db");
+    let plan = kup.run(&format!("plan {job}")).exits(0).prints("the run may pause");
+    assert!(!plan.stdout.contains("only one of its pods is Ready"), "{}", plan.stdout);
+}
+
+#[test]
 fn an_autoscaler_may_add_room_but_changes_no_pdb() {
     let autoscaler = r#"name = "cluster-autoscaler", cpu = "10m""#;
     let kup = Kup::new().with("p.kup", REBOOT).with("c.toml", full(&[autoscaler]));

@@ -24,6 +24,9 @@ const WORKER_STEPS: [&str; 8] = [
 /// The findings that predict a stop.
 const PREDICTIONS: [&str; 3] = ["disruption-budget@", "predicted-pause@", "rehearsal-failure@"];
 
+/// A seed in which a pod loses the race for room in the forecast, and wins it in the run of the printed command.
+const RACE_FOR_ROOM: u64 = 928;
+
 /// Returns a cluster whose workers have 4 CPUs each, and are between empty and full.
 fn random_cluster(random: &mut Rng) -> String {
     let workers = random.usize(2..=4);
@@ -88,6 +91,19 @@ fn stop(kup: &Kup, options: &str) -> Option<Value> {
         .then(|| failed().unwrap_or_else(|| format!("exit code {}: {}", ran.code, ran.stderr).into()))
 }
 
+/// Returns a blocker that remains after the `--accept` that its own hint proposes.
+fn false_hint<'p>(kup: &Kup, plan: &'p Value) -> Option<&'p Value> {
+    list(plan, "blockers").find(|blocker| {
+        let hint = blocker["hint"].as_str().unwrap_or_default();
+        let Some(name) = hint.split("--accept ").nth(1).and_then(|rest| rest.split([' ', '`']).next()) else {
+            return false;
+        };
+        let lines = kup.run(&format!("plan {JOB} --accept {name} --why test --json")).json();
+        let again = lines.iter().find(|line| line["type"] == "plan");
+        again.is_none_or(|plan| list(plan, "blockers").any(|other| other["message"] == blocker["message"]))
+    })
+}
+
 /// Returns what has become of a plan, or how its run contradicts it.
 fn outcome(new_kup: impl Fn() -> Kup) -> Result<&'static str, String> {
     let kup = new_kup();
@@ -105,6 +121,10 @@ fn outcome(new_kup: impl Fn() -> Kup) -> Result<&'static str, String> {
             Some(_) if has_doubt => Ok("warned, and stopped"),
             Some(step) => Err(format!("the plan is ready, but the run stops: {step}")),
         };
+    }
+
+    if let Some(blocker) = false_hint(&kup, &plan) {
+        return Err(format!("the hint does not lift its blocker: {blocker}"));
     }
 
     let findings = list(&plan, "blockers").flat_map(|blocker| list(blocker, "findings"));
@@ -150,7 +170,10 @@ fn outcome(new_kup: impl Fn() -> Kup) -> Result<&'static str, String> {
 #[test]
 fn a_run_stops_only_where_its_plan_predicts_it() {
     // The quick tier takes a twentieth.
-    let seeds = tier::seeds(if tier::is_quick() { 240 } else { 40 });
+    let mut seeds = tier::seeds(if tier::is_quick() { 240 } else { 40 });
+    if seeds.len() > 1 && !seeds.contains(&RACE_FOR_ROOM) {
+        seeds.push(RACE_FOR_ROOM);
+    }
     let counts = Mutex::new(BTreeMap::new());
     let wrong = side_by_side(&seeds, |seed| {
         let mut random = Rng::with_seed(*seed);

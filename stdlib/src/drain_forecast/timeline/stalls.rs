@@ -69,9 +69,10 @@ impl Timeline {
                     self.note_pause(app, Pause::NoNode, node);
                 }
             }
-            // The node is back, but a workload does not recover. Its current size becomes the normal one.
+            // A workload does not recover. Accept it as it is: a pause for its last pod would only repeat this one.
             (None, Some(app)) => {
                 self.cluster.apps[app].need = self.counts(app).steady as usize;
+                self.cluster.apps[app].may_stop = true;
                 let is_back = !self.cluster.placement.nodes[node].is_out;
                 self.note_pause(app, if is_back { Pause::Displaced } else { Pause::NoNode }, node);
             }
