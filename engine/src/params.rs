@@ -383,8 +383,7 @@ fn example(ty: &Type) -> String {
         Type::Nodes => "worker-1,worker-2".to_string(),
         Type::Secret => "env(TOKEN)".to_string(),
         Type::List(of) if matches!(**of, Type::Record(_)) => format!("[{}]", example(of)),
-        Type::List(of) => example(of),
-        Type::Optional(of) => example(of),
+        Type::List(of) | Type::Optional(of) => example(of),
         Type::Record(fields) => {
             let needed = fields.iter().filter(|(_, ty)| !matches!(ty, Type::Optional(_)));
             let value = |ty: &Type| match ty {

@@ -167,9 +167,7 @@ impl Workspace {
 
     /// Returns the URI of a path. For an open document, this is the URI that the editor uses.
     fn uri(&self, path: &str) -> Option<Uri> {
-        match self.open.get(path) {
-            Some(document) => Some(document.uri.clone()),
-            None => self.modules.uri(path).or_else(|| uri::from_path(path)),
-        }
+        let open = self.open.get(path).map(|document| document.uri.clone());
+        open.or_else(|| self.modules.uri(path)).or_else(|| uri::from_path(path))
     }
 }

@@ -24,10 +24,7 @@ impl Around {
 
     /// Puts these steps around a step, if there are any.
     pub(super) fn around_step(self, step: Step) -> Stmt {
-        match self.is_empty() {
-            true => Stmt::Step(step),
-            false => Stmt::Sequence(self.with(vec![Stmt::Step(step)])),
-        }
+        if self.is_empty() { Stmt::Step(step) } else { Stmt::Sequence(self.with(vec![Stmt::Step(step)])) }
     }
 
     /// Puts these steps around the statements of a scope.

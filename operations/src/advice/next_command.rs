@@ -261,10 +261,7 @@ pub(crate) fn node_rollback(node: &str) -> Proposal {
 /// Returns the commands that continue a paused or interrupted run, or replace it by one with other values.
 fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     let state = saved.state();
-    let mut commands = match state.open_approvals.is_empty() {
-        true => vec![resume(saved)],
-        false => vec![approval()],
-    };
+    let mut commands = if state.open_approvals.is_empty() { vec![resume(saved)] } else { vec![approval()] };
     if state.mode == Mode::Finished(Outcome::Paused) {
         commands.extend(with_other_settings(saved));
     }

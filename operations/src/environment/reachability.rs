@@ -52,10 +52,7 @@ pub(crate) async fn must_reach_nodes(
     undoes: bool,
     required: &Required,
 ) -> Result<()> {
-    let places = match undoes {
-        true => places_of_undos(saved),
-        false => places_of_steps(saved),
-    };
+    let places = if undoes { places_of_undos(saved) } else { places_of_steps(saved) };
     let (needed, others): (Vec<&Node>, Vec<&Node>) =
         nodes_with_ssh(saved, required).partition(|node| places.contains(&Some(node.name.as_str())));
     let mut unreached = unreached_of(ports, &needed).await;

@@ -133,10 +133,7 @@ pub(crate) fn is_run_of(folder: &RunDir, args: &RunOptions) -> bool {
 
 /// Returns whether a stored run has the same playbook. `kup upgrade` can choose another one for the nodes that are left.
 pub(crate) fn has_playbook_of(folder: &RunDir, args: &RunOptions) -> bool {
-    let named = |file: PathBuf| match file.exists() {
-        true => short(absolute(&file).unwrap_or(file)),
-        false => file,
-    };
+    let named = |file: PathBuf| if file.exists() { short(absolute(&file).unwrap_or(file)) } else { file };
     let file = args.file.clone().map(named);
     let Some(run) = load_run_options(folder) else { return false };
     match (&run.upgrade, &args.upgrade) {

@@ -4,10 +4,7 @@ use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
 
 /// Returns the name of a stage, or `None` if the scope is not a stage.
 pub fn stage(plan: &Plan, scope: ScopeId) -> Option<&str> {
-    match &plan.scope(scope).kind {
-        ScopeKind::Stage(name) => Some(name),
-        _ => None,
-    }
+    if let ScopeKind::Stage(name) = &plan.scope(scope).kind { Some(name) } else { None }
 }
 
 /// Returns the text of a step, after its node if it has one. The result is not escaped.

@@ -147,15 +147,11 @@ impl Request {
             (Request::Pause { by, .. } | Request::Rollback { by, .. }, Event::Stopping { by: who, .. }) => {
                 by == who
             }
-            (Request::Rollback { .. }, Event::RollbackStarted { .. }) => true,
-            (Request::RollbackNode { .. }, Event::NodeRollbackStarted { .. } | Event::RunResumed { .. }) => {
-                true
-            }
-            (Request::RollbackStep { .. }, Event::StepRollbackStarted { .. } | Event::RunResumed { .. }) => {
-                true
-            }
-            (Request::Abort { .. }, Event::RunAborted { .. }) => true,
-            (Request::Resume { .. }, Event::RunResumed { .. }) => true,
+            (Request::Rollback { .. }, Event::RollbackStarted { .. })
+            | (Request::RollbackNode { .. }, Event::NodeRollbackStarted { .. } | Event::RunResumed { .. })
+            | (Request::RollbackStep { .. }, Event::StepRollbackStarted { .. } | Event::RunResumed { .. })
+            | (Request::Abort { .. }, Event::RunAborted { .. })
+            | (Request::Resume { .. }, Event::RunResumed { .. }) => true,
             (Request::Skip { step, .. }, Event::StepWaived { step: id, .. }) => is(id, step),
             (Request::Retry { step, .. }, Event::RetryAsked { step: id, .. }) => is(id, step),
             (Request::Approve { gate, .. }, Event::ApprovalGiven { gate: given, .. }) => {

@@ -149,9 +149,10 @@ impl Observed {
             return;
         }
         let cordoned = Arc::make_mut(&mut self.cordoned);
-        match is_cordoned {
-            true => cordoned.insert(node.to_string()),
-            false => cordoned.remove(node),
+        if is_cordoned {
+            cordoned.insert(node.to_string())
+        } else {
+            cordoned.remove(node)
         };
     }
 

@@ -83,10 +83,7 @@ pub(crate) fn path(cx: &Context, name: &str) -> Result<PathBuf> {
 
 /// Returns a node that need not be given.
 pub(crate) fn node<'a>(cx: &'a Context, name: &str) -> Option<&'a str> {
-    match cx.args.get(name) {
-        Some(Value::Node(name)) => Some(name),
-        _ => None,
-    }
+    if let Some(Value::Node(name)) = cx.args.get(name) { Some(name) } else { None }
 }
 
 /// Returns a text that need not be given.

@@ -162,10 +162,7 @@ async fn post(cx: &Context, pod: &Json) -> Result<Option<String>> {
     let params = PostParams { dry_run: cx.is_plan(), field_manager: Some("kup".to_string()) };
     let request = Request::new(PODS).create(&params, pod.to_string().into_bytes());
     let created = async { kube.request_text(request.map_err(kube::Error::BuildRequest)?).await };
-    let error = match api::raw(created).await.ok_or_else(|| api::silent(WHAT))? {
-        Ok(_) => return Ok(None),
-        Err(error) => error,
-    };
+    let Err(error) = api::raw(created).await.ok_or_else(|| api::silent(WHAT))? else { return Ok(None) };
 
     let kube::Error::Api(status) = &error else { return Err(api::failure(WHAT, &error)) };
     // The webhook of a policy can have its only pod on the drained node. Waiting for it would never end.

@@ -68,10 +68,8 @@ impl Action for OsUpgrade {
             // The plan has named the new version of the runtime, and the user answers for the script.
             updates.runtimes.clear();
         }
-        let except = match holds::to_exclude(&packages, &updates, script.is_some()) {
-            Ok(except) => except,
-            Err(finding) => return Err(Failure::last(finding.text.clone()).with_hint(finding.hint.clone())),
-        };
+        let except = holds::to_exclude(&packages, &updates, script.is_some())
+            .map_err(|finding| Failure::last(finding.text.clone()).with_hint(finding.hint.clone()))?;
 
         let command = match script {
             Some(_) => Command::change(run_script::bring(cx, &host, "script").await?),

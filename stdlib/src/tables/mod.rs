@@ -154,12 +154,10 @@ impl Tables {
             let best = other.clone().unwrap_or_else(|| file.built_in());
             if file.known_until < best.known_until {
                 tables.unused.push(format!("{file} is not used, because {best} is newer"));
-            } else if file.text == best.text {
-                continue;
-            } else if other.is_some() {
+            } else if file.text != best.text && other.is_some() {
                 let hint = "remove one of them, or give the right one a later `known_until`";
                 return Err(Hinted::new(format!("{file} differs from {best}"), hint));
-            } else {
+            } else if file.text != best.text {
                 tables.newer.insert(file.name.clone(), file);
             }
         }

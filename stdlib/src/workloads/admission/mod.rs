@@ -112,11 +112,8 @@ async fn judge(
     user: Option<&str>,
 ) -> Result<Admission> {
     const WHAT: &str = "create a pod (dry run)";
-    let error =
-        match api::raw(dry_run(kube, sample, &new.pod, user)).await.ok_or_else(|| api::silent(WHAT))? {
-            Ok(_) => return Ok(Admission::Admitted),
-            Err(error) => error,
-        };
+    let answer = api::raw(dry_run(kube, sample, &new.pod, user)).await.ok_or_else(|| api::silent(WHAT))?;
+    let Err(error) = answer else { return Ok(Admission::Admitted) };
 
     let kube::Error::Api(status) = &error else { return Err(api::failure(WHAT, &error)) };
     let words = port::api_message(status);
