@@ -58,7 +58,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         };
         return Err(Failure::last(format!("not at {target}: {}", others.join(", ")))
             .blaming(cause.lasting())
-            .with_hint("`kup plan` shows what is left to do"));
+            .with_hint("upgrade these too, or leave a node out with `--without NODE`"));
     }
     let nodes = count(nodes.len(), "node");
     let mut text = format!("{nodes} and the control plane run {target}");
