@@ -230,7 +230,8 @@ pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: 
     let is_paused = saved.state().stops.is_paused_on_request();
     let mut scheduler = saved.scheduler().clone();
     if !is_paused {
-        console.note(&format!("run {} is open, and this command would continue it", saved.id()));
+        let checks = "add `--markdown` to `kup plan` to also check its remaining steps";
+        console.note(&format!("run {} is open, and this command would continue it; {checks}", saved.id()));
         for step in print_changes(cli, saved, changes)? {
             scheduler.handle(saved.now(false), Input::WorkUndone { step, now: String::new() });
         }
