@@ -23,10 +23,8 @@ fn read_only_client(client: kube::Client) -> kube::Client {
     let guard = tower::service_fn(move |request: Request<Body>| {
         let client = client.clone();
         async move {
-            match only_reads(request.method(), request.uri()) {
-                true => client.send(request).await,
-                false => Ok(refusal(&request)),
-            }
+            let is_allowed = only_reads(request.method(), request.uri());
+            if is_allowed { client.send(request).await } else { Ok(refusal(&request)) }
         }
     });
     kube::Client::new(guard, namespace)

@@ -164,10 +164,8 @@ fn of_job(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> R
     let ended =
         conditions.filter(|one| one.status == "True" && ["Complete", "Failed"].contains(&one.type_.as_str()));
     let done = ended.filter_map(|one| one.last_transition_time.as_ref()).map(|time| time.0).max();
-    let failed_pods = match is_open && status.failed.unwrap_or_default() > 0 {
-        true => failed_pods(cx, fleet, jobs, wave)?,
-        false => HashMap::new(),
-    };
+    let has_failures = is_open && status.failed.unwrap_or_default() > 0;
+    let failed_pods = if has_failures { failed_pods(cx, fleet, jobs, wave)? } else { HashMap::new() };
     let of_cluster = |i: usize, cluster: &FleetCluster| {
         let line = ClusterLine::new(cluster, ClusterStage::Waiting);
         if contains(status.completed_indexes.as_deref(), i) {

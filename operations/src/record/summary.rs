@@ -582,10 +582,8 @@ impl FailedAttempt {
     /// rollback has started, a user can still decide about a failed undo.
     pub fn hint(&self, run: &RunState) -> &str {
         let is_open = run.can_go_forward() || (run.rollback_started && self.attempt == Attempt::LastUndo);
-        match !is_open && (self.proposes(&Remedy::RETRY) || self.proposes(&Remedy::SKIP)) {
-            true => "",
-            false => &self.failure.hint,
-        }
+        let needs_open_run = self.proposes(&Remedy::RETRY) || self.proposes(&Remedy::SKIP);
+        if needs_open_run && !is_open { "" } else { &self.failure.hint }
     }
 }
 

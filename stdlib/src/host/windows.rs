@@ -27,10 +27,8 @@ pub async fn path_of(host: &Host, name: &str) -> Result<String> {
 /// Returns the version that kubeadm or the kubelet prints.
 pub async fn version_of(host: &Host, path: &str) -> Result<Version> {
     let file = path.rsplit(['\\', '/']).next().unwrap_or_default().to_ascii_lowercase();
-    let argv: &[&str] = match file.starts_with("kubeadm") {
-        true => &[path, "version", "-o", "short"],
-        false => &[path, "--version"],
-    };
+    let is_kubeadm = file.starts_with("kubeadm");
+    let argv: &[&str] = if is_kubeadm { &[path, "version", "-o", "short"] } else { &[path, "--version"] };
     binary::ask_version(host, argv, |said| said.split_whitespace().last()?.parse().ok()).await
 }
 

@@ -167,10 +167,8 @@ impl<'a> Sweep<'a> {
         let ended = ended.find(|(_, outermost)| *outermost <= scope).map(|(place, _)| *place);
         let noted = &self.noted[fact];
         let noted = noted[..noted.partition_point(|noted| *noted < place.min(end))].last();
-        match noted.is_some_and(|noted| *noted >= ended.unwrap_or(start)) {
-            true => Some(true),
-            false => ended.map(|_| false),
-        }
+        let is_noted_later = noted.is_some_and(|noted| *noted >= ended.unwrap_or(start));
+        if is_noted_later { Some(true) } else { ended.map(|_| false) }
     }
 
     /// Returns whether an earlier stage, in the order of the sweep, noted the fact. The sweep has already

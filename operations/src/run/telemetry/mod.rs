@@ -76,11 +76,9 @@ impl Telemetry {
 
         // Each process has its own spans, so their IDs differ.
         let seed = format!("{trace} {}", now.as_nanos());
-        let spans = if settings.traces.is_some() {
-            Some(Spans::new(plan, run.id(), parent.as_ref(), seed, !cluster.is_empty(), (elapsed, earlier)))
-        } else {
-            None
-        };
+        let spans = settings.traces.is_some().then(|| {
+            Spans::new(plan, run.id(), parent.as_ref(), seed, !cluster.is_empty(), (elapsed, earlier))
+        });
 
         let started = started(folder.run()).unwrap_or(begin);
         let metrics = Arc::new(Mutex::new(Metrics::new(plan, earlier, started, run.is_simulated())));

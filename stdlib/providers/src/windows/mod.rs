@@ -104,10 +104,8 @@ impl WindowsBinary {
     /// Checks that the kept file has the old version.
     pub(crate) async fn kept(&self, host: &Host, old: &Version) -> Result<()> {
         let kept = self.named("previous");
-        match version_of(host, &kept).await? == *old {
-            true => Ok(()),
-            false => Err(binary::not_kept(host, &self.path, &kept, old)),
-        }
+        let is_kept = version_of(host, &kept).await? == *old;
+        if is_kept { Ok(()) } else { Err(binary::not_kept(host, &self.path, &kept, old)) }
     }
 
     /// Restores the old file.
