@@ -109,6 +109,19 @@ fn a_required_spread_blocks_the_plan_unless_it_ignores_cordoned_nodes() {
 }
 
 #[test]
+fn a_pdb_refuses_only_a_plan_that_drains_its_pods() {
+    let cluster = "version = 'v1.33.4'\ncontrol_plane = 1\npool = [{ name = 'w', count = 2 }, { name = 'db', count = 1 }]\n\
+                   workload = [{ name = 'db', kind = 'StatefulSet', replicas = 1, pools = ['db'] }]\n\
+                   budget = [{ name = 'db', min_available = 1 }]\n";
+    let reboot = |which: &str| {
+        let job = format!("run std/node-reboot --set which={which} --set always=true --sim c.toml --yes");
+        Kup::new().with("c.toml", cluster).run(&job)
+    };
+    reboot("w1,w2").exits(0);
+    reboot("w1,db1").exits(4).says("[disruption-budget@default/db]");
+}
+
+#[test]
 fn a_playbook_that_checks_the_pdb_later_may_start() {
     let steps =
         r#"run command "echo one" on=local } stage look { check disruption budgets"#.replace("} ", "}\n");

@@ -194,7 +194,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         inventory: Arc::new(inventory),
     };
     let (mut plan, mut probes) = driver::expect_work(plan, &library::actions(), &session).await;
-    exclude_budget_check(&mut plan, &mut probes);
+    exclude_budget_check(&mut plan, &mut probes, &session).await;
     in_place::keep_runtimes(&mut plan, &probes);
     let mut failed = failed(&plan, &probes);
     let found = of_plan::check(&plan, session.for_probes()).await;
@@ -241,20 +241,34 @@ fn can_run_without(plan: &Plan, inventory: &Inventory, lost: &str) -> bool {
     !plan.steps.is_empty() && plan.steps.iter().all(is_elsewhere) && !needs_member
 }
 
-/// Leaves out a failed check of disruption budgets if the plan has drains, but none of them has work. In a plan without drains,
+/// Leaves out a failed check of disruption budgets if it passes for the nodes whose drains have work. In a plan without drains,
 /// the result itself is wanted, or another tool evicts the pods.
-fn exclude_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeResult>) {
-    let mut drains = plan.steps.iter().filter(|step| step.drains()).peekable();
+async fn exclude_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeResult>, session: &Session) {
     let is_in_place = in_place::is_set(plan);
-    if (drains.peek().is_none() && !is_in_place) || drains.any(|drain| drain.work.is_wanted()) {
+    let wanted = || plan.steps.iter().filter(|step| step.work.is_wanted());
+    let only: Vec<String> =
+        wanted().filter_map(|step| Name::Drained.subject_in(&step.ensures)).map(str::to_string).collect();
+    let is_by_provider = !only.is_empty() && wanted().any(|step| step.upgraded_group().is_some());
+    if is_by_provider || (!plan.steps.iter().any(Step::drains) && !is_in_place) {
         return;
     }
 
-    for (id, step) in plan.ids().zip(&mut plan.steps) {
-        if step.kind == Kind::DrainCheck && (is_in_place || probes.get(&id).is_some_and(Result::is_err)) {
-            step.work = Work::NotNeeded("no node is drained".to_string());
-            probes.remove(&id);
-        }
+    let has_failed = |id| (is_in_place && only.is_empty()) || probes.get(&id).is_some_and(Result::is_err);
+    let mut checks: Vec<StepId> =
+        plan.ids().filter(|id| plan.step(*id).kind == Kind::DrainCheck && has_failed(*id)).collect();
+    let mut why = "no node is drained";
+    if !only.is_empty() && !checks.is_empty() {
+        let inventory = Arc::new(Inventory { only, ..Inventory::clone(&session.inventory) });
+        let session = Session { inventory, ..session.clone() };
+        let again =
+            driver::probe_again(&Arc::new(plan.clone()), checks.clone(), &library::actions(), &session).await;
+        checks.retain(|id| again.get(id).is_some_and(Result::is_ok));
+        why = "no PDB blocks a node that is drained";
+    }
+
+    for id in checks {
+        plan.steps[id.0 as usize].work = Work::NotNeeded(why.to_string());
+        probes.remove(&id);
     }
 }
 
