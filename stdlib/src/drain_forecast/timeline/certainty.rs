@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Timeline;
+use super::{Pause, Timeline};
 use crate::drain_forecast::Blocker;
 use crate::drain_forecast::ids::{BudgetId, PodId};
 use crate::workloads::rules::PdbVerdict;
@@ -33,6 +33,9 @@ impl Timeline {
         if blocks(failing.len().max(budget.stranded.lost)) {
             return Some(Blocker::Health);
         }
-        blocks(failing.union(&pending).count()).then_some(Blocker::Room)
+        // A pod that has lost the race for its returned node may win it in the run.
+        let is_by_chance =
+            budget.apps.iter().any(|app| self.seen.pauses.contains_key(&(*app, Pause::Displaced)));
+        (!is_by_chance && blocks(failing.union(&pending).count())).then_some(Blocker::Room)
     }
 }
