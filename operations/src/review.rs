@@ -128,6 +128,7 @@ async fn predicted_failure(planned: &Planned, rehearsed: &Rehearsed) -> Option<I
         // The model lacks the user's commands, files and objects, so their failures predict nothing.
         let step = plan.step(*id);
         let is_users = step.is_custom() || matches!(step.kind, Kind::Query | Kind::Condition | Kind::Object);
+        let is_users = is_users || rehearsal::is_rolled_out(step, planned.session.for_probes()).await;
         if !is_users && !plan.scripts.contains_key(&step.action) {
             let finding = |text| REHEARSAL_FAILURE.at(&step.action, text).with_hint(&failure.hint);
             if !has_assumed_change

@@ -11,7 +11,7 @@ mod helm;
 mod helm_upgrade;
 mod manifest;
 mod ownership;
-mod wait_rollout;
+pub(crate) mod wait_rollout;
 
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {

@@ -3,15 +3,17 @@
 
 use std::path::Path;
 
+use dsl::program::Property;
 use dsl::value::{Value, Version};
 use engine::claim::Name;
 use engine::plan::effects::{Certainty, Change};
 use engine::plan::{Plan, Step, StepId};
-use runtime::action::Context;
+use runtime::action::{Action, Context, Progress};
 use runtime::failed_read::OrLog;
 use runtime::local_files::effects;
 use runtime::session::Session;
 
+use crate::addons::wait_rollout::WaitRollout;
 use crate::host::Host;
 use crate::kubeadm::upgrade;
 use crate::node_test;
@@ -45,6 +47,14 @@ pub async fn confirm(plan: &Plan, session: Session, failed: StepId) -> Option<St
         }
     }
     None
+}
+
+/// Returns whether a step is a `wait rollout` that would pass now. The model lacks its workload.
+#[runtime::boxed]
+pub async fn is_rolled_out(step: &Step, session: Session) -> bool {
+    let cx = Context { args: step.args.clone(), ..super::context(session) };
+    step.has(Property::AwaitsRollout)
+        && matches!(WaitRollout::One.poll(&cx, &Value::None).await, Ok(Progress::Done(_)))
 }
 
 /// Returns the changes that come before a step, and that can affect its node.
