@@ -109,6 +109,56 @@ fn a_required_spread_blocks_the_plan_unless_it_ignores_cordoned_nodes() {
 }
 
 #[test]
+fn a_wait_for_pods_that_need_the_drained_node_must_follow_its_uncordon() {
+    let db = r#"name = "db", kind = "StatefulSet", replicas = 3, one_per_node = true"#;
+    let cluster = shape(3, &[db, r#"name = "web", replicas = 3"#]);
+    let with = |steps: &str| {
+        let playbook = REBOOT.replace("stage workers", "stage first { record workloads }\nstage workers");
+        Kup::new().with("p.kup", playbook.replace("uncordon", steps)).with("c.toml", &cluster)
+    };
+
+    let of_db = r#"wait rollout statefulset name="db" namespace="shop""#;
+    for wait in ["wait workloads", "wait applications", of_db] {
+        let kup = with(&format!("{wait}\nuncordon"));
+        let ran = kup.run(&format!("run {JOB} --yes")).exits(4);
+        ran.says("[predicted-pause@shop/db]\nhint: move the wait after `uncordon`");
+        kup.run(&format!("run {JOB} --accept predicted-pause@shop/db --why test --yes")).exits(3);
+
+        let kup = with(&format!("uncordon\n{wait}"));
+        kup.run(&format!("plan {JOB}")).exits(0).prints("verdict: ready\n");
+        kup.run(&format!("run {JOB} --yes")).exits(0);
+    }
+
+    let of_web = r#"wait rollout deployment name="web" namespace="shop""#;
+    with(&format!("{of_web}\nuncordon")).run(&format!("run {JOB} --yes")).exits(0);
+    let mistyped = with(&format!("uncordon\n{}", of_web.replace("web", "wbe")));
+    mistyped.run(&format!("plan {JOB}")).exits(0).says("Deployment shop/wbe not found");
+    with(&format!("{of_db}\nuncordon")).run(&format!("plan {JOB} --set health=warn")).exits(4);
+    with("wait workloads\nuncordon").run(&format!("run {JOB} --set health=warn --yes")).exits(0);
+    let conditional =
+        "let todo = read command \"cat /etc/todo\"\nwhen todo != \"\" { wait workloads }\nuncordon";
+    with(conditional).run(&format!("plan {JOB}")).exits(0).prints("the run may pause");
+    let helped = with("run command \"add-workers 1\" on=local\nwait workloads\nuncordon");
+    helped.run(&format!("plan {JOB}")).exits(0).prints("the run may pause");
+}
+
+#[test]
+fn two_drained_nodes_can_wait_for_each_other() {
+    let playbook = REBOOT.replace("stage workers", "stage first { record workloads }\nstage workers");
+    let kup = Kup::new()
+        .with(
+            "p.kup",
+            playbook.replace("uncordon", "wait workloads\nuncordon").replace("batch=", "canary=1 batch="),
+        )
+        .with("c.toml", shape(3, &[r#"name = "web", replicas = 2, one_per_node = true"#]));
+    kup.run(&format!("run {JOB} --yes")).exits(0);
+
+    let job = format!("run {JOB} --set batch=2 --yes");
+    kup.run(&job).exits(4).says("[predicted-pause@shop/web]");
+    kup.run(&format!("{job} --accept predicted-pause@shop/web --why test")).exits(3);
+}
+
+#[test]
 fn a_pdb_refuses_only_a_plan_that_drains_its_pods() {
     let cluster = "version = 'v1.33.4'\ncontrol_plane = 1\npool = [{ name = 'w', count = 2 }, { name = 'db', count = 1 }]\n\
                    workload = [{ name = 'db', kind = 'StatefulSet', replicas = 1, pools = ['db'] }]\n\

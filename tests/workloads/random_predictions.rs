@@ -24,8 +24,8 @@ const WORKER_STEPS: [&str; 8] = [
 /// The findings that predict a stop.
 const PREDICTIONS: [&str; 3] = ["disruption-budget@", "predicted-pause@", "rehearsal-failure@"];
 
-/// A seed in which a pod loses the race for room in the forecast, and wins it in the run of the printed command.
-const RACE_FOR_ROOM: u64 = 928;
+/// Seeds in which the race for room ends differently in the forecast and in the run.
+const RACES_FOR_ROOM: [u64; 5] = [224, 928, 2047, 2452, 2752];
 
 /// Returns a cluster whose workers have 4 CPUs each, and are between empty and full.
 fn random_cluster(random: &mut Rng) -> String {
@@ -59,7 +59,7 @@ fn random_cluster(random: &mut Rng) -> String {
     shape
 }
 
-fn random_playbook(random: &mut Rng) -> String {
+fn random_playbook(random: &mut Rng, shape: &str) -> String {
     let mut steps = WORKER_STEPS.to_vec();
     if random.usize(..5) < 2 {
         let step = steps.remove(random.usize(..steps.len()));
@@ -69,14 +69,31 @@ fn random_playbook(random: &mut Rng) -> String {
     }
 
     let check = if random.bool() { "check disruption budgets" } else { "" };
+    let is_stateful = shape.split("[[workload]]").nth(1).unwrap().contains("StatefulSet");
+    let rollout =
+        format!("wait rollout {} name=\"app0\"", if is_stateful { "statefulset" } else { "deployment" });
+    let mut record = "";
+    if random.usize(..6) == 0 {
+        let place = random.usize(..=steps.len());
+        steps.insert(place, if random.bool() { "wait workloads" } else { &rollout });
+        record = "record workloads";
+    }
     format!(
         "playbook \"Upgrade\"\nparam target: version\n\
          stage preflight {{\ncheck kubeadm upgrade to=target\n{check}\n}}\n\
-         stage backup {{ etcd snapshot into=\"./snapshots\" }}\n\
+         stage backup {{ etcd snapshot into=\"./snapshots\"\n{record} }}\n\
          stage control_plane {{ upgrade control planes to=target }}\n\
          stage workers {{ each node in workers {{\n{}\n}} }}\n",
         steps.join("\n")
     )
+}
+
+/// Moves the wait for workloads to the end of its lane.
+fn with_last_wait(playbook: &str) -> String {
+    let is_wait = |line: &&str| line.starts_with("wait workloads") || line.starts_with("wait rollout");
+    let (wait, mut lines): (Vec<&str>, Vec<&str>) = playbook.lines().partition(is_wait);
+    lines.insert(lines.len() - 1, wait[0]);
+    lines.join("\n")
 }
 
 fn list<'v>(value: &'v Value, field: &str) -> impl Iterator<Item = &'v Value> + use<'v> {
@@ -105,7 +122,8 @@ fn false_hint<'p>(kup: &Kup, plan: &'p Value) -> Option<&'p Value> {
 }
 
 /// Returns what has become of a plan, or how its run contradicts it.
-fn outcome(new_kup: impl Fn() -> Kup) -> Result<&'static str, String> {
+fn outcome(shape: &str, playbook: &str) -> Result<&'static str, String> {
+    let new_kup = || Kup::new().with("c.toml", shape).with("p.kup", playbook);
     let kup = new_kup();
     let planned = kup.run(&format!("plan {JOB} --json"));
     let Some(plan) = planned.json().into_iter().find(|line| line["type"] == "plan") else {
@@ -162,6 +180,11 @@ fn outcome(new_kup: impl Fn() -> Kup) -> Result<&'static str, String> {
         if again.code == 0 && doubts(&again.stdout) {
             return Ok("blocked by a prediction, and stopped there; its printed command warned, and stopped");
         }
+        // The forecast sees this mistake only after the blocked pods can move.
+        if again.code == 4 && again.stderr.contains("hint: move the wait after `uncordon`") {
+            outcome(shape, &with_last_wait(playbook))?;
+            return Ok("blocked by a prediction, and stopped there; its printed command found an early wait");
+        }
         return Err(format!("`kup run {options}` stops: {step}"));
     }
     Ok("blocked by a prediction, and stopped there")
@@ -171,14 +194,15 @@ fn outcome(new_kup: impl Fn() -> Kup) -> Result<&'static str, String> {
 fn a_run_stops_only_where_its_plan_predicts_it() {
     // The quick tier takes a twentieth.
     let mut seeds = tier::seeds(if tier::is_quick() { 240 } else { 40 });
-    if seeds.len() > 1 && !seeds.contains(&RACE_FOR_ROOM) {
-        seeds.push(RACE_FOR_ROOM);
+    if !tier::is_quick() && seeds.len() == 40 {
+        seeds.extend(RACES_FOR_ROOM);
     }
     let counts = Mutex::new(BTreeMap::new());
     let wrong = side_by_side(&seeds, |seed| {
         let mut random = Rng::with_seed(*seed);
-        let (shape, playbook) = (random_cluster(&mut random), random_playbook(&mut random));
-        let outcome = outcome(|| Kup::new().with("c.toml", &shape).with("p.kup", &playbook));
+        let shape = random_cluster(&mut random);
+        let playbook = random_playbook(&mut random, &shape);
+        let outcome = outcome(&shape, &playbook);
         *counts.lock().unwrap().entry(*outcome.as_ref().unwrap_or(&"wrong")).or_insert(0) += 1;
         Vec::from_iter(outcome.err().map(|why| format!("KUP_SEED={seed}: {why}\n{shape}{playbook}")))
     });

@@ -122,7 +122,8 @@ impl Played<'_> {
             Pause::Blocked => !is_explained,
             // A longer timeout would not help.
             Pause::Budget => !blocked.contains(app),
-            Pause::SlowStop | Pause::NoNode | Pause::Displaced | Pause::Preempted | Pause::LastPod => true,
+            Pause::SlowStop | Pause::Preempted | Pause::LastPod => true,
+            Pause::NoNode | Pause::Displaced | Pause::EarlyWait => true,
         });
 
         let mut dangers = Vec::new();
@@ -141,16 +142,14 @@ impl Played<'_> {
         let obstacle = match cause {
             // No pod stays Pending before a preemption, so an autoscaler adds no node.
             Pause::Budget | Pause::SlowStop | Pause::Preempted => Blocker::Spec,
-            Pause::NoNode | Pause::Displaced | Pause::Blocked => Blocker::Room,
+            Pause::NoNode | Pause::Displaced | Pause::EarlyWait | Pause::Blocked => Blocker::Room,
             Pause::LastPod => Blocker::Health,
         };
         let is_at_each_pace = self.all.iter().all(|seen| seen.pauses.contains_key(&(index, cause)));
-        let usual = self
-            .all
-            .first()?
-            .pauses
-            .get(&(index, cause))
-            .filter(|_| is_at_each_pace && cause != Pause::Displaced);
+        // A step between the drain and the wait may make room.
+        let may_pass = cause == Pause::EarlyWait && !self.doubts.left.contains(&obstacle);
+        let is_certain = is_at_each_pace && cause != Pause::Displaced && !may_pass;
+        let usual = self.all.first()?.pauses.get(&(index, cause)).filter(|_| is_certain);
         let stops = usual.and_then(|nodes| self.certain_at(*nodes.first()?, obstacle));
 
         let (why, fix) = match cause {
@@ -178,6 +177,10 @@ impl Played<'_> {
                     };
                 ("its new pods would stay Pending".to_string(), fix)
             }
+            Pause::EarlyWait => (
+                "the playbook waits for its pods before the uncordon, and no other node can run them".into(),
+                "move the wait after `uncordon`".into(),
+            ),
             Pause::Preempted => {
                 let by = self.all.iter().find_map(|seen| seen.preemptions.get(&index))?;
                 (preemption::why(&self.cluster.apps[*by].name), preemption::fix(&app.workload))

@@ -248,7 +248,7 @@ impl Estimator<'_> {
         }
 
         // The timeline predicts the wait for workloads. Without one, the saved delays are used.
-        let is_held = self.timeline.as_mut().is_some_and(|timeline| timeline.begin(id, step));
+        let is_held = self.timeline.as_mut().is_some_and(|timeline| timeline.begin(plan, id));
         let delay = match &self.timeline {
             Some(timeline) => Some(timeline.wait_of(step)).filter(|time| *time > 0),
             None => self.durations.delays.get(&step.key).copied(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{Drain, Pause, Timeline, TimelineEvent, Timeout, Wait};
 use crate::drain_forecast::Pace;
 use crate::drain_forecast::ids::{AppId, BudgetId, NodeId, PodId};
+use crate::drain_forecast::workload::App;
 use crate::node::drain::kubevirt;
 use crate::node::drain::pods::Migration;
 use crate::workloads::rules::{Cordon, Counts, Decision, MissingPodState, OtherDrains, OwnPods, PodFacts};
@@ -51,9 +52,10 @@ impl Timeline {
     /// Lets the step of a node continue as far as it can.
     pub(super) fn look(&mut self, node: NodeId) {
         let Some(mut task) = self.tasks.remove(&node) else { return };
-        let next = match &mut task.drain {
-            Some(drain) => self.continue_drain(node, drain),
-            None => self.continue_recovery(node, task.began),
+        let next = match (&mut task.drain, &task.early_wait) {
+            (Some(drain), _) => self.continue_drain(node, drain),
+            (None, Some(name)) => self.continue_early_wait(node, name),
+            (None, None) => self.continue_recovery(node, task.began),
         };
 
         task.awaited = match next {
@@ -473,6 +475,22 @@ impl Timeline {
         let state = &self.apps[app];
         let of_others = state.taken.iter().filter(|(other, _)| **other != node).map(|(_, pods)| pods);
         of_others.sum::<usize>().saturating_sub(state.reserved) < missing
+    }
+
+    /// Waits for one workload, or for all if `name` is empty, while a node is drained. Other drains excuse no missing pod.
+    fn continue_early_wait(&mut self, node: NodeId, name: &str) -> Next {
+        let is_named =
+            |app: &App| app.workload.eq_ignore_ascii_case(name) || (name.is_empty() && app.is_awaited);
+        let mut named = self.cluster.all_apps().filter(|(_, app)| is_named(app));
+        if name.is_empty() || self.without_room.len() < 2 {
+            return named.find(|(_, app)| app.ready < app.need).map_or(Next::End, |(id, _)| Next::Await(id));
+        }
+
+        // Chance decides which of several workloads finds no room, so this one loses at only one pace.
+        if let Some((app, _)) = named.next().filter(|_| self.pace == Pace::Slow) {
+            self.seen.pauses.entry((app, Pause::EarlyWait)).or_default().push(node);
+        }
+        Next::End
     }
 
     /// Waits until the workloads of a returned node have their pods again, and then ends its lane. `began` is the start of this wait.

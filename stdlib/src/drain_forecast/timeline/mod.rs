@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use dsl::program::Property;
 use engine::claim::Name;
-use engine::plan::{Step, StepId};
+use engine::plan::{Plan, Step, StepId};
 
 use self::records::Record;
 pub(super) use self::stalls::{BlockedPods, NO_TARGET};
@@ -141,6 +141,8 @@ pub(super) enum Pause {
     NoNode,
     /// Its node is back, but other pods have won the race for the room.
     Displaced,
+    /// A new pod needs the drained node, and the playbook waits for it before the uncordon.
+    EarlyWait,
     /// A new pod fits only by preempting one that this workload needs.
     Preempted,
     /// A disruption budget never releases a pod.
@@ -216,6 +218,8 @@ struct Task {
     drain: Option<Drain>,
     /// The workload for which it waits.
     awaited: Option<AppId>,
+    /// For a wait before the uncordon, its workload as `NAMESPACE/kind/NAME`, or nothing for all.
+    early_wait: Option<String>,
 }
 
 impl Task {
@@ -292,9 +296,15 @@ impl Timeline {
     }
 
     /// Begins a step. Returns true if the pods decide when it ends; [`Timeline::advance`] then returns it.
-    pub fn begin(&mut self, id: StepId, step: &Step) -> bool {
+    pub fn begin(&mut self, plan: &Plan, id: StepId) -> bool {
+        let step = plan.step(id);
+        let placement = &self.cluster.placement;
         let drained = if step.changes() { Name::Drained.subject_in(&step.ensures) } else { None };
-        let node = drained.or(step.recovered_node()).and_then(|node| self.cluster.placement.node(node));
+        // A wait before the uncordon must do without its lane's node. A conditional one counts at only one pace.
+        let waits = step.has(Property::AwaitsWorkloads) || step.has(Property::AwaitsRollout);
+        let lane = plan.subject(id).filter(|_| waits && (!step.maybe || self.pace == Pace::Slow));
+        let node = drained.or(step.recovered_node()).and_then(|name| placement.node(name));
+        let node = node.or_else(|| placement.node(lane?).filter(|node| placement.nodes[*node].is_out));
         let Some(node) = node.filter(|node| !self.tasks.contains_key(node)) else { return false };
 
         self.steps.insert(node, id);
@@ -302,7 +312,9 @@ impl Timeline {
             let leaves = self.cluster.placement.nodes[node].leaves;
             self.begin_drain(node, DrainStep { leaves, ..DrainStep::of(step) });
         } else {
-            self.begin_recovery(node);
+            let parts = ["namespace", "kind", "name"].into_iter().filter_map(|name| step.args.get(name));
+            let workload = Vec::from_iter(parts.map(ToString::to_string)).join("/");
+            self.begin_recovery(node, waits.then_some(workload));
         }
         true
     }
@@ -330,7 +342,7 @@ impl Timeline {
         });
 
         let drain = Some(Drain { options, record, ..Drain::default() });
-        self.tasks.insert(node, Task { began: self.now, drain, awaited: None });
+        self.tasks.insert(node, Task { began: self.now, drain, awaited: None, early_wait: None });
         self.due.insert(node);
 
         // A node that waits here can get its turn sooner in the run, where pods land elsewhere.
@@ -339,8 +351,8 @@ impl Timeline {
         self.seen.most_nodes = self.seen.most_nodes.max(busy);
     }
 
-    fn begin_recovery(&mut self, node: NodeId) {
-        self.tasks.insert(node, Task { began: self.now, drain: None, awaited: None });
+    fn begin_recovery(&mut self, node: NodeId, early_wait: Option<String>) {
+        self.tasks.insert(node, Task { began: self.now, drain: None, awaited: None, early_wait });
         self.due.insert(node);
     }
 

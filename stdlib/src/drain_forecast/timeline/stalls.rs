@@ -73,8 +73,9 @@ impl Timeline {
             (None, Some(app)) => {
                 self.cluster.apps[app].need = self.counts(app).steady as usize;
                 self.cluster.apps[app].may_stop = true;
-                let is_back = !self.cluster.placement.nodes[node].is_out;
-                self.note_pause(app, if is_back { Pause::Displaced } else { Pause::NoNode }, node);
+                let state = &self.cluster.placement.nodes[node];
+                let if_out = if state.comes_back && !state.leaves { Pause::EarlyWait } else { Pause::NoNode };
+                self.note_pause(app, if state.is_out { if_out } else { Pause::Displaced }, node);
             }
             (None, None) => {}
         }

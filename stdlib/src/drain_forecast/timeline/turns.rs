@@ -117,7 +117,7 @@ impl Lanes<'_> {
         {
             let back = self.open.get_mut(&node).and_then(|open| open.lane.back.take());
             self.timeline.return_node(node, back.is_some_and(|turn| turn.is_new));
-            self.timeline.begin_recovery(node);
+            self.timeline.begin_recovery(node, None);
         }
     }
 
