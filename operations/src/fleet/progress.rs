@@ -198,10 +198,8 @@ impl ClusterLine {
         let has_failed_for_good = state == ClusterStage::Failed && !scheduler.state().can_go_forward();
         let needs_new_run = is_rolled_back || has_failed_for_good;
         // Without a person who decides, the next process continues the run.
-        let mut next = match state == ClusterStage::Paused && !waits_for_a_person(saved) {
-            true => Vec::new(),
-            false => next_command::proposals(cx, saved, alive),
-        };
+        let resumes_itself = state == ClusterStage::Paused && !waits_for_a_person(saved);
+        let mut next = if resumes_itself { Vec::new() } else { next_command::proposals(cx, saved, alive) };
         if needs_new_run {
             // Outside of the fleet, a run would not count.
             next.retain(|command| !command.starts_run());

@@ -38,10 +38,8 @@ pub fn is_of_run(sim: &str) -> bool {
 
 /// Changes the path of a shape file. Any other shape stays as it is.
 pub(crate) fn with_path(shape: &str, change: impl FnOnce(PathBuf) -> PathBuf) -> String {
-    match is_shape_file(shape) {
-        true => change(PathBuf::from(shape)).to_string_lossy().into_owned(),
-        false => shape.to_string(),
-    }
+    let is_file = is_shape_file(shape);
+    if is_file { change(PathBuf::from(shape)).to_string_lossy().into_owned() } else { shape.to_string() }
 }
 
 /// Returns whether a value of `--sim` names a file.

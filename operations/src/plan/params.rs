@@ -191,10 +191,8 @@ pub(crate) fn data(value: toml::Value) -> Result<Data, &'static str> {
 /// Converts an error in the values of the parameters, with its hint.
 pub(crate) fn explained(wrong: &params::ParamError) -> Error {
     let error = Error::usage(wrong.message.clone()).hint(wrong.hint.clone());
-    match wrong.missing.as_deref() == Some("target") {
-        true => error.hint("`kup upgrade` lists the versions available for this cluster"),
-        false => error,
-    }
+    let is_target = wrong.missing.as_deref() == Some("target");
+    if is_target { error.hint("`kup upgrade` lists the versions available for this cluster") } else { error }
 }
 
 /// Returns the day on which kup chooses patches. A simulated cluster gets the same ones as a real cluster.

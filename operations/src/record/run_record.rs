@@ -128,10 +128,8 @@ impl RunRecord {
     /// Writes a decision to the journal of an inactive run, which does not continue. `otherwise` explains why a decision
     /// has no effect.
     pub fn append(&mut self, input: Input, otherwise: &str) -> Result<()> {
-        match self.append_if_new(input)? {
-            true => Ok(()),
-            false => Err(self.refusal(&format!("was not changed: {otherwise}"))),
-        }
+        let is_new = self.append_if_new(input)?;
+        if is_new { Ok(()) } else { Err(self.refusal(&format!("was not changed: {otherwise}"))) }
     }
 
     /// Does the same as [`RunRecord::append`], but only returns whether the decision has an effect.

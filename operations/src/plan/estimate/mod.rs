@@ -175,10 +175,8 @@ impl Durations {
 /// the control plane.
 fn kind(inventory: &Inventory, step: &Step) -> (String, bool) {
     let node = step.node.as_deref().unwrap_or_default();
-    let name = match matches!(step.kind, Kind::Command | Kind::Query) {
-        true => without_node(&step.text, node),
-        false => step.action.clone(),
-    };
+    let is_command = matches!(step.kind, Kind::Command | Kind::Query);
+    let name = if is_command { without_node(&step.text, node) } else { step.action.clone() };
     (name, is_on_control_plane(inventory, step))
 }
 

@@ -152,10 +152,9 @@ fn judge(target: &Evictee, status: &Status) -> EvictionResult {
             let failure =
                 api::failure(&format!("evict pod {target}"), &kube::Error::Api(Box::new(status.clone())));
             // kup lacks a login or a right. Other refusals can depend on the state of the pod or of its budget.
-            match code == 401 || (code == 403 && status.message.contains("is forbidden: User ")) {
-                true => by_class(failure),
-                false => later(&failure.message),
-            }
+            let lacks_permission =
+                code == 401 || (code == 403 && status.message.contains("is forbidden: User "));
+            if lacks_permission { by_class(failure) } else { later(&failure.message) }
         }
     }
 }
