@@ -58,7 +58,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         };
         return Err(Failure::last(format!("not at {target}: {}", others.join(", ")))
             .blaming(cause.lasting())
-            .with_hint("upgrade these too, or leave a node out with `--without NODE`"));
+            .with_hint("upgrade them, or add the missing steps to your playbook"));
     }
     let nodes = count(nodes.len(), "node");
     let mut text = format!("{nodes} and the control plane run {target}");
