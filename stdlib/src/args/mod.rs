@@ -17,6 +17,7 @@ use runtime::action::Context;
 use crate::verb::Result;
 
 pub use self::typed::{ArgsStruct, VerbArgs, verify};
+pub(crate) use self::verbs::WaitRolloutArgs;
 pub use self::verbs::{
     ARGS_STRUCTS, DrainArgs, EksNodeGroupArgs, EmulationArgs, EnsurePackagesArgs, EtcdSnapshotArgs, Force,
     HealthScope, InstallRuntimeArgs, K3sArgs, KubeadmApplyArgs, KubeadmUpgradeArgs, KubeletRestartArgs,

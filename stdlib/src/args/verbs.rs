@@ -20,6 +20,7 @@ pub const ARGS_STRUCTS: &[ArgsStruct] = &[
     ArgsStruct::of::<TryNewNodeArgs>(),
     ArgsStruct::of::<RebootArgs>(),
     ArgsStruct::of::<WaitHealthyArgs>(),
+    ArgsStruct::of::<WaitRolloutArgs>(),
     ArgsStruct::of::<EtcdSnapshotArgs>(),
     ArgsStruct::of::<RancherSnapshotArgs>(),
     ArgsStruct::of::<SoakArgs>(),
@@ -244,6 +245,19 @@ pub struct WaitHealthyArgs {
 
 impl VerbArgs for WaitHealthyArgs {
     const VERBS: &'static [&'static str] = &["wait healthy"];
+}
+
+/// The arguments of `wait rollout`.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct WaitRolloutArgs {
+    /// The kind of the workload, in lowercase.
+    pub(crate) kind: String,
+    pub(crate) name: String,
+    pub(crate) namespace: String,
+}
+
+impl VerbArgs for WaitRolloutArgs {
+    const VERBS: &'static [&'static str] = &["wait rollout"];
 }
 
 /// The arguments of `etcd snapshot` and `etcd backup`.

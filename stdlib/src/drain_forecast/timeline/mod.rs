@@ -28,7 +28,7 @@ pub(super) use self::stalls::{BlockedPods, NO_TARGET};
 use super::cluster::Cluster;
 use super::ids::{AppId, DrainId, NodeId, PodId, index};
 use super::{DrainForecast, DrainStep, Pace, Turn, returned_node};
-use crate::args::{HealthScope, KubeadmUpgradeArgs, VerbArgs, WaitHealthyArgs};
+use crate::args::{HealthScope, KubeadmUpgradeArgs, VerbArgs, WaitHealthyArgs, WaitRolloutArgs};
 
 /// How long Kubernetes needs to replace kube-proxy on one node. It takes one node at a time.
 const PROXY_PER_NODE: u64 = 5_000;
@@ -301,8 +301,9 @@ impl Timeline {
         let placement = &self.cluster.placement;
         let drained = if step.changes() { Name::Drained.subject_in(&step.ensures) } else { None };
         // A wait before the uncordon must do without its lane's node. A conditional one counts at only one pace.
-        let waits = step.has(Property::AwaitsWorkloads) || step.has(Property::AwaitsRollout);
-        let lane = plan.subject(id).filter(|_| waits && (!step.maybe || self.pace == Pace::Slow));
+        let one = WaitRolloutArgs::of_step(step).map(|own| [own.namespace, own.kind, own.name].join("/"));
+        let wait = one.or_else(|| step.has(Property::AwaitsWorkloads).then(String::new));
+        let lane = plan.subject(id).filter(|_| wait.is_some() && (!step.maybe || self.pace == Pace::Slow));
         let node = drained.or(step.recovered_node()).and_then(|name| placement.node(name));
         let node = node.or_else(|| placement.node(lane?).filter(|node| placement.nodes[*node].is_out));
         let Some(node) = node.filter(|node| !self.tasks.contains_key(node)) else { return false };
@@ -312,9 +313,7 @@ impl Timeline {
             let leaves = self.cluster.placement.nodes[node].leaves;
             self.begin_drain(node, DrainStep { leaves, ..DrainStep::of(step) });
         } else {
-            let parts = ["namespace", "kind", "name"].into_iter().filter_map(|name| step.args.get(name));
-            let workload = Vec::from_iter(parts.map(ToString::to_string)).join("/");
-            self.begin_recovery(node, waits.then_some(workload));
+            self.begin_recovery(node, wait);
         }
         true
     }
