@@ -11,6 +11,8 @@ export CPS=cp1 WORKERS="w1 w2"
 KUP=${KUP:-$HERE/../../target/release/kup}
 OUT=$LAB/log/predicted-stops
 export KUP_STATE_DIR=$OUT/state
+# From v1.35, kubeadm refuses the lab's cgroups v1.
+UPGRADE=("v$TO" --set ignore_preflight_errors=SystemVerification --ssh-config "$SSH_CONFIG")
 
 # kup NAME CODE ARGUMENT...: keeps the output in $OUT/NAME.log, and expects an exit code.
 kup() {
@@ -82,7 +84,7 @@ stage workers {
 }
 END
 before=$(state)
-kup forgetful 4 run forgetful.kup "v$TO" --ssh-config "$SSH_CONFIG"
+kup forgetful 4 run forgetful.kup "${UPGRADE[@]}"
 expect forgetful "[rehearsal-failure@kubeadm-upgrade-node]"
 [ "$(state)" = "$before" ] || die "the refused run has changed the cluster"
 
@@ -90,7 +92,7 @@ spread Honor
 kup honor 0 run std/node-reboot --set always=true --only w1,w2 --ssh-config "$SSH_CONFIG"
 
 spread Ignore
-kup refused 4 upgrade "v$TO" --ssh-config "$SSH_CONFIG"
+kup refused 4 upgrade "${UPGRADE[@]}"
 expect refused "bypass_pdbs=default/spread"
 read -ra printed <<< "$(sed -n 's/^next: kup //p' refused.log)"
 kup printed 0 "${printed[@]}"
