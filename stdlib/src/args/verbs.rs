@@ -42,7 +42,7 @@ fn on() -> bool {
     true
 }
 
-/// What a drain does with a pod whose eviction loses something.
+/// The policy for a pod whose eviction loses data or work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Permission {
@@ -166,7 +166,7 @@ pub enum Force {
     Allow,
 }
 
-/// What `eks upgrade node group` has besides [`NodeGroupArgs`].
+/// The arguments of `eks upgrade node group` that [`NodeGroupArgs`] lacks.
 #[derive(Clone, Debug, Deserialize)]
 pub struct EksNodeGroupArgs {
     /// Groups without nodes do not need it.
@@ -219,7 +219,7 @@ impl VerbArgs for RebootArgs {
     const VERBS: &'static [&'static str] = &["reboot"];
 }
 
-/// What `wait healthy` waits for.
+/// The scope of `wait healthy`.
 #[derive(Clone, Copy, Debug, Serialize, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HealthScope {
@@ -236,7 +236,7 @@ pub enum HealthScope {
 /// The arguments of `wait healthy`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct WaitHealthyArgs {
-    /// What must be healthy.
+    /// The part of the cluster that must be healthy.
     pub scope: HealthScope,
     /// The node, if the step has one.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -348,7 +348,7 @@ impl VerbArgs for LeaveServiceArgs {
 /// The switches of `kubeadm upgrade apply` and `kubeadm upgrade node`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct KubeadmUpgradeArgs {
-    /// Whether the API server uses all etcd members meanwhile. An older plan keeps the order that its user has reviewed.
+    /// Whether the API server uses all etcd members during the step. An older plan keeps the order that its user has reviewed.
     pub lists_members: Option<bool>,
     /// Whether kup kills an old API server that no longer listens.
     #[serde(default = "on")]
@@ -451,7 +451,7 @@ pub enum UpgradeRange {
     Patch,
 }
 
-/// What `check version skew` says about its playbook.
+/// The arguments of `check version skew` that describe its playbook.
 #[derive(Clone, Debug, Deserialize)]
 pub struct VersionSkewArgs {
     /// How far the playbook can upgrade.

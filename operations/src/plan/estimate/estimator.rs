@@ -128,7 +128,7 @@ struct Course {
 }
 
 impl Course {
-    /// Lets the time pass, and counts what the run does meanwhile.
+    /// Advances the clock, and accounts for the elapsed time.
     fn pass_until(&mut self, time: u64) {
         let works_until = self.works_until.clamp(self.now, time);
         let awaits_until =
@@ -184,7 +184,7 @@ impl Estimator<'_> {
         None
     }
 
-    /// Tells the scheduler what the estimate assumes.
+    /// Passes the estimate's assumptions to the scheduler.
     fn prepare(&mut self, plan: &Plan, has_clock: bool) {
         self.scheduler.set_attended();
         if self.timeline.is_some() {

@@ -486,7 +486,7 @@ impl Timeline {
             return named.find(|(_, app)| app.ready < app.need).map_or(Next::End, |(id, _)| Next::Await(id));
         }
 
-        // Chance decides which of several workloads finds no room, so this one loses at only one pace.
+        // Chance decides which of several workloads finds no room, so the plan only warns: this one loses at a single pace.
         if let Some((app, _)) = named.next().filter(|_| self.pace == Pace::Slow) {
             self.seen.pauses.entry((app, Pause::EarlyWait)).or_default().push(node);
         }

@@ -218,7 +218,7 @@ struct Task {
     drain: Option<Drain>,
     /// The workload for which it waits.
     awaited: Option<AppId>,
-    /// For a wait before the uncordon, its workload as `NAMESPACE/kind/NAME`, or nothing for all.
+    /// Set for a wait before the uncordon: the workload as `NAMESPACE/kind/NAME`, or an empty string for all workloads.
     early_wait: Option<String>,
 }
 
@@ -300,7 +300,7 @@ impl Timeline {
         let step = plan.step(id);
         let placement = &self.cluster.placement;
         let drained = if step.changes() { Name::Drained.subject_in(&step.ensures) } else { None };
-        // A wait before the uncordon must do without its lane's node. A conditional one counts at only one pace.
+        // A wait before the uncordon must do without its lane's node. A conditional one counts at one pace, so it only warns.
         let one = WaitRolloutArgs::of_step(step).map(|own| [own.namespace, own.kind, own.name].join("/"));
         let wait = one.or_else(|| step.has(Property::AwaitsWorkloads).then(String::new));
         let lane = plan.subject(id).filter(|_| wait.is_some() && (!step.maybe || self.pace == Pace::Slow));
