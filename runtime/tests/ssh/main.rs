@@ -6,9 +6,11 @@ mod bastion;
 mod sshd;
 mod sudo;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use kup_runtime::port::{Command, OnceOutput, Output, ShellError, Shells};
@@ -184,6 +186,31 @@ async fn files_travel_whole() {
     assert!(matches!(shell.read(sshd.folder.path().to_str().unwrap()).await, Err(ShellError::Refused(_))));
     shell.write(name, b"", 0o600).await.unwrap();
     assert_eq!(shell.read(name).await.unwrap().unwrap(), b"");
+}
+
+#[tokio::test]
+async fn a_file_that_is_deleted_during_a_read_is_whole_or_missing() {
+    let Some(sshd) = Sshd::start() else { return };
+    let (_shells, shell) = sshd.shell();
+    let (source, path) = (sshd.path("source"), sshd.path("record"));
+    fs::write(&source, "whole").unwrap();
+    let name = path.display().to_string();
+
+    // The writer stops when the sender is dropped, also after a failure.
+    let (_reading, receiver) = mpsc::channel::<()>();
+    std::thread::spawn(move || {
+        let waits = || receiver.recv_timeout(Duration::from_millis(1)) == Err(RecvTimeoutError::Timeout);
+        while fs::hard_link(&source, &path).is_ok() && waits() && fs::remove_file(&path).is_ok() && waits() {}
+    });
+
+    let mut answers = BTreeSet::new();
+    for reads in 1..10_000 {
+        answers.insert(shell.read(&name).await.unwrap());
+        if reads >= 200 && answers.len() > 1 {
+            break;
+        }
+    }
+    assert_eq!(answers, BTreeSet::from([None, Some(b"whole".to_vec())]));
 }
 
 #[tokio::test]
