@@ -151,17 +151,16 @@ fn daemon(
     sudoers: Option<&str>,
     shell: Option<&str>,
 ) -> Child {
-    let mut command = match sudoers {
-        None => Command::new(PROGRAM),
-        Some(sudoers) => {
-            let folder = at(&format!("{name}.ops"));
-            fs::create_dir_all(&folder).unwrap();
-            let mut command = Command::new(repository().join("tests/support/with-ops.sh"));
-            command.args([&folder, HASH, sudoers, PROGRAM]);
-            command
-        }
-    };
+    let mut command = Command::new(repository().join("tests/support/with-own-records.sh"));
+    command.arg(at(&format!("{name}.records")));
+    if let Some(sudoers) = sudoers {
+        let folder = at(&format!("{name}.ops"));
+        fs::create_dir_all(&folder).unwrap();
+        command.arg(repository().join("tests/support/with-ops.sh")).args([&folder, HASH, sudoers]);
+    }
+
     command
+        .arg(PROGRAM)
         .args(["-D", "-e", "-f", "/dev/null", "-h", &at("host"), "-p", &port.to_string()])
         .args(["-o", "ListenAddress=127.0.0.1", "-o", "StrictModes=no", "-o", "UsePAM=no"])
         .args(["-o", "PermitRootLogin=yes", "-o", "PasswordAuthentication=no"])
