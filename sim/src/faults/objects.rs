@@ -240,21 +240,7 @@ pub(super) fn old_addon() -> Value {
 
 /// F64: a disruption budget that Longhorn manages.
 pub(super) fn operator_budget(name: &str) -> Value {
-    json!({
-        "apiVersion": "policy/v1",
-        "kind": "PodDisruptionBudget",
-        "metadata": {
-            "name": name,
-            "namespace": "default",
-            "labels": {"longhorn.io/managed-by": "longhorn-manager"},
-        },
-        "spec": {"maxUnavailable": 0, "selector": {"matchLabels": {"app": name}}},
-        "status": {
-            "observedGeneration": 1,
-            "disruptionsAllowed": 0,
-            "currentHealthy": 1,
-            "desiredHealthy": 1,
-            "expectedPods": 1,
-        },
-    })
+    let mut budget = budget(name, name);
+    budget["metadata"]["labels"] = json!({"longhorn.io/managed-by": "longhorn-manager"});
+    budget
 }
