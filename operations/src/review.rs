@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use dsl::program::Kind;
+use dsl::program::{Kind, Property};
 use engine::plan::Plan;
 use runtime::driver;
 use stdlib::finding::{REHEARSAL_FAILURE, UNJUDGED_STEPS};
@@ -128,8 +128,15 @@ async fn predicted_failure(planned: &Planned, rehearsed: &Rehearsed) -> Option<I
         // The model lacks the user's commands, files and objects, so their failures predict nothing.
         let step = plan.step(*id);
         let is_users = step.is_custom() || matches!(step.kind, Kind::Query | Kind::Condition | Kind::Object);
-        let is_users = is_users || rehearsal::is_rolled_out(step, planned.session.for_probes()).await;
-        if !is_users && !plan.scripts.contains_key(&step.action) {
+        let failure = if is_users || plan.scripts.contains_key(&step.action) {
+            None
+        } else if step.has(Property::AwaitsRollout) {
+            rehearsal::unfinished_rollout(step, planned.session.for_probes()).await
+        } else {
+            Some(failure.clone())
+        };
+
+        if let Some(failure) = failure {
             let finding = |text| REHEARSAL_FAILURE.at(&step.action, text).with_hint(&failure.hint);
             if !has_assumed_change
                 && let Some(step) = rehearsal::confirm(plan, planned.session.for_probes(), *id).await

@@ -143,6 +143,16 @@ fn a_wait_for_pods_that_need_the_drained_node_must_follow_its_uncordon() {
 }
 
 #[test]
+fn a_wait_for_a_workload_that_already_lacks_pods_says_so() {
+    let cluster = shape(2, &[r#"name = "web", replicas = 3, one_per_node = true"#]);
+    let kup = after(r#"wait rollout deployment name="web" namespace="shop""#, &cluster);
+
+    let plan = kup.run(&format!("plan {JOB}")).exits(0);
+    plan.says("cannot simulate everything: Deployment shop/web: 2 of 3 updated pods are available");
+    kup.run(&format!("run {JOB} --yes")).exits(3);
+}
+
+#[test]
 fn two_drained_nodes_can_wait_for_each_other() {
     let playbook = REBOOT.replace("stage workers", "stage first { record workloads }\nstage workers");
     let kup = Kup::new()

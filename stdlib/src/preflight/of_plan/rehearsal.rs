@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use dsl::program::Property;
 use dsl::value::{Value, Version};
 use engine::claim::Name;
 use engine::plan::effects::{Certainty, Change};
 use engine::plan::{Plan, Step, StepId};
+use engine::problem::Failure;
 use runtime::action::{Action, Context, Progress};
 use runtime::failed_read::OrLog;
 use runtime::local_files::effects;
@@ -49,12 +49,14 @@ pub async fn confirm(plan: &Plan, session: Session, failed: StepId) -> Option<St
     None
 }
 
-/// Returns whether a step is a `wait rollout` that would pass now. The model lacks its workload.
+/// Returns why a `wait rollout` would not pass now. The model lacks its workload, so only the cluster can tell.
 #[runtime::boxed]
-pub async fn is_rolled_out(step: &Step, session: Session) -> bool {
+pub async fn unfinished_rollout(step: &Step, session: Session) -> Option<Failure> {
     let cx = Context { args: step.args.clone(), ..super::context(session) };
-    step.has(Property::AwaitsRollout)
-        && matches!(WaitRollout::One.poll(&cx, &Value::None).await, Ok(Progress::Done(_)))
+    match WaitRollout::One.poll(&cx, &Value::None).await {
+        Ok(Progress::Pending { reason, .. }) => Some(Failure::transient(reason.to_string())),
+        progress => progress.err(),
+    }
 }
 
 /// Returns the changes that come before a step, and that can affect its node.
