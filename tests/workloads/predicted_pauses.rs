@@ -143,6 +143,50 @@ fn a_wait_for_pods_that_need_the_drained_node_must_follow_its_uncordon() {
 }
 
 #[test]
+fn a_wait_in_a_stage_between_the_drain_and_the_uncordon_warns() {
+    let db = r#"name = "db", kind = "StatefulSet", replicas = 3, one_per_node = true"#;
+    let cluster = shape(3, &[db, r#"name = "web", replicas = 3"#]);
+    let with = |second: &str, third: &str| {
+        let playbook = format!(
+            "playbook \"P\"\nstage first {{ record workloads }}\nstage out {{ drain node=\"w1\" }}\n\
+             stage second {{ {second} }}\nstage third {{ {third} }}\n"
+        );
+        Kup::new().with("p.kup", playbook).with("c.toml", &cluster)
+    };
+
+    let uncordon = r#"uncordon node="w1""#;
+    for wait in ["wait workloads", r#"wait rollout statefulset name="db" namespace="shop""#] {
+        let kup = with(wait, uncordon);
+        kup.run(&format!("plan {JOB}")).exits(0).prints("the run may pause");
+        kup.run(&format!("run {JOB} --yes")).exits(3);
+
+        let kup = with(uncordon, wait);
+        kup.run(&format!("plan {JOB}")).exits(0).prints("verdict: ready\n");
+        kup.run(&format!("run {JOB} --yes")).exits(0);
+    }
+
+    let kup = with(r#"wait rollout deployment name="web" namespace="shop""#, uncordon);
+    kup.run(&format!("plan {JOB}")).exits(0).prints("verdict: ready\n");
+    kup.run(&format!("run {JOB} --yes")).exits(0);
+}
+
+#[test]
+fn a_doubtful_wait_does_not_lower_the_longest_duration() {
+    let cluster = shape(3, &[r#"name = "web", replicas = 3, one_per_node = true, startup = "4m""#]);
+    let playbook = r#"playbook "P"
+stage first { record workloads }
+stage out { drain node="w1" }
+stage work { reboot node="w1" always=true }
+stage scale { ensure field "spec.replicas" "2" of="Deployment/web" namespace="shop" }
+stage hold { wait workloads }
+stage back { uncordon node="w1" }
+"#;
+    let kup = Kup::new().with("p.kup", playbook).with("c.toml", cluster);
+    kup.run(&format!("plan {JOB}")).exits(0).prints("the run may pause").prints("about 6m (at most 8m)");
+    kup.run(&format!("run {JOB} --yes")).exits(0);
+}
+
+#[test]
 fn a_wait_for_a_workload_that_already_lacks_pods_says_so() {
     let cluster = shape(2, &[r#"name = "web", replicas = 3, one_per_node = true"#]);
     let kup = after(r#"wait rollout deployment name="web" namespace="shop""#, &cluster);

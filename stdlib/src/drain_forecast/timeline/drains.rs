@@ -487,7 +487,7 @@ impl Timeline {
         }
 
         // Chance decides which of several workloads finds no room, so the plan only warns: this one loses at a single pace.
-        if let Some((app, _)) = named.next().filter(|_| self.pace == Pace::Slow) {
+        if let Some((app, _)) = named.next().filter(|_| self.pace == Pace::Fast) {
             self.seen.pauses.entry((app, Pause::EarlyWait)).or_default().push(node);
         }
         Next::End

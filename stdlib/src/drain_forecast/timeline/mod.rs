@@ -298,14 +298,11 @@ impl Timeline {
     /// Begins a step. Returns true if the pods decide when it ends; [`Timeline::advance`] then returns it.
     pub fn begin(&mut self, plan: &Plan, id: StepId) -> bool {
         let step = plan.step(id);
-        let placement = &self.cluster.placement;
         let drained = if step.changes() { Name::Drained.subject_in(&step.ensures) } else { None };
-        // A wait before the uncordon must do without its lane's node. A conditional one counts at one pace, so it only warns.
         let one = WaitRolloutArgs::of_step(step).map(|own| [own.namespace, own.kind, own.name].join("/"));
         let wait = one.or_else(|| step.has(Property::AwaitsWorkloads).then(String::new));
-        let lane = plan.subject(id).filter(|_| wait.is_some() && (!step.maybe || self.pace == Pace::Slow));
-        let node = drained.or(step.recovered_node()).and_then(|name| placement.node(name));
-        let node = node.or_else(|| placement.node(lane?).filter(|node| placement.nodes[*node].is_out));
+        let node = drained.or(step.recovered_node()).and_then(|name| self.cluster.placement.node(name));
+        let node = node.or_else(|| wait.as_ref().and_then(|_| self.node_out_during(plan, id)));
         let Some(node) = node.filter(|node| !self.tasks.contains_key(node)) else { return false };
 
         self.steps.insert(node, id);
@@ -316,6 +313,18 @@ impl Timeline {
             self.begin_recovery(node, wait);
         }
         true
+    }
+
+    /// Returns the drained node without which a wait must succeed. A conditional wait, or one outside a lane, counts at only one
+    /// pace, so the plan only warns. That is the fast one, because a predicted pause shortens the estimate.
+    fn node_out_during(&self, plan: &Plan, wait: StepId) -> Option<NodeId> {
+        let is_out = |node: &NodeId| self.cluster.placement.nodes[*node].is_out;
+        match plan.subject(wait) {
+            Some(_) if plan.step(wait).maybe && self.pace != Pace::Fast => None,
+            Some(lane) => self.cluster.placement.node(lane).filter(is_out),
+            None if self.pace == Pace::Fast => self.drained.keys().copied().filter(is_out).min(),
+            None => None,
+        }
     }
 
     /// Adds the turn, the record and the task for the drain of a node. The next look at the node starts its work.
