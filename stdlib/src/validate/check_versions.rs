@@ -77,7 +77,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         .with_warnings(installer::reminder(&cx.inventory, &target)))
 }
 
-/// Returns whether the run has told kubeadm to leave kube-proxy alone.
+/// Returns whether the run skips kubeadm's kube-proxy phase.
 fn skips_proxy(cx: &Context) -> bool {
     let steps = Watch::of(cx).into_iter().flat_map(|watch| &watch.plan.steps);
     let mut phases = steps.filter_map(|step| KubeadmUpgradeArgs::of_step(step)?.skip_phases).flatten();

@@ -88,7 +88,7 @@ pub struct Seen {
     /// The drains in the order in which they have begun. The pods that budgets block are only in `blocked`.
     pub(super) drains: Vec<DrainForecast>,
     pub(super) blocked: Vec<BlockedPods>,
-    /// What the run has done with its nodes.
+    /// The drains and returns of nodes, in the order of the run.
     pub(super) turns: Vec<Turn>,
     /// One entry for each workload of the cluster.
     pub(super) apps: Vec<AppSeen>,
@@ -113,7 +113,7 @@ pub(super) struct AppSeen {
     pub(super) lasts: u64,
     /// Whether it still lacks pods that find no node when the run ends.
     pub(super) stays_short: bool,
-    /// Whether one of its pods could only start again after the return of its own node.
+    /// Whether a pod could only restart after its node had returned.
     pub(super) until_back: bool,
     /// The most ready pods that it had on a node at its cordon.
     pub(super) most_on_node: usize,
@@ -248,7 +248,7 @@ struct Drain {
     follows: Option<NodeId>,
 }
 
-/// What keeps a drain from evicting its next pod.
+/// The reason why a drain cannot evict its next pod yet.
 #[derive(Clone, Copy)]
 enum Wait {
     Budget { since: u64 },

@@ -26,7 +26,7 @@ pub(in crate::drain_forecast) struct BlockedPods {
     pub(in crate::drain_forecast) webhook: Option<String>,
     /// Whether the budgets wait for pods that find no node.
     pub(in crate::drain_forecast) lacks_room: bool,
-    /// What keeps them, unless it may pass by itself.
+    /// The obstacle to their eviction. `None` if it may clear by itself.
     pub(in crate::drain_forecast) obstacle: Option<Blocker>,
     /// Whether the setting `surge` would start their new pods first.
     pub(in crate::drain_forecast) could_surge: bool,

@@ -59,7 +59,7 @@ impl Cluster {
     }
 
     /// Pairs each drain with the return of its node.
-    /// A lane `follows` as many lanes as have closed before it in `turns`. A return without a drain is a lane of its own.
+    /// A lane `follows` as many lanes as have closed before it in `turns`. A return without a drain is a separate lane.
     fn lanes<'t>(&self, turns: &'t [Turn]) -> VecDeque<Lane<'t>> {
         let mut lanes: VecDeque<Lane<'t>> = VecDeque::new();
         let mut lane_of_drained: HashMap<NodeId, usize> = HashMap::new();
