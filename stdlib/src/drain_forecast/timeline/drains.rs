@@ -481,14 +481,15 @@ impl Timeline {
     fn continue_early_wait(&mut self, node: NodeId, name: &str) -> Next {
         let is_named =
             |app: &App| app.workload.eq_ignore_ascii_case(name) || (name.is_empty() && app.is_awaited);
-        let mut named = self.cluster.all_apps().filter(|(_, app)| is_named(app));
         if name.is_empty() || self.without_room.len() < 2 {
+            let mut named = self.cluster.all_apps().filter(|(_, app)| is_named(app));
             return named.find(|(_, app)| app.ready < app.need).map_or(Next::End, |(id, _)| Next::Await(id));
         }
 
         // Chance decides which of several workloads finds no room, so the plan only warns: this one loses at a single pace.
-        if let Some((app, _)) = named.next().filter(|_| self.pace == Pace::Fast) {
-            self.seen.pauses.entry((app, Pause::EarlyWait)).or_default().push(node);
+        let named = self.cluster.all_apps().find(|(_, app)| is_named(app));
+        if let Some((app, _)) = named.filter(|_| self.pace == Pace::Fast) {
+            self.note_pause(app, Pause::EarlyWait, node);
         }
         Next::End
     }
