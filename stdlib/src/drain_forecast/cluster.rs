@@ -13,13 +13,13 @@ use kube::api::ObjectMeta;
 
 use super::ids::{AppId, BudgetId, NodeId, PodId, index};
 use super::pdb::BudgetState;
-use super::placement::{Demand, Placement};
 use super::workload::App;
 use crate::health::lost_node::NodeAbsence;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::{DrainedPod, Migration};
 use crate::pod_owner::{Workload, has_equal_pods};
 use crate::scheduling::pdb_index::BudgetIndex;
+use crate::scheduling::placement::{Demand, Placement};
 use crate::scheduling::volumes::Volumes;
 use crate::scheduling::webhooks::Webhook;
 use crate::workloads::wait::startup_allowance;

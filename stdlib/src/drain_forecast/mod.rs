@@ -21,7 +21,6 @@ mod owners;
 mod pdb;
 mod pdb_node_down;
 mod pdb_outlook;
-mod placement;
 mod predicted_stops;
 mod preemption;
 mod relax_pdb;

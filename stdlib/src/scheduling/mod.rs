@@ -15,12 +15,14 @@ use crate::api;
 pub(crate) mod attachments;
 pub(crate) mod balancers;
 pub(crate) mod cordon;
+pub(crate) mod ids;
 pub(crate) mod kured;
 pub(crate) mod label_selector;
 pub(crate) mod node_marks;
 pub(crate) mod pdb_index;
 pub(crate) mod pdb_operators;
 pub(crate) mod pdbs;
+pub(crate) mod placement;
 pub(crate) mod volumes;
 pub(crate) mod webhooks;
 

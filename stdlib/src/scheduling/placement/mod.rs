@@ -30,9 +30,9 @@ const ONE: i64 = 1000;
 
 /// The nodes of a cluster and what their pods use.
 #[derive(Clone, Default)]
-pub(super) struct Placement {
+pub(crate) struct Placement {
     /// The nodes by their names.
-    pub(super) nodes: IndexMap<String, NodeState>,
+    pub(crate) nodes: IndexMap<String, NodeState>,
     /// The names of the resources. The nodes have their amounts in the same order.
     resources: IndexSet<String>,
     /// The sets of nodes that pods can use, by what the pods require.
@@ -51,18 +51,18 @@ pub(super) struct Placement {
 
 /// A node and its free resources.
 #[derive(Clone, Default)]
-pub(super) struct NodeState {
-    pub(super) object: Node,
+pub(crate) struct NodeState {
+    pub(crate) object: Node,
     /// The indices of its pods.
-    pub(super) pods: Vec<PodId>,
+    pub(crate) pods: Vec<PodId>,
     /// Whether it takes no new pods now.
-    pub(super) is_out: bool,
+    pub(crate) is_out: bool,
     /// Whether kup makes it schedulable again. A node that someone else has cordoned stays cordoned.
-    pub(super) comes_back: bool,
+    pub(crate) comes_back: bool,
     /// Whether the plan deletes it, and no node with its name joins.
-    pub(super) leaves: bool,
+    pub(crate) leaves: bool,
     /// Whether it does not exist yet, or not any more.
-    pub(super) is_absent: bool,
+    pub(crate) is_absent: bool,
     free: Vec<i64>,
 }
 
@@ -97,7 +97,7 @@ struct Term {
 
 /// The needs of a pod.
 #[derive(Clone, Default)]
-pub(super) struct Demand {
+pub(crate) struct Demand {
     app: AppId,
     node_set: usize,
     resources: Vec<(usize, i64)>,
@@ -108,14 +108,14 @@ pub(super) struct Demand {
 
 impl Demand {
     /// Returns whether a required anti-affinity keeps the pod away from the other replicas.
-    pub(super) fn repels_itself(&self) -> bool {
+    pub(crate) fn repels_itself(&self) -> bool {
         self.rules.iter().any(|rule| matches!(rule.kind, RuleKind::Apart) && self.terms.contains(&rule.term))
     }
 }
 
 impl Demand {
     /// Returns whether the pod must be near other pods.
-    pub(super) fn needs_neighbours(&self) -> bool {
+    pub(crate) fn needs_neighbours(&self) -> bool {
         self.rules.iter().any(|rule| matches!(rule.kind, RuleKind::Near))
     }
 }
@@ -138,23 +138,23 @@ enum RuleKind {
 }
 
 impl Placement {
-    pub(super) fn new(nodes: Vec<Node>) -> Placement {
+    pub(crate) fn new(nodes: Vec<Node>) -> Placement {
         let named = |node: Node| (api::name(&node.metadata).to_string(), NodeState::new(node));
         Placement { nodes: nodes.into_iter().map(named).collect(), ..Placement::default() }
     }
 
     /// Returns the index of a node.
-    pub(super) fn node(&self, name: &str) -> Option<NodeId> {
+    pub(crate) fn node(&self, name: &str) -> Option<NodeId> {
         self.nodes.get_index_of(name).map(NodeId)
     }
 
     /// Returns the name of a node.
-    pub(super) fn name(&self, node: NodeId) -> &str {
+    pub(crate) fn name(&self, node: NodeId) -> &str {
         api::name(&self.nodes[node].object.metadata)
     }
 
     /// Returns whether a pod cannot move to the node of another one like it. `node` is its own, and must still be empty.
-    pub(super) fn keeps_apart(&self, demand: &Demand, node: Option<NodeId>) -> bool {
+    pub(crate) fn keeps_apart(&self, demand: &Demand, node: Option<NodeId>) -> bool {
         let fills = |node: NodeId| {
             demand.resources.iter().any(|(resource, amount)| *amount > self.nodes[node].free[*resource] / 2)
         };
@@ -162,12 +162,12 @@ impl Placement {
     }
 
     /// Returns whether volumes, node affinity or taints leave a pod no second node.
-    pub(super) fn is_pinned(&self, demand: &Demand) -> bool {
+    pub(crate) fn is_pinned(&self, demand: &Demand) -> bool {
         self.node_sets[demand.node_set].len() < 2
     }
 
     /// Returns whether the free room is so small that a running pod could lose its place if the other pods were shuffled.
-    pub(super) fn is_tight(&self, demand: &Demand) -> bool {
+    pub(crate) fn is_tight(&self, demand: &Demand) -> bool {
         let nodes = &self.node_sets[demand.node_set];
         demand.resources.iter().any(|(resource, amount)| {
             let free =
@@ -179,17 +179,17 @@ impl Placement {
     }
 
     /// Returns whether a pod may use any node other than this one.
-    pub(super) fn fits_elsewhere(&self, demand: &Demand, node: Option<NodeId>) -> bool {
+    pub(crate) fn fits_elsewhere(&self, demand: &Demand, node: Option<NodeId>) -> bool {
         self.node_sets[demand.node_set].iter().any(|other| Some(*other) != node)
     }
 
     /// Returns whether a pod may use a node, whether it has room or not.
-    pub(super) fn may_use(&self, demand: &Demand, node: NodeId) -> bool {
+    pub(crate) fn may_use(&self, demand: &Demand, node: NodeId) -> bool {
         self.node_sets[demand.node_set].binary_search(&node).is_ok()
     }
 
     /// Returns what a pod needs. `volumes` are the nodes from which its volumes can be reached.
-    pub(super) fn demand(
+    pub(crate) fn demand(
         &mut self,
         app: AppId,
         namespace: &str,
@@ -263,20 +263,20 @@ impl Placement {
     }
 
     /// Finds the terms that select a pod. All pods must be known before.
-    pub(super) fn connect(&self, demand: &mut Demand, namespace: &str, labels: &BTreeMap<String, String>) {
+    pub(crate) fn connect(&self, demand: &mut Demand, namespace: &str, labels: &BTreeMap<String, String>) {
         let terms = [namespace, ""].into_iter().filter_map(|name| self.terms_of.get(name)).flatten();
         let is_meant = |term: &usize| selects(&self.terms[*term].selector, Some(labels));
         demand.terms = terms.copied().filter(is_meant).collect();
     }
 
     /// Puts a pod on a node.
-    pub(super) fn put(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
+    pub(crate) fn put(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
         self.nodes[node].pods.push(pod);
         self.count(demand, node, 1);
     }
 
     /// Takes a pod from its node.
-    pub(super) fn take(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
+    pub(crate) fn take(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
         self.nodes[node].pods.retain(|other| *other != pod);
         self.count(demand, node, -1);
     }
@@ -305,7 +305,7 @@ impl Placement {
 
     /// Returns a node that can take a pod. Of those that fit, it prefers the one with the fewest pods of the same
     /// workload, and then with the fewest pods.
-    pub(super) fn find(&mut self, demand: &Demand) -> Option<NodeId> {
+    pub(crate) fn find(&mut self, demand: &Demand) -> Option<NodeId> {
         self.searches += 1;
         let nodes = &self.node_sets[demand.node_set];
         let (before, after) = nodes.split_at(self.searches % nodes.len().max(1));
@@ -321,7 +321,7 @@ impl Placement {
 
     /// Returns which of these pods get a node if all of them move, one after another. Each has its index, its demand and its
     /// current node. Afterwards, all are where they were.
-    pub(super) fn movable(&mut self, pods: &[(PodId, &Demand, Option<NodeId>)]) -> Vec<PodId> {
+    pub(crate) fn movable(&mut self, pods: &[(PodId, &Demand, Option<NodeId>)]) -> Vec<PodId> {
         // Free the room that the pods have now.
         let placed = pods.iter().filter_map(|(pod, demand, node)| Some((*pod, *demand, (*node)?)));
         for (pod, demand, node) in placed.clone() {
@@ -356,12 +356,12 @@ impl Placement {
     }
 
     /// Returns whether one node can take a pod.
-    pub(super) fn fits(&self, demand: &Demand, node: NodeId) -> bool {
+    pub(crate) fn fits(&self, demand: &Demand, node: NodeId) -> bool {
         self.may_use(demand, node) && self.takes(demand, &self.least_pods(demand), node)
     }
 
     /// Returns why no node can take a pod.
-    pub(super) fn why_none(&self, demand: &Demand) -> String {
+    pub(crate) fn why_none(&self, demand: &Demand) -> String {
         let nodes = &self.node_sets[demand.node_set];
         if self.is_pinned(demand) {
             return "no other node can run it because of taints, node selectors or volumes".to_string();
