@@ -34,6 +34,7 @@ mod permissions;
 mod placement;
 mod predicted_pauses;
 mod probes;
+mod random_administrators;
 mod random_predictions;
 mod random_shapes;
 mod random_timelines;
