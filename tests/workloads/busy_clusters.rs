@@ -141,6 +141,35 @@ fn a_harmless_preemption_is_in_the_forecast() {
     kup.run(UPGRADE).exits(0);
 }
 
+/// Returns how often a run lists all pods of a roomy cluster, whose important ingress pods fit on no other node.
+fn lists_of_all_pods(workers: usize) -> usize {
+    let important = |name: &str| {
+        format!(
+            "{{ apiVersion: apps/v1, kind: Deployment, metadata: {{ name: {name} }}, spec: {{ template: {{ spec: {{ priority: 1000 }} }} }} }}"
+        )
+    };
+    let shape = format!(
+        "version = 'v1.33.4'\ncontrol_plane = 1\nobjects = \'\'\'\n{}\n---\n{}\n\'\'\'\n\
+         pool = [{{ name = 'w', count = {workers} }}, {{ name = 'edge', count = 3, taints = ['edge=true:NoSchedule'] }}]\n\
+         workload = [{{ name = 'api', replicas = {workers} }}, {{ name = 'batch', replicas = {workers} }},\
+         {{ name = 'ingress', replicas = 3, one_per_node = true, pools = ['edge'] }}]\n",
+        important("api"),
+        important("ingress")
+    );
+    let kup = Kup::new().with("c.toml", shape).with("p.kup", REBOOT).env("KUP_LOG", "kup::api=debug");
+    let log = kup.run("run p.kup --sim c.toml --yes").exits(0).stderr;
+
+    let is_partial = |line: &str| ["watch=", "continue=", "Selector="].iter().any(|part| line.contains(part));
+    log.lines().filter(|line| line.contains("GET /api/v1/pods?") && !is_partial(line)).count()
+}
+
+#[test]
+#[ignore = "the preemption check still lists all pods for each node"]
+fn more_nodes_need_no_more_lists_of_all_pods() {
+    let (few, many) = (lists_of_all_pods(4), lists_of_all_pods(16));
+    assert!(few > 0 && many <= few, "{few} lists for 4 workers, and {many} for 16");
+}
+
 fn job(annotations: &str) -> String {
     format!(
         "apiVersion: v1\nkind: Pod\nmetadata:\n  name: dump-1-x7k2p\n  namespace: data\n  annotations: {{ {annotations} }}\n  \
