@@ -132,6 +132,34 @@ async fn a_member_that_would_never_find_a_node_again_is_not_preempted() {
     assert_eq!(lowest(), 5);
 }
 
+#[tokio::test(start_paused = true)]
+async fn no_eviction_leads_to_the_preemption_of_a_daemon_set() {
+    let objects = "{ apiVersion: apps/v1, kind: Deployment, metadata: { name: api, namespace: shop }, spec: { template: { spec: { priority: 9 } } } }";
+    let shape = |cpu: &str| {
+        format!(
+            "version = 'v1.33.4'\ncontrol_plane = 1\nobjects = '{objects}'\npool = [{{ name = 'w', count = 2, cpu = '{cpu}' }}]\n\
+             workload = [{{ name = 'api', namespace = 'shop', replicas = 2, cpu = '3', pools = ['w'] }},\
+             {{ name = 'logs', namespace = 'shop', kind = 'DaemonSet', cpu = '3', pools = ['w'] }}]\n"
+        )
+    };
+    Kup::new().with("c.toml", shape("8")).run(PLAN).exits(4).says("[predicted-pause@shop/logs]");
+    Kup::new().with("c.toml", shape("16")).run(PLAN).exits(0);
+
+    let trial = Trial::new(&shape("8")).await;
+    trial.expect(trial.begin().await, Outcome::Paused);
+    trial.status_has(&["would harm DaemonSet shop/logs", "--accept not-recovered@shop/DaemonSet/logs"]);
+    trial.accept("not-recovered@shop/DaemonSet/logs").await;
+}
+
+#[test]
+fn the_plan_says_whose_room_it_has_not_checked() {
+    let objects = "{ apiVersion: apps/v1, kind: Deployment, metadata: { name: api, namespace: shop }, spec: { template: { spec: { schedulerName: volcano } } } }";
+    let rest = "workload = [{ name = 'api', namespace = 'shop', replicas = 4, cpu = '3' }]\n\
+                budget = [{ name = 'api', namespace = 'shop', max_unavailable = 1 }]";
+    cluster(2, objects, rest).run(PLAN).exits(0).prints("room for shop/api was not checked");
+    cluster(2, &objects.replace("volcano", "default-scheduler"), rest).run(PLAN).exits(4);
+}
+
 #[test]
 fn a_harmless_preemption_is_in_the_forecast() {
     let objects = "{ apiVersion: apps/v1, kind: Deployment, metadata: { name: api, namespace: shop }, spec: { template: { spec: { priority: 9 } } } }";

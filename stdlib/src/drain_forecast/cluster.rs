@@ -19,6 +19,7 @@ use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::{DrainedPod, Migration};
 use crate::pod_owner::{Workload, has_equal_pods};
 use crate::scheduling::pdb_index::BudgetIndex;
+use crate::scheduling::placement::requests::{Requests, Resized};
 use crate::scheduling::placement::{Demand, Placement};
 use crate::scheduling::volumes::Volumes;
 use crate::scheduling::webhooks::Webhook;
@@ -82,6 +83,10 @@ pub(super) struct PodState {
     /// Its node. A pod that waits for a node has none.
     pub(super) node: Option<NodeId>,
     pub(super) demand: Demand,
+    requests: Arc<Requests>,
+    resized: Resized,
+    /// The driver of each of its CSI volumes.
+    pub(super) drivers: Vec<String>,
     pub(super) priority: i32,
     /// The same, unless it never preempts other pods.
     pub(super) preempts: Option<i32>,
@@ -186,6 +191,10 @@ impl Cluster {
         let reachable = self.volumes.selectors(pod);
         let has_exclusive_volume = self.volumes.has_exclusive(pod);
         let demand = self.placement.demand(app, &namespace, &labels, spec, &reachable);
+        let requests = Requests::of(spec);
+        if *self.apps[app].requests != requests {
+            self.apps[app].requests = Arc::new(requests);
+        }
 
         // Ask what a drain does with it if all is allowed, and if one permission is missing.
         let action = |allowed: AllowedEvictions| verdict(drained, &self.daemon_sets, allowed);
@@ -200,6 +209,9 @@ impl Cluster {
             app,
             node,
             demand,
+            requests: self.apps[app].requests.clone(),
+            resized: Resized::of(&pod.metadata),
+            drivers: self.volumes.drivers(pod),
             priority: spec.priority.unwrap_or(0),
             preempts: spec.priority.filter(|_| spec.preemption_policy.as_deref() != Some("Never")),
             budgets,
@@ -334,6 +346,7 @@ impl Cluster {
             name: workload.name_in_plan(),
             workload: workload.to_string(),
             is_job: kind == "Job",
+            is_daemon_set: kind == "DaemonSet",
             is_stateful: kind != "Pod" && !has_equal_pods(kind),
             ..App::default()
         });
@@ -366,8 +379,9 @@ impl Cluster {
 
         // Only now do the pods use the resources of their nodes, and count for their workloads and budgets.
         for pod in (0..self.pods.len()).map(PodId) {
-            if let Some(node) = self.pods[pod].node.take() {
-                self.join(pod, node);
+            if let Some(node) = self.pods[pod].node {
+                self.placement.put(pod, &self.pods[pod].demand, node);
+                self.count_on_node(pod);
             }
         }
 
@@ -410,6 +424,17 @@ impl Cluster {
             app.is_awaited = waits && !app.is_ignored && !app.controller.is_ignored;
             // A rollout has more pods than it needs.
             app.need = app.ready.min(app.size());
+        }
+
+        // A pod that was resized in place returns with the requests of its template.
+        for (place, pod) in self.pods.iter_mut().enumerate().filter(|(_, pod)| pod.node.is_some()) {
+            let template = &self.apps[pod.app].controller.requests;
+            if pod.resized != Resized::No && *pod.requests != *template {
+                let new = pod.requests.of_replacement(template, pod.resized);
+                if new != *pod.requests {
+                    self.placement.expect_requests(&mut pod.demand, &new, Some(PodId(place)));
+                }
+            }
         }
 
         // A run does not wait for a second pod if no pod of the workload fits on another node.
@@ -455,12 +480,17 @@ impl Cluster {
         counts
     }
 
-    /// Puts a pod on a node.
+    /// Puts a new pod on a node.
     pub(super) fn join(&mut self, id: PodId, node: NodeId) {
-        let pod = &mut self.pods[id];
-        pod.node = Some(node);
+        self.pods[id].node = Some(node);
+        self.placement.assume(id, &self.pods[id].demand, node);
+        self.count_on_node(id);
+    }
+
+    /// Counts a pod that has a node for its workload and its budgets.
+    fn count_on_node(&mut self, id: PodId) {
+        let pod = &self.pods[id];
         self.apps[pod.app].broken += usize::from(pod.is_replaced && !pod.is_ready);
-        self.placement.put(id, &pod.demand, node);
         self.count(id, 1);
     }
 

@@ -28,6 +28,7 @@ mod stop_certainty;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod unchecked;
 mod warnings;
 mod workload;
 
@@ -406,6 +407,11 @@ pub async fn of_plan(
         &mut unknown,
     ));
     let given_up = cluster.give_up_last_pods(plan);
+
+    let mut drained = replaced;
+    drained.extend(turns.iter().filter(|turn| turn.drain.is_some()).map(|turn| turn.node.as_str()));
+    let drivers = or_unknown(retried(ports, || unchecked::tight_drivers(kube, &cluster)).await, &mut unknown);
+    unknown.extend(cluster.unchecked_room(&drained, &drivers));
 
     // Without the right to read them, a run marks no node either.
     let services =

@@ -14,10 +14,15 @@ use crate::verb::Result;
 use crate::workloads::pre_cordon::preemption::{Outlook, Preemption, PreemptionQuery};
 
 impl Cluster {
-    /// Returns whether the loss of a pod breaks its PDB or its majority, or takes the last of several pods.
+    /// Returns whether the loss of a pod breaks its PDB or its majority, or takes the last of several pods. A DaemonSet needs
+    /// each pod, because no other node can replace it.
     pub(super) fn is_needed(&self, id: PodId) -> bool {
         let pod = &self.pods[id];
         let app = &self.apps[pod.app];
+        if app.is_daemon_set {
+            return pod.is_healthy() && !app.is_ignored && !app.may_be_preempted;
+        }
+
         let least =
             if app.is_stateful && app.need > 2 { app.need / 2 + 1 } else { usize::from(app.need > 1) };
         let is_protected = pod.is_healthy() && app.moves && !app.is_bypassed && !app.may_be_preempted;
@@ -32,25 +37,29 @@ impl Cluster {
             // The room of pods with a negative priority counts as free anyway.
             let mut lower = self.placement.nodes[node].pods.clone();
             lower.retain(|other| {
-                (0..priority).contains(&self.pods[*other].priority) && !self.pods[*other].stays
+                let other = &self.pods[*other];
+                (0..priority).contains(&other.priority)
+                    && (!other.stays || self.apps[other.app].is_daemon_set)
             });
+            // Among equal priorities, the older pod is more important, which is usually that of a DaemonSet.
             lower.sort_by_key(|other| {
-                (self.allows(&self.pods[*other], false), Reverse(self.pods[*other].priority))
+                let other = &self.pods[*other];
+                (self.allows(other, false), Reverse(other.priority), !other.stays)
             });
 
             // The scheduler removes them all, and then spares as many as it can, the most important ones first.
             let Cluster { placement, pods, .. } = self;
-            lower.iter().for_each(|other| placement.take(*other, &pods[*other].demand, node));
+            lower.iter().for_each(|other| placement.lift(*other, &pods[*other].demand, node));
             let helps = placement.fits(&pods[id].demand, node);
             let mut victims = Vec::new();
             for other in lower {
-                placement.put(other, &pods[other].demand, node);
+                placement.put_back(other, &pods[other].demand, node);
                 if helps && !placement.fits(&pods[id].demand, node) {
-                    placement.take(other, &pods[other].demand, node);
+                    placement.lift(other, &pods[other].demand, node);
                     victims.push(other);
                 }
             }
-            victims.iter().for_each(|other| placement.put(*other, &pods[*other].demand, node));
+            victims.iter().for_each(|other| placement.put_back(*other, &pods[*other].demand, node));
             candidates.extend(helps.then_some((node, victims)));
         }
 

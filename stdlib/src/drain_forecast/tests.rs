@@ -7,6 +7,7 @@ use super::*;
 
 mod applications;
 mod certainty;
+mod model;
 mod webhooks;
 
 /// The objects of a small cluster.
@@ -317,7 +318,7 @@ fn a_policy_for_sick_pods_is_only_proposed_if_no_pod_stays_healthy() {
 #[test]
 fn a_pod_that_finds_no_other_node_blocks_the_others() {
     let no_node = "no other node can run it because of taints, node selectors or volumes";
-    let rule = json!({ "labelSelector": { "matchLabels": { "app": "web" } }, "topologyKey": "kubernetes.io/hostname" });
+    let rule = json!({ "labelSelector": { "matchLabels": { "size": "large" } }, "topologyKey": "kubernetes.io/hostname" });
     let apart = json!({ "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [rule] } });
     let container = |key: &str, value: Json| json!([{ "name": "main", key: value }]);
     let rows = [
@@ -343,7 +344,13 @@ fn a_pod_that_finds_no_other_node_blocks_the_others() {
     let expected = |why: &str| (format!("PDB shop/web needs 2 pods <- {why}"), fix.to_string());
     for (field, value, why) in rows {
         let mut table = Table::new();
-        table.pods.iter_mut().for_each(|pod| pod["spec"][field] = value.clone());
+        // Running pods must fit where they are, so the second one on w1 has no needs.
+        for index in [0, 2] {
+            table.pods[index]["spec"][field] = value.clone();
+        }
+        table.pods[0]["metadata"]["labels"]["size"] = json!("large");
+        table.pods[2]["metadata"]["labels"]["size"] = json!("large");
+        table.nodes.iter_mut().for_each(|node| node["status"]["allocatable"]["nvidia.com/gpu"] = json!("1"));
         assert_eq!(table.blocked(), expected(why));
     }
     let mut table = Table::new();

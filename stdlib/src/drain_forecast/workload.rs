@@ -1,8 +1,11 @@
 //! A workload in the forecast: the pods of one controller, or of the controllers that follow each other under one name.
 
+use std::sync::Arc;
+
 use super::cluster::Labels;
 use super::ids::BudgetId;
 use crate::finding::NOT_RECOVERED;
+use crate::scheduling::placement::requests::Requests;
 use crate::workloads::rules::Counts;
 use crate::workloads::{Controller, SETTLE};
 
@@ -23,6 +26,7 @@ pub(super) struct App {
     pub(super) may_be_preempted: bool,
     /// Whether its pods end by themselves.
     pub(super) is_job: bool,
+    pub(super) is_daemon_set: bool,
     /// Whether its pods have an identity: they belong to a StatefulSet or to an operator.
     pub(super) is_stateful: bool,
     pub(super) pods: usize,
@@ -54,6 +58,8 @@ pub(super) struct App {
     pub(super) is_apart: bool,
     /// The labels of its last pod, and the budgets that select them. Most pods of a controller have the same labels.
     pub(super) selected: Option<(Labels, Vec<BudgetId>)>,
+    /// The requests of its last pod, which most of its pods share too.
+    pub(super) requests: Arc<Requests>,
 }
 
 impl App {

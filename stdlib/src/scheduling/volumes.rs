@@ -19,6 +19,12 @@ pub(crate) struct VolumeSpec {
     claim_ref: Option<ObjectReference>,
     access_modes: Option<Vec<String>>,
     node_affinity: Option<VolumeNodeAffinity>,
+    csi: Option<Csi>,
+}
+
+#[derive(Clone, Deserialize)]
+struct Csi {
+    driver: Option<String>,
 }
 
 /// The volumes by the namespace and the name of their claims.
@@ -31,6 +37,8 @@ struct Volume {
     nodes: Option<NodeSelector>,
     /// Whether pods on several nodes can use it at the same time.
     is_shared: bool,
+    /// Its CSI driver.
+    driver: Option<String>,
 }
 
 impl Volumes {
@@ -58,7 +66,8 @@ impl Volumes {
             };
             let is_shared = spec.access_modes.iter().flatten().any(|mode| mode.ends_with("Many"));
             let nodes = spec.node_affinity.and_then(|affinity| affinity.required);
-            volumes.insert((namespace, name), Volume { nodes, is_shared });
+            let driver = spec.csi.and_then(|csi| csi.driver);
+            volumes.insert((namespace, name), Volume { nodes, is_shared, driver });
         }
         Volumes(volumes)
     }
@@ -79,6 +88,11 @@ impl Volumes {
     /// Returns a selector for each volume of a pod that only some nodes can reach.
     pub(crate) fn selectors(&self, pod: &Pod) -> Vec<&NodeSelector> {
         self.of(pod).into_iter().filter_map(|volume| volume.nodes.as_ref()).collect()
+    }
+
+    /// Returns the driver of each CSI volume of a pod.
+    pub(crate) fn drivers(&self, pod: &Pod) -> Vec<String> {
+        self.of(pod).into_iter().filter_map(|volume| volume.driver.clone()).collect()
     }
 
     /// Returns whether a pod has a volume that only one node can mount at a time.

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
+use k8s_openapi::api::core::v1::PodSpec;
 use kube::api::ListParams;
 use runtime::failed_read::OrLog;
+use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::annotations::{self, HEALTH};
 use super::may_surge::may_surge;
 use crate::api;
+use crate::scheduling::placement::requests::Requests;
 use crate::verb::Result;
 
 /// The controller of a workload.
@@ -19,6 +22,8 @@ pub(crate) struct Controller {
     pub(super) is_deleted: bool,
     pub(crate) is_ignored: bool,
     pub(crate) has_emptydir: bool,
+    /// The requests in its pod template.
+    pub(crate) requests: Requests,
     /// Whether it has not acted on its newest `spec` yet.
     pub(super) is_behind: bool,
     /// For a StatefulSet, whether it replaces all its pods after a change, without waiting for their deletion.
@@ -51,6 +56,7 @@ impl Controller {
             is_deleted: !metadata["deletionTimestamp"].is_null(),
             is_ignored: annotations::ignores(metadata["annotations"][HEALTH].as_str()),
             has_emptydir: has_emptydir(spec),
+            requests: Requests::of(&PodSpec::deserialize(&spec["template"]["spec"]).unwrap_or_default()),
             is_behind: observed.is_some() && observed < metadata["generation"].as_i64(),
             rolls_itself: spec["updateStrategy"]["type"] != "OnDelete",
             min_ready: Duration::from_secs(number("minReadySeconds").unwrap_or(0).into()),

@@ -1,14 +1,18 @@
 //! Finds nodes for pods as the scheduler does: by taints, node selectors, affinity, topology spread, volumes, host ports and
-//! free resources. A pod with a negative priority gives way to all others, so its room counts as free. Resource claims
-//! are left out.
+//! free resources. A pod with a negative priority gives way to all that may preempt it, so its room counts as free for them.
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/>
+
+pub(crate) mod doubts;
+pub(crate) mod requests;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use indexmap::{IndexMap, IndexSet};
-use k8s_openapi::api::core::v1::{Container, Node, NodeSelector, PodSpec, ResourceRequirements, Toleration};
+use k8s_openapi::api::core::v1::{Node, NodeSelector, PodSpec, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
+use self::doubts::{Dropped, Unchecked};
+use self::requests::{HOST_PORT, ONE, PODS, Requests};
 use super::ids::{AppId, NodeId, PodId, index};
 use crate::api;
 use crate::document::thousandths;
@@ -19,14 +23,8 @@ use crate::scheduling::{may_run, node_affinity, selects};
 /// all nodes either.
 const CANDIDATES: usize = 10;
 
-/// The beginning of the resource that stands for a port of the host. Each node has one of each.
-const HOST_PORT: &str = "host port ";
-
-/// The resource of which each pod uses one.
-const PODS: &str = "pods";
-
-/// All amounts are in thousandths, as `500m` is half a CPU.
-const ONE: i64 = 1000;
+/// The amounts of resources, each after its index.
+type Resources = Vec<(usize, i64)>;
 
 /// The nodes of a cluster and what their pods use.
 #[derive(Clone, Default)]
@@ -43,8 +41,9 @@ pub(crate) struct Placement {
     terms: IndexMap<String, Term>,
     /// The terms by the namespace of the pods that they are about; an empty name means all namespaces.
     terms_of: HashMap<String, Vec<usize>>,
-    /// The number of pods of a workload on a node.
-    siblings: HashMap<(AppId, NodeId), usize>,
+    /// The resources of the pods that hold other ones than their replacement will need.
+    held: HashMap<PodId, Resources>,
+    dropped: Dropped,
     /// The number of searches so far. Each begins at another node, so that the pods spread.
     searches: usize,
 }
@@ -63,7 +62,11 @@ pub(crate) struct NodeState {
     pub(crate) leaves: bool,
     /// Whether it does not exist yet, or not any more.
     pub(crate) is_absent: bool,
+    /// The number of its pods by workload.
+    apps: BTreeMap<AppId, usize>,
     free: Vec<i64>,
+    /// The part of the free resources that pods with a negative priority use.
+    lent: Vec<i64>,
 }
 
 index!(IndexMap<String, NodeState>, NodeId => NodeState);
@@ -73,6 +76,17 @@ impl NodeState {
         let owner = CordonOwner::of(api::is_cordoned(&object), api::annotation(&object.metadata, CORDONED));
         let is_out = owner != CordonOwner::None || !api::is_node_ready(&object);
         NodeState { is_out, comes_back: owner != CordonOwner::Other, object, ..NodeState::default() }
+    }
+
+    fn allocatable(&self, resource: &str) -> Option<i64> {
+        thousandths(&self.object.status.as_ref()?.allocatable.as_ref()?.get(resource)?.0)
+    }
+
+    /// Returns how much of a resource a pod can get.
+    fn available(&self, demand: &Demand, resource: usize) -> i64 {
+        let (free, lent) = (self.free[resource], self.lent[resource]);
+        // If more is lent than is free, another pod has preempted the borrowers.
+        if demand.never_preempts && lent <= free { free - lent } else { free }
     }
 }
 
@@ -100,20 +114,31 @@ struct Term {
 pub(crate) struct Demand {
     app: AppId,
     node_set: usize,
-    resources: Vec<(usize, i64)>,
+    resources: Resources,
     rules: Vec<Rule>,
     /// The terms that select the pod.
     terms: Vec<usize>,
+    /// Whether it has a negative priority.
+    gives_way: bool,
+    /// Whether it cannot take the room of such pods.
+    never_preempts: bool,
+    /// What it has that the model lacks.
+    lacking: Option<Unchecked>,
+    /// Whether its rules omit an affinity that selects namespaces by their labels, which the model does not know.
+    selects_namespaces: bool,
 }
 
 impl Demand {
+    /// Returns whether the pod gets a node even if none has room. Nothing may be blocked because of such a pod.
+    fn needs_no_room(&self) -> bool {
+        self.gives_way || self.lacking.is_some()
+    }
+
     /// Returns whether a required anti-affinity keeps the pod away from the other replicas.
     pub(crate) fn repels_itself(&self) -> bool {
         self.rules.iter().any(|rule| matches!(rule.kind, RuleKind::Apart) && self.terms.contains(&rule.term))
     }
-}
 
-impl Demand {
     /// Returns whether the pod must be near other pods.
     pub(crate) fn needs_neighbours(&self) -> bool {
         self.rules.iter().any(|rule| matches!(rule.kind, RuleKind::Near))
@@ -156,7 +181,9 @@ impl Placement {
     /// Returns whether a pod cannot move to the node of another one like it. `node` is its own, and must still be empty.
     pub(crate) fn keeps_apart(&self, demand: &Demand, node: Option<NodeId>) -> bool {
         let fills = |node: NodeId| {
-            demand.resources.iter().any(|(resource, amount)| *amount > self.nodes[node].free[*resource] / 2)
+            let free = &self.nodes[node].free;
+            self.checked_resources(demand)
+                .any(|(resource, amount)| (free[*resource] / 2 + 1..=free[*resource]).contains(amount))
         };
         self.is_pinned(demand) || demand.repels_itself() || node.is_some_and(fills)
     }
@@ -169,13 +196,19 @@ impl Placement {
     /// Returns whether the free room is so small that a running pod could lose its place if the other pods were shuffled.
     pub(crate) fn is_tight(&self, demand: &Demand) -> bool {
         let nodes = &self.node_sets[demand.node_set];
-        demand.resources.iter().any(|(resource, amount)| {
+        self.checked_resources(demand).any(|(resource, amount)| {
             let free =
                 nodes.iter().map(|node| self.nodes[*node].free[*resource]).fold(0, i64::saturating_add);
             let is_slot =
                 self.resources[*resource] == PODS || self.resources[*resource].starts_with(HOST_PORT);
             !is_slot && free < amount * (nodes.len() as i64 - 1)
         })
+    }
+
+    /// Returns the resources for which a pod needs room.
+    fn checked_resources<'d>(&'d self, demand: &'d Demand) -> impl Iterator<Item = &'d (usize, i64)> {
+        let is_checked = |resource| !demand.needs_no_room() && !self.dropped.has_resource(demand, resource);
+        demand.resources.iter().filter(move |(resource, _)| is_checked(*resource))
     }
 
     /// Returns whether a pod may use any node other than this one.
@@ -198,15 +231,35 @@ impl Placement {
         volumes: &[&NodeSelector],
     ) -> Demand {
         let gives_way = pod.priority.is_some_and(|priority| priority < 0);
-        let resources = if gives_way { Vec::new() } else { self.resources_of(pod) };
-        let node_set = self.node_set(pod, volumes);
-        let mut rules = self.affinity_rules(namespace, pod);
-        self.add_spread_rules(&mut rules, namespace, labels, pod);
-        Demand { app, node_set, resources, rules, terms: Vec::new() }
+        let mut demand = Demand {
+            app,
+            node_set: self.node_set(pod, volumes),
+            resources: self.resources_of(&Requests::of(pod)),
+            gives_way,
+            never_preempts: gives_way || pod.preemption_policy.as_deref() == Some("Never"),
+            lacking: Unchecked::of(pod),
+            ..Demand::default()
+        };
+        self.add_affinity_rules(&mut demand, namespace, pod);
+        self.add_spread_rules(&mut demand.rules, namespace, labels, pod);
+        demand
     }
 
-    /// Returns the rules for the required affinity and anti-affinity of a pod.
-    fn affinity_rules(&mut self, namespace: &str, pod: &PodSpec) -> Vec<Rule> {
+    /// Gives a demand the requests of a pod's replacement. If that pod is `running`, it keeps its own until it is taken.
+    pub(crate) fn expect_requests(
+        &mut self,
+        demand: &mut Demand,
+        requests: &Requests,
+        running: Option<PodId>,
+    ) {
+        let own = std::mem::replace(&mut demand.resources, self.resources_of(requests));
+        if let Some(pod) = running {
+            self.held.entry(pod).or_insert(own);
+        }
+    }
+
+    /// Adds the rules for the required affinity and anti-affinity of a pod.
+    fn add_affinity_rules(&mut self, demand: &mut Demand, namespace: &str, pod: &PodSpec) {
         let affinity = pod.affinity.as_ref();
         let near = affinity.and_then(|affinity| affinity.pod_affinity.as_ref());
         let near = near.and_then(|near| near.required_during_scheduling_ignored_during_execution.as_deref());
@@ -214,20 +267,22 @@ impl Placement {
         let apart =
             apart.and_then(|apart| apart.required_during_scheduling_ignored_during_execution.as_deref());
 
-        let mut rules = Vec::new();
         for (terms, kind) in [(near, RuleKind::Near), (apart, RuleKind::Apart)] {
             for term in terms.unwrap_or_default() {
-                // The labels of namespaces are unknown here, so a selector for them counts as one for all.
-                let namespaces = match term.namespaces.as_deref().unwrap_or_default() {
-                    _ if term.namespace_selector.is_some() => vec![String::new()],
-                    [] => vec![namespace.to_string()],
-                    named => named.to_vec(),
-                };
                 let Some(selector) = &term.label_selector else { continue };
-                rules.push(Rule { term: self.term(namespaces, selector.clone(), &term.topology_key), kind });
+                let namespaces = match (&term.namespace_selector, term.namespaces.as_deref()) {
+                    (None, None | Some([])) => vec![namespace.to_string()],
+                    (None, Some(named)) => named.to_vec(),
+                    (Some(all), _) if *all == LabelSelector::default() => vec![String::new()],
+                    (Some(_), _) => {
+                        demand.selects_namespaces = true;
+                        continue;
+                    }
+                };
+                let term = self.term(namespaces, selector.clone(), &term.topology_key);
+                demand.rules.push(Rule { term, kind });
             }
         }
-        rules
     }
 
     /// Adds the rules for the required topology spread of a pod.
@@ -269,25 +324,55 @@ impl Placement {
         demand.terms = terms.copied().filter(is_meant).collect();
     }
 
-    /// Puts a pod on a node.
+    /// Puts a pod on the node where it really runs, and drops the constraints that it violates there.
     pub(crate) fn put(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
-        self.nodes[node].pods.push(pod);
-        self.count(demand, node, 1);
+        self.doubt(demand, node);
+        self.put_back(pod, demand, node);
+    }
+
+    /// Puts a future pod on a node that `find` or `fits` has allowed. A pod whose room is unchecked may really stay Pending, so it
+    /// takes none that the node lacks.
+    pub(crate) fn assume(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
+        if self.lacks_room(demand, node) {
+            let checked = self.checked_resources(demand).copied().collect();
+            self.held.insert(pod, checked);
+        }
+        self.put_back(pod, demand, node);
     }
 
     /// Takes a pod from its node.
     pub(crate) fn take(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
-        self.nodes[node].pods.retain(|other| *other != pod);
-        self.count(demand, node, -1);
+        self.lift(pod, demand, node);
+        self.held.remove(&pod);
     }
 
-    fn count(&mut self, demand: &Demand, node: NodeId, by: i32) {
-        for (resource, amount) in &demand.resources {
-            self.nodes[node].free[*resource] -= amount * i64::from(by);
+    /// Takes a pod from its node until `put_back`, to see what would fit without it.
+    pub(crate) fn lift(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
+        self.nodes[node].pods.retain(|other| *other != pod);
+        self.count(pod, demand, node, -1);
+    }
+
+    /// Undoes `lift`.
+    pub(crate) fn put_back(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
+        self.nodes[node].pods.push(pod);
+        self.count(pod, demand, node, 1);
+    }
+
+    fn count(&mut self, pod: PodId, demand: &Demand, node: NodeId, by: i32) {
+        let state = &mut self.nodes[node];
+        for (resource, amount) in self.held.get(&pod).unwrap_or(&demand.resources) {
+            if demand.gives_way {
+                state.lent[*resource] += amount * i64::from(by);
+            } else {
+                state.free[*resource] -= amount * i64::from(by);
+            }
         }
 
-        let siblings = self.siblings.entry((demand.app, node)).or_default();
+        let siblings = state.apps.entry(demand.app).or_default();
         *siblings = siblings.saturating_add_signed(by as isize);
+        if *siblings == 0 {
+            state.apps.remove(&demand.app);
+        }
 
         for term in &demand.terms {
             let Term { topology, pods, .. } = &mut self.terms[*term];
@@ -313,8 +398,9 @@ impl Placement {
         let fitting = after.iter().chain(before).filter(|node| self.takes(demand, &least, **node));
 
         let load = |node: &NodeId| {
-            let siblings = self.siblings.get(&(demand.app, *node)).copied().unwrap_or_default();
-            (siblings, self.nodes[*node].pods.len())
+            let state = &self.nodes[*node];
+            let siblings = state.apps.get(&demand.app).copied().unwrap_or_default();
+            (self.lacks_room(demand, *node), siblings, state.pods.len())
         };
         fitting.take(CANDIDATES).copied().min_by_key(load)
     }
@@ -324,6 +410,7 @@ impl Placement {
     pub(crate) fn movable(&mut self, pods: &[(PodId, &Demand, Option<NodeId>)]) -> Vec<PodId> {
         // Free the room that the pods have now.
         let placed = pods.iter().filter_map(|(pod, demand, node)| Some((*pod, *demand, (*node)?)));
+        let held = self.held.clone();
         for (pod, demand, node) in placed.clone() {
             self.take(pod, demand, node);
         }
@@ -338,7 +425,7 @@ impl Placement {
                 continue;
             }
             if let Some(node) = self.find(demand) {
-                self.put(*pod, demand, node);
+                self.assume(*pod, demand, node);
                 moved.push((*pod, *demand, node));
             } else {
                 without_room.insert(kind);
@@ -349,8 +436,9 @@ impl Placement {
         for (pod, demand, node) in &moved {
             self.take(*pod, demand, *node);
         }
+        self.held = held;
         for (pod, demand, node) in placed {
-            self.put(pod, demand, node);
+            self.put_back(pod, demand, node);
         }
         moved.into_iter().map(|(pod, ..)| pod).collect()
     }
@@ -373,10 +461,12 @@ impl Placement {
         }
 
         let is_short = |(resource, amount): &&(usize, i64)| {
-            open.iter().all(|node| self.nodes[**node].free[*resource] < *amount)
+            open.iter().all(|node| self.nodes[**node].available(demand, *resource) < *amount)
         };
-        let short =
-            demand.resources.iter().find(is_short).map(|(resource, _)| self.resources[*resource].as_str());
+        let short = self
+            .checked_resources(demand)
+            .find(is_short)
+            .map(|(resource, _)| self.resources[*resource].as_str());
         match short {
             Some(PODS) => "every other node is at its pod limit".to_string(),
             Some(resource) => format!("no other node has enough free {resource} for it"),
@@ -388,18 +478,32 @@ impl Placement {
     /// Returns whether a node has room for a pod and keeps its rules. `least` is the result of `least_pods`.
     fn takes(&self, demand: &Demand, least: &[i32], node: NodeId) -> bool {
         let state = &self.nodes[node];
-        if state.is_out || demand.resources.iter().any(|(resource, amount)| state.free[*resource] < *amount) {
+        if state.is_out || demand.lacking.is_some() {
+            return !state.is_out;
+        }
+        if self
+            .checked_resources(demand)
+            .any(|(resource, amount)| state.available(demand, *resource) < *amount)
+        {
             return false;
         }
 
         // Other pods may not want it near them.
-        for term in &demand.terms {
+        for term in demand.terms.iter().filter(|term| !self.dropped.terms.contains(term)) {
             if self.domain(*term, node).is_some_and(|domain| self.terms[*term].opponents[domain] != 0) {
                 return false;
             }
         }
 
         demand.rules.iter().zip(least).all(|(rule, least)| self.keeps(demand, rule, *least, node))
+    }
+
+    /// Returns whether a node is too full for a pod's requests, even if `takes` overlooks that.
+    fn lacks_room(&self, demand: &Demand, node: NodeId) -> bool {
+        demand
+            .resources
+            .iter()
+            .any(|(resource, amount)| self.nodes[node].available(demand, *resource) < *amount)
     }
 
     /// Returns whether a pod keeps one of its rules on a node. `least` is the result of `least_pods` for this rule.
@@ -409,7 +513,7 @@ impl Placement {
         let selects_itself = demand.terms.contains(&rule.term);
 
         match rule.kind {
-            RuleKind::Apart => pods[domain] == 0,
+            RuleKind::Apart => pods[domain] == 0 || self.dropped.terms.contains(&rule.term),
             // The first of several pods that want to be near each other can go anywhere.
             RuleKind::Near => pods[domain] > 0 || (selects_itself && pods.iter().all(|count| *count == 0)),
             RuleKind::Spread { skew, .. } => pods[domain] + i32::from(selects_itself) - least <= skew,
@@ -476,36 +580,8 @@ impl Placement {
         self.topologies.insert_full(key.to_string(), Topology { domains, count: known.len() }).0
     }
 
-    /// Returns the amount of each resource that a pod reserves.
-    /// A host port and the place of the pod itself also count as resources.
-    fn resources_of(&mut self, pod: &PodSpec) -> Vec<(usize, i64)> {
-        let mut amounts: BTreeMap<String, i64> = BTreeMap::from([(PODS.to_string(), ONE)]);
-        let is_sidecar = |container: &&Container| container.restart_policy.as_deref() == Some("Always");
-        let init_containers = pod.init_containers.iter().flatten();
-        for container in pod.containers.iter().chain(init_containers.clone().filter(is_sidecar)) {
-            for (name, amount) in reserved(container.resources.as_ref()) {
-                *amounts.entry(name.to_string()).or_default() += amount;
-            }
-            for port in container.ports.iter().flatten() {
-                if let Some(number) = port.host_port.filter(|number| *number > 0) {
-                    let protocol = port.protocol.as_deref().unwrap_or("TCP");
-                    amounts.insert(format!("{HOST_PORT}{number}/{protocol}"), ONE);
-                }
-            }
-        }
-
-        // The other init containers end before the pod's containers start.
-        for container in init_containers.filter(|container| !is_sidecar(container)) {
-            for (name, amount) in reserved(container.resources.as_ref()) {
-                let most = amounts.entry(name.to_string()).or_default();
-                *most = amount.max(*most);
-            }
-        }
-
-        for (name, amount) in pod.overhead.iter().flatten() {
-            *amounts.entry(name.clone()).or_default() += thousandths(&amount.0).unwrap_or_default();
-        }
-        amounts.into_iter().map(|(name, amount)| (self.resource(&name), amount)).collect()
+    fn resources_of(&mut self, requests: &Requests) -> Resources {
+        requests.total().into_iter().map(|(name, amount)| (self.resource(name), amount)).collect()
     }
 
     fn resource(&mut self, name: &str) -> usize {
@@ -513,11 +589,9 @@ impl Placement {
             return id;
         }
         for node in self.nodes.values_mut() {
-            let status = node.object.status.as_ref();
-            let amounts = status.and_then(|status| status.allocatable.as_ref());
-            let known = amounts.and_then(|amounts| thousandths(&amounts.get(name)?.0));
+            node.lent.push(0);
             // Without the resources of vendors, such as GPUs, a node does not report them. It always reports the others.
-            node.free.push(known.unwrap_or(match name {
+            node.free.push(node.allocatable(name).unwrap_or(match name {
                 port if port.starts_with(HOST_PORT) => ONE,
                 vendor if vendor.contains('/') => 0,
                 _ => i64::MAX,
@@ -525,14 +599,4 @@ impl Placement {
         }
         self.resources.insert_full(name.to_string()).0
     }
-}
-
-/// Returns the resources that a container reserves. Without a request, it reserves its limit.
-fn reserved(resources: Option<&ResourceRequirements>) -> impl Iterator<Item = (&str, i64)> {
-    let requests = resources.and_then(|resources| resources.requests.as_ref());
-    let limits = resources.and_then(|resources| resources.limits.as_ref()).into_iter().flatten();
-    let limits =
-        limits.filter(move |(name, _)| requests.is_none_or(|requests| !requests.contains_key(*name)));
-    let all = requests.into_iter().flatten().chain(limits);
-    all.filter_map(|(name, amount)| Some((name.as_str(), thousandths(&amount.0)?)))
 }

@@ -110,12 +110,12 @@ impl Preemptions {
 
 /// Returns whether a drain moves a pod that outranks another workload. Negative priorities mark placeholders.
 fn has_important_pods(state: &State, node: &str) -> bool {
-    let moving = state
+    let victims = state
         .pods
         .workloads
         .values()
-        .filter(|one| one.role == Fate::Moves && one.living > 0 && one.priority >= 0);
-    let lowest = moving.map(|one| one.priority).min().unwrap_or(0);
+        .filter(|one| one.role != Fate::Ends && one.living > 0 && one.priority >= 0);
+    let lowest = victims.map(|one| one.priority).min().unwrap_or(0);
     let mut own = state.pods.on(node).map(|pod| &state.pods.workloads[pod.workload]);
     own.any(|one| one.role != Fate::Stays && one.priority > lowest)
 }
