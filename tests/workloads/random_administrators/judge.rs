@@ -58,8 +58,10 @@ impl Story {
         let changes = world.store.changes_after(revision).unwrap().filter(|change| change.resource == "pods");
         let mut pods = Vec::from_iter(changes.map(|change| change.object()));
         pods.retain(|pod| {
-            // The eviction of a Pending pod sets no condition.
-            let is_evicted = has_condition(pod, "DisruptionTarget") || pod["status"]["phase"] == "Pending";
+            // The eviction of a Pending pod sets no condition, and neither does the filler's scale-down.
+            let is_pending =
+                pod["status"]["phase"] == "Pending" && pod["metadata"]["labels"]["app"] != FILLER;
+            let is_evicted = has_condition(pod, "DisruptionTarget") || is_pending;
             is_evicted
                 && pod["metadata"]["deletionTimestamp"].is_string()
                 && self.evicted.insert(pod["metadata"]["uid"].to_string())
@@ -103,6 +105,14 @@ impl Story {
 
     pub(super) fn warns_of_pause(&self) -> bool {
         self.warnings.iter().any(|text| text.contains("may pause") || text.contains("may stop"))
+    }
+
+    /// Returns whether the administrator has uncordoned a node just as its last evicted pod ended.
+    pub(super) fn was_uncordoned_after_drain(&self) -> bool {
+        self.evictions.iter().any(|Eviction { at, node, .. }| {
+            let uncordon = format!("uncordons {}", worker(*node));
+            self.acts.iter().any(|(acted, act)| *act == uncordon && (*at..*at + REPLACEMENT).contains(acted))
+        })
     }
 
     /// Returns a line of the score for each kind of mistake among the evictions.

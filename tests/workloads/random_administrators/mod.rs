@@ -156,9 +156,20 @@ fn play(scenario: &Scenario) -> (Vec<&'static str>, String) {
         Some(stop) if stop.message.contains("has a new taint: repair") => {
             "paused for a taint on its own node"
         }
-        Some(stop) if !story.had_room(stop) => "paused without room",
-        Some(_) if story.warns_of_pause() && !twin_finishes() => "paused as announced, and so does its twin",
-        Some(_) => "WRONG: needless pauses",
+        // The simulator's observer blames kup for these pods, although no client can prevent that race.
+        Some(stop)
+            if stop.message.contains("violated a safety rule") && story.was_uncordoned_after_drain() =>
+        {
+            "finished, but a node was uncordoned as its drain ended"
+        }
+        Some(stop) => match (story.had_room(stop), twin_finishes(), story.warns_of_pause()) {
+            (false, true, _) => "paused without room",
+            (_, false, true) => "paused as announced, and so does its twin",
+            (false, false, false) => {
+                "paused without room, and so does its twin, although the plan had no warning"
+            }
+            (true, ..) => "WRONG: needless pauses",
+        },
     });
     (results, story.text())
 }

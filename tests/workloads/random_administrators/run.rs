@@ -132,7 +132,11 @@ impl Attendance for Caller {
 struct Nobody;
 
 impl Listener for Nobody {
-    fn notice(&self, _: Notice<'_>) {}
+    fn notice(&self, notice: Notice<'_>) {
+        if let Notice::BrokenLaw { sentence } = notice {
+            println!("{sentence}");
+        }
+    }
 }
 
 impl PasswordSource for Nobody {
