@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""benches/large_clusters.py KUP [WORKERS...]: upgrades simulated clusters with 375 workloads, with loose and with strict PDBs.
+"""benches/large_clusters.py KUP [WORKERS...]: upgrades simulated clusters with 375 workloads: with loose PDBs, with strict
+ones, and with loose ones and priority classes.
 
 It prints the simulated time beside a lower bound, and the number of pauses. The bound is the time before the workers' stage, plus
 the longer one of two times that no order of the drains can beat:
@@ -8,21 +9,41 @@ the longer one of two times that no order of the drains can beat:
 - Each worker holds its place in the batch for its own steps, and until its slowest pod runs elsewhere.
 
 The times of kup's own steps come from the same cluster without workloads.
+
+It also prints the run's API requests per node and its cluster-wide lists, and fails if they exceed their budget.
 """
 
 import json
 import math
+import os
+import re
 import statistics
 import subprocess
 import sys
 import tempfile
-from dataclasses import dataclass
+from collections import Counter
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 WORKLOADS = 375
 # The default `batch`, after one canary.
 BATCH = 0.1
+CONTROL_PLANE = 3
+INGRESS_NODES = 3
+
+# The budget of lists, which must not grow with the cluster.
+MOST_LISTS = {"pods": 5, "nodes": 60}
+MOST_OTHER_LISTS = 20
+# The budget of all requests. The fixed part is for the control plane and the 375 workloads.
+FIXED_REQUESTS = 12_000
+REQUESTS_PER_NODE = 130
+
+# A line of the debug log.
+REQUEST = re.compile(r"kup::api: .*?\b(GET|POST|PUT|PATCH|DELETE) (\S+): ")
+# The resources that grow with the cluster.
+LIST = re.compile(r"/(?:api|apis/[^/]+)/v1/(pods|nodes|persistentvolumes|persistentvolumeclaims|deployments|replicasets|statefulsets)(?:\?|$)")
+PARTIAL = re.compile(r"watch=|continue=|Selector=|limit=1(?:&|$)")
 
 
 @dataclass
@@ -42,10 +63,24 @@ def workloads(workers: int, is_strict: bool) -> list[Workload]:
     return found
 
 
-def shape(workers: int, all_workloads: list[Workload]) -> str:
-    text = f'version = "v1.33.4"\ncontrol_plane = 3\npool = [{{ name = "w", count = {workers} }}]\n'
+def priorities(all_workloads: list[Workload]) -> str:
+    """Gives a priority to a tenth of the workloads, and to the ingress pods, which fit on no other node."""
+    spec = {"template": {"spec": {"priority": 1000}}}
+    names = ["ingress"] + [one.name for one in all_workloads[::10]]
+    objects = [{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec} for name in names]
+    return "objects = '''\n" + "\n---\n".join(map(json.dumps, objects)) + "\n'''\n"
+
+
+def shape(workers: int, all_workloads: list[Workload], has_priorities: bool = False) -> str:
+    text = f'version = "v1.33.4"\ncontrol_plane = {CONTROL_PLANE}\n'
     if not all_workloads:
-        return text + "workload = []\n"
+        text += "workload = []\n"
+    if has_priorities:
+        text += priorities(all_workloads)
+    text += f'[[pool]]\nname = "w"\ncount = {workers}\n'
+    if has_priorities:
+        text += f'[[pool]]\nname = "edge"\ncount = {INGRESS_NODES}\ntaints = ["dedicated=edge:NoSchedule"]\n'
+        text += f'[[workload]]\nname = "ingress"\nreplicas = {INGRESS_NODES}\none_per_node = true\npools = ["edge"]\n'
     for one in all_workloads:
         text += f'[[workload]]\nname = "{one.name}"\nreplicas = {one.replicas}\nstartup = "{one.startup}s"\n'
         if one.max_unavailable:
@@ -53,22 +88,53 @@ def shape(workers: int, all_workloads: list[Workload]) -> str:
     return text
 
 
-def upgrade(kup: str, cluster: str) -> list[dict[str, Any]]:
-    """Returns the events of an upgrade, and resumes it after each pause."""
+@dataclass
+class Run:
+    events: list[dict[str, Any]] = field(default_factory=list)
+    requests: int = 0
+    # The lists that span the whole cluster, by resource.
+    lists: Counter[str] = field(default_factory=Counter)
+
+    def read(self, output: str) -> None:
+        """Adds the output of a command. The requests before its first event belong to the plan and its rehearsal."""
+        has_started = False
+        for line in output.splitlines():
+            if line.startswith("{"):
+                self.events.append(json.loads(line))
+                has_started |= "at" in self.events[-1]
+            elif has_started and (request := REQUEST.search(line)):
+                self.requests += 1
+                method, path = request.groups()
+                if method == "GET" and (listed := LIST.match(path)) and not PARTIAL.search(path):
+                    self.lists[listed[1]] += 1
+
+
+def upgrade(kup: str, cluster: str) -> Run:
+    """Runs an upgrade, and resumes it after each pause."""
     with tempfile.TemporaryDirectory() as state:
         Path(state, "cluster.toml").write_text(cluster)
         arguments = ["upgrade", "v1.34.2", "--sim", "cluster.toml"]
-        events: list[dict[str, Any]] = []
+        env = {**os.environ, "KUP_LOG": "kup::api=debug", "NO_COLOR": "1"}
+        run = Run()
         for _ in range(20):
             command = [kup, *arguments, "--yes", "--json", "--state-dir", state]
-            ran = subprocess.run(command, cwd=state, capture_output=True, text=True, check=False)
-            events += [json.loads(line) for line in ran.stdout.splitlines()]
+            ran = subprocess.run(command, cwd=state, env=env, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+            run.read(ran.stdout)
             if ran.returncode == 0:
-                return events
+                return run
             if ran.returncode != 3:
                 break
             arguments = ["resume"]
-        sys.exit(ran.stderr)
+        sys.exit("\n".join([line for line in ran.stdout.splitlines() if not REQUEST.search(line)][-20:]))
+
+
+def excesses(run: Run, nodes: int) -> list[str]:
+    """Returns how a run exceeds the budget of API requests."""
+    if not run.lists["pods"]:
+        return ["the debug log shows no list of pods, so its format must have changed"]
+    counts = [(f"lists of all {name}", count, MOST_LISTS.get(name, MOST_OTHER_LISTS)) for name, count in run.lists.items()]
+    counts.append(("requests", run.requests, FIXED_REQUESTS + REQUESTS_PER_NODE * nodes))
+    return [f"{count} {what}, but the budget is {most}" for what, count, most in counts if count > most]
 
 
 def seconds(events: list[dict[str, Any]]) -> float:
@@ -113,15 +179,23 @@ def main() -> None:
     if len(sys.argv) < 2:
         sys.exit(__doc__)
     kup = str(Path(sys.argv[1]).resolve())
-    print("workers  PDBs    minutes  bound  ratio  pauses")
+    print("workers  cluster     minutes  bound  ratio  pauses  requests/node  lists")
+    over_budget = []
     for workers in [int(text) for text in sys.argv[2:]] or [50, 200]:
-        own = own_times(upgrade(kup, shape(workers, [])))
-        for name in ("loose", "strict"):
+        own = own_times(upgrade(kup, shape(workers, [])).events)
+        for name in ("loose", "strict", "priorities"):
             all_workloads = workloads(workers, name == "strict")
-            events = upgrade(kup, shape(workers, all_workloads))
-            time, bound = seconds(events), lower_bound(workers, all_workloads, own)
-            pauses = sum(event["type"] == "run_finished" and event["outcome"] == "paused" for event in events)
-            print(f"{workers:7}  {name:6}  {time / 60:7.1f}  {bound / 60:5.1f}  {time / bound:5.2f}  {pauses:6}", flush=True)
+            run = upgrade(kup, shape(workers, all_workloads, name == "priorities"))
+            time, bound = seconds(run.events), lower_bound(workers, all_workloads, own)
+            pauses = sum(event["type"] == "run_finished" and event["outcome"] == "paused" for event in run.events)
+            nodes = CONTROL_PLANE + workers + (INGRESS_NODES if name == "priorities" else 0)
+            lists = ", ".join(f"{run.lists[resource]} {resource}" for resource in ("pods", "nodes", "deployments"))
+
+            times = f"{time / 60:7.1f}  {bound / 60:5.1f}  {time / bound:5.2f}"
+            print(f"{workers:7}  {name:10}  {times}  {pauses:6}  {run.requests / nodes:13.0f}  {lists}", flush=True)
+            over_budget += [f"{workers} workers, {name}: {excess}" for excess in excesses(run, nodes)]
+    if over_budget:
+        sys.exit("\n".join(over_budget))
 
 
 if __name__ == "__main__":
