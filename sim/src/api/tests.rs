@@ -253,6 +253,20 @@ fn a_watch_reports_the_changes_after_a_list() {
 }
 
 #[test]
+fn a_watch_of_nodes_reports_a_cordon() {
+    story("1+2@v1.33.4", |cluster, client| async move {
+        let nodes = Api::<Node>::all(client);
+        let version = nodes.list(&ListParams::default()).await.unwrap().metadata.resource_version.unwrap();
+        let mut events = Box::pin(nodes.watch(&WatchParams::default(), &version).await.unwrap());
+        lock(&cluster.world).cordon("w2", true);
+
+        let Some(WatchEvent::Modified(node)) = events.try_next().await.unwrap() else { panic!("no change") };
+        assert_eq!(node.metadata.name.as_deref(), Some("w2"));
+        assert_eq!(node.spec.unwrap().unschedulable, Some(true));
+    });
+}
+
+#[test]
 fn errors_have_the_messages_of_the_real_server() {
     story("1+1@v1.33.4", |_, client| async move {
         let nodes = Api::<Node>::all(client.clone());
