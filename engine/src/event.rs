@@ -359,7 +359,8 @@ pub enum Event {
     /// `baseline` lists all workloads, as counted by `note workloads`. `traffic` shows whether the node is a backend for
     /// Service load balancers, and is repeated when that changes.
     /// `history` lists a workload's crashes, and its trouble that is unrelated to the run. `revisions` lists the pod templates before the first change, and
-    /// `changed` says when the node was changed. `lost_jobs` names the evicted Jobs.
+    /// `changed` says when the node was changed. `lost_jobs` names the evicted Jobs, and `outlasted_jobs` has the UIDs
+    /// of those that a drain waited for in vain.
     /// `{"type":"applications_noted","node":"w1","before":{"takes":{"shop/StatefulSet/db":1}},
     /// "counts":{"shop/StatefulSet/db":{"ready":3,"wanted":3}}}`
     #[serde(rename = "applications_noted")]

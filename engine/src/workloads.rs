@@ -231,6 +231,9 @@ pub struct Noted {
     /// The Job or other owner of each pod that its drain has evicted before the end of its work.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub lost_jobs: Vec<String>,
+    /// The UIDs of the Jobs for which its drain has waited in vain.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub outlasted_jobs: BTreeSet<String>,
     /// When the run has changed the node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub changed: Option<ChangeTime>,
@@ -265,6 +268,8 @@ pub struct WorkloadNotes {
     pub down: BTreeSet<String>,
     /// The workloads whose pods an undone drain had evicted from each node. The next drain can begin before they are back.
     pub evicted_earlier: BTreeMap<String, BTreeSet<String>>,
+    /// The UIDs of the Jobs for which a drain has waited in vain. No other drain waits for them.
+    pub outlasted_jobs: BTreeSet<String>,
     /// Whether a rollback of the whole run has started. It can return the nodes that were left out.
     pub goes_back: bool,
     /// The last decision for each node that was in a load balancer before its drain.
@@ -311,6 +316,7 @@ impl WorkloadNotes {
                 self.objects.extend(noted.objects.clone());
                 self.history.extend(noted.history.clone());
                 self.revisions.extend(noted.revisions.clone());
+                self.outlasted_jobs.extend(noted.outlasted_jobs.clone());
                 if let Some(baseline) = &noted.baseline {
                     self.baselines.entry(baseline.folder.clone()).or_insert_with(|| baseline.clone());
                 }

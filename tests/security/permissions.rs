@@ -79,8 +79,9 @@ version = "v1.32.4"
 /// and kubelets that do not start, an interrupted installation, the hosts of an external etcd, a directory
 /// of patches, a virtual address, a repository with an expired key, a control plane node without curl, and a node
 /// that loses a mount or its network. Only a renewal of expired certificates runs curl as root.
-const RARE: [&str; 16] = [
+const RARE: [&str; 17] = [
     "curl",
+    "list jobs.batch",
     "list cronjobs.batch",
     "list networkpolicies.networking.k8s.io in kube-system",
     "rmdir",

@@ -159,6 +159,26 @@ async fn the_plan_names_a_machine_that_is_shut_down() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_machine_that_nothing_restarts_is_shut_down_only_if_this_is_accepted() {
+    for has_owner in [false, true] {
+        let trial = with_machine(2, "LiveMigrate", "True").await;
+        trial.world(|world| {
+            let owner = json!({ "apiVersion": "kubevirt.io/v1", "kind": "VirtualMachine", "name": "ledger", "uid": "u" });
+            let owners = if has_owner { json!([owner]) } else { json!([]) };
+            let machine = json!({ "metadata": { "ownerReferences": owners }, "spec": { "evictionStrategy": "None" } });
+            patch(world, "virtualmachineinstances.kubevirt.io", "shop/ledger", machine);
+            patch(world, "pods", "shop/launcher", json!({ "spec": { "volumes": null } }));
+        });
+
+        trial.expect(trial.begin().await, if has_owner { Outcome::Done } else { Outcome::Paused });
+        if !has_owner {
+            trial.status_has(&["no VirtualMachine restarts it"]);
+            trial.expect(trial.accept("data-loss@shop/ledger").await, Outcome::Done);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_machine_that_cannot_migrate_blocks_its_drain_before_the_first_eviction() {
     let why = "virtual machine shop/ledger cannot migrate (DisksNotLiveMigratable)";
     let trial = with_machine(2, "LiveMigrate", "False").await;

@@ -198,34 +198,33 @@ fn more_nodes_need_no_more_lists_of_all_pods() {
     assert!(few > 0 && many <= few, "{few} lists for 4 workers, and {many} for 16");
 }
 
-fn job(annotations: &str) -> String {
-    format!(
-        "apiVersion: v1\nkind: Pod\nmetadata:\n  name: dump-1-x7k2p\n  namespace: data\n  annotations: {{ {annotations} }}\n  \
-         ownerReferences: [{{ apiVersion: batch/v1, kind: Job, name: dump-1, uid: job-1, controller: true }}]\n\
-         spec: {{ restartPolicy: Never, containers: [{{ name: main, image: 'dump:1' }}] }}"
-    )
-}
+const JOB: &str = "apiVersion: v1\nkind: Pod\nmetadata:\n  name: dump-1-x7k2p\n  namespace: data\n  \
+    ownerReferences: [{ apiVersion: batch/v1, kind: Job, name: dump-1, uid: job-1, controller: true }]\n\
+    spec: { restartPolicy: Never, containers: [{ name: main, image: 'dump:1' }] }";
 
 #[test]
 fn a_lost_job_is_on_the_last_screen_and_in_json() {
-    let kup = cluster(3, &job(""), "");
+    let kup = cluster(3, JOB, "");
     kup.run(UPGRADE).exits(0).says("lost work: 1 pod evicted while running");
     assert_eq!(kup.run("status --json").json()[0]["harm"]["lost_jobs"], json!({ "data/Job/dump-1": 1 }));
 }
 
 #[test]
-fn a_drain_waits_for_a_job_that_is_not_safe_to_evict() {
-    for annotation in
-        ["cluster-autoscaler.kubernetes.io/safe-to-evict: 'false'", "karpenter.sh/do-not-disrupt: 'true'"]
-    {
-        let kup = cluster(3, &job(annotation), "");
-        kup.run(PLAN).exits(0).prints("the drain waits up to 12m, then evicts it");
-        kup.run(&format!("{PLAN} --set job_wait=1h")).exits(0).prints("the drain waits up to 1h");
-        assert!(!kup.run(&format!("{PLAN} --set job_wait=0s")).exits(0).stdout.contains("the drain waits"));
+fn the_plan_includes_the_wait_for_a_job() {
+    let kup = cluster(3, JOB, "");
+    kup.run(PLAN).exits(0).prints("the drain waits up to 12m, then evicts it");
+    kup.run(&format!("{PLAN} --set job_wait=1h")).exits(0).prints("the drain waits up to 1h");
+    assert!(!kup.run(&format!("{PLAN} --set job_wait=0s")).exits(0).stdout.contains("the drain waits"));
 
-        let ran = kup.run(UPGRADE).exits(0).prints("must finish first").says("lost work");
-        assert!(!ran.stdout.contains("timed out"));
-    }
+    let [none, default, hour] = ["--set job_wait=0s", "", "--set job_wait=1h"].map(|setting| {
+        let plan = kup.run(&format!("{PLAN} --json {setting}")).json().remove(0);
+        assert_eq!(plan["warnings"].to_string().contains("dump-1"), setting.ends_with("0s"));
+        (plan["estimate"]["ms"].as_f64().unwrap() / 60_000.0).round() as u64
+    });
+    assert!((default - none).abs_diff(12) <= 1 && (hour - none).abs_diff(60) <= 1, "{none} {default} {hour}");
+
+    let ran = kup.run(UPGRADE).exits(0).prints("must finish first").says("lost work");
+    assert!(!ran.stdout.contains("timed out"));
 }
 
 #[test]

@@ -62,3 +62,69 @@ async fn pods_that_no_other_node_may_run_leave_together() {
     assert_eq!(trial.begin().await, Outcome::Done);
     assert!(lock(&with_pods).iter().flatten().count() <= 2, "{with_pods:?}");
 }
+
+/// Returns a run on a cluster in which the pod template of `zigbee` names w1, and a function for the number of its evictions.
+async fn with_node_name() -> (Trial, impl Fn() -> usize) {
+    let trial = Trial::prepared(&shape(2, &[r#"name = "zigbee", replicas = 1"#]), &[], |world| {
+        let template = json!({ "spec": { "template": { "spec": { "nodeName": "w1" } } } });
+        patch(world, "deployments", "shop/zigbee", template);
+    })
+    .await;
+    let uids = trial.follow(|world| Some(pods(world, "zigbee").first()?["metadata"]["uid"].clone()));
+    (trial, move || lock(&uids).iter().flatten().count() - 1)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_with_a_node_name_is_evicted_once_and_the_plan_says_that_it_returns() {
+    let (trial, evictions) = with_node_name().await;
+    let ports = trial.run.cluster.ports();
+    let plan = &trial.run.stored.plan;
+    let started = Vec::from_iter(plan.ids().map(|id| (0, id)));
+    let forecast = stdlib::drain_forecast::of_plan(&ports, plan, &started, None).await;
+    assert!(forecast.warnings.iter().any(|warning| warning.message().contains("reboots: shop/zigbee on w1")));
+
+    trial.expect(trial.begin().await, Outcome::Done);
+    assert_eq!(evictions(), 1);
+    assert!(trial.journal().contains("started on w1 despite the cordon"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_with_a_node_name_is_not_evicted_again_after_a_kill() {
+    for changes in 1.. {
+        let (trial, evictions) = with_node_name().await;
+        if !trial.is_killed_after(changes).await {
+            break;
+        }
+        trial.expect(trial.resume().await, Outcome::Done);
+        assert!(evictions() <= 1, "change {changes}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn evictions_stop_while_another_client_has_uncordoned_the_node() {
+    let trial = Trial::new(&crowded(r#"name = "web", replicas = 8, startup = "2s""#)).await;
+    let uids =
+        |world: &World| Vec::from_iter(pods(world, "web").iter().map(|pod| pod["metadata"]["uid"].clone()));
+    let uncordon =
+        |world: &mut World| patch(world, "nodes", "w1", json!({ "spec": { "unschedulable": null } }));
+    trial.when(|world| is_cordoned(world, "w1") && ready(world, "web") < 8, uncordon);
+    let seen = trial.follow(move |world| (is_cordoned(world, "w1") || is_cordoned(world, "w2"), uids(world)));
+
+    trial.expect(trial.begin().await, Outcome::Done);
+    assert!(trial.journal().contains("w1 was uncordoned by another client"));
+    for pair in lock(&seen).windows(2).filter(|pair| !pair[0].0 && !pair[1].0) {
+        assert!(pair[0].1.iter().all(|uid| pair[1].1.contains(uid)), "{pair:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_run_pauses_if_another_client_keeps_uncordoning_the_node() {
+    let trial = Trial::new(&crowded(r#"name = "web", replicas = 8"#)).await;
+    trial.follow(|world| {
+        if is_cordoned(world, "w1") {
+            patch(world, "nodes", "w1", json!({ "spec": { "unschedulable": null } }));
+        }
+    });
+    trial.expect(trial.begin().await, Outcome::Paused);
+    trial.status_has(&["w1 was uncordoned by another client"]);
+}

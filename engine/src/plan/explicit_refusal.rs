@@ -10,13 +10,16 @@ pub(super) const REFUSE: &str = "refuse";
 /// The kind of the finding with which a user accepts the loss.
 const DATA_LOSS: &str = "data-loss";
 
+/// Among the accepted findings of a step, this says that `data-loss` does not cover emptyDirs. It still covers Jobs.
+pub const KEEPS_EMPTYDIRS: &str = "emptydir=refuse";
+
 impl Plan {
     /// Returns the names of the accepted findings that count for a step. `later` are those that were accepted during the run.
     pub fn accepted_for(&self, step: &Step, later: &[Accepted]) -> Vec<String> {
         let mut names: Vec<String> =
             self.accepted.iter().chain(later).map(|one| one.finding.clone()).collect();
         if names.iter().any(|name| name.starts_with(DATA_LOSS)) && self.keeps_emptydirs(step) {
-            names.retain(|name| !name.starts_with(DATA_LOSS));
+            names.push(KEEPS_EMPTYDIRS.to_string());
         }
         names
     }

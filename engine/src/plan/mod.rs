@@ -67,6 +67,7 @@ pub use self::build::{
 pub use self::digest::{LocalFiles, WrittenPaths, digest, portable_digest};
 pub(crate) use self::expected_work::unplanned_steps;
 pub use self::expected_work::{ProbeResult, WrappedLane, expect_work};
+pub use self::explicit_refusal::KEEPS_EMPTYDIRS;
 pub use self::new_settings::{Edits, NewSettings, PlanPair};
 pub use self::placeholders::{fill, fill_line};
 pub(crate) use self::pool_limits::Limits;

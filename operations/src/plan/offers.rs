@@ -107,7 +107,7 @@ pub fn open(review: &PlanReview, given: &Given) -> Vec<OpenOffer> {
 fn that_settle(review: &PlanReview, failure: &Failure) -> Option<Vec<OpenOffer>> {
     if is_refusal(&failure.hint) {
         let refused = review.forecast.drains.losses.with(LossDecision::Refused);
-        let has_other_loss = refused.iter().any(|loss| loss.kind != LossKind::EmptyDirs);
+        let has_other_loss = refused.iter().any(|loss| loss.kind == LossKind::BarePod);
         return if has_other_loss { None } else { Some(vec![of_emptydirs(review)?]) };
     }
     if failure.findings.is_empty() {

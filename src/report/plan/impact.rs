@@ -44,11 +44,13 @@ pub(super) fn rows(all: &[Impact]) -> Vec<[String; 4]> {
     [COLUMNS.map(String::from)].into_iter().chain(all.iter().map(row)).collect()
 }
 
-/// Describes the losses of data that the user has chosen. The others are warnings.
+/// Describes the losses of data that the user has chosen, and the waits that may prevent one. The others are warnings.
 pub(super) fn chosen_losses(review: &PlanReview) -> Vec<String> {
     let mut losses = review.forecast.drains.losses.with(LossDecision::Allowed);
     losses.retain(|loss| loss.is_chosen_in(&review.plan));
-    losses.iter().map(|loss| format!("data loss in {}: {}", loss.workload, loss.details())).collect()
+    let chosen = losses.iter().map(|loss| format!("data loss in {}: {}", loss.workload, loss.details()));
+    let awaited = review.forecast.drains.losses.with(LossDecision::Awaited);
+    chosen.chain(awaited.iter().map(|loss| format!("{}: {}", loss.workload, loss.details()))).collect()
 }
 
 /// Returns a table of the workloads that suffer most.
@@ -102,6 +104,7 @@ pub(super) fn headlines(review: &PlanReview) -> Vec<Headline> {
         all.extend(of_workloads(&drains.workloads));
         all.extend(of_emptydirs(review));
         all.extend(of_bare_pods(review));
+        all.extend(of_jobs(review));
         if stops_the_api(review) {
             all.push(Headline::risk("the API will be down while the API server restarts".into(), Vec::new()));
         }
@@ -208,6 +211,17 @@ fn of_bare_pods(review: &PlanReview) -> Option<Headline> {
     let names: Vec<String> = deleted.iter().map(|loss| loss.workload.clone()).collect();
     (!names.is_empty())
         .then(|| Headline::risk("pods without a controller will not be recreated".to_string(), names))
+}
+
+/// Sums up the Jobs for which drains wait.
+fn of_jobs(review: &PlanReview) -> Option<Headline> {
+    let awaited = review.forecast.drains.losses.with(LossDecision::Awaited);
+    let longest = awaited.iter().map(|loss| loss.wait).max()?;
+    let text = format!("drains wait up to {} for running Jobs", Value::Duration(longest.as_millis() as u64));
+    Some(Headline {
+        names: awaited.iter().map(|loss| loss.workload.clone()).collect(),
+        ..Headline::remark(text)
+    })
 }
 
 /// Returns the open point for workloads that stop because they have only one pod.

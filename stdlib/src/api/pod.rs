@@ -150,10 +150,8 @@ pub(crate) struct Annotations {
     pub(crate) mirror: Option<IgnoredAny>,
     #[serde(rename = "kup.dev/node-test")]
     pub(crate) test: Option<IgnoredAny>,
-    #[serde(rename = "cluster-autoscaler.kubernetes.io/safe-to-evict")]
-    pub(crate) safe_to_evict: Option<String>,
-    #[serde(rename = "karpenter.sh/do-not-disrupt")]
-    pub(crate) do_not_disrupt: Option<String>,
+    #[serde(rename = "batch.kubernetes.io/job-index-failure-count")]
+    pub(crate) index_failures: Option<String>,
 }
 
 #[derive(Default, Deserialize)]

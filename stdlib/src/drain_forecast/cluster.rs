@@ -11,6 +11,7 @@ use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ObjectMeta;
 
+use super::data_loss::AwaitedPods;
 use super::ids::{AppId, BudgetId, NodeId, PodId, index};
 use super::pdb::BudgetState;
 use super::workload::App;
@@ -62,6 +63,7 @@ pub struct Cluster {
     owners: HashMap<String, AppId>,
     /// Whether the run waits for workloads.
     pub(super) waits: bool,
+    pub(super) awaited_pods: Arc<AwaitedPods>,
     pub(super) read_at: Duration,
     daemon_sets: BTreeSet<String>,
     volumes: Volumes,
@@ -434,6 +436,14 @@ impl Cluster {
                 if new != *pod.requests {
                     self.placement.expect_requests(&mut pod.demand, &new, Some(PodId(place)));
                 }
+            }
+        }
+
+        // A pod with `nodeName` restarts on its cordoned node. That satisfies a PDB, but the pod can be down until the node is back.
+        for pod in self.pods.iter_mut().filter(|pod| pod.budgets.is_empty()) {
+            let node_name = self.apps[pod.app].controller.node_name.as_deref();
+            if let Some(node) = node_name.and_then(|name| self.placement.node(name)) {
+                self.placement.pin(&mut pod.demand, node);
             }
         }
 

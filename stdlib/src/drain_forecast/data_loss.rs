@@ -7,9 +7,10 @@ use engine::claim::Name;
 use engine::plan::Plan;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::ReplacedNodes;
-use crate::node::drain::allowed_deletions::Permissions;
+use super::{Pace, ReplacedNodes};
+use crate::node::drain::allowed_deletions::{JobWait, Permissions};
 use crate::node::drain::emptydir_and_jobs::Losses;
+use crate::node::drain::job_failure;
 use crate::node::drain::pods::DrainedPod;
 
 /// The losses of a plan so far.
@@ -20,6 +21,33 @@ pub(super) struct PlannedLosses {
     /// The `namespace/name` of all DaemonSets.
     pub(super) daemon_sets: BTreeSet<String>,
     pub(super) losses: Losses,
+    pub(super) awaited: AwaitedPods,
+}
+
+/// By node, the pods for whose end its drain waits.
+pub(super) type AwaitedPods = HashMap<String, Vec<AwaitedPod>>;
+
+/// A pod for whose end a drain waits.
+#[derive(Clone)]
+pub(super) struct AwaitedPod {
+    /// The namespace and the name.
+    pub(super) name: String,
+    pub(super) job_uid: String,
+    pub(super) wait: JobWait,
+    /// How long it probably still runs, at most.
+    remaining: Duration,
+}
+
+impl AwaitedPod {
+    /// Returns how long its drain waits, in milliseconds.
+    pub(super) fn wait_ms(&self, pace: Pace) -> u64 {
+        let wait = match pace {
+            Pace::Fast => Duration::ZERO,
+            Pace::Usual => self.wait.limit.min(self.remaining),
+            Pace::Slow => self.wait.limit,
+        };
+        wait.as_millis() as u64
+    }
 }
 
 impl PlannedLosses {
@@ -42,7 +70,12 @@ impl PlannedLosses {
         PlannedLosses { permissions, ..PlannedLosses::default() }
     }
 
-    /// Adds a pod. Returns false if the evictions will not find it, because its drain waits for its end. Removes the emptyDirs
+    /// Returns whether the loss of a pod depends on its Job, which kup must read first.
+    pub(super) fn needs_job(&self, pod: &DrainedPod) -> bool {
+        !self.permissions.is_empty() && job_failure::is_of_job(pod)
+    }
+
+    /// Adds a pod. Returns false if the evictions will not find it, because the plan counts on its end. Removes the emptyDirs
     /// whose loss is accepted, because they are no obstacle.
     pub(super) fn add(&mut self, pod: &Pod, drained: &mut DrainedPod) -> bool {
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
@@ -53,10 +86,22 @@ impl PlannedLosses {
         };
         let Some(permissions) = permissions else { return true };
 
-        let is_awaited = match node {
-            Some(node) => self.losses.add(node, drained, &self.daemon_sets, permissions),
-            None => drained.contents.ends_by_itself,
-        };
+        let mut is_awaited = node.is_none() && drained.contents.ends_by_itself;
+        if let Some(node) = node
+            && let Some(wait) = self.losses.add(node, drained, &self.daemon_sets, permissions)
+        {
+            is_awaited = !wait.is_default;
+            // Nothing shows when a Job ends. But on average, that of a CronJob is seen halfway through its work.
+            let remaining =
+                permissions.age(drained).filter(|_| drained.contents.is_periodic).unwrap_or(Duration::MAX);
+            let (name, job_uid) = (drained.target.to_string(), drained.job_uid().to_string());
+            self.awaited.entry(node.to_string()).or_default().push(AwaitedPod {
+                name,
+                job_uid,
+                wait,
+                remaining,
+            });
+        }
         if permissions.acceptance(drained).is_some() {
             drained.volumes.retain(|volume| volume.empty_dir.is_none());
         }

@@ -57,7 +57,7 @@ use self::ids::{AppId, DrainId, index};
 use crate::api;
 use crate::args::{DrainArgs, Permission};
 use crate::node::drain::pods::{DrainedPod, WholePod};
-use crate::node::drain::{self, kubevirt};
+use crate::node::drain::{self, job_failure, kubevirt};
 use crate::scheduling::webhooks::{self, Webhook};
 use crate::scheduling::{balancers, pdb_operators};
 use crate::verb::{Result, count};
@@ -536,6 +536,7 @@ async fn read_with_new_nodes(
         Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at });
 
     unread.extend(add_pods(&kube, &mut cluster, losses).await?);
+    cluster.awaited_pods = Arc::new(std::mem::take(&mut losses.awaited));
     cluster.connect();
     Ok((cluster, unread))
 }
@@ -546,21 +547,22 @@ async fn add_pods(
     cluster: &mut Cluster,
     losses: &mut PlannedLosses,
 ) -> Result<Option<String>> {
-    // The pods of virtual machines need another request, so they are added later. `losses.add` is false for a pod that ends before
+    // The pods of virtual machines and Jobs need another request, so they are added later. `losses.add` is false for a pod that ends before
     // the evictions.
-    let mut launchers: (Vec<Pod>, Vec<DrainedPod>) = Default::default();
+    let mut deferred: (Vec<Pod>, Vec<DrainedPod>) = Default::default();
     let add = |WholePod(pod, mut drained): WholePod| {
-        if kubevirt::machine_of(&drained).is_some() {
-            launchers.0.push(pod);
-            launchers.1.push(drained);
+        if kubevirt::machine_of(&drained).is_some() || losses.needs_job(&drained) {
+            deferred.0.push(pod);
+            deferred.1.push(drained);
         } else if losses.add(&pod, &mut drained) {
             cluster.add(&pod, &drained);
         }
     };
     api::pages("list the pods", &Api::<Pod>::all(kube.clone()), ListParams::default(), add).await?;
 
-    let (pods, mut drained) = launchers;
+    let (pods, mut drained) = deferred;
     let is_allowed = kubevirt::describe(kube, &mut drained).await?;
+    job_failure::describe(kube, &mut drained, None).await?;
     for (pod, drained) in pods.iter().zip(&mut drained) {
         if losses.add(pod, drained) {
             cluster.add(pod, drained);

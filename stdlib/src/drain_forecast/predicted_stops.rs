@@ -58,7 +58,10 @@ impl Danger {
             LossKind::BarePod => {
                 ("this pod, and no controller will recreate it", "recreate it after the run")
             }
-            LossKind::Job | LossKind::Machine => return None,
+            LossKind::Job | LossKind::Machine if loss.final_cause.is_empty() => return None,
+            LossKind::Job | LossKind::Machine => {
+                ("this pod, and it will not restart", "recreate it after the run")
+            }
         };
 
         let finding = DATA_LOSS.at(&loss.workload, "").name();

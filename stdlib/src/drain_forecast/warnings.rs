@@ -39,6 +39,7 @@ pub(super) async fn all(
 
     warnings.extend(broken_before(cluster));
     let nodes = turns.iter().filter(|turn| turn.drain.is_some()).map(|turn| turn.node.as_str()).collect();
+    warnings.extend(fixed_nodes(cluster, &nodes));
     warnings.extend(super::or_unknown(last_replicas(kube, &nodes).await, unknown));
     warnings
 }
@@ -86,6 +87,25 @@ fn broken_before(cluster: &Cluster) -> Option<Finding> {
 
     let names = first_of(&broken, MOST_NAMED);
     Some(Finding::plain(format!("kup will not wait for pods that are already unready: {names}")))
+}
+
+/// Names the workloads whose pod template sets `nodeName` to a node that is drained.
+fn fixed_nodes(cluster: &Cluster, drained: &BTreeSet<&str>) -> Option<Finding> {
+    let mut fixed = Vec::new();
+    for app in cluster.apps.values() {
+        if let Some(node) = app.controller.node_name.as_deref().filter(|node| drained.contains(node)) {
+            fixed.push(format!("{} on {node}", app.name));
+        }
+    }
+    if fixed.is_empty() {
+        return None;
+    }
+
+    let names = first_of(&fixed, MOST_NAMED);
+    let text = format!(
+        "pods with `nodeName` restart on their cordoned node, and are down while it reboots: {names}"
+    );
+    Some(Finding::plain(text).with_hint("remove `nodeName` from the pod template if they can run elsewhere"))
 }
 
 /// Names the volumes of Longhorn whose only healthy replica is on a node that is drained.

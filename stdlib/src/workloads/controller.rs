@@ -24,6 +24,8 @@ pub(crate) struct Controller {
     pub(crate) has_emptydir: bool,
     /// The requests in its pod template.
     pub(crate) requests: Requests,
+    /// The `nodeName` in its pod template.
+    pub(crate) node_name: Option<String>,
     /// Whether it has not acted on its newest `spec` yet.
     pub(super) is_behind: bool,
     /// For a StatefulSet, whether it replaces all its pods after a change, without waiting for their deletion.
@@ -57,6 +59,10 @@ impl Controller {
             is_ignored: annotations::ignores(metadata["annotations"][HEALTH].as_str()),
             has_emptydir: has_emptydir(spec),
             requests: Requests::of(&PodSpec::deserialize(&spec["template"]["spec"]).unwrap_or_default()),
+            node_name: spec["template"]["spec"]["nodeName"]
+                .as_str()
+                .filter(|name| !name.is_empty())
+                .map(str::to_string),
             is_behind: observed.is_some() && observed < metadata["generation"].as_i64(),
             rolls_itself: spec["updateStrategy"]["type"] != "OnDelete",
             min_ready: Duration::from_secs(number("minReadySeconds").unwrap_or(0).into()),
@@ -89,6 +95,12 @@ pub(crate) async fn lacks_surge(kube: &kube::Client, workload: &str) -> bool {
     };
     let controller = Controller::new(&object);
     controller.surges(true) && !controller.surges(false)
+}
+
+/// Returns whether the pod template of a controller in `apps/v1` is known to set `nodeName`.
+pub(crate) async fn sets_node_name(kube: &kube::Client, workload: &str) -> Result<bool> {
+    let found = find(kube, "apps/v1", workload).await?;
+    Ok(matches!(found, Found::Object(object) if Controller::new(&object).node_name.is_some()))
 }
 
 /// The result of a request for a controller.

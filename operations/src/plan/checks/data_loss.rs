@@ -26,7 +26,7 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
     let (data, work): (Vec<&Loss>, Vec<&Loss>) = allowed.partition(|loss| loss.kind == LossKind::EmptyDirs);
     let (machines, work): (Vec<&Loss>, Vec<&Loss>) =
         work.into_iter().partition(|loss| loss.kind == LossKind::Machine);
-    [emptydirs(&data), lost_work(&work), shut_down(&machines), awaited(&losses.with(LossDecision::Awaited))]
+    [emptydirs(&data), lost_work(&work), shut_down(&machines), may_pause(losses)]
         .into_iter()
         .flatten()
         .collect()
@@ -88,10 +88,13 @@ fn shut_down(machines: &[&Loss]) -> Option<Concern> {
     Some(group(Topic::LostWork, machines, text)?.with_fix(fix))
 }
 
-fn awaited(losses: &[&Loss]) -> Option<Concern> {
-    let text =
-        "drains wait for these pods to finish; the estimated duration does not include that".to_string();
-    group(Topic::Delay, losses, text)
+/// Names the Jobs that a drain cannot evict if they outlast its wait.
+fn may_pause(losses: &Losses) -> Option<Concern> {
+    let mut jobs = losses.with(LossDecision::Awaited);
+    jobs.retain(|loss| !loss.final_cause.is_empty());
+    let text = "the run pauses if one of these Jobs outlasts the wait, because an eviction could fail it permanently";
+    let fix = "wait longer with `--set job_wait=2h`, or allow the eviction with `--accept data-loss@NAME --why \"...\"`";
+    Some(group(Topic::PossiblePause, &jobs, text.to_string())?.with_fix(fix))
 }
 
 /// Returns one reason for some losses, or `None` if there are none.
@@ -109,7 +112,10 @@ pub(crate) fn entries(losses: &[&Loss]) -> Vec<Affected> {
 
     let entry = |loss: &Loss| Affected {
         workload: loss.workload.clone(),
-        text: loss.details(),
+        text: match loss.final_cause.as_str() {
+            "" => loss.details(),
+            cause => format!("{} ({cause})", loss.details()),
+        },
         stands_out: loss.stands_out(),
     };
     losses.into_iter().map(entry).collect()

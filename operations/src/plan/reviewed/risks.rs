@@ -91,7 +91,8 @@ impl Risk {
     }
 
     fn of_loss(loss: &Loss) -> Option<Risk> {
-        if !matches!(loss.decision, LossDecision::Allowed | LossDecision::Accepted) {
+        if !matches!(loss.decision, LossDecision::Allowed | LossDecision::Accepted) && !loss.has_default_wait
+        {
             return None;
         }
         let workload = &loss.workload;

@@ -145,9 +145,9 @@ impl Executor {
     pub(super) async fn undo_failed(&self, step: StepId, attempt: u32, failure: Failure) -> Input {
         let node = self.plan.step(step).node.as_deref();
         if !self.is_missing(node).await {
-            // A rollback takes no `--accept`.
+            // A rollback takes no `--accept` for an unhealthy workload. A certain loss has its own advice.
             let hint = "fix the workload or annotate it with kup.dev/health=ignore, then retry the rollback";
-            let failure = if failure.pauses { failure.with_hint(hint) } else { failure };
+            let failure = if failure.pauses && !failure.certain { failure.with_hint(hint) } else { failure };
             return Input::Undone(step, attempt, Err(failure));
         }
         if self.is_worker(node) {

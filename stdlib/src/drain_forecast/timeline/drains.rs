@@ -31,22 +31,52 @@ enum Attempt {
 }
 
 impl Timeline {
-    /// Returns the place of the first node for which the fewest workloads would have to wait.
+    /// Returns the place of the first node for which the fewest workloads would have to wait, if possible one without Jobs.
     pub fn choose(&self, nodes: &[&str]) -> usize {
-        let mut best: Option<(usize, usize)> = None;
+        let mut best = (usize::MAX, true, 0);
         for (place, name) in nodes.iter().enumerate() {
             let node = self.cluster.placement.node(name);
-            // A node with as many obstacles as the best one cannot win, so the count ends there.
-            let limit = best.map_or(usize::MAX, |(fewest, _)| fewest);
+            let has_job = self.cluster.awaited_pods.contains_key(*name);
+            // The count ends when the node cannot win any more.
+            let limit = best.0.saturating_add(usize::from(best.1 && !has_job));
             let obstacles = node.map_or(0, |node| self.obstacles_to_turn(node, true).take(limit).count());
-            if obstacles == 0 {
+            if obstacles == 0 && !has_job {
                 return place;
             }
-            if best.is_none_or(|(fewest, _)| obstacles < fewest) {
-                best = Some((obstacles, place));
+            if obstacles < limit {
+                best = (obstacles, has_job, place);
             }
         }
-        best.map_or(0, |(_, place)| place)
+        best.2
+    }
+
+    /// At the fast pace, the awaited Jobs finish before the first drain. So no stop is certain that depends on them.
+    pub(super) fn finish_jobs_early(&mut self) {
+        if self.pace != Pace::Fast {
+            return;
+        }
+        for (node, awaited) in self.cluster.awaited_pods.clone().iter() {
+            let Some(node) = self.cluster.placement.node(node) else { continue };
+            for pod in Vec::from_iter(self.pods_on(node)) {
+                if awaited.iter().any(|awaited| awaited.name == self.cluster.pods[pod].name) {
+                    self.cluster.leave(pod);
+                }
+            }
+        }
+    }
+
+    /// Begins the wait for the Jobs of a node that has just been cordoned.
+    fn await_jobs(&mut self, node: NodeId, drain: &mut Drain) {
+        let Some(awaited) = self.cluster.awaited_pods.get(self.cluster.placement.name(node)) else { return };
+        drain.jobs_end = drain.jobs_end.max(self.now);
+        for pod in awaited {
+            let own_end = self.now + pod.wait_ms(self.pace);
+            let first_end = *self.awaited_jobs.entry(pod.job_uid.clone()).or_insert(own_end);
+            drain.jobs_end = drain.jobs_end.max(if pod.wait.is_default { first_end } else { own_end });
+        }
+
+        self.records[drain.record].jobs_ms += drain.jobs_end - self.now;
+        drain.timed_since = Some(drain.jobs_end);
     }
 
     /// Lets the step of a node continue as far as it can.
@@ -149,6 +179,11 @@ impl Timeline {
                 return Next::Await(app);
             }
             self.cordon(node, drain);
+            self.await_jobs(node, drain);
+        }
+        if drain.jobs_end > self.now {
+            self.schedule(drain.jobs_end - self.now, TimelineEvent::Look(node));
+            return Next::Sleep;
         }
 
         self.evict_round(node, drain);

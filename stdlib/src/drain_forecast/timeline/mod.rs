@@ -73,6 +73,8 @@ pub struct Timeline {
     expected: HashMap<NodeId, BTreeMap<AppId, usize>>,
     /// The pods that were on each drained node, until its workloads have recovered.
     drained: HashMap<NodeId, Vec<PodId>>,
+    /// The UIDs of the Jobs for which a drain has waited, each with the end of this wait.
+    awaited_jobs: HashMap<String, u64>,
     /// When kube-proxy has its new version on all nodes.
     proxies_at: u64,
     /// When the last pod that is starting will be Ready, of those for which a run waits.
@@ -235,6 +237,8 @@ struct Drain {
     /// Its record.
     record: DrainId,
     is_cordoned: bool,
+    /// When its wait for Jobs ends.
+    jobs_end: u64,
     /// The pods that it has not evicted yet.
     pods: Vec<PodId>,
     wait: Option<Wait>,
@@ -273,6 +277,7 @@ impl Timeline {
                 timeline.add_unschedulable(id);
             }
         }
+        timeline.finish_jobs_early();
         timeline
     }
 

@@ -32,6 +32,8 @@ pub(super) struct Record {
     pub(super) grace: u64,
     /// The longest start of a pod that has started before the old one was evicted.
     pub(super) surge_ms: u64,
+    /// How long it has waited for Jobs.
+    pub(super) jobs_ms: u64,
     /// The budgets that have kept pods on the node.
     pub(super) kept_by: BTreeSet<BudgetId>,
     /// The last workload for which kup has waited.
@@ -112,6 +114,7 @@ impl Record {
             }
         }
 
+        self.forecast.waits_ms += self.jobs_ms;
         DrainForecast { short: self.short.into_values().collect(), ..self.forecast }
     }
 }

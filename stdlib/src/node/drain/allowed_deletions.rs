@@ -1,8 +1,10 @@
 //! What the user allows a drain to delete, and for which pods it waits instead.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use engine::plan::{Plan, Step};
+use dsl::program::Kind;
+use engine::plan::{KEEPS_EMPTYDIRS, Plan, Step};
 use engine::problem::{Failure, named};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use runtime::action::Context;
@@ -14,6 +16,7 @@ use crate::args::{DrainArgs, NodeGroupArgs, Permission, VerbArgs};
 use crate::finding::DATA_LOSS;
 use crate::scheduling::{label_selector, selects};
 use crate::verb::Result;
+use crate::workloads::Watch;
 
 /// A plan expects that a pod of this age or less finishes while its drain waits. Such pods come and go all the time.
 const SHORT_WORK: Duration = Duration::from_secs(15 * 60);
@@ -26,6 +29,10 @@ pub(crate) struct Permissions {
     job_wait: Option<Duration>,
     job_selector: Option<LabelSelector>,
     timeout: Duration,
+    /// Whether kup itself evicts the pods. A provider or a user's command does not spare Jobs.
+    pub(super) protects_jobs: bool,
+    /// The UIDs of the Jobs that have outlasted a wait of this run.
+    outlasted: BTreeSet<String>,
     /// The time since the Unix epoch.
     pub(super) now: Duration,
     /// When this process of the run began. `None` in a plan.
@@ -43,6 +50,8 @@ impl Permissions {
         let run_began = cx.workloads.as_ref().map(|_| clock.wall().saturating_sub(clock.now()));
         Ok(Permissions {
             run_began,
+            protects_jobs: true,
+            outlasted: Watch::of(cx).map(Watch::outlasted_jobs).unwrap_or_default(),
             ..Permissions::new(&DrainArgs::of(cx)?, cx.accepted.clone(), cx.timeout, clock.wall())?
         })
     }
@@ -52,12 +61,15 @@ impl Permissions {
         let accepted = plan.accepted_for(step, &[]);
         let drain = DrainArgs::of_planned(step);
         let permissions = Permissions::new(&drain, accepted, Duration::from_millis(step.timeout), now)?;
-        Ok(if NodeGroupArgs::is_of(step) { permissions.without_waits() } else { permissions })
+        if NodeGroupArgs::is_of(step) {
+            return Ok(permissions.without_waits());
+        }
+        Ok(Permissions { protects_jobs: step.kind == Kind::Drain, ..permissions })
     }
 
     /// Returns the same permissions for the drain of a provider, which waits for the end of no pod.
     pub(super) fn without_waits(self) -> Permissions {
-        Permissions { timeout: Duration::ZERO, ..self }
+        Permissions { timeout: Duration::ZERO, protects_jobs: false, ..self }
     }
 
     /// Returns whether the drain can wait for the end of pods.
@@ -97,6 +109,11 @@ impl Permissions {
 
     /// Returns the name under which a person has accepted that a pod loses its data.
     pub(crate) fn acceptance(&self, pod: &DrainedPod) -> Option<String> {
+        self.acceptance_of_work(pod).filter(|_| !self.accepted.iter().any(|name| name == KEEPS_EMPTYDIRS))
+    }
+
+    /// The same for its Job or its virtual machine. `emptydir=refuse` does not override this.
+    pub(super) fn acceptance_of_work(&self, pod: &DrainedPod) -> Option<String> {
         if self.accepted.is_empty() {
             return None;
         }
@@ -117,7 +134,7 @@ impl Permissions {
     }
 
     /// Returns how long a pod has existed, if this is known.
-    pub(super) fn age(&self, pod: &DrainedPod) -> Option<Duration> {
+    pub(crate) fn age(&self, pod: &DrainedPod) -> Option<Duration> {
         pod.contents.created.map(|created| self.now.saturating_sub(created))
     }
 
@@ -130,7 +147,7 @@ impl Permissions {
     }
 
     /// Returns how long the drain waits in total for the end of a Job or of a pod without a controller, unless this time is over.
-    pub(super) fn wait_for(&self, pod: &DrainedPod, is_refused: bool) -> Option<Duration> {
+    pub(super) fn wait_for(&self, pod: &DrainedPod, is_refused: bool) -> Option<JobWait> {
         let contents = &pod.contents;
         let is_chosen =
             if self.job_selector.is_some() { self.is_selected(pod) } else { contents.ends_by_itself };
@@ -140,15 +157,39 @@ impl Permissions {
             None => contents.ends_by_itself && self.age(pod).is_some_and(|age| age <= SHORT_WORK),
         };
 
-        let limit = match self.job_wait {
-            Some(limit) if is_chosen => limit,
-            _ if is_refused && may_leave => self.timeout,
-            // The rest of the timeout is for its eviction.
-            _ if !is_refused && contents.ends_by_itself && pod.is_unsafe_to_evict => self.timeout * 4 / 5,
+        let (limit, is_default) = match self.job_wait {
+            Some(limit) if is_chosen => (limit, false),
+            _ if is_refused && may_leave => (self.timeout, false),
+            _ if !is_refused && self.is_due_a_wait(pod) => (self.timeout / 5 * 4, true),
             _ => return None,
         };
-        (self.waited < limit).then_some(limit)
+        (self.waited < limit).then_some(JobWait { limit, is_default })
     }
+
+    /// Returns whether the drain has waited for the Job of a pod in vain.
+    pub(super) fn has_outlasted(&self, pod: &DrainedPod) -> bool {
+        let is_refused = false;
+        self.is_due_a_wait(pod)
+            && !pod.is_finished
+            && !self.waited.is_zero()
+            && self.wait_for(pod, is_refused).is_none()
+    }
+
+    /// Returns whether a pod gets the wait that each Job gets once in a run.
+    fn is_due_a_wait(&self, pod: &DrainedPod) -> bool {
+        // An idle runner of GitHub Actions never ends, and its replacement has another owner, so it would hold every node.
+        let is_runner = pod.owner.as_ref().is_some_and(|owner| owner.kind == "EphemeralRunner");
+        let is_running = pod.contents.ends_by_itself && pod.end.is_none();
+        self.protects_jobs && is_running && !is_runner && !self.outlasted.contains(pod.job_uid())
+    }
+}
+
+/// The wait of a drain for the end of a pod.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct JobWait {
+    pub(crate) limit: Duration,
+    /// Whether it is the one that a Job gets once in a run, and after which the pod may be evicted.
+    pub(crate) is_default: bool,
 }
 
 fn wrong_selector(text: &str) -> Failure {

@@ -36,6 +36,8 @@ pub(crate) struct DrainState {
     pub(crate) leaves_balancers: Option<Duration>,
     /// The other cordoned nodes that may take the pod for which the drain waits.
     pub(crate) blocked_by: Vec<String>,
+    /// The workloads for which the drain has started over, because a pod arrived on the cordoned node.
+    pub(crate) arrived: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,6 +112,7 @@ impl DrainState {
             ("jobs", time(self.awaits_jobs)),
             ("balancers", time(self.leaves_balancers)),
             (BLOCKED_BY, texts(&self.blocked_by)),
+            ("arrived", texts(&self.arrived)),
         ])
     }
 
@@ -151,6 +154,7 @@ fn read(value: &Value) -> Option<DrainState> {
         awaits_jobs: value.get("jobs").and_then(read_time),
         leaves_balancers: value.get("balancers").and_then(read_time),
         blocked_by: read_texts(value.get(BLOCKED_BY)),
+        arrived: read_texts(value.get("arrived")),
     })
 }
 
@@ -201,7 +205,8 @@ mod tests {
 
     #[test]
     fn a_handle_has_the_whole_state() {
-        let state = DrainState { gone: Some(Duration::from_secs(1)), ..state() };
+        let state =
+            DrainState { gone: Some(Duration::from_secs(1)), arrived: vec!["shop/db".into()], ..state() };
         let handle = state.to_value();
         assert_eq!(DrainState::from_value(&handle), Ok(state));
         let damaged = with_fields(&handle, [("pods", texts(&["shop/db-0".into()]))]);

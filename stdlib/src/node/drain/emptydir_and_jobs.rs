@@ -7,11 +7,13 @@ use std::time::Duration;
 use engine::plan::{self, Plan};
 use engine::problem::{self, Advice, Failure, Reason};
 
-use super::allowed_deletions::Permissions;
+use super::allowed_deletions::{JobWait, Permissions};
 use super::filters::{AllowedEvictions, PodAction, SortedPods, allow_emptydir, allow_unmanaged, verdict};
+use super::job_failure;
 use super::pods::{DrainedPod, claims};
 use crate::finding;
 use crate::verb::{Result, Trouble, and_more, count, duration_value, first_of};
+use crate::workloads::Watch;
 
 /// How many workloads or pods a sentence names.
 const NAMED: usize = 3;
@@ -70,13 +72,17 @@ pub struct Loss {
     pub age: Option<Duration>,
     /// Whether the drain fails if it has waited in vain.
     pub is_refused_later: bool,
+    /// Why its Job or its virtual machine would not restart. Empty if it would.
+    pub final_cause: String,
+    /// Whether the drain waits for it although no setting asks for this.
+    pub has_default_wait: bool,
+    /// How long a drain waits for it.
+    pub wait: Duration,
     nodes: BTreeSet<String>,
     pods: Vec<String>,
     /// The paths of its emptyDirs, each with whether it may hold data.
     paths: BTreeMap<String, bool>,
     has_persistent_volume: bool,
-    /// How long a drain waits for it.
-    wait: Duration,
 }
 
 impl Loss {
@@ -125,10 +131,19 @@ impl Loss {
             None => {}
         }
         if self.decision == LossDecision::Awaited {
-            let then = if self.is_refused_later { "fails" } else { "evicts it" };
-            text += &format!("; the drain waits up to {}, then {then}", duration_value(self.wait));
+            text +=
+                &format!("; the drain waits up to {}, then {}", duration_value(self.wait), self.after_wait());
         }
         text
+    }
+
+    /// Returns what a drain does if it has waited in vain.
+    fn after_wait(&self) -> &'static str {
+        match (self.is_refused_later, self.final_cause.is_empty()) {
+            (true, _) => "fails",
+            (false, true) => "evicts it",
+            (false, false) => "pauses the run",
+        }
     }
 
     fn add_paths(&mut self, pod: &DrainedPod) {
@@ -154,22 +169,38 @@ impl SortedPods {
     pub(super) fn allowed_losses(&self, node: &str, permissions: &Permissions) -> Result<Losses> {
         let mut losses = Losses::default();
         self.add_losses(node, permissions, &mut losses);
-        losses.refusal().map_or(Ok(losses), Err)
+        losses.refusal().or_else(|| losses.final_refusal()).map_or(Ok(losses), Err)
+    }
+
+    /// The same, but if the drain waits for no pod, this also reads whether the Jobs would survive their eviction.
+    pub(super) async fn confirmed_losses(
+        &mut self,
+        kube: &kube::Client,
+        watch: Option<&Watch>,
+        node: &str,
+        permissions: &Permissions,
+    ) -> Result<Losses> {
+        let losses = self.allowed_losses(node, permissions)?;
+        if losses.awaited().is_some() || !self.evict.iter().any(job_failure::is_of_job) {
+            return Ok(losses);
+        }
+        job_failure::describe(kube, &mut self.evict, watch).await?;
+        self.allowed_losses(node, permissions)
     }
 }
 
 impl Losses {
-    /// Adds a pod of a drained node. `daemon_sets` has the `namespace/name` of all existing DaemonSets. Returns true if the drain
-    /// waits for the end of the pod.
+    /// Adds a pod of a drained node. `daemon_sets` has the `namespace/name` of all existing DaemonSets. Returns how the drain
+    /// waits for the end of the pod, if it does.
     pub(crate) fn add(
         &mut self,
         node: &str,
         pod: &DrainedPod,
         daemon_sets: &BTreeSet<String>,
         permissions: &Permissions,
-    ) -> bool {
+    ) -> Option<JobWait> {
         if pod.is_finished || matches!(verdict(pod, daemon_sets, AllowedEvictions::ALL), PodAction::Stay) {
-            return false;
+            return None;
         }
         let refuses = |emptydir: bool, unmanaged: bool| {
             verdict(pod, daemon_sets, AllowedEvictions { emptydir, unmanaged }).refusal().is_some()
@@ -182,14 +213,23 @@ impl Losses {
 
         let allowed = permissions.allowed_for(pod);
         let is_refused = refuses(allowed.emptydir, allowed.unmanaged);
-        if (is_job || is_bare)
-            && !permissions.is_own(pod)
-            && let Some(wait) = permissions.wait_for(pod, is_refused)
-        {
+        let final_cause = pod.lost_for_good.as_ref().filter(|_| permissions.protects_jobs);
+        let is_accepted = permissions.acceptance_of_work(pod).is_some();
+
+        let can_finish = (is_job || is_bare) && !permissions.is_own(pod);
+        let wait = if can_finish { permissions.wait_for(pod, is_refused) } else { None };
+        if let Some(JobWait { limit, is_default }) = wait {
             let loss = self.entry(work, LossDecision::Awaited, node, pod, permissions);
-            loss.wait = loss.wait.max(wait);
+            loss.wait = loss.wait.max(limit);
+            loss.has_default_wait |= is_default;
             loss.is_refused_later |= is_refused;
-            return true;
+            if let Some(cause) = final_cause.filter(|_| !is_accepted) {
+                loss.final_cause.clone_from(cause);
+            }
+            // A plan counts on the end of a pod only if the user has chosen the wait, or if the drain cannot evict the pod.
+            if !is_default {
+                return wait;
+            }
         }
 
         let decision = |is_allowed: bool| match (is_allowed, permissions.acceptance(pod)) {
@@ -203,12 +243,17 @@ impl Losses {
         }
         if is_bare {
             self.entry(work, decision(allowed.unmanaged), node, pod, permissions);
-        } else if is_job && pod.end.is_none() {
-            self.entry(work, LossDecision::Allowed, node, pod, permissions);
-        } else if pod.is_shut_down {
-            self.entry(LossKind::Machine, LossDecision::Allowed, node, pod, permissions);
+        } else if wait.is_none() && pod.end.is_none() && (is_job || pod.is_shut_down) {
+            let kind = if is_job { LossKind::Job } else { LossKind::Machine };
+            let decision = match (final_cause, is_accepted) {
+                (None, _) => LossDecision::Allowed,
+                (Some(_), true) => LossDecision::Accepted,
+                (Some(_), false) => LossDecision::Refused,
+            };
+            let loss = self.entry(kind, decision, node, pod, permissions);
+            loss.final_cause = final_cause.cloned().unwrap_or_default();
         }
-        false
+        wait
     }
 
     /// Adds a pod to a loss of its workload, and returns this loss.
@@ -229,7 +274,7 @@ impl Losses {
         loss.nodes.insert(node.to_string());
         loss.pods.push(pod.target.to_string());
         if decision == LossDecision::Accepted {
-            loss.accepted_as.extend(permissions.acceptance(pod));
+            loss.accepted_as.extend(permissions.acceptance_of_work(pod));
         }
         loss
     }
@@ -260,17 +305,38 @@ impl Losses {
         let pods: usize = awaited.iter().map(|loss| loss.pods.len()).sum();
 
         let pod = format!("pod {}{} must finish first", first.pods.first()?, and_more(pods));
-        let then = if first.is_refused_later { "fails" } else { "evicts it" };
-        let limit = format!(
-            "the node stays cordoned for up to {}, then the drain {then}",
-            duration_value(first.wait)
-        );
+        let limit = format!("the node stays cordoned for up to {}", duration_value(first.wait));
         Some(Reason::from(pod).because(limit))
     }
 
-    /// Returns the one failure that names all pods which must not be evicted, if there are any.
+    /// Returns the pause for the Jobs and virtual machines that an eviction would end for good, if there are any.
+    fn final_refusal(&self) -> Option<Failure> {
+        let mut findings = Vec::new();
+        for loss in self.with(LossDecision::Refused).into_iter().filter(|loss| !loss.final_cause.is_empty()) {
+            let Loss { workload, final_cause, .. } = loss;
+            let (text, hint) = if loss.kind == LossKind::Job {
+                let text = format!(
+                    "Job {workload} is still running on {}, and could fail permanently",
+                    loss.nodes()
+                );
+                (text, "let the Job finish, or wait for it with `--set job_wait=2h`")
+            } else {
+                let text = format!("draining {} would delete virtual machine {workload}", loss.nodes());
+                (text, "stop the VM yourself, or make it live-migratable")
+            };
+            let finding = finding::DATA_LOSS.at(workload, format!("{text}: {final_cause}"));
+            let accept = problem::accepting(&[finding.name()]);
+            findings.push(finding.with_hint(format!("{hint}; `{}` evicts it", accept.trim_start())));
+        }
+
+        // Without `pauses`, a step whose findings are all accepted would count as done.
+        (!findings.is_empty()).then(|| Failure { pauses: true, ..Failure::of(findings).for_certain() })
+    }
+
+    /// Returns the one failure that names all emptyDirs and pods without a controller which must not be deleted, if there are any.
     pub fn refusal(&self) -> Option<Failure> {
-        let refused = self.with(LossDecision::Refused);
+        let mut refused = self.with(LossDecision::Refused);
+        refused.retain(|loss| loss.final_cause.is_empty());
         let (data, bare): (Vec<&Loss>, Vec<&Loss>) =
             refused.iter().copied().partition(|loss| loss.kind == LossKind::EmptyDirs);
         let mut texts = Vec::new();
@@ -292,7 +358,7 @@ impl Losses {
             hints.push(allow_unmanaged());
         }
         if refused.iter().any(|loss| loss.ends_by_itself) {
-            hints.push("running Jobs are then evicted at once; `--set job_wait=TIME` waits for these pods to complete".into());
+            hints.push("or let these pods complete with `--set job_wait=TIME`".into());
         }
         if texts.is_empty() {
             return None;

@@ -34,6 +34,7 @@ pub(crate) async fn describe(kube: &kube::Client, pods: &mut [DrainedPod]) -> Re
 
     let mut is_allowed = true;
     let mut migrations: HashMap<String, Migration> = HashMap::new();
+    let mut standalone = BTreeSet::new();
     for namespace in namespaces {
         let what = format!("list the virtual machines of {namespace}");
         let path = format!("/apis/kubevirt.io/v1/namespaces/{namespace}/virtualmachineinstances");
@@ -43,13 +44,19 @@ pub(crate) async fn describe(kube: &kube::Client, pods: &mut [DrainedPod]) -> Re
             let name = format!("{namespace}/{}", machine["metadata"]["name"].as_str().unwrap_or_default());
             if let Some(migration) = migration_of(&name, &machine) {
                 migrations.insert(name, migration);
+            } else if machine["metadata"]["ownerReferences"][0].is_null() {
+                standalone.insert(name);
             }
         }
     }
 
     for pod in pods {
         let Some(machine) = machine_of(pod) else { continue };
-        pod.migration = migrations.get(&format!("{}/{machine}", pod.target.namespace)).cloned();
+        let name = format!("{}/{machine}", pod.target.namespace);
+        pod.migration = migrations.get(&name).cloned();
+        pod.lost_for_good = standalone
+            .contains(&name)
+            .then(|| "it does not migrate, and no VirtualMachine restarts it".into());
         // The emptyDirs of a machine can hold its disks. They are lost only if it is shut down.
         pod.has_only_scratch = pod.migration.is_some();
         pod.is_shut_down = pod.migration.is_none();

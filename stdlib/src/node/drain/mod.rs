@@ -2,8 +2,11 @@
 //! gone and their volumes are detached. A pod that waits for its workload does not delay the others. Neither does one that waits for a
 //! disruption budget, as soon as a new pod for this budget has a node.
 //!
-//! Before the first eviction, it can keep the cordon and wait for the end of Jobs and of pods without a controller. Pods that need
-//! this node keep running meanwhile.
+//! Before the first eviction, it keeps the cordon and waits for the end of Jobs, and of some pods without a controller. Pods that need
+//! this node keep running meanwhile. A Job that outlasts the wait is noted in the journal, so that it holds no second node.
+//!
+//! If another client uncordons the node, the attempt fails before its next eviction. The retry then repeats all checks that precede a
+//! cordon. A pod that returns to the cordoned node stays there, as it does after `kubectl drain`.
 //!
 //! If kup runs in a pod on the node, this pod is evicted last, and only if another node can run it. That pauses the run. The pod
 //! that replaces it continues the run, and finds the node empty.
@@ -21,6 +24,7 @@ use k8s_openapi::api::core::v1::Pod;
 use pods::{DrainedPod, overdue, pods_on};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::pod;
+use runtime::step_warnings::warn_in_step;
 
 use crate::api::{self, ListSource};
 use crate::args::{self, DrainArgs, VerbArgs};
@@ -43,6 +47,7 @@ mod drain_state;
 pub(crate) mod emptydir_and_jobs;
 pub(crate) mod evict_request;
 pub(crate) mod filters;
+pub(crate) mod job_failure;
 mod kubelet;
 pub(crate) mod kubevirt;
 mod pass;
@@ -53,8 +58,8 @@ pub(crate) mod surge;
 mod volumes;
 mod watched;
 
-/// How often the node is polled while the drain waits for Jobs, which can take hours.
-const JOB_POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// How often the node is polled while the drain waits for Jobs: at first, and after several minutes.
+const JOB_POLL_INTERVALS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(30));
 
 pub(crate) struct Drain;
 
@@ -69,13 +74,15 @@ impl Action for Drain {
         let name = args::node_of(cx)?;
         let permissions = Permissions::of(cx)?;
         let list = |source| sort_pods(&kube, name, source);
-        let allowed = |sorted: SortedPods| sorted.allowed_losses(name, &permissions).map(|_| sorted.evict);
+        let allowed = async |mut sorted: SortedPods| {
+            sorted.confirmed_losses(&kube, Watch::of(cx), name, &permissions).await.map(|_| sorted.evict)
+        };
         let (node, sorted) = futures::try_join!(api::live_node(&kube, name), list(ListSource::Cache))?;
-        let mut pods = allowed(sorted)?;
-        if pods.is_empty() && cordon::cordon_owner(&node) != CordonOwner::None {
+        let mut pods = allowed(sorted).await?;
+        if cordon::cordon_owner(&node) != CordonOwner::None && would_all_return(&kube, &pods).await? {
             // The cached list may be outdated.
-            pods = allowed(list(ListSource::Etcd).await?)?;
-            if pods.is_empty() && !balancer_wait::lacks_label(cx, &node) {
+            pods = allowed(list(ListSource::Etcd).await?).await?;
+            if would_all_return(&kube, &pods).await? && !balancer_wait::lacks_label(cx, &node) {
                 balancer_wait::leave_after_retry(cx, name).await?;
                 return Ok(done("cordoned, nothing left to evict"));
             }
@@ -118,8 +125,13 @@ impl Action for Drain {
                 );
                 return Ok(Progress::Noted(Note::from(work.summary()).with_warnings([warning])));
             }
-            Ok(Some(reason)) if work.awaits_jobs.is_some() => (reason, JOB_POLL_INTERVAL),
-            Ok(Some(reason)) => (reason, POLL_INTERVAL),
+            Ok(Some(reason)) => {
+                match work.awaits_jobs.map(|since| cx.ports.clock.wall().saturating_sub(since)) {
+                    Some(waited) => (reason, (waited / 10).clamp(JOB_POLL_INTERVALS.0, JOB_POLL_INTERVALS.1)),
+                    None => (reason, POLL_INTERVAL),
+                }
+            }
+            Err(failure) if failure == watched::uncordoned(name) => return Err(failure),
             // The apiserver may be running on this node, or may be restarting.
             Err(failure) if failure.class == Class::Transient => (failure.reason(), 2 * POLL_INTERVAL),
             Err(failure) => return Err(failure),
@@ -140,6 +152,16 @@ impl Action for Drain {
     }
 }
 
+/// Returns whether evictions would not remove any of these pods from their node.
+async fn would_all_return(kube: &kube::Client, pods: &[DrainedPod]) -> Result<bool> {
+    for pod in pods {
+        if !pod.has_fixed_node(kube).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
 /// Cordons a node, and adds the pods to evict to a state that has none. Returns why the drain first waits for Jobs, if it does.
 async fn begin_drain(
     cx: &Context,
@@ -152,9 +174,15 @@ async fn begin_drain(
     permissions.waited = permissions.now.saturating_sub(since);
 
     let ours = cordon::cordon_with(kube, node, &cx.run_id, baseline::for_cordon(cx, node)).await?;
-    let sorted = sort_pods(kube, node, ListSource::Etcd).await?;
-    let losses =
-        kubevirt::refuse_denied(&sorted.evict).and_then(|()| sorted.allowed_losses(node, &permissions));
+    let mut sorted = sort_pods(kube, node, ListSource::Etcd).await?;
+    if let Some(watch) = Watch::of(cx) {
+        let late = sorted.evict.iter().filter(|pod| permissions.has_outlasted(pod));
+        watch.note_outlasted_jobs(node, late.map(|pod| pod.job_uid().to_string()).collect());
+    }
+    let losses = match kubevirt::refuse_denied(&sorted.evict) {
+        Ok(()) => sorted.confirmed_losses(kube, Watch::of(cx), node, &permissions).await,
+        Err(failure) => Err(failure),
+    };
     if losses.is_err() && ours {
         // Nothing was evicted, so restore the previous state of the node.
         cordon::revert(kube, node).await?;
@@ -174,7 +202,9 @@ async fn begin_drain(
 
     volumes.append(&mut work.volumes);
     let new = DrainState::new(sorted.evict.clone(), volumes);
-    *work = DrainState { total: work.total + new.total, leaves_balancers: work.leaves_balancers, ..new };
+    let arrived = std::mem::take(&mut work.arrived);
+    *work =
+        DrainState { total: work.total + new.total, leaves_balancers: work.leaves_balancers, arrived, ..new };
     balancer_wait::delay_pods(cx, node, work, &sorted.evict).await?;
     Ok(None)
 }
@@ -188,10 +218,11 @@ async fn step(
     work: &mut DrainState,
     own: Option<&str>,
 ) -> Result<Trouble> {
-    if work.awaits_jobs.is_some()
-        && let Some(reason) = begin_drain(cx, kube, node, work).await?
-    {
-        return Ok(Some(reason));
+    if work.awaits_jobs.is_some() {
+        watched::expect_cordon(cx, kube, node).await?;
+        if let Some(reason) = begin_drain(cx, kube, node, work).await? {
+            return Ok(Some(reason));
+        }
     }
 
     balancer_wait::leave_late(cx, kube, node, work).await?;
@@ -202,6 +233,10 @@ async fn step(
     }
 
     let (mut pods, object) = watched::node_and_pods(cx, kube, node, work).await?;
+    if object.as_ref().is_some_and(|object| !object.is_unschedulable) {
+        // This copy of the node can be older than the cordon.
+        watched::expect_cordon(cx, kube, node).await?;
+    }
     if !work.pods.iter().any(|victim| victim.find(&pods).is_some()) {
         // The watch and the cache may be behind, so kup confirms with a current list that all pods are gone.
         pods = pods_on(kube, node, ListSource::Etcd).await?;
@@ -252,24 +287,45 @@ async fn finish(
         return Ok(Some(reason));
     }
 
-    let is_new = |pod: &DrainedPod| {
-        let stays = pod.is_static || pod.owner.as_ref().is_some_and(|owner| owner.kind == "DaemonSet");
-        !stays && !pod.is_finished && !pod.tolerates_cordon
-    };
     // The node is read after its pods. If it is still cordoned, no pod can have come since.
-    let why = match api::find_live_node(kube, node).await? {
-        Some(object) if !object.is_unschedulable => format!("{node} was uncordoned by another client"),
-        Some(_) if pods.iter().any(is_new) => format!("{node} has a new pod"),
-        Some(_) | None => {
-            let awaited = volumes::wait(cx, kube, node, work, now).await?;
-            if awaited.is_none() {
-                balancer_wait::check_spare(cx, node).await?;
-            }
-            return Ok(awaited);
+    let object = api::find_live_node(kube, node).await?;
+    if object.as_ref().is_some_and(|object| !object.is_unschedulable) {
+        return Err(watched::uncordoned(node));
+    }
+
+    // A pod can slip in just after the cordon, or between another client's uncordon and cordon. So it takes a second arrival to
+    // show that a workload ignores the cordon, unless its template says so.
+    let (mut new, mut returned) = (Vec::new(), Vec::new());
+    for pod in pods.iter().filter(|_| object.is_some()) {
+        let stays = pod.is_static || pod.owner.as_ref().is_some_and(|owner| owner.kind == "DaemonSet");
+        if stays || pod.is_finished || pod.tolerates_cordon {
+            continue;
         }
-    };
-    let awaited = begin_drain(cx, kube, node, work).await?;
-    Ok(awaited.or_else(|| Some(format!("{why}, so the drain starts over").into())))
+        if work.arrived.contains(&pod.contents.workload) || pod.has_fixed_node(kube).await? {
+            returned.push(pod);
+        } else {
+            new.push(pod.contents.workload.clone());
+        }
+    }
+
+    if !new.is_empty() {
+        let awaited = begin_drain(cx, kube, node, work).await?;
+        work.arrived.extend(new);
+        let before = work.pods.len();
+        work.pods.retain(|victim| !returned.iter().any(|pod| pod.target == victim.target));
+        work.total -= before - work.pods.len();
+        return Ok(awaited.or_else(|| Some(format!("{node} has a new pod, so the drain starts over").into())));
+    }
+
+    if let Some(reason) = volumes::wait(cx, kube, node, work, now).await? {
+        return Ok(Some(reason));
+    }
+    balancer_wait::check_spare(cx, node).await?;
+    if let Some(first) = returned.first() {
+        let pod = format!("pod {}{}", first.target, and_more(returned.len()));
+        warn_in_step(format!("{pod} started on {node} despite the cordon, and keeps running there"));
+    }
+    Ok(None)
 }
 
 /// Delays the eviction of `own`, the pod of kup, while no other node can run it. Only kup uncordons the nodes, so the run could

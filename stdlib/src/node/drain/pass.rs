@@ -10,7 +10,7 @@ use runtime::step_warnings::warn_in_step;
 use super::drain_state::{DrainState, PodToEvict};
 use super::evict_request::{self, Evictee, EvictionResult};
 use super::pods::{DrainedPod, pods_on};
-use super::{blocked_by_pdb, surge};
+use super::{blocked_by_pdb, surge, watched};
 use crate::api::ListSource;
 use crate::args::{self, DrainArgs, VerbArgs};
 use crate::verb::Result;
@@ -53,6 +53,16 @@ pub(super) async fn evict_due(
             }
         }
     }
+    if !allowed.is_empty()
+        && let Err(failure) = watched::expect_cordon(cx, kube, node).await
+    {
+        // The watch already counts these pods as evicted.
+        if let Some(watch) = Watch::of(cx) {
+            allowed.iter().for_each(|(at, _)| watch.keep(&work.pods[*at].target.uid));
+        }
+        return Err(failure);
+    }
+
     let evict = |(at, version): (usize, Option<String>)| {
         let target = &work.pods[at].target;
         async move {

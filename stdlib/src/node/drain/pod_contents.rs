@@ -23,6 +23,8 @@ pub(crate) struct Contents {
     pub(super) created: Option<Duration>,
     /// Whether it runs to an end, as the pod of a Job does.
     pub(crate) ends_by_itself: bool,
+    /// Whether a CronJob has started it.
+    pub(crate) is_periodic: bool,
     /// Its labels, if a drain can wait for it.
     pub(super) labels: Option<BTreeMap<String, String>>,
     pub(super) emptydirs: Vec<EmptyDir>,
@@ -69,6 +71,7 @@ impl Contents {
             former_name: format!("{}/{}", workload.namespace, workload.name),
             created: created.and_then(|time| u64::try_from(time.0.as_second()).ok()).map(Duration::from_secs),
             ends_by_itself,
+            is_periodic: workload.kind == "Job" && workload.stable_name != workload.name,
             labels: if can_be_awaited { Some(pod.labels.cloned().unwrap_or_default()) } else { None },
             emptydirs,
         }

@@ -20,6 +20,7 @@ use crate::pod_owner::PodIdentity;
 use crate::scheduling::cordon::UNSCHEDULABLE;
 use crate::scheduling::{is_about, pdb_operators};
 use crate::verb::Result;
+use crate::workloads::controller;
 
 thread_local! {
     static PODS: api::Last<DrainedPod> = RefCell::default();
@@ -53,8 +54,10 @@ pub(crate) struct DrainedPod {
     pub(super) is_shut_down: bool,
     /// Whether it can run on a cordoned node. It can come back after each eviction.
     pub(crate) tolerates_cordon: bool,
-    /// Whether an annotation tells autoscalers not to evict it.
-    pub(super) is_unsafe_to_evict: bool,
+    /// Why its Job or its virtual machine would not restart after an eviction. The pod itself does not show this.
+    pub(super) lost_for_good: Option<String>,
+    /// How often its index has failed, in a Job with `backoffLimitPerIndex`.
+    pub(super) index_failures: u64,
     pub(crate) contents: Contents,
 }
 
@@ -146,8 +149,12 @@ impl DrainedPod {
             replaced: metadata.annotations.replaced,
             migration: None,
             is_shut_down: false,
-            is_unsafe_to_evict: metadata.annotations.safe_to_evict.as_deref() == Some("false")
-                || metadata.annotations.do_not_disrupt.as_deref() == Some("true"),
+            lost_for_good: None,
+            index_failures: metadata
+                .annotations
+                .index_failures
+                .and_then(|text| text.parse().ok())
+                .unwrap_or(0),
             tolerates_cordon: tolerations.iter().any(|one| is_about(one, UNSCHEDULABLE, "NoSchedule")),
             is_finished: api::has_ended(status.phase.as_deref()),
             end: metadata.deletion_timestamp,
@@ -155,6 +162,23 @@ impl DrainedPod {
             volumes,
             grace: spec.termination_grace_period_seconds,
         })
+    }
+
+    /// Returns the UID of its Job or other controller, or else its own. A later Job can have the same name.
+    pub(crate) fn job_uid(&self) -> &str {
+        self.owner.as_ref().map_or(&self.target.uid, |owner| &owner.uid)
+    }
+
+    /// Returns whether its template sets `nodeName`. Its replacement then bypasses the scheduler, and with it the cordon.
+    pub(super) async fn has_fixed_node(&self, kube: &kube::Client) -> Result<bool> {
+        let Some(owner) = self.owner.as_ref().filter(|owner| owner.api_version == "apps/v1") else {
+            return Ok(false);
+        };
+        if self.is_finished || self.end.is_some() {
+            return Ok(false);
+        }
+        controller::sets_node_name(kube, &format!("{}/{}/{}", self.target.namespace, owner.kind, owner.name))
+            .await
     }
 
     /// Reads a pod that a test has built.

@@ -30,7 +30,12 @@ impl DrainCheck for RemainingPods {
             }
         };
         let pods = pods.iter().filter(|pod| !pod.is_finished && !pod.tolerates_cordon).cloned();
-        let left = SortedPods::new(pods.collect(), sets).evict;
+        let mut left = Vec::new();
+        for pod in SortedPods::new(pods.collect(), sets).evict {
+            if !pod.has_fixed_node(kube).await? {
+                left.push(pod);
+            }
+        }
         let names: Vec<String> = left.iter().map(|pod| pod.target.to_string()).collect();
         let number = count(left.len(), "pod");
         let names = first_of(&names, 3);

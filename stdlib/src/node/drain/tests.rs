@@ -75,11 +75,36 @@ async fn a_drain_begins_again_if_someone_has_uncordoned_its_node() {
     let (handle, _) = poll(&cx, &begin(&cx).await).await.unwrap();
     cluster.node("w1", "v1.33.4", false);
     cluster.pod("shop", "new-1", "w1", |_| {});
-    let (handle, reason) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(reason, "w1 was uncordoned by another client, so the drain starts over");
-    assert_eq!(cluster.get("/api/v1/nodes/w1")["spec"]["unschedulable"], true);
-    let (handle, _) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(Drain.poll(&cx, &handle).await, Ok(Progress::Done(Value::Text("4 pods evicted".into()))));
+    let failure = Drain.poll(&cx, &handle).await.unwrap_err();
+    assert_eq!(failure.message, "w1 was uncordoned by another client during its drain");
+    assert_eq!(failure.class, Class::Transient);
+    assert!(
+        matches!(Drain.check(&cx).await, Ok(Check::Needs { current, .. }) if current == "1 pod to evict")
+    );
+}
+
+#[tokio::test]
+async fn no_pod_is_evicted_from_an_uncordoned_node() {
+    let cluster = cluster();
+    let cx = context(&cluster, "w1", &[]).await;
+    let handle = begin(&cx).await;
+    cluster.node("w1", "v1.33.4", false);
+    assert_eq!(Drain.poll(&cx, &handle).await, Err(watched::uncordoned("w1")));
+    assert_eq!(cluster.sent(EVICT_DB), Vec::<Json>::new());
+}
+
+#[tokio::test]
+async fn a_pod_that_keeps_returning_to_the_cordoned_node_is_evicted_twice() {
+    let cluster = cluster();
+    let cx = context(&cluster, "w1", &[]).await;
+    let mut handle = begin(&cx).await;
+    while let Some((next, _)) = poll(&cx, &handle).await {
+        let evictions = cluster.sent(EVICT_DB).len();
+        assert!(evictions <= 2);
+        cluster.pod("shop", "db-1", "w1", |pod| pod["metadata"]["uid"] = json!(format!("uid-{evictions}")));
+        handle = next;
+    }
+    assert_eq!(cluster.sent(EVICT_DB).len(), 2);
 }
 
 #[tokio::test]
@@ -407,6 +432,7 @@ async fn the_pod_of_kup_is_evicted_last() {
     );
     permissions.own = own.map(str::to_string);
     sorted.allowed_losses("w1", &permissions).unwrap();
+    cordon::cordon(&kube, "w1", "run-1").await.unwrap();
     let mut work = DrainState::new(sorted.evict, Vec::new());
     cluster.answer(EVICT_DB, 429, held());
     let reason = step(&cx, &kube, "w1", &mut work, own).await.unwrap().unwrap();

@@ -193,6 +193,11 @@ impl Placement {
         self.node_sets[demand.node_set].len() < 2
     }
 
+    /// Lets a pod use only one node, as `nodeName` in its template does.
+    pub(crate) fn pin(&mut self, demand: &mut Demand, node: NodeId) {
+        demand.node_set = self.node_sets.insert_full(self.name(node).to_string(), vec![node]).0;
+    }
+
     /// Returns whether the free room is so small that a running pod could lose its place if the other pods were shuffled.
     pub(crate) fn is_tight(&self, demand: &Demand) -> bool {
         let nodes = &self.node_sets[demand.node_set];

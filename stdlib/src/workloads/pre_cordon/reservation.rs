@@ -8,7 +8,8 @@ use engine::plan;
 use engine::workloads::{Count, NodeNote};
 use rustc_hash::FxHashMap;
 
-use crate::workloads::controller::title;
+use crate::pod_owner::is_known_to_end;
+use crate::workloads::controller::{parts, title};
 use crate::workloads::health::evidence::counts;
 use crate::workloads::rules::{Cordon, Counts, OtherDrains, OwnPods};
 use crate::workloads::wait::obstacle::{Obstacle, shortage};
@@ -50,7 +51,8 @@ pub(crate) fn blocking_workload(state: &mut State, node: &str, now: Duration) ->
     Some(Obstacle { reason: reason.into(), ..obstacle })
 }
 
-/// Returns the place of the first node for which the fewest workloads would have to wait.
+/// Returns the place of the first node for which the fewest workloads would have to wait. Among those, it prefers one without
+/// Jobs, which may finish in the meantime.
 pub(crate) fn least_blocked(state: &State, nodes: &[&str], now: Duration) -> usize {
     // The ready pods that each workload has on the nodes whose drain begins soon.
     let mut soon = vec![0; state.pods.workloads.len()];
@@ -62,7 +64,7 @@ pub(crate) fn least_blocked(state: &State, nodes: &[&str], now: Duration) -> usi
 
     // Many nodes have the same workloads, so each is counted only once.
     let mut counted: FxHashMap<WorkloadId, Counts> = FxHashMap::default();
-    let mut best = (usize::MAX, 0);
+    let mut best = (usize::MAX, true, 0);
     for (place, node) in nodes.iter().enumerate() {
         let mut blocking = 0;
         for (index, own) in state.workloads_on(node, now) {
@@ -70,18 +72,25 @@ pub(crate) fn least_blocked(state: &State, nodes: &[&str], now: Duration) -> usi
             if !can_spare(state, index, node, own, soon[index.place()], counts) {
                 blocking += 1;
             }
-            // A node with as many obstacles as the best one cannot win.
-            if blocking == best.0 {
+            // A node with more obstacles than the best one cannot win, and one with as many only against Jobs.
+            if blocking > best.0 || (blocking == best.0 && !best.1) {
                 break;
             }
         }
 
-        best = best.min((blocking, place));
-        if best.0 == 0 {
+        best = best.min((blocking, blocking > best.0 || has_job(state, node), place));
+        if best.0 == 0 && !best.1 {
             break;
         }
     }
-    best.1
+    best.2
+}
+
+fn has_job(state: &State, node: &str) -> bool {
+    let mut workloads = state.pods.present_on(node).iter().map(|pod| pod.workload);
+    workloads.any(|index| {
+        state.pods.workloads[index].role == Fate::Ends && is_known_to_end(parts(state.pods.name(index)).1)
+    })
 }
 
 /// Adds the pods of a node to its note. Returns the sizes of the workloads whose note is missing or outdated.

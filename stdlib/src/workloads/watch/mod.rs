@@ -275,6 +275,27 @@ impl Watch {
         }
     }
 
+    /// Returns the UIDs of the Jobs for which a drain has waited in vain.
+    pub(crate) fn outlasted_jobs(&self) -> BTreeSet<String> {
+        self.state().notes.outlasted_jobs.clone()
+    }
+
+    pub(crate) fn note_outlasted_jobs(&self, node: &str, outlasted_jobs: BTreeSet<String>) {
+        if !outlasted_jobs.is_empty() {
+            self.record(
+                &mut self.state(),
+                Noted { node: node.to_string(), outlasted_jobs, ..Noted::default() },
+            );
+        }
+    }
+
+    /// Returns how many pods of a pod's workload are on nodes whose drain has begun.
+    pub(crate) fn siblings_on_drained_nodes(&self, uid: &str) -> usize {
+        let pods = &self.state().pods;
+        let siblings = pods.get(uid).into_iter().flat_map(|pod| pods.of(pod.workload));
+        siblings.filter(|pod| pods.node_of(pod).is_some_and(|node| pods.is_reserved(node))).count()
+    }
+
     /// Returns whether each change of a pod arrives at once.
     pub(crate) fn is_watching(&self) -> bool {
         self.state().status == CacheStatus::Watching

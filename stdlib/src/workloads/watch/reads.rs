@@ -31,9 +31,6 @@ const UNREADY_PODS: Duration = Duration::from_secs(60);
 /// How long kup uses its list of the disruption budgets.
 const BUDGETS_AGE: Duration = Duration::from_secs(5 * 60);
 
-/// How long kup uses the state of a node while it waits for pods. Kubernetes needs 40 seconds to notice that a kubelet is gone.
-const NODE_AGE: Duration = Duration::from_secs(5);
-
 /// The moment at which kup needs a controller. It decides how old the last answer may be.
 #[derive(Clone, Copy)]
 pub(crate) enum When {
@@ -132,10 +129,10 @@ impl Watch {
         Ok(())
     }
 
-    /// Returns a node as it was a few seconds ago, or `None` if it did not exist.
-    pub(crate) async fn recent_node(&self, node: &str) -> Result<Option<LiveNode>> {
+    /// Returns a node as it was less than `max_age` ago, or `None` if it did not exist.
+    pub(crate) async fn recent_node(&self, node: &str, max_age: Duration) -> Result<Option<LiveNode>> {
         if let Some((live, read_at)) = self.state().recent_nodes.get(node)
-            && self.now() < *read_at + NODE_AGE
+            && self.now() < *read_at + max_age
         {
             return Ok(live.clone());
         }
