@@ -39,6 +39,7 @@ for part in "$@"; do
     timing) KUP_TIER=long tests/run.sh --ignored ;;
     clusters)
       tests/testbed/run.sh
+      tests/testbed/shapes.sh
       tests/testbed/churn.sh
       tests/scripts/get-tools.sh clouds
       tests/testbed/clouds.sh

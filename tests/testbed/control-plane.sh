@@ -1,5 +1,6 @@
 # Sourced by the scripts in this folder: starts etcd, the API server, the controller manager and the scheduler on the address `ip`,
-# and stops them at the end. `controllers` has the controllers that a test needs besides those for drains.
+# and stops them at the end. `controllers` has the controllers that a test needs besides those for drains, and `profiles`
+# those of the scheduler.
 # The kubeconfig is "$dir/kubeconfig".
 # shellcheck shell=bash disable=SC2154
 tests/lab/go.sh etcd 3.6.5 "$cache/tools/etcd-3.6.5" server
@@ -65,4 +66,11 @@ answers kube-apiserver "https://$ip:6443/readyz"
 start kube-controller-manager --kubeconfig="$dir/kubeconfig" --leader-elect=false --secure-port=0 --kube-api-qps=500 --kube-api-burst=1000 \
   --node-monitor-grace-period=10m \
   --controllers=deployment-controller,replicaset-controller,statefulset-controller,disruption-controller,node-lifecycle-controller,namespace-controller"${controllers:-}"
-start kube-scheduler --kubeconfig="$dir/kubeconfig" --leader-elect=false --secure-port=0 --kube-api-qps=500 --kube-api-burst=1000
+cat > "$dir/scheduler.yaml" << END
+apiVersion: kubescheduler.config.k8s.io/v1
+kind: KubeSchedulerConfiguration
+clientConnection: { kubeconfig: "$dir/kubeconfig", qps: 500, burst: 1000 }
+leaderElection: { leaderElect: false }
+profiles: ${profiles:-[]}
+END
+start kube-scheduler --config="$dir/scheduler.yaml" --secure-port=0
