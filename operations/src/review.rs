@@ -145,7 +145,7 @@ async fn predicted_failure(planned: &Planned, rehearsed: &Rehearsed) -> Option<I
                 return Some(Issue { step, refuses: true, finding: finding(text) });
             }
             let gap = match rehearsal::doubt(plan, &planned.session.playbook_dir, *id) {
-                Some(other) => format!("cannot tell what `{}` does", other.text),
+                Some(other) => format!("cannot tell what {other} does"),
                 None => "cannot simulate everything".to_string(),
             };
             let text = format!("the run may stop here; its rehearsal did, but {gap}: {}", failure.message);

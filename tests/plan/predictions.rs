@@ -1,6 +1,6 @@
 //! A plan is blocked if its run is certain to stop, and only warns if kup is in doubt.
 
-use crate::support::{Kup, Ran};
+use crate::support::{Kup, Ran, side_by_side};
 
 const WORKER: [&str; 8] = [
     "package repository minor=target",
@@ -69,6 +69,101 @@ fn a_command_that_may_install_kubeadm_leaves_a_doubt() {
     for line in ["/opt/site/prepare-node", "ln -sf /opt/k8s/kubeadm /usr/local/bin/kubeadm"] {
         plan(&upgrade("install kubeadm", &command(line))).exits(0).says("but cannot tell what `run command ");
     }
+}
+
+/// Scripts that the playbooks below can call.
+const SCRIPTS: &str = r#"
+task post () script """ http_post("https://site.example/jobs", #{}); """
+task look () script """ http_get("https://site.example/jobs"); """
+task poll () script """ if !http_get("https://site.example/jobs").ok { wait("not yet", 10); } """
+"#;
+
+/// Checks the exit code of each playbook's plan, and that only the refused ones have a text.
+fn check_verdicts(rows: Vec<(String, i32)>, job: &str, shape: &str, refusal: &str) {
+    let wrong = side_by_side(&rows, |(playbook, code)| {
+        let text = playbook.replacen('\n', " { hosts \"site.example\" }\n", 1) + SCRIPTS;
+        let ran = Kup::new().with("p.kup", text).with("c.toml", shape).run(&format!("plan {job}"));
+        let said = ran.stdout + &ran.stderr;
+        let is_right = ran.code == *code && said.contains(refusal) == (*code == 4);
+        Vec::from_iter((!is_right).then(|| format!("{playbook}\nexits with {}:\n{said}", ran.code)))
+    });
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+}
+
+#[test]
+fn a_drain_is_certain_to_block_only_after_steps_that_kup_understands() {
+    let full = "version = 'v1.36.8'\ncontrol_plane = 1\npool = [{ name = 'w', count = 2 }]\n\
+                workload = [{ name = 'web', replicas = 4, cpu = '1500m' }]\nbudget = [{ name = 'web', max_unavailable = 1 }]\n";
+    let playbook = |first: &str, rest: &str| {
+        format!(
+            "playbook \"P\"\nstage first {{ {first} }}\n\
+             stage reboot {{ each node in workers {{\ndrain\nreboot always=true\nwait healthy\nuncordon\n}} }}\n{rest}\n"
+        )
+    };
+    let check = "check nodes ready";
+    let on_workers = |step: &str| playbook(&format!("each node in workers {{ {step} }}"), "");
+
+    let doubts = [
+        playbook(r#"wait until "kubectl get node w3" on=local"#, ""),
+        playbook(r#"wait until "kubectl get pdb web -o yaml | grep 'maxUnavailable: 2'" on=local"#, ""),
+        playbook(r#"read command "kubectl get node w3" on=local { retry 60 backoff 1m }"#, ""),
+        playbook(r#"run command "kubectl wait --for=condition=Ready node/w3" on=local"#, ""),
+        playbook(r#"run command "until test -e /tmp/go; do sleep 5; done" on=local"#, ""),
+        playbook("poll", ""),
+        playbook("post", ""),
+        playbook(check, "").replace("stage reboot {", "stage reboot { approve \"Is w3 there?\"\n"),
+        playbook(check, "on run started { post }"),
+        playbook(check, "on stage first done { post }"),
+        playbook(check, "on node started { post }"),
+        on_workers(&command("systemctl start switchover")),
+        on_workers(r#"restart service "switchover""#),
+    ];
+    let certain = [
+        playbook(check, ""),
+        playbook("look", ""),
+        playbook(r#"read command "kubectl get nodes" on=local"#, ""),
+        on_workers(&command("logger reboot")),
+        on_workers(&command("apt-get update")),
+        playbook(check, "stage last { approve \"Done?\"\npost }"),
+        playbook(check, "on run done { post }\non run failed { post }"),
+        playbook(check, "").replace("in workers {\n", "in workers canary=1 {\napprove \"Go on?\"\n"),
+    ];
+    let rows = doubts.into_iter().map(|text| (text, 0)).chain(certain.map(|text| (text, 4)));
+    check_verdicts(rows.collect(), "p.kup --sim c.toml", full, "cannot finish");
+
+    for job in ["v1.37.4", "v1.37.4 --with std/chat", "std/node-reboot --set always=true"] {
+        for shape in [full.to_string(), full.replace("max_unavailable = 1", "max_unavailable = 0")] {
+            let plan = Kup::new().with("c.toml", shape).run(&format!("plan {job} --sim c.toml"));
+            plan.exits(4).says("[disruption-budget@default/web]");
+        }
+    }
+}
+
+#[test]
+fn a_verb_is_certain_to_fail_only_after_steps_that_kup_understands() {
+    let instead = |step: &str| upgrade("install kubeadm", step);
+    let stopped = |line: &str| {
+        let steps = format!("restart kubelet\n{}\n{}", command("systemctl stop kubelet"), command(line));
+        upgrade("restart kubelet", &steps)
+    };
+
+    let doubts = [
+        instead(&command("install -m 755 /srv/kubeadm /usr/bin/")),
+        instead(&command("tar -xf /srv/kubeadm.tar -C /opt/bin")),
+        instead(&command("ln -sfn /opt/kubernetes/new /opt/kubernetes/current")),
+        instead(&command("systemctl start puppet-run")),
+        instead(r#"wait until "kubeadm version | grep 1.37""#),
+        instead("").replace("stage workers {", "stage workers { approve \"Is kubeadm installed?\"\n"),
+        instead("post"),
+        stopped(r"for unit in containerd kubelet; do systemctl start $unit; done"),
+        stopped("systemctl reload-or-restart kubelet"),
+        stopped("systemctl start kubernetes.target"),
+        stopped("systemctl restart node-agent"),
+    ];
+    let certain =
+        [instead(""), instead(&command("logger upgrade")), instead("look"), stopped("logger stopped")];
+    let rows = doubts.into_iter().map(|text| (text, 0)).chain(certain.map(|text| (text, 4)));
+    check_verdicts(rows.collect(), JOB, "", "the run will stop here");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::law::{self, Violation};
 use engine::params::{self, GivenValue, Origin, ParamError};
-use engine::plan::effects::HostEffects;
+use engine::plan::effects::{Certainty, Change, HostEffects};
 use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work, WrittenPaths};
 use engine::problem::{Accepted, Failure};
 use indexmap::IndexMap;
@@ -22,7 +22,6 @@ use runtime::readonly::read_only;
 use runtime::session::Session;
 use stdlib::api::{self, View};
 use stdlib::args::{self, K3sArgs, VerbArgs};
-use stdlib::drain_forecast::Blocker;
 use stdlib::hosts::HostEntry;
 use stdlib::inventory::{self, InventoryError, UnreachableNode};
 use stdlib::preflight::of_plan;
@@ -306,10 +305,9 @@ fn without_warning_lines(failure: &Failure) -> Failure {
 /// another purpose.
 fn may_be_repaired(plan: &Plan, id: StepId) -> bool {
     let installs = plan.step(id).arg(Role::Downgrade).is_some();
-    // Only a change to its pods helps a drain.
+    // A drain that refuses pods needs the user's permission, unless a command may remove them.
     let may_help = |step: &Step| {
-        plan.step(id).kind != Kind::Drain
-            || Blocker::Spec.may_be_removed_by(step, &HostEffects::of(step, None))
+        plan.step(id).kind != Kind::Drain || HostEffects::of(step, None).does(Change::Other) != Certainty::No
     };
     let may_repair = |step: &Step| {
         ((step.kind == Kind::Command && may_help(step)) || (installs && step.may_downgrade()))

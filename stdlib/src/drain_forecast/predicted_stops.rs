@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
 use super::ids::{AppId, NodeId};
-use super::stop_certainty::{Blocker, Doubts};
+use super::stop_certainty::Doubts;
 use super::timeline::{Pause, Seen, Timeout};
 use super::workload::App;
-use super::{DrainForecast, DrainVerdict, Pace};
+use super::{Blocker, DrainForecast, DrainVerdict, Pace};
 use crate::finding::DATA_LOSS;
 use crate::node::drain::emptydir_and_jobs::{Loss, LossDecision, LossKind, Losses};
 use crate::workloads::pre_cordon::preemption;

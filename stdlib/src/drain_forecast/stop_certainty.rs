@@ -3,42 +3,11 @@
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
-use dsl::program::{Kind, Property, Role};
 use engine::inventory::Inventory;
-use engine::plan::effects::{Certainty, Change, HostEffects};
 use engine::plan::{Plan, Step, StepId, Work};
-use runtime::local_files;
 
+use super::Blocker;
 use crate::args::{OsUpgradeArgs, VerbArgs};
-
-/// What a stop depends on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Blocker {
-    /// The spec of a PDB or a workload.
-    Spec,
-    /// New pods fit on no node.
-    Room,
-    /// Pods or a webhook are failing.
-    Health,
-}
-
-impl Blocker {
-    /// Returns whether a step with these effects could remove it.
-    pub fn may_be_removed_by(self, step: &Step, effects: &HostEffects) -> bool {
-        let may = |change| effects.does(change) != Certainty::No;
-        // Moving the etcd leader counts as an object change, but has no namespace.
-        let is_object = step.kind == Kind::Object && step.traits.param(Role::Namespace).is_some();
-        let changes_objects = is_object || step.has(Property::InstallsAddon) || may(Change::Other);
-        let changes_capacity =
-            step.has(Property::ConfiguresKubelet) || may(Change::Kubelet) || may(Change::HugePages);
-        match self {
-            Blocker::Spec => changes_objects,
-            Blocker::Room => changes_objects || changes_capacity,
-            // Almost any change to a host can end a crash loop.
-            Blocker::Health => changes_objects || !effects.only(&[Change::Files, Change::Download]),
-        }
-    }
-}
 
 /// How long each obstacle is certain to exist.
 pub(super) struct Doubts<'p> {
@@ -50,13 +19,23 @@ pub(super) struct Doubts<'p> {
 
 impl<'p> Doubts<'p> {
     pub(super) fn new(plan: &'p Plan, inventory: &Inventory, dir: &Path, may_add_nodes: bool) -> Doubts<'p> {
-        let mut left = vec![Blocker::Spec, Blocker::Room, Blocker::Health];
         let downgrades = plan.steps.iter().any(Step::may_downgrade);
-        left.retain(|obstacle| match obstacle {
-            _ if has_unready_node(inventory) => false,
-            Blocker::Spec => true,
-            Blocker::Room => !may_add_nodes,
-            Blocker::Health => !downgrades,
+        // The forecast lacks the room of a host that joins.
+        let is_new_host =
+            |name: &String| inventory.nodes.get(name).is_some_and(|node| node.outside_cluster && !node.etcd);
+        let joins =
+            plan.steps.iter().position(|step| step.changes() && step.node.as_ref().is_some_and(is_new_host));
+
+        // Find the first step that is no longer certain to meet each obstacle.
+        let ends = [Blocker::Spec, Blocker::Room, Blocker::Health].map(|obstacle| {
+            let by_cluster = match obstacle {
+                _ if has_unready_node(inventory) => Some(0),
+                Blocker::Spec | Blocker::Software => None,
+                Blocker::Room => may_add_nodes.then_some(0).or(joins),
+                Blocker::Health => downgrades.then_some(0),
+            };
+            let by_plan = obstacle.first_doubt(plan, dir, None).map(|doubt| doubt.from);
+            (obstacle, by_cluster.into_iter().chain(by_plan).min())
         });
 
         // `patch os` drains a node only if it has updates, which the plan has found.
@@ -72,11 +51,11 @@ impl<'p> Doubts<'p> {
             let runs = !step.maybe
                 || plan.whens(step.scope).next().is_some_and(|(scope, _)| patched.contains(&scope));
             if runs && (step.drains() || step.upgraded_group().is_some()) {
-                certain.extend(left.iter().map(|obstacle| ((*obstacle, step.key.as_str()), id)));
+                let met = ends.iter().filter(|(_, end)| end.is_none_or(|end| (id.0 as usize) < end));
+                certain.extend(met.map(|(obstacle, _)| ((*obstacle, step.key.as_str()), id)));
             }
-            let effects = local_files::effects(step, dir);
-            left.retain(|obstacle| !obstacle.may_be_removed_by(step, &effects));
         }
+        let left = ends.iter().filter(|(_, end)| end.is_none()).map(|(obstacle, _)| *obstacle).collect();
         Doubts { certain, left }
     }
 

@@ -14,6 +14,7 @@ use runtime::local_files::effects;
 use runtime::session::Session;
 
 use crate::addons::wait_rollout::WaitRollout;
+use crate::drain_forecast::Blocker;
 use crate::host::Host;
 use crate::kubeadm::upgrade;
 use crate::node_test;
@@ -22,17 +23,6 @@ use crate::verb::Result;
 
 /// How many nodes with the same step are asked. The first ones may have been prepared by hand.
 const MOST_NODES: usize = 8;
-
-/// The changes with which a user's step can do what the playbook seems to lack.
-const MAY_HELP: [Change; 7] = [
-    Change::Packages,
-    Change::Repositories,
-    Change::Kubelet,
-    Change::Runtime,
-    Change::StaticPods,
-    Change::ControlPlane,
-    Change::Other,
-];
 
 /// Returns the first step of the same playbook line that is certain to fail as well. The session must be that for probes.
 #[runtime::boxed]
@@ -66,16 +56,11 @@ fn earlier(plan: &Plan, id: StepId) -> impl Iterator<Item = &Step> {
     plan.steps[..id.0 as usize].iter().filter(move |other| other.changes() && is_here(other))
 }
 
-/// Returns an earlier step whose effect the rehearsal can have missed.
-pub fn doubt<'p>(plan: &'p Plan, playbook_dir: &Path, id: StepId) -> Option<&'p Step> {
-    let binaries =
-        ["/usr/bin/kubeadm", "/usr/local/bin/kubeadm", "/usr/bin/kubelet", "/usr/local/bin/kubelet"];
-    earlier(plan, id).find(|step| {
-        let effects = effects(step, playbook_dir);
-        step.maybe
-            || MAY_HELP.iter().any(|change| effects.does(*change) != Certainty::No)
-            || binaries.iter().any(|path| effects.does_to(Change::Content, Some(path)) != Certainty::No)
-    })
+/// Names an earlier part of the run whose effect the rehearsal can have missed.
+pub fn doubt(plan: &Plan, playbook_dir: &Path, id: StepId) -> Option<String> {
+    let unclear = Blocker::Software.first_doubt(plan, playbook_dir, plan.step(id).node.as_deref());
+    let conditional = || earlier(plan, id).find(|step| step.maybe).map(|step| format!("`{}`", step.text));
+    unclear.filter(|doubt| doubt.from <= id.0 as usize).map(|doubt| doubt.text).or_else(conditional)
 }
 
 /// Returns whether a step starts the installed kubelet of its node.
@@ -122,7 +107,8 @@ async fn must_fail(cx: &Context, plan: &Plan, id: StepId) -> Result<bool> {
             let stops = |earlier: &&Step| {
                 effects(earlier, &cx.playbook_dir).does_to(Change::Stop, Some("kubelet")) == Certainty::Yes
             };
-            Ok(earlier.iter().any(stops))
+            let restart = earlier.iter().rposition(|earlier| restarts_kubelet(earlier, &cx.playbook_dir));
+            Ok(earlier.iter().rposition(stops) > restart)
         }
         _ => Ok(false),
     }
