@@ -1,4 +1,4 @@
-# Tests a tag such as v0.10.0, builds its packages, and publishes them with checksums and attestations.
+# Tests a tag such as v0.11.0, builds its packages, and publishes them with checksums and attestations.
 # `packaging/README.md` describes the commands.
 name: release
 on:

@@ -19,7 +19,7 @@ spec:
             volumeMounts: [{ name: fleet, mountPath: /fleet }]
           containers:
           - name: kup
-            image: registry.example/kup:0.10.0
+            image: registry.example/kup:0.11.0
             workingDir: /fleet
             command: [kup, fleet, apply, --kubeconfig, /cluster/kubeconfig, --ssh-config, /cluster/ssh_config]
             env:

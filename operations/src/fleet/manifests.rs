@@ -28,7 +28,7 @@ pub fn manifests(cx: &Context, fleet: &Fleet) -> Result<String> {
     let Some(jobs) = &fleet.jobs else {
         let message = format!("`{}` has no `jobs`, so the fleet runs on this machine", fleet.file.display());
         return Err(Error::usage(message)
-            .hint("add a kup image, for example `jobs.image = \"registry.example/kup:0.10.0\"`"));
+            .hint("add a kup image, for example `jobs.image = \"registry.example/kup:0.11.0\"`"));
     };
     let found = jobs::list(cx, fleet, jobs, Api::IfConfigured)?;
     if found.is_none() {
