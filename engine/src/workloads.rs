@@ -120,6 +120,32 @@ impl WorkloadSettings {
     }
 }
 
+/// What the forecast of a plan knew about the room on the nodes. A workload has the name `NAMESPACE/KIND/NAME`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlannedRoom {
+    /// What the pods of each workload requested together.
+    pub usage: BTreeMap<String, Usage>,
+    /// The lowest number of ready pods that the plan announced for each workload while its new pods find no node.
+    pub lowest: BTreeMap<String, u32>,
+}
+
+/// The requested CPU and memory, and the number of some pods, in thousandths.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Usage(pub [i64; 3]);
+
+impl Usage {
+    /// Adds that of other pods.
+    pub fn add(&mut self, other: Usage) {
+        self.0 = std::array::from_fn(|resource| self.0[resource].saturating_add(other.0[resource]));
+    }
+
+    /// Returns by how much it exceeds an earlier one, if any of its parts does.
+    pub fn beyond(self, earlier: Usage) -> Option<Usage> {
+        let growth = std::array::from_fn(|resource| self.0[resource].saturating_sub(earlier.0[resource]));
+        growth.iter().any(|amount| *amount > 0).then_some(Usage(growth))
+    }
+}
+
 /// The size of a workload before the run took its pods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {

@@ -24,7 +24,7 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
           verbs: [get, list]
         - apiGroups: [""]
           resources: ["nodes"]
-          verbs: [get, list, patch]
+          verbs: [get, list, patch, watch]
         - apiGroups: [""]
           resources: ["persistentvolumeclaims"]
           verbs: [get]

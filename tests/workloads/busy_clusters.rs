@@ -192,7 +192,6 @@ fn lists_of_all_pods(workers: usize) -> usize {
 }
 
 #[test]
-#[ignore = "the preemption check still lists all pods for each node"]
 fn more_nodes_need_no_more_lists_of_all_pods() {
     let (few, many) = (lists_of_all_pods(4), lists_of_all_pods(16));
     assert!(few > 0 && many <= few, "{few} lists for 4 workers, and {many} for 16");

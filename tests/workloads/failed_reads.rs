@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use engine::params::GivenValue;
+use engine::workloads::PlannedRoom;
 use operations::plan::hash;
 use operations::plan::planning::{self, PlanRequest};
 use operations::plan::verdict::{Concern, PlanVerdict, Topic};
@@ -26,6 +27,7 @@ struct Scenario {
     shape: String,
     /// The fault that w1 gets when its kubelet restarts.
     fault: Option<FaultKind>,
+    room: Option<PlannedRoom>,
 }
 
 /// A read, with the nodes that are cordoned at that time. The same request serves other decisions during a drain.
@@ -49,12 +51,13 @@ fn cordoned(world: &World) -> Vec<String> {
 
 impl Scenario {
     fn upgrade(shape: String) -> Scenario {
-        Scenario { playbook: UPGRADE.to_string(), given: TARGET, shape, fault: None }
+        Scenario { playbook: UPGRADE.to_string(), given: TARGET, shape, fault: None, room: None }
     }
 
     /// Executes the run, and fails the first occurrence of a read. Also returns all its reads.
     async fn run(&self, failed: Option<Read>) -> (End, BTreeSet<Read>) {
         let mut trial = Trial::of(&self.playbook, &self.shape, self.given, |_| ()).await;
+        trial.run.stored.plan.room.clone_from(&self.room);
         if let Some(kind) = self.fault {
             trial.world(|world| {
                 world.nodes["w1"].faults.push(ActiveFault { kind, occurrences: 0, since: None });
@@ -118,7 +121,7 @@ impl Scenario {
 /// Both workers drain together, and w1 has both pods. The last one must wait until w2 is back.
 fn last_pod() -> Scenario {
     let playbook = REBOOT.replace("wait healthy", "read command \"sleep 50\" on=local\nwait healthy");
-    Scenario { playbook, given: &[("batch", "2")], shape: crowded(WEB), fault: None }
+    Scenario { playbook, given: &[("batch", "2")], shape: crowded(WEB), fault: None, room: None }
 }
 
 #[test]
@@ -130,9 +133,12 @@ fn no_failed_read_evicts_a_last_pod() {
 /// A sample of the reads would miss this one.
 #[tokio::test(start_paused = true)]
 async fn a_last_pod_stays_while_the_cordoned_nodes_are_unknown() {
-    let (_, reads) = last_pod().run(None).await;
+    // Without this announcement, the drain would already wait for room.
+    let lowest = [("shop/Deployment/web".to_string(), 0)].into();
+    let scenario = Scenario { room: Some(PlannedRoom { lowest, ..PlannedRoom::default() }), ..last_pod() };
+    let (_, reads) = scenario.run(None).await;
     let read = reads.into_iter().find(|(request, _)| request.contains("spec.unschedulable")).unwrap();
-    let (end, _) = last_pod().run(Some(read)).await;
+    let (end, _) = scenario.run(Some(read)).await;
     assert_eq!((end.outcome, end.stopped_workloads), (Outcome::Done, vec![]));
 }
 
@@ -144,6 +150,7 @@ fn no_failed_read_returns_a_broken_node_to_service() {
         given: &[],
         shape: shape(2, &[WEB]),
         fault: Some(FaultKind::Firewall),
+        room: None,
     };
     for end in [reboot.fail_each_read(&[]), upgrade.fail_each_read(&["cp1"])] {
         assert!(!end.drained.contains("w2"));

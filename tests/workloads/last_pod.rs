@@ -205,12 +205,11 @@ fn a_drain_takes_no_pod_if_the_last_one_would_wait_for_a_node_that_is_excluded()
     kup.run("run std/os-patch --sim c.toml --seed 2 --fault F52@w1 --yes").exits(3);
 
     let ran = kup.run("resume --without w1 --yes").exits(3);
-    for text in ["to accept", "caused by draining w2"] {
-        assert!(!ran.stderr.contains(text), "{}", ran.stderr);
-    }
-    ran.says("the run has cordoned and excluded w1").says("run `kubectl uncordon w1`").says("health=warn");
+    assert!(!ran.stderr.contains("caused by draining w2"), "{}", ran.stderr);
+    let ran = ran.says("w1 is cordoned, and the run has excluded it").says("run `kubectl uncordon w1`");
 
-    kup.run("resume --set health=warn --yes").exits(0);
+    let accept = ran.stderr.lines().find(|line| line.starts_with("to accept ")).and_then(printed_command);
+    kup.run(&format!("{} --yes", accept.unwrap())).exits(0);
 }
 
 #[tokio::test(start_paused = true)]

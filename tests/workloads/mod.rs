@@ -39,6 +39,7 @@ mod random_predictions;
 mod random_shapes;
 mod random_timelines;
 mod recovery;
+mod room;
 mod soak;
 mod status;
 mod surge;

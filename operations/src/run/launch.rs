@@ -49,7 +49,7 @@ pub async fn start(
 ) -> Result<Exit> {
     let environment = &request.environment;
     let digest = review.hash().to_string();
-    let PlanReview { plan, session, cluster: name, forecast, .. } = review;
+    let PlanReview { plan, session, cluster: name, mut forecast, .. } = review;
     must_have_secrets(&session.secrets, &plan, environment).await?;
     let notify = read_notify(&cx.global, environment, &session.secrets).await?;
 
@@ -81,7 +81,7 @@ pub async fn start(
         playbook_digest: own_digest(&request.sources),
         playbook: stored_playbook::to_store(&request.sources, &request.args),
         playbook_dir: session.playbook_dir.clone(),
-        plan: Arc::unwrap_or_clone(plan),
+        plan: Plan { room: forecast.drains.room.take(), ..Arc::unwrap_or_clone(plan) },
         inventory: Inventory::clone(&session.inventory),
     };
     let header = header(cx, environment, &session, &id, &stored, name, now);

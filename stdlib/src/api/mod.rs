@@ -29,6 +29,7 @@ mod live_node;
 mod pod;
 mod view;
 
+pub(crate) use self::fields::trim_node;
 pub(crate) use self::fields::{
     LAST_APPLIED, MIRROR, TEST_POD, annotation, command_words, component, condition, controller, has_ended,
     image_version, images_of, is_controller, is_cordoned, is_finished, is_node_ready, is_owned_by, is_static,

@@ -2,15 +2,18 @@
 //! so the texts stay in the answer, and the long parts are parsed only by a reader that needs them.
 
 use std::borrow::Cow;
+use std::fmt;
+use std::hash::BuildHasher;
 use std::time::Duration;
 
 use engine::workload_history::ExitKind;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
-use serde::Deserialize;
+use rustc_hash::FxBuildHasher;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use serde_json::Value as Json;
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use serde_json::{Value as Json, json};
 
 use crate::verb::duration_value;
 
@@ -54,7 +57,65 @@ impl ContainerExit {
     }
 }
 
+/// What the scheduler reads of a container.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ContainerShape<'a> {
+    #[serde(borrow)]
+    resources: Part<'a>,
+    #[serde(borrow)]
+    ports: Part<'a>,
+    #[serde(borrow)]
+    restart_policy: Part<'a>,
+    #[serde(borrow)]
+    name: Cow<'a, str>,
+}
+
 impl PodObject<'_> {
+    /// Returns the JSON of a pod with only the fields that decide where it fits, and whose it is. Replicas share this text.
+    pub(crate) fn shape(&self) -> String {
+        let PodObject { metadata, spec, .. } = self;
+        let containers = |part: Part<'_>| {
+            let all: Vec<ContainerShape<'_>> = serde_json::from_str(part.text()).unwrap_or_default();
+            serde_json::to_string(&all).unwrap_or_default()
+        };
+        let mut claims = spec.volumes.items_with("persistentVolumeClaim");
+        claims.retain(|volume| volume["persistentVolumeClaim"].is_object());
+
+        let mut annotations = json!({});
+        let Annotations { health, replaced, mirror, vpa_updates, .. } = &metadata.annotations;
+        for (key, value) in [
+            ("kup.dev/health", health.as_deref()),
+            ("kup.dev/replaced", replaced.as_deref()),
+            ("kubernetes.io/config.mirror", mirror.map(|_| "")),
+            ("vpaUpdates", vpa_updates.map(|_| "")),
+        ] {
+            value.inspect(|value| annotations[key] = json!(value));
+        }
+
+        let (namespace, labels, generation) =
+            (json!(metadata.namespace), metadata.labels, metadata.generation);
+        let owners = serde_json::to_string(&metadata.owner_references).unwrap_or_default();
+        let mut text = format!(
+            r#"{{"metadata":{{"namespace":{namespace},"labels":{labels},"generation":{generation},"annotations":{annotations},"ownerReferences":{owners}}},"spec":{{"containers":{},"initContainers":{},"volumes":{},"priority":{},"restartPolicy":{}"#,
+            containers(spec.containers),
+            containers(spec.init_containers),
+            Json::Array(claims),
+            json!(spec.priority),
+            json!(spec.restart_policy),
+        );
+        for (field, part) in spec.constraints().into_iter().filter(|(_, part)| part.0.is_some()) {
+            text += &format!(r#","{field}":{part}"#);
+        }
+        text + "}}"
+    }
+
+    /// Returns a number that changes with the shape of a pod, and is much cheaper. Few of its fields can change.
+    pub(crate) fn shape_digest(&self) -> u64 {
+        let Spec { containers, resources, tolerations, .. } = self.spec;
+        FxBuildHasher.hash_one([self.metadata.labels, containers, resources, tolerations].map(Part::text))
+    }
+
     pub(crate) fn last_exit(&self) -> Option<ContainerExit> {
         let mut containers = self.status.container_statuses.items_with("terminated");
         // Sidecars are init containers that do not complete.
@@ -98,10 +159,20 @@ fn seconds(time: &Json) -> Option<i64> {
 }
 
 /// A part that is not parsed yet.
-#[derive(Clone, Copy, Default, Deserialize)]
+#[derive(Clone, Copy, Default, Deserialize, Serialize)]
 pub(crate) struct Part<'a>(#[serde(borrow)] Option<&'a RawValue>);
 
-impl Part<'_> {
+impl fmt::Display for Part<'_> {
+    fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
+        to.write_str(self.text())
+    }
+}
+
+impl<'a> Part<'a> {
+    fn text(self) -> &'a str {
+        self.0.map_or("null", RawValue::get)
+    }
+
     /// Parses it. A missing part has the default value.
     pub(crate) fn parse<T: DeserializeOwned + Default>(self) -> serde_json::Result<T> {
         self.0.map_or_else(|| Ok(T::default()), |text| serde_json::from_str(text.get()))
@@ -134,6 +205,8 @@ pub(crate) struct Metadata<'a> {
     pub(crate) creation_timestamp: Part<'a>,
     #[serde(borrow)]
     pub(crate) labels: Part<'a>,
+    #[serde(borrow)]
+    generation: Part<'a>,
     pub(crate) annotations: Annotations,
     pub(crate) owner_references: Option<Vec<OwnerReference>>,
     pub(crate) deletion_timestamp: Option<Time>,
@@ -148,6 +221,8 @@ pub(crate) struct Annotations {
     pub(crate) replaced: Option<String>,
     #[serde(rename = "kubernetes.io/config.mirror")]
     pub(crate) mirror: Option<IgnoredAny>,
+    #[serde(rename = "vpaUpdates")]
+    vpa_updates: Option<IgnoredAny>,
     #[serde(rename = "kup.dev/node-test")]
     pub(crate) test: Option<IgnoredAny>,
     #[serde(rename = "batch.kubernetes.io/job-index-failure-count")]
@@ -163,7 +238,7 @@ pub(crate) struct Spec<'a> {
     pub(crate) priority: Option<i32>,
     pub(crate) termination_grace_period_seconds: Option<i64>,
     #[serde(borrow)]
-    pub(crate) node_selector: Part<'a>,
+    node_selector: Part<'a>,
     #[serde(borrow)]
     affinity: Part<'a>,
     #[serde(borrow)]
@@ -172,9 +247,38 @@ pub(crate) struct Spec<'a> {
     pub(crate) volumes: Part<'a>,
     #[serde(borrow)]
     pub(crate) containers: Part<'a>,
+    #[serde(borrow)]
+    init_containers: Part<'a>,
+    #[serde(borrow)]
+    resources: Part<'a>,
+    #[serde(borrow)]
+    overhead: Part<'a>,
+    #[serde(borrow)]
+    topology_spread_constraints: Part<'a>,
+    #[serde(borrow)]
+    resource_claims: Part<'a>,
+    #[serde(borrow)]
+    scheduler_name: Part<'a>,
+    #[serde(borrow)]
+    preemption_policy: Part<'a>,
 }
 
-impl Spec<'_> {
+impl<'a> Spec<'a> {
+    /// Returns the fields that the scheduler reads whole.
+    fn constraints(&self) -> [(&'static str, Part<'a>); 9] {
+        [
+            ("nodeSelector", self.node_selector),
+            ("affinity", self.affinity),
+            ("tolerations", self.tolerations),
+            ("resources", self.resources),
+            ("overhead", self.overhead),
+            ("topologySpreadConstraints", self.topology_spread_constraints),
+            ("resourceClaims", self.resource_claims),
+            ("schedulerName", self.scheduler_name),
+            ("preemptionPolicy", self.preemption_policy),
+        ]
+    }
+
     /// Returns the resources of the containers, if a change to them restarts one.
     pub(crate) fn restarting_resources(&self) -> Option<Box<str>> {
         let containers = self.containers.items_with("RestartContainer");

@@ -85,7 +85,7 @@ pub(super) struct PodState {
     /// Its node. A pod that waits for a node has none.
     pub(super) node: Option<NodeId>,
     pub(super) demand: Demand,
-    requests: Arc<Requests>,
+    pub(super) requests: Arc<Requests>,
     resized: Resized,
     /// The driver of each of its CSI volumes.
     pub(super) drivers: Vec<String>,

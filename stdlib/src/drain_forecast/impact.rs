@@ -67,17 +67,17 @@ impl Cluster {
 
 /// Returns the workloads that lose pods: those behind a load balancer first, and then the worst one. `all` has a timeline for each pace, the usual one first.
 pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
-    let floors = cluster.floors();
-    let nodes = all.iter().map(|seen| seen.most_nodes).max().unwrap_or(0);
-    let mut found: Vec<Impact> = Vec::new();
-    for (index, app) in cluster.all_apps() {
-        if app.moves {
-            found.extend(of_one(cluster, index, all, floors[index.0], nodes));
-        }
-    }
-
+    let mut found = Vec::from_iter(by_workload(cluster, all).map(|(_, impact)| impact));
     found.sort_by_key(|impact| (!impact.balancer, impact.lowest * 1000 / impact.before, Reverse(impact.ms)));
     found
+}
+
+/// Returns the same in the order of the cluster.
+pub(super) fn by_workload(cluster: &Cluster, all: &[&Seen]) -> impl Iterator<Item = (AppId, Impact)> {
+    let floors = cluster.floors();
+    let nodes = all.iter().map(|seen| seen.most_nodes).max().unwrap_or(0);
+    let moving = cluster.all_apps().filter(|(_, app)| app.moves);
+    moving.filter_map(move |(index, _)| Some((index, of_one(cluster, index, all, floors[index.0], nodes)?)))
 }
 
 /// Returns the impact on one workload, if it loses pods. `nodes` is the most nodes that are drained at the same time.

@@ -22,6 +22,7 @@ mod owners;
 mod pdb;
 mod pdb_node_down;
 mod pdb_outlook;
+mod planned_room;
 mod predicted_stops;
 mod preemption;
 mod relax_pdb;
@@ -43,6 +44,7 @@ use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Advice, Failure, Finding};
+use engine::workloads::PlannedRoom;
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
@@ -176,6 +178,8 @@ pub struct PlanForecast {
     pub failure: Option<String>,
     /// What each gate finds, such as `RabbitMQ: 1 object, on w1, w2`.
     pub gates: Vec<String>,
+    /// What a run needs to tell an announced outage from another one.
+    pub room: Option<PlannedRoom>,
     /// Whether a Service has the type LoadBalancer.
     pub has_balancers: bool,
     /// Whether Cluster Autoscaler or Karpenter runs.
@@ -241,6 +245,7 @@ impl PlanForecast {
         }
 
         self.workloads = impact::of_all(cluster, all);
+        self.room = Some(cluster.planned_room(all));
         self.bypassed = cluster.bypass_costs(&usual.turns, &self.workloads);
         let surged: BTreeSet<&AppId> = all.iter().flat_map(|seen| &seen.surged).collect();
         self.surged = surged.into_iter().map(|app| cluster.apps[*app].name.clone()).collect();
@@ -599,10 +604,7 @@ fn successor(old: &Node) -> Node {
 async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
     let mut nodes = Vec::new();
     api::each("list the nodes", kube, |mut node: Node| {
-        node.metadata.managed_fields = None;
-        if let Some(status) = &mut node.status {
-            status.images = None;
-        }
+        api::trim_node(&mut node);
         nodes.push(node);
     })
     .await?;

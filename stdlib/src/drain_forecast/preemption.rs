@@ -4,14 +4,17 @@
 use std::cmp::Reverse;
 
 use futures::future::BoxFuture;
+use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use runtime::port::Ports;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, Objects};
 use super::ids::{NodeId, PodId};
-use super::{DrainStep, Turn, expect_waits, read};
+use super::{DrainStep, Turn, controllers};
 use crate::api;
+use crate::node::drain::pods::{WholePod, daemon_sets};
 use crate::verb::Result;
-use crate::workloads::pre_cordon::preemption::{Outlook, Preemption, PreemptionQuery};
+use crate::workloads::pre_cordon::preemption::{Preemption, PreemptionQuery};
 
 impl Cluster {
     /// Returns whether the loss of a pod breaks its PDB or its majority, or takes the last of several pods. A DaemonSet needs
@@ -72,11 +75,34 @@ impl Cluster {
     }
 }
 
-/// Plays the drains of some nodes on the current cluster, for the check before a cordon.
-pub(crate) fn foresee<'q>(ports: &'q Ports, question: PreemptionQuery<'q>) -> BoxFuture<'q, Result<Outlook>> {
+/// Plays the drains of some nodes on the run's model of the cluster, for the check before a cordon.
+pub(crate) fn foresee<'q>(
+    ports: &'q Ports,
+    question: PreemptionQuery<'q>,
+) -> BoxFuture<'q, Result<Vec<Preemption>>> {
     Box::pin(async move {
-        let (mut cluster, _) = read(ports).await?;
-        expect_waits(&api::client(ports)?, &mut cluster, true).await?;
+        let kube = api::client(ports)?;
+        let (budgets, daemon_sets, controllers) = futures::try_join!(
+            api::all::<PodDisruptionBudget>("list PDBs", &kube),
+            daemon_sets(&kube),
+            controllers(&kube),
+        )?;
+        let (nodes, volumes) = (question.all_nodes, question.volumes);
+        let mut cluster =
+            Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, ..Objects::default() });
+        for known in question.pods {
+            let WholePod(mut pod, drained) =
+                serde_json::from_str(&known.shape).map_err(|error| api::unreadable("read a pod", error))?;
+            let ready = PodCondition { type_: "Ready".into(), status: "True".into(), ..Default::default() };
+            pod.metadata.name = Some(known.name);
+            pod.spec.get_or_insert_default().node_name = Some(known.node).filter(|node| !node.is_empty());
+            pod.status =
+                known.is_healthy.then(|| PodStatus { conditions: Some(vec![ready]), ..Default::default() });
+            cluster.add(&pod, &drained);
+        }
+        cluster.connect();
+        cluster.expect_waits(true, controllers);
+
         let drain = DrainStep { has_rounds: true, ..DrainStep::of(question.drain) };
         let mut turns = Vec::new();
         for (at, drain) in [(0, Some(drain)), (60_000, None)] {
@@ -92,8 +118,6 @@ pub(crate) fn foresee<'q>(ports: &'q Ports, question: PreemptionQuery<'q>) -> Bo
                 by: cluster.apps[by].workload.clone(),
             });
         }
-        let Cluster { placement, pods, .. } = &mut cluster;
-        let mut important = pods.iter().filter(|pod| pod.preempts > Some(0) && !pod.stays);
-        Ok(Outlook { has_room: important.all(|pod| placement.find(&pod.demand).is_some()), harmful })
+        Ok(harmful)
     })
 }

@@ -9,7 +9,7 @@ use runtime::failed_read::if_available;
 use serde::Deserialize;
 
 use crate::api;
-use crate::scheduling::may_run;
+use crate::scheduling::{matches_any, may_run};
 use crate::verb::Result;
 
 /// The parts of a PersistentVolume that matter for drains.
@@ -83,6 +83,13 @@ impl Volumes {
             }
         }
         own
+    }
+
+    /// Returns whether these volumes include those of a pod on a node. A claim can be new, or have a new volume.
+    pub(crate) fn explain(&self, pod: &Pod, node: &Node) -> bool {
+        let volumes = pod.spec.iter().flat_map(|spec| &spec.volumes).flatten();
+        let claims = volumes.filter(|volume| volume.persistent_volume_claim.is_some()).count();
+        self.of(pod).len() == claims && self.selectors(pod).iter().all(|nodes| matches_any(node, nodes))
     }
 
     /// Returns a selector for each volume of a pod that only some nodes can reach.

@@ -1,7 +1,7 @@
-//! Keeps the pod cache current, with one list and one watch. Without the permission to watch, kup lists the pods again and again.
+//! Keeps the pods and the nodes current, each with one list and one watch. Without the permission to watch, kup lists them again
+//! and again.
 //! <https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes>
 
-use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use engine::downtime_totals::{Reading, WORKLOADS};
 use engine::problem::Failure;
 use futures::AsyncBufReadExt;
+use k8s_openapi::api::core::v1::Node;
 use kube::api::{ListParams, WatchParams};
 use kube::core::{ListMeta, Request};
 use serde::Deserialize;
@@ -20,8 +21,6 @@ use super::watch::state::CacheStatus;
 use crate::api::{self, PodObject};
 use crate::verb::Result;
 
-const PATH: &str = "/api/v1/pods";
-
 /// After how many seconds the server ends a watch. A connection that has died without a sign is then replaced soon, too.
 const WATCH_SECONDS: u32 = 55;
 
@@ -31,23 +30,54 @@ const RETRY: Duration = Duration::from_secs(1);
 /// Without a watch, the pause between two lists is this long for each pod, so that a large cluster gets few lists.
 const PAUSE_PER_POD: Duration = Duration::from_millis(2);
 
+/// The same for each node. Its object is larger.
+const PAUSE_PER_NODE: Duration = Duration::from_millis(20);
+
 const NO_WATCH: &str = "kup is not allowed to watch pods, so it polls them and may miss short outages; `kup rbac` prints the required permissions";
 
 const NO_LIST: &str = "kup is not allowed to list pods cluster-wide, so it does not wait for workloads; `kup rbac` prints the required permissions";
 
-#[derive(Deserialize)]
-struct Page<'a> {
-    metadata: ListMeta,
-    #[serde(borrow)]
-    items: Option<Vec<PodObject<'a>>>,
+/// What an informer follows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Pods,
+    Nodes,
+}
+
+impl Kind {
+    fn name(self) -> &'static str {
+        match self {
+            Kind::Pods => "pods",
+            Kind::Nodes => "nodes",
+        }
+    }
+
+    fn path(self) -> String {
+        format!("/api/v1/{}", self.name())
+    }
 }
 
 #[derive(Deserialize)]
-struct PodEvent<'a> {
-    #[serde(borrow, rename = "type")]
-    kind: Cow<'a, str>,
-    #[serde(borrow)]
-    object: PodObject<'a>,
+struct Page<T> {
+    metadata: ListMeta,
+    items: Option<Vec<T>>,
+}
+
+#[derive(Deserialize)]
+struct Change<T> {
+    #[serde(rename = "type")]
+    kind: ChangeKind,
+    object: T,
+}
+
+/// An `ERROR` is none of them.
+#[derive(Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "UPPERCASE")]
+enum ChangeKind {
+    Added,
+    Modified,
+    Deleted,
+    Bookmark,
 }
 
 /// Why a watch has ended.
@@ -70,7 +100,7 @@ pub(crate) struct Informer {
 }
 
 impl Informer {
-    /// Keeps the pods up to date, unless kup may not list them.
+    /// Keeps the pods up to date, and the nodes if the run can drain one.
     pub(crate) async fn run(&self) {
         let watch = &self.watch;
         let mut has_missed_changes = self.is_resumed;
@@ -81,6 +111,16 @@ impl Informer {
             has_missed_changes = watch.state().notes.changes.has_begun;
         }
 
+        let nodes = async {
+            if !watch.drains.is_empty() {
+                self.follow(Kind::Nodes, has_missed_changes).await;
+            }
+        };
+        futures::join!(self.follow(Kind::Pods, has_missed_changes), nodes);
+    }
+
+    /// Lists and watches the objects of a kind, unless kup may not list them.
+    async fn follow(&self, kind: Kind, has_missed_changes: bool) {
         let mut version = None;
         let mut may_watch = true;
         loop {
@@ -90,31 +130,34 @@ impl Informer {
 
             // Without the version of a list, no watch can begin.
             if version.is_none() {
-                match self.list_pods(has_missed_changes).await {
+                match self.list(kind, has_missed_changes).await {
                     Ok(Some(listed)) => {
                         version = Some(listed);
-                        self.see(CacheStatus::Listed(began));
+                        self.see(kind, CacheStatus::Listed(began));
                     }
-                    Ok(None) => return self.lose_right(NO_LIST, CacheStatus::Forbidden),
-                    Err(failure) => self.see(CacheStatus::Broken(failure.reason())),
+                    Ok(None) => return self.lose_right(kind, NO_LIST, CacheStatus::Forbidden),
+                    Err(failure) => self.see(kind, CacheStatus::Broken(failure.reason())),
                 }
             }
 
             // Follow the changes since that version. Without the right to watch, each pass makes a new list instead.
             if let Some(last) = &mut version {
-                let end = if may_watch { self.watch_pods(last).await } else { End::Forbidden };
+                let end = if may_watch { self.watch_changes(kind, last).await } else { End::Forbidden };
                 match end {
                     End::Continue => pause = RETRY.saturating_sub(self.watch.now() - began),
-                    End::Failed(failure) => self.see(CacheStatus::Broken(failure.reason())),
+                    End::Failed(failure) => self.see(kind, CacheStatus::Broken(failure.reason())),
                     End::List | End::Forbidden => {
                         if may_watch && matches!(end, End::Forbidden) {
                             may_watch = false;
-                            self.lose_right(NO_WATCH, CacheStatus::Listed(began));
+                            self.lose_right(kind, NO_WATCH, CacheStatus::Listed(began));
                         }
-                        // The next pass lists all pods again, after a pause that grows with their number.
-                        self.see(CacheStatus::Listed(began));
+                        // The next pass lists all objects again, after a pause that grows with their number.
+                        self.see(kind, CacheStatus::Listed(began));
                         version = None;
-                        pause += PAUSE_PER_POD * self.watch.state().pods.len() as u32;
+                        pause += match kind {
+                            Kind::Pods => PAUSE_PER_POD * self.watch.state().pods.len() as u32,
+                            Kind::Nodes => PAUSE_PER_NODE * self.watch.state().model.nodes.len() as u32,
+                        };
                     }
                 }
             }
@@ -123,13 +166,21 @@ impl Informer {
         }
     }
 
-    fn lose_right(&self, warning: &str, status: CacheStatus) {
-        self.watch.state().warn(warning.to_string());
-        self.see(status);
+    fn lose_right(&self, kind: Kind, warning: &str, status: CacheStatus) {
+        // Nodes change rarely, so polling them hides nothing.
+        if kind == Kind::Pods {
+            self.watch.state().warn(warning.to_string());
+        }
+        self.see(kind, status);
     }
 
-    /// Records how current the pod cache is.
-    fn see(&self, status: CacheStatus) {
+    /// Records how current the objects of a kind are.
+    fn see(&self, kind: Kind, status: CacheStatus) {
+        if kind == Kind::Nodes {
+            self.watch.state().node_status = status;
+            return;
+        }
+
         let reading = |status: &CacheStatus| match status {
             CacheStatus::Unread => None,
             CacheStatus::Watching | CacheStatus::Listed(_) => Some(Reading::Ok),
@@ -148,39 +199,92 @@ impl Informer {
         }
     }
 
-    /// Lists all pods. Returns the version of the list, or `None` if kup may not read it.
-    async fn list_pods(&self, has_missed_changes: bool) -> Result<Option<String>> {
-        const WHAT: &str = "list the pods";
+    /// Lists all objects of a kind. Returns the version of the list, or `None` if kup may not read it.
+    async fn list(&self, kind: Kind, has_missed_changes: bool) -> Result<Option<String>> {
+        let (what, path) = (format!("list the {}", kind.name()), kind.path());
         let mut params = ListParams::default().limit(api::PAGE);
         let mut listed = HashSet::new();
 
-        loop {
-            let Some(answer) = api::unless(&[403], WHAT, api::page(&self.watch.kube, PATH, &params)).await?
+        let version = loop {
+            let Some(answer) =
+                api::unless(&[403], &what, api::page(&self.watch.kube, &path, &params)).await?
             else {
                 return Ok(None);
             };
-            let page: Page<'_> =
-                serde_json::from_str(&answer).map_err(|error| api::unreadable(WHAT, error))?;
-
-            for pod in page.items.iter().flatten() {
-                let is_deleted = false;
-                self.watch.state().pods.apply(pod, is_deleted, self.clocks());
-                listed.insert(pod.metadata.uid.to_string());
+            let page =
+                self.apply_page(kind, &answer, &mut listed).map_err(|error| api::unreadable(&what, error))?;
+            let version = page.resource_version.clone().unwrap_or_default();
+            match api::next_page(page) {
+                Some(token) => params = params.continue_token(&token),
+                None => break version,
             }
+        };
 
-            let version = page.metadata.resource_version.clone().unwrap_or_default();
-            if let Some(token) = api::next_page(page.metadata) {
-                params = params.continue_token(&token);
-                continue;
-            }
-
-            // The list is complete, so all other pods are gone.
-            self.watch.state().pods.keep_only(&listed);
-            if !self.watch.state().has_listed {
-                self.note_first_list(has_missed_changes).await?;
-            }
-            self.downtime.pods_changed(&mut self.watch.state());
+        // The list is complete, so all other objects are gone.
+        if kind == Kind::Nodes {
+            self.watch.state().model.retain_nodes(|name| listed.contains(name));
             return Ok(Some(version));
+        }
+        self.watch.state().pods.keep_only(&listed);
+        self.watch.state().model.retain_pods(|uid| listed.contains(uid), self.watch.now());
+        if !self.watch.state().has_listed {
+            self.note_first_list(has_missed_changes).await?;
+        }
+        self.downtime.pods_changed(&mut self.watch.state());
+        Ok(Some(version))
+    }
+
+    /// Applies a page of a list. Adds the UIDs of its pods, or the names of its nodes, to `listed`.
+    fn apply_page(
+        &self,
+        kind: Kind,
+        text: &str,
+        listed: &mut HashSet<String>,
+    ) -> serde_json::Result<ListMeta> {
+        match kind {
+            Kind::Pods => {
+                let page: Page<PodObject<'_>> = serde_json::from_str(text)?;
+                for pod in page.items.iter().flatten() {
+                    let is_deleted = false;
+                    self.watch.state().apply(pod, is_deleted, self.clocks());
+                    listed.insert(pod.metadata.uid.to_string());
+                }
+                Ok(page.metadata)
+            }
+            Kind::Nodes => {
+                let page: Page<Node> = serde_json::from_str(text)?;
+                for node in page.items.into_iter().flatten() {
+                    listed.insert(api::name(&node.metadata).to_string());
+                    self.watch.state().model.set_node(node, self.watch.now());
+                }
+                Ok(page.metadata)
+            }
+        }
+    }
+
+    /// Applies a line of a watch, and returns its version.
+    fn apply_change(&self, kind: Kind, line: &str) -> serde_json::Result<String> {
+        match kind {
+            Kind::Pods => {
+                let Change::<PodObject<'_>> { kind, object } = serde_json::from_str(line)?;
+                if kind != ChangeKind::Bookmark {
+                    let mut state = self.watch.state();
+                    state.apply(&object, kind == ChangeKind::Deleted, self.clocks());
+                    self.downtime.pods_changed(&mut state);
+                }
+                Ok(object.metadata.resource_version.into_owned())
+            }
+            Kind::Nodes => {
+                let Change::<Node> { kind, object } = serde_json::from_str(line)?;
+                let version = object.metadata.resource_version.clone().unwrap_or_default();
+                let model = &mut self.watch.state().model;
+                match kind {
+                    ChangeKind::Added | ChangeKind::Modified => model.set_node(object, self.watch.now()),
+                    ChangeKind::Deleted => model.retain_nodes(|name| name != api::name(&object.metadata)),
+                    ChangeKind::Bookmark => {}
+                }
+                Ok(version)
+            }
         }
     }
 
@@ -203,9 +307,10 @@ impl Informer {
     }
 
     /// Applies the changes after a version, and updates it.
-    async fn watch_pods(&self, version: &mut String) -> End {
-        const WHAT: &str = "watch the pods";
-        let request = Request::new(PATH).watch(&WatchParams::default().timeout(WATCH_SECONDS), version);
+    async fn watch_changes(&self, kind: Kind, version: &mut String) -> End {
+        let what = &format!("watch the {}", kind.name());
+        let request =
+            Request::new(kind.path()).watch(&WatchParams::default().timeout(WATCH_SECONDS), version);
         let answer = api::raw(async {
             self.watch.kube.request_stream(request.map_err(kube::Error::BuildRequest)?).await
         });
@@ -214,28 +319,18 @@ impl Informer {
             Some(Err(kube::Error::Api(status))) if status.code == 403 => return End::Forbidden,
             // A proxy can refuse a watch, and still pass lists on.
             Some(Err(kube::Error::Api(status))) if status.code != 429 => return End::List,
-            Some(Err(error)) => return End::Failed(api::failure(WHAT, &error)),
-            None => return End::Failed(api::silent(WHAT)),
+            Some(Err(error)) => return End::Failed(api::failure(what, &error)),
+            None => return End::Failed(api::silent(what)),
         };
 
         // Each line of the stream is one change.
-        self.see(CacheStatus::Watching);
+        self.see(kind, CacheStatus::Watching);
         let follow = async {
             let mut line = String::new();
             // The next watch finds out whether the API still answers.
             while stream.read_line(&mut line).await.is_ok() && line.ends_with('\n') {
-                // An error has a Status, which is not a pod.
-                let Ok(PodEvent { kind, object }) = serde_json::from_str(&line) else { return End::List };
-                match &*kind {
-                    "ADDED" | "MODIFIED" | "DELETED" => {
-                        let mut state = self.watch.state();
-                        state.pods.apply(&object, kind == "DELETED", self.clocks());
-                        self.downtime.pods_changed(&mut state);
-                    }
-                    "BOOKMARK" => {}
-                    _ => return End::List,
-                }
-                (*object.metadata.resource_version).clone_into(version);
+                let Ok(last) = self.apply_change(kind, &line) else { return End::List };
+                *version = last;
                 line.clear();
             }
             End::Continue

@@ -3,15 +3,17 @@
 //!
 //! ```text
 //! rules.rs              the decisions as pure functions, shared with the forecast
-//! watch/                the pod cache, each node's state before its drain, and the run's outages
+//! watch/                the pod cache, the model of the nodes' room, each node's state before its drain, and the run's outages
 //! admission/            dry runs of replacement pods
 //! wait/                 the loop that waits, explains and gives up
 //! health/               whether a workload has regressed, and whether the run is at fault
 //! measured_downtime.rs  measures the API, URLs and ready pods, and enforces `max_downtime`
-//! informer.rs           lists and watches the pods
+//! informer.rs           lists and watches the pods and the nodes
 //! gates/                the custom resources of operators
 //! load_balancers/       takes a node out of the load balancers of Services
 //! placement.rs          finds the pods that no other node can take
+//! lost_room.rs          what has taken the room that the plan had for a pod
+//! room.rs               holds an eviction whose pod would find no node
 //! pre_cordon/           the checks before a cordon
 //! eviction/             which pod may leave now
 //! recovery/             the wait after the uncordon
@@ -27,11 +29,13 @@ pub mod gates;
 pub(crate) mod health;
 mod informer;
 mod load_balancers;
+mod lost_room;
 mod may_surge;
 mod measured_downtime;
 pub(crate) mod placement;
 pub(crate) mod pre_cordon;
 pub(crate) mod recovery;
+mod room;
 pub(crate) mod rules;
 pub(crate) mod wait;
 mod watch;

@@ -2,154 +2,72 @@
 
 use std::collections::BTreeMap;
 
-use engine::problem::{Advice, Failure, Remedy, RootCause};
 use engine::workloads::Count;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, ListParams};
-use runtime::action::Context;
 
-use super::controller::title;
 use super::watch::Watch;
-use crate::api::{self, ListSource};
-use crate::checks::MOST_NAMED;
-use crate::health;
+use super::watch::state::State;
 use crate::scheduling::cordon::CORDONED;
 use crate::scheduling::volumes::Volumes;
-use crate::verb::{Result, first_of};
+use crate::verb::Result;
 use crate::workloads::health::evidence::counts;
+use crate::{api, health};
 
-/// Pods, each with its workload.
-type Placed = Vec<(String, Pod)>;
-
-/// Fails before the cordon if a drain would keep a last pod for nodes that do not return in this run. Otherwise each attempt
-/// would take the other pods for nothing.
-pub(crate) async fn ensure_room(watch: &Watch, cx: &Context, node: &str) -> Result<()> {
-    if cx.inventory.excluded.is_empty() || watch.goes_back() {
-        return Ok(());
-    }
-    let (nodes, volumes, pods) = read_placement(watch, node, &workloads_only_on(watch, node)).await?;
-    for (workload, pod) in &pods {
-        let mut others = Vec::new();
-        let mut are_cordoned = true;
-        for other in &nodes {
-            let name = api::name(&other.metadata);
-            if name != node && volumes.may_run(other, pod) {
-                are_cordoned &=
-                    api::is_cordoned(other) && api::annotation(&other.metadata, CORDONED).is_some();
-                others.push(name.to_string());
-            }
-        }
-        if are_cordoned && are_excluded(cx, &others) {
-            return Err(no_room(node, workload, &others));
-        }
-    }
-    Ok(())
-}
-
-/// Returns the workloads that can only run on a node. Their pods leave together, because no new one can start meanwhile.
-pub(crate) async fn pinned_workloads(watch: &Watch, cx: &Context, node: &str) -> Result<Vec<String>> {
-    let mut workloads = workloads_only_on(watch, node);
-    workloads.retain(|workload| !selects_other_worker(watch, workload, node));
-
-    // The inventory has no taints, and a node can have joined since the plan.
-    let (mut nodes, volumes, pods) = read_placement(watch, node, &workloads).await?;
-    for other in &mut nodes {
-        let known = cx.inventory.nodes.get(api::name(&other.metadata));
-        keep_lasting_taints(other, known.is_some_and(|known| known.control_plane));
-    }
-    for (workload, pod) in &pods {
-        if fits_elsewhere(&nodes, &volumes, pod, node) {
-            workloads.retain(|other| other != workload);
-        }
-    }
-    Ok(workloads)
-}
-
-/// Gives up the only ready pod of each workload whose other pods are unschedulable, if no other node may run them. A single node
-/// has such workloads with the defaults of many charts.
-pub(crate) async fn release_pinned_pods(watch: &Watch, node: &str) -> Result<()> {
-    let mut last_pods = Vec::new();
-    {
-        let (state, now) = (watch.state(), watch.now());
-        for (index, own) in state.workloads_on(node, now) {
-            let (workload, counts) = (&state.pods.workloads[index], counts(&state, index, now));
-            let are_others_pending =
-                workload.unschedulable > 0 && workload.unschedulable + 1 == workload.living;
-            if own.ready == 1 && counts.need == 1 && counts.keeps_last_pod() && are_others_pending {
-                last_pods.push(state.pods.name(index).to_string());
-            }
-        }
-    }
-
-    // A Pending pod counts too: in a StatefulSet, its volume can be on a node that returns.
-    let (nodes, volumes, pods) = read_placement(watch, node, &last_pods).await?;
-    for name in last_pods {
-        let own: Vec<&Pod> = pods.iter().filter(|(of, _)| *of == name).map(|(_, pod)| pod).collect();
-        let is_pinned = !own.is_empty() && !own.iter().any(|pod| fits_elsewhere(&nodes, &volumes, pod, node));
-        let mut state = watch.state();
-        if let Some(index) = state.pods.id_of(&name).filter(|_| is_pinned) {
-            let count = Count { may_stop: true, ..state.count(index) };
-            watch.record_counts(&mut state, node, BTreeMap::from([(name, count)]));
-        }
-    }
-    Ok(())
-}
-
-fn fits_elsewhere(nodes: &[Node], volumes: &Volumes, pod: &Pod, node: &str) -> bool {
-    nodes.iter().any(|other| api::name(&other.metadata) != node && volumes.may_run(other, pod))
-}
-
-/// Reads all nodes, and the volumes and pods of some workloads: the pods on one node, and the Pending ones.
-async fn read_placement(
-    watch: &Watch,
-    node: &str,
-    workloads: &[String],
-) -> Result<(Vec<Node>, Volumes, Placed)> {
-    if workloads.is_empty() {
-        return Ok(Default::default());
-    }
-    let kube = &watch.kube;
-    let (nodes, pods) = futures::try_join!(api::nodes(kube), api::pods_of(kube, node, ListSource::Etcd))?;
-    let mut pods = pods.to_vec();
-    if workloads.iter().any(|name| watch.state().pods.workloads[name.as_str()].unschedulable > 0) {
-        let pending = ListParams::default().fields("status.phase=Pending");
-        pods.extend(api::list("list the Pending pods", &Api::<Pod>::all(kube.clone()), pending).await?);
-    }
-
-    let placed = |pod: Pod| Some((watch.workload_name(pod.metadata.uid.as_ref()?)?, pod));
-    let pods: Placed =
-        pods.into_iter().filter_map(placed).filter(|(name, _)| workloads.contains(name)).collect();
-    let own: Vec<&Pod> = pods.iter().map(|(_, pod)| pod).collect();
-    let volumes = Volumes::read_for(kube, &own).await?;
-    Ok((nodes.to_vec(), volumes, pods))
-}
-
-/// Returns the workloads that have several ready pods, and all of them on one node. Its drain cannot finish unless another
-/// node takes one. With a disruption budget, the API decides.
-fn workloads_only_on(watch: &Watch, node: &str) -> Vec<String> {
-    let state = watch.state();
-    let now = watch.now();
+/// Returns the workloads that have several ready pods, all of them on a node, and that can only run there. Their pods leave
+/// together, because no new one can start meanwhile. With a disruption budget, the API decides.
+pub(crate) fn pinned_workloads(watch: &Watch, node: &str) -> Vec<String> {
+    let (state, now) = (watch.state(), watch.now());
+    let without_passing_taints = |other: &Node| {
+        let mut other = other.clone();
+        let known = state.inventory.nodes.get(api::name(&other.metadata));
+        keep_lasting_taints(&mut other, known.is_some_and(|known| known.control_plane));
+        other
+    };
 
     let mut names = Vec::new();
     for (index, own) in state.workloads_on(node, now) {
         let counts = counts(&state, index, now);
-        if own.ready >= counts.available.max(2) && counts.keeps_last_pod() && !counts.has_budget {
+        let mut pods = state.pods.moving_on(node).filter(|(_, pod)| pod.workload == index);
+        if own.ready >= counts.available.max(2)
+            && counts.keeps_last_pod()
+            && !counts.has_budget
+            && !pods.any(|(uid, _)| fits_elsewhere(&state, uid, node, without_passing_taints))
+        {
             names.push(state.pods.name(index).to_string());
         }
     }
-    if watch.settings.only_warns_at(node) { Vec::new() } else { names }
+    names
 }
 
-/// Returns whether a workload without a PVC selects a worker of the inventory other than `node`. That saves most reads.
-fn selects_other_worker(watch: &Watch, workload: &str, node: &str) -> bool {
-    let state = watch.state();
-    let workload = &state.pods.workloads[workload];
-    let selector = &workload.node_selector;
-    !workload.has_claim
-        && watch.session.inventory.nodes.values().any(|other| {
-            let is_worker = other.name != node && !other.control_plane && !other.outside_cluster;
-            is_worker && selector.iter().all(|(key, value)| other.labels.get(key) == Some(value))
-        })
+/// Gives up the only ready pod of each workload whose other pods are unschedulable, if no other node may run them. A single node
+/// has such workloads with the defaults of many charts.
+pub(crate) fn release_pinned_pods(watch: &Watch, node: &str) {
+    let (mut state, now) = (watch.state(), watch.now());
+    let mut released = BTreeMap::new();
+    for (index, own) in state.workloads_on(node, now) {
+        let (workload, counts) = (&state.pods.workloads[index], counts(&state, index, now));
+        let are_others_pending = workload.unschedulable > 0 && workload.unschedulable + 1 == workload.living;
+        // A Pending pod counts too: in a StatefulSet, its volume can be on a node that returns.
+        let mut pods = state.model.pods().filter(|(_, pod)| pod.workload == index);
+        if own.ready == 1
+            && counts.need == 1
+            && counts.keeps_last_pod()
+            && are_others_pending
+            && !pods.any(|(uid, _)| fits_elsewhere(&state, uid, node, Node::clone))
+        {
+            released
+                .insert(state.pods.name(index).to_string(), Count { may_stop: true, ..state.count(index) });
+        }
+    }
+    watch.record_counts(&mut state, node, released);
+}
+
+/// Returns whether a pod may use another node than this one, whether that has room or not.
+fn fits_elsewhere(state: &State, uid: &str, node: &str, as_judged: impl Fn(&Node) -> Node) -> bool {
+    let mut others = state.model.nodes.iter().filter(|(name, _)| *name != node);
+    let pod = state.model.parsed(uid).filter(|_| state.model.nodes.contains_key(node));
+    pod.is_none_or(|pod| others.any(|(_, other)| state.model.volumes.may_run(&as_judged(other), &pod)))
 }
 
 /// Returns the other nodes that kup drains and that may take a pod for which there is no node now. It starts when one of them is back.
@@ -175,28 +93,6 @@ fn keep_lasting_taints(node: &mut Node, is_control_plane: bool) {
     if let Some(taints) = node.spec.as_mut().and_then(|spec| spec.taints.as_mut()) {
         taints.retain(|taint| is_control_plane && taint.key == "node-role.kubernetes.io/control-plane");
     }
-}
-
-/// Returns whether there are some nodes, and the run has left out all of them.
-pub(crate) fn are_excluded(cx: &Context, nodes: &[String]) -> bool {
-    !nodes.is_empty() && nodes.iter().all(|node| cx.inventory.excluded.contains(node))
-}
-
-/// Returns the failure of a drain whose pods need one of the nodes that are `left_out`. It has no finding to accept: the
-/// workload is healthy as soon as its node is in service, so the next attempt would count all of its pods again.
-pub(crate) fn no_room(node: &str, workload: &str, excluded: &[String]) -> Failure {
-    let (pods, nodes) = (title(workload), first_of(excluded, MOST_NAMED));
-    let message = format!(
-        "the pods of {pods} fit on no node except {node}, because the run has cordoned and excluded {nodes}"
-    );
-    let first = &excluded[0];
-    let before =
-        format!("add a node, or fix {first} and run `kubectl uncordon {first}`; then resume the run. With ");
-    let after =
-        format!(", the run no longer waits for any workload, and this one is down until {node} is back");
-    let hint = Advice::new(&before, Remedy::set("health", "warn"), &after);
-    let failure = Failure::last(message).with_hint(hint).blaming(RootCause::cluster().blocking(node));
-    Failure { pauses: true, ..failure }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! | --- | --- |
 //! | May this node be cordoned now? | [`Counts::cordon`] |
 //! | May this pod be evicted now? | [`Counts::eviction`] |
+//! | Does a pod without a place stay? | [`Counts::waits_for_room`] |
 //! | Which pods leave first? | [`Counts::goes_first`] |
 //! | Will this PDB ever allow an eviction? | [`Pdb::verdict`] |
 //! | May a pod be deleted past its PDB? | [`Counts::delays_deletion`] |
@@ -116,6 +117,21 @@ pub(crate) struct MissingPodState {
     pub(crate) quiet: Duration,
 }
 
+/// What a run knows about the room for the pods that a drain is about to take from a workload.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RoomFacts {
+    /// For how many of them kup finds no other node.
+    pub(crate) without_place: u32,
+    /// How many of them are still starting.
+    pub(crate) starting: u32,
+    /// Whether the plan has counted on room that they no longer find.
+    pub(crate) has_lost_room: bool,
+    /// Whether the scheduler finds no node for a pod that replaces an evicted one.
+    pub(crate) has_pending_replacement: bool,
+    /// The lowest number of ready pods that the plan has announced.
+    pub(crate) announced: Option<u32>,
+}
+
 /// An injector that drains have stopped, as the drain of one of its clients sees it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InjectorOutage {
@@ -220,6 +236,25 @@ impl Counts {
         let lacks_only_own = others.reserved == 0 && self.steady + own.gone >= self.need;
         let has_enough = self.steady >= self.floor() + others.reserved + own.steady;
         if lacks_only_own || has_enough { Cordon::Proceed } else { Cordon::TooFewReady }
+    }
+
+    /// Returns whether it would have fewer ready pods than the plan has announced, if these pods stayed Pending.
+    pub(crate) fn needs_room(&self, room: RoomFacts) -> bool {
+        let lowest = match (room.announced, self.spare.filter(|_| self.has_budget)) {
+            // It may have been scaled down since.
+            (Some(announced), _) => announced.min(self.size.saturating_sub(1).max(1)),
+            (None, Some(spare)) => self.need.saturating_sub(spare).max(1),
+            (None, None) => self.floor(),
+        };
+        let left = (self.available + room.starting).saturating_sub(room.without_place.max(1));
+        self.is_protected && !self.may_stop && left < lowest
+    }
+
+    /// Decides whether a drain waits for room. The scheduler has the last word, unless a PDB protects the pods anyway.
+    pub(crate) fn waits_for_room(&self, room: RoomFacts) -> bool {
+        let is_refused = room.has_pending_replacement && !self.has_budget;
+        let lacks_room = if room.without_place > 0 { room.has_lost_room } else { is_refused };
+        lacks_room && self.needs_room(room)
     }
 
     /// Returns whether its `own` ready pods on a drained node leave before the ready pods of other workloads. Its budget lets
@@ -377,6 +412,31 @@ mod tests {
                 format!("{decision:?}").starts_with(expected),
                 "{ready} of {size}, {facts:?}: {decision:?}"
             );
+        }
+    }
+
+    #[test]
+    fn a_pod_without_a_place_stays_unless_the_plan_has_announced_the_outage() {
+        let lost = RoomFacts { without_place: 1, has_lost_room: true, ..RoomFacts::default() };
+        let refused = RoomFacts { has_pending_replacement: true, ..RoomFacts::default() };
+        let with_pdb = Counts { has_budget: true, spare: Some(1), ..deployment(2, 3) };
+        for (what, counts, room, expected) in [
+            ("the only pod", deployment(1, 1), lost, true),
+            ("it has a place", deployment(1, 1), RoomFacts { without_place: 0, ..lost }, false),
+            ("it never had one", deployment(1, 1), RoomFacts { has_lost_room: false, ..lost }, false),
+            ("announced", deployment(1, 1), RoomFacts { announced: Some(0), ..lost }, false),
+            ("worse than announced", deployment(2, 4), RoomFacts { announced: Some(2), ..lost }, true),
+            ("scaled down", deployment(4, 4), RoomFacts { announced: Some(8), ..lost }, false),
+            ("still starting", deployment(0, 1), RoomFacts { starting: 1, ..lost }, true),
+            ("within the usual quarter", deployment(8, 8), RoomFacts { without_place: 2, ..lost }, false),
+            ("beyond it", deployment(8, 8), RoomFacts { without_place: 3, ..lost }, true),
+            ("beyond its PDB", with_pdb, lost, true),
+            ("the scheduler refuses", deployment(3, 4), refused, true),
+            ("as announced", deployment(3, 4), RoomFacts { announced: Some(0), ..refused }, false),
+            ("its PDB protects it", with_pdb, refused, false),
+            ("given up", Counts { may_stop: true, ..deployment(1, 2) }, lost, false),
+        ] {
+            assert_eq!(counts.waits_for_room(room), expected, "{what}");
         }
     }
 

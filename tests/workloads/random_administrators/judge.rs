@@ -180,7 +180,7 @@ impl Story {
                 let was_evicted = self.evictions.iter().any(|one| (one.app, one.node) == (app, node));
                 if drained.pods[app][node] == 0 && !was_evicted {
                     drained.wanted[app] = 0;
-                } else if self.announced_waits(app).contains(&worker(node).as_str()) {
+                } else if layout.returns(node) && self.announced_waits(app).contains(&worker(node).as_str()) {
                     drained.wanted[app] = self.floor(app);
                 }
                 drained.pods[app][node] = 0;

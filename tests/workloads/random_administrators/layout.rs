@@ -9,6 +9,8 @@ use super::*;
 pub(super) struct Layout {
     pub(super) is_cordoned: Vec<bool>,
     is_tainted: Vec<bool>,
+    /// Whether kup has cordoned each worker, and so will uncordon it.
+    has_mark: Vec<bool>,
     /// The number of pods by workload and worker.
     pub(super) pods: Vec<Vec<usize>>,
     pub(super) ready: Vec<usize>,
@@ -37,6 +39,10 @@ impl Layout {
         let mut layout = Layout {
             is_cordoned: nodes.iter().map(|node| node["spec"]["unschedulable"] == true).collect(),
             is_tainted: nodes.iter().map(|node| node["spec"]["taints"][0].is_object()).collect(),
+            has_mark: nodes
+                .iter()
+                .map(|node| node["metadata"]["annotations"]["kup.dev/cordoned"].is_string())
+                .collect(),
             pods: vec![vec![0; scenario.workers]; scenario.apps.len()],
             ready: vec![0; scenario.apps.len()],
             wanted: scenario.apps.iter().map(wanted).collect(),
@@ -50,6 +56,11 @@ impl Layout {
             }
         }
         layout
+    }
+
+    /// Returns whether a worker takes pods after kup is done with it.
+    pub(super) fn returns(&self, node: usize) -> bool {
+        !self.is_tainted[node] && (!self.is_cordoned[node] || self.has_mark[node])
     }
 
     /// Returns how many replicas of a workload have no node.

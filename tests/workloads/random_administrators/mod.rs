@@ -146,9 +146,13 @@ fn play(scenario: &Scenario) -> (Vec<&'static str>, String) {
     };
     let mut results = story.judge_evictions();
 
-    let twin_finishes = || {
-        let twin = run::play(&Scenario { acts: Vec::new(), ..scenario.clone() });
-        twin.is_some_and(|twin| twin.stop.is_none())
+    let mut text = story.text();
+    let mut twin_finishes = || {
+        let Some(twin) = run::play(&Scenario { acts: Vec::new(), ..scenario.clone() }) else { return false };
+        if twin.stop.is_some() {
+            text += &format!("\nwithout the administrator:\n{}", twin.text());
+        }
+        twin.stop.is_none()
     };
     results.push(match &story.stop {
         None => "finished",
@@ -171,11 +175,10 @@ fn play(scenario: &Scenario) -> (Vec<&'static str>, String) {
             (true, ..) => "WRONG: needless pauses",
         },
     });
-    (results, story.text())
+    (results, text)
 }
 
 #[test]
-#[ignore = "a drain does not yet check that its pods have room"]
 fn a_drain_does_no_more_harm_than_announced_and_pauses_only_without_room() {
     let seeds = tier::seeds(200);
     let score = Mutex::new(BTreeMap::new());

@@ -117,6 +117,8 @@ pub(super) struct AppSeen {
     pub(super) stays_short: bool,
     /// Whether a pod could only restart after its node had returned.
     pub(super) until_back: bool,
+    /// Whether a new pod has found no node.
+    pub(super) lacks_room: bool,
     /// The most ready pods that it had on a node at its cordon.
     pub(super) most_on_node: usize,
     /// The same without pods that had moved there. Chance decides where they go.

@@ -246,6 +246,7 @@ impl Timeline {
     pub(super) fn add_unschedulable(&mut self, pod: PodId) {
         self.unschedulable.push(pod);
         self.apps[self.cluster.pods[pod].app].unschedulable += 1;
+        self.seen.apps[self.cluster.pods[pod].app].lacks_room = true;
     }
 
     pub(super) fn take_unschedulable(&mut self) -> Vec<PodId> {

@@ -98,7 +98,7 @@ impl Action for Drain {
         let kube = api::client(&cx.ports)?;
         let name = args::node_of(cx)?;
         if let Some(drains) = Drains::of(cx) {
-            drains.evictions.prepare(cx, name).await?;
+            drains.evictions.prepare(name);
         }
 
         let mut work = DrainState::default();

@@ -173,6 +173,11 @@ impl Placement {
         self.nodes.get_index_of(name).map(NodeId)
     }
 
+    /// Returns the number of different selectors in the pods' affinities and spread constraints.
+    pub(crate) fn term_count(&self) -> usize {
+        self.terms.len()
+    }
+
     /// Returns the name of a node.
     pub(crate) fn name(&self, node: NodeId) -> &str {
         api::name(&self.nodes[node].object.metadata)
@@ -504,7 +509,7 @@ impl Placement {
     }
 
     /// Returns whether a node is too full for a pod's requests, even if `takes` overlooks that.
-    fn lacks_room(&self, demand: &Demand, node: NodeId) -> bool {
+    pub(crate) fn lacks_room(&self, demand: &Demand, node: NodeId) -> bool {
         demand
             .resources
             .iter()

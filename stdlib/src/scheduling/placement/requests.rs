@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use engine::workloads::Usage;
 use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements};
 use kube::api::ObjectMeta;
 
@@ -127,6 +128,12 @@ impl Requests {
             }
         }
         new
+    }
+
+    /// Returns its share of the resources that all nodes have.
+    pub(crate) fn usage(&self) -> Usage {
+        let total = self.total();
+        Usage(["cpu", "memory", PODS].map(|name| total.get(name).copied().unwrap_or(0)))
     }
 
     /// Returns the amount of each resource that the pod reserves.

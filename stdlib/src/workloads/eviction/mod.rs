@@ -17,19 +17,18 @@ use self::order::{Order, order};
 use super::controller::parts;
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::health::evidence::counts;
-use super::placement::{are_excluded, cordoned_for, ensure_room, no_room, pinned_workloads};
+use super::placement::{cordoned_for, pinned_workloads};
+use super::room::{self, NoRoom};
 use super::rules::{Decision, PodFacts};
 use super::wait::explain;
 use super::wait::obstacle::{Obstacle, shortage};
+use super::watch::cluster_model::SCHEDULING_TIME;
 use super::watch::pod_cache::{Fate, SETTLE};
 use super::watch::reads::When;
 use super::watch::state::{CacheStatus, State};
 use super::watch::{Watch, lock};
 use crate::args::{DrainArgs, VerbArgs};
 use crate::verb::Result;
-
-/// How long the scheduler may need to use a node after its uncordon. It backs off for up to 10 seconds.
-const SCHEDULING_TIME: Duration = Duration::from_secs(15);
 
 /// What a drain does with a pod now.
 pub(crate) enum Eviction {
@@ -58,12 +57,10 @@ impl Evictions {
         Evictions { watch, injectors, pinned, awaited_at }
     }
 
-    /// Prepares the drain of a node that is not cordoned yet. Fails if its pods could never leave.
-    pub(crate) async fn prepare(&self, cx: &Context, node: &str) -> Result<()> {
-        ensure_room(&self.watch, cx, node).await?;
-        let workloads = pinned_workloads(&self.watch, cx, node).await?;
+    /// Prepares the drain of a node that is not cordoned yet.
+    pub(crate) fn prepare(&self, node: &str) {
+        let workloads = pinned_workloads(&self.watch, node);
         lock(&self.pinned).insert(node.to_string(), workloads);
-        Ok(())
     }
 
     /// Returns the order of the pods that a drain has not evicted yet.
@@ -113,6 +110,9 @@ impl Evictions {
                 CacheStatus::Broken(why) => return later(why.clone()),
                 CacheStatus::Watching | CacheStatus::Listed(_) => {}
             }
+            if let Some(why) = state.node_status.problem(Duration::ZERO) {
+                return later(if why.is_empty() { "listing the cluster's nodes".into() } else { why });
+            }
             let workload = state.pods.get(uid).map(|pod| pod.workload);
             workload.filter(|index| state.pods.workloads[*index].role == Fate::Moves)
         };
@@ -125,23 +125,41 @@ impl Evictions {
                 watch.read_budgets().await?;
             }
             watch.read_controllers(&[index], When::Eviction).await?;
+            watch.complete_model(node).await?;
         }
 
         let drain = DrainArgs::of(cx)?;
         let only_warns = watch.settings.only_warns_at(node);
-        let (decision, obstacle) = {
+        let mut blocked_by = Vec::new();
+        let (decision, obstacle) = 'decided: {
             let mut state = watch.state();
             let now = watch.now();
             watch.count_accepted(&mut state, node);
+            // An earlier decision about this pod does not count.
+            state.keep(uid);
+            if let Some(NoRoom { obstacle, blocked_by: nodes }) =
+                room::check(watch, &mut state, node, Some(uid))
+            {
+                blocked_by = nodes;
+                break 'decided (Decision::Wait(None), Some(obstacle));
+            }
+
             lock(&self.injectors).note_refusals(&mut state, now);
             let (decision, obstacle) =
                 ask_rules(&mut state, uid, &lock(&self.pinned), (drain.surge, only_warns), now);
 
             let injectors = Some(lock(&self.injectors)).filter(|_| drain.orders_injectors && !only_warns);
-            match (injectors.and_then(|all| all.hold(watch, &mut state, cx, node, uid, kept)), decision) {
+            let hold = injectors.and_then(|all| all.hold(watch, &mut state, cx, node, uid, kept));
+            match (hold, decision) {
                 (Some(InjectorHold::ForClient(reason)), _) => return later(reason),
                 (Some(InjectorHold::ForInjector(obstacle)), _) => (Decision::Wait(None), Some(*obstacle)),
                 (None, Decision::Evict) => {
+                    let injectors = lock(&self.injectors);
+                    // An injector waits for the other pods, so they cannot wait for it.
+                    let is_rival = |workload| !injectors.is_injector(workload);
+                    if room::yields(watch, &mut state, node, uid, kept, is_rival) {
+                        return later("its replacement would take the room that another pod needs".into());
+                    }
                     // No other drain may decide before it sees that this pod leaves.
                     state.evict(uid, now);
                     return Ok(Eviction::Now(version_to_evict(&state, uid, now)));
@@ -156,7 +174,7 @@ impl Evictions {
             Some(obstacle) if decision == Decision::NoNode => {
                 self.without_node(cx, node, uid, obstacle).await
             }
-            Some(obstacle) => later(explain(watch, node, obstacle).await?),
+            Some(obstacle) => Ok(Eviction::Later(explain(watch, node, obstacle).await?, blocked_by)),
             None => Ok(Eviction::Surge),
         }
     }
@@ -176,14 +194,13 @@ impl Evictions {
         let reason = explain(watch, node, obstacle).await?;
         let Some(pending) = pending else { return Ok(Eviction::Later(reason, Vec::new())) };
 
-        let nodes = match cordoned_for(&watch.kube, node, &[pending]).await {
+        let mut nodes = match cordoned_for(&watch.kube, node, &[pending]).await {
             Ok(nodes) => nodes,
             // Only this pod waits: the watch already counts the others of this pass as evicted.
             Err(failure) => return Ok(Eviction::Later(reason.because(failure.message), Vec::new())),
         };
-        if are_excluded(cx, &nodes) && !watch.goes_back() {
-            return Err(no_room(node, &watch.workload_name(uid).unwrap_or_default(), &nodes));
-        }
+        // Only a rollback returns an excluded node.
+        nodes.retain(|other| !cx.inventory.excluded.contains(other) || watch.goes_back());
 
         if !nodes.is_empty() {
             lock(&self.awaited_at).insert(uid.to_string(), watch.now());
@@ -205,8 +222,6 @@ fn ask_rules(
     (surge, only_warns): (bool, bool),
     now: Duration,
 ) -> (Decision, Option<Obstacle>) {
-    // An earlier decision about this pod does not count.
-    state.pods.set_leaving(uid, false);
     let Some(pod) = state.pods.get(uid) else { return (Decision::Evict, None) };
     let index = pod.workload;
     let (workload, name) = (&state.pods.workloads[index], state.pods.name(index));

@@ -10,6 +10,7 @@ mod pull_credentials;
 pub(super) mod reservation;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use engine::plan::StepId;
 use engine::problem::{Failure, Reason, RootCause};
@@ -26,6 +27,7 @@ use super::gates::{Gates, objects_to_note, obstacle_of_objects};
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::load_balancers::LoadBalancers;
 use super::placement::release_pinned_pods;
+use super::room;
 use super::wait::obstacle::Obstacle;
 use super::wait::{Readiness, stale_cache};
 use super::watch::Watch;
@@ -80,6 +82,10 @@ impl PreCordon {
             return Ok(unknown);
         }
 
+        if let Some(why) = self.watch.state().node_status.problem(Duration::ZERO) {
+            return Ok(Readiness::Unknown(why));
+        }
+
         refuse_crashes_beside(&self.watch, node).await?;
         self.watch.note_options(&DrainArgs::of_planned(self.watch.plan.step(step)));
 
@@ -88,8 +94,9 @@ impl PreCordon {
             self.watch.state().workloads_on(node, self.watch.now()).map(|(index, _)| index).collect();
         self.watch.read_budgets().await?;
         self.watch.read_controllers(&workloads, When::Check).await?;
+        self.watch.complete_model(node).await?;
         if self.watch.read_wait(node, |wait| wait.shown.is_none()) {
-            release_pinned_pods(&self.watch, node).await?;
+            release_pinned_pods(&self.watch, node);
         }
         if let Some(obstacle) = self.obstacle_of_workloads(&mut self.watch.state(), node) {
             return Ok(Readiness::Blocked(obstacle));
@@ -149,7 +156,9 @@ impl PreCordon {
     /// Returns the first workload for which the drain of a node must wait, and notes its size.
     fn obstacle_of_workloads(&self, state: &mut State, node: &str) -> Option<Obstacle> {
         self.watch.count_accepted(state, node);
-        let obstacle = blocking_workload(state, node, self.watch.now())
+        let obstacle = room::check(&self.watch, state, node, None)
+            .map(|no_room| no_room.obstacle)
+            .or_else(|| blocking_workload(state, node, self.watch.now()))
             .or_else(|| held_on(state, node, None, self.watch.now()))?;
         if self.watch.settings.only_warns_at(node) {
             return None;

@@ -9,14 +9,14 @@ use engine::workloads::{Traffic, returned_node};
 use runtime::failed_read::if_available;
 use runtime::step_warnings::warn_in_step;
 
-use crate::api::{self, LiveNode, NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC};
+use crate::api::{LiveNode, NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC};
 use crate::args::{DrainArgs, VerbArgs};
 use crate::scheduling::balancers::has_address;
 use crate::scheduling::cordon;
 use crate::verb::Result;
-use crate::workloads::controller::parts;
 use crate::workloads::load_balancers::LoadBalancers;
 use crate::workloads::watch::Watch;
+use crate::workloads::watch::reads::autoscaler_status;
 
 /// Decides which labels and annotations a node needs during its drain.
 pub(crate) struct NodeLabels {
@@ -88,8 +88,7 @@ impl NodeLabels {
         if let Some(known) = self.has_autoscaler.get() {
             return Ok(*known);
         }
-        let has_pod =
-            self.watch.state().pods.workloads.keys().any(|name| parts(name).2.contains("cluster-autoscaler"));
+        let has_pod = self.watch.state().pods.has_cluster_autoscaler();
         let found = has_pod || has_autoscaler_status(&self.watch.kube).await?;
         Ok(*self.has_autoscaler.get_or_init(|| found))
     }
@@ -97,8 +96,7 @@ impl NodeLabels {
 
 /// Returns whether Cluster Autoscaler writes its status.
 pub(crate) async fn has_autoscaler_status(kube: &kube::Client) -> Result<bool> {
-    let status = api::get(kube, "/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status");
-    let Some(status) = if_available(api::find("look for Cluster Autoscaler", status).await)? else {
+    let Some(status) = if_available(autoscaler_status(kube).await)? else {
         let gap = "kup is not allowed to read the Cluster Autoscaler status, so it does not protect drained nodes from scale-down";
         warn_in_step(gap.into());
         return Ok(false);

@@ -1,25 +1,24 @@
 //! Holds a drain whose pods would preempt pods that a workload needs. A preemption bypasses the eviction API, and so the PDB.
 
 use std::collections::HashMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::plan::Step;
 use engine::problem::{Advice, Failure, RootCause};
 use futures::future::BoxFuture;
+use k8s_openapi::api::core::v1::Node;
 use runtime::failed_read::if_available;
 use runtime::port::Ports;
 
 use crate::finding::NOT_RECOVERED;
+use crate::scheduling::volumes::Volumes;
 use crate::verb::Result;
 use crate::workloads::controller::title;
 use crate::workloads::wait::obstacle::Obstacle;
 use crate::workloads::watch::pod_cache::Fate;
 use crate::workloads::watch::state::State;
 use crate::workloads::watch::{Watch, lock};
-
-/// The forecast reads all pods, so a cluster with room is not asked again for this long for each pod.
-const PAUSE_PER_POD: Duration = Duration::from_millis(20);
 
 /// The time between two forecasts for a node that waits.
 const RETRY: Duration = Duration::from_secs(30);
@@ -28,13 +27,19 @@ const RETRY: Duration = Duration::from_secs(30);
 pub(crate) struct PreemptionQuery<'q> {
     pub(crate) drain: &'q Step,
     pub(crate) nodes: Vec<String>,
+    pub(crate) all_nodes: Vec<Node>,
+    pub(crate) volumes: Volumes,
+    pub(crate) pods: Vec<KnownPod>,
 }
 
-/// The answer of the forecast.
-pub(crate) struct Outlook {
-    pub(crate) harmful: Vec<Preemption>,
-    /// Whether each pod that can preempt others would find another node now.
-    pub(crate) has_room: bool,
+/// A pod in the run's model of the cluster.
+pub(crate) struct KnownPod {
+    pub(crate) name: String,
+    /// Empty if it has none.
+    pub(crate) node: String,
+    pub(crate) shape: Arc<str>,
+    /// Whether it is Ready, or on its way there.
+    pub(crate) is_healthy: bool,
 }
 
 /// Two workloads, each as `NAMESPACE/KIND/NAME`.
@@ -45,12 +50,13 @@ pub(crate) struct Preemption {
 }
 
 /// The forecast is a higher layer, so it is passed in.
-pub(crate) type Foresee = for<'q> fn(&'q Ports, PreemptionQuery<'q>) -> BoxFuture<'q, Result<Outlook>>;
+pub(crate) type Foresee =
+    for<'q> fn(&'q Ports, PreemptionQuery<'q>) -> BoxFuture<'q, Result<Vec<Preemption>>>;
 
 /// The check for preemptions.
 pub(super) struct Preemptions {
     foresee: Foresee,
-    /// Until when an answer holds, for a node that waits, or with an empty name for all nodes.
+    /// The answer for each node that waits, and until when it holds.
     known: Mutex<HashMap<String, (Duration, Option<Preemption>)>>,
 }
 
@@ -61,36 +67,22 @@ impl Preemptions {
 
     /// Returns why a node must wait until others are back. Fails if its drain does the downtime alone.
     pub(super) async fn obstacle(&self, watch: &Watch, node: &str, drain: &Step) -> Result<Option<Obstacle>> {
-        if watch.settings.only_warns_at(node) || !has_important_pods(&watch.state(), node) {
+        if watch.settings.only_warns_at(node) || !may_preempt(&mut watch.state(), node, watch.now()) {
             return Ok(None);
         }
 
-        let mut nodes =
-            Vec::from_iter(watch.state().notes.nodes.keys().filter(|other| *other != node).cloned());
-        let is_alone = nodes.is_empty();
-        let current =
-            |name: &str| lock(&self.known).get(name).filter(|(until, _)| watch.now() < *until).cloned();
-        let found = match current("").or(current(node).filter(|_| !is_alone)) {
+        let is_alone = watch.state().notes.nodes.keys().all(|other| other == node);
+        let known =
+            lock(&self.known).get(node).filter(|(until, _)| watch.now() < *until && !is_alone).cloned();
+        let found = match known {
             Some((_, known)) => known,
             None => {
-                nodes.retain(|other| watch.state().pods.is_reserved(other));
-                nodes.push(node.to_string());
-                let Some(outlook) = if_available(
-                    (self.foresee)(&watch.session.ports, PreemptionQuery { drain, nodes }).await,
-                )?
-                else {
-                    return Ok(None);
-                };
+                let question = question(&watch.state(), node, drain);
+                let harmful = if_available((self.foresee)(&watch.session.ports, question).await)?;
                 let is_open =
                     |one: &Preemption| !watch.state().notes.before_accepting.contains_key(&one.victim);
-                let found = outlook.harmful.into_iter().find(is_open);
-                let for_all = outlook.has_room && found.is_none();
-                let (name, time) = if for_all {
-                    ("", PAUSE_PER_POD * watch.state().pods.len() as u32)
-                } else {
-                    (node, RETRY)
-                };
-                lock(&self.known).insert(name.to_string(), (watch.now() + time, found.clone()));
+                let found = harmful.into_iter().flatten().find(is_open);
+                lock(&self.known).insert(node.to_string(), (watch.now() + RETRY, found.clone()));
                 found
             }
         };
@@ -108,16 +100,49 @@ impl Preemptions {
     }
 }
 
-/// Returns whether a drain moves a pod that outranks another workload. Negative priorities mark placeholders.
-fn has_important_pods(state: &State, node: &str) -> bool {
-    let victims = state
-        .pods
-        .workloads
-        .values()
-        .filter(|one| one.role != Fate::Ends && one.living > 0 && one.priority >= 0);
-    let lowest = victims.map(|one| one.priority).min().unwrap_or(0);
-    let mut own = state.pods.on(node).map(|pod| &state.pods.workloads[pod.workload]);
-    own.any(|one| one.role != Fate::Stays && one.priority > lowest)
+/// Returns whether a pod of a node outranks another one, and may find no free room. Negative priorities mark placeholders.
+fn may_preempt(state: &mut State, node: &str, now: Duration) -> bool {
+    let running = state.pods.workloads.values().filter(|one| one.role != Fate::Ends && one.living > 0);
+    let lowest = running.filter(|one| one.priority >= 0).map(|one| one.priority).min().unwrap_or(0);
+
+    // The other drains compete for the same room. At worst, the important pods come last.
+    let drained = state.notes.nodes.keys().filter(|other| *other != node && state.pods.is_reserved(other));
+    let moving = drained.map(String::as_str).chain([node]).flat_map(|one| state.pods.moving_on(one));
+    let mut pods =
+        Vec::from_iter(moving.map(|(uid, pod)| (state.pods.workloads[pod.workload].priority, uid)));
+    pods.sort();
+    let important = &pods[pods.partition_point(|(priority, _)| *priority <= lowest)..];
+    if important.is_empty() {
+        return false;
+    }
+
+    let uids = Vec::from_iter(pods.iter().map(|(_, uid)| &***uid));
+    let without_place = state.model.without_place(node, &uids, now);
+    important.iter().any(|(_, uid)| without_place.contains(&&***uid))
+}
+
+/// Copies the model for a forecast of the drain of a node, and of the other current ones.
+fn question<'q>(state: &State, node: &str, drain: &'q Step) -> PreemptionQuery<'q> {
+    let others = state.notes.nodes.keys().filter(|other| *other != node && state.pods.is_reserved(other));
+    let mut pods = Vec::new();
+    for (uid, pod) in state.model.pods() {
+        let cached = state.pods.get(uid);
+        pods.push(KnownPod {
+            name: cached.map_or(uid, |cached| &cached.name).to_string(),
+            node: pod.node.clone(),
+            shape: pod.shape.clone(),
+            is_healthy: !pod.node.is_empty() && cached.is_none_or(|cached| !cached.is_failing),
+        });
+    }
+    pods.sort_by(|one, other| one.name.cmp(&other.name));
+
+    PreemptionQuery {
+        drain,
+        nodes: others.cloned().chain([node.to_string()]).collect(),
+        all_nodes: state.model.nodes.values().cloned().collect(),
+        volumes: state.model.volumes.clone(),
+        pods,
+    }
 }
 
 /// Describes the downtime for the victim.

@@ -276,7 +276,12 @@ fn root_cause_of(place: &str) -> RootCause {
 fn not_recovered(obstacle: &Obstacle, failure: Failure) -> Failure {
     if let Some(finding) = obstacle.findings.first() {
         let findings = obstacle.findings.clone();
-        return Failure { findings, pauses: true, ..failure.with_hint(finding.hint.clone()) };
+        return Failure {
+            findings,
+            pauses: true,
+            certain: obstacle.keeps_hint,
+            ..failure.with_hint(finding.hint.clone())
+        };
     }
 
     let finding = NOT_RECOVERED.at(&obstacle.place, &failure.message);

@@ -27,6 +27,8 @@ pub(crate) struct Obstacle {
     pub(crate) keeps_last_pod: bool,
     /// The findings that accept it; empty for `not-recovered`.
     pub(crate) findings: Vec<Finding>,
+    /// Whether their hint is meant for a rollback, which otherwise gives its own.
+    pub(crate) keeps_hint: bool,
 }
 
 impl Obstacle {

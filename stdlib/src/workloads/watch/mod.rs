@@ -1,6 +1,8 @@
 //! The view of the cluster that all drains and waits of a run share: a cache of all pods, and what the journal has recorded about
 //! each drained node.
 
+pub(super) mod cluster_model;
+mod layout;
 mod outages;
 pub(super) mod pod_cache;
 pub(super) mod reads;
@@ -332,7 +334,7 @@ impl Watch {
 
     /// Records that the API has not accepted the eviction of a pod.
     pub(crate) fn keep(&self, uid: &str) {
-        self.state().pods.set_leaving(uid, false);
+        self.state().keep(uid);
     }
 }
 

@@ -15,7 +15,7 @@ use rustc_hash::{FxBuildHasher, FxHashMap};
 use crate::api::{self, ContainerExit, PodObject};
 use crate::pod_owner::{self, PodIdentity};
 use crate::workloads::annotations;
-use crate::workloads::controller::Controller;
+use crate::workloads::controller::{Controller, parts};
 
 /// How long a pod must be Ready before it counts. One that crashes at its start is often Ready for a moment.
 pub(crate) const SETTLE: Duration = Duration::from_secs(5);
@@ -119,7 +119,7 @@ pub(crate) struct Pod {
     pub(crate) unready_version: Option<Arc<str>>,
     pub(crate) ending: Option<Box<Ending>>,
     /// Whether it is not Ready, and one of its containers has crashed or cannot start.
-    is_failing: bool,
+    pub(crate) is_failing: bool,
     /// Whether the scheduler finds no node for it.
     pub(crate) is_unschedulable: bool,
     /// Whether kup has decided to evict it. It is missing from then on, whatever the watch says.
@@ -212,8 +212,6 @@ pub(crate) struct CachedWorkload {
     pub(crate) priority: i32,
     /// Whether its pods have a PVC.
     pub(crate) has_claim: bool,
-    /// The labels that its nodes must have.
-    pub(crate) node_selector: BTreeMap<String, String>,
     /// Whether its pods must be near other pods.
     pub(crate) needs_neighbours: bool,
     /// How long its startup probes let a pod start, and the time until it counts. This limit still applies when the pod is Ready.
@@ -336,6 +334,18 @@ impl PodCache {
     pub(crate) fn all_on(&self, node: &str) -> impl Iterator<Item = &Pod> {
         let uids = self.nodes.get(node).into_iter().flat_map(|node| &node.uids);
         uids.map(|uid| &self.by_uid[uid])
+    }
+
+    /// Returns the pods that a drain must still evict from a node, with their UIDs.
+    pub(crate) fn moving_on(&self, node: &str) -> impl Iterator<Item = (&Arc<str>, &Pod)> {
+        let uids = self.nodes.get(node).into_iter().flat_map(|node| &node.uids);
+        let moves = |pod: &Pod| pod.present().is_some() && self.workloads[pod.workload].role != Fate::Stays;
+        uids.map(|uid| (uid, &self.by_uid[uid])).filter(move |(_, pod)| moves(pod))
+    }
+
+    /// Returns whether Cluster Autoscaler has a pod.
+    pub(crate) fn has_cluster_autoscaler(&self) -> bool {
+        self.workloads.keys().any(|name| parts(name).2.contains("cluster-autoscaler"))
     }
 
     pub(crate) fn ids(&self) -> impl Iterator<Item = WorkloadId> + use<> {
@@ -699,7 +709,6 @@ impl PodCache {
             workload.needs_neighbours = spec.needs_neighbours();
             workload.priority = spec.priority.unwrap_or(0);
             workload.has_claim = spec.volumes.contains("persistentVolumeClaim");
-            workload.node_selector = spec.node_selector.parse().unwrap_or_default();
             workload.api_version = found.api_version.to_string();
             workload.labels = labels;
         }

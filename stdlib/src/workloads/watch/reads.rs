@@ -7,7 +7,7 @@ use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
-use runtime::failed_read::OrLog;
+use runtime::failed_read::{OrLog, if_available};
 
 use super::Watch;
 use super::pod_cache::WorkloadId;
@@ -15,6 +15,7 @@ use super::state::State;
 use crate::api::{self, LiveNode};
 use crate::scheduling::pdb_index::BudgetIndex;
 use crate::scheduling::pdbs::spare;
+use crate::scheduling::volumes::Volumes;
 use crate::scheduling::{pdb_operators, selects};
 use crate::verb::Result;
 use crate::workloads::controller::{self, Controller, Found, parts};
@@ -30,6 +31,9 @@ const UNREADY_PODS: Duration = Duration::from_secs(60);
 
 /// How long kup uses its list of the disruption budgets.
 const BUDGETS_AGE: Duration = Duration::from_secs(5 * 60);
+
+/// How long kup does without a volume that its list lacks.
+const VOLUMES_AGE: Duration = Duration::from_secs(60);
 
 /// The moment at which kup needs a controller. It decides how old the last answer may be.
 #[derive(Clone, Copy)]
@@ -70,6 +74,7 @@ impl Watch {
                 }
                 Found::UnknownKind => Controller::default(),
             };
+            state.model.templates.insert(index, controller.requests.clone());
             let workload = &mut state.pods.workloads[index];
             workload.controller = Some((controller, self.now()));
             workload.has_grown = false;
@@ -129,6 +134,37 @@ impl Watch {
         Ok(())
     }
 
+    /// Reads what the model needs for the pods of a node, besides the pods and nodes that the watch reports.
+    pub(crate) async fn complete_model(&self, node: &str) -> Result<()> {
+        if self.state().has_autoscaler_status.is_none() {
+            let status = if_available(autoscaler_status(&self.kube).await)?.flatten();
+            self.state().has_autoscaler_status =
+                Some(status.is_some_and(|status| status["data"].is_object()));
+        }
+
+        if self.lacks_volume(node) {
+            let _lock = self.reads.lock().await;
+            if self.lacks_volume(node) {
+                // Without the permission, no volume limits a pod, as in the forecast.
+                let volumes = if_available(Volumes::read(&self.kube).await)?.unwrap_or_default();
+                let mut state = self.state();
+                state.model.set_volumes(volumes);
+                state.volumes_at = Some(self.now());
+            }
+        }
+        Ok(())
+    }
+
+    fn lacks_volume(&self, node: &str) -> bool {
+        let state = self.state();
+        let Some(object) = state.model.nodes.get(node) else { return false };
+        let with_claim =
+            state.pods.moving_on(node).filter(|(_, pod)| state.pods.workloads[pod.workload].has_claim);
+        let mut pods = with_claim.filter_map(|(uid, _)| state.model.parsed(uid));
+        state.volumes_at.is_none_or(|at| self.now() >= at + VOLUMES_AGE)
+            && pods.any(|pod| !state.model.volumes.explain(&pod, object))
+    }
+
     /// Returns a node as it was less than `max_age` ago, or `None` if it did not exist.
     pub(crate) async fn recent_node(&self, node: &str, max_age: Duration) -> Result<Option<LiveNode>> {
         if let Some((live, read_at)) = self.state().recent_nodes.get(node)
@@ -148,6 +184,12 @@ impl Watch {
         let params = ListParams::default().fields(&format!("metadata.name={name}"));
         api::list("read a pod", &pods, params).await.or_log()?.pop()
     }
+}
+
+/// Reads the status that Cluster Autoscaler writes. That of a provider has no pod in the cluster.
+pub(crate) async fn autoscaler_status(kube: &kube::Client) -> Result<Option<serde_json::Value>> {
+    let status = api::get(kube, "/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status");
+    api::find("look for Cluster Autoscaler", status).await
 }
 
 fn must_read_controller(state: &State, index: WorkloadId, moment: When, now: Duration) -> bool {

@@ -10,9 +10,10 @@ use engine::problem::root_cause::LastingProblem;
 use engine::workloads::{Count, WorkloadNotes};
 use rustc_hash::FxHashMap;
 
+use super::cluster_model::ClusterModel;
 use super::outages::WorkloadOutages;
 use super::pod_cache::{Fate, Pod, PodCache, WorkloadId, is_steady};
-use crate::api::LiveNode;
+use crate::api::{LiveNode, PodObject};
 use crate::verb::Trouble;
 use crate::workloads::rules::{MissingPodState, OwnPods};
 
@@ -61,12 +62,29 @@ pub(crate) struct Wait {
     pub(crate) lasting: LastingProblem,
 }
 
+/// A wait for room on other nodes.
+#[derive(Clone, Copy)]
+pub(crate) struct RoomWait {
+    pub(crate) began: Duration,
+    /// When there was no room for the last time.
+    pub(crate) confirmed: Duration,
+}
+
 /// What the watch knows about the cluster.
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) pods: PodCache,
     pub(crate) outages: WorkloadOutages,
+    pub(crate) model: ClusterModel,
     pub(crate) status: CacheStatus,
+    /// How current the model's nodes are.
+    pub(crate) node_status: CacheStatus,
+    /// When kup last listed the volumes.
+    pub(crate) volumes_at: Option<Duration>,
+    /// Whether Cluster Autoscaler writes its status, once kup has looked.
+    pub(crate) has_autoscaler_status: Option<bool>,
+    /// The waits for room, by the node that is not cordoned yet, or by the UID of the pod that stays.
+    pub(crate) room_waits: FxHashMap<String, RoomWait>,
     /// Whether this process has listed the pods.
     pub(crate) has_listed: bool,
     /// What the journal has recorded about nodes and workloads.
@@ -113,6 +131,7 @@ impl State {
         self.expected.remove(node);
         self.recent_nodes.remove(node);
         self.pods.reserve(node, note.is_some_and(|note| !note.is_back && !note.has_failed));
+        self.model.set_drained(node, self.pods.is_reserved(node), now);
         if note.is_some_and(|note| note.is_back) {
             self.back_since.entry(node.to_string()).or_insert(now);
             return;
@@ -224,13 +243,43 @@ impl State {
         workload.progress.1
     }
 
-    /// Counts a pod as missing from now on.
+    /// Applies a pod of a list or of the watch. The last argument has the time of the watch and of the wall.
+    pub(crate) fn apply(&mut self, object: &PodObject<'_>, is_deleted: bool, clocks: (Duration, Duration)) {
+        // The replacement of a pod that someone else evicts competes for the same room.
+        let is_evicted = object.metadata.deletion_timestamp.is_some()
+            && object.status.condition("DisruptionTarget").is_some_and(|one| one.status == "True");
+        let old = self
+            .pods
+            .get(&object.metadata.uid)
+            .filter(|old| is_evicted && !old.is_ending() && !old.is_replaced);
+        if old.is_some_and(|old| self.pods.workloads[old.workload].role == Fate::Moves) {
+            self.model.evict(&object.metadata.uid);
+        }
+
+        self.pods.apply(object, is_deleted, clocks);
+        match self.pods.get(&object.metadata.uid) {
+            Some(pod) => self.model.set_pod(object, pod.workload),
+            None => self.model.end_pod(&object.metadata.uid, Some(clocks.0)),
+        }
+    }
+
+    /// Counts a pod as missing from now on, and reserves room for its replacement.
     pub(crate) fn evict(&mut self, uid: &str, now: Duration) {
         self.pods.set_leaving(uid, true);
-        if let Some(index) = self.pods.get(uid).map(|pod| pod.workload) {
-            let workload = &mut self.pods.workloads[index];
-            workload.progress = (workload.steady(now), now);
+        let Some((index, is_replaced)) = self.pods.get(uid).map(|pod| (pod.workload, pod.is_replaced)) else {
+            return;
+        };
+        let workload = &mut self.pods.workloads[index];
+        workload.progress = (workload.steady(now), now);
+        if !is_replaced {
+            self.model.evict(uid);
         }
+    }
+
+    /// Counts a pod again whose eviction has not happened.
+    pub(crate) fn keep(&mut self, uid: &str) {
+        self.pods.set_leaving(uid, false);
+        self.model.keep(uid);
     }
 
     /// Returns the state of the pods that a workload lacks.
@@ -243,6 +292,11 @@ impl State {
             is_drained: workload.taken.values().sum::<u32>() > workload.reserved,
             quiet: now.saturating_sub(workload.changed_at),
         }
+    }
+
+    /// Returns whether the run, or one of its nodes, is being rolled back.
+    pub(crate) fn is_going_back(&self) -> bool {
+        self.notes.goes_back || self.notes.changes.is_undoing
     }
 
     /// Returns whether a drain bypasses the PDB of a workload.
