@@ -19,7 +19,7 @@ use crate::scheduler::{Operation, Phase, Scheduler, StepState};
 
 /// How long the state of the cluster is valid, in milliseconds. Several steps share it, because the list of 5,000 nodes
 /// is large. A step that takes a control plane node out of service always needs a new one, because another node may have
-/// gone down since. In a small cluster, so does a step that takes one more worker out of service.
+/// gone down since. In a small cluster, so does a step that takes one more worker out of service, or needs a drained node.
 const MAX_AGE: u64 = 30_000;
 
 /// The time after which a waiting step needs a new state, in milliseconds.
@@ -382,7 +382,8 @@ impl Scheduler {
         let node = service::taken_out(step);
         let is_on_server = self.guard.as_ref().is_some_and(|guard| guard.server(step).is_some())
             || cluster.control_plane.iter().any(|server| Some(server.node.as_str()) == node);
-        let needs_new = is_on_server || (cluster.is_small && self.takes_another_worker(id, cluster));
+        let disrupts_worker = self.takes_another_worker(id, cluster) || law::needs_drained(step).is_some();
+        let needs_new = is_on_server || (cluster.is_small && disrupts_worker);
         self.now < requested.saturating_add(MAX_AGE) && !cluster.is_api_silent && !needs_new
     }
 

@@ -383,6 +383,22 @@ fn a_node_that_another_tool_has_uncordoned_is_drained_again() {
 }
 
 #[test]
+fn a_small_cluster_notices_an_uncordon_just_before_a_restart() {
+    let small = |nodes| Some(LiveCluster { is_small: true, ..schedulable(nodes)? });
+    let [drain, install, uncordon] = upgrade_w1();
+    let mut driver = started(&[drain, install, uncordon]);
+    driver.start("drain");
+    answer(&mut driver, small(&["w1"]));
+    driver.now = 1_000;
+    driver.answer("drain", |step, attempt| Input::Done(step, attempt, Value::None.into()));
+
+    driver.now = 2_000;
+    driver.start("install");
+    answer(&mut driver, small(&["w1"]));
+    assert_eq!(driver.asked(), ["drain again for install 1"]);
+}
+
+#[test]
 fn a_resumed_run_starts_no_step_on_a_node_that_it_cannot_drain_again() {
     let [drain, _, uncordon] = upgrade_w1();
     let install = Element::Step("install", |step| {
