@@ -37,7 +37,7 @@ pub fn start() -> ExitCode {
 
     // Dependencies enable two crypto providers in rustls. Without an explicit choice, the first connection
     // would panic.
-    rustls::crypto::ring::default_provider().install_default().expect("only this line installs a provider");
+    runtime::tls::provider().install_default().expect("only this line installs a provider");
     report_panics();
 
     let Args { mut global, mut command } = args;

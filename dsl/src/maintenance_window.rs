@@ -114,7 +114,7 @@ impl Window {
     /// Returns the state of the window at a time in seconds since the epoch.
     pub fn at(&self, seconds: i64) -> WindowState {
         let now = Timestamp::from_second(seconds).unwrap_or_default();
-        let mut day = now.to_zoned(self.zone.clone()).date().yesterday().ok();
+        let mut day = now.to_zoned_datetime(self.zone.clone()).date().yesterday().ok();
         // Start with yesterday, because its window can still be open. The next window can start exactly when
         // this one ends. Every weekday occurs within a week. If a clock change removes the whole window, the
         // one in the next week counts.
@@ -167,7 +167,9 @@ impl Window {
     /// Formats a time in the time zone of the window.
     pub fn local_time(&self, seconds: i64) -> String {
         match Timestamp::from_second(seconds) {
-            Ok(moment) => moment.to_zoned(self.zone.clone()).strftime("%a %Y-%m-%d %H:%M %Z").to_string(),
+            Ok(moment) => {
+                moment.to_zoned_datetime(self.zone.clone()).strftime("%a %Y-%m-%d %H:%M %Z").to_string()
+            }
             Err(_) => "never".to_string(),
         }
     }

@@ -99,7 +99,7 @@ pub fn utc_time(time: u64, decimals: usize) -> String {
 /// Formats a clock time for people, in the time zone of this machine.
 pub fn local_time(time: u64, format: &str) -> String {
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
-    timestamp(time).to_zoned(zone).strftime(format).to_string()
+    timestamp(time).to_zoned_datetime(zone).strftime(format).to_string()
 }
 
 fn timestamp(time: u64) -> Timestamp {

@@ -136,7 +136,7 @@ pub fn encoded_like(old: &[u8], text: &str) -> Vec<u8> {
 
 fn decode(bytes: Vec<u8>) -> Result<String, String> {
     let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
         let valid = if rest.len().is_multiple_of(2) { String::from_utf16(&units).ok() } else { None };
         valid.ok_or_else(|| {
             let line = String::from_utf16_lossy(&units).split('\u{fffd}').next().map_or(1, lines);

@@ -3,6 +3,7 @@
 
 pub mod action;
 pub mod address;
+pub mod api_time;
 mod audit_trail;
 pub mod certificate;
 mod command_line;
@@ -32,6 +33,7 @@ mod ssh_errors;
 pub mod step_warnings;
 pub mod syntax;
 pub mod throttling;
+pub mod tls;
 pub mod workloads;
 pub mod yaml;
 

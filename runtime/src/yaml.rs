@@ -229,8 +229,13 @@ fn syntax_error(error: &Error) -> Option<&ScanError> {
 }
 
 /// Returns the position of an error, for the end of a message.
-pub(crate) fn place(error: &Error) -> String {
-    error.location().map(|at| format!(" at line {}, column {}", at.line(), at.column())).unwrap_or_default()
+fn place(error: &Error) -> String {
+    error.location().map(|at| position(at.line(), at.column())).unwrap_or_default()
+}
+
+/// Formats a position for the end of a message.
+pub(crate) fn position(line: u64, column: u64) -> String {
+    format!(" at line {line}, column {column}")
 }
 
 /// Returns the limit that has caused an error.
@@ -366,8 +371,8 @@ mod tests {
     fn a_mistake_has_its_position_and_its_cause() {
         for (text, piece) in [
             ("a: 1\nb: [\n", "invalid YAML at line 2, column 4"),
-            ("a: \"b\nc: 1\nd: 2\n", "at line 2"),
-            ("a: \"b\nc: 1\n---\nd\"\n", "at line 2"),
+            ("a: \"b\nc: 1\nd: 2\n", "at line 1, column 4"),
+            ("a: \"b\nc: 1\n---\nd\"\n", "at line 1, column 4"),
             ("a:\n\tb: 1\n", "not with tabs"),
             ("a:\u{a0}1\nb: 2\n", "no-break space"),
             ("a:\u{200b} 1\nb: 2\n", "invisible character"),

@@ -57,6 +57,6 @@ fn behind(line: &ClusterLine) -> Option<(String, i64)> {
 }
 
 fn since(line: &ClusterLine) -> Option<(String, i64)> {
-    let day = line.drift.as_ref()?.since?.to_zoned(TimeZone::UTC).ok()?;
+    let day = line.drift.as_ref()?.since?.to_zoned_datetime(TimeZone::UTC).ok()?;
     Some((String::new(), day.timestamp().as_second()))
 }

@@ -142,7 +142,7 @@ impl Lab {
 
     /// Returns the real ports to this cluster, for a test that runs outside the lab's network.
     pub(crate) async fn ports(&self) -> runtime::port::Ports {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = runtime::tls::provider().install_default();
         let port = forward().await;
         let home = std::env::var("LAB").unwrap_or_else(|_| "/var/lib/kup-lab".into());
         let config = std::fs::read_to_string(format!("{home}/op/admin.conf")).expect("the lab's kubeconfig");

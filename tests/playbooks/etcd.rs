@@ -262,6 +262,7 @@ fn a_file_that_cannot_be_restored_blocks_the_run() {
 
 #[test]
 fn the_key_of_a_snapshot_is_tried_before_anything_stops() {
+    #[expect(deprecated, reason = "users have X25519 keys")]
     let [own, other] = [Identity::generate(), Identity::generate()];
     let text = |key: &Identity| key.to_string().expose_secret().to_string();
     let kup = Kup::new()

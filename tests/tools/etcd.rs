@@ -345,6 +345,7 @@ fn goes_through_all(tools: Tools, version: &str) {
         test_simulation(&members, &good).await;
 
         // This snapshot is encrypted, and only the holder of the key can read it.
+        #[expect(deprecated, reason = "users have X25519 keys")]
         let key = age::x25519::Identity::generate();
         let to = Value::List(vec![Value::Text(key.to_public().to_string())]);
         let sealed = perform(

@@ -274,7 +274,7 @@ impl ClientCertVerifier for Anybody {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        rustls::crypto::ring::default_provider().signature_verification_algorithms.supported_schemes()
+        runtime::tls::provider().signature_verification_algorithms.supported_schemes()
     }
 }
 
@@ -293,7 +293,7 @@ pub(super) fn tls(folder: &Path) -> Arc<ServerConfig> {
     let read = |name: &str| fs::read(folder.join(name)).unwrap();
     let chain = vec![CertificateDer::from_pem_slice(&read("server.crt")).unwrap()];
     let key = PrivateKeyDer::from_pem_slice(&read("server.key")).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(runtime::tls::provider());
     let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     Arc::new(config.with_client_cert_verifier(Arc::new(Anybody)).with_single_cert(chain, key).unwrap())
 }

@@ -96,7 +96,7 @@ fn serve(kup: &Kup, chain: &[&str], key: &str) -> (u16, Arc<AtomicBool>) {
     let key = PrivateKeyDer::from_pem_file(kup.path(&format!("{key}.key"))).unwrap();
     let key = rustls::crypto::ring::sign::any_supported_type(&key).unwrap();
     let identity = SingleCertAndKey::from(CertifiedKey::new(chain.iter().map(read).collect(), key));
-    let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let config = ServerConfig::builder_with_provider(Arc::new(runtime::tls::provider()));
     let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
     let config = Arc::new(config.with_cert_resolver(Arc::new(identity)));
     let came = Arc::new(AtomicBool::new(false));

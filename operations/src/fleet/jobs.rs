@@ -6,6 +6,7 @@ use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, Resource};
+use runtime::api_time;
 use runtime::yaml::{self, Dialect};
 use serde_json::json;
 
@@ -163,7 +164,8 @@ fn of_job(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> R
     let conditions = status.conditions.iter().flatten();
     let ended =
         conditions.filter(|one| one.status == "True" && ["Complete", "Failed"].contains(&one.type_.as_str()));
-    let done = ended.filter_map(|one| one.last_transition_time.as_ref()).map(|time| time.0).max();
+    let done =
+        ended.filter_map(|one| one.last_transition_time.as_ref()).map(|time| api_time::convert(time.0)).max();
     let has_failures = is_open && status.failed.unwrap_or_default() > 0;
     let failed_pods = if has_failures { failed_pods(cx, fleet, jobs, wave)? } else { HashMap::new() };
     let of_cluster = |i: usize, cluster: &FleetCluster| {

@@ -197,5 +197,5 @@ pub(crate) fn explained(wrong: &params::ParamError) -> Error {
 
 /// Returns the day on which kup chooses patches. A simulated cluster gets the same ones as a real cluster.
 pub fn today() -> Date {
-    Timestamp::now().to_zoned(TimeZone::UTC).date()
+    Timestamp::now().to_zoned_datetime(TimeZone::UTC).date()
 }

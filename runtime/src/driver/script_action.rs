@@ -96,7 +96,7 @@ impl Script {
     /// Counts a failed attempt. Returns whether another one follows.
     fn take_retry(&self) -> bool {
         let take =
-            |left: &AtomicU32| left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1));
+            |left: &AtomicU32| left.try_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1));
         self.retries.as_ref().is_some_and(|left| take(left).is_ok())
     }
 

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use super::LockError;
+use crate::api_time;
 use crate::port::{Clock, api_message};
 
 pub(super) const NAMESPACE: &str = "kube-system";
@@ -188,8 +189,8 @@ impl Lease {
         Ok(Some(LeaseState {
             version: object.metadata.resource_version.unwrap_or_default(),
             holder: spec.holder_identity.unwrap_or_default(),
-            acquired: spec.acquire_time.map(|t| t.0),
-            renewed: spec.renew_time.map(|t| t.0),
+            acquired: spec.acquire_time.map(|time| api_time::convert(time.0)),
+            renewed: spec.renew_time.map(|time| api_time::convert(time.0)),
             lasts: lasts.map_or(DURATION, Duration::from_secs),
             transitions: spec.lease_transitions.unwrap_or_default(),
         }))

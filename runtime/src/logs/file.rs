@@ -142,11 +142,11 @@ impl LogFile {
         let path = path(&self.directory, self.name, number);
         let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path)?;
         let mut size = file.metadata()?.len();
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         if size > 0 {
             file.read_exact_at(&mut last, size - 1)?;
         }
-        if last != [b'\n'] {
+        if last != *b"\n" {
             file.write_all(b"\n")?;
             size += 1;
         }

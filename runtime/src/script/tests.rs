@@ -113,7 +113,7 @@ fn a_check_finds_what_is_wrong_before_anything_runs() {
     );
     assert_eq!(
         found("\n  say(\"a\"\n"),
-        "expecting ')' to close the arguments list of this function call 'say' at \"\""
+        "expecting ')' to close the arguments list of this function call 'say' at \"\\n\""
     );
     assert!(found("eval(\"1\")").contains("'eval' is disabled"), "{}", found("eval(\"1\")"));
 }

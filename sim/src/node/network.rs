@@ -29,7 +29,7 @@ fn is_dns(pod: &Value) -> bool {
 
 /// Returns the address that a pod gets on its node. The last part is 2 for the DNS, and 3 for the pause image.
 pub(crate) fn address_for(world: &World, pod: &Value) -> Option<String> {
-    let host = if is_dns(pod) { 2 } else { Some(3).filter(|_| runs_pause(pod))? };
+    let host = if is_dns(pod) { 2 } else { runs_pause(pod).then_some(3)? };
     let (index, _, node) = world.nodes.get_full(pod::node(pod))?;
     let (high, low) = (128 + index / 256, index % 256);
     Some(if node.layout.ipv6 {

@@ -304,7 +304,7 @@ impl Pool {
     pub fn node_group(&self) -> Option<&str> {
         match &self.group {
             Some(group) => Some(group.as_str()).filter(|group| !group.is_empty()),
-            None => Some(self.name.as_str()).filter(|_| !self.labels.contains_key("karpenter.sh/nodepool")),
+            None => (!self.labels.contains_key("karpenter.sh/nodepool")).then_some(self.name.as_str()),
         }
     }
 }

@@ -5,7 +5,6 @@ use std::cell::RefCell;
 use std::fmt;
 use std::sync::Arc;
 
-use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition, Taint};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use kube::api::ListParams;
@@ -195,7 +194,7 @@ impl<'de> Visitor<'de> for ConditionList {
     fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Conditions, A::Error> {
         let text = |Text(text): Text<'_>| text.into_owned();
         let time = |time: Option<Text<'_>>| {
-            let time = time.map(|Text(time)| time.parse::<Timestamp>().map(Time));
+            let time = time.map(|Text(time)| time.parse().map(Time));
             time.transpose().map_err(A::Error::custom)
         };
         let mut conditions = Conditions::default();

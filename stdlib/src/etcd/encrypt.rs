@@ -4,7 +4,7 @@
 use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use age::x25519::{Identity, Recipient};
+use age::x25519::Identity;
 use engine::problem::Failure;
 use runtime::port::{EncryptingWriter, Encryption};
 use sha2::{Digest, Sha256};
@@ -17,6 +17,9 @@ pub(crate) const ENDING: &str = ".age";
 
 /// The first bytes of an encrypted file.
 const MAGIC: &[u8] = b"age-encryption.org/";
+
+#[expect(deprecated, reason = "`age-keygen` generates X25519 keys by default, so users have these")]
+type Recipient = age::x25519::Recipient;
 
 /// Encrypts files for a list of public keys. It stores the hash of the last file before encryption.
 pub struct Recipients {
@@ -115,6 +118,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_recipient_can_decrypt() {
+        #[expect(deprecated, reason = "users have X25519 keys")]
         let [first, second, other] = [Identity::generate(), Identity::generate(), Identity::generate()];
         let to = [first.to_public().to_string(), second.to_public().to_string()];
         let seal = seal(&to).unwrap().unwrap();
@@ -139,6 +143,7 @@ mod tests {
         let wrong = seal(&["age1nope".to_string()]).err().unwrap();
         assert!(wrong.message.starts_with("`age1nope` is not an age public key"), "{}", wrong.message);
         assert!(wrong.certain, "a plan is blocked");
+        #[expect(deprecated, reason = "users have X25519 keys")]
         let secret = Identity::generate().to_string().expose_secret().to_string();
         assert_eq!(seal(&[secret]).err().unwrap().message, "`encrypt_to` contains a private key");
     }

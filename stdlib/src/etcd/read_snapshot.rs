@@ -203,6 +203,7 @@ mod tests {
 
     #[tokio::test]
     async fn decrypts_a_snapshot_with_its_key() {
+        #[expect(deprecated, reason = "users have X25519 keys")]
         let [own, other] = [Identity::generate(), Identity::generate()];
         let seal = |content: &[u8]| age::encrypt(&own.to_public(), content).unwrap();
         let sealed = seal(&snapshot());

@@ -408,6 +408,7 @@ mod tests {
 
     #[tokio::test]
     async fn compares_an_encrypted_snapshot_with_the_original() {
+        #[expect(deprecated, reason = "users have X25519 keys")]
         let key = age::x25519::Identity::generate().to_public().to_string();
         let of_it = "16c3b6be5db7ea6a4cb1b9ee5d2df3a0e6ad2ad9a5ea0b1fe2ac5ae1c46e0f4f";
         let fixture = member(

@@ -12,6 +12,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 use kube::api::{Api, ListParams};
 use runtime::action::Context;
+use runtime::api_time;
 use runtime::port::Ports;
 use serde::Deserialize;
 
@@ -197,7 +198,10 @@ async fn leases(kube: &kube::Client) -> Result<Option<HashMap<String, LeaseSpec>
 fn is_overdue(lease: &LeaseSpec, now: Timestamp) -> bool {
     let interval =
         SignedDuration::from_secs(lease.lease_duration_seconds.unwrap_or(LEASE_SECONDS).into()) / 4;
-    lease.renew_time.as_ref().is_some_and(|renewed| now.duration_since(renewed.0) > interval + interval / 2)
+    lease
+        .renew_time
+        .as_ref()
+        .is_some_and(|renewed| now.duration_since(api_time::convert(renewed.0)) > interval + interval / 2)
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use engine::law::is_combined;
 use engine::problem::Remedy;
 use jiff::SignedDuration;
 use k8s_openapi::api::core::v1::{Node as Object, NodeCondition};
+use runtime::api_time;
 use runtime::failed_read::OrLog;
 use runtime::port::Ports;
 
@@ -40,7 +41,8 @@ impl NodeAbsence {
     /// Judges a node's Ready condition at a time since the Unix epoch. Returns `None` if the kubelet reports, even a problem.
     pub(crate) fn of(ready: Option<&NodeCondition>, now: Duration) -> Option<NodeAbsence> {
         let since = ready.filter(|ready| ready.status == "Unknown")?.last_transition_time.as_ref();
-        let is_brief = since.is_some_and(|since| timestamp(now).duration_since(since.0) < REBOOT);
+        let is_brief =
+            since.is_some_and(|since| timestamp(now).duration_since(api_time::convert(since.0)) < REBOOT);
         Some(if is_brief { NodeAbsence::Brief } else { NodeAbsence::Lost })
     }
 

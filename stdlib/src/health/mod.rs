@@ -9,6 +9,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use runtime::action::Context;
+use runtime::api_time;
 use runtime::port::Ports;
 
 use crate::api;
@@ -53,7 +54,7 @@ pub(crate) fn since(time: Option<&Time>) -> String {
 /// Returns whether a lease was renewed within the given number of seconds.
 fn renewed(lease: Option<&Lease>, now: Timestamp, within: i64) -> bool {
     let time = lease.and_then(|lease| lease.spec.as_ref()?.renew_time.as_ref());
-    time.is_some_and(|time| time.0 + SignedDuration::from_secs(within) >= now)
+    time.is_some_and(|time| api_time::convert(time.0) + SignedDuration::from_secs(within) >= now)
 }
 
 /// Returns a finding if a static pod has restarted since the last check, and stores its current start.

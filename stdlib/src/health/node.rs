@@ -7,6 +7,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use kube::api::ObjectMeta;
 use runtime::action::Context;
+use runtime::api_time;
 use runtime::port::Command;
 
 use super::pod::not_ready;
@@ -58,7 +59,8 @@ pub(super) async fn check_state(cx: &Context, name: &str) -> Result<(Trouble, Li
 pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Timestamp) -> Trouble {
     let name = &node.name;
     let beat = node.ready.as_ref().and_then(|ready| ready.last_heartbeat_time.as_ref());
-    let beat = beat.is_some_and(|time| time.0 + SignedDuration::from_secs(HEARTBEAT_SECONDS) >= now);
+    let beat = beat
+        .is_some_and(|time| api_time::convert(time.0) + SignedDuration::from_secs(HEARTBEAT_SECONDS) >= now);
     // A node still looks Ready for up to 40 seconds after its kubelet stops.
     let silent = || {
         let text = format!("the kubelet on {name} has not sent a heartbeat for {HEARTBEAT_SECONDS}s");

@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
 use runtime::action::Context;
+use runtime::api_time;
 use runtime::failed_read::OrLog;
 use runtime::session::Session;
 
@@ -291,7 +292,7 @@ async fn last_log(
 
     let log = pod_log::read(&host, namespace, name).await;
     match &end.started_at {
-        Some(start) => pod_log::since(&log, start.0),
+        Some(start) => pod_log::since(&log, api_time::convert(start.0)),
         None => log,
     }
 }

@@ -13,6 +13,7 @@ use engine::problem::{Class, Failure};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use runtime::action::{Action, Check, Context, Progress};
+use runtime::api_time;
 use runtime::failed_read::{OrLog, if_available, retried};
 use runtime::port::Command;
 use serde::{Deserialize, Serialize};
@@ -341,7 +342,7 @@ async fn installed(host: &Host) -> Result<Version> {
 async fn renewed(cx: &Context, node: &str) -> Result<Option<Timestamp>> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
     let lease = api::find_in::<Lease>(&format!("read the lease of {node}"), kube, LEASES, node).await?;
-    Ok(lease.and_then(|lease| lease.spec?.renew_time).map(|time| time.0))
+    Ok(lease.and_then(|lease| lease.spec?.renew_time).map(|time| api_time::convert(time.0)))
 }
 
 /// Returns the version that the kubelet of a node reports.

@@ -4,6 +4,7 @@ use engine::problem::{Class, Failure, Note};
 use jiff::SignedDuration;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use runtime::action::Context;
+use runtime::api_time;
 
 use super::listing;
 use crate::checks::Findings;
@@ -21,7 +22,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let refuse = !args::is(cx, "pending", "warn");
     let mut waiting = Vec::new();
     let note = |request: CertificateSigningRequest| {
-        let created = request.metadata.creation_timestamp.as_ref().map(|time| time.0);
+        let created = request.metadata.creation_timestamp.as_ref().map(|time| api_time::convert(time.0));
         if is_pending(&request) && created.is_none_or(|created| created + APPROVAL_TIME < now) {
             let who = request.spec.username.as_deref().unwrap_or("an unknown user");
             let name = api::name(&request.metadata);

@@ -26,7 +26,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let all = inventory::current(&cx.ports, &cx.inventory).await?;
     let cluster = all.without(&cx.inventory.excluded);
-    let today = timestamp(cx.ports.clock.wall()).to_zoned(jiff::tz::TimeZone::UTC).date();
+    let today = timestamp(cx.ports.clock.wall()).to_zoned_datetime(jiff::tz::TimeZone::UTC).date();
     let is_patch = VersionSkewArgs::of(cx)?.within == UpgradeRange::Patch;
     if is_patch {
         same_minor(&cluster, &target).map_err(unacceptable)?;

@@ -49,7 +49,7 @@ pub(crate) fn uncounted(
     let why = match (&spec.max_unavailable, &spec.min_available) {
         (None, None) => Some("has neither `minAvailable` nor `maxUnavailable`"),
         (None, Some(IntOrString::Int(_))) => None,
-        _ => Some("only counts pods with a controller, and its pods have none").filter(|_| !has_controller),
+        _ => (!has_controller).then_some("only counts pods with a controller, and its pods have none"),
     };
     why.map(str::to_string).or_else(|| Some(format!("cannot be counted: {}", failure?)))
 }

@@ -10,6 +10,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Event, Pod};
 use kube::api::{Api, ListParams};
 use runtime::action::Context;
+use runtime::api_time;
 use runtime::failed_read::OrLog;
 
 use crate::checks::{Findings, nameless};
@@ -184,7 +185,7 @@ fn shortened(message: &str) -> String {
 fn first_time(event: &Event) -> Option<Timestamp> {
     let old = [&event.first_timestamp, &event.last_timestamp, &event.metadata.creation_timestamp];
     let old = old.into_iter().flatten().map(|time| time.0);
-    old.chain(event.event_time.as_ref().map(|time| time.0)).min()
+    old.chain(event.event_time.as_ref().map(|time| time.0)).min().map(api_time::convert)
 }
 
 /// Returns the kind and the name of an event's object.

@@ -227,7 +227,7 @@ async fn compare(ports: &Ports, seed: u64) -> Comparison {
 #[test]
 fn no_real_drain_is_blocked_that_is_forecast_to_be_ok() {
     let kubeconfig = std::env::var_os("KUP_TESTBED").expect("start this test with tests/testbed/run.sh");
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = runtime::tls::provider().install_default();
     let threads = tokio::runtime::Runtime::new().expect("threads");
     let start = Instant::now();
     let mut all = Comparison::default();

@@ -342,7 +342,7 @@ impl Fleet {
 
     /// Describes the findings that are no longer accepted.
     pub fn ended_acceptances(&self) -> BTreeSet<String> {
-        let today = jiff::Zoned::now().date();
+        let today = jiff::ZonedDateTime::now().date();
         let ended = self.clusters().flat_map(|cluster| &cluster.accepted).filter(|one| one.until < today);
         ended.map(|one| format!("the acceptance of `{}` expired on {}", one.finding, one.until)).collect()
     }
@@ -393,7 +393,7 @@ impl Fleet {
 
     /// Returns the options of `kup run` for a cluster on this machine, without those of [`Fleet::global`].
     pub(crate) fn run_args(&self, cluster: &FleetCluster) -> RunOptions {
-        let today = jiff::Zoned::now().date();
+        let today = jiff::ZonedDateTime::now().date();
         let valid = cluster.accepted.iter().filter(|acceptance| acceptance.until >= today);
         let (accept, why) = valid.map(|one| (one.finding(), one.reason())).unzip();
         let hosts = cluster.access.connection(&self.folder).hosts;

@@ -98,7 +98,7 @@ pub(super) type ExpiringToken = (String, Option<Timestamp>);
 fn token(user: &Json) -> Result<Option<ExpiringToken>, String> {
     let written = text(user, "token");
     let file = text(user, "tokenFile");
-    let fallback = Some((written.to_string(), None)).filter(|_| !written.is_empty());
+    let fallback = (!written.is_empty()).then(|| (written.to_string(), None));
     if file.is_empty() {
         return Ok(fallback);
     }

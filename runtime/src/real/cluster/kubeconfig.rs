@@ -211,7 +211,9 @@ fn documents(path: &Path) -> Result<Vec<Json>, ConnectError> {
     }
     // The stricter parser reports the position of the error.
     let place = match kube::config::Kubeconfig::from_yaml(&text) {
-        Err(kube::config::KubeconfigError::Parse(error)) => yaml::place(&error),
+        Err(kube::config::KubeconfigError::Parse(error)) => {
+            error.location().map(|at| yaml::position(at.line(), at.column())).unwrap_or_default()
+        }
         _ => String::new(),
     };
     Err(broken(format!("it is not a kubeconfig{place}").into()))

@@ -52,7 +52,7 @@ async fn ask(request: http::Result<Request<String>>, headers: &[(String, String)
         let name = HeaderName::try_from(name.as_str()).map_err(|_| wrong())?;
         request.headers_mut().insert(name, HeaderValue::try_from(value.as_str()).map_err(|_| wrong())?);
     }
-    let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let tls = ClientConfig::builder_with_provider(Arc::new(crate::tls::provider()))
         .with_safe_default_protocol_versions()
         .map_err(|e| e.to_string())?
         .with_native_roots()

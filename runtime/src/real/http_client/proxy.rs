@@ -71,7 +71,7 @@ pub(crate) fn by_curl(target: &Uri, variable: impl Fn(&str) -> Option<String>) -
 
 /// Returns the proxy with this URL, unless the target is excluded. Without a scheme it is an HTTP proxy.
 pub(crate) fn named(proxy: &str, excluded: &str, target: &Uri) -> Option<Intercept> {
-    Matcher::builder().all(proxy).no(excluded).build().intercept(target)
+    Matcher::builder().all(proxy).no(excluded).build_lossy().intercept(target)
 }
 
 #[cfg(test)]

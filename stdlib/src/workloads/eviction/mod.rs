@@ -148,7 +148,7 @@ impl Evictions {
             let (decision, obstacle) =
                 ask_rules(&mut state, uid, &lock(&self.pinned), (drain.surge, only_warns), now);
 
-            let injectors = Some(lock(&self.injectors)).filter(|_| drain.orders_injectors && !only_warns);
+            let injectors = (drain.orders_injectors && !only_warns).then(|| lock(&self.injectors));
             let hold = injectors.and_then(|all| all.hold(watch, &mut state, cx, node, uid, kept));
             match (hold, decision) {
                 (Some(InjectorHold::ForClient(reason)), _) => return later(reason),
