@@ -8,7 +8,7 @@ Each folder has kubeadm, kubelet, kube-apiserver, kube-controller-manager and ku
 from https://dl.k8s.io/release/v1.37.3/bin/linux/amd64/. No question needs root or the network, and none starts a server.
 
 The script adds image tags to versions.toml, and removed flags and feature gates to removed_flags.toml. It removes no flag
-and no gate: the test `tools::recorded` names those that disagree with a recording. It needs Python 3.11.
+and no gate: the test `tools::recorded` names those that disagree with a recording. It needs Python 3.15.
 It cannot find a name that no help has ever shown, such as a gate that is deprecated from its start: add it by hand.
 """
 

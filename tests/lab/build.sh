@@ -16,7 +16,7 @@ t() { local s=$SECONDS what=$1; shift; "$@"; say "$what: $((SECONDS-s)) s"; }
 tools() {
   "$HERE/go.sh" etcd "${ETCD_TOOLS##*-}" "$ETCD_TOOLS"
   for c in labsrv crictl; do ( cd "$HERE/tools/$c" && CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w" -o "$B/$c" . ); done
-  [ -x "$B/pause" ] || gcc -static -Os -o "$B/pause" "$HERE/tools/pause.c"
+  [ -x "$B/pause" ] || gcc -std=gnu23 -static -Os -o "$B/pause" "$HERE/tools/pause.c"
 }
 
 programs() { # programs VERSION

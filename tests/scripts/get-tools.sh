@@ -107,4 +107,4 @@ once vscode "$(cksum < editors/vscode/package-lock.json)" vscode_packager
 # The real `aws` connects to the simulated EKS. It also contains the model of the EKS API.
 once aws 1.46.3 from_pip awscli==1.46.3
 # An independent grammar parses the scripts for Windows nodes.
-once powershell 0.26.4 from_pip tree-sitter==0.25.2 tree-sitter-powershell==0.26.4
+once powershell 0.26.4-0.27.0 from_pip tree-sitter==0.27.0 tree-sitter-powershell==0.26.4

@@ -18,7 +18,7 @@ for program in cargo curl go ssh-keygen; do command -v "$program" > /dev/null ||
 
 say "building kwok and the test"
 tests/lab/go.sh install "$cache/tools/kwok-$kwok/kwok" "sigs.k8s.io/kwok/cmd/kwok@v$kwok" \
-  || die "kwok $kwok cannot be built; this needs Go 1.26, or a Go that may download it (GOTOOLCHAIN=auto)"
+  || die "kwok $kwok cannot be built; this needs Go 1.27, or a Go that may download it (GOTOOLCHAIN=auto)"
 compare=(cargo test "${test_build[@]}" --test testbed)
 "${compare[@]}" --no-run || die "the test cannot be compiled"
 

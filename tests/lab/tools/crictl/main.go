@@ -153,7 +153,7 @@ func main() {
 			}
 			for _, t := range i.RepoTags {
 				k := strings.LastIndex(t, ":")
-				fmt.Printf("%-50s %-12s %-15s %.1fMB\n", t[:k], t[k+1:], short(i.Id), float64(i.Size_)/1e6)
+				fmt.Printf("%-50s %-12s %-15s %.1fMB\n", t[:k], t[k+1:], short(i.Id), float64(i.Size)/1e6)
 			}
 		}
 	case "inspecti":

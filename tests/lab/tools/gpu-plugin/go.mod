@@ -1,16 +1,16 @@
 module gpu-plugin
 
-go 1.24.0
+go 1.27.0
 
 require (
-	google.golang.org/grpc v1.72.1
-	k8s.io/kubelet v0.34.4
+	google.golang.org/grpc v1.86.0
+	k8s.io/kubelet v0.38.0
 )
 
 require (
-	golang.org/x/net v0.38.0 // indirect
-	golang.org/x/sys v0.31.0 // indirect
-	golang.org/x/text v0.23.0 // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20250303144028-a0af3efb3deb // indirect
-	google.golang.org/protobuf v1.36.5 // indirect
+	golang.org/x/net v0.65.0 // indirect
+	golang.org/x/sys v0.51.0 // indirect
+	golang.org/x/text v0.45.0 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20261221170044-6871568f69e5 // indirect
+	google.golang.org/protobuf v1.36.12 // indirect
 )
