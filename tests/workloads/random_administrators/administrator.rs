@@ -25,7 +25,7 @@ enum Verb {
 enum Start {
     /// Between the plan and the first step.
     BeforeRun,
-    AfterStart(Duration),
+    DuringRun(Duration),
     /// This long after kup has cordoned a worker.
     AfterCordon(usize, Duration),
 }
@@ -53,7 +53,7 @@ impl Act {
             0..3 if verb == Uncordon => Start::AfterCordon(node, delay),
             0 => Start::BeforeRun,
             1 => Start::AfterCordon(random.usize(..workers), delay),
-            _ => Start::AfterStart(Duration::from_secs(random.u64(..workers as u64 * 80))),
+            _ => Start::DuringRun(Duration::from_secs(random.u64(..workers as u64 * 80))),
         };
 
         let seconds = random.choice([None, Some(5..60), Some(60..400), Some(400..2_400)]).unwrap();
@@ -65,7 +65,7 @@ impl Act {
     pub(super) async fn perform(self, cluster: Cluster, story: Arc<Mutex<Story>>) {
         match self.start {
             Start::BeforeRun => (),
-            Start::AfterStart(delay) => sleep(run::QUESTION + delay).await,
+            Start::DuringRun(delay) => sleep(run::QUESTION + delay).await,
             Start::AfterCordon(index, delay) => {
                 let is_kups =
                     |node: Arc<Value>| node["metadata"]["annotations"]["kup.dev/cordoned"].is_string();
