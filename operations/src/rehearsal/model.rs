@@ -20,6 +20,7 @@ use runtime::session::Session;
 use sim::world::lock;
 use sim::{Cluster, Shape, VirtualAddress, Workload};
 use stdlib::inventory;
+use stdlib::workloads::annotations::HEALTH;
 
 use super::witness::VERSION_LAWS;
 use crate::environment::simulation::Simulation;
@@ -37,6 +38,9 @@ const MAX_WORKERS: usize = 24;
 
 /// The longest soak, in milliseconds. After it, all effects of earlier steps have shown.
 const LONGEST_WAIT: u64 = 10 * 60 * 1000;
+
+/// The Deployment whose pods stand for the real ones.
+const STAND_IN: &str = "app";
 
 /// The model of the cluster of a plan.
 pub(super) struct Model<'p> {
@@ -149,7 +153,7 @@ impl<'p> Model<'p> {
         // Each worker gets a pod, so that a drain has an effect. The forecast of drains judges the real pods.
         let pools = shape.pools.iter().map(|pool| pool.name.clone()).collect();
         let pods =
-            Workload { name: "app".to_string(), replicas: shape.workers(), pools, ..Workload::default() };
+            Workload { name: STAND_IN.to_string(), replicas: shape.workers(), pools, ..Workload::default() };
         shape.workloads = Some(vec![pods]);
 
         // Of the given shape, keep what fits the nodes of the model.
@@ -307,6 +311,10 @@ impl<'p> Model<'p> {
         let mut world = lock(&cluster.world);
         let cordoned = self.inventory.nodes.values().filter(|node| node.unschedulable);
         cordoned.for_each(|node| world.drain(&node.name));
+        // The forecast judges the room for the real pods, so no drain must wait for these.
+        world.store.update("deployments", "default", STAND_IN, |deployment| {
+            deployment["metadata"]["annotations"][HEALTH] = "ignore".into();
+        });
         // The steps of a provider must end within their shortened timeouts.
         if let Some(managed) = &mut world.managed {
             managed.minute = Duration::from_secs(10);

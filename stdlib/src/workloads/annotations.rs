@@ -4,7 +4,7 @@
 use serde_json::Value as Json;
 
 /// The annotation of a workload or a pod for which kup never waits.
-pub(crate) const HEALTH: &str = "kup.dev/health";
+pub const HEALTH: &str = "kup.dev/health";
 
 /// The annotation of a Deployment that says whether its only pod is replaced before it is evicted.
 const SURGE: &str = "kup.dev/surge";

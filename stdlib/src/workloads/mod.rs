@@ -21,7 +21,7 @@
 //! ```
 
 pub(crate) mod admission;
-pub(crate) mod annotations;
+pub mod annotations;
 pub(crate) mod canary;
 pub(crate) mod controller;
 pub(crate) mod eviction;
