@@ -216,7 +216,9 @@ fn held_workloads(
         facts.announced.take_if(|_| lost.as_ref().is_some_and(|lost| lost.loss == Loss::OwnNode));
         let waits = counts(state, index, now).waits_for_room(facts);
         if waits && !has_autoscaler(state) && !may_preempt(state, uid, &pod, facts) {
-            held.push((index, lost.filter(|lost| lost.loss != Loss::Unexplained || !homeless.is_empty())));
+            // The scheduler's verdict on a Pending pod explains more than a guess.
+            let has_verdict = state.pods.workloads[index].unschedulable > 0;
+            held.push((index, lost.filter(|lost| lost.loss != Loss::Unexplained || !has_verdict)));
         }
     }
     held
@@ -244,7 +246,6 @@ fn has_autoscaler(state: &State) -> bool {
 /// Describes the wait of a node for some workloads. The first one gives the cause.
 fn describe(state: &State, node: &str, held: &[(WorkloadId, Option<LostRoom>)], since: Duration) -> NoRoom {
     let (name, lost) = (state.pods.name(held[0].0), held[0].1.as_ref());
-    let text = |name: &str| format!("no other node can take the pods of {}", title(name));
     let mut reason =
         Reason::from(format!("waiting for room for the pods of {}{}", title(name), and_more(held.len())));
     reason = reason.because(lost.map_or("the scheduler finds no node for a replacement", |lost| &lost.text));
@@ -262,8 +263,13 @@ fn describe(state: &State, node: &str, held: &[(WorkloadId, Option<LostRoom>)], 
     } else {
         format!("{repair}, then resume the run. If you accept the finding, kup evicts the pods anyway")
     };
-    let names = held.iter().map(|(index, _)| state.pods.name(*index));
-    let findings = names.map(|name| NOT_RECOVERED.at(name, text(name)).with_hint(hint.clone())).collect();
+    let finding = |(index, lost): &(WorkloadId, Option<LostRoom>)| {
+        let name = state.pods.name(*index);
+        let cause = lost.as_ref().map(|lost| format!(": {}", lost.text)).unwrap_or_default();
+        let text = format!("no other node can take the pods of {}{cause}", title(name));
+        NOT_RECOVERED.at(name, text).with_hint(hint.clone())
+    };
+    let findings = held.iter().map(finding).collect();
 
     let blocked_by = match lost {
         Some(lost) if lost.loss == Loss::Drained => lost.nodes.clone(),
