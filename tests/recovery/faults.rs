@@ -390,9 +390,14 @@ fn a_run_that_stops_does_not_wait_for_drains_that_cannot_succeed() {
     let app = "[[workload]]\nname = \"db\"\nkind = \"StatefulSet\"\nreplicas = 4\none_per_node = true\n\
         [[budget]]\nname = \"db\"\nmax_unavailable = 1\n";
     let kup = Kup::new().with("c.toml", old_workers(4) + app);
-    let line = "run std/workers-only --sim c.toml --set batch=3 --set canary=0 --yes --json";
-    let ran = kup.run(&format!("{line} --fault F23@w1 --fault F23@w2 --fault F23@w3")).exits(3);
-    let events = ran.json();
+    let line = "run std/workers-only --sim c.toml --set batch=3 --set canary=0 --yes --json \
+        --fault F23@w1 --fault F23@w2 --fault F23@w3";
+
+    // By default, the other drains wait for room before they cordon their nodes.
+    assert_eq!(done_on(&kup.run(line).exits(3), "drain").len(), 1);
+
+    let kup = Kup::new().with("c.toml", old_workers(4) + app);
+    let events = kup.run(&format!("{line} --set health=warn")).exits(3).json();
     let failed: Vec<&Value> = events.iter().filter(|e| e["type"] == "step_failed").collect();
     assert_eq!(failed[0]["action"], "restart kubelet");
     assert!(failed[1]["failure"]["message"].to_string().contains("the drain cannot finish"), "{failed:?}");

@@ -438,9 +438,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:289:13 `install`
+            std/node:290:13 `install`
             - test.kup:4:46 `install`
-            - std/node:289:13 `install`"#]],
+            - std/node:290:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),

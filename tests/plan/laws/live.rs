@@ -142,7 +142,9 @@ fn an_api_server_that_another_tool_takes_back_keeps_the_kubelets_old() {
 #[test]
 fn another_kup_drains_no_worker_while_the_one_of_the_lost_kup_is_down() {
     let program = live(UPGRADE);
-    let job = Job { playbook: "live", given: &[], shape: OLD_WORKERS };
+    // With two workers, the drain would already wait for room.
+    let shape = OLD_WORKERS.replace("count = 2", "count = 3").leak();
+    let job = Job { playbook: "live", given: &[], shape };
     sim::runtime().block_on(async {
         let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let store = Store::new(first.path());

@@ -69,6 +69,12 @@ fn the_run_waits_before_it_drains_the_last_worker() {
         .exits(0)
         .prints("kup waits for a new worker before deleting the last one");
     let ran = kup.run(&format!("run my.kup {CLUSTER} --yes")).exits(3);
+    ran.prints("w3 waits drain: waiting for room").prints("w1 was deleted");
+
+    // The rule also holds if no pod needs room.
+    let empty =
+        "version = \"v1.33.4\"\ncontrol_plane = 3\nworkload = []\n[[pool]]\nname = \"w\"\ncount = 3\n";
+    let ran = kup.with("empty.toml", empty).run("run my.kup --sim empty.toml --yes").exits(3);
     ran.prints("w3 is the last schedulable worker");
 }
 

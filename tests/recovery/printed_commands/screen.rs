@@ -102,7 +102,7 @@ impl Screen {
 
     /// Returns whether a pod waits for room, which the operator cannot give.
     pub(super) fn lacks_room(&self) -> bool {
-        self.text.contains("no node fits") || self.text.contains("fit on no node")
+        ["no node fits", "fit on no node", "waiting for room"].iter().any(|sign| self.text.contains(sign))
     }
 
     /// Returns whether a drain or a budget spares a StatefulSet whose other pod is on a dead node. Only the repair of that node replaces it.

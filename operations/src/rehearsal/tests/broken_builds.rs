@@ -39,6 +39,8 @@ struct Broken {
 }
 
 const BINARIES_35: Job = Job { set: &["target=v1.35.0"], ..BINARIES };
+/// Otherwise a drain would wait for room, and the mistake would do no harm.
+const UNPROTECTED: Job = Job { set: &["target=v1.34.2", "health=warn"], ..MINOR };
 const ROLLBACK: Job = Job { playbook: FAILS_LATE, set: &[], shape: "1+3@v1.33.4" };
 
 /// A playbook that always fails, and is then rolled back.
@@ -103,6 +105,7 @@ static BUILDS: [Broken; 22] = [
     },
     Broken {
         name: "does not uncordon workers",
+        job: &UNPROTECTED,
         flaws: &[("uncordon", Flaw::Skips)],
         finding: "budget: no worker is in service",
         ..NONE
@@ -122,6 +125,7 @@ static BUILDS: [Broken; 22] = [
     },
     Broken {
         name: "drains two workers at the same time",
+        job: &UNPROTECTED,
         mistakes: &[("upgrade workers to=target", "upgrade workers to=target batch=2 canary=0")],
         finding: "budget: no worker is in service",
         ..NONE
