@@ -33,11 +33,14 @@ CONTROL_PLANE = 3
 INGRESS_NODES = 3
 
 # The budget of lists, which must not grow with the cluster.
-MOST_LISTS = {"pods": 5, "nodes": 60}
+MOST_LISTS = {"pods": 5, "nodes": 40}
 MOST_OTHER_LISTS = 20
 # The budget of all requests. The fixed part is for the control plane and the 375 workloads.
-FIXED_REQUESTS = 12_000
-REQUESTS_PER_NODE = 130
+FIXED_REQUESTS = 5_000
+REQUESTS_PER_NODE = 100
+# A run that waits for PDBs keeps polling, so both budgets grow with its duration.
+REQUESTS_PER_MINUTE = 230
+LISTS_PER_MINUTE = {"nodes": 1}
 
 # A line of the debug log.
 REQUEST = re.compile(r"kup::api: .*?\b(GET|POST|PUT|PATCH|DELETE) (\S+): ")
@@ -132,8 +135,12 @@ def excesses(run: Run, nodes: int) -> list[str]:
     """Returns how a run exceeds the budget of API requests."""
     if not run.lists["pods"]:
         return ["the debug log shows no list of pods, so its format must have changed"]
-    counts = [(f"lists of all {name}", count, MOST_LISTS.get(name, MOST_OTHER_LISTS)) for name, count in run.lists.items()]
-    counts.append(("requests", run.requests, FIXED_REQUESTS + REQUESTS_PER_NODE * nodes))
+
+    minutes = math.ceil(seconds(run.events) / 60)
+    counts = [("requests", run.requests, FIXED_REQUESTS + REQUESTS_PER_NODE * nodes + REQUESTS_PER_MINUTE * minutes)]
+    for name, count in run.lists.items():
+        most = MOST_LISTS.get(name, MOST_OTHER_LISTS) + LISTS_PER_MINUTE.get(name, 0) * minutes
+        counts.append((f"lists of all {name}", count, most))
     return [f"{count} {what}, but the budget is {most}" for what, count, most in counts if count > most]
 
 
