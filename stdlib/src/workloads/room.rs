@@ -213,8 +213,11 @@ fn held_workloads(
         let Some(pod) = state.model.parsed(uid).filter(|pod| !tolerates_cordon(pod)) else { continue };
         let lost = LostRoom::find(watch, state, node, index, &pod);
         facts.has_lost_room = lost.is_some();
-        facts.announced.take_if(|_| lost.as_ref().is_some_and(|lost| lost.loss == Loss::OwnNode));
-        let waits = counts(state, index, now).waits_for_room(facts);
+        // Without its own node, an announced outage would never end.
+        let is_lasting = lost.as_ref().is_some_and(|lost| lost.loss == Loss::OwnNode);
+        let counts = counts(state, index, now);
+        let waits = counts.waits_for_room(facts)
+            || (is_lasting && counts.waits_for_room(RoomFacts { announced: None, ..facts }));
         if waits && !has_autoscaler(state) && !may_preempt(state, uid, &pod, facts) {
             // The scheduler's verdict on a Pending pod explains more than a guess.
             let has_verdict = state.pods.workloads[index].unschedulable > 0;

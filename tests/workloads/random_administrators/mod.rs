@@ -179,6 +179,14 @@ fn play(scenario: &Scenario) -> (Vec<&'static str>, String) {
 }
 
 #[test]
+fn a_taint_on_the_drained_node_does_not_cancel_the_announced_minimum() {
+    for seed in [1569, 1696] {
+        let (results, story) = play(&Scenario::random(seed));
+        assert!(!results.iter().any(|result| result.starts_with("WRONG")), "{seed}: {story}");
+    }
+}
+
+#[test]
 fn a_drain_does_no_more_harm_than_announced_and_pauses_only_without_room() {
     let seeds = tier::seeds(200);
     let score = Mutex::new(BTreeMap::new());
