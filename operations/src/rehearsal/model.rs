@@ -39,7 +39,7 @@ const MAX_WORKERS: usize = 24;
 /// The longest soak, in milliseconds. After it, all effects of earlier steps have shown.
 const LONGEST_WAIT: u64 = 10 * 60 * 1000;
 
-/// The Deployment whose pods stand for the real ones.
+/// The Deployment whose pods represent the real ones.
 const STAND_IN: &str = "app";
 
 /// The model of the cluster of a plan.
@@ -311,7 +311,7 @@ impl<'p> Model<'p> {
         let mut world = lock(&cluster.world);
         let cordoned = self.inventory.nodes.values().filter(|node| node.unschedulable);
         cordoned.for_each(|node| world.drain(&node.name));
-        // The forecast judges the room for the real pods, so no drain must wait for these.
+        // The forecast judges the room for the real pods, so drains do not wait for these stand-ins.
         world.store.update("deployments", "default", STAND_IN, |deployment| {
             deployment["metadata"]["annotations"][HEALTH] = "ignore".into();
         });

@@ -68,7 +68,7 @@ impl Script {
         let result = self.run(ports, &mut answers).await;
         let Reply { status, error, .. } = answers.pop().unwrap_or_default();
 
-        // A script such as `notify slack` only reports a failed request. Its `retry` applies too, and the last result stands.
+        // A script such as `notify slack` only reports a failed request. Its `retry` applies too, and the last result counts.
         let is_lost = !error.is_empty() && matches!(status, 0 | 408 | 429 | 500..);
         let verdict = match result {
             Ok(Ruling::Go(_)) if is_lost && self.take_retry() => {
@@ -165,7 +165,7 @@ impl Script {
         let address = fill(url);
         allowed(&address, &self.hosts, self.has_secret(url))?;
         let headers: Headers = headers.iter().map(|(name, value)| (name.clone(), fill(value))).collect();
-        // The host is no secret, because the playbook lists it.
+        // The host is not secret, because the playbook lists it.
         let shown = if self.has_secret(authority(url)) {
             Address(&address).server().to_string()
         } else {

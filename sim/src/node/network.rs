@@ -9,7 +9,7 @@ use super::symptoms::{new_apiserver, node_regressions, wrong_interface};
 use crate::object::{self, pod};
 use crate::world::{FaultKind, Node, World};
 
-/// What happens to a connection.
+/// The outcome of a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DialResult {
     Open,

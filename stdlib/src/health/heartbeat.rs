@@ -34,7 +34,7 @@ const READ_PAUSES: [u64; 4] = [1, 3, 4, 4];
 /// The default of `nodeLeaseDurationSeconds`. A kubelet renews its lease after a quarter of this time.
 const LEASE_SECONDS: i32 = 40;
 
-/// What a user lacks if kup may not read the leases.
+/// Describes the missing permission if kup may not read the leases.
 pub(crate) const MISSING_RIGHT: &str = "permission to list leases in kube-node-lease (see `kup rbac`); \
     without it, kup may miss a node that failed in the last minute";
 

@@ -25,7 +25,7 @@ const SEEDS: u64 = 1000;
 
 /// A broken build of kup.
 struct Broken {
-    /// What is wrong with it.
+    /// Describes the mistake, and follows "a build that".
     name: &'static str,
     job: &'static Job,
     /// The texts of the playbook that are different, and their replacements.
@@ -39,7 +39,7 @@ struct Broken {
 }
 
 const BINARIES_35: Job = Job { set: &["target=v1.35.0"], ..BINARIES };
-/// Otherwise a drain would wait for room, and the mistake would do no harm.
+/// An upgrade whose drains do not wait for room, so that a mistake can do harm.
 const UNPROTECTED: Job = Job { set: &["target=v1.34.2", "health=warn"], ..MINOR };
 const ROLLBACK: Job = Job { playbook: FAILS_LATE, set: &[], shape: "1+3@v1.33.4" };
 
@@ -246,7 +246,7 @@ const WORKERS: &str =
 const CONTROLLERS: &str = "stage early {\n  each node in control_plane { upgrade controllers to=target from=from hash=hash }\n}\n\n\
     stage apiservers {\n";
 
-/// What is wrong with a verb.
+/// A defect that a test gives a verb.
 #[derive(Clone, Copy)]
 enum Flaw {
     /// It says that there is nothing to do.
@@ -261,7 +261,7 @@ enum Flaw {
     After(Extra),
 }
 
-/// What a verb does in addition to its work.
+/// An extra action that a flawed verb performs.
 type Extra = for<'c> fn(&'c Context) -> BoxFuture<'c, ()>;
 
 /// A verb with a flaw.
