@@ -130,6 +130,10 @@ kinds! {
     REMOVED_FLAG: "removed-flag", Node;
     /// The kubeadm of the target does not accept the ClusterConfiguration.
     KUBEADM_CONFIGURATION: "kubeadm-configuration", Cluster;
+    /// A node fails the preflight of the target's kubeadm.
+    KUBEADM_PREFLIGHT: "kubeadm-preflight", Node;
+    /// Another kubeadm on the PATH of a node hides the one that the upgrade installs.
+    KUBEADM_PATH: "kubeadm-path", Node;
     /// An upgrade removes or changes a flag of a static pod.
     LOST_FLAG: "lost-flag", Node;
     /// An upgrade loses a setting without which the cluster loses data, or stops working.

@@ -50,7 +50,8 @@ const PAUSE: &str = "pause \"look\"";
 #[test]
 fn the_handler_rolls_back_if_kubeadm_never_started() {
     let kup = Kup::new().with("p.kup", "playbook std/kubeadm-minor\non failure { rollback }\n");
-    kup.run("run p.kup --sim 3+1@v1.33.4 --set target=v1.34.2 --fault F06@cp1 --yes").exits(5).says(AHEAD);
+    let run = "run p.kup --sim 3+1@v1.33.4 --set target=v1.34.2 --fault F06@cp1 --yes";
+    kup.run(&format!("{run} --accept kubeadm-path@cp1 --why test")).exits(5).says(AHEAD);
     assert!(!kup.run("status").stdout.contains("change unfinished"));
 }
 

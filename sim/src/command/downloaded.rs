@@ -2,9 +2,10 @@
 
 use runtime::port::Output;
 
-use super::kubeadm::{first_on_path, images, validate};
+use super::kubeadm::{self, first_on_path, images, validate};
 use super::not_found;
-use crate::cli::{failure, success, unsupported};
+use crate::cli::{ToolResult, failure, success, unsupported};
+use crate::node::process::Process;
 use crate::node::{kubelet, self_built};
 use crate::release::{Release, removed};
 use crate::world::Node;
@@ -26,6 +27,12 @@ pub(super) fn ask(node: &Node, file: &str, name: &str, args: &[&str], input: &[u
         },
         _ => unsupported(name, args),
     }
+}
+
+/// Runs a part of `kubeadm upgrade` from a package or a file. Unlike the other questions, it needs the cluster.
+pub(super) async fn upgrade(process: &Process, file: &str, args: &[&str], input: &[u8]) -> ToolResult {
+    let release = process.on(|n| release_in(n, file, "kubeadm")).ok_or_else(|| not_found(&[file]))?;
+    kubeadm::run(process, release, args, &lossy(input)).await
 }
 
 fn release_in(node: &Node, file: &str, name: &str) -> Option<Release> {

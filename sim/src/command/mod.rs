@@ -50,7 +50,7 @@ use crate::node::process::{CommandResult, Process};
 use crate::node::symptoms::swap;
 use crate::node::{cgroups, container_runtime, kubelet, static_pods};
 use crate::shape::PackageManager;
-use crate::world::node::CRICTL;
+use crate::world::node::{CRICTL, OTHER_KUBEADM};
 use crate::world::{CommandRecord, FaultKind, Node, virtual_address};
 
 /// The programs that kup looks for. The simulation does not know whether a node has any other one.
@@ -111,6 +111,14 @@ fn is_missing(node: &Node, program: &str) -> bool {
     }
 }
 
+/// Answers `command -v kubeadm`.
+fn find_kubeadm(node: &Node) -> Output {
+    if node.files.exists(OTHER_KUBEADM) {
+        return success(format!("{OTHER_KUBEADM}\n"));
+    }
+    node.packages.version("kubeadm").map_or_else(|| failure(1, ""), |_| success("/usr/bin/kubeadm\n"))
+}
+
 /// Runs a program that answers at once, as most do. Returns `None` for other programs.
 fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Output> {
     if !command.root
@@ -131,8 +139,14 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
         {
             process.on(|n| containerd::program(n, argv)).unwrap_or_else(|| not_found(argv))
         }
+        ["sh", "-c", _, "kup-ask", _, "kubeadm", "upgrade", ..] => return None,
         ["sh", "-c", _, "kup-ask", file, name, args @ ..] => {
             process.on(|n| downloaded::ask(n, file, name, args, &command.stdin))
+        }
+        ["command", "-v", "kubeadm"] if !process.is_user => process.on(|n| find_kubeadm(n)),
+        ["readlink", "-f", OTHER_KUBEADM] => success(format!("{OTHER_KUBEADM}\n")),
+        [OTHER_KUBEADM, "version", "-o", "short"] if process.on(|n| !n.has_plain_binaries()) => {
+            process.on(|n| n.files.text(OTHER_KUBEADM)).map_or_else(|| not_found(argv), success)
         }
         ["command", "-v", program] if !process.is_user && PROBED.contains(program) => {
             let is_there = !process.on(|n| is_missing(n, program));
@@ -236,6 +250,9 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
             ("etcdctl" | "etcdutl", _) => {
                 process.busy(20, 60).await?;
                 etcd::tool(process, program, args).await
+            }
+            ("sh", ["-c", _, "kup-ask", file, "kubeadm", args @ ..]) => {
+                downloaded::upgrade(process, file, args, &command.stdin).boxed().await
             }
             ("sh" | "bash", ["-c", code, name, args @ ..]) if name.starts_with("kup-") => {
                 scripts::run(process, name, code, args, command).await

@@ -98,15 +98,26 @@ pub(crate) fn release_at(node: &Node, path: &str) -> Option<(String, String)> {
 
 const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 
+/// The annotation of a Node in which kubeadm records the socket.
+pub(crate) const SOCKET_ANNOTATION: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
+
+/// Returns the socket of a runtime such as `docker://24.0.7`.
+pub(crate) fn usual_socket(runtime: &str) -> &'static str {
+    match runtime.split(':').next() {
+        Some("containerd") => "unix:///var/run/containerd/containerd.sock",
+        Some("cri-o") => "unix:///var/run/crio/crio.sock",
+        _ => "unix:///var/run/cri-dockerd.sock",
+    }
+}
+
 /// Gives a node a runtime such as `docker://24.0.7`.
 pub(crate) fn set_runtime(node: &mut Node, runtime: &str) {
     if let Some(release) = runtime.strip_prefix("containerd://") {
         return set_release(node, release);
     }
 
-    let socket =
-        if runtime.starts_with("cri-o:") { "/var/run/crio/crio.sock" } else { "/var/run/cri-dockerd.sock" };
-    let flags = format!("KUBELET_KUBEADM_ARGS=\"--container-runtime-endpoint=unix://{socket}\"\n");
+    let socket = usual_socket(runtime);
+    let flags = format!("KUBELET_KUBEADM_ARGS=\"--container-runtime-endpoint={socket}\"\n");
     node.files.write(KUBELET_FLAGS, flags, 0o644);
     node.other_runtime = Some(runtime.to_string());
 }

@@ -6,7 +6,8 @@ use super::container_runtime;
 use super::kubelet_sync::node_status;
 use crate::clock::micro_stamp;
 use crate::object;
-use crate::shape::{self, Pool, Provider};
+use crate::release::Release;
+use crate::shape::{self, Distribution, Pool, Provider};
 use crate::world::{Node, World, managed};
 
 /// The label and the taint of control plane nodes.
@@ -79,6 +80,12 @@ fn add_node(world: &mut World, name: &str, index: usize) {
             let message = "Node is a voting member of the etcd cluster";
             object::set_condition(&mut node, ("EtcdIsVoter", "True", "MemberNotLearner", message), &now);
         }
+    }
+    // Later releases of kubeadm need no record of the socket.
+    let needs_socket = Release::parse(&host.kubelet_running).is_some_and(|release| release.minor <= 34);
+    if needs_socket && shape.managed.is_none() && shape.distribution() == Distribution::Kubeadm {
+        let socket = container_runtime::usual_socket(&container_runtime::reported(host));
+        node["metadata"]["annotations"][container_runtime::SOCKET_ANNOTATION] = json!(socket);
     }
     if let Some((pool, index)) = shape.pool_of(name) {
         add_pool_settings(&mut node, pool, shape.managed, index);

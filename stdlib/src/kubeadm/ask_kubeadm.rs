@@ -27,8 +27,6 @@ pub(crate) async fn images(
     let mut configuration = kept.value.clone();
     configuration["kubernetesVersion"] = json!(to.to_string());
     let args = ["config", "images", "list", "--config", "/dev/stdin"].map(String::from);
-    // Each upgrade converts the configuration, so the kubeadm of a later hop will get another one.
-    let is_next = kept.version().is_none_or(|now| (now.minor..=now.minor + 1).contains(&to.minor));
     match kubeadm.ask(host, &args, &yaml(&configuration)).await? {
         BinaryAnswer::Accepted(said) => {
             // A login script can print other lines.
@@ -36,7 +34,8 @@ pub(crate) async fn images(
             let images: Vec<String> = said.stdout.lines().filter(is_image).map(String::from).collect();
             Ok(Some(images).filter(|images| !images.is_empty()))
         }
-        BinaryAnswer::Refused(said) if is_next => {
+        // Each upgrade converts the configuration, so the kubeadm of a later hop will get another one.
+        BinaryAnswer::Refused(said) if is_next(kept, to) => {
             let text = format!("kubeadm {to} rejects the ClusterConfiguration: {}", cause(&said));
             let hint = "fix it: `kubectl -n kube-system edit configmap kubeadm-config`";
             Err(KUBEADM_CONFIGURATION.failure(text, hint).with_output(failure::tail(&said)))
@@ -44,6 +43,11 @@ pub(crate) async fn images(
         // `download packages` has warned if the node cannot run a downloaded program.
         BinaryAnswer::Refused(_) | BinaryAnswer::Unasked(_) => Ok(None),
     }
+}
+
+/// Returns whether the kubeadm of a version is the next one to read this configuration.
+pub(super) fn is_next(kept: &StoredConfiguration, to: &Version) -> bool {
+    kept.version().is_none_or(|now| (now.minor..=now.minor + 1).contains(&to.minor))
 }
 
 /// Lets the installed kubeadm of a control plane node validate a configuration with the changes of the file in `path`.
@@ -101,6 +105,6 @@ pub(super) async fn validate(
 }
 
 /// Returns the line with the error, which follows kubeadm's warnings.
-fn cause(said: &str) -> &str {
+pub(super) fn cause(said: &str) -> &str {
     said.lines().rfind(|line| !line.starts_with("To see the stack trace")).unwrap_or_default()
 }

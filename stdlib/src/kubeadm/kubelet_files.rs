@@ -3,11 +3,14 @@
 //! older kubeadm needs the annotation. kubernetes/kubernetes: cmd/kubeadm/app/phases/upgrade/postupgrade.go, kubeletconfig.go.
 
 use dsl::value::{Value, Version};
+use engine::inventory::Node;
+use engine::problem::{Advice, Remedy};
 use runtime::action::Context;
 use serde_json::json;
 
 use crate::api;
 use crate::components::settings;
+use crate::host::runtimes::Runtime;
 use crate::host::{Host, flags};
 use crate::verb::{Result, record};
 
@@ -16,11 +19,22 @@ pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";
 const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 /// The settings that kubeadm keeps for this node alone, since v1.34.
 pub(crate) const INSTANCE: &str = "/var/lib/kubelet/instance-config.yaml";
-const ANNOTATION: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
+pub(crate) const ANNOTATION: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
 const SOCKET_FLAG: &str = "container-runtime-endpoint";
 
 /// The first minor version whose kubeadm moves the socket.
 const MOVED: u32 = 34;
+
+/// Returns the advice for a Node that has lost its annotation, for example because its kubelet registered it again.
+pub(crate) fn annotation_hint(node: &Node) -> Advice {
+    let Some(socket) = node.runtime_socket.as_ref().or(Runtime::of(node).map(|runtime| &runtime.socket))
+    else {
+        return format!("set the annotation {ANNOTATION} of {} to its runtime's socket", node.name).into();
+    };
+    let annotation = format!("{ANNOTATION}={socket}");
+    let command = Remedy::shell(&["kubectl", "annotate", "node", &node.name, &annotation]);
+    Advice::new("restore the annotation: ", command, "")
+}
 
 /// The files and the annotation of a node. `None` means that it does not exist.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -148,6 +148,11 @@ impl Options {
         }
     }
 
+    /// Returns the preflight checks that may fail.
+    pub(crate) fn ignored_checks(&self) -> impl Iterator<Item = &str> {
+        self.ignored.iter().map(String::as_str)
+    }
+
     /// Returns the option for the preflight checks that may fail.
     pub(crate) fn ignored(&self) -> Option<String> {
         (!self.ignored.is_empty()).then(|| format!("--ignore-preflight-errors={}", self.ignored.join(",")))

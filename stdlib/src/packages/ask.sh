@@ -5,6 +5,9 @@ file=$1
 name=$2
 shift 2
 
+# The real upgrade runs in a systemd unit, which has no proxy of the login.
+unset HTTP_PROXY HTTPS_PROXY http_proxy https_proxy
+
 unpack() {
   case $file in
     *.deb) dpkg-deb --fsys-tarfile "$file" | tar -xO "./usr/bin/$name" ;;

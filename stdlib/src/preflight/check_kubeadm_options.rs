@@ -2,26 +2,25 @@
 //! not reinstall or overwrite an add-on of the user, accepts the nodes, and talks to the same container runtime as the kubelet.
 
 use dsl::value::Version;
-use engine::problem::{Advice, Failure, Finding, Note, Remedy};
+use engine::problem::{Failure, Finding, Note};
 use k8s_openapi::api::core::v1::{ConfigMap, PodTemplateSpec};
 use runtime::action::Context;
 use runtime::address::Address;
 use runtime::failed_read::OrLog;
 use serde_json::Value as Json;
 
-use crate::api::{self, LiveNode};
+use crate::api;
 use crate::args;
-use crate::checks::{Findings, nameless};
+use crate::checks::Findings;
 use crate::components::configuration::CLUSTER;
-use crate::finding::{CGROUPS, CHANGED_ADDON, REMOVED_ADDON};
-use crate::host::runtimes::{self, Runtime};
+use crate::finding::{CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::{Host, facts};
 use crate::kubeadm::options::{self, Options, UpgradeCommand};
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::upgrade::addons::{self, DNS, PROXY, Spared, pods_of};
 use crate::kubeadm::upgrade::graceful_shutdown;
 use crate::kubeadm::{installer, registry};
-use crate::preflight::check_machines::has_old_cgroups;
+use crate::preflight::kubeadm_nodes;
 use crate::verb::Result;
 
 /// An add-on that kubeadm manages.
@@ -41,9 +40,6 @@ struct Addon {
 const PROXY_PATCH: (&str, u32) = ("kubeproxydaemonset", 37);
 const DNS_PATCH: (&str, u32) = ("corednsdeployment", 31);
 
-/// The preflight check of kubeadm that refuses cgroups v1.
-const SYSTEM: &str = "SystemVerification";
-
 /// Implements `check kubeadm options`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::version(cx, "to")?;
@@ -52,9 +48,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     options.words(UpgradeCommand::Apply, to.minor()).map_err(Failure::for_certain)?;
     options.words(UpgradeCommand::Node, to.minor()).map_err(Failure::for_certain)?;
     let kube = api::client(&cx.ports)?;
-    let (kept, nodes, proxy, dns) = futures::try_join!(
+    let (kept, mut findings, proxy, dns) = futures::try_join!(
         CLUSTER.read(&kube),
-        api::live_nodes(&kube),
+        kubeadm_nodes::check(cx, &to, &options),
         pods_of(&kube, PROXY),
         pods_of(&kube, DNS),
     )?;
@@ -81,13 +77,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let server = own_server(cx, &kube, &kept.value).await?;
     addons[0].lost.extend(server.map(|server| format!("the server {server} in its ConfigMap")));
 
-    let mut against: Vec<Finding> = nodes.iter().filter_map(wrong_socket).collect();
-    against.extend(old_cgroups(cx, &to).filter(|_| !options.ignores(SYSTEM)));
     let addons: &[Addon] = if upgraded.is_some() { &addons } else { &[] };
     for addon in addons {
-        against.extend(returns(cx, &kube, &to, addon).await?);
+        findings.named.extend(returns(cx, &kube, &to, addon).await?);
     }
-    let mut findings = Findings { named: against, ..Findings::default() };
     if upgraded.is_some() || options.graceful_shutdown {
         findings.notes.extend(graceful_shutdown::note(cx, &options, &kept.value).await?);
     }
@@ -136,36 +129,6 @@ async fn returns(cx: &Context, kube: &kube::Client, to: &Version, addon: &Addon)
             .to_string(),
     };
     Ok(Some(REMOVED_ADDON.at(name, text).with_hint(hint)))
-}
-
-/// Returns a finding for the nodes on which kubeadm stops because of cgroups v1. The configuration of the kubelet does not matter.
-fn old_cgroups(cx: &Context, to: &Version) -> Option<Finding> {
-    let nodes =
-        cx.inventory.nodes.values().filter(|node| !node.outside_cluster && node.kubelet.as_ref() != Some(to));
-    let places: Vec<String> =
-        nodes.filter(|node| has_old_cgroups(node, to.minor())).map(|node| node.name.clone()).collect();
-    let text = format!("cgroups v1 is in use, which fails the {SYSTEM} preflight check of kubeadm {to}");
-    let other = format!(", or add `--set ignore_preflight_errors={SYSTEM}`");
-    let hint =
-        Advice::new("move these nodes to cgroups v2 with ", Remedy::run("std/cgroups-v2", &[]), &other);
-    let never = "kubeadm would fail partway through the upgrade".to_string();
-    (!places.is_empty()).then(|| Finding { places, never, ..CGROUPS.on("", text).with_hint(hint) })
-}
-
-/// Returns a finding if kubeadm would use another container runtime than the kubelet: it reads the socket from an annotation as old as the
-/// node. <https://github.com/kubernetes/kubeadm/issues/2870>
-fn wrong_socket(node: &LiveNode) -> Option<Finding> {
-    let socket = node.cri_socket.as_deref()?;
-    let (name, _) = runtimes::reported(&node.runtime);
-    let asked = runtimes::TABLE.runtime.iter().find(|runtime| socket.contains(&runtime.socket_word))?;
-    let usual = &Runtime::named(name).filter(|_| asked.name != name)?.socket;
-
-    let node = &node.name;
-    let text = format!("{node}: its kubelet uses {name}, but kubeadm would connect to {socket}");
-    let hint = format!(
-        "point kubeadm to the {name} socket: `kubectl annotate node {node} --overwrite kubeadm.alpha.kubernetes.io/cri-socket={usual}`"
-    );
-    Some(nameless(text).with_hint(hint))
 }
 
 /// Judges the options and the add-ons. Since v1.32, kubeadm installs a missing add-on unless the
@@ -261,48 +224,6 @@ mod tests {
             .map_err(|failure| failure.message)
     }
 
-    #[test]
-    fn reports_the_socket_of_another_runtime() {
-        let node = |socket: &str, runtime: &str| {
-            let annotations = json!({ "kubeadm.alpha.kubernetes.io/cri-socket": socket });
-            let info = json!({ "containerRuntimeVersion": runtime, "architecture": "", "bootID": "", "kernelVersion": "", "kubeProxyVersion": "",
-                "kubeletVersion": "", "machineID": "", "operatingSystem": "", "osImage": "", "systemUUID": "" });
-            let node = json!({ "metadata": { "name": "w1", "annotations": annotations }, "status": { "nodeInfo": info } });
-            wrong_socket(&serde_json::from_value(node).unwrap())
-        };
-        let found = node("/var/run/dockershim.sock", "containerd://1.7.27").unwrap();
-        assert_eq!(
-            found.text,
-            "w1: its kubelet uses containerd, but kubeadm would connect to /var/run/dockershim.sock"
-        );
-        assert!(
-            found.hint.ends_with(
-                "`kubectl annotate node w1 --overwrite \
-                 kubeadm.alpha.kubernetes.io/cri-socket=unix:///var/run/containerd/containerd.sock`"
-            ),
-            "{}",
-            found.hint
-        );
-        let failure = judge(
-            &"v1.34.2".parse().unwrap(),
-            &Options::default(),
-            &json!({}),
-            &[Addon {
-                name: "coredns",
-                part: "dns",
-                spared: Some(Spared::Removed),
-                patch: DNS_PATCH,
-                lost: Vec::new(),
-            }],
-            Findings { named: vec![found.clone()], ..Findings::default() },
-        );
-        let failure = failure.unwrap_err();
-        assert_eq!(failure.hint, found.hint, "a missing add-on has another hint");
-        assert!(failure.output.ends_with("or skip_phases=addon/coredns"), "{}", failure.output);
-        assert_eq!(node("unix:///run/containerd/containerd.sock", "containerd://1.7.27"), None);
-        assert_eq!(node("unix:///run/own.sock", "cri-o://1.33"), None);
-    }
-
     #[tokio::test]
     async fn warns_about_a_removed_addon() {
         let back =
@@ -367,19 +288,5 @@ mod tests {
         fixture.cluster.answer(&format!("GET {path}"), 403, json!({ "kind": "Status", "code": 403 }));
         let found = pods_of(&fixture.cluster.client(), PROXY).await;
         assert!(found.unwrap().is_some());
-    }
-
-    #[tokio::test]
-    async fn cgroups_v1_need_an_ignored_preflight_check() {
-        let failure = on("v1", "v1.35.4", &[]).await.unwrap_err();
-        assert_eq!(
-            failure.message,
-            "n1: cgroups v1 is in use, which fails the SystemVerification preflight check of kubeadm v1.35.4"
-        );
-        assert!(failure.hint.contains("--set ignore_preflight_errors=SystemVerification"));
-        for word in ["SystemVerification", "systemverification", "all"] {
-            assert!(on("v1", "v1.35.4", &[("ignore_preflight_errors", list(word))]).await.is_ok(), "{word}");
-        }
-        assert!(on("v1", "v1.34.4", &[]).await.is_ok() && on("v2", "v1.35.4", &[]).await.is_ok());
     }
 }

@@ -23,7 +23,7 @@ use crate::host::{failure, try_together};
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::preflight::of_plan::kubelet_start;
 use crate::preflight::of_plan::lost_at_boot::SELINUX_NOW;
-use crate::preflight::tools;
+use crate::preflight::{kubeadm_nodes, tools};
 use crate::release::{Dated, is_older};
 use crate::verb::Result;
 use crate::{args, document};
@@ -134,7 +134,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     if args::optional_text(cx, "container_runtime").is_none() {
         upgrade_path::check_without_upgrade(cx, &nodes, to, &mut findings).await;
     }
-    for (kubelet, folders, certificate) in machines {
+    for (kubelet, folders, own) in machines {
         disks(&kubelet, &folders, &mut findings);
         unreadable_thresholds(&kubelet, &mut findings);
         kubelet_start::kubelet(&kubelet, &mut findings);
@@ -143,8 +143,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         id_ranges(&kubelet.facts, to, &mut findings);
         selinux(&kubelet.facts, to, &mut findings);
         tools::judge(&kubelet.facts, &mut findings);
-        certificate.named.into_iter().for_each(|finding| findings.refuse(finding));
-        certificate.warnings.into_iter().for_each(|finding| findings.warn(finding));
+        own.named.into_iter().for_each(|finding| findings.refuse(finding));
+        own.warnings.into_iter().for_each(|finding| findings.warn(finding));
         all.push(kubelet.facts);
     }
     clocks(&all, &mut findings);
@@ -165,7 +165,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     findings.conclude(summary, "fix these nodes first; the upgrade would fail partway or leave them NotReady")
 }
 
-/// Reads the settings of a node, measures its folders, and checks the certificate of its kubelet.
+/// Reads the settings of a node, measures its folders, and checks its kubeadm and the certificate of its kubelet.
 async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)> {
     let mut queries = facts::queries(&[TIME]);
     queries.extend(kubelet_start::queries());
@@ -176,12 +176,14 @@ async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)>
     queries.extend(facts::queries(&ID_RANGES));
     queries.push(facts::file(SELINUX_NOW));
     queries.extend(tools::queries(node));
+    queries.extend(kubeadm_nodes::path_query(node));
     queries.push(kubelet_certificate::query());
     let mut kubelet = Kubelet::read(cx, node, queries).await?;
     let folders = Folders::of(node, Some(&kubelet));
     kubelet.facts.add(cx, folders.queries()).await?;
-    let certificate = kubelet_certificate::check(cx, &mut kubelet, SOON, true).await?;
-    Ok((kubelet, folders, certificate))
+    let mut findings = kubelet_certificate::check(cx, &mut kubelet, SOON, true).await?;
+    findings.named.extend(kubeadm_nodes::other_kubeadm(cx, &mut kubelet.facts).await?);
+    Ok((kubelet, folders, findings))
 }
 
 /// Parses the output of `df`. Returns the total and the available amount.

@@ -26,6 +26,7 @@ mod check_requests;
 mod check_single_points;
 mod check_version_skew;
 mod check_webhooks;
+mod kubeadm_nodes;
 mod listing;
 pub mod of_plan;
 pub(crate) mod removed_apis;

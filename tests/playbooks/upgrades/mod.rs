@@ -5,6 +5,7 @@ mod container_runtime;
 mod far_behind;
 mod in_place;
 mod joined_nodes;
+mod kubeadm_preflight;
 mod only_some_nodes;
 mod proposals;
 mod runtime_socket;

@@ -231,6 +231,13 @@ pub(super) fn higher_minor(to: Release, minor: u16, own: u16) -> String {
     )
 }
 
+pub(super) fn old_cluster(cluster: Release, oldest: u16) -> String {
+    format!(
+        "unable to fetch the kubeadm-config ConfigMap: this version of kubeadm only supports deploying clusters with \
+         the control plane version >= 1.{oldest}.0. Current version: v{cluster}"
+    )
+}
+
 pub(super) fn higher_patch(to: Release, kubeadm: Release) -> String {
     format!(
         "Specified version to upgrade to \"v{to}\" is higher than the kubeadm version \

@@ -39,6 +39,11 @@ const PREFLIGHT: &str = "error execution phase preflight:";
 /// Runs `kubeadm`.
 pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
     let version = process.on(|n| first_on_path(n)).ok_or_else(|| super::not_found(&["kubeadm"]))?;
+    run(process, version, args, "").await
+}
+
+/// Runs the kubeadm of a release, which need not be installed.
+pub(super) async fn run(process: &Process, version: Release, args: &[&str], input: &str) -> ToolResult {
     let is_upgrade = args.first() == Some(&"upgrade");
     let options = if is_upgrade { options::parse(args, version)? } else { Args::default() };
     let words = if is_upgrade { options.words.clone() } else { args.to_vec() };
@@ -57,6 +62,7 @@ pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
         ["join", rest @ ..] => join::join(&mut run, rest).await,
         ["upgrade", "plan", rest @ ..] => return plan::plan(&mut run, rest).await,
         ["upgrade", "apply", rest @ ..] => upgrade::apply(&mut run, rest).await,
+        ["upgrade", "node", "phase", "preflight"] => upgrade::node_preflight(&mut run, input).await.map(drop),
         ["upgrade", "node", "phase", "kubelet-config", ..] => upgrade::kubelet_config(&mut run).await,
         ["upgrade", "node", "phase", "control-plane", ..] => upgrade::static_pods(&mut run).await,
         ["upgrade", "node", ..] => upgrade::node(&mut run).await,

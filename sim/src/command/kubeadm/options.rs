@@ -8,8 +8,8 @@ use crate::cli::{Args, unsupported};
 use crate::release::Release;
 
 /// The options with a value, and the flags.
-const WITH_VALUE: [&str; 5] =
-    ["-o", "--patches", "--etcd-upgrade", "--skip-phases", "--ignore-preflight-errors"];
+const WITH_VALUE: [&str; 6] =
+    ["-o", "--config", "--patches", "--etcd-upgrade", "--skip-phases", "--ignore-preflight-errors"];
 const FLAGS: [&str; 6] =
     ["-y", "--yes", "-f", "--force", "--allow-experimental-upgrades", "--allow-release-candidate-upgrades"];
 
@@ -22,6 +22,14 @@ pub(super) fn parse<'a>(all: &[&'a str], own: Release) -> Result<Args<'a>, Outpu
         |name, value: Option<_>| WITH_VALUE.contains(name) || (FLAGS.contains(name) && value.is_none());
     if !args.options.iter().all(|(name, value)| is_known(name, *value)) {
         return Err(unsupported("kubeadm", all));
+    }
+    if let Some(file) = args.value(&["--config"]) {
+        if args.words != ["upgrade", "node", "phase", "preflight"] || file != "/dev/stdin" {
+            return Err(unsupported("kubeadm", all));
+        }
+        if own.minor < 32 {
+            return Err(fail("unknown flag: --config"));
+        }
     }
     let known = FACTS.phases.get(args.words.get(1).copied().unwrap_or_default()).into_iter().flatten();
     let phases: Vec<_> = known.filter(|(_, since)| own.minor >= **since).map(|(name, _)| &**name).collect();

@@ -7,6 +7,7 @@ use super::{
     PREFLIGHT, Run, addons, checks_failed, control_plane, fail, fail_in_phase, messages, parse_version,
     preflight, running, set_configured_version,
 };
+use crate::node::container_runtime::SOCKET_ANNOTATION;
 use crate::node::symptoms::image_pull;
 use crate::node::{kubelet, power};
 use crate::object;
@@ -14,6 +15,8 @@ use crate::release::Release;
 use crate::world::manifests::manifest_path;
 use crate::world::node::KUBELET_CONFIG;
 use crate::world::{FaultKind, Node, World};
+
+const INSTANCE: &str = "/var/lib/kubelet/instance-config.yaml";
 
 pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
     let missing = || fail("missing one or more required arguments. Required arguments: [version]");
@@ -70,16 +73,51 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
     pull_images(run, to).await
 }
 
-pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
+/// Runs the preflight of `kubeadm upgrade node`, and returns the version of the cluster. `config` is the UpgradeConfiguration.
+pub(super) async fn node_preflight(run: &mut Run<'_>, config: &str) -> Result<Release, Output> {
     let to = run.configured_version().await?;
+    find_socket(run)?;
+    if to.minor + 1 < run.version.minor {
+        return Err(fail(messages::old_cluster(to, run.version.minor - 1)));
+    }
     run.say("[upgrade/preflight] Running pre-flight checks");
     verify_system(run)?;
     if to.minor > run.version.minor {
         return Err(fail_in_phase("preflight", messages::higher_minor(to, to.minor, run.version.minor)));
     }
-    let control_plane_node = run.process.on(|n| n.files.exists(&manifest_path("kube-apiserver")));
-    if control_plane_node {
+    let never_pulls = run.args.value(&["--config"]).is_some() && config.contains("imagePullPolicy: Never");
+    if is_control_plane(run) && !never_pulls {
         pull_images(run, to).await?;
+    }
+    Ok(to)
+}
+
+fn is_control_plane(run: &Run<'_>) -> bool {
+    run.process.on(|n| n.files.exists(&manifest_path("kube-apiserver")))
+}
+
+/// Up to v1.34, kubeadm needs a record of the runtime's socket. Older releases read it only on a control plane node.
+fn find_socket(run: &Run<'_>) -> Result<(), Output> {
+    let name = &run.process.node;
+    let is_needed = run.version.minor == 34 || (run.version.minor < 34 && is_control_plane(run));
+    let is_missing = run.process.world(|w| {
+        let node = w.store.get("nodes", "", name);
+        node.is_some_and(|node| node["metadata"]["annotations"][SOCKET_ANNOTATION].is_null())
+            && !w.nodes[name].files.exists(INSTANCE)
+    });
+    if is_needed && is_missing {
+        return Err(fail(format!(
+            "unable to fetch the kubeadm-config ConfigMap: failed to get node registration: node {name} doesn't have \
+             {SOCKET_ANNOTATION} annotation, or kubelet instance config {INSTANCE}"
+        )));
+    }
+    Ok(())
+}
+
+pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
+    let to = node_preflight(run, "").await?;
+    let control_plane_node = is_control_plane(run);
+    if control_plane_node {
         run.say(messages::upgrading_node(to));
         control_plane::upgrade(run, to).await?;
     } else {
@@ -100,12 +138,17 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
     Ok(())
 }
 
-/// From v1.35 on, kubeadm refuses a node with cgroups v1.
+/// From v1.33 on, kubeadm refuses a node without a required cgroup controller, and from v1.35 on one with cgroups v1.
 fn verify_system(run: &Run<'_>) -> Result<(), Output> {
     const CHECK: &str = "SystemVerification";
     let is_old = run.process.on(|n| n.files.text("/proc/self/cgroup").is_some_and(|t| !t.starts_with("0::")));
     if is_old && run.version.minor >= 35 && !run.ignores(CHECK) {
         return Err(preflight(CHECK, messages::OLD_CGROUPS.to_string()));
+    }
+    let controllers = run.process.on(|n| n.files.text("/sys/fs/cgroup/cgroup.controllers"));
+    let lacks_cpuset = controllers.is_some_and(|names| !names.contains("cpuset"));
+    if lacks_cpuset && run.version.minor >= 33 && !run.ignores(CHECK) {
+        return Err(preflight(CHECK, "missing required cgroups: cpuset".to_string()));
     }
     Ok(())
 }
@@ -243,9 +286,9 @@ fn move_socket(world: &mut World, name: &str) {
     let Some(node) = world.nodes.get_mut(name).filter(|node| !node.windows) else { return };
     let Some(socket) = take_flag(node, "container-runtime-endpoint") else { return };
     let instance = format!("containerRuntimeEndpoint: {socket}\n");
-    node.files.write("/var/lib/kubelet/instance-config.yaml", instance, 0o644);
+    node.files.write(INSTANCE, instance, 0o644);
     world.store.update("nodes", "", name, |node| {
         let annotations = node["metadata"]["annotations"].as_object_mut();
-        annotations.map(|all| all.shift_remove("kubeadm.alpha.kubernetes.io/cri-socket"));
+        annotations.map(|all| all.shift_remove(SOCKET_ANNOTATION));
     });
 }

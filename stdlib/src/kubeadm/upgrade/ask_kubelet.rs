@@ -4,11 +4,8 @@
 //! opens a port (kubernetes/kubernetes: cmd/kubelet/app/server.go, `NewKubeletCommand`). So it does not check its
 //! configuration or the names of feature gates; `check flags` does this.
 
-use async_trait::async_trait;
-use dsl::value::Value;
-use engine::problem::{Failure, Note};
-use runtime::action::{Action, Check, Context, Progress};
-use runtime::download::Download;
+use engine::problem::Failure;
+use runtime::action::Context;
 
 use crate::args;
 use crate::components::settings::Kubelet;
@@ -18,45 +15,6 @@ use crate::packages::downloaded::{BinaryAnswer, Downloaded};
 use crate::release::removed_flags;
 use crate::verb::Result;
 
-/// A download that ends with the question to the kubelet.
-pub(crate) struct ThenAskKubelet<A>(pub(crate) A);
-
-#[async_trait]
-impl<A: Action> Action for ThenAskKubelet<A> {
-    async fn check(&self, cx: &Context) -> Result<Check> {
-        match self.0.check(cx).await? {
-            Check::Done(note) => Ok(Check::Done(note.with_warnings(ask(cx).await?))),
-            needs @ Check::Needs { .. } => Ok(needs),
-        }
-    }
-
-    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
-        ask_if_done(cx, self.0.start(cx, before).await?).await
-    }
-
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        ask_if_done(cx, self.0.poll(cx, handle).await?).await
-    }
-
-    async fn clean(&self, cx: &Context) {
-        self.0.clean(cx).await;
-    }
-
-    async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
-        self.0.downloads(cx).await
-    }
-}
-
-async fn ask_if_done(cx: &Context, progress: Progress) -> Result<Progress> {
-    let Progress::Done(_) = progress else { return Ok(progress) };
-    let warnings = ask(cx).await?;
-    Ok(if warnings.is_empty() {
-        progress
-    } else {
-        Progress::Noted(Note::from("downloaded").with_warnings(warnings))
-    })
-}
-
 /// A flag of a kubelet, with the place that it comes from.
 struct Flag<'k> {
     name: &'k str,
@@ -65,7 +23,7 @@ struct Flag<'k> {
 }
 
 /// Fails if the kubelet does not know a flag. Returns warnings.
-async fn ask(cx: &Context) -> Result<Vec<String>> {
+pub(super) async fn ask(cx: &Context) -> Result<Vec<String>> {
     let host = Host::of(cx)?;
     let version = args::version(cx, "version")?;
     let Some(node) = host.node.as_ref().filter(|node| node.kubelet.as_ref() != Some(&version)) else {

@@ -102,8 +102,10 @@ async fn ended(cx: &Context, host: &Host, output: &Output) -> Result<Progress> {
     let Some(why) = why_postponed(cx, host, &failure::said(output)).await? else {
         return Err(failure::classify_work(WHAT, output));
     };
-    let warning =
-        format!("{} can download the packages only while installing them, because {why}", host.name);
+    let warning = format!(
+        "{} can download the packages only while installing them, because {why}; kubeadm's preflight cannot run earlier either",
+        host.name
+    );
     Ok(Progress::Noted(Note::from("not downloaded").with_warnings([warning])))
 }
 

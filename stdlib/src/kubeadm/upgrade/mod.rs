@@ -28,7 +28,9 @@ use crate::verb::Result;
 use crate::{api, scripts};
 
 pub(crate) mod addons;
+mod ask_binaries;
 mod ask_kubelet;
+mod ask_preflight;
 mod certs_renew;
 mod check_rollback_window;
 pub(super) mod download_images;
@@ -55,7 +57,7 @@ pub(super) fn verbs() -> Vec<Verb> {
         check("check way back", |cx| Box::pin(check_rollback_window::check(cx))),
         verb(
             "download packages",
-            ask_kubelet::ThenAskKubelet(BySource {
+            ask_binaries::ThenAskBinaries(BySource {
                 packages: download_packages::DownloadPackages,
                 files: files::DownloadFiles,
             }),
