@@ -128,6 +128,8 @@ kinds! {
     IMAGE_REGISTRY: "image-registry", Object;
     /// A component has a flag, a feature gate, a plugin or a configuration that the target does not accept.
     REMOVED_FLAG: "removed-flag", Node;
+    /// The target treats a static pod, a setting or a role differently. The place is a node or an object.
+    CHANGED_BEHAVIOR: "changed-behavior", Object;
     /// The kubeadm of the target does not accept the ClusterConfiguration.
     KUBEADM_CONFIGURATION: "kubeadm-configuration", Cluster;
     /// A node fails the preflight of the target's kubeadm.

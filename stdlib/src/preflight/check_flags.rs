@@ -1,5 +1,6 @@
 //! `check flags`: checks that no component uses a flag, a feature gate, a plugin or a version of a configuration that
-//! the target no longer accepts. The component would exit immediately after the upgrade.
+//! the target no longer accepts. The component would exit immediately after the upgrade. It also finds the settings and static
+//! pods whose behavior changes.
 
 use dsl::value::Minor;
 use engine::inventory::Node;
@@ -8,6 +9,7 @@ use indexmap::IndexMap;
 use runtime::action::Context;
 use serde_json::Value as Json;
 
+use super::changed_behavior;
 use crate::checks::Findings;
 use crate::components::configuration::CLUSTER;
 use crate::components::settings::{self, Holds, Kubelet};
@@ -27,7 +29,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::minor(cx, "to")?;
     let kube = api::client(&cx.ports)?;
     let nodes = cx.inventory.nodes.values().filter(|node| !node.outside_cluster && !node.windows);
-    let reads = nodes.map(|node| read(cx, node)).collect();
+    let reads = nodes.map(|node| read(cx, node, to)).collect();
     let (kept, proxy, all) =
         futures::try_join!(CLUSTER.find(&kube), settings::proxy(&kube), try_together(reads))?;
     let mut findings = Findings::default();
@@ -39,6 +41,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             findings.refuse(REMOVED_FLAG.on(node, text));
         }
         in_manifests.extend(texts);
+        changed_behavior::of_node(kubelet, to, &mut findings);
+        for (component, pod) in pods(&kubelet.facts) {
+            changed_behavior::of_component(kubelet, component, &pod, to, &mut findings);
+        }
         if kubelet.is_outdated() {
             let text = "the kubelet unit changed on disk, but systemd still shows the old flags";
             let hint = "run `systemctl daemon-reload` on the node, then check again";
@@ -48,21 +54,24 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let cluster = kept.map(|kept| kept.value).unwrap_or_default();
     findings.against.extend(of_configuration(&cluster, &in_manifests, to));
     findings.named.extend(of_kubeadm(&cluster, to).into_iter().map(|text| KUBEADM_CONFIGURATION.here(text)));
-    if let Some((place, configuration)) = proxy {
-        let texts = gates_in(&configuration).filter_map(|(name, value)| gate("kube-proxy", name, value, to));
-        findings.against.extend(texts.map(|text| format!("{text}: {place}")));
-    }
+    let (place, proxy) = proxy.unwrap_or_default();
+    let texts = gates_in(&proxy).filter_map(|(name, value)| gate("kube-proxy", name, value, to));
+    findings.against.extend(texts.map(|text| format!("{text}: {place}")));
+    changed_behavior::of_cluster(cx, &cluster, &proxy, to, &mut findings);
+
     findings.notes.extend(TABLE.dated.note("removed flags", to));
+    findings.notes.extend(changed_behavior::TABLE.dated.note("changed behavior", to));
     let summary = format!("no flags known to be removed in {to} found on {}", count(all.len(), "node"));
     findings.conclude(summary, "remove them first. For the ClusterConfiguration, use `kup run std/kubeadm-config --set from=FILE --set omitted=keep` with `value: null` for a flag; edit other files on the node")
 }
 
 /// Reads the settings of the kubelet and of the static pods of a node.
-async fn read(cx: &Context, node: &Node) -> Result<Kubelet> {
+async fn read(cx: &Context, node: &Node, to: Minor) -> Result<Kubelet> {
     let manifests = if node.control_plane { facts::queries(&MANIFESTS) } else { Vec::new() };
     let mut kubelet = Kubelet::read(cx, node, manifests).await?;
-    let files =
+    let mut files: Vec<_> =
         pods(&kubelet.facts).flat_map(|(component, pod)| settings::queries_of_pod(component, &pod)).collect();
+    files.extend(changed_behavior::query(&kubelet, to));
     kubelet.facts.add(cx, files).await?;
     Ok(kubelet)
 }

@@ -13,7 +13,7 @@ use runtime::action::Context;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use super::listing;
+use super::{changed_behavior, listing};
 use crate::checks::Findings;
 use crate::components::component::server_address;
 use crate::components::installers::is_kubeadm;
@@ -54,6 +54,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         written(&kube, api, refuse, &mut findings).await?;
     }
     stored(&kube, refuse, &mut findings).await?;
+    changed_behavior::of_roles(cx, to, &mut findings).await?;
     findings.notes.extend(removed_apis::TABLE.dated.note("removed APIs", to));
     let seen_by = count(servers, "API server");
     let summary = format!("{seen_by} saw no requests for APIs removed in {to}");

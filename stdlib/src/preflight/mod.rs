@@ -4,6 +4,7 @@ use runtime::action::Verb;
 
 use crate::checks::{api_check, check};
 
+pub(crate) mod changed_behavior;
 pub(crate) mod check_addons;
 pub mod check_apis;
 mod check_bad_releases;

@@ -36,6 +36,7 @@ static ALL: &[&dyn AnyTable] = &[
     &preflight::check_addons::TABLE,
     &release::bad_releases::TABLE,
     &release::removed_flags::TABLE,
+    &preflight::changed_behavior::TABLE,
     &preflight::check_images::TABLE,
     &preflight::check_machines::TABLE,
     &preflight::removed_apis::TABLE,
