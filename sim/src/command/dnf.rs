@@ -202,7 +202,7 @@ impl Dnf<'_> {
         let Repository { url, minor, .. } = repository;
         let is_missing = !self.process.on(|node| mirror::has(node, minor));
         if let Some(status) = self.refusal.or(is_missing.then_some(404)) {
-            return Err(no_metadata("kubernetes", status, &url));
+            return Err(no_metadata("kubernetes", status, &url, self.args.has(&["-q"])));
         }
         if other.is_none() {
             self.process.on(|node| node.packages.index = Some(minor));
@@ -329,13 +329,15 @@ fn no_reboot() -> Output {
     "})
 }
 
-fn no_metadata(id: &str, status: u16, url: &str) -> Output {
-    let stderr = formatdoc! {"
+fn no_metadata(id: &str, status: u16, url: &str, is_quiet: bool) -> Output {
+    let cause = formatdoc! {"
         Errors during downloading metadata for repository '{id}':
           - Status code: {status} for {url}/repodata/repomd.xml (IP: 10.77.0.4)
+    "};
+    let error = formatdoc! {"
         Error: Failed to download metadata for repo '{id}': Cannot download repomd.xml: Cannot download repodata/repomd.xml: All mirrors were tried
     "};
-    failure(1, stderr)
+    failure(1, if is_quiet { error } else { cause + &error })
 }
 
 pub(super) fn transaction_report(packages: &str) -> String {

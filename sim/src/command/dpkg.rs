@@ -3,7 +3,7 @@
 use indoc::formatdoc;
 use runtime::port::Output;
 
-use super::installation::locks;
+use super::installation::{Lock, locks};
 use crate::cli::{Args, ToolResult, failure, for_each, success, unsupported};
 use crate::node::process::Process;
 use crate::release::Release;
@@ -38,16 +38,17 @@ pub(super) async fn dpkg(process: &Process, args: &[&str]) -> ToolResult {
             None => Err(not_installed(name)),
         },
         ["--configure", "-a"] => match locks(process).next() {
-            Some(lock) => Err(failure(2, locked(lock.pid))),
+            Some(lock) => Err(failure(2, locked(&lock))),
             None => process.after(300, 900, |process| process.on(|n| n.packages.broken = false)).await,
         },
         _ => Err(unsupported("dpkg", args)),
     }
 }
 
-pub(super) fn locked(pid: u32) -> String {
+pub(super) fn locked(Lock { pid, name, .. }: &Lock) -> String {
+    let program = if *name == "apt-get" { "/usr/bin/apt-get" } else { "/usr/bin/python3.13" };
     formatdoc! {"
-        dpkg: error: dpkg frontend lock was locked by another process with pid {pid}
+        dpkg: error: dpkg frontend lock was locked by {program} process with pid {pid}
         Note: removing the lock file is always wrong, can damage the locked area
         and the entire system. See <https://wiki.debian.org/Teams/Dpkg/FAQ#db-lock>.
     "}

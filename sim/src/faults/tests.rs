@@ -98,7 +98,8 @@ fn f02_a_tool_that_cannot_wait_names_the_process_with_the_lock() {
         s.fails("w1", UPDATE, 100, lists).await;
         tokio::time::sleep(Duration::from_secs(20)).await;
         s.succeeds("w1", UPDATE).await;
-        let dpkg = "dpkg: error: dpkg frontend lock was locked by another process with pid 4242\n";
+        let dpkg =
+            "dpkg: error: dpkg frontend lock was locked by /usr/bin/python3.13 process with pid 4242\n";
         for line in ["apt-mark unhold kubeadm", "apt-mark hold kubeadm"] {
             s.fails("w1", line, 100, dpkg).await;
         }
@@ -130,7 +131,7 @@ fn f03_the_mirror_has_the_old_minor_version_only() {
         assert!(output.stdout.contains("404  Not Found"), "{output:?}");
         let (path, text) = Repository::file(PackageManager::Dnf, 34);
         s.on("d1").write(path, text.as_bytes(), 0o644).await.unwrap();
-        s.fails("d1", MAKECACHE, 1, "Status code: 404").await;
+        s.fails("d1", &MAKECACHE.replace(" -q", ""), 1, "Status code: 404").await;
         s.switch("cp1", 34).await;
     });
 }
@@ -140,7 +141,7 @@ fn f04_the_mirror_refuses_all_requests() {
     on_cluster(&["F04@w1", "F04@d1"], |s| async move {
         for _ in 0..2 {
             s.fails("w1", UPDATE, 100, "403  Forbidden").await;
-            s.fails("d1", MAKECACHE, 1, "Status code: 403").await;
+            s.fails("d1", &MAKECACHE.replace(" -q", ""), 1, "Status code: 403").await;
             tokio::time::sleep(Duration::from_secs(3600)).await;
         }
     });
@@ -713,7 +714,7 @@ fn f60_a_downloaded_package_needs_no_mirror() {
 fn f61_the_mirror_responds_again_after_two_minutes() {
     on_cluster(&["F61@w1", "F61@d1"], |s| async move {
         s.fails("w1", UPDATE, 100, "503  Service Unavailable").await;
-        s.fails("d1", MAKECACHE, 1, "Status code: 503").await;
+        s.fails("d1", &MAKECACHE.replace(" -q", ""), 1, "Status code: 503").await;
         tokio::time::sleep(Duration::from_secs(120)).await;
         s.succeeds("w1", UPDATE).await;
         s.succeeds("d1", MAKECACHE).await;

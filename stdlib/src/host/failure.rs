@@ -1,5 +1,6 @@
 //! Classifies the failures of commands on a node. The exit code shows that a command failed, and
-//! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure.
+//! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure, unless the command is
+//! safe to repeat.
 
 pub use dsl::printed::printable;
 use engine::problem::{Advice, Class, Failure, Remedy, RootCause, Values};
@@ -99,6 +100,17 @@ pub(crate) fn classify_work(what: &str, output: &Output) -> Failure {
     failure.with_output(tail).with_hint(known.advice())
 }
 
+/// Does the same for work that is safe to repeat. Tools reword their errors, so an unknown one gets the step's retries.
+pub(crate) fn classify_repeatable(what: &str, output: &Output) -> Failure {
+    let failure = classify_work(what, output);
+    if is_unexplained(output) { Failure { class: Class::Transient, ..failure } } else { failure }
+}
+
+/// Returns whether a program has run, and failed for a reason that the table lacks.
+pub(crate) fn is_unexplained(output: &Output) -> bool {
+    !is_missing(output) && known(&said(output)).is_none()
+}
+
 /// Returns the output of a command that succeeded, or else its failure.
 pub fn expect(what: &str, output: Output) -> Result<Output> {
     if output.ok() { Ok(output) } else { Err(classify(what, &output)) }
@@ -110,7 +122,7 @@ pub(crate) fn expect_work(what: &str, output: &Output) -> Result<()> {
 }
 
 /// Returns the ID of the process that holds the package lock, and its name if it is known: apt
-/// writes `held by process 7 (apt-get)`, dpkg `another process with pid 7`, and zypper `application with pid 7 (zypper)`.
+/// writes `held by process 7 (apt-get)`, dpkg `process with pid 7`, and zypper `application with pid 7 (zypper)`.
 pub(crate) fn holder(said: &str) -> Option<(&str, &str)> {
     let (_, rest) = ["held by process ", "process with pid ", "application with pid "]
         .into_iter()
@@ -182,9 +194,9 @@ fn is_breakdown(line: &str) -> bool {
 
     let errors: &[&str] = match line.split(':').next().unwrap_or_default() {
         "Killed" => return true,
-        "Failed to connect to bus" | "Failed to get properties" | "Failed to retrieve unit state" => {
-            &OF_SYSTEMD
-        }
+        "Failed to get properties" | "Failed to retrieve unit state" => &OF_SYSTEMD,
+        // Newer versions also name the bus and the transport.
+        start if start.starts_with("Failed to connect to ") && start.contains(" bus") => &OF_SYSTEMD,
         "cat" | "grep" | "ls" | "stat" => &OF_FILES,
         "sh" => &OF_SHELL,
         _ => return false,
@@ -254,7 +266,7 @@ mod tests {
     #[test]
     fn every_known_failure_has_a_hint_and_a_source() {
         for (known, Evidence { source, .. }) in entries() {
-            assert!(!known.tokens.is_empty() && !known.hint.is_empty(), "{}", known.name);
+            assert!(known.tokens.len() + known.any.len() > 0 && !known.hint.is_empty(), "{}", known.name);
             assert!(!source.is_empty(), "{}", known.name);
         }
     }
@@ -291,6 +303,29 @@ mod tests {
         }
         for text in last {
             assert_eq!(class_of(text), Class::Final, "{text}");
+        }
+    }
+
+    #[test]
+    fn repeatable_work_is_retried_unless_the_cause_is_known_to_last() {
+        for (code, stderr, class) in [
+            (100, "E: a message of a future apt", Class::Transient),
+            (100, "E: Version '1.34.3-1.1' for 'kubeadm' was not found", Class::Final),
+            (1, "Failed to download metadata: repomd.xml GPG signature verification error", Class::Final),
+            (1, "sudo: a password is required", Class::Final),
+            (127, "sh: 1: dnf: not found", Class::Final),
+        ] {
+            let failure =
+                classify_repeatable("x", &Output { code, stderr: stderr.into(), ..Output::default() });
+            assert_eq!((failure.class, failure.busy), (class, false), "{stderr}");
+        }
+    }
+
+    #[test]
+    fn an_unresponsive_systemd_is_no_answer() {
+        for bus in ["bus", "system scope bus via local transport"] {
+            assert!(is_breakdown(&format!("Failed to connect to {bus}: Connection timed out")));
+            assert!(!is_breakdown(&format!("Failed to connect to {bus}: No such file or directory")));
         }
     }
 

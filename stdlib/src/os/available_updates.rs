@@ -169,7 +169,7 @@ impl Updates {
 #[derive(Clone, Copy, Default, serde::Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Summary {
-    packages: usize,
+    pub(super) packages: usize,
     /// Whether there is a kernel update.
     pub(super) kernel: bool,
 }

@@ -79,12 +79,12 @@ impl Action for OsUpgrade {
             let unit = background::begin(cx, &host, &host.with_proxies(command).await?).await?;
             return Ok(background::started(cx, &handle::add(&unit, &Handle { before }), &host, WHAT));
         }
-        ended(&packages, before, &host.run(command).await?).await
+        ended(cx, &packages, before, &host.run(command).await?).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let Handle { before } = handle::read(handle)?;
-        let evaluate = async |host, output| ended(&Packages::of(&host).await?, before, &output).await;
+        let evaluate = async |host, output| ended(cx, &Packages::of(&host).await?, before, &output).await;
         background::follow(cx, handle, WHAT, evaluate).await
     }
 
@@ -102,12 +102,21 @@ pub(super) async fn check_script(cx: &Context) -> Result<String> {
 }
 
 /// Evaluates an upgrade that has ended.
-async fn ended(packages: &Packages<'_>, before: Summary, output: &Output) -> Result<Progress> {
-    packages.expect(WHAT, output).await?;
+async fn ended(cx: &Context, packages: &Packages<'_>, before: Summary, output: &Output) -> Result<Progress> {
+    packages.expect_change(WHAT, output, can_repeat(cx, packages.host, before)).await?;
 
     // A new kernel needs a reboot, even if nothing on the node reports it.
     let reboot = before.kernel || needs_reboot(packages.host).await?;
     Ok(Progress::Done(with_fields(&handle::write(&before), [("reboot", Value::Bool(reboot))])))
+}
+
+/// Returns whether a failed upgrade has changed no package. kup cannot tell what a user's script has done.
+async fn can_repeat(cx: &Context, host: &Host, before: Summary) -> Result<bool> {
+    if OsUpgradeArgs::of(cx)?.script.is_some() {
+        return Ok(false);
+    }
+    let pending = Updates::of(&available_updates::packages(cx, host).await?).await?;
+    Ok(pending.own.len() == before.packages)
 }
 
 #[cfg(test)]
@@ -147,6 +156,23 @@ mod tests {
         let progress = background::started(&cx, &Value::None, &Host::of(&cx).unwrap(), WHAT);
         let Progress::Pending { reason, .. } = progress else { panic!() };
         assert_eq!(reason.to_string(), "the upgrade is running");
+    }
+
+    #[tokio::test]
+    async fn an_unknown_error_is_retried_only_if_no_package_has_changed() {
+        for (code, pending, class) in
+            [(0, OPENSSL, Class::Transient), (0, "", Class::Final), (100, "", Class::Final)]
+        {
+            let fixture =
+                Fixture::default().says(ASK, OPENSSL).says(ASK, OPENSSL).ends(ASK, code, pending, "");
+            let fixture = fixture.ends(UPGRADE, 100, "", "broken");
+            assert_eq!(perform(&OsUpgrade, &fixture.step(&[])).await.unwrap_err().class, class);
+        }
+
+        let script = ("script", Value::Path("update.sh".into()));
+        let cx = Fixture::default().says(ASK, OPENSSL).step(&[script]);
+        let before = Summary { packages: 1, kernel: false };
+        assert_eq!(can_repeat(&cx, &Host::of(&cx).unwrap(), before).await, Ok(false));
     }
 
     #[tokio::test]

@@ -10,7 +10,7 @@ use super::installable::{Ban, is_missing};
 use super::repository::{Repository, read_folder};
 use super::tool::{Conventions, Search, Tool};
 use super::{
-    CACHE, InstallMode, Package, Packages, Product, kernels, numbers, other_repository, query, words_of,
+    CACHE, InstallMode, Package, Packages, Product, kernels, numbers, other_repository, query, read, words_of,
 };
 use crate::host::{Host, failure};
 use crate::verb::Result;
@@ -91,7 +91,7 @@ impl Tool for Apt {
 
     async fn available(&self, packages: &Packages<'_>, names: &[String], _: bool) -> Result<Vec<Package>> {
         let command = Command::read([&words_of("apt-cache madison"), names, &packages.options].concat());
-        let expected = ["Unable to locate package", "No matching"];
+        let expected = &["Unable to locate package", "No matching"];
 
         // apt silently leaves out a source that only root can read.
         let output = match query(packages.host, command.clone().as_root(), expected).await {
@@ -112,7 +112,7 @@ impl Tool for Apt {
         let mut known = Vec::new();
         if address.is_none_or(|(_, minor)| minor == search.minor) {
             let command = Command::read([&words_of("apt-cache madison"), search.names].concat());
-            known = madison(&host.ask(command).await?);
+            known = madison(&read(host, command).await?);
         }
         if (search.is_enough)(&known) || (address.is_none() && known.is_empty()) {
             return Ok(known);
@@ -199,7 +199,7 @@ impl Tool for Apt {
 
     async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>> {
         let argv = ["apt-get", "-s", "-q", "--with-new-pkgs", "upgrade", "-o", "APT::Color=0"];
-        let said = packages.host.ask(Command::read(argv).as_root()).await?;
+        let said = read(packages.host, Command::read(argv).as_root()).await?;
         Ok(said.lines().filter_map(to_install).collect())
     }
 
@@ -210,7 +210,7 @@ impl Tool for Apt {
     }
 
     async fn held(&self, packages: &Packages<'_>) -> Result<Vec<String>> {
-        Ok(words_of(&packages.host.ask(Command::read(["apt-mark", "showhold"])).await?))
+        Ok(words_of(&read(packages.host, Command::read(["apt-mark", "showhold"])).await?))
     }
 
     async fn hold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
@@ -364,7 +364,7 @@ pub(super) async fn shared_keyrings(host: &Host) -> Result<Vec<String>> {
         paths.push("/etc/apt/trusted.gpg".to_string());
     }
     let listed =
-        query(host, Command::read(["ls", "-A", FOLDER]), ["No such file", "Permission denied"]).await?;
+        query(host, Command::read(["ls", "-A", FOLDER]), &["No such file", "Permission denied"]).await?;
     for name in listed.stdout.lines().filter(|name| name.ends_with(".gpg") || name.ends_with(".asc")) {
         paths.push(format!("{FOLDER}/{name}"));
     }

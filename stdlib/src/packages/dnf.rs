@@ -2,14 +2,14 @@
 //! disables it for single commands, so it is never lost.
 
 use async_trait::async_trait;
-use runtime::port::Command;
+use runtime::port::{Command, Output};
 
 use super::dry_run::{self, Refusal};
 use super::format::Format;
 use super::installable::Ban;
 use super::repository::Repository;
 use super::tool::{Conventions, Search, Tool};
-use super::{InstallMode, Package, Packages, kernels, numbers, query, words_of};
+use super::{InstallMode, Package, Packages, kernels, numbers, query, read, words_of};
 use crate::host::{Host, failure};
 use crate::verb::Result;
 
@@ -48,7 +48,10 @@ impl Tool for Dnf {
     }
 
     async fn update(&self, packages: &Packages<'_>, repository: &Repository) -> Result<()> {
-        packages.change(UPDATE, &[only(repository), packages.options.clone()].concat()).await
+        let command =
+            Command::change([words_of(UPDATE), only(repository), packages.options.clone()].concat());
+        let output = with_status(packages.host, &command, packages.host.run(command.clone()).await?).await?;
+        packages.answer(&command, &output).await
     }
 
     async fn update_all(&self, packages: &Packages<'_>) -> Result<()> {
@@ -160,7 +163,7 @@ impl Tool for Dnf {
         // `check-update` wraps long lines and prints more than packages.
         let argv = ["dnf", "-q", "repoquery", "--upgrades", "--qf", "%{name} %{version}\\n"];
         let argv = argv.into_iter().chain(packages.options.iter().map(String::as_str));
-        let said = packages.host.ask(Command::read(argv).as_root()).await?;
+        let said = read(packages.host, Command::read(argv).as_root()).await?;
 
         let mut updates = Vec::new();
         for line in said.lines().map(str::trim).filter(|line| !line.is_empty()) {
@@ -258,17 +261,31 @@ async fn list(host: &Host, argv: Vec<String>, own: Option<&Repository>) -> Resul
         && output.stderr.contains("GPG signature verification error")
     {
         command.argv.extend(only(own));
-        output = host.run(command).await?;
+        output = host.run(command.clone()).await?;
     }
 
     if output.ok() {
         return Ok(listed(host, &output.stdout));
     }
-    // dnf exits with 1 if nothing matches, but also if a repository does not answer.
-    if output.stderr.contains("No matching") {
+    // dnf exits with 1 if nothing matches, but also if a repository does not answer. dnf5 prints nothing in the first case.
+    if output.stderr.contains("No matching") || (output.code == 1 && failure::said(&output).is_empty()) {
         return Ok(Vec::new());
     }
-    Err(failure::classify("dnf list", &output))
+    Err(failure::classify_repeatable("`dnf list`", &with_status(host, &command, output).await?))
+}
+
+/// Repeats a command that could not read its only repository, without `-q`. That option hides the HTTP status, which tells a
+/// missing minor release from an outage.
+async fn with_status(host: &Host, command: &Command, output: Output) -> Result<Output> {
+    let has_one_repository = command.argv.iter().any(|word| word == NO_REPOSITORY);
+    if output.ok() || !has_one_repository || !output.stderr.contains("Failed to download metadata") {
+        return Ok(output);
+    }
+
+    let mut verbose = command.clone();
+    verbose.argv.retain(|word| word != "-q");
+    let repeated = host.run(verbose).await?;
+    Ok(if repeated.stderr.contains("Status code") && !repeated.ok() { repeated } else { output })
 }
 
 /// Returns the available packages in the output of `dnf list`, from lines such as `kubeadm.x86_64  1.34.4-150500.1.1  kubernetes`.
@@ -315,7 +332,7 @@ async fn versionlock(packages: &Packages<'_>, verb: &str, mut entries: Vec<Strin
 async fn versionlock_list(host: &Host) -> Result<String> {
     let command = Command::read(["dnf", "-q", "versionlock", "list", NO_REPOSITORY]).as_root();
     // The first message is from dnf, the second from dnf5.
-    let output = query(host, command, ["No such command", "Unknown argument"]).await?;
+    let output = query(host, command, &["No such command", "Unknown argument"]).await?;
     Ok(if output.ok() { output.stdout } else { String::new() })
 }
 

@@ -95,5 +95,5 @@ pub(super) fn conflict(said: &str) -> Refusal {
 
 /// Returns the refusals of a failed dry run. Without any, it has failed for another reason, such as a mirror that is down.
 pub(super) fn explained(refusals: Vec<Refusal>, output: &Output) -> Result<Vec<Refusal>> {
-    if refusals.is_empty() { Err(failure::classify_work("the dry run", output)) } else { Ok(refusals) }
+    if refusals.is_empty() { Err(failure::classify_repeatable("the dry run", output)) } else { Ok(refusals) }
 }

@@ -6,7 +6,7 @@
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::PackageManager;
-use engine::problem::{Class, Failure};
+use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::{OrLog, if_available};
 
@@ -71,7 +71,8 @@ impl Action for EnsurePackages {
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         background::follow(cx, handle, WHAT, async |host, output| {
             let packages = of_user(&host).await?;
-            if let Err(failure) = packages.expect(WHAT, &output).await {
+            let has_work = async { Ok(!open_names(cx, &packages).await?.is_empty()) };
+            if let Err(failure) = packages.expect_change(WHAT, &output, has_work).await {
                 return Err(with_cause(cx, &packages, failure).await);
             }
             write_list(cx, &packages, "after").await?;
@@ -132,7 +133,7 @@ impl Action for EnsurePackages {
 
 /// Names the package that is missing or in the way. The error of apt does not.
 async fn with_cause(cx: &Context, packages: &Packages<'_>, failure: Failure) -> Failure {
-    if failure.class == Class::Final
+    if !failure.is_busy()
         && EnsurePackagesArgs::of(cx).or_log().is_some_and(|wanted| wanted.installed)
         && let Some(open) = open_names(cx, packages).await.or_log()
         && let Some(refusals) = packages.tool.try_install(packages, &open, false).await.or_log()

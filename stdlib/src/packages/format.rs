@@ -2,7 +2,7 @@
 
 use runtime::port::Command;
 
-use super::{Package, query};
+use super::{Package, query, read};
 use crate::host::Host;
 use crate::verb::Result;
 
@@ -46,7 +46,7 @@ impl Format {
     pub(super) async fn installed(self, host: &Host, names: &[String]) -> Result<Vec<Package>> {
         let command = Command::read(self.query().iter().copied().chain(names.iter().map(String::as_str)));
         // If a package is missing, both commands exit with an error but still list the others.
-        let said = query(host, command, ["no packages found matching", "is not installed"]).await?.stdout;
+        let said = query(host, command, &["no packages found matching", "is not installed"]).await?.stdout;
 
         let found: Vec<Package> = said.lines().filter_map(installed_package).collect();
         let last_of = |name: &String| found.iter().rfind(|package| package.name == *name).cloned();
@@ -56,7 +56,7 @@ impl Format {
     /// Returns all installed packages. rpm also lists the keys of repositories, which are left out.
     pub(super) async fn all_installed(self, host: &Host) -> Result<Vec<Package>> {
         let all = if self == Format::Rpm { Some("-a") } else { None };
-        let said = host.ask(Command::read(self.query().iter().copied().chain(all))).await?;
+        let said = read(host, Command::read(self.query().iter().copied().chain(all))).await?;
         Ok(said
             .lines()
             .filter_map(installed_package)

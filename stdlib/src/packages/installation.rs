@@ -274,20 +274,25 @@ async fn ended(
     held: &[String],
     output: &Output,
 ) -> Result<Progress> {
-    if let Err(failure) = packages.expect(WHAT, output).await {
+    let has_work = async { Ok(!are_installed(packages, exact).await?) };
+    if let Err(failure) = packages.expect_change(WHAT, output, has_work).await {
         hold_again(cx, packages, held).await.or_log();
         return Err(failure);
     }
     hold_again(cx, packages, held).await?;
 
-    let names: Vec<String> = exact.iter().map(|package| package.name.clone()).collect();
-    let installed = packages.installed(&names).await?;
-    if !exact.iter().all(|package| installed.iter().any(|other| other.is_same(package))) {
+    if !are_installed(packages, exact).await? {
         let text =
             format!("the packages were installed, but {} now has different versions", packages.host.name);
         return Err(Failure::last(text).with_hint("another process is installing packages on this node"));
     }
     Ok(Progress::Done(text_fields(to_versions(exact))))
+}
+
+async fn are_installed(packages: &Packages<'_>, exact: &[Package]) -> Result<bool> {
+    let names: Vec<String> = exact.iter().map(|package| package.name.clone()).collect();
+    let installed = packages.installed(&names).await?;
+    Ok(exact.iter().all(|package| installed.iter().any(|other| other.is_same(package))))
 }
 
 /// Returns the files of all runs that name one of these packages.

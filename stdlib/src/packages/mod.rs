@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use dsl::value::{Minor, Version};
 use dsl::written;
 use engine::inventory::PackageManager;
-use engine::problem::Failure;
+use engine::problem::{Class, Failure};
 use runtime::failed_read::OrLog;
 use runtime::port::{Command, Output};
 
@@ -290,11 +290,24 @@ impl<'a> Packages<'a> {
             return Ok(());
         }
         self.tool.repair(self, output).await?;
-        Err(other_repository::explain(
-            self.project,
-            failure::classify_work(what, output),
-            &failure::said(output),
-        ))
+
+        let failure = failure::classify_repeatable(what, output);
+        Err(other_repository::explain(self.project, failure, &failure::said(output)))
+    }
+
+    /// Does the same for work that changes packages. An unknown error is retried only if `can_repeat` confirms it. If a package's
+    /// script has failed, for example, a retry could find nothing to do, and hide the error.
+    pub(crate) async fn expect_change(
+        &self,
+        what: &str,
+        output: &Output,
+        can_repeat: impl Future<Output = Result<bool>>,
+    ) -> Result<()> {
+        let Err(failure) = self.expect(what, output).await else { return Ok(()) };
+        if failure::is_unexplained(output) && can_repeat.await.or_log() != Some(true) {
+            return Err(Failure { class: Class::Final, ..failure });
+        }
+        Err(failure)
     }
 
     /// Returns the held packages among `names`.
@@ -346,8 +359,7 @@ impl<'a> Packages<'a> {
         }
 
         let said = failure::said(output);
-        let failure =
-            other_repository::explain(self.project, failure::classify(&words(command), output), &said);
+        let failure = other_repository::explain(self.project, failed(command, output), &said);
         let Some((pid, "")) = failure::holder(&said).filter(|_| failure.busy) else { return Err(failure) };
         let named = self.host.run(Command::read(["cat", &format!("/proc/{pid}/comm")])).await;
         let name = named.or_log().filter(Output::ok).map(|output| failure::printable(output.stdout.trim()));
@@ -381,11 +393,21 @@ pub async fn unowned(host: &Host, path: &str) -> Result<()> {
 }
 
 /// Runs a command that reads. It may fail with one of the `expected` messages.
-async fn query(host: &Host, command: Command, expected: [&str; 2]) -> Result<Output> {
+async fn query(host: &Host, command: Command, expected: &[&str]) -> Result<Output> {
     let output = host.run(command.clone()).await?;
     let is_expected =
         expected.iter().any(|words| output.stdout.contains(words) || output.stderr.contains(words));
-    if is_expected { Ok(output) } else { failure::expect(&words(&command), output) }
+    if output.ok() || is_expected { Ok(output) } else { Err(failed(&command, &output)) }
+}
+
+/// Returns the output of a command that reads, and must succeed.
+async fn read(host: &Host, command: Command) -> Result<String> {
+    Ok(query(host, command, &[]).await?.stdout)
+}
+
+/// Returns the failure of a package manager's command.
+fn failed(command: &Command, output: &Output) -> Failure {
+    failure::classify_repeatable(&format!("`{}`", words(command)), output)
 }
 
 fn newest_first(mut packages: Vec<Package>) -> Vec<Package> {

@@ -57,6 +57,11 @@ pub(crate) async fn try_to_keep(packages: &Packages<'_>, old: &[Package]) -> Res
         return Ok(Vec::new());
     }
 
+    // Whatever the download has said, a retry cannot find a version that a fresh index lacks.
+    if updated.is_ok() && !offers_all(&source, old).await? {
+        return Ok(missing);
+    }
+
     // A broken repository of another vendor only matters if a package is missing.
     match updated.and(downloaded) {
         Err(failure) if failure.class != Class::Final => Err(failure),

@@ -207,7 +207,12 @@ impl<'a> TrustedKey<'a> {
             Store::File(_) | Store::Source => {
                 let url = format!("{base}/{minor}/deb/Release.key");
                 let content = apt::download(self.host, &url, &format!("kup-key-{minor}")).await?;
-                (url, content.map_err(|output| failure::classify("apt-helper download-file", &output)))
+                (
+                    url,
+                    content.map_err(|output| {
+                        failure::classify_repeatable("`apt-helper download-file`", &output)
+                    }),
+                )
             }
             Store::Rpm(_) => {
                 let url = format!("{base}/{minor}/rpm/repodata/repomd.xml.key");

@@ -93,8 +93,8 @@ impl Tool for Zypper {
         // The exit code is the same for a repository without these packages, and for one that does not answer.
         let found = found(&said);
         if found.is_empty() && said.contains("<message type=\"error\">") {
-            return Err(failure::classify(
-                "zypper",
+            return Err(failure::classify_repeatable(
+                "`zypper`",
                 &Output { code: NOT_FOUND, stdout: said, ..Output::default() },
             ));
         }
@@ -206,7 +206,7 @@ impl Tool for Zypper {
         match output.code {
             0 => kernels::has_newer(host, kernels::is_same_series).await,
             REBOOT_NEEDED => Ok(true),
-            _ => Err(failure::classify("zypper needs-rebooting", &output)),
+            _ => Err(failure::classify_repeatable("`zypper needs-rebooting`", &output)),
         }
     }
 }
@@ -225,7 +225,7 @@ async fn read(packages: &Packages<'_>, line: &str, names: &[String], expected: &
     if output.ok() || expected.contains(&output.code) {
         return Ok(output.stdout);
     }
-    Err(failure::classify("zypper", &output))
+    Err(failure::classify_repeatable("`zypper`", &output))
 }
 
 /// Returns the packages in the result of a search, except for installed ones that no repository has.

@@ -248,7 +248,7 @@ fn set_hold(process: &Process, names: &[&str], holds: bool) -> ToolResult {
     };
     if let Some(lock) = locks(process).next() {
         // apt-mark prints these messages even if dpkg fails.
-        let stderr = dpkg::locked(lock.pid) + messages::MARK_FAILED;
+        let stderr = dpkg::locked(&lock) + messages::MARK_FAILED;
         return Err(exit(FAILED, lines(names.iter().map(|name| line(name, true))), stderr));
     }
     if let Some(name) =

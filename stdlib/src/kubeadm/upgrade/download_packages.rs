@@ -100,7 +100,7 @@ async fn ended(cx: &Context, host: &Host, output: &Output) -> Result<Progress> {
         return Ok(Progress::Done(Value::None));
     }
     let Some(why) = why_postponed(cx, host, &failure::said(output)).await? else {
-        return Err(failure::classify_work(WHAT, output));
+        return Err(failure::classify_repeatable(WHAT, output));
     };
     let warning = format!(
         "{} can download the packages only while installing them, because {why}; kubeadm's preflight cannot run earlier either",
