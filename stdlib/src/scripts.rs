@@ -36,6 +36,7 @@ scripts! {
     LIST: sh, "kup-list", "leftovers/list.sh";
     OPEN_PORT: sh, "kup-open-port", "node/service/open_port.sh";
     OWN_FLAGS: sh, "kup-own-flags", "kubeadm/own_flags.sh";
+    PIN: sh, "kup-pin", "packages/pin.sh";
     POD_LOG: sh, "kup-pod-log", "host/pod_log.sh";
     PROCESSES: sh, "kup-processes", "inventory/processes.sh";
     PULL: sh, "kup-pull", "kubeadm/upgrade/pull.sh";

@@ -212,7 +212,7 @@ impl Shell for System {
                 let stdout = fs::read_to_string(self.file(NOT_KEPT)).unwrap_or_default();
                 return Ok(Output { stdout, ..Output::default() });
             }
-            "sh" if args.get(2).is_some_and(|script| script == "kup-fresh-index") => {}
+            "sh" if args.get(2).is_some_and(|script| script == "kup-fresh-index" || script == "kup-pin") => {}
             // There is no running system.
             "systemctl" if args.iter().any(|arg| arg.starts_with("kup-test-")) => {
                 return Ok(Output { stdout: "LoadState=not-found\n".into(), ..Output::default() });

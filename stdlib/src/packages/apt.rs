@@ -1,5 +1,7 @@
 //! apt, on Debian and Ubuntu.
 
+use std::collections::BTreeSet;
+
 use async_trait::async_trait;
 use engine::problem::{Class, Failure};
 use runtime::port::{Command, Output};
@@ -13,6 +15,7 @@ use super::{
     CACHE, InstallMode, Package, Packages, Product, kernels, numbers, other_repository, query, read, words_of,
 };
 use crate::host::{Host, failure};
+use crate::scripts;
 use crate::verb::Result;
 
 const UPDATE: &str = "apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0";
@@ -136,11 +139,25 @@ impl Tool for Apt {
         Ok(found)
     }
 
-    async fn bans(&self, packages: &Packages<'_>) -> Result<Vec<Ban>> {
+    async fn bans(
+        &self,
+        packages: &Packages<'_>,
+        search: &Search<'_>,
+        found: &[Package],
+    ) -> Result<Vec<Ban>> {
         let is_read = |name: &str| name.ends_with(".pref") || !name.contains('.');
         let files =
             read_folder(packages.host, Some(PREFERENCES), &format!("{PREFERENCES}.d"), is_read).await?;
-        Ok(files.iter().flat_map(|(path, content)| negative_pins(path, content)).collect())
+
+        // apt applies only the first pin that matches, so a hold would hide a ban. It therefore gets one pin at a time.
+        let mut bans = Vec::new();
+        for (path, content) in files {
+            for pin in stanzas(&content).iter().filter(|pin| field(pin, "Pin-Priority").starts_with('-')) {
+                let banned = banned_by(packages.host, &pin.join("\n"), search.names, found).await?;
+                bans.extend(banned.iter().map(|package| Ban::of(package, &format!("a pin in {path}"))));
+            }
+        }
+        Ok(bans)
     }
 
     async fn install(
@@ -286,18 +303,43 @@ async fn index(host: &Host, base: &str, search: &Search<'_>) -> Result<Vec<Packa
     Ok(found)
 }
 
-/// Returns the pins that forbid one patch. A wider one is a hold, which an installation of an exact version overrides.
-fn negative_pins(path: &str, content: &str) -> Vec<Ban> {
-    let mut bans = Vec::new();
-    for stanza in stanzas(content) {
-        let version = field(&stanza, "Pin").strip_prefix("version").unwrap_or_default().trim();
-        if field(&stanza, "Pin-Priority").starts_with('-') && numbers(version).len() > 2 {
-            for name in words_of(field(&stanza, "Package")) {
-                bans.push(Ban { name, version: version.to_string(), place: format!("a pin in {path}") });
-            }
+/// Asks apt which of the `found` packages a pin forbids. A pin for a whole minor release is a hold, which an installation of an
+/// exact version overrides. kup recognizes it by patches that will never exist.
+async fn banned_by(host: &Host, pin: &str, names: &[String], found: &[Package]) -> Result<Vec<Package>> {
+    let imaginary = |package: &Package| {
+        let release = numbers(package.release());
+        let minor: String = release.iter().take(2).map(|number| format!("{number}.")).collect();
+        // A pattern such as `1.34.9*` matches one of them.
+        [888, 999].map(|patch| Package { version: format!("{minor}{patch}-1.1"), ..package.clone() })
+    };
+    let mut index = BTreeSet::new();
+    for Package { name, version } in found.iter().flat_map(imaginary).chain(found.iter().cloned()) {
+        index.insert(format!("Package: {name}\nVersion: {version}\nArchitecture: all\n\n"));
+    }
+
+    let argv = [scripts::PIN.argv(&[pin, &String::from_iter(index)]), names.to_vec()].concat();
+    let output = host.run(Command::read(argv)).await?;
+    if !output.ok() {
+        return Err(failure::classify_repeatable("`apt-cache policy`", &output));
+    }
+
+    let forbidden = with_negative_priority(&output.stdout);
+    let is_held = |package: &Package| imaginary(package).iter().all(|patch| forbidden.contains(patch));
+    Ok(found.iter().filter(|package| forbidden.contains(package) && !is_held(package)).cloned().collect())
+}
+
+/// Parses the output of `apt-cache policy`: a line such as `kubelet:`, followed by lines such as `1.34.2-1.1 -1`.
+fn with_negative_priority(said: &str) -> Vec<Package> {
+    let mut found = Vec::new();
+    let mut name = "";
+    for line in said.lines() {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [heading] if !line.starts_with(' ') => name = heading.trim_end_matches(':'),
+            [version, priority] if priority.starts_with('-') => found.extend(Package::new((name, version))),
+            _ => {}
         }
     }
-    bans
+    found
 }
 
 /// Returns the lines of each paragraph in an index or a preferences file.

@@ -74,17 +74,12 @@ impl Tool for Dnf {
     }
 
     async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>> {
-        let mut argv = [&words_of(LIST), search.names, &[lifted(search.own)]].concat();
-        match search.own.map(|own| own.pointed_at(search.minor, search.base)) {
-            Some(other) if Some(&other) != search.own => {
-                argv.extend(only(&other));
-                argv.extend(self.options_for(packages.host, &other).await?);
-            }
-            // The download fails in the same way: a mirror replaces the URL of an existing repository.
-            None if search.base.is_some() => drop(Repository::find(packages).await??),
-            Some(_) | None => {}
+        // The download fails in the same way: a mirror replaces the URL of an existing repository.
+        if search.own.is_none() && search.base.is_some() {
+            Repository::find(packages).await??;
         }
 
+        let mut argv = list_command(packages.host, search, Some(lifted(search.own))).await?;
         let found = list(packages.host, argv.clone(), search.own).await?;
         if (search.is_enough)(&found) {
             return Ok(found);
@@ -94,8 +89,38 @@ impl Tool for Dnf {
         list(packages.host, argv, search.own).await
     }
 
-    async fn bans(&self, packages: &Packages<'_>) -> Result<Vec<Ban>> {
-        Ok(exclusions(&versionlock_list(packages.host).await?))
+    async fn bans(
+        &self,
+        packages: &Packages<'_>,
+        search: &Search<'_>,
+        found: &[Package],
+    ) -> Result<Vec<Ban>> {
+        let mut bans = exclusions(&versionlock_list(packages.host).await?);
+        if found.is_empty() {
+            return Ok(bans);
+        }
+
+        // The usual exclude in the repository file would hide a ban in dnf.conf, so dnf applies one file at a time.
+        let files = match search.own {
+            Some(own) => vec![(Some(id(own)), "dnf.conf"), (Some("main"), own.path.as_str())],
+            None => vec![(None, "dnf's configuration")],
+        };
+        for (other, file) in files {
+            let option = other.map(|id| format!("--setopt=disable_excludes={id}"));
+            let argv = list_command(packages.host, search, option).await?;
+            let said = list_output(packages.host, argv, search.own).await?;
+            let allowed = listed(packages.host, &said);
+
+            // An exclude of all versions is a hold. In dnf.conf, it also hides the installed package.
+            let is_visible = |name: &str| match file {
+                "dnf.conf" => said.lines().any(|line| line.starts_with(&format!("{name}."))),
+                _ => allowed.iter().any(|package| package.name == name),
+            };
+            let banned =
+                found.iter().filter(|package| !allowed.contains(package) && is_visible(&package.name));
+            bans.extend(banned.map(|package| Ban::of(package, &format!("`exclude` in {file}"))));
+        }
+        Ok(bans)
     }
 
     async fn install(
@@ -252,7 +277,22 @@ fn only(repository: &Repository) -> Vec<String> {
     words_of(&format!("{NO_REPOSITORY} --enablerepo={id} --setopt={id}.skip_if_unavailable=False -y"))
 }
 
+/// Returns the command that lists the packages of a search. `lifted` is the option that disables excludes.
+async fn list_command(host: &Host, search: &Search<'_>, lifted: Option<String>) -> Result<Vec<String>> {
+    let mut argv = [&words_of(LIST), search.names, lifted.as_slice()].concat();
+    let other = search.own.map(|own| own.pointed_at(search.minor, search.base));
+    if let Some(other) = other.filter(|other| Some(other) != search.own) {
+        argv.extend(only(&other));
+        argv.extend(Dnf.options_for(host, &other).await?);
+    }
+    Ok(argv)
+}
+
 async fn list(host: &Host, argv: Vec<String>, own: Option<&Repository>) -> Result<Vec<Package>> {
+    Ok(listed(host, &list_output(host, argv, own).await?))
+}
+
+async fn list_output(host: &Host, argv: Vec<String>, own: Option<&Repository>) -> Result<String> {
     // Each user has a separate cache, and `update` refreshes that of root.
     let mut command = Command::read(argv).as_root();
     let mut output = host.run(command.clone()).await?;
@@ -265,11 +305,11 @@ async fn list(host: &Host, argv: Vec<String>, own: Option<&Repository>) -> Resul
     }
 
     if output.ok() {
-        return Ok(listed(host, &output.stdout));
+        return Ok(output.stdout);
     }
     // dnf exits with 1 if nothing matches, but also if a repository does not answer. dnf5 prints nothing in the first case.
     if output.stderr.contains("No matching") || (output.code == 1 && failure::said(&output).is_empty()) {
-        return Ok(Vec::new());
+        return Ok(String::new());
     }
     Err(failure::classify_repeatable("`dnf list`", &with_status(host, &command, output).await?))
 }
@@ -337,7 +377,15 @@ async fn versionlock_list(host: &Host) -> Result<String> {
 }
 
 async fn locks(host: &Host) -> Result<Vec<Lock>> {
-    Ok(versionlock_list(host).await?.lines().filter_map(Lock::read).collect())
+    Ok(own_locks(&versionlock_list(host).await?))
+}
+
+/// Returns the locks that kup can lift and restore. dnf5 deletes only all entries of a package together, so kup leaves a package
+/// with an exclusion alone. Its lock has no effect anyway, because dnf5 allows each version that one of the entries allows.
+fn own_locks(entries: &str) -> Vec<Lock> {
+    let excluded = exclusions(entries);
+    let shares_entry = |lock: &Lock| excluded.iter().any(|ban| ban.name == lock.entry);
+    entries.lines().filter_map(Lock::read).filter(|lock| !shares_entry(lock)).collect()
 }
 
 /// Returns what `dnf versionlock exclude` has added: `!kubelet-0:1.34.4-1.1.*`, or with dnf5 `evr != 1.34.4-1.1` below the name.
@@ -409,6 +457,15 @@ mod tests {
         assert_eq!(banned("kubeadm-0:1.33.4-1.1.*\n!kubelet-0:1.34.4-1.1.*\n"), ["kubelet 0:1.34.4-1.1.*"]);
         let dnf5 = "Package name: kubeadm\nevr = 1.33.4-1.1\n\nPackage name: kubelet\nevr != 1.34.4-1.1\n";
         assert_eq!(banned(dnf5), ["kubelet 1.34.4-1.1"]);
+    }
+
+    #[test]
+    fn never_lifts_a_lock_together_with_an_exclusion() {
+        let names = |entries: &str| Vec::from_iter(own_locks(entries).into_iter().map(|lock| lock.name));
+        let dnf5 = "Package name: kubeadm\nevr != 1.34.2-1\n\nPackage name: kubectl\nevr = 1.33.4-1\n\n\
+            Package name: kubelet\nevr = 1.33.4-1\n\nPackage name: kubelet\nevr != 1.34.2-1\n";
+        assert_eq!(names(dnf5), ["kubectl"]);
+        assert_eq!(names("kubelet-0:1.33.4-1.*\n!kubelet-0:1.34.2-1.*\n"), ["kubelet"]);
     }
 
     #[test]

@@ -25,6 +25,10 @@ pub(super) struct Ban {
 }
 
 impl Ban {
+    pub(super) fn of(package: &Package, place: &str) -> Ban {
+        Ban { name: package.name.clone(), version: package.version.clone(), place: place.to_string() }
+    }
+
     fn covers(&self, package: &Package) -> bool {
         let is_named = match self.name.strip_suffix('*') {
             Some(start) => package.name.starts_with(start),
@@ -55,9 +59,9 @@ impl Installable {
     ) -> Result<Installable> {
         let names = KUBERNETES.map(String::from);
         let is_enough = |found: &[Package]| wanted.is_some_and(|version| has(found, &[], version));
-        let found =
-            packages.search(&Search { own, names: &names, minor, base, is_enough: &is_enough }).await?;
-        Ok(Installable { found, bans: packages.tool.bans(packages).await? })
+        let search = Search { own, names: &names, minor, base, is_enough: &is_enough };
+        let found = packages.search(&search).await?;
+        Ok(Installable { bans: packages.tool.bans(packages, &search, &found).await?, found })
     }
 
     /// Returns the versions that the node can install.

@@ -111,8 +111,9 @@ pub(super) trait Tool: Sync {
 
     async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>>;
 
-    /// Returns the rules against single versions. A hold is none, because kup releases it.
-    async fn bans(&self, packages: &Packages<'_>) -> Result<Vec<Ban>>;
+    /// Returns the rules against single versions among those that a search has `found`. A hold is none, because kup releases it.
+    async fn bans(&self, packages: &Packages<'_>, search: &Search<'_>, found: &[Package])
+    -> Result<Vec<Ban>>;
 
     async fn install(&self, packages: &Packages<'_>, exact: &[Package], mode: InstallMode)
     -> Result<Command>;

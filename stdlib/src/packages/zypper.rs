@@ -101,7 +101,7 @@ impl Tool for Zypper {
         Ok(found)
     }
 
-    async fn bans(&self, packages: &Packages<'_>) -> Result<Vec<Ban>> {
+    async fn bans(&self, packages: &Packages<'_>, _: &Search<'_>, _: &[Package]) -> Result<Vec<Ban>> {
         let ban = |lock: Lock| {
             Some(Ban { name: lock.pattern, version: lock.version?, place: "a zypper lock".into() })
         };

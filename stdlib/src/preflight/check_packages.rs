@@ -246,6 +246,13 @@ mod tests {
             .says("rm -f /var/lib/apt/lists/partial/kup-packages-v1.34", "")
     }
 
+    /// Returns a node whose dnf has no excludes or locks. `line` is the command that lists its packages.
+    fn dnf(repository: &str, line: &str, listed: &str) -> Fixture {
+        let fixture = Fixture::default().on("n1").file("/etc/yum.repos.d/company.repo", repository);
+        let lifting = |id| line.replace("=main,kubernetes", id);
+        fixture.says(&lifting("=main"), listed).says(&lifting("=kubernetes"), listed).says(LOCKS, "")
+    }
+
     #[tokio::test]
     async fn reads_the_index_of_the_next_minor_without_changing_the_repository() {
         let fixture = apt("");
@@ -345,11 +352,7 @@ mod tests {
         let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main,kubernetes --disablerepo=* --enablerepo=kubernetes --setopt=kubernetes.skip_if_unavailable=False -y --setopt=kubernetes.baseurl=http://10.0.0.5/core:/stable:/v1.34/rpm/";
         let listed = "Available Packages\nkubeadm.x86_64  1.34.4-150500.1.1  kup\nkubelet.x86_64  1.34.4-150500.1.1  kup\n";
         let repository = "[kubernetes]\nbaseurl=https://pkgs.example/core:/stable:/v1.33/rpm/\n";
-        let fixture = Fixture::default()
-            .on("n1")
-            .file("/etc/yum.repos.d/k.repo", repository)
-            .says(line, listed)
-            .says(LOCKS, "");
+        let fixture = dnf(repository, line, listed).says(line, listed);
         let text = check_with(&fixture, PackageManager::Dnf, "v1.34.4", &[base]).await;
         assert_eq!(text, "v1.34.4 packages are available on 1 node");
     }
@@ -374,11 +377,7 @@ mod tests {
         let repository = "[kubernetes]\nbaseurl=https://pkgs.example/core:/stable:/v1.33/rpm/\n";
         let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main,kubernetes --disablerepo=* --enablerepo=kubernetes --setopt=kubernetes.skip_if_unavailable=False -y --setopt=kubernetes.baseurl=https://pkgs.example/core:/stable:/v1.34/rpm/";
         let listed = "Installed Packages\nkubeadm.x86_64  1.34.9-150500.1.1  @kubernetes\nAvailable Packages\nkubeadm.x86_64  1.34.3-150500.1.1  kup\nkubelet.x86_64  1.34.3-150500.1.1  kup\nkubeadm.x86_64  1.34.4-150500.1.1  kup\nkubelet.x86_64  1.34.4-150500.1.1  kup\n";
-        let fixture = Fixture::default()
-            .on("n1")
-            .file("/etc/yum.repos.d/company.repo", repository)
-            .says(line, listed)
-            .says(LOCKS, "");
+        let fixture = dnf(repository, line, listed).says(line, listed);
         assert_eq!(
             check(&fixture, PackageManager::Dnf, "v1.34.4").await,
             "v1.34.4 packages are available on 1 node"
@@ -387,7 +386,8 @@ mod tests {
         let fresh = format!(
             "{listed}kubeadm.x86_64  1.34.5-150500.1.1  kup\nkubelet.x86_64  1.34.5-150500.1.1  kup\n"
         );
-        let fixture = fixture.says(&format!("{line} --refresh"), &fresh);
+        let fixture =
+            dnf(repository, line, &fresh).says(line, listed).says(&format!("{line} --refresh"), &fresh);
         let text = check(&fixture, PackageManager::Dnf, "v1.34.5").await;
         assert!(!text.contains("n1"), "{text}");
         let text = check(&fixture, PackageManager::Dnf, "v1.34.6").await;

@@ -97,6 +97,19 @@ fn the_logs_of_etcd_show_why_it_refuses_old_data() {
 }
 
 #[test]
+fn apt_is_asked_about_one_pin_with_temporary_files() {
+    let pin = script("stdlib/src/packages/pin.sh").replace("apt-cache policy", "policy");
+    let code = format!("policy() {{ echo \"$2\" > index; cat \"${{4#*=}}\" \"$2\"; return 100; }}\n{pin}");
+    for sh in shells() {
+        assert_eq!(
+            sh.run(&code, &["Pin: $(a) *", "Package: b", "b"]).result(),
+            (100, "Pin: $(a) *\nPackage: b\n")
+        );
+        assert!(!sh.path(sh.text("index").trim()).exists());
+    }
+}
+
+#[test]
 fn a_unit_is_shown_after_the_two_clocks() {
     let show = script("stdlib/src/host/show_unit.sh");
     for sh in shells() {
