@@ -88,6 +88,8 @@ kinds! {
     PACKAGES_UNKNOWN: "packages-unknown", Node;
     /// The kubelet of a node was not installed from a package.
     UNPACKAGED_KUBELET: "unpackaged-kubelet", Node, never "a package would install a second kubelet next to the running one";
+    /// dpkg has not finished the installation of a Kubernetes package.
+    INTERRUPTED_DPKG: "interrupted-dpkg", Node, never "kup cannot tell which version a rollback would have to restore";
     /// The signing key of a repository has expired.
     EXPIRED_KEY: "expired-key", Node, never "the package manager rejects packages signed with an expired key";
     /// A release has known serious bugs.

@@ -2,8 +2,8 @@
 
 use runtime::port::Command;
 
-use super::{Package, query, read};
-use crate::host::Host;
+use super::{Package, failed, query, read};
+use crate::host::{Host, failure};
 use crate::verb::Result;
 
 /// The format of packages.
@@ -44,13 +44,22 @@ impl Format {
 
     /// Returns the installed packages among `names`, in the same order.
     pub(super) async fn installed(self, host: &Host, names: &[String]) -> Result<Vec<Package>> {
-        let command = Command::read(self.query().iter().copied().chain(names.iter().map(String::as_str)));
-        // If a package is missing, both commands exit with an error but still list the others.
-        let said = query(host, command, &["no packages found matching", "is not installed"]).await?.stdout;
-
+        let said = self.list(host, names).await?;
         let found: Vec<Package> = said.lines().filter_map(installed_package).collect();
         let last_of = |name: &String| found.iter().rfind(|package| package.name == *name).cloned();
         Ok(names.iter().filter_map(last_of).collect())
+    }
+
+    /// Returns the state of each package among `names` that the node knows.
+    pub(super) async fn states(self, host: &Host, names: &[String]) -> Result<Vec<(String, State)>> {
+        let said = self.list(host, names).await?;
+        Ok(said.lines().filter_map(parse).map(|(package, state)| (package.name, state)).collect())
+    }
+
+    async fn list(self, host: &Host, names: &[String]) -> Result<String> {
+        let command = Command::read(self.query().iter().copied().chain(names.iter().map(String::as_str)));
+        // If a package is missing, both commands exit with an error but still list the others.
+        Ok(query(host, command, &["no packages found matching", "is not installed"]).await?.stdout)
     }
 
     /// Returns all installed packages. rpm also lists the keys of repositories, which are left out.
@@ -88,7 +97,13 @@ impl Format {
             Format::Deb => ["dpkg", "-S", path],
             Format::Rpm => ["rpm", "-qf", path],
         };
-        let output = host.run(Command::read(argv)).await?;
+        let command = Command::read(argv);
+        let output = host.run(command.clone()).await?;
+        // Both exit with 1 if no package owns the file.
+        if output.code > 1 && !failure::is_missing(&output) {
+            return Err(failed(&command, &output));
+        }
+
         let said = output.stdout.trim();
         if !output.ok() || said.is_empty() {
             return Ok(None);
@@ -108,9 +123,27 @@ impl Format {
     }
 }
 
-/// Parses a line of dpkg-query or rpm, if the package is installed. Only dpkg-query prints a status.
+/// How far the installation of a package has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    Installed,
+    /// dpkg has begun to install or remove it.
+    Unfinished,
+    Removed,
+}
+
 fn installed_package(line: &str) -> Option<Package> {
+    parse(line).and_then(|(package, state)| (state == State::Installed).then_some(package))
+}
+
+/// Parses a line of dpkg-query or rpm. Only dpkg-query prints a status.
+fn parse(line: &str) -> Option<(Package, State)> {
     let mut fields = line.split_whitespace();
-    let package = Package::new((fields.next()?, fields.next()?));
-    package.filter(|_| matches!(fields.next(), None | Some("installed")))
+    let package = Package::new((fields.next()?, fields.next()?))?;
+    let state = match fields.next() {
+        None | Some("installed" | "triggers-awaited" | "triggers-pending") => State::Installed,
+        Some("half-installed" | "unpacked" | "half-configured") => State::Unfinished,
+        Some(_) => State::Removed,
+    };
+    Some((package, state))
 }

@@ -16,6 +16,7 @@ use self::tool::{Search, Tool};
 use crate::host::{Host, failure, words};
 use crate::verb::Result;
 
+pub(crate) use self::format::State;
 pub use self::installation::released_holds;
 pub(crate) use self::project::Product;
 pub(crate) use self::tool::manager_of;
@@ -189,6 +190,11 @@ impl<'a> Packages<'a> {
     /// Returns the installed packages among `names`, in the same order.
     pub(crate) async fn installed(&self, names: &[String]) -> Result<Vec<Package>> {
         self.tool.conventions().format.installed(self.host, names).await
+    }
+
+    /// Returns the state of each Kubernetes package that the node knows.
+    pub(crate) async fn states(&self) -> Result<Vec<(String, State)>> {
+        self.tool.conventions().format.states(self.host, &KUBERNETES.map(String::from)).await
     }
 
     /// Returns the name of the package that owns a file, if there is one.

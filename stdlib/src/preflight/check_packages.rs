@@ -13,19 +13,22 @@ use runtime::failed_read::if_available;
 use crate::args;
 use crate::checks::Findings;
 use crate::components::installers::is_kubeadm;
-use crate::finding::{EXPIRED_KEY, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
-use crate::host::{Host, binary, rancher, together};
+use crate::finding::{EXPIRED_KEY, INTERRUPTED_DPKG, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
+use crate::host::{Host, binary, failure, rancher, together};
 use crate::node::package_repository;
 use crate::packages::installable::Installable;
 use crate::packages::repository::Repository;
 use crate::packages::trusted_key::{SOON, TrustedKey};
-use crate::packages::{Packages, files, other_channel, unowned};
+use crate::packages::{Packages, State, files, other_channel, unowned};
 use crate::release::Weight;
 use crate::verb::{Result, timestamp};
 
 /// The hint for a kubelet that is not from a package, in a cluster for which kup has no playbook.
 const OTHER_TOOL: &str = "upgrade these nodes with the tool that installed them; kup only replaces a \
      standalone kubelet binary if kubeadm is in the same directory and no `kubelet` package is installed";
+
+/// The hint for a kubelet from a distribution's own package, such as Fedora's `kubernetes1.36`.
+const OTHER_PACKAGES: &str = "upgrade these nodes with your distribution's packages, or first switch them to the same version from pkgs.k8s.io";
 
 /// Implements `check packages`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -70,12 +73,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 }
 
 /// Returns the hint for a kubelet that is not from a package: the playbook that fits the cluster, if there is one.
-fn other_tool(cluster: &Inventory) -> String {
+fn other_tool(cluster: &Inventory, otherwise: &str) -> String {
     let playbook = match cluster.nodes.values().find_map(rancher::distribution) {
         Some(distribution) => distribution.name,
         // In a self-built cluster, the apiservers are not static pods.
         None if !is_kubeadm(cluster) && cluster.nodes.values().any(|node| node.control_plane) => "binaries",
-        None => return OTHER_TOOL.to_string(),
+        None => return otherwise.to_string(),
     };
     format!("kubeadm did not set up this cluster: upgrade it with std/{playbook}")
 }
@@ -93,22 +96,46 @@ async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -
     if host.has_kubeadm_files() {
         return files::check(cx, &host).await.map(|()| None);
     }
-    let (verdict, unpackaged) = futures::join!(of_repository(cx, &host, version, base), unpackaged(&host));
-    let Some(why) = if_available(unpackaged)?.flatten() else { return verdict };
-    Ok(Some((Weight::Refuse, UNPACKAGED_KUBELET.on(&node.name, why).with_hint(other_tool(&cx.inventory)))))
+    let (verdict, installed) =
+        futures::join!(of_repository(cx, &host, version, base), of_installed(cx, &host));
+    let Some(finding) = if_available(installed)?.flatten() else { return verdict };
+    Ok(Some((Weight::Refuse, finding)))
 }
 
-/// Returns a finding if the kubelet of a node was not installed from a package. A package would install a second kubelet next to it.
-async fn unpackaged(host: &Host) -> Result<Option<String>> {
-    let path = if_available(binary::of_unit(host, "kubelet", "kubelet").await)?;
-    if let Some(path) = path.filter(|path| path != "/usr/bin/kubelet")
-        && if_available(unowned(host, &path).await)?.is_some()
-    {
-        return Ok(Some(format!("the kubelet is {path}, which was not installed from a package")));
+/// Returns a finding if the kubelet of a node is not from the package that kup installs, or if a package is unfinished.
+async fn of_installed(cx: &Context, host: &Host) -> Result<Option<Finding>> {
+    const USUAL: &str = "/usr/bin/kubelet";
+    let finding = |text: String| {
+        UNPACKAGED_KUBELET.on(&host.name, text).with_hint(other_tool(&cx.inventory, OTHER_TOOL))
+    };
+
+    let path = if_available(binary::of_unit(host, "kubelet", "kubelet").await)?.unwrap_or(USUAL.to_string());
+    if path != USUAL && if_available(unowned(host, &path).await)?.is_some() {
+        return Ok(Some(finding(format!("the kubelet is {path}, which was not installed from a package"))));
     }
 
-    let installed = Packages::of(host).await?.installed(&["kubelet".to_string()]).await?;
-    Ok(installed.is_empty().then(|| "the kubelet was not installed from a package".to_string()))
+    let packages = Packages::of(host).await?;
+    let states = packages.states().await?;
+    let named = |wanted| {
+        Vec::from_iter(states.iter().filter(|(_, state)| *state == wanted).map(|(name, _)| name.as_str()))
+    };
+    let unfinished = named(State::Unfinished).join(", ");
+    if !unfinished.is_empty() {
+        let text = format!("the installation of {unfinished} was interrupted, or is still running");
+        let hint = "run `dpkg --configure -a` on the node; if that fails, run `apt-get install --fix-broken`";
+        return Ok(Some(INTERRUPTED_DPKG.on(&host.name, text).with_hint(hint)));
+    }
+    if named(State::Installed).contains(&"kubelet") {
+        return Ok(None);
+    }
+
+    let Some(owner) = packages.owner(&path).await? else {
+        return Ok(Some(finding("the kubelet was not installed from a package".to_string())));
+    };
+
+    let owner = failure::printable(&owner);
+    let text = format!("the kubelet is from the package {owner}, but kup installs the package kubelet");
+    Ok(Some(UNPACKAGED_KUBELET.on(&host.name, text).with_hint(other_tool(&cx.inventory, OTHER_PACKAGES))))
 }
 
 /// Checks that the repository of a node has the version, and that its key is valid.
@@ -403,7 +430,7 @@ mod tests {
     #[tokio::test]
     async fn refuses_a_kubelet_without_a_package() {
         // As Kubespray sets nodes up. An old package beside the binary proves nothing.
-        let query = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubelet";
+        let query = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubeadm kubelet kubectl";
         let there = "kubelet 1.33.4-1.1 installed\n";
         let fixture = apt("").says(UNIT, &exec("/usr/local/bin/kubelet")).says(query, there);
         let fixture = fixture.ends("dpkg -S /usr/local/bin/kubelet", 1, "", "no path found matching pattern");
@@ -424,6 +451,43 @@ mod tests {
         assert_eq!(text, "v1.34.4 packages are available on 1 node");
     }
 
+    #[tokio::test]
+    async fn names_an_interrupted_installation() {
+        let query = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n";
+        let check_state = async |name: &str, state: &str| {
+            let all = KUBERNETES
+                .map(|one| format!("{one} 1.33.4-1.1 {}\n", if one == name { state } else { "installed" }));
+            let fixture = apt("").says(&format!("{query} kubeadm kubelet kubectl"), &all.concat());
+            check(&fixture, PackageManager::Apt, "v1.34.4").await
+        };
+
+        for (name, state) in
+            [("kubelet", "unpacked"), ("kubeadm", "half-configured"), ("kubectl", "half-installed")]
+        {
+            let text = check_state(name, state).await;
+            assert!(text.contains(&format!("the installation of {name} was interrupted")), "{text}");
+            assert!(text.contains("hint: run `dpkg --configure -a`"), "{text}");
+        }
+        for (name, state) in [("kubelet", "triggers-pending"), ("kubectl", "config-files")] {
+            assert_eq!(check_state(name, state).await, "v1.34.4 packages are available on 1 node");
+        }
+    }
+
+    #[tokio::test]
+    async fn names_the_package_of_a_distribution() {
+        let query = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubeadm kubelet kubectl";
+        let with_owner = async |code, stdout| {
+            let fixture = apt("").ends(query, 1, "", "dpkg-query: no packages found matching kubelet");
+            check(&fixture.ends("dpkg -S /usr/bin/kubelet", code, stdout, ""), PackageManager::Apt, "v1.34.4")
+                .await
+        };
+
+        let text = with_owner(0, "kubernetes1.33: /usr/bin/kubelet\n").await;
+        assert!(text.contains("from the package kubernetes1.33") && text.contains(OTHER_PACKAGES), "{text}");
+        let text = with_owner(2, "").await;
+        assert!(text.contains("failed with exit code 2"), "{text}");
+    }
+
     #[test]
     fn names_the_playbook_for_a_cluster_without_kubeadm() {
         let hint = |kubelet: &str, apiserver: &str| {
@@ -432,7 +496,7 @@ mod tests {
             let node = Node { control_plane: true, kubelet, apiserver, ..Node::default() };
             let mut cluster = Inventory::default();
             cluster.nodes.insert("cp1".into(), node);
-            other_tool(&cluster)
+            other_tool(&cluster, OTHER_TOOL)
         };
         assert!(hint("v1.33.4+k3s1", "").ends_with("std/k3s"));
         // The apiservers of RKE2 are static pods, as those of kubeadm.
@@ -443,7 +507,7 @@ mod tests {
 
     #[tokio::test]
     async fn accepts_a_kubelet_from_another_package() {
-        let query = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubelet";
+        let query = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubeadm kubelet kubectl";
         let fixture = apt("")
             .says(UNIT, &exec("/opt/bin/kubelet"))
             .says("dpkg -S /opt/bin/kubelet", "kubelet: /opt/bin/kubelet\n")
