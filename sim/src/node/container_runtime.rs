@@ -119,6 +119,10 @@ pub(crate) fn set_runtime(node: &mut Node, runtime: &str) {
     let socket = usual_socket(runtime);
     let flags = format!("KUBELET_KUBEADM_ARGS=\"--container-runtime-endpoint={socket}\"\n");
     node.files.write(KUBELET_FLAGS, flags, 0o644);
+    if node.kubelet_minor() >= Some(34) {
+        let instance = format!("containerRuntimeEndpoint: {socket}\n");
+        node.files.write("/var/lib/kubelet/instance-config.yaml", instance, 0o644);
+    }
     node.other_runtime = Some(runtime.to_string());
 }
 

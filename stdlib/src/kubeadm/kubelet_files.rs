@@ -9,6 +9,7 @@ use runtime::action::Context;
 use serde_json::json;
 
 use crate::api;
+use crate::components::configuration::CLUSTER;
 use crate::components::settings;
 use crate::host::runtimes::Runtime;
 use crate::host::{Host, flags};
@@ -48,6 +49,20 @@ impl KubeletFiles {
     pub(crate) async fn read(cx: &Context, host: &Host) -> Result<KubeletFiles> {
         let socket = api::live_node(&api::client(&cx.ports)?, &host.name).await?.cri_socket;
         Ok(KubeletFiles { flags: host.read(FLAGS).await?, instance: host.read(INSTANCE).await?, socket })
+    }
+
+    /// Returns whether the socket is still where older versions of kubeadm have put it, although that of `version` moves it.
+    pub(crate) async fn predate(cx: &Context, host: &Host, version: &Version) -> Result<bool> {
+        if version.minor < MOVED || host.is_windows() || host.read(INSTANCE).await?.is_some() {
+            return Ok(false);
+        }
+        if !host.read(FLAGS).await?.is_some_and(|text| flags::of_environment(&text).contains_key(SOCKET_FLAG))
+        {
+            return Ok(false);
+        }
+
+        let cluster = CLUSTER.read(&api::client(&cx.ports)?).await?;
+        Ok(cluster.value["featureGates"]["NodeLocalCRISocket"] != false)
     }
 
     /// Returns the state for an undo, together with the configuration of the kubelet.

@@ -70,3 +70,31 @@ fn a_later_downgrade_gives_the_kubelet_its_socket_back() {
         assert_eq!(annotation.as_deref(), Some(SOCKET));
     });
 }
+
+#[test]
+fn kubeadm_runs_once_on_a_worker_whose_packages_were_upgraded_by_hand() {
+    sim::runtime().block_on(async {
+        let root = tempfile::tempdir().unwrap();
+        let store = Store::new(root.path());
+        let cluster = Cluster::start(Shape::parse("1+2@v1.34.2").unwrap(), 7, Vec::new());
+        let flags = format!("KUBELET_KUBEADM_ARGS=\"--container-runtime-endpoint={SOCKET} --v=2\"\n");
+        lock(&cluster.world).nodes["w1"].files.write(FLAGS, flags, 0o644);
+
+        let job = Job { playbook: "workers-only", given: &[], shape: "" };
+        let changes = |run: &SimulatedRun| {
+            let steps = run
+                .stored
+                .plan
+                .steps
+                .iter()
+                .filter(|step| step.changes() && step.action == "kubeadm upgrade node");
+            Vec::from_iter(steps.filter_map(|step| step.node.clone()))
+        };
+        let run = SimulatedRun::on(cluster, &job, &shipped(job.playbook, "")).await;
+        assert_eq!(changes(&run), ["w1"]);
+        assert_eq!(run.begin(&store, None).await, Some(Outcome::Done));
+        assert!(state(&run.cluster).1.is_some_and(|instance| instance.contains(SOCKET)));
+
+        assert!(changes(&run.again(&job, &shipped(job.playbook, "")).await).is_empty());
+    });
+}

@@ -41,11 +41,14 @@ impl Action for KubeadmNode {
                 Some(now) => needs(now, target.to_string()),
             });
         }
-        // kubeadm leaves no trace of its version on a worker. If the kubelet already has the cluster's
-        // version, kubeadm must have run before. Otherwise kup runs it again, which only takes a second.
-        let running = api::live_node(&kube, &host.name).await?.kubelet_version;
+        // kubeadm does not record its version on a worker. If the kubelet has the cluster's version, kubeadm has run
+        // before, unless its files show otherwise. If not, kup runs it again, which only takes a second.
+        let mut running = api::live_node(&kube, &host.name).await?.kubelet_version;
         if running.parse().is_ok_and(|version: Version| version == target) {
-            return Ok(done(format!("the kubelet on {} is at {target}", host.name)));
+            if options.skips("kubelet-config") || !KubeletFiles::predate(cx, &host, &target).await? {
+                return Ok(done(format!("the kubelet on {} is at {target}", host.name)));
+            }
+            running = "a kubelet that was upgraded without kubeadm".to_string();
         }
         let configuration = host.read(config(&host)).await?;
         let saved = match host.is_windows() {
@@ -183,6 +186,29 @@ mod tests {
     #[tokio::test]
     async fn done_if_the_kubelet_has_the_version_of_the_cluster() {
         assert!(matches!(KubeadmNode.check(&cluster("v1.34.4").step(&[])).await, Ok(Check::Done(_))));
+    }
+
+    #[tokio::test]
+    async fn runs_on_a_worker_that_was_upgraded_without_kubeadm() {
+        let by_hand = || {
+            let flags = "KUBELET_KUBEADM_ARGS=\"--container-runtime-endpoint=unix:///run/a.sock\"\n";
+            cluster("v1.34.4").file("/var/lib/kubelet/kubeadm-flags.env", flags)
+        };
+        let has_work =
+            async |cx: Context| matches!(KubeadmNode.check(&cx).await.unwrap(), Check::Needs { .. });
+        assert!(has_work(by_hand().step(&[])).await);
+
+        assert!(!has_work(by_hand().file(crate::kubeadm::kubelet_files::INSTANCE, "a: b\n").step(&[])).await);
+        let skipped = ("skip_phases", Value::List(vec![Value::Text("kubelet-config".into())]));
+        assert!(!has_work(by_hand().step(&[skipped])).await);
+
+        let fixture = by_hand();
+        let text = "kind: ClusterConfiguration\nkubernetesVersion: v1.34.4\nfeatureGates: { NodeLocalCRISocket: false }\n";
+        fixture.cluster.put(
+            "/api/v1/namespaces/kube-system/configmaps/kubeadm-config",
+            json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": text } }),
+        );
+        assert!(!has_work(fixture.step(&[])).await);
     }
 
     #[tokio::test]
