@@ -67,6 +67,21 @@ fn an_upgrade_applies_manifests_and_helm_charts_before_the_workers() {
 }
 
 #[test]
+fn a_chart_of_a_release_that_does_not_exist_blocks_the_plan() {
+    let shape = "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 2\n\
+        [[release]]\nname = \"cilium\"\nnamespace = \"kube-system\"\nchart = \"cilium-1.17.4\"\n";
+    for (release, namespace) in [("cni", "kube-system"), ("cilium", "default")] {
+        let given = format!(
+            "target = \"v1.34.2\"\n[[charts]]\nrelease = \"{release}\"\nchart = \"cilium/cilium\"\n\
+             version = \"1.18.2\"\nnamespace = \"{namespace}\"\n"
+        );
+        let kup = kup().with("shape.toml", shape).with("given.toml", &given);
+        let ran = kup.run("plan std/kubeadm-minor --sim shape.toml --values given.toml").exits(4);
+        ran.says(&format!("namespace {namespace} has no Helm release named {release}"));
+    }
+}
+
+#[test]
 fn a_manifest_is_applied_once_and_custom_resource_definitions_come_first() {
     let net = "apiVersion: example.com/v1\nkind: Net\nmetadata: { name: blue, namespace: nets }\nspec: { mtu: 1400 }\n---\n\
         apiVersion: v1\nkind: Namespace\nmetadata: { name: nets }\n---\n\

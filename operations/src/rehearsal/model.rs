@@ -18,7 +18,8 @@ use runtime::driver;
 use runtime::secret::{SecretSource, Secrets};
 use runtime::session::Session;
 use sim::world::lock;
-use sim::{Cluster, Shape, VirtualAddress, Workload};
+use sim::{Cluster, HelmRelease, Shape, VirtualAddress, Workload};
+use stdlib::args::{HelmUpgradeArgs, VerbArgs};
 use stdlib::inventory;
 use stdlib::workloads::annotations::HEALTH;
 
@@ -130,6 +131,17 @@ fn shorten_waits(plan: &mut Plan) {
     }
 }
 
+/// Adds the Helm releases that must exist. The inventory lacks them, and the plan checks them in the real cluster.
+fn add_expected_releases(plan: &Plan, releases: &mut Vec<HelmRelease>) {
+    for HelmUpgradeArgs { release, namespace, must_exist } in
+        plan.steps.iter().filter_map(HelmUpgradeArgs::of_step)
+    {
+        if must_exist && !releases.iter().any(|known| known.name == release && known.namespace == namespace) {
+            releases.push(HelmRelease { chart: format!("{release}-0.0.0"), name: release, namespace });
+        }
+    }
+}
+
 impl<'p> Model<'p> {
     /// Returns the model for a plan, or why there is none. A `given` shape adds its answers, releases and new nodes.
     pub(super) fn of(plan: &'p Plan, real: &'p Session, given: Option<&Shape>) -> Result<Model<'p>, String> {
@@ -157,10 +169,11 @@ impl<'p> Model<'p> {
         shape.workloads = Some(vec![pods]);
 
         // Of the given shape, keep what fits the nodes of the model.
-        let Shape { mut answers, mut joins, releases, .. } = given.cloned().unwrap_or_default();
+        let Shape { mut answers, mut joins, mut releases, .. } = given.cloned().unwrap_or_default();
         answers
             .retain(|answer| answer.node.as_ref().is_none_or(|node| node == "local" || shape.has_node(node)));
         joins.retain(|join| !real.inventory.nodes.contains_key(&join.node));
+        add_expected_releases(plan, &mut releases);
         let upgraded_from = older_version(plan, &inventory);
         let shape = Shape { releases, upgraded_from, ..shape }
             .with(answers, joins, Vec::new())

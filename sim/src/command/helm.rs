@@ -65,6 +65,9 @@ pub(super) async fn helm(
             render(&key(name), &deployed(name)?).map(|(_, object)| format!("---\n{object}")),
         ))),
         ["upgrade", name, chart] => {
+            if !args.has(&["--install"]) && history(name).is_err() {
+                return Err(error(format!("UPGRADE FAILED: \"{name}\" has no deployed releases")));
+            }
             let values = read_values(&args, &read)?;
             let chart = chart.rsplit('/').next().unwrap_or(chart);
             let version = args.value(&["--version"]);

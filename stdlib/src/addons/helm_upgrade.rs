@@ -11,6 +11,7 @@ use serde_json::Value as Json;
 
 use crate::addons::helm::{self, Revision};
 use crate::addons::wait_rollout::{self, WaitRollout};
+use crate::args::{HelmUpgradeArgs, VerbArgs};
 use crate::verb::{Result, Trouble, done, needs_with, number, record};
 use crate::{args, document};
 
@@ -32,6 +33,11 @@ impl Action for HelmUpgrade {
         // The values are read even if the chart changes anyway, so that errors in the files appear when the plan is made.
         let values = values(cx).await?;
         let history = settled_history(cx).await?;
+        let HelmUpgradeArgs { namespace, must_exist, .. } = HelmUpgradeArgs::of(cx)?;
+        if must_exist && history.last().is_none_or(|last| last.status == "uninstalled") {
+            return Err(Failure::last(format!("namespace {namespace} has no Helm release named {release}"))
+                .with_hint("use the release name and namespace from `helm list --all-namespaces`"));
+        }
         let Some(last) = history.last() else {
             return Ok(needs_with(
                 "not installed",
@@ -67,6 +73,9 @@ impl Action for HelmUpgrade {
         let chart = chart(cx)?;
         let files = files(cx)?;
         let mut words = vec!["upgrade", release, &chart, "--install", "--version", version];
+        if HelmUpgradeArgs::of(cx)?.must_exist {
+            words.retain(|word| *word != "--install");
+        }
         words.extend(files.iter().flat_map(|file| ["--values", file]));
         helm::ask(cx, &words, true).await?;
         match helm::history(cx).await?.last() {
@@ -370,6 +379,24 @@ mod tests {
         let older = fixture(&[(1, "superseded", "cilium-1.17.4"), (2, "deployed", "cilium-1.18.2")]);
         let failure = HelmUpgrade.undo(&step(&older), &record([])).await.unwrap_err();
         assert_eq!(failure.message, "the run did not record whether cilium existed before");
+    }
+
+    #[tokio::test]
+    async fn a_release_that_must_exist_is_never_installed() {
+        let existing = |fixture: &Fixture| {
+            let mut cx = step(fixture);
+            std::sync::Arc::make_mut(&mut cx.args).insert("must_exist".into(), Value::Bool(true));
+            cx
+        };
+        for revisions in [&[][..], &[(1, "uninstalled", "cilium-1.17.4")]] {
+            let failure = HelmUpgrade.check(&existing(&fixture(revisions))).await.unwrap_err();
+            assert_eq!(failure.message, "namespace kube-system has no Helm release named cilium");
+        }
+
+        // Someone can uninstall the release after the check.
+        let fixture =
+            fixture(&[(1, "deployed", "cilium-1.17.4")]).says(&UPGRADE.replace(" --install", ""), "");
+        perform(&HelmUpgrade, &existing(&fixture)).await.unwrap();
     }
 
     #[tokio::test]

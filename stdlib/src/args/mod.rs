@@ -20,9 +20,9 @@ pub use self::typed::{ArgsStruct, VerbArgs, verify};
 pub(crate) use self::verbs::WaitRolloutArgs;
 pub use self::verbs::{
     ARGS_STRUCTS, DrainArgs, EksNodeGroupArgs, EmulationArgs, EnsurePackagesArgs, EtcdSnapshotArgs, Force,
-    HealthScope, InstallRuntimeArgs, K3sArgs, KubeadmApplyArgs, KubeadmUpgradeArgs, KubeletRestartArgs,
-    LeaveServiceArgs, NodeGroupArgs, OsUpgradeArgs, Permission, RancherSnapshotArgs, RebootArgs,
-    RestartComponentArgs, SoakArgs, TryNewNodeArgs, TryNodeArgs, UpgradeRange, VersionSkewArgs,
+    HealthScope, HelmUpgradeArgs, InstallRuntimeArgs, K3sArgs, KubeadmApplyArgs, KubeadmUpgradeArgs,
+    KubeletRestartArgs, LeaveServiceArgs, NodeGroupArgs, OsUpgradeArgs, Permission, RancherSnapshotArgs,
+    RebootArgs, RestartComponentArgs, SoakArgs, TryNewNodeArgs, TryNodeArgs, UpgradeRange, VersionSkewArgs,
     WaitHealthyArgs, snapshot_directory,
 };
 

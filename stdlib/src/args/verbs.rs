@@ -26,6 +26,7 @@ pub const ARGS_STRUCTS: &[ArgsStruct] = &[
     ArgsStruct::of::<SoakArgs>(),
     ArgsStruct::of::<EnsurePackagesArgs>(),
     ArgsStruct::of::<OsUpgradeArgs>(),
+    ArgsStruct::of::<HelmUpgradeArgs>(),
     ArgsStruct::of::<LeaveServiceArgs>(),
     ArgsStruct::of::<KubeadmUpgradeArgs>(),
     ArgsStruct::of::<KubeadmApplyArgs>(),
@@ -328,6 +329,23 @@ pub struct OsUpgradeArgs {
 impl VerbArgs for OsUpgradeArgs {
     const VERBS: &'static [&'static str] = &["os upgrade"];
     const SHARED_WITH: &'static [&'static str] = &["os updates"];
+}
+
+/// The release of `helm upgrade`.
+#[derive(Clone, Debug, Deserialize)]
+pub struct HelmUpgradeArgs {
+    /// The name of the release.
+    pub release: String,
+    /// The namespace of the release.
+    pub namespace: String,
+    /// Whether the step fails instead of installing a missing release.
+    #[serde(default)]
+    pub must_exist: bool,
+}
+
+impl VerbArgs for HelmUpgradeArgs {
+    const VERBS: &'static [&'static str] = &["helm upgrade"];
+    const SHARED_WITH: &'static [&'static str] = &["check release"];
 }
 
 /// The switches of `leave service`.
