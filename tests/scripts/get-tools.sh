@@ -3,6 +3,7 @@
 #   conda     those from conda-forge, which include the linters and cargo-nextest, and need no root
 #   compiled  newer etcd releases, Prometheus and the OpenTelemetry Collector, which only the long tier needs
 #   clouds    aws, gcloud and az, which only the long tier needs
+#   packages  the newest apt, dpkg, dnf 4 and dnf5, in a root filesystem of Debian testing, which only the long tier needs
 #   windows   PowerShell, which only the long tier needs
 set -euo pipefail
 cd "$(dirname "$0")/../.."
@@ -60,6 +61,19 @@ unpack_zypper() {
   ln -s ../files/usr/bin/zypper "$1/bin/zypper"
 }
 
+debian_testing() {
+  mkdir -p "$1"
+  apt-get update -q > /dev/null
+  (cd "$1" && apt-get download -q -o APT::Sandbox::User=root debootstrap > /dev/null)
+  dpkg-deb --extract "$1"/*.deb "$1/files"
+
+  local mirror
+  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' | sed -n 1p)
+  DEBOOTSTRAP_DIR=$1/files/usr/share/debootstrap sh "$1/files/usr/sbin/debootstrap" --variant=minbase \
+    --keyring=/usr/share/keyrings/debian-archive-keyring.gpg testing "$1/root" "$mirror" > "$1/log"
+  DEBIAN_FRONTEND=noninteractive chroot "$1/root" apt-get install -y -q --no-install-recommends dnf dnf-plugins-core dnf5 rpm >> "$1/log"
+}
+
 from_pip() { # from_pip PACKAGE... FOLDER
   local folder=${*: -1}
   python3 -m venv "$folder"
@@ -90,6 +104,11 @@ case ${1:-} in
     once gcloud 588.0.0 from_conda google-cloud-sdk=588.0.0
     # conda-forge does not have `az`.
     once az 2.91.0 from_pip azure-cli==2.91.0
+    exit 0
+    ;;
+  packages)
+    # Debian testing keeps changing, so it is installed anew each month.
+    once debian-testing "$(date +%Y-%m)" debian_testing
     exit 0
     ;;
   windows)

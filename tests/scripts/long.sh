@@ -27,6 +27,7 @@ for part in "$@"; do
     install) KUP_INSTALL_GIT=1 tests/install.sh ;;
     tests)
       tests/scripts/get-tools.sh compiled
+      tests/scripts/get-tools.sh packages
       KUP_TIER=long tests/run.sh
       ;;
     seeds)

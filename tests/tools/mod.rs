@@ -20,6 +20,7 @@ mod kept_files;
 mod kubeconfigs;
 mod lint;
 mod lock;
+mod package_faults;
 mod package_plans;
 mod powershell;
 mod prometheus;
