@@ -76,7 +76,10 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
 /// Runs the preflight of `kubeadm upgrade node`, and returns the version of the cluster. `config` is the UpgradeConfiguration.
 pub(super) async fn node_preflight(run: &mut Run<'_>, config: &str) -> Result<Release, Output> {
     let to = run.configured_version().await?;
-    find_socket(run)?;
+    // The undos of older simulated runs remove the annotation, which those clusters lacked, and such runs must continue.
+    if run.args.words.contains(&"phase") {
+        find_socket(run)?;
+    }
     if to.minor + 1 < run.version.minor {
         return Err(fail(messages::old_cluster(to, run.version.minor - 1)));
     }
