@@ -15,8 +15,8 @@ use crate::components::settings::{self, Kubelet};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::CHANGED_BEHAVIOR;
 use crate::host::{facts, failure, flags};
-use crate::release::Dated;
 use crate::release::removed_flags::{self, GATES};
+use crate::release::{Dated, Weight};
 use crate::verb::Result;
 use crate::{api, document};
 
@@ -58,14 +58,6 @@ enum Place {
     Roles,
 }
 
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Weight {
-    Refuse,
-    Warning,
-    Note,
-}
-
 impl Change {
     /// Returns whether an upgrade brings this change. An unknown version counts as an old one.
     fn comes(&self, from: Option<&Version>, to: Minor) -> bool {
@@ -104,16 +96,7 @@ impl Change {
     }
 
     fn report(&self, finding: Finding, findings: &mut Findings) {
-        match self.weight {
-            Weight::Refuse => findings.refuse(finding.with_hint(self.remedy.as_str())),
-            Weight::Warning => findings.warn(finding.with_hint(self.remedy.as_str())),
-            Weight::Note => {
-                let note = format!("{}: {}", finding.text, self.remedy);
-                if !findings.notes.contains(&note) {
-                    findings.note(note);
-                }
-            }
-        }
+        findings.put(self.weight == Weight::Refuse, finding.with_hint(self.remedy.as_str()));
     }
 }
 

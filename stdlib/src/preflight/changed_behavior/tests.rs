@@ -113,14 +113,11 @@ async fn a_static_pod_blocks_only_the_upgrade_that_would_stop_it() {
 }
 
 #[tokio::test]
-async fn ipvs_is_a_note_in_every_upgrade_since_its_deprecation() {
+async fn warns_of_ipvs_in_every_upgrade_since_its_deprecation() {
     let ipvs = with_map("kube-proxy", "config.conf", "mode: ipvs\n");
     for (from, to) in [("v1.34", "v1.35"), ("v1.36", "v1.37")] {
         let summary = check(&ipvs, from, to).await.unwrap();
-        assert!(
-            summary.contains("note: kube-proxy sets mode=ipvs") && !summary.contains("warning"),
-            "{summary}"
-        );
+        assert!(summary.contains("warning: kube-proxy sets mode=ipvs"), "{summary}");
     }
     assert!(is_silent(&ipvs, "v1.33", "v1.34").await);
     assert!(
