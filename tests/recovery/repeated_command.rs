@@ -538,3 +538,24 @@ async fn a_plan_mentions_the_run_of_a_colleague_while_it_is_open() {
         assert!(!later.stderr.contains(mention), "after {end}: {}", later.stderr);
     }
 }
+
+#[test]
+fn a_repeated_command_does_not_get_past_a_pause_for_room() {
+    let playbook = r#"playbook "Drain"
+stage spare { each node in workers where name == "w2" { run command "true" { undo { run command "true" } } } }
+stage workers {
+  each node in workers where name == "w1" {
+    drain
+    run command "true" { undo { run command "true" } }
+    uncordon
+  }
+}
+"#;
+    let shape = "version = \"v1.36.8\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 2 }]\n\
+                 workload = [{ name = \"web\", replicas = 2 }]\n";
+    let kup = Kup::new().with("app.kup", playbook).with("shape.toml", shape);
+    kup.run("run app.kup --sim shape.toml --fault F57@w2 --yes").exits(3).prints("waiting for room");
+
+    let repeated = kup.run(&format!("run app.kup --sim run:{} --yes", run_id(&kup)));
+    repeated.exits(3).says("Starting over would abandon a drain").prints("waiting for room");
+}

@@ -4,9 +4,10 @@
 use dsl::program::{Effect, Kind, Property};
 use engine::event::Event;
 use engine::law::{self, OutOfService};
-use engine::plan::Step;
+use engine::plan::{Step, StepId};
 use engine::scheduler::StepState;
 use engine::version_skew::versioned;
+use stdlib::finding::NOT_RECOVERED;
 
 use super::is_upgrade;
 use crate::record::run_record::RunRecord;
@@ -28,6 +29,10 @@ pub fn cost_of_starting_over(saved: &RunRecord) -> Option<&'static str> {
     if plan.ids().any(|id| disrupts(plan.step(id)) && has_changed(saved, id)) {
         return Some("repeat a disruption");
     }
+    // A new plan would take the lost room for granted, and announce the outage instead of waiting.
+    if plan.ids().any(|id| is_held_drain(saved, id)) {
+        return Some("abandon a drain");
+    }
 
     // Work that needs several windows would never reach its last node.
     if !state.awaited_windows.is_empty() {
@@ -43,6 +48,15 @@ pub fn cost_of_starting_over(saved: &RunRecord) -> Option<&'static str> {
         }
     }
     None
+}
+
+/// Returns whether a step is a drain that was killed, or that has paused to protect a workload.
+fn is_held_drain(saved: &RunRecord, id: StepId) -> bool {
+    let failure = saved.summary().steps.get(&id).and_then(|step| step.failures.last());
+    let has_paused =
+        failure.is_some_and(|last| last.failure.findings.iter().any(|found| NOT_RECOVERED.is(found)));
+    let is_held = has_paused || matches!(saved.state().step(id).state, StepState::Running { .. });
+    is_held && saved.plan().step(id).drains()
 }
 
 /// Returns whether a user has made a decision since the run started, or has been asked for one.
