@@ -264,7 +264,9 @@ fn describe(state: &State, node: &str, held: &[(WorkloadId, Option<LostRoom>)], 
             "{repair}, then retry the rollback. To evict the pods anyway, annotate their workloads with kup.dev/health=ignore"
         )
     } else {
-        format!("{repair}, then resume the run. If you accept the finding, kup evicts the pods anyway")
+        format!(
+            "{repair}, then resume the run. If you accept the finding, kup evicts the pods that no PDB protects"
+        )
     };
     let finding = |(index, lost): &(WorkloadId, Option<LostRoom>)| {
         let name = state.pods.name(*index);

@@ -319,14 +319,14 @@ impl Losses {
                     "Job {workload} is still running on {}, and could fail permanently",
                     loss.nodes()
                 );
-                (text, "let the Job finish, or wait for it with `--set job_wait=2h`")
+                (text, "let the Job finish, or wait for it with `kup resume --set job_wait=2h`")
             } else {
                 let text = format!("draining {} would delete virtual machine {workload}", loss.nodes());
                 (text, "stop the VM yourself, or make it live-migratable")
             };
             let finding = finding::DATA_LOSS.at(workload, format!("{text}: {final_cause}"));
             let accept = problem::accepting(&[finding.name()]);
-            findings.push(finding.with_hint(format!("{hint}; `{}` evicts it", accept.trim_start())));
+            findings.push(finding.with_hint(format!("{hint}; `kup resume{accept}` evicts it")));
         }
 
         // Without `pauses`, a step whose findings are all accepted would count as done.
