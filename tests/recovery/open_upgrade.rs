@@ -118,7 +118,7 @@ fn a_resume_does_not_drain_a_worker_that_a_person_has_upgraded() {
 #[test]
 fn a_resume_takes_a_new_snapshot_only_if_the_first_one_is_old() {
     for (pause, snapshots) in [("1m", 0), ("25h", 1)] {
-        let paused = Paused::at("1+1@v1.36.8 --fault F36@cp1");
+        let paused = Paused::at("1+1@v1.36.8 --fault F36@cp1 --accept kubeadm-preflight@cp1 --why test");
         paused.by_hand("w1", &[format!("sleep {pause}")]);
         paused.enter("runs repair cp1 RUN").exits(0);
         let changes = changes(&paused.enter("resume RUN --yes --json").exits(0));

@@ -275,7 +275,8 @@ fn a_user_who_skips_a_drain_has_to_drain_the_node() {
 #[test]
 fn a_user_who_skips_the_upgrade_of_an_api_server_has_to_upgrade_it() {
     let kup = Kup::new();
-    kup.run("run std/kubeadm-minor --set target=v1.34.2 --sim 3+3@v1.33.4 --fault F36@cp2 --yes").exits(3);
+    let upgrade = "run std/kubeadm-minor --set target=v1.34.2 --sim 3+3@v1.33.4 --fault F36@cp2 --yes";
+    kup.run(&format!("{upgrade} --accept kubeadm-preflight@cp2 --why test")).exits(3);
     let step = "control_plane/cp2/kubeadm-upgrade-node";
     let skipped = kup.run_args(&["skip", step, "--why", "by hand"]).exits(0);
     skipped.says(
