@@ -68,7 +68,7 @@ debian_testing() {
   dpkg-deb --extract "$1"/*.deb "$1/files"
 
   local mirror
-  mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Created-By: Packages' 'Origin: Debian' | sed -n 1p)
+  mirror=$(apt-get indextargets --format "\$(REPO_URI)" 'Created-By: Packages' 'Origin: Debian' | sed -n 1p)
   DEBOOTSTRAP_DIR=$1/files/usr/share/debootstrap sh "$1/files/usr/sbin/debootstrap" --variant=minbase \
     --keyring=/usr/share/keyrings/debian-archive-keyring.gpg testing "$1/root" "$mirror" > "$1/log"
   DEBIAN_FRONTEND=noninteractive chroot "$1/root" apt-get install -y -q --no-install-recommends dnf dnf-plugins-core dnf5 rpm >> "$1/log"
