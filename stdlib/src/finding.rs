@@ -138,7 +138,7 @@ kinds! {
     KUBEADM_PREFLIGHT: "kubeadm-preflight", Node;
     /// Another kubeadm on the PATH of a node hides the one that the upgrade installs.
     KUBEADM_PATH: "kubeadm-path", Node;
-    /// An upgrade removes or changes a flag of a static pod.
+    /// An upgrade overwrites a manual edit on a node.
     LOST_FLAG: "lost-flag", Node;
     /// An upgrade loses a setting without which the cluster loses data, or stops working.
     DANGEROUS_LOSS: "dangerous-loss", Node, never "the cluster would lose data or stop working";
@@ -164,7 +164,7 @@ kinds! {
     ADDON: "addon", Object;
     /// The upgrade reinstalls an add-on that the user removed.
     REMOVED_ADDON: "removed-addon", Object;
-    /// The upgrade overwrites changes of the user in kube-proxy or CoreDNS.
+    /// kube-proxy or CoreDNS differs from what kubeadm would write.
     CHANGED_ADDON: "changed-addon", Object;
     /// A required admission webhook does not answer.
     WEBHOOK: "webhook", Object;

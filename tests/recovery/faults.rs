@@ -391,7 +391,7 @@ fn a_run_that_stops_does_not_wait_for_drains_that_cannot_succeed() {
         [[budget]]\nname = \"db\"\nmax_unavailable = 1\n";
     let kup = Kup::new().with("c.toml", old_workers(4) + app);
     let line = "run std/workers-only --sim c.toml --set batch=3 --set canary=0 --yes --json \
-        --fault F23@w1 --fault F23@w2 --fault F23@w3";
+        --fault F23@w1 --fault F23@w2 --fault F23@w3 --fault F23@w4";
 
     // By default, the other drains wait for room before they cordon their nodes.
     assert_eq!(done_on(&kup.run(line).exits(3), "drain").len(), 1);

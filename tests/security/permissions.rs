@@ -79,7 +79,8 @@ version = "v1.32.4"
 /// and kubelets that do not start, an interrupted installation, the hosts of an external etcd, a directory
 /// of patches, a virtual address, a repository with an expired key, a control plane node without curl, and a node
 /// that loses a mount or its network. Only a renewal of expired certificates runs curl as root.
-const RARE: [&str; 17] = [
+const RARE: [&str; 18] = [
+    "patch deployments.apps in kube-system",
     "curl",
     "list jobs.batch",
     "list cronjobs.batch",

@@ -35,7 +35,9 @@ pub(super) fn flannel_and_coredns(coredns: &str) -> Vec<Value> {
 fn cluster_dns(name: &str, image: &str) -> Value {
     let labels = json!({"k8s-app": "kube-dns"});
     let spec = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}}});
-    with_spec(workload("Deployment", "kube-system", name, "k8s-app", image), spec)
+    let mut deployment = with_spec(workload("Deployment", "kube-system", name, "k8s-app", image), spec);
+    deployment["metadata"]["labels"] = labels;
+    deployment
 }
 
 /// Returns the device plugin for nodes with GPUs.

@@ -39,7 +39,9 @@ pub(super) fn create(world: &mut World) -> Controllers {
         match object::namespace(&object) {
             // Flannel's documentation installs it with `kubectl apply -f kube-flannel.yml`.
             "kube-flannel" => server_side_apply::applied_by_kubectl(&mut object, &world.clock.stamp()),
-            "kube-system" => server_side_apply::set_manager(&mut object, "kubeadm", &world.clock.stamp()),
+            "kube-system" if object["kind"] != "Service" => {
+                server_side_apply::set_manager(&mut object, "kubeadm", &world.clock.stamp())
+            }
             _ => {}
         }
         world.store.create(object);

@@ -35,6 +35,10 @@ pub(super) fn rpm(node: &mut Node, args: &[&str]) -> Output {
     if let Some(output) = keys(node, args) {
         return output;
     }
+    // Simulated packages have only binaries.
+    if let ["-V", ..] = args {
+        return success("");
+    }
     if let ["-qf", path] = args {
         let no_owner = exit(1, format!("file {path} is not owned by any package\n"), "");
         return node.owner(path).map_or(no_owner, |package| success(format!("{package}\n")));

@@ -37,6 +37,8 @@ pub(super) async fn dpkg(process: &Process, args: &[&str]) -> ToolResult {
             Some(version) => Ok(success(format!("Status: install ok installed\nVersion: {version}\n"))),
             None => Err(not_installed(name)),
         },
+        // Simulated packages have only binaries.
+        ["--verify", ..] => Ok(success("")),
         ["--configure", "-a"] => match locks(process).next() {
             Some(lock) => Err(failure(2, locked(&lock))),
             None => process.after(300, 900, |process| process.on(|n| n.packages.broken = false)).await,

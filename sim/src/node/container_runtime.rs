@@ -116,14 +116,18 @@ pub(crate) fn set_runtime(node: &mut Node, runtime: &str) {
         return set_release(node, release);
     }
 
-    let socket = usual_socket(runtime);
-    let flags = format!("KUBELET_KUBEADM_ARGS=\"--container-runtime-endpoint={socket}\"\n");
-    node.files.write(KUBELET_FLAGS, flags, 0o644);
-    if node.kubelet_minor() >= Some(34) {
+    record_socket(node, usual_socket(runtime), node.kubelet_minor().unwrap_or_default());
+    node.other_runtime = Some(runtime.to_string());
+}
+
+/// Gives the kubelet the socket of its runtime. kubeadm keeps it in a separate file from v1.34 on.
+pub(crate) fn record_socket(node: &mut Node, socket: &str, minor: u16) {
+    let flags = format!("--container-runtime-endpoint={socket}");
+    if minor >= 34 {
         let instance = format!("containerRuntimeEndpoint: {socket}\n");
         node.files.write("/var/lib/kubelet/instance-config.yaml", instance, 0o644);
     }
-    node.other_runtime = Some(runtime.to_string());
+    node.files.write(KUBELET_FLAGS, format!("KUBELET_KUBEADM_ARGS=\"{flags}\"\n"), 0o644);
 }
 
 /// Returns what the kubelet reports. The packages restart the service, so an installed package runs.

@@ -149,6 +149,7 @@ impl Node {
     /// Writes the files that kubeadm creates for a kubelet.
     pub(crate) fn write_kubelet_files(&mut self, release: Release) {
         self.files.write(KUBELET_CONFIG, kubelet::config(release), 0o644);
+        container_runtime::record_socket(self, container_runtime::usual_socket("containerd"), release.minor);
         let mut kubeconfig = "kind: Config\n".to_string();
         if self.control_plane {
             let server = layout::url(&self.address, self.layout.api_port);

@@ -21,9 +21,9 @@ pub(crate) use self::verbs::WaitRolloutArgs;
 pub use self::verbs::{
     ARGS_STRUCTS, DrainArgs, EksNodeGroupArgs, EmulationArgs, EnsurePackagesArgs, EtcdSnapshotArgs, Force,
     HealthScope, HelmUpgradeArgs, InstallRuntimeArgs, K3sArgs, KubeadmApplyArgs, KubeadmUpgradeArgs,
-    KubeletRestartArgs, LeaveServiceArgs, NodeGroupArgs, OsUpgradeArgs, Permission, RancherSnapshotArgs,
-    RebootArgs, RestartComponentArgs, SoakArgs, TryNewNodeArgs, TryNodeArgs, UpgradeRange, VersionSkewArgs,
-    WaitHealthyArgs, snapshot_directory,
+    KubeletRestartArgs, LeaveServiceArgs, NodeGroupArgs, OsUpgradeArgs, OverwriteEditsArgs, Permission,
+    RancherSnapshotArgs, RebootArgs, RestartComponentArgs, SoakArgs, TryNewNodeArgs, TryNodeArgs,
+    UpgradeRange, VersionSkewArgs, WaitHealthyArgs, snapshot_directory,
 };
 
 fn wrong(name: &str, wanted: &str) -> Failure {

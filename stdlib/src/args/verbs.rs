@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use dsl::value::Version;
+use dsl::value::{Value, Version};
 use engine::plan::{Plan, Step, StepId};
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,7 @@ pub const ARGS_STRUCTS: &[ArgsStruct] = &[
     ArgsStruct::of::<LeaveServiceArgs>(),
     ArgsStruct::of::<KubeadmUpgradeArgs>(),
     ArgsStruct::of::<KubeadmApplyArgs>(),
+    ArgsStruct::of::<OverwriteEditsArgs>(),
     ArgsStruct::of::<KubeletRestartArgs>(),
     ArgsStruct::of::<RestartComponentArgs>(),
     ArgsStruct::of::<InstallRuntimeArgs>(),
@@ -394,6 +395,30 @@ pub struct KubeadmApplyArgs {
 
 impl VerbArgs for KubeadmApplyArgs {
     const VERBS: &'static [&'static str] = &["kubeadm upgrade apply"];
+}
+
+/// The argument `overwrite_edits`, by the name that plans store.
+#[derive(Clone, Debug, Deserialize)]
+pub struct OverwriteEditsArgs {
+    lost: Option<String>,
+}
+
+impl VerbArgs for OverwriteEditsArgs {
+    const VERBS: &'static [&'static str] =
+        &["kubeadm upgrade apply", "kubeadm upgrade node", "check kubelet configuration"];
+}
+
+impl OverwriteEditsArgs {
+    /// Returns whether the step may lose the edits that kup cannot keep.
+    pub fn allows(&self) -> bool {
+        self.lost.as_deref() == Some("allow")
+    }
+
+    /// Returns the same for the steps of a plan that have no such argument.
+    pub fn allowed_by(plan: &Plan) -> bool {
+        plan.params.get("lost").and_then(Value::as_text) == Some("allow")
+            || plan.steps.iter().filter_map(Self::of_step).any(|args| args.allows())
+    }
 }
 
 /// The switch of the verbs that restart a kubelet. `install` does so in its undo.

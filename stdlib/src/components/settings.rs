@@ -61,6 +61,15 @@ pub(crate) static TABLE: DatedTable<Table> = table!("settings.toml" in "../kubea
 
 const KUBELET: &str = "kubelet";
 
+/// The kubelet settings that are off by default, and that kubeadm then leaves out. kubernetes/kubelet: config/v1beta1/types.go.
+pub(crate) const OMITTED_IF_FALSE: [&str; 5] = [
+    "enableContentionProfiling",
+    "kernelMemcgNotification",
+    "protectKernelDefaults",
+    "runOnce",
+    "serverTLSBootstrap",
+];
+
 fn places(component: &str, holds: Holds) -> impl Iterator<Item = &'static Place> {
     TABLE.place.iter().filter(move |place| place.component == component && place.holds == holds)
 }
@@ -136,6 +145,15 @@ impl Kubelet {
     /// Returns the last value of a flag.
     pub(crate) fn flag(&self, name: &str) -> Option<&str> {
         self.sources.iter().rev().find_map(|source| source.flags.get(name)).map(String::as_str)
+    }
+
+    /// Returns all flags that the kubelet would get if one of its environment files had this text.
+    pub(crate) fn flags_with(&mut self, path: &str, text: &str) -> Flags {
+        let real = self.facts.of(path).to_string();
+        self.facts.set(path, text.to_string());
+        let all = flags::collect(flag_sources(&self.facts).into_iter().flat_map(|source| source.flags));
+        self.facts.set(path, real);
+        all
     }
 
     /// Returns the path of a file or a folder of the kubelet; empty if it has none.

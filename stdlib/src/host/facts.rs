@@ -108,6 +108,14 @@ impl Facts {
 /// The command that reads the clock.
 pub(crate) const TIME: NamedCommand = ("time", "date +%s.%N");
 
+/// The command that lists the active swap.
+pub(crate) const SWAPS: NamedCommand = ("swaps", "cat /proc/swaps");
+
+/// Returns whether the output of [`SWAPS`] shows active swap.
+pub(crate) fn has_swap(facts: &Facts) -> bool {
+    facts.of(SWAPS.0).lines().skip(1).any(|line| !line.trim().is_empty())
+}
+
 /// Returns the control plane nodes.
 pub(crate) fn control_planes(cx: &Context) -> impl Iterator<Item = &Node> {
     cx.inventory.nodes.values().filter(|node| node.control_plane && !node.outside_cluster)

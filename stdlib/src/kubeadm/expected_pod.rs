@@ -30,7 +30,7 @@ pub(crate) struct Table {
     volumes: Vec<String>,
     probes: BTreeMap<String, BTreeMap<String, u64>>,
     requests: BTreeMap<String, BTreeMap<String, String>>,
-    flags: BTreeMap<String, BTreeMap<String, String>>,
+    pub(super) flags: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 /// The table of kubeadm's defaults.
@@ -277,7 +277,7 @@ fn fill(template: &str, cluster: &Json) -> Option<String> {
     Some(format!("{before}{value}{}", fill(after, cluster)?))
 }
 
-fn words(container: &Json) -> Vec<String> {
+pub(super) fn words(container: &Json) -> Vec<String> {
     let of = |key: &str| items(&container[key]).map(plain);
     of("command").chain(of("args")).collect()
 }

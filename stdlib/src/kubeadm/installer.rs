@@ -3,13 +3,9 @@
 
 use dsl::value::Version;
 use engine::inventory::Inventory;
-use k8s_openapi::api::core::v1::ConfigMap;
 use runtime::action::Context;
-use runtime::address::Address;
 
-use crate::api;
 use crate::components::installers::Installer;
-use crate::components::settings;
 use crate::host::Host;
 use crate::kubeadm::options;
 use crate::verb::Result;
@@ -61,22 +57,6 @@ pub(crate) fn with_version(text: &str, version: &Version) -> String {
         _ => format!("{line}\n"),
     };
     text.lines().map(line).collect()
-}
-
-/// Returns whether kube-proxy reaches the API through a load balancer on its own node. kubeadm would point it to the
-/// endpoint of the control plane, which can be a single node. <https://github.com/kubernetes-sigs/kubespray/issues/5520>
-pub(crate) async fn has_local_proxy(cx: &Context, kube: &kube::Client) -> Result<bool> {
-    if Installer::of(&cx.inventory).is_none() {
-        return Ok(false);
-    }
-    Ok(proxy_server(kube).await?.is_some_and(|server| Address(&server).is_loopback()))
-}
-
-/// Returns the address at which kube-proxy reaches the API.
-pub(crate) async fn proxy_server(kube: &kube::Client) -> Result<Option<String>> {
-    let map = api::find_in::<ConfigMap>("read ConfigMap kube-proxy", kube, api::SYSTEM, "kube-proxy").await?;
-    let kubeconfig = map.and_then(|map| map.data?.remove("kubeconfig.conf")).unwrap_or_default();
-    Ok(settings::values(&kubeconfig, "server").next().map(str::to_string))
 }
 
 #[cfg(test)]

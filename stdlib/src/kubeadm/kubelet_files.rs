@@ -17,11 +17,11 @@ use crate::verb::{Result, record};
 
 /// The configuration of the kubelet, as kubeadm writes it.
 pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";
-const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
+pub(super) const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 /// The settings that kubeadm keeps for this node alone, since v1.34.
 pub(crate) const INSTANCE: &str = "/var/lib/kubelet/instance-config.yaml";
 pub(crate) const ANNOTATION: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
-const SOCKET_FLAG: &str = "container-runtime-endpoint";
+pub(super) const SOCKET_FLAG: &str = "container-runtime-endpoint";
 
 /// The first minor version whose kubeadm moves the socket.
 const MOVED: u32 = 34;

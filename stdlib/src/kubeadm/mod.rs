@@ -5,6 +5,7 @@ use runtime::action::Verb;
 
 mod ask_kubeadm;
 pub(crate) mod certificates;
+pub(crate) mod edits;
 pub(crate) mod emulation;
 pub(crate) mod etcd_servers;
 pub(crate) mod expected_pod;

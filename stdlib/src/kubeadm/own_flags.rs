@@ -15,7 +15,7 @@ use crate::{document, scripts};
 
 /// The annotation of the API server from which `kubeadm upgrade` takes the address and the port of a node.
 /// kubernetes/kubernetes: cmd/kubeadm/app/util/config/cluster.go.
-const ENDPOINT: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint";
+pub(crate) const ENDPOINT: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint";
 
 /// Returns a ClusterConfiguration with the field `node` for [`super::expected_pod::after_upgrade`]. `facts` has the manifests.
 pub(crate) fn with_node(cluster: &Json, facts: &Facts) -> Json {

@@ -108,6 +108,11 @@ impl Patches {
         Ok(all)
     }
 
+    /// Returns whether there is a patch for a target.
+    pub(crate) fn has(&self, target: &str) -> bool {
+        self.patches.iter().any(|patch| patch.target == target)
+    }
+
     /// Returns whether a patch for a target contains a flag.
     pub(crate) fn sets_flag(&self, target: &str, name: &str) -> bool {
         let flag = format!("\"--{name}=");

@@ -3,18 +3,16 @@
 
 use async_trait::async_trait;
 use dsl::value::{Value, Version};
-use k8s_openapi::api::apps::v1::DaemonSet;
-use kube::api::{Api, Patch, PatchParams};
+use kube::api::{Patch, PatchParams};
 use runtime::action::{Action, Check, Context, Progress};
 use serde_json::json;
 
 use crate::components::configuration::CLUSTER;
 use crate::host::{Host, facts};
+use crate::kubeadm::upgrade::addons::{self, PROXY};
 use crate::kubeadm::{installer, upgrade};
 use crate::verb::{Result, done, needs_with};
 use crate::{api, args};
-
-const PROXY: &str = "kube-proxy";
 
 /// Implements `set kube-proxy version`.
 pub(crate) struct SetProxyVersion;
@@ -43,7 +41,7 @@ impl Action for SetProxyVersion {
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let Some(image) = before.as_text() else { return Ok(()) };
-        write(&api::client(&cx.ports)?, image).await
+        set_image(&api::client(&cx.ports)?, PROXY, image).await
     }
 }
 
@@ -69,9 +67,9 @@ impl Action for SetClusterVersion {
 }
 
 /// Sets the version of kube-proxy, if the cluster has it.
-pub(super) async fn set_proxy(kube: &kube::Client, to: &Version) -> Result<()> {
+async fn set_proxy(kube: &kube::Client, to: &Version) -> Result<()> {
     let Some(image) = api::proxy_image(kube).await? else { return Ok(()) };
-    write(kube, &format!("{}:{to}", api::without_tag(&image))).await
+    set_image(kube, PROXY, &format!("{}:{to}", api::without_tag(&image))).await
 }
 
 /// Sets the version in the ClusterConfiguration and in its copies, without changing anything else.
@@ -84,12 +82,15 @@ async fn set_version(cx: &Context, version: &Version) -> Result<()> {
     CLUSTER.write(&kube, &installer::with_version(&kept.text, version), kept.annotation.as_deref()).await
 }
 
-async fn write(kube: &kube::Client, image: &str) -> Result<()> {
-    let sets = Api::<DaemonSet>::namespaced(kube.clone(), api::SYSTEM);
+/// Changes the image of kube-proxy or CoreDNS, and nothing else.
+pub(super) async fn set_image(kube: &kube::Client, addon: &str, image: &str) -> Result<()> {
     let patch =
-        json!({ "spec": { "template": { "spec": { "containers": [{ "name": PROXY, "image": image }] } } } });
+        json!({ "spec": { "template": { "spec": { "containers": [{ "name": addon, "image": image }] } } } });
     let params = PatchParams { field_manager: Some("kup".to_string()), ..PatchParams::default() };
-    api::call("update kube-proxy", sets.patch(PROXY, &params, &Patch::Strategic(&patch))).await.map(drop)
+    let (workloads, _) = addons::workloads(kube, addon);
+    api::call(&format!("update {addon}"), workloads.patch(addon, &params, &Patch::Strategic(&patch)))
+        .await
+        .map(drop)
 }
 
 #[cfg(test)]

@@ -18,6 +18,8 @@ use super::intended_changes::Asked;
 use super::observation::Look;
 use super::reach::REFUSED;
 use super::registries::{self, LOGIN};
+use crate::components::settings::OMITTED_IF_FALSE;
+use crate::release::removed_flags;
 use crate::verb::first_of;
 use crate::{api, document};
 
@@ -41,6 +43,9 @@ const ADDED: &str = "unmounted";
 /// The services that attach, mount or serve volumes. No object in the API says that its CSI driver needs one of them.
 pub(super) const STORAGE_SERVICES: [&str; 7] =
     ["autofs", "glusterd", "iscsid", "multipathd", "nfs-server", "rpcbind", "tgt"];
+
+/// The kubelet flag that kubeadm v1.34 moves to the configuration.
+const MOVED_FLAG: &str = "container-runtime-endpoint";
 
 /// Something that a node had before, and has no more.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -453,15 +458,18 @@ impl Comparison {
             };
 
             // A new value in the user's own file is the work of the user.
-            let file = facts::get(before, OWN_KUBELET, name)
+            let own_file = facts::get(before, OWN_KUBELET, name)
                 .filter(|_| facts::get(now, OWN_KUBELET, name).is_none());
-            match file {
-                Some(file) if !asked.kubelet => {
-                    let text = format!("the kubelet lost a setting from {file}: {text}");
-                    self.lose(&change, name.trim_start_matches('-'), text, Duration::ZERO);
-                }
-                _ => others.push(text),
+            let has_vanished =
+                change.now.is_none() && !asked.overwrites_edits && !is_removed_by_kubeadm(&change);
+            if asked.kubelet || (own_file.is_none() && !has_vanished) {
+                others.push(text);
+                continue;
             }
+
+            let source = own_file.map(|file| format!(" from {file}")).unwrap_or_default();
+            let text = format!("the kubelet lost a setting{source}: {text}");
+            self.lose(&change, name.trim_start_matches('-'), text, Duration::ZERO);
         }
         if !others.is_empty() {
             self.differences.push(format!("kubelet settings: {}", first_of(&others, 8)));
@@ -475,6 +483,14 @@ impl Comparison {
         if !is_noise {
             self.differences.push(format!("{} changed from {before} to {now}", change.name));
         }
+    }
+}
+
+/// Returns whether kubeadm drops a flag or a setting of the kubelet on purpose.
+fn is_removed_by_kubeadm(change: &FactChange) -> bool {
+    match change.name.strip_prefix("--") {
+        Some(flag) => flag == MOVED_FLAG || removed_flags::taken_out_by(flag).is_some(),
+        None => change.before == Some("false") && OMITTED_IF_FALSE.contains(&change.name),
     }
 }
 

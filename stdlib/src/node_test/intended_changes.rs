@@ -32,6 +32,8 @@ pub(super) struct NodeChanges {
 pub(super) struct Asked {
     /// New settings of the kubelet.
     pub(super) kubelet: bool,
+    /// The loss of manual edits.
+    pub(super) overwrites_edits: bool,
     /// New settings of the runtime.
     pub(super) runtime: bool,
     /// The limits of a new runtime.

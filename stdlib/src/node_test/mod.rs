@@ -80,6 +80,7 @@ use self::cluster::Checkpoints;
 use self::cluster_cache::Recent;
 use self::facts::{AT_BOOT, MOUNT};
 use self::intended_changes::NodeChanges;
+use crate::args::OverwriteEditsArgs;
 use crate::host::Host;
 use crate::verb::Result;
 
@@ -97,6 +98,7 @@ pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTe
         turns,
         check_restart,
         checkpoints,
+        overwrites_edits: OverwriteEditsArgs::allowed_by(&run.plan),
         plan: run.plan,
         notes: Mutex::new(run.notes),
         may_have_pods: AtomicBool::new(run.is_resumed && starts_pods),
@@ -114,6 +116,11 @@ pub(crate) fn restarts_kubelet(step: &Step, effects: &HostEffects) -> bool {
         || (step.kind == Kind::Command && effects.does_to(Start, Some("kubelet")) == Certainty::Yes)
 }
 
+/// Returns whether any step of the run allows it to lose manual edits.
+pub(crate) fn may_overwrite_edits(cx: &Context) -> bool {
+    Tester::of(cx).is_some_and(|tester| tester.overwrites_edits)
+}
+
 /// The tests of one run.
 struct Tester {
     plan: Arc<Plan>,
@@ -121,6 +128,7 @@ struct Tester {
     turns: HashMap<String, NodeChanges>,
     check_restart: RestartCheck,
     checkpoints: Option<Checkpoints>,
+    overwrites_edits: bool,
     notes: Mutex<NodeTestNotes>,
     may_have_pods: AtomicBool,
     has_warned_of_policy: AtomicBool,

@@ -228,8 +228,10 @@ fn noted(cx: &Context, node: &Node, follows_soak: bool) -> (NodeBaseline, Asked)
     // The repair of a failed step often is a new setting.
     asked.kubelet |= before.may_be_edited;
     asked.runtime |= before.may_be_edited;
+    asked.overwrites_edits =
+        tester.overwrites_edits || cx.accepted.contains(&LOST_FLAG.at(&node.name, "").name());
     // The user knows that the upgrade drops flags, and a flag can open a port.
-    asked.static_pods |= cx.accepted.contains(&LOST_FLAG.at(&node.name, "").name());
+    asked.static_pods |= asked.overwrites_edits;
     (before, asked)
 }
 

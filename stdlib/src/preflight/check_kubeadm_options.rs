@@ -5,7 +5,6 @@ use dsl::value::Version;
 use engine::problem::{Failure, Finding, Note};
 use k8s_openapi::api::core::v1::{ConfigMap, PodTemplateSpec};
 use runtime::action::Context;
-use runtime::address::Address;
 use runtime::failed_read::OrLog;
 use serde_json::Value as Json;
 
@@ -13,13 +12,12 @@ use crate::api;
 use crate::args;
 use crate::checks::Findings;
 use crate::components::configuration::CLUSTER;
+use crate::components::installers::Installer;
 use crate::finding::{CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::{Host, facts};
 use crate::kubeadm::options::{self, Options, UpgradeCommand};
-use crate::kubeadm::patches::Patches;
 use crate::kubeadm::upgrade::addons::{self, DNS, PROXY, Spared, pods_of};
-use crate::kubeadm::upgrade::graceful_shutdown;
-use crate::kubeadm::{installer, registry};
+use crate::kubeadm::upgrade::{edited_addons, graceful_shutdown};
 use crate::preflight::kubeadm_nodes;
 use crate::verb::Result;
 
@@ -30,15 +28,7 @@ struct Addon {
     part: &'static str,
     /// Why kubeadm must leave it as it is.
     spared: Option<Spared>,
-    /// Its name in a folder of patches, and the first minor version of kubeadm that knows this name.
-    patch: (&'static str, u32),
-    /// The settings of its pods that kubeadm would overwrite.
-    lost: Vec<String>,
 }
-
-/// Source: kubernetes/kubernetes, cmd/kubeadm/app/util/patches/patches.go.
-const PROXY_PATCH: (&str, u32) = ("kubeproxydaemonset", 37);
-const DNS_PATCH: (&str, u32) = ("corednsdeployment", 31);
 
 /// Implements `check kubeadm options`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -56,46 +46,31 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     )?;
     // Only the upgrade of a control plane node writes the add-ons, with the patches of the last one.
     let upgraded = facts::control_planes(cx).filter(|node| node.apiserver.as_ref() != Some(&to)).last();
-    let patches = match (upgraded, &options.patches) {
-        (Some(node), Some(folder)) => {
-            Patches::read(&Host::named(cx, node), folder).await?.unwrap_or_default()
-        }
-        _ => Patches::default(),
+    let addon = |name: &'static str, part, pods: Option<PodTemplateSpec>| Addon {
+        name,
+        part,
+        spared: addons::spared(name, pods.as_ref(), &kept.value, &to),
     };
-    let addon = |name: &'static str, part, patch: (&'static str, u32), pods: Option<PodTemplateSpec>| {
-        let target = if to.minor >= patch.1 { patch.0 } else { "" };
-        let spared = addons::spared(name, pods.as_ref(), &kept.value, &to);
-        let mut lost = Vec::new();
-        if let Some(pods) = &pods {
-            lost = addons::lost(name, target, pods, &patches);
-            let image = addons::foreign_image(name, pods, &kept.value, &to);
-            lost.extend(image.map(|image| format!("the image {image}")));
-        }
-        Addon { name, part, spared, patch, lost }
-    };
-    let mut addons = [addon(PROXY, "proxy", PROXY_PATCH, proxy), addon(DNS, "dns", DNS_PATCH, dns)];
-    let server = own_server(cx, &kube, &kept.value).await?;
-    addons[0].lost.extend(server.map(|server| format!("the server {server} in its ConfigMap")));
+    let addons = [addon(PROXY, "proxy", proxy), addon(DNS, "dns", dns)];
 
     let addons: &[Addon] = if upgraded.is_some() { &addons } else { &[] };
     for addon in addons {
         findings.named.extend(returns(cx, &kube, &to, addon).await?);
     }
+    if let Some(node) = upgraded {
+        let refuse = !args::is(cx, "lost", "allow");
+        for addon in edited_addons::find(cx, &Host::named(cx, node), &to, &options).await? {
+            // An installer such as Kubespray edits the add-ons itself, and the plan names it elsewhere.
+            findings.warnings.extend(addon.announcement().filter(|_| Installer::of(&cx.inventory).is_none()));
+            for loss in addon.losses() {
+                findings.put(refuse || !loss.never.is_empty(), loss);
+            }
+        }
+    }
     if upgraded.is_some() || options.graceful_shutdown {
         findings.notes.extend(graceful_shutdown::note(cx, &options, &kept.value).await?);
     }
     judge(&to, &options, &kept.value, addons, findings)
-}
-
-/// Returns the address at which kube-proxy reaches the API, if kubeadm would write another one. Without
-/// `controlPlaneEndpoint`, it writes the address of a control plane node.
-async fn own_server(cx: &Context, kube: &kube::Client, cluster: &Json) -> Result<Option<String>> {
-    let Some(server) = installer::proxy_server(kube).await? else { return Ok(None) };
-    let is_lost = match registry::text(cluster, "/controlPlaneEndpoint") {
-        Some(endpoint) => Address(endpoint).host() != Address(&server).host(),
-        None => Address(&server).is_loopback(),
-    };
-    Ok((is_lost && !installer::has_local_proxy(cx, kube).await?).then_some(server))
 }
 
 /// Returns a finding if a kubeadm before v1.32 would install an add-on again. It cannot skip the phase, and only leaves out an
@@ -144,24 +119,13 @@ fn judge(
     let release = (to.major, to.minor, to.patch);
     let can_skip = release >= (1, 32, 0);
     let reads_disabled = release > (1, 32, 0);
-    for Addon { name, part, spared, patch: (patch, since), lost } in addons {
+    for Addon { name, part, spared } in addons {
         let is_disabled = reads_disabled && cluster[part]["disabled"] == true;
         if is_disabled || options.skips(&format!("addon/{name}")) {
             continue;
         }
         if let Some(Spared::Newer { now, then }) = spared {
             findings.warn(newer(name, now, then, to, can_skip));
-        }
-        if !lost.is_empty() && (spared.is_none() || !can_skip) {
-            let text = format!("kubeadm {to} overwrites these changes to {name}: {}", lost.join(", "));
-            let mut hint = "reapply the changes after the upgrade".to_string();
-            if to.minor >= *since {
-                hint += &format!(", or keep them in a patch `{patch}.yaml` (`--set patches=DIR`)");
-            }
-            if can_skip {
-                hint += &format!(", or upgrade {name} yourself with skip_phases=addon/{name}");
-            }
-            findings.warn(CHANGED_ADDON.at(name, text).with_hint(hint));
         }
         if *spared != Some(Spared::Removed) || !can_skip {
             continue;
@@ -204,20 +168,8 @@ mod tests {
         let list = skipped.iter().map(|phase| Value::Text((*phase).into())).collect();
         let options = Options::of(&Fixture::default().step(&[("skip_phases", Value::List(list))])).unwrap();
         let addons = [
-            Addon {
-                name: "kube-proxy",
-                part: "proxy",
-                spared: (!there[0]).then_some(Spared::Removed),
-                patch: PROXY_PATCH,
-                lost: Vec::new(),
-            },
-            Addon {
-                name: "coredns",
-                part: "dns",
-                spared: (!there[1]).then_some(Spared::Removed),
-                patch: DNS_PATCH,
-                lost: Vec::new(),
-            },
+            Addon { name: "kube-proxy", part: "proxy", spared: (!there[0]).then_some(Spared::Removed) },
+            Addon { name: "coredns", part: "dns", spared: (!there[1]).then_some(Spared::Removed) },
         ];
         judge(&to.parse().unwrap(), &options, &cluster, &addons, Findings::default())
             .map(|note| note.to_string())
@@ -267,26 +219,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn warns_about_changes_that_kubeadm_overwrites() {
+    async fn announces_the_edits_that_kup_keeps_and_refuses_the_others() {
         let text = on("v2", "v1.34.2", &[]).await.unwrap();
         assert!(
-            text.contains(
-                "warning: kubeadm v1.34.2 overwrites these changes to coredns: resources.limits.memory"
-            ),
+            text.contains("warning: kup keeps your edits of Deployment coredns (resources.limits.memory)"),
             "{text}"
         );
+        let failure = on("v2", "v1.31.9", &[]).await.unwrap_err();
+        assert_eq!(failure.findings[0].name(), "changed-addon@coredns");
+        assert!(on("v2", "v1.31.9", &[("lost", Value::Text("allow".into()))]).await.is_ok());
         for keeps in [("skip_phases", list("addon/coredns")), ("patches", Value::Text("/p".into()))] {
             assert_eq!(on("v2", "v1.34.2", &[keeps]).await.unwrap(), "kubeadm v1.34.2 supports the options");
         }
-    }
-
-    #[tokio::test]
-    async fn the_right_to_list_an_addon_is_enough() {
-        let fixture = Fixture::default();
-        let path = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
-        fixture.cluster.put(path, json!({ "metadata": { "name": "kube-proxy" } }));
-        fixture.cluster.answer(&format!("GET {path}"), 403, json!({ "kind": "Status", "code": 403 }));
-        let found = pods_of(&fixture.cluster.client(), PROXY).await;
-        assert!(found.unwrap().is_some());
     }
 }

@@ -4,38 +4,15 @@
 use engine::inventory::Node;
 use engine::problem::{Failure, Note};
 use runtime::action::Context;
-use serde_json::{Value as Json, json};
 
-use crate::checks::Findings;
 use crate::components::configuration::{KUBELET, refuse_other_clusters};
-use crate::components::settings::{self, Holds, Kubelet};
-use crate::finding::{DANGEROUS_LOSS, LOST_FLAG};
-use crate::host::facts::{self, NamedCommand};
-use crate::host::{Host, try_together};
+use crate::host::try_together;
+use crate::kubeadm::edits::kubelet_configuration::Rewrite;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
-use crate::kubeadm::kubelet_files::INSTANCE;
-use crate::kubeadm::patches::Patches;
+use crate::kubeadm::options;
 use crate::kubeadm::reconfigure::upload_configuration;
-use crate::kubeadm::{options, overwrite_edits};
-use crate::preflight::check_machines::{SWAPS, has_swap};
 use crate::verb::{Result, count};
-use crate::{api, args, document};
-
-/// While systemd-resolved runs, kubeadm sets `resolvConf` to this file, unless the configuration of the cluster has a value.
-/// kubernetes/kubernetes: cmd/kubeadm/app/componentconfigs/kubelet_unix.go.
-const RESOLVED: NamedCommand = ("resolved", "systemctl is-active systemd-resolved");
-const RESOLVED_FILE: &str = "/run/systemd/resolve/resolv.conf";
-
-const RESOLV_CONF: &str = "resolvConf";
-const SOCKET: &str = "containerRuntimeEndpoint";
-
-const HINT: &str = "move shared settings to the cluster's KubeletConfiguration (`kup run \
-    std/kubeadm-config --set from=FILE --set omitted=keep`) and per-node settings to a kubeadm patches \
-    directory, or accept losing them";
-
-const KEEP: &str = "move this setting to the cluster's KubeletConfiguration (`kup run std/kubeadm-config \
-    --set from=FILE --set omitted=keep`), or to a `kubeletconfiguration.yaml` patch on the node (`--set \
-    patches=DIR`)";
+use crate::{api, args};
 
 /// Implements `check kubelet configuration`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -54,169 +31,19 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let is_meant =
         |node: &&Node| !node.outside_cluster && !node.windows && only.is_none_or(|name| node.name == name);
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(is_meant).collect();
-    let then = next.as_ref().unwrap_or(&kept.value);
-    let reads = nodes.iter().map(|node| wanted(cx, node, folder, then)).collect();
-    let mut queries = facts::queries(&[SWAPS, RESOLVED]);
-    queries.push(facts::file(INSTANCE));
-    let (mut all, wanted) =
-        futures::try_join!(settings::kubelets(cx, nodes.clone(), &queries), try_together(reads))?;
-    let mut findings = Findings::default();
-    // Settings from the old configuration may change. Only the others can be lost.
-    let before = next.as_ref().map(|_| &kept.value);
-    for (kubelet, wanted) in all.iter().zip(&wanted) {
-        compare(kubelet, wanted, before, refuse, &mut findings);
-    }
+
+    let configuration = next.as_ref().unwrap_or(&kept.value);
+    let rewrite =
+        Rewrite { configuration, before: next.as_ref().map(|_| &kept.value), patches: folder, refuse };
+    let (mut findings, mut all) = rewrite.losses(cx, nodes, only.is_none() && next.is_none()).await?;
+
     // A new configuration restarts the kubelets. Before an upgrade, `check machines` looks at their certificates.
     if next.is_some() {
         let checks = all.iter_mut().map(|kubelet| kubelet_certificate::check(cx, kubelet, SOON, true));
         try_together(checks.collect()).await?.into_iter().for_each(|found| findings.extend(found));
     }
-    findings.conclude(
-        format!("the kubelet configuration on {} matches kubeadm's", count(all.len(), "node")),
-        HINT,
-    )
-}
-
-/// Reports the settings that a kubelet would lose.
-fn compare(kubelet: &Kubelet, wanted: &Json, before: Option<&Json>, refuse: bool, findings: &mut Findings) {
-    let file = settings::usual("kubelet", Holds::Configuration);
-    let node = &kubelet.facts.node.name;
-    let used = kubelet.path(Holds::Configuration);
-    if used != file {
-        let text = format!(
-            "the kubelet reads {used}, so it ignores the configuration that kubeadm writes to {file}"
-        );
-        return findings.warn(LOST_FLAG.on(node, text).with_hint(format!("maintain {used} yourself")));
-    }
-    let files = kubelet.files.split_first().filter(|((path, _), _)| path == file);
-    let Some(((_, there), drop_ins)) = files else { return };
-    let mut wanted = wanted.clone();
-    if wanted[RESOLV_CONF].is_null() && matches!(kubelet.facts.of(RESOLVED.0).trim(), "active" | "activating")
-    {
-        wanted[RESOLV_CONF] = json!(RESOLVED_FILE);
-    }
-    let wanted = &wanted;
-    // A drop-in or a flag has the last word, and kubeadm does not change it.
-    let is_overridden = |path: &str| {
-        has_flag(kubelet, path) || drop_ins.iter().any(|(_, drop_in)| !at(drop_in, path).is_null())
-    };
-
-    // A new configuration is meant to add settings.
-    for (key, value) in wanted.as_object().into_iter().flatten().filter(|_| before.is_none()) {
-        if there[key].is_null()
-            && !is_empty(value)
-            && !is_overridden(key)
-            && !["apiVersion", "kind"].contains(&key.as_str())
-        {
-            findings.warn(
-                LOST_FLAG.on(node, format!("{file} does not set {key}: {value}: kubeadm would add it")),
-            );
-        }
-    }
-
-    for (path, text) in lost("", there, wanted, before) {
-        if is_overridden(&path) || stays(kubelet, &path, there, wanted) {
-            continue;
-        }
-        let text = format!("{file} {text}");
-        match danger(kubelet, &path, there, wanted) {
-            Some(why) => {
-                findings.refuse(DANGEROUS_LOSS.on(node, format!("{text}, and {why}")).with_hint(KEEP))
-            }
-            None => findings.put(refuse, LOST_FLAG.on(node, text)),
-        }
-    }
-}
-
-/// Returns whether a flag of the kubelet overrides a field. `cpuManagerPolicy` has the flag `--cpu-manager-policy`.
-fn has_flag(kubelet: &Kubelet, path: &str) -> bool {
-    let mut flags = kubelet.sources.iter().flat_map(|source| source.flags.keys());
-    flags.any(|flag| flag.replace('-', "").eq_ignore_ascii_case(path))
-}
-
-/// Returns whether a kubelet keeps a value that differs from the configuration of the cluster. It is the default of the kubelet,
-/// or kubeadm has it in a place of its own for this node.
-fn stays(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> bool {
-    let Some(value) = there[path].as_str() else { return false };
-    match path {
-        RESOLV_CONF => wanted[path].is_null() && value == "/etc/resolv.conf",
-        SOCKET => {
-            let instance = document::object(kubelet.facts.of(INSTANCE)).unwrap_or_default();
-            let places =
-                [instance[path].as_str(), kubelet.facts.node.cri_socket.as_deref(), wanted[path].as_str()];
-            let then = places.into_iter().flatten().find(|socket| !socket.is_empty());
-            let plain = |socket: &str| socket.trim_start_matches("unix://").replace("/var/run/", "/run/");
-            value.is_empty() || plain(value) == plain(then.unwrap_or("/run/containerd/containerd.sock"))
-        }
-        _ => false,
-    }
-}
-
-/// Returns the configuration that kubeadm would write on a node. The node may not have the folder of patches.
-async fn wanted(cx: &Context, node: &Node, folder: Option<&str>, kept: &Json) -> Result<Json> {
-    let mut wanted = kept.clone();
-    if let Some(folder) = folder
-        && let Some(patches) = Patches::read(&Host::named(cx, node), folder).await?
-    {
-        patches
-            .apply("kubeletconfiguration", &mut wanted)
-            .map_err(|why| Failure::last(format!("{}: {why}", node.name)).with_hint("fix the patch"))?;
-    }
-    Ok(wanted)
-}
-
-/// Returns the value at a path such as `evictionHard.memory.available`, whose keys can contain dots.
-fn at<'a>(document: &'a Json, path: &str) -> &'a Json {
-    let inner = path.match_indices('.').map(|(dot, _)| at(&document[&path[..dot]], &path[dot + 1..]));
-    inner.chain([&document[path]]).find(|value| !value.is_null()).unwrap_or(&Json::Null)
-}
-
-/// Returns the effect if it is dangerous for this kubelet to lose a setting.
-fn danger(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> Option<&'static str> {
-    let plain = |value: &Json| (!value.is_null()).then(|| value.to_string().trim_matches('"').to_string());
-    let matters = match path {
-        "failSwapOn" => has_swap(&kubelet.facts),
-        "failCgroupV1" => kubelet.facts.node.cgroup == "v1",
-        _ => true,
-    };
-    overwrite_edits::effect("kubelet", path, plain(&there[path]).as_deref(), plain(&wanted[path]).as_deref())
-        .filter(|_| matters)
-}
-
-/// Returns the settings that are there and would be others or none, each with its path and a text.
-fn lost(path: &str, there: &Json, wanted: &Json, before: Option<&Json>) -> Vec<(String, String)> {
-    if let Json::Object(fields) = there {
-        let mut found = Vec::new();
-        for (key, value) in fields {
-            let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-            found.extend(lost(&inner, value, &wanted[key], before.map(|before| &before[key])));
-        }
-        return found;
-    }
-    let fate = match wanted {
-        _ if there == wanted || before == Some(there) => return Vec::new(),
-        // kubeadm writes out what is not set: `0s`, `0`, and empty lists. An empty `resolvConf` turns the file off.
-        Json::Null if is_unset(there) && path != RESOLV_CONF => return Vec::new(),
-        Json::Null => "which is not in the cluster's configuration: kubeadm would remove it".to_string(),
-        other => format!("but the cluster's configuration has {other}: kubeadm would change it"),
-    };
-    vec![(path.to_string(), format!("has {path}: {there}, {fate}"))]
-}
-
-/// Returns whether a value has no effect, and neither has any of its parts.
-fn is_empty(value: &Json) -> bool {
-    value.as_object().map_or(is_unset(value), |fields| fields.values().all(is_empty))
-}
-
-fn is_unset(value: &Json) -> bool {
-    match value {
-        Json::Null => true,
-        Json::Bool(_) => false,
-        Json::Number(number) => number.as_f64() == Some(0.0),
-        Json::String(text) => matches!(text.as_str(), "" | "0" | "0s"),
-        Json::Array(items) => items.is_empty(),
-        Json::Object(fields) => fields.is_empty(),
-    }
+    findings
+        .conclude(format!("the kubelet configuration on {} matches kubeadm's", count(all.len(), "node")), "")
 }
 
 #[cfg(test)]
@@ -226,7 +53,9 @@ mod tests {
 
     use super::*;
     use crate::components::settings::tests::{SHOW, unit};
+    use crate::kubeadm::edits::kubelet_configuration::RESOLVED;
     use crate::kubeadm::kubelet_certificate::tests::{EXPIRED, kubeconfig};
+    use crate::kubeadm::kubelet_files::INSTANCE;
     use crate::testing::fixture::Fixture;
 
     const KEPT: &str =

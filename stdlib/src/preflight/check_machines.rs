@@ -28,9 +28,6 @@ use crate::release::{Dated, is_older};
 use crate::verb::Result;
 use crate::{args, document};
 
-/// The command that lists the active swap.
-pub(super) const SWAPS: NamedCommand = ("swaps", "cat /proc/swaps");
-
 /// The commands that read the IDs for the user namespaces of pods, and the first minor version whose kubelet refuses a range
 /// with the ID 4294967295. <https://github.com/kubernetes/kubernetes/pull/141345>
 const ID_RANGES: [NamedCommand; 2] = [("/etc/subuid", "cat /etc/subuid"), ("/etc/subgid", "cat /etc/subgid")];
@@ -277,11 +274,6 @@ fn amount(threshold: &Json, all: f64) -> Option<f64> {
         Some(share) => Some(share.parse::<f64>().ok().filter(|share| share.is_finite())? / 100.0 * all),
         None => Some(document::thousandths(text)? as f64 / 1e3),
     }
-}
-
-/// Returns whether the output of [`SWAPS`] shows active swap.
-pub(super) fn has_swap(facts: &Facts) -> bool {
-    facts.of(SWAPS.0).lines().skip(1).any(|line| !line.trim().is_empty())
 }
 
 fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {

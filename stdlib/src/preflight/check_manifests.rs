@@ -16,6 +16,8 @@ use crate::finding::{DANGEROUS_LOSS, ETCD_FILES, LOST_FLAG, PATCHES, STRAY_MANIF
 use crate::host::facts::{self, Facts, NamedCommand};
 use crate::host::flags::MANIFESTS;
 use crate::host::{Host, try_together};
+use crate::kubeadm::edits::advice::{self, USUAL_PATCHES};
+use crate::kubeadm::edits::static_pods;
 use crate::kubeadm::expected_pod::{self, DATA_FOLDER, PodFlags, TABLE};
 use crate::kubeadm::overwrite_edits::PodDiff;
 use crate::kubeadm::patches::Patches;
@@ -37,9 +39,6 @@ const KEEP: &str = "move this setting to the ClusterConfiguration (`kup run std/
     from=FILE --set omitted=keep`), or to a kubeadm patches directory (`--set patches=DIR`). If the \
     cluster does not need it, remove it from the manifest first";
 
-/// The folder of patches in kubeadm's documentation.
-const USUAL: &str = "/etc/kubernetes/patches";
-
 /// Implements `check manifests`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let note = check_static_pods(cx).await?;
@@ -53,7 +52,7 @@ async fn check_static_pods(cx: &Context) -> Result<Note> {
     let is_meant = |node: &&Node| only.is_none_or(|name| node.name == name);
     let nodes: Vec<&Node> = facts::control_planes(cx).filter(is_meant).collect();
     let reads = nodes.iter().map(|node| read_patches(cx, node, folder)).collect();
-    let (kept, all, patches) = futures::try_join!(
+    let (kept, mut all, patches) = futures::try_join!(
         async { CLUSTER.read(&api::client(&cx.ports)?).await },
         try_together(nodes.iter().map(|node| read(cx, node)).collect()),
         try_together(reads),
@@ -62,12 +61,16 @@ async fn check_static_pods(cx: &Context) -> Result<Note> {
     if next.as_ref().is_some_and(|next| *next == kept.value) {
         return Ok("the ClusterConfiguration is unchanged, so no static pod is rewritten".into());
     }
-    let unused = (folder.is_none() && all.iter().all(|facts| !facts.of(USUAL).is_empty())).then_some(USUAL);
+    let unused = (folder.is_none() && all.iter().all(|facts| !facts.of(USUAL_PATCHES).is_empty()))
+        .then_some(USUAL_PATCHES);
     let mut report = Report { folder, refuse, kept: kept.value, next, unused, ..Report::default() };
     for node in &nodes {
         report.of_etcd_files(cx, node).await?;
     }
     let target = report.next.clone().unwrap_or_else(|| report.kept.clone());
+    for (facts, patches) in all.iter_mut().zip(&patches) {
+        report.found.named.extend(static_pods::correct_address(facts, &target, patches.as_ref()));
+    }
     let targets =
         try_together(all.iter().map(|facts| own_flags::asked(cx, &target, facts)).collect()).await?;
     for ((facts, target), patches) in all.iter().zip(&targets).zip(&patches) {
@@ -79,6 +82,9 @@ async fn check_static_pods(cx: &Context) -> Result<Note> {
         }
     }
     report.compare_nodes();
+    if report.next.is_none() {
+        report.propose_configuration(facts::control_planes(cx).count());
+    }
     let hint = report.with_patches(HINT);
     let mut findings = report.found;
     if let Some(minor) = cx.inventory.version.as_ref().map(|version| version.minor()) {
@@ -97,7 +103,7 @@ fn missing_folder(node: &str, folder: &str) -> Finding {
 
 /// Reads all files in the folder of manifests, and the files that the flags of the API server name.
 async fn read(cx: &Context, node: &Node) -> Result<Facts> {
-    let queries = [&MANIFESTS[..], &[FOLDER, (USUAL, "ls -A /etc/kubernetes/patches")]].concat();
+    let queries = [&MANIFESTS[..], &[FOLDER, (USUAL_PATCHES, "ls -A /etc/kubernetes/patches")]].concat();
     let mut facts = Facts::read(cx, node, facts::queries(&queries)).await?;
     let server = member_list::original(&Host::named(cx, node), facts.of(APISERVER)).await?;
     facts.set(APISERVER, server);
@@ -146,6 +152,8 @@ struct Report<'a> {
     unused: Option<&'a str>,
     /// The flags that the patches of each node set.
     patched: IndexMap<String, IndexSet<String>>,
+    /// The part of a ClusterConfiguration that would keep a lost setting, by the text of its finding.
+    entries: IndexMap<String, static_pods::Entry>,
 }
 
 impl Report<'_> {
@@ -207,27 +215,50 @@ impl Report<'_> {
         let unpatched = written(target, &no_patches).unwrap_or_default();
         // Settings from the old configuration may change. Only the others can be lost.
         let before = self.next.as_ref().and_then(|_| written(&kept, patches).ok()).unwrap_or_default();
-        self.of_change(name, &PodDiff::new(facts, component, &pod, &then), &before);
+        self.of_change(name, &pod, &PodDiff::new(facts, component, &pod, &then), &before);
+        for finding in static_pods::removed_flags(name, component, &pod, target, patches) {
+            self.found.put(self.refuse, finding);
+        }
         then.into_keys().filter(|setting| !unpatched.contains_key(setting)).collect()
     }
 
     /// Reports the settings that a pod loses or gets, except for the values in `may_change`.
-    fn of_change(&mut self, node: &str, change: &PodDiff<'_>, may_change: &PodFlags) {
+    fn of_change(&mut self, node: &str, pod: &Json, change: &PodDiff<'_>, may_change: &PodFlags) {
         let mut now = change.now.clone();
         now.retain(|name, value| may_change.get(name) != Some(value));
         for (setting, is_lost, text) in differences(&now, change.then, self.folder) {
             let text = format!("{} {text}", manifest::path(change.component));
-            match change.danger(setting) {
-                _ if !is_lost && self.next.is_some() => {}
-                Some(effect) => {
-                    let finding = DANGEROUS_LOSS.on(node, format!("{text}, and {effect}"));
-                    self.found.refuse(finding.with_hint(self.advice(setting, &now)));
+            let finding = match change.danger(setting) {
+                _ if !is_lost && self.next.is_some() => continue,
+                Some(effect) => DANGEROUS_LOSS
+                    .on(node, format!("{text}, and {effect}"))
+                    .with_hint(self.advice(setting, &now)),
+                None if is_lost && !change.only_grows(setting) => LOST_FLAG.on(node, text),
+                None => {
+                    self.found.note(format!("{node}: {text}"));
+                    continue;
                 }
-                None if is_lost && !change.only_grows(setting) => {
-                    self.found.put(self.refuse, LOST_FLAG.on(node, text))
-                }
-                None => self.found.note(format!("{node}: {text}")),
-            }
+            };
+            let entry = static_pods::Entry::of(change.component, pod, setting);
+            self.entries.extend(entry.map(|entry| (finding.text.clone(), entry)));
+            self.found.put(self.refuse || !finding.never.is_empty(), finding);
+        }
+    }
+
+    /// Gives the findings that all control plane nodes share one hint: the commands that add these settings to the configuration.
+    fn propose_configuration(&mut self, node_count: usize) {
+        // An unused patches directory may have these settings already.
+        let is_shared = |finding: &&mut Finding| {
+            finding.places.len() == node_count
+                && self.entries.contains_key(&finding.text)
+                && self.unused.is_none()
+        };
+        let shared = Vec::from_iter(self.found.named.iter_mut().filter(is_shared));
+
+        let entries = shared.iter().map(|finding| &self.entries[&finding.text]);
+        let hint = advice::for_all_nodes(&CLUSTER, &static_pods::configuration(entries, &self.kept));
+        for finding in shared {
+            finding.hint = hint.clone();
         }
     }
 
@@ -409,6 +440,49 @@ mod tests {
 
     async fn with_patches(fixture: Fixture, apiserver: &str) -> Result<String, String> {
         judge(fixture, apiserver, &[("patches", Value::Text("/etc/kubernetes/patches".into()))]).await
+    }
+
+    #[tokio::test]
+    async fn prints_the_configuration_that_keeps_flags_and_mounts() {
+        let flags = ["--audit-policy-file=/audit/policy.yaml", "--encryption-provider-config=/etc/enc.yaml"];
+        let edited = manifest(APISERVER, &flags, &[["audit", "/audit", "/etc/audit"]]);
+        let fixture = Fixture::default().file("/etc/kubernetes/manifests/kube-apiserver.yaml", &edited);
+        let failure = with_configuration(fixture, "kind: ClusterConfiguration\n", &[]).await.unwrap_err();
+
+        let [command] = Vec::from_iter(failure.hint.commands())[..] else { panic!("{}", failure.hint) };
+        let printed = command.split('\'').nth(1).unwrap();
+        let fixture = Fixture::default().file("/etc/kubernetes/manifests/kube-apiserver.yaml", &edited);
+        let text = with_configuration(fixture, printed, &[]).await.unwrap();
+        assert_eq!(text, "the static pod manifests on 1 node match kubeadm's");
+    }
+
+    #[tokio::test]
+    async fn a_new_address_is_one_finding_that_cannot_be_accepted() {
+        let server = |annotated: &str| {
+            let mut pod =
+                document::object(&manifest(APISERVER, &["--advertise-address=10.0.0.12"], &[])).unwrap();
+            pod["metadata"]["annotations"] = json!({ own_flags::ENDPOINT: format!("{annotated}:6443") });
+            crate::components::yaml::yaml(&pod)
+        };
+        let etcd = manifest("etcd", &["--listen-peer-urls=https://10.0.0.12:2380"], &[]);
+        let check = async |annotated| {
+            allowed(
+                Fixture::default(),
+                "",
+                &[("kube-apiserver.yaml", &server(annotated)), ("etcd.yaml", &etcd)],
+            )
+            .await
+        };
+
+        let failure = check("10.0.0.1").await.unwrap_err();
+        let [finding] = &failure.findings[..] else { panic!("{}", failure.message) };
+        assert_eq!(finding.name(), "dangerous-loss@n1");
+        assert!(
+            finding.hint.contains(r"/kubeadm.kubernetes.io/s/10\.0\.0\.1:/10.0.0.12:/"),
+            "{}",
+            finding.hint
+        );
+        assert!(!check("10.0.0.12").await.unwrap().contains("warning"));
     }
 
     #[tokio::test]

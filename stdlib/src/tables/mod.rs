@@ -26,6 +26,7 @@ static ALL: &[&dyn AnyTable] = &[
     &etcd::releases::TABLE,
     &host::failure::TABLE,
     &host::runtimes::TABLE,
+    &kubeadm::edits::TABLE,
     &kubeadm::emulation::TABLE,
     &kubeadm::expected_pod::TABLE,
     &components::installers::TABLE,

@@ -2,6 +2,7 @@
 
 mod certain_failures;
 mod container_runtime;
+mod edits;
 mod far_behind;
 mod in_place;
 mod joined_nodes;

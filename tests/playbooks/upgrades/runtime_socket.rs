@@ -79,6 +79,7 @@ fn kubeadm_runs_once_on_a_worker_whose_packages_were_upgraded_by_hand() {
         let cluster = Cluster::start(Shape::parse("1+2@v1.34.2").unwrap(), 7, Vec::new());
         let flags = format!("KUBELET_KUBEADM_ARGS=\"--container-runtime-endpoint={SOCKET} --v=2\"\n");
         lock(&cluster.world).nodes["w1"].files.write(FLAGS, flags, 0o644);
+        lock(&cluster.world).nodes["w1"].files.remove(INSTANCE);
 
         let job = Job { playbook: "workers-only", given: &[], shape: "" };
         let changes = |run: &SimulatedRun| {

@@ -172,15 +172,19 @@ async fn a_newer_coredns_stays() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_image_and_another_server_of_an_addon_are_named() {
+async fn another_image_of_an_addon_blocks_and_another_server_stays() {
     let cluster = cluster("1+2@v1.33.4");
     set_dns_image(&cluster, "own.example/coredns:v1.12.0");
     add_map(&cluster, "https://[::1]:6443");
     tokio::time::sleep(std::time::Duration::from_secs(120)).await;
-    let warnings = run(&cluster, MINOR, TARGET).await;
-    for lost in ["the image own.example/coredns:v1.12.0", "the server https://[::1]:6443 in its ConfigMap"] {
-        assert!(warnings.contains(lost), "{warnings}");
-    }
+    let said = blockers(&cluster, TARGET).await;
+    assert!(said.contains("would replace the image own.example/coredns:v1.12.0"), "{said}");
+
+    let warnings = run(&cluster, MINOR, &[("target", "v1.34.2"), ("lost", "allow")]).await;
+    assert!(warnings.contains("ConfigMap kube-proxy (server https://[::1]:6443)"), "{warnings}");
+    let world = lock(&cluster.world);
+    let map = world.store.get("configmaps", "kube-system", "kube-proxy").unwrap();
+    assert_eq!(map["data"]["kubeconfig.conf"], "server: https://[::1]:6443\n");
 }
 
 #[tokio::test(start_paused = true)]

@@ -70,8 +70,9 @@ fn state(run: &SimulatedRun) -> Vec<String> {
         let metadata = &object["metadata"];
         let taints = object["spec"]["taints"].as_array().cloned().unwrap_or_default();
         let is_lasting = |taint: &&Value| !taint["key"].as_str().unwrap().starts_with("node.kubernetes.io/");
-        let annotations: Vec<&String> =
-            metadata["annotations"].as_object().into_iter().flat_map(|all| all.keys()).collect();
+        // kubeadm v1.34 removes its own annotation.
+        let annotations = metadata["annotations"].as_object().into_iter().flat_map(|all| all.keys());
+        let annotations: Vec<&String> = annotations.filter(|key| !key.ends_with("/cri-socket")).collect();
         let is_note = |path: &&str| path.ends_with(".held") || path.ends_with("/out-of-service");
         let notes: Vec<&str> = node.files.under("/var/lib/kup").filter(is_note).collect();
         let manifests: Vec<&str> = node.files.under("/etc/kubernetes/manifests").collect();

@@ -95,12 +95,13 @@ fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {
                 verbs.extend(all.into_iter().map(|step| step.verb));
             }
         }
-        // These checks send the same requests as others, or none.
+        // These checks send the same requests as others, or none. The lab's `edits.sh` covers those for kube-proxy's role.
         let text = "use std/kubeadm, std/os, std/preflight, std/validate\nplaybook \"p\"\nstage s {\n  check way back to=v1.34.4\n  \
                     check os script file=\"patch.sh\"\n  \
                     each node in workers { crio repository minor=v1.34 }\n  \
                     begin attachment \"a\"\n  end attachment \"a\"\n  \
                     check evictions\n  check drains to=v1.34.4\n  check requests\n  check events\n  \
+                    check kubeadm options to=v1.34.4\n  \
                     check apis manifests=\"workloads.yaml\" to=v1.34.4\n  check addresses url=[]\n  \
                     check containerd release=\"2.1.4\" package=\"containerd.io\"\n}\n";
         let all = perform::perform(&ports, files().path(), text, &[]).await;

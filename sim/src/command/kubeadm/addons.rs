@@ -14,6 +14,10 @@ use crate::world::node::UNKNOWN_PLUGIN;
 const ADDONS: [(&str, &str, &str, &str); 2] =
     [("deployments", "Deployment", "CoreDNS", "dns"), ("daemonsets", "DaemonSet", "kube-proxy", "proxy")];
 
+/// The fields that kubeadm writes in the pods of the add-ons, as far as they are simulated.
+const OWN_FIELDS: [&str; 5] =
+    ["containers", "hostNetwork", "priorityClassName", "terminationGracePeriodSeconds", "tolerations"];
+
 /// Returns the checks for CoreDNS that fail in a release of kubeadm, each with its error. It cannot migrate the Corefile of a
 /// missing CoreDNS, or of a newer one than its own (cmd/kubeadm/app/phases/upgrade/preflight.go).
 pub(super) fn failed_checks(world: &World, kubeadm: Release) -> Vec<(&'static str, String)> {
@@ -79,7 +83,7 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
     Ok(())
 }
 
-/// Gives an add-on the image of a release, or installs it.
+/// Replaces an add-on with that of a release, or installs it.
 fn write(world: &mut World, resource: &str, kind: &str, name: &str, to: Release) {
     if world.store.get(resource, "kube-system", name).is_none() {
         let labels = json!({"k8s-app": if name == "coredns" { "kube-dns" } else { name }});
@@ -93,10 +97,17 @@ fn write(world: &mut World, resource: &str, kind: &str, name: &str, to: Release)
         }));
     }
     world.store.update(resource, "kube-system", name, |object: &mut Value| {
-        if let Some(container) = object.pointer_mut("/spec/template/spec/containers/0") {
-            container["image"] = json!(image(name, to));
-        }
+        let Some(pod) = object.pointer_mut("/spec/template/spec").and_then(Value::as_object_mut) else {
+            return;
+        };
+        pod.retain(|field, _| OWN_FIELDS.contains(&field.as_str()));
+        pod.insert("containers".to_string(), json!([{"name": name, "image": image(name, to)}]));
     });
+    if name == "coredns" {
+        world.store.update("services", "kube-system", "kube-dns", |service: &mut Value| {
+            json_patch::merge(service, &json!({"spec": {"type": "ClusterIP", "externalIPs": null}}))
+        });
+    }
 
     // kubeadm points kube-proxy to the endpoint of the control plane.
     if world.config_text(name, "kubeconfig.conf").is_some() {

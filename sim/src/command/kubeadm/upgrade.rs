@@ -17,6 +17,7 @@ use crate::world::node::KUBELET_CONFIG;
 use crate::world::{FaultKind, Node, World};
 
 const INSTANCE: &str = "/var/lib/kubelet/instance-config.yaml";
+const FLAGS_PREFIX: &str = "KUBELET_KUBEADM_ARGS=";
 
 pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
     let missing = || fail("missing one or more required arguments. Required arguments: [version]");
@@ -264,6 +265,16 @@ async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Outp
         node.files.write(&format!("{backup}/config.yaml"), old, 0o600);
         node.files.write(KUBELET_CONFIG, new, 0o644);
     });
+    let reads_flags =
+        |n: &mut Node| run.version.minor == 35 || (run.version.minor == 34 && !n.files.exists(INSTANCE));
+    let is_misread =
+        |n: &mut Node| n.files.text(kubelet::KUBEADM_FLAGS).is_some_and(|t| !t.starts_with(FLAGS_PREFIX));
+    if run.process.on(|n| reads_flags(n) && is_misread(n)) {
+        let why = format!(
+            "error reading kubeadm flags file: it does not contain the  expected prefix \"{FLAGS_PREFIX}\""
+        );
+        return Err(fail_in_phase("kubelet-config", why));
+    }
     if run.version.minor >= 34 {
         run.process.world(|w| move_socket(w, &run.process.node));
     }
@@ -280,13 +291,18 @@ fn take_flag(node: &mut Node, name: &str) -> Option<String> {
     let flags = node.files.text(kubelet::KUBEADM_FLAGS)?;
     let start = format!("--{name}=");
     let value = flags.split([' ', '"']).find_map(|word| word.strip_prefix(&start))?;
-    node.files.write(kubelet::KUBEADM_FLAGS, flags.replace(&format!("{start}{value}"), ""), 0o644);
+    // kubeadm understands only the first line.
+    let first = format!("{}\n", flags.lines().next()?);
+    node.files.write(kubelet::KUBEADM_FLAGS, first.replace(&format!("{start}{value}"), ""), 0o644);
     Some(value.to_string())
 }
 
 /// Moves the socket of the container runtime from the flags of a kubelet to a file, and deletes it from the Node.
 fn move_socket(world: &mut World, name: &str) {
-    let Some(node) = world.nodes.get_mut(name).filter(|node| !node.windows) else { return };
+    let Some(node) = world.nodes.get_mut(name).filter(|node| !node.windows && !node.files.exists(INSTANCE))
+    else {
+        return;
+    };
     let Some(socket) = take_flag(node, "container-runtime-endpoint") else { return };
     let instance = format!("containerRuntimeEndpoint: {socket}\n");
     node.files.write(INSTANCE, instance, 0o644);

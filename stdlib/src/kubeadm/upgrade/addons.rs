@@ -1,28 +1,17 @@
-//! Finds what people have changed in kube-proxy and CoreDNS. An upgrade replaces both with the templates of kubeadm, and only
-//! keeps their configuration and the number of replicas. kup lets kubeadm skip an add-on that was removed, or that is newer.
-
-use std::sync::LazyLock;
+//! Lets kubeadm skip kube-proxy or CoreDNS if it was removed, or is newer than kubeadm's. `edited_addons.rs` keeps their edits.
 
 use dsl::value::Version;
-use engine::problem::Class;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
-use kube::api::{Api, ApiResource, DynamicObject, ListParams};
-use runtime::step_warnings::warn_in_step;
+use kube::api::{Api, ApiResource, DynamicObject};
 use serde_json::{Value as Json, json};
 
+use crate::api;
 use crate::components::configuration::CLUSTER;
-use crate::kubeadm::expected_pod::{self, PodFlags};
 use crate::kubeadm::options::{self, Options};
-use crate::kubeadm::patches::Patches;
 use crate::kubeadm::registry;
 use crate::release::numbers;
 use crate::verb::Result;
-use crate::{api, document};
-
-/// The file is part of the binary, and a test reads it.
-static TEMPLATES: LazyLock<Vec<Json>> =
-    LazyLock::new(|| document::documents(include_str!("addons.yaml")).expect("the templates are YAML"));
 
 pub(crate) const PROXY: &str = "kube-proxy";
 pub(crate) const DNS: &str = "coredns";
@@ -40,23 +29,21 @@ pub(crate) enum Spared {
     Newer { now: String, then: String },
 }
 
-/// Reads the DaemonSet or Deployment with the name of an add-on, whoever has installed it.
-async fn workload(kube: &kube::Client, name: &str) -> Result<Option<DynamicObject>> {
+/// Returns the API for the workload of an add-on, and its kind.
+pub(crate) fn workloads(kube: &kube::Client, name: &str) -> (Api<DynamicObject>, String) {
     let kind = if name == PROXY {
         ApiResource::erase::<DaemonSet>(&())
     } else {
         ApiResource::erase::<Deployment>(&())
     };
-    let objects = Api::<DynamicObject>::namespaced_with(kube.clone(), api::SYSTEM, &kind);
-    let what = format!("read the {} {name}", kind.kind);
-    Ok(match api::find(&what, objects.get(name)).await {
-        // The rights of `std/preflight` in kup 0.2.0 only allow a list.
-        Err(failure) if !failure.is_busy() => {
-            let all = api::list(&what, &objects, ListParams::default()).await.map_err(|_| failure)?;
-            all.into_iter().find(|object| api::name(&object.metadata) == name)
-        }
-        found => found?.filter(|object| api::name(&object.metadata) == name),
-    })
+    (Api::namespaced_with(kube.clone(), api::SYSTEM, &kind), kind.kind)
+}
+
+/// Reads the DaemonSet or Deployment with the name of an add-on, whoever has installed it.
+async fn workload(kube: &kube::Client, name: &str) -> Result<Option<DynamicObject>> {
+    let (objects, kind) = workloads(kube, name);
+    let found = api::find(&format!("read the {kind} {name}"), objects.get(name)).await?;
+    Ok(found.filter(|object| api::name(&object.metadata) == name))
 }
 
 /// Reads the pod template of an add-on, or returns `None` if the cluster does not run that of kubeadm. A template that kup
@@ -129,14 +116,7 @@ pub(crate) async fn spare(kube: &kube::Client, to: &Version, options: &mut Optio
 
     let names: &[&str] = if can_skip { &[PROXY, DNS] } else { &[DNS] };
     for &name in names {
-        let pods = match pods_of(kube, name).await {
-            // A role from kup 0.4.0 can lack this right.
-            Err(failure) if name == DNS && failure.class == Class::Final => {
-                warn_in_step(format!("kubeadm may overwrite a customized CoreDNS: {failure}"));
-                continue;
-            }
-            pods => pods?,
-        };
+        let pods = pods_of(kube, name).await?;
         let why = spared(name, pods.as_ref(), &cluster.value, to);
         let phase = format!("addon/{name}");
         if can_skip && why.is_some() {
@@ -152,49 +132,9 @@ pub(crate) async fn spare(kube: &kube::Client, to: &Version, options: &mut Optio
     Ok(())
 }
 
-/// Returns the image of an add-on, if kubeadm would take it from another repository.
-pub(crate) fn foreign_image<'a>(
-    name: &str,
-    pods: &'a PodTemplateSpec,
-    cluster: &Json,
-    to: &Version,
-) -> Option<&'a str> {
-    let now = image(name, pods)?;
-    let then = registry::of_addon(cluster, name, to)?;
-    (api::without_tag(now) != api::without_tag(&then)).then_some(now)
-}
-
-fn image<'a>(name: &str, pods: &'a PodTemplateSpec) -> Option<&'a str> {
+/// Returns the image of an add-on.
+pub(super) fn image<'a>(name: &str, pods: &'a PodTemplateSpec) -> Option<&'a str> {
     pods.spec.as_ref()?.containers.iter().find(|container| container.name == name)?.image.as_deref()
-}
-
-/// Returns the names of the settings in the pods of an add-on that kubeadm would remove or change. `target` is its name
-/// in a folder of patches.
-pub(crate) fn lost(name: &str, target: &str, pods: &PodTemplateSpec, patches: &Patches) -> Vec<String> {
-    let Some(mut new) = TEMPLATES.iter().find(|one| one["metadata"]["name"] == name).cloned() else {
-        return Vec::new();
-    };
-    // The templates are not complete. If a patch does not fit them, its effect is unknown.
-    let Ok(()) = patches.apply(target, &mut new) else { return Vec::new() };
-    // With `from_value`, the compiler would build a second parser for all types of a pod.
-    let Ok(new) = serde_json::from_str(&new["spec"]["template"].to_string()) else { return Vec::new() };
-    let then = settings(name, &new);
-    let is_lost = |(setting, value): &(String, String)| match then.get(setting) {
-        // The templates have no volumes.
-        Some(new) => new != value && !setting.starts_with(&expected_pod::mount("")),
-        // `kubectl rollout restart` sets the first one. kubeadm copies the others from its environment.
-        None => !setting.ends_with("/restartedAt") && !setting.to_lowercase().ends_with("_proxy"),
-    };
-    settings(name, pods).into_iter().filter(is_lost).map(|(setting, _)| setting).collect()
-}
-
-/// The type of the API gives all fields the same order. Values that have the same meaning get the same spelling.
-fn settings(name: &str, pods: &PodTemplateSpec) -> PodFlags {
-    let mut all = expected_pod::settings(name, &serde_json::to_value(pods).unwrap_or_default());
-    all.values_mut().for_each(|value| {
-        *value = value.replace("\"apiVersion\":\"v1\",", "").replace("[\"all\"]", "[\"ALL\"]")
-    });
-    all
 }
 
 #[cfg(test)]
@@ -202,26 +142,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::document::merge;
-
-    fn changed(at: usize, container: Json, pod: Json) -> Vec<String> {
-        let mut pods = TEMPLATES[at]["spec"]["template"].clone();
-        merge(&mut pods["spec"]["containers"][0], &container);
-        merge(&mut pods, &pod);
-        let name = TEMPLATES[at]["metadata"]["name"].as_str().unwrap();
-        lost(name, "", &serde_json::from_value(pods).unwrap(), &Patches::default())
-    }
-
-    #[test]
-    fn what_kubeadm_and_the_api_add_is_not_a_change() {
-        let container = json!({ "image": "a", "terminationMessagePolicy": "File", "env": [{ "name": "NO_PROXY", "value": "a" }] });
-        let pod = json!({
-            "metadata": { "annotations": { "kubectl.kubernetes.io/restartedAt": "now" } },
-            "spec": { "dnsPolicy": "ClusterFirst", "securityContext": {}, "volumes": [{ "name": "kube-proxy", "configMap": {} }] },
-        });
-        assert_eq!(changed(0, container, pod), [""; 0]);
-        assert_eq!(changed(1, json!({}), json!({})), [""; 0]);
-    }
 
     #[test]
     fn spares_only_a_coredns_that_is_newer_than_that_of_kubeadm() {
@@ -229,28 +149,13 @@ mod tests {
         let judge = |image: &str, cluster: Json| {
             let pods = json!({ "spec": { "containers": [{ "name": DNS, "image": image }] } });
             let pods: PodTemplateSpec = serde_json::from_value(pods).unwrap();
-            (
-                spared(DNS, Some(&pods), &cluster, &to).is_some(),
-                foreign_image(DNS, &pods, &cluster, &to).is_some(),
-            )
+            spared(DNS, Some(&pods), &cluster, &to).is_some()
         };
         let usual = |tag: &str| format!("registry.k8s.io/coredns/coredns:{tag}");
-        assert_eq!(judge(&usual("v1.13.1"), json!({})), (false, false));
-        assert_eq!(judge(&usual("v1.14.2"), json!({})), (false, false));
-        assert_eq!(judge(&usual("v1.14.10"), json!({})), (true, false));
-        assert_eq!(judge(&usual("v1.14.6"), json!({ "dns": { "imageTag": "v1.14.6" } })), (false, false));
-        assert_eq!(judge("own.example/coredns:1.13.1", json!({})), (false, true));
-        assert_eq!(
-            judge("own.example/coredns:1.13.1", json!({ "imageRepository": "own.example" })),
-            (false, false)
-        );
-    }
-
-    #[test]
-    fn names_changed_settings() {
-        let selector = json!({ "spec": { "nodeSelector": { "pool": "a" } } });
-        assert_eq!(changed(0, json!({ "args": ["--v=4"] }), selector), ["--v", "nodeSelector"]);
-        let memory = json!({ "resources": { "limits": { "memory": "1Gi" } } });
-        assert_eq!(changed(1, memory, json!({})), ["resources.limits.memory"]);
+        assert!(!judge(&usual("v1.13.1"), json!({})));
+        assert!(!judge(&usual("v1.14.2"), json!({})));
+        assert!(judge(&usual("v1.14.10"), json!({})));
+        assert!(!judge(&usual("v1.14.6"), json!({ "dns": { "imageTag": "v1.14.6" } })));
+        assert!(!judge("own.example/coredns:1.13.1", json!({})));
     }
 }

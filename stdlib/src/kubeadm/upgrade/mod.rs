@@ -7,20 +7,20 @@ use dsl::value::{Minor, Value, Version};
 use engine::problem::{Advice, Class, Failure, Remedy, RootCause};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Context, Progress, Verb, verb};
-use runtime::failed_read::OrLog;
+use runtime::failed_read::{OrLog, retried};
 use runtime::port::{Command, Output};
 
 use crate::args::{KubeadmApplyArgs, VerbArgs};
 use crate::checks::check;
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::cluster::EtcdClient;
-use crate::components::installers;
 use crate::host::background::{self, Unit};
 use crate::host::log_cause::{decisive_line, quoted};
 use crate::host::{Host, failure, pod_log, unit_log};
+use crate::kubeadm::edits::{flags_file, kubelet_configuration};
 use crate::kubeadm::options::{self, Options, UpgradeCommand};
 use crate::kubeadm::warnings::{self, KeepWarnings};
-use crate::kubeadm::{emulation, installer, set_version};
+use crate::kubeadm::{emulation, installer};
 use crate::node::service::closed_port::{self, ClosedPort};
 use crate::node::service::old_server::{self, OldServer};
 use crate::packages::files::{self, BySource};
@@ -35,6 +35,7 @@ mod certs_renew;
 mod check_rollback_window;
 pub(super) mod download_images;
 mod download_packages;
+pub(crate) mod edited_addons;
 mod etcd_last;
 mod etcd_patch;
 pub(crate) mod graceful_shutdown;
@@ -230,30 +231,28 @@ pub(crate) async fn prepare(
         options.skip("addon");
     }
     addons::spare(&kube, target, options).await?;
-    // kup changes its image afterwards.
-    if installer::has_local_proxy(cx, &kube).await? {
-        options.spared.push(PROXY_PHASE.to_string());
-    }
-    Ok(())
+    edited_addons::keep(cx, host, target, options).await
 }
 
-/// Ends the upgrade of a control plane node. If an installer has set it up, this includes what kubeadm has left out.
+/// Ends the upgrade of a control plane node with what kubeadm has left out.
 async fn finish(cx: &Context, host: &Host) -> Result<()> {
     let options = Options::of(cx)?;
     if !host.is_control_plane() || options.emulate {
         return Ok(());
     }
     etcd_last::finish(host).await?;
-    if installers::Installer::of(&cx.inventory).is_none() {
-        return Ok(());
-    }
-    let kube = api::client(&cx.ports)?;
-    let target = configured(&kube).await?;
-    installer::record_version(cx, host, &target).await?;
-    if !options.skips(PROXY_PHASE) && is_last(&kube, &host.name, &target).await? {
-        set_version::set_proxy(&kube, &target).await?;
-    }
-    Ok(())
+
+    // A failed attempt would run kubeadm again.
+    let rest = || async {
+        let kube = api::client(&cx.ports)?;
+        let target = configured(&kube).await?;
+        installer::record_version(cx, host, &target).await?;
+        if is_last(&kube, &host.name, &target).await? {
+            edited_addons::upgrade_images(cx, host, &target, &options).await?;
+        }
+        Ok(())
+    };
+    retried(&cx.ports, rest).await
 }
 
 /// Returns the version in the ClusterConfiguration.
@@ -292,9 +291,17 @@ impl UpgradeCommand {
         self,
         cx: &Context,
         host: &Host,
+        target: &Version,
         options: &Options,
         words: Vec<String>,
     ) -> Result<Progress> {
+        if !options.skips("kubelet-config") {
+            kubelet_configuration::protect(cx, host, options.patches.as_deref()).await?;
+        }
+        if !options.skips("kubelet-config") || !options.skips("post-upgrade") {
+            flags_file::keep(cx, host, target).await?;
+        }
+
         let what = format!("`{}`", self.words());
         let argv: Vec<String> = self.words().split(' ').map(str::to_string).chain(words).collect();
         if !host.is_control_plane() {

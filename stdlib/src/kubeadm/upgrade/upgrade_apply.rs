@@ -93,7 +93,7 @@ async fn begin(cx: &Context, before: &Value) -> Result<Progress> {
     // `check version skew` has asked for `candidates=allow`. This option also covers alpha and beta versions.
     words.extend(target.is_prerelease().then(|| "--allow-experimental-upgrades".to_string()));
     words.extend(options.words(UpgradeCommand::Apply, target.minor())?);
-    UpgradeCommand::Apply.begin(cx, &host, &options, words).await
+    UpgradeCommand::Apply.begin(cx, &host, &target, &options, words).await
 }
 
 /// Returns whether the static pods and the kubelet of a node are upgraded, so that only kube-proxy can be old.

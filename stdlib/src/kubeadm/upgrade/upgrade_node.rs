@@ -119,7 +119,7 @@ async fn begin(cx: &Context) -> Result<Progress> {
     }
     upgrade::fits(&host, &target).await?;
     refuse_left_flags(cx, &host, &target).await?;
-    UpgradeCommand::Node.begin(cx, &host, &options, words).await
+    UpgradeCommand::Node.begin(cx, &host, &target, &options, words).await
 }
 
 /// Fails if a node skips the only kubeadm that removes one of its flags. Its new kubelet would not start after the drain.

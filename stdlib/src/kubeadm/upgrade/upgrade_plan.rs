@@ -3,11 +3,10 @@
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Class, Failure};
+use engine::problem::Failure;
 use indexmap::IndexSet;
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::Command;
-use runtime::step_warnings::warn_in_step;
 use serde::Deserialize;
 
 use crate::host::{Host, failure};
@@ -29,13 +28,7 @@ impl Action for KubeadmPlan {
         let to = args::version(cx, "to")?;
         let host = Host::of(cx)?;
         let mut options = Options::of(cx)?;
-        match addons::spare(&api::client(&cx.ports)?, &to, &mut options).await {
-            // Up to kup 0.4.0, this verb needed no rights.
-            Err(failure) if failure.class == Class::Final => {
-                warn_in_step(format!("kup could not check for customized add-ons: {failure}"));
-            }
-            spared => spared?,
-        }
+        addons::spare(&api::client(&cx.ports)?, &to, &mut options).await?;
 
         let argv = ["kubeadm", "upgrade", "plan", &to.to_string(), "-o", "json"].map(str::to_string);
         let output = host.run(Command::change(argv.into_iter().chain(options.ignored()))).await?;
@@ -107,6 +100,8 @@ struct ConfigVersion {
 
 #[cfg(test)]
 mod tests {
+    use engine::problem::Class;
+
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
 

@@ -77,6 +77,12 @@ fn names_each_kind_of_loss() {
             "kubelet\nown-kubelet",
             "node-ip: the kubelet lost a setting from /etc/default/kubelet: --node-ip was removed",
         ),
+        ("kubelet --max-pods 77", "kubelet", "max-pods: the kubelet lost a setting: --max-pods was removed"),
+        (
+            "kubelet failSwapOn false",
+            "kubelet",
+            "failSwapOn: the kubelet lost a setting: failSwapOn was removed",
+        ),
     ];
     for (before, now, loss) in cases {
         assert_eq!(compared(before, now, &Asked::default()), (vec![loss.to_string()], Vec::new()));
@@ -115,14 +121,28 @@ fn only_shows_a_harmless_change() {
         ("resource pods 110", "resource pods 105", "allocatable pods changed from 110 to 105"),
         ("test dns failed", "test dns ok", "fixed: DNS lookups from pods fail"),
         (
-            "kubelet --v 2\nkubelet maxPods 110",
+            "kubelet --container-runtime-endpoint a\nkubelet --pod-infra-container-image b\nkubelet maxPods 110\n\
+             kubelet serverTLSBootstrap false",
             "kubelet maxPods 150",
-            "kubelet settings: --v was removed, maxPods changed from 110 to 150",
+            "kubelet settings: --container-runtime-endpoint was removed, --pod-infra-container-image was removed, maxPods \
+             changed from 110 to 150, serverTLSBootstrap was removed",
         ),
     ];
     for (before, now, difference) in cases {
         assert_eq!(compared(before, now, &Asked::default()), (Vec::new(), vec![difference.to_string()]));
     }
+}
+
+#[test]
+fn overwriting_edits_excuses_only_what_an_upgrade_replaces() {
+    let asked = Asked { overwrites_edits: true, ..Asked::default() };
+    let before = "kubelet --v 2\nkubelet --node-ip 10.0.0.1\nown-kubelet --node-ip /etc/default/kubelet";
+    let (losses, differences) = compared(before, "kubelet\nown-kubelet", &asked);
+    assert_eq!(
+        losses,
+        ["node-ip: the kubelet lost a setting from /etc/default/kubelet: --node-ip was removed"]
+    );
+    assert_eq!(differences, ["kubelet settings: --v was removed"]);
 }
 
 #[test]

@@ -11,8 +11,8 @@ use crate::components::settings::{self, Holds, Kubelet};
 use crate::container_runtime::configuration;
 use crate::finding::{BROKEN_CONFIGURATION, KUBELET_TOO_NEW, NOT_ENABLED, SWAP};
 use crate::host::facts::{self, Facts, NamedCommand, Query};
+use crate::host::facts::{SWAPS, has_swap};
 use crate::host::{failure, rancher, systemd};
-use crate::preflight::check_machines::{SWAPS, has_swap};
 
 const KUBELET_START: NamedCommand = ("kubelet start", "systemctl show kubelet -p LoadState,ExecStartPre");
 const INSTALLED: NamedCommand = ("installed kubelet", "kubelet --version");

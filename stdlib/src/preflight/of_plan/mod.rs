@@ -26,12 +26,12 @@ use crate::checks::{Findings, nameless};
 use crate::components::settings::Kubelet;
 use crate::container_runtime::{cgroup_driver, configuration};
 use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, RUNTIME, SWAP, UNHELD_PACKAGES};
+use crate::host::facts::has_swap;
 use crate::host::{Host, failure, runtimes, together};
 use crate::inventory::other_tools;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::os::holds;
 use crate::packages::of_plan;
-use crate::preflight::check_machines::has_swap;
 use crate::scheduling::webhooks;
 use crate::sudo::node_of;
 use crate::verb::Result;
@@ -40,6 +40,7 @@ use crate::{document, node_test};
 
 mod bypass_pdbs;
 pub mod certificates;
+mod edited_files;
 mod excluded_kubelets;
 pub(super) mod kubelet_start;
 mod l2_announcements;
@@ -108,7 +109,9 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<Issue> {
     for (step, finding) in node_test::of_plan::lost_at_boot(&cx, &reboots).await {
         merge(&mut all, Issue { step, refuses: false, finding });
     }
-    for found in unfinished_runs::check(&cx, plan).await {
+    for found in
+        edited_files::check(&cx, plan).await.into_iter().chain(unfinished_runs::check(&cx, plan).await)
+    {
         merge(&mut all, found);
     }
 
