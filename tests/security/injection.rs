@@ -59,7 +59,7 @@ param say: [string]
 param fail: [string]
 
 task echo (; text: string) script """
-  log(text);
+  say(text);
   `${text}`
 """
 
