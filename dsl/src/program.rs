@@ -147,6 +147,8 @@ pub struct Task {
     pub header: Header,
     /// The implementation.
     pub body: TaskBody,
+    /// For a script: its file and first line, such as `gates.kup:4`.
+    pub script_place: Option<String>,
     /// The position of the header in the source.
     pub span: Span,
 }

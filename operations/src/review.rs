@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 
 use dsl::program::{Kind, Property};
 use engine::plan::Plan;
-use runtime::driver;
+use runtime::driver::{self, BrokenScript};
 use stdlib::finding::{REHEARSAL_FAILURE, UNJUDGED_STEPS};
 use stdlib::node::extras::{self, Surroundings};
 use stdlib::preflight::of_plan::{Issue, certificates, rehearsal};
@@ -45,6 +45,7 @@ pub async fn review(
     if !is_shipped {
         found.extend(predicted_failure(&planned, &rehearsed).await);
     }
+    found.extend(driver::broken_scripts(plan, session).into_iter().map(|broken| of_script(plan, broken)));
     for (key, finding) in &drains.stopped {
         let step = plan.ids().find(|id| plan.step(*id).key == *key);
         found.extend(step.map(|step| Issue { step, refuses: true, finding: finding.clone() }));
@@ -117,6 +118,12 @@ fn of_rehearsal(plan: &Plan, rehearsed: &mut Rehearsed, is_shipped: bool) -> Vec
         rehearsed.warnings.extend(broken.chain(unverified));
     }
     found
+}
+
+/// Returns the finding for a script that fails before any request. It only warns if the run may skip the step.
+fn of_script(plan: &Plan, BrokenScript { step, action, error }: BrokenScript) -> Issue {
+    let text = format!("the script `{action}` fails before any request: {error}");
+    Issue { step, refuses: !plan.step(step).maybe, finding: REHEARSAL_FAILURE.at(&action, text) }
 }
 
 /// Returns the first failure of one of kup's verbs in the rehearsal. It blocks the plan if the real cluster confirms its cause.

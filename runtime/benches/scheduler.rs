@@ -318,6 +318,7 @@ fn task(name: &str, params: &[&str], header: Header) -> Task {
         params: params.collect(),
         header,
         body: TaskBody::Native,
+        script_place: None,
         span: SPAN,
     }
 }

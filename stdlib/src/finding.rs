@@ -196,7 +196,8 @@ kinds! {
     LEFTOVER: "leftover", Object;
     /// The forecast is certain that the run pauses for a workload.
     PREDICTED_PAUSE: "predicted-pause", Object;
-    /// One of kup's verbs fails in the rehearsal, and the real nodes are in the same state. The place is the verb.
+    /// One of kup's verbs fails in the rehearsal, and the real nodes are in the same state, or a script fails before any request.
+    /// The place is the verb.
     REHEARSAL_FAILURE: "rehearsal-failure", Object;
     /// The rehearsal of a plan could not judge some of its steps.
     UNJUDGED_STEPS: "unjudged-steps", Cluster;

@@ -87,14 +87,15 @@ fn resume_calls_the_hook_that_stopped_the_run_again() {
 
 #[test]
 fn an_error_in_a_hook_pauses_the_run_only_if_the_hook_can_wait_or_stop() {
-    let broken = "## Breaks off.\ntask broken () script \"\"\" let a = []; a[1] \"\"\"";
+    let broken =
+        "## Breaks off.\ntask broken () script \"\"\" kube_get(\"/version\"); let a = []; a[1] \"\"\"";
     let ran = run(&format!("on stage started {{ broken }}\n{broken}")).exits(0);
     assert!(
         ran.stdout.contains("- hook-failed on stage started: broken: its script failed: Array index 1"),
         "{}",
         ran.stdout
     );
-    let gate = "## Breaks off.\ntask gate () script \"\"\" let a = []; if a[1] { wait(\"x\") } \"\"\"";
+    let gate = "## Breaks off.\ntask gate () script \"\"\" kube_get(\"/version\"); let a = []; if a[1] { wait(\"x\") } \"\"\"";
     let ran = run(&format!("on stage started {{ gate }}\n{gate}")).exits(3);
     assert!(ran.stdout.contains("- hook-stops on stage started: its script failed"), "{}", ran.stdout);
 }

@@ -2,6 +2,9 @@
 
 use crate::support::Kup;
 
+/// An error after this request does not block the plan.
+const REQUEST: &str = "kube_get(\"/api/v1/nodes/w1\");";
+
 fn playbook(step: &str, task: &str) -> String {
     format!(
         "playbook \"p\"\nstage s {{ {step} }}\n## Looks.\ntask look (text: string = \"x\") script \"\"\"\n{task}\n\"\"\"\n"
@@ -47,13 +50,13 @@ fn a_script_that_calls_stop_fails_without_a_retry() {
 
 #[test]
 fn an_error_in_a_script_fails_its_step() {
-    let ran = run("look", "let a = [];\na[3]").exits(3);
+    let ran = run("look", &format!("{REQUEST} let a = [];\na[3]")).exits(3);
     assert!(
         ran.stdout.contains("failed look: its script failed: Array index 3 out of bounds"),
         "{}",
         ran.stdout
     );
-    run("look", "loop { }").exits(3).prints("it took more than 100000 operations");
+    run("look", &format!("{REQUEST} loop {{ }}")).exits(3).prints("it took more than 100000 operations");
 }
 
 #[test]
@@ -101,4 +104,80 @@ fn resume_runs_a_failed_script_again() {
         .with("p.kup", playbook("look { timeout 1m }", "if attempt < 2 { wait(\"the second attempt\") }"));
     kup.run("run p.kup --sim 1+1@v1.34.2 --yes --plain").exits(3).prints("waiting for the second attempt");
     kup.run("resume --yes --plain").exits(0).prints("ok look");
+}
+
+#[test]
+fn a_failed_script_keeps_its_output_and_names_its_line() {
+    let task = format!("say(\"one\");\n{REQUEST} print(\"two\");\nrun.nmae");
+    let error = "Property not found: nmae at p.kup:7; it printed: one; two";
+    let hook = playbook("soak 1s", &format!("{task}; stop(\"no\")")) + "on stage started { look }\n";
+    for text in [playbook("look", &task), hook] {
+        let kup = Kup::new().with("p.kup", text);
+        kup.run("run p.kup --sim 1+1@v1.34.2 --yes --plain").exits(3).prints(error);
+        kup.run("logs").exits(0).prints(error);
+    }
+}
+
+#[test]
+fn the_result_false_stops_unless_a_let_uses_it() {
+    for task in ["1 > 2", "\"false\""] {
+        let ran = run("look { retry 3 }", &format!("say(\"seen\"); {task}")).exits(3);
+        assert!(!ran.prints("failed look: seen; its script returned false").stdout.contains("retries"));
+    }
+    run("look", "1 < 2").exits(0);
+    run("let found = look\nwhen found == \"false\" { soak 7s }", "1 > 2").exits(0).prints("is true");
+
+    for (task, code) in [("1 > 2", 3), ("1 < 2", 0)] {
+        let text = playbook("soak 1s", task) + "on stage started { look }\n";
+        Kup::new().with("p.kup", text).run("run p.kup --sim 1+1@v1.34.2 --yes").exits(code);
+    }
+}
+
+#[test]
+fn a_gate_compares_kernels_as_versions() {
+    let gate = "if node.kernel_version < params.oldest { stop(\"the kernel is too old\"); }";
+    for (kernel, oldest, code) in [("5.4.0-200-generic", "v5.15.0", 3), ("5.15.0-130-generic", "v5.8.0", 0)] {
+        let text =
+            playbook("each node in workers { look }", gate) + &format!("param oldest: version = {oldest}\n");
+        let pool = format!("[{{ name = \"w\", count = 1, kernel = \"{kernel}\" }}]");
+        let shape = format!("version = \"v1.34.2\"\ncontrol_plane = 1\npool = {pool}\n");
+        Kup::new().with("p.kup", text).with("c.toml", shape).run("run p.kup --sim c.toml --yes").exits(code);
+    }
+}
+
+#[test]
+fn only_an_error_that_does_not_depend_on_the_run_blocks_the_plan() {
+    let typo = "node.label.rack";
+    let lane = "each node in workers { run command \"x\"\nlook }";
+    let plain = "each node in workers { run command \"x\" }";
+    let later = "let n = read command \"x\" on=local\nlook text=n";
+    let maybe = "let n = read command \"x\" on=local\nwhen n == \"a\" { look }";
+    let after_request = format!("{REQUEST} {typo}");
+    let rows = [
+        (lane, "", typo, 4),
+        (lane, "", "if node.name == \"w2\" { node.labels[\"rack\"] }", 4),
+        (lane, "", "node.kubelet > 1", 4),
+        (later, "", "params.nmae + text", 4),
+        (plain, "node started", typo, 4),
+        (plain, "stage s done", "node.name", 4),
+        (plain, "run started", "params.nmae", 4),
+        (plain, "step done", "step.nmae", 4),
+        (lane, "", "stop(\"no\")", 0),
+        (lane, "", "false", 0),
+        (lane, "", after_request.as_str(), 0),
+        (lane, "", "node.labels[\"rack\"] ?? \"none\"", 0),
+        (lane, "", "if attempt < 2 { throw \"again\" }", 0),
+        (later, "", "parse_int(text)", 0),
+        (maybe, "", typo, 0),
+        (plain, "node started", "node.labels[\"kubernetes.io/os\"] + stage", 0),
+        (plain, "step done", "node.name + parse_int(output)", 0),
+        (plain, "step failed", "reason.split(\":\")[1]", 0),
+    ];
+    for (steps, event, task, code) in rows {
+        let hook = if event.is_empty() { String::new() } else { format!("on {event} {{ look }}\n") };
+        let ran = Kup::new().with("p.kup", playbook(steps, task) + &hook).run("plan p.kup --sim 1+2@v1.34.2");
+        let shown = format!("{}{}", ran.stdout, ran.stderr);
+        let is_reported = shown.contains("the script `look` fails before any request");
+        assert_eq!((ran.code, is_reported), (code, code == 4 || steps == maybe), "{event}: {task}: {shown}");
+    }
 }

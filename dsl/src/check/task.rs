@@ -169,6 +169,7 @@ impl<'a> Checker<'a> {
             params,
             header: Header::default(),
             body: TaskBody::Native,
+            script_place: None,
             span: task.name(),
         });
         id
@@ -250,6 +251,7 @@ impl<'a> Checker<'a> {
             ast::TaskBody::Native => {}
             ast::TaskBody::Script(span) => {
                 self.tasks[id].body = TaskBody::Script(plain_line_ends(self.text(*span)).into_owned());
+                self.tasks[id].script_place = Some(self.loaded.sources.place(*span));
             }
             ast::TaskBody::Block(block) => {
                 let mut frame = Frame { body: Some(block.span), ..self.frame(id) };

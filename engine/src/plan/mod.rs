@@ -125,6 +125,9 @@ pub struct Plan {
     /// The source text of the scripts, by the name of their action.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub scripts: IndexMap<String, String>,
+    /// The file and first line of each script. They do not change the plan's digest. Empty in plans of kup 0.10.0 and older.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub script_places: BTreeMap<String, String>,
     /// The usual durations of verbs, by name. They do not change the plan's digest. Empty in plans of kup 0.1.0 and 0.2.0.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub takes: BTreeMap<String, Takes>,

@@ -13,6 +13,7 @@
 //! A step needs one sync on its critical path, because its end and the start of its successors are written
 //! together. Probes run while the disk is busy.
 
+mod broken_scripts;
 mod checkpoints;
 mod downloads;
 mod executor;
@@ -55,6 +56,7 @@ use engine::event::{Event, Outcome};
 use engine::plan::{StepId, Undo};
 use engine::scheduler::{Input, Mode, Operation, Scheduler};
 
+pub use self::broken_scripts::{BrokenScript, broken_scripts};
 pub use self::downloads::downloads;
 use self::executor::{Calls, Executor};
 pub use self::maintenance_windows::Windows;

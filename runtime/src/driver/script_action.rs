@@ -15,7 +15,7 @@ use super::script_context::{ScriptContext, Variables};
 use crate::action::{Action, Check, Context, Progress};
 use crate::address::Address;
 use crate::port::{HttpClient, Ports};
-use crate::script::{self, Demand, Placeholders, Reply, Ruling, ScriptResult, masked};
+use crate::script::{self, Demand, Placeholders, Reply, Ruling, ScriptResult, Source, masked};
 use crate::secret::{MASK, Secrets};
 use engine::plan::{Plan, ResultUse, ScriptGate, StepId};
 use engine::problem::Failure;
@@ -24,12 +24,15 @@ use engine::scheduler::Call;
 /// The maximum number of redirects to follow.
 const REDIRECTS: usize = 5;
 
+/// The longest delay that a server can ask for with `Retry-After`, in seconds.
+const MAX_RETRY_AFTER: u64 = 300;
+
 /// The names and values of the headers of a request.
 type Headers = Vec<(String, String)>;
 
 /// A script with all its input.
 pub(super) struct Script {
-    text: Arc<str>,
+    source: Arc<Source>,
     variables: Variables,
     node: Option<String>,
     hosts: Arc<[String]>,
@@ -46,11 +49,11 @@ impl Script {
     /// Returns the script of an action with its input, or `None` if the action is a native verb.
     pub(super) fn of(executor: &Executor, name: &str, call: &Call, context: ScriptContext) -> Option<Script> {
         let Executor { plan, session, .. } = executor;
-        let text = plan.scripts.get(name)?;
+        let source = Source::of(plan, name)?;
         let mut placeholders = Placeholders::default();
         let variables = context.values(plan, session, &call.args);
         Some(Script {
-            text: text.as_str().into(),
+            source: source.into(),
             variables: variables.into_iter().map(|(name, value)| (name, placeholders.put(value))).collect(),
             node: context.node(plan).map(str::to_string),
             hosts: plan.hosts.as_slice().into(),
@@ -63,23 +66,31 @@ impl Script {
 
     /// Runs the script until it has a verdict. The text of the verdict begins with the messages that the script
     /// printed. An error is the reason why the script failed. Placeholders for secrets are masked.
-    async fn decide(&self, ports: &Ports) -> Result<Ruling, Failure> {
-        let mut answers = Vec::new();
-        let result = self.run(ports, &mut answers).await;
-        let Reply { status, error, .. } = answers.pop().unwrap_or_default();
+    async fn decide(&self, cx: &Context) -> Result<Ruling, Failure> {
+        let (mut answers, mut said) = (Vec::new(), Vec::new());
+        let result = self.run(&cx.ports, &mut answers, &mut said).await;
+        let last = answers.pop().unwrap_or_default();
+        let Reply { status, error, .. } = &last;
 
         // A script such as `notify slack` only reports a failed request. Its `retry` applies too, and the last result counts.
         let is_lost = !error.is_empty() && matches!(status, 0 | 408 | 429 | 500..);
         let verdict = match result {
             Ok(Ruling::Go(_)) if is_lost && self.take_retry() => {
+                wait_for_rate_limit(&cx.ports, &last).await;
                 return Err(Failure::transient(error));
+            }
+            // A server can also send this result as a string.
+            Ok(Ruling::Go(text)) if text == "false" && !cx.gives => {
+                Ruling::Stop("its script returned false".to_string())
             }
             Ok(verdict) => verdict,
             Err(why) => {
                 // A script that reads the `json` of a failed request does not say why it is missing.
-                let why = if why.contains(&error) { why } else { format!("{why}, after {error}") };
-                let text = format!("its script failed: {}", masked(&why));
-                self.take_retry();
+                let why = if why.contains(error.as_str()) { why } else { format!("{why}, after {error}") };
+                let text = format!("its script failed: {}", masked(&script::with_messages(why, &said)));
+                if self.take_retry() {
+                    wait_for_rate_limit(&cx.ports, &last).await;
+                }
                 return Err(if self.retries.is_some() {
                     Failure::transient(text)
                 } else {
@@ -87,7 +98,9 @@ impl Script {
                 });
             }
         };
-        Ok(verdict.map(|text| {
+        Ok(verdict.map(|last| {
+            let texts = said.into_iter().chain([last]).filter(|text| !text.is_empty());
+            let text = texts.collect::<Vec<_>>().join("; ");
             self.has_masked.fetch_or(self.has_secret(&text), Ordering::Relaxed);
             masked(&text)
         }))
@@ -101,27 +114,28 @@ impl Script {
     }
 
     /// Runs the script, and answers its requests until it has a verdict. Only a real run has an HTTP client.
-    async fn run(&self, ports: &Ports, answers: &mut Vec<Reply>) -> Result<Ruling, String> {
+    async fn run(
+        &self,
+        ports: &Ports,
+        answers: &mut Vec<Reply>,
+        said: &mut Vec<String>,
+    ) -> Result<Ruling, String> {
         // A script cannot wait. It ends with a request, and then runs again with all the answers so far.
         loop {
-            let text = self.text.clone();
+            let source = self.source.clone();
             let variables = self.variables.clone();
             let given = answers.clone();
-            let run = move || script::run(&text, &variables, &given);
+            let run = move || script::run(&source, &variables, &given);
             // A simulated run must be reproducible, so its scripts do not run on another thread.
             let result = match &ports.http {
                 None => Ok(run()),
                 Some(_) => tokio::task::spawn_blocking(run).await,
             };
 
-            match result.map_err(|_| "internal error".to_string())? {
-                ScriptResult::Decided { verdict, said } => {
-                    // The text of the verdict begins with the messages that the script has printed.
-                    return Ok(verdict.map(|last| {
-                        let texts = said.into_iter().chain([last]).filter(|text| !text.is_empty());
-                        texts.collect::<Vec<_>>().join("; ")
-                    }));
-                }
+            let (result, messages) = result.map_err(|_| "internal error".to_string())?;
+            *said = messages;
+            match result {
+                ScriptResult::Decided(verdict) => return Ok(verdict),
                 ScriptResult::Broken(why) => return Err(why),
                 ScriptResult::Wants(Demand::Kube(path)) => answers.push(read(ports, &masked(&path)).await),
                 ScriptResult::Wants(Demand::Http { post, url, headers, body }) => match &ports.http {
@@ -228,6 +242,15 @@ impl Script {
     }
 }
 
+/// Delays the next attempt for the seconds that an HTTP 429 asks for.
+async fn wait_for_rate_limit(ports: &Ports, answer: &Reply) {
+    if answer.status == 429
+        && let Ok(seconds) = answer.retry_after.trim().parse::<u64>()
+    {
+        ports.clock.sleep(Duration::from_secs(seconds.min(MAX_RETRY_AFTER))).await;
+    }
+}
+
 /// Adds the address to the error of a failed request. It leaves out the login and the query, which often contain a token.
 fn with_address(mut answer: Reply, url: &str) -> Reply {
     if !(200..300).contains(&answer.status) {
@@ -251,8 +274,12 @@ pub(super) fn retries_left(plan: &Plan, id: StepId, attempt: u32) -> Option<u32>
 pub(super) fn mark_gates(plan: &mut Plan) {
     for (name, text) in plan.scripts.iter().filter(|(_, text)| script::is_gate(text)) {
         let gate = if script::posts(text) { ScriptGate::Posts } else { ScriptGate::Reads };
+        let waits_or_stops = script::waits_or_stops(text);
         for step in plan.steps.iter_mut().filter(|step| step.action == *name && !step.can_change()) {
-            step.script_gate.get_or_insert(gate);
+            // For a `let`, the result `false` is only a value.
+            if waits_or_stops || step.gives.is_none() {
+                step.script_gate.get_or_insert(gate);
+            }
         }
     }
 }
@@ -411,7 +438,7 @@ impl Action for Script {
     }
 
     async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress, Failure> {
-        let verdict = self.decide(&cx.ports).await?;
+        let verdict = self.decide(cx).await?;
         let passes_mask_on = cx.result_use != ResultUse::Condition && self.has_masked.load(Ordering::Relaxed);
         match verdict {
             Ruling::Go(text) if passes_mask_on && text.contains(MASK) => Err(Failure::last(

@@ -223,6 +223,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
         handlers: Default::default(),
         repeated_waits: Default::default(),
         retried_scripts: Default::default(),
+        script_places: Default::default(),
         room: None,
         refusing_drains: Default::default(),
         around_finished_lanes: Default::default(),

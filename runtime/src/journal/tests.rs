@@ -143,6 +143,7 @@ pub(crate) fn plan() -> Plan {
         repeated_waits: Default::default(),
         refusing_drains: Default::default(),
         retried_scripts: Default::default(),
+        script_places: Default::default(),
         room: None,
         around_finished_lanes: Default::default(),
         wrapped_lanes: Vec::new(),

@@ -1,7 +1,5 @@
 //! The functions that scripts can call.
 
-use std::cmp::Ordering;
-
 use dsl::eval::parse_value;
 use dsl::value::{Type, Value};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -59,32 +57,6 @@ pub(super) fn register(engine: &mut Engine, transcript: &Transcript) {
     engine.register_fn("url_encode", |text: &str| -> ImmutableString {
         with_encoding(&url_encoded(text), Encoding::Url).into()
     });
-}
-
-/// Makes it an error to order a string against a number. Rhai says false, so a gate would pass for any Prometheus value.
-pub(super) fn register_orderings(engine: &mut Engine) {
-    // Otherwise Rhai ignores functions for the operators of its own types.
-    engine.set_fast_operators(false);
-    let tests: [fn(Ordering) -> bool; 4] =
-        [Ordering::is_lt, Ordering::is_le, Ordering::is_gt, Ordering::is_ge];
-    for (operator, holds) in ["<", "<=", ">", ">="].into_iter().zip(tests) {
-        engine.register_fn(operator, |text: &str, _: i64| not_a_number(text));
-        engine.register_fn(operator, |text: &str, _: f64| not_a_number(text));
-        engine.register_fn(operator, |_: i64, text: &str| not_a_number(text));
-        engine.register_fn(operator, |_: f64, text: &str| not_a_number(text));
-        // Strings keep their alphabetical order, unless it is wrong for the numbers in them, as in `"42.5" > "5%"`.
-        engine.register_fn(operator, move |left: &str, right: &str| {
-            match [left, right].map(|text| text.trim_end_matches('%').parse::<f64>()) {
-                [Ok(a), Ok(b)] if holds(a.total_cmp(&b)) != holds(left.cmp(right)) => not_a_number(left),
-                _ => Ok(holds(left.cmp(right))),
-            }
-        });
-    }
-}
-
-fn not_a_number(text: &str) -> Result<bool> {
-    let conversion = "`parse_float(VALUE)`, or a share with `parse_float(VALUE - \"%\")`";
-    Err(format!("cannot order the string \"{text:.60}\" as a number; convert it with {conversion}").into())
 }
 
 fn again_after(text: &str) -> Result<u64> {

@@ -7,11 +7,14 @@
 //!
 //! ```text
 //! run(script, variables, [])          -> Wants(GET http://prometheus/..)
-//! run(script, variables, [answer])    -> ScriptResult(Wait "error rate is 3 %", 30s)
+//! run(script, variables, [answer])    -> Decided(Wait "error rate is 3 %", 30s)
 //! ```
 
 mod calls;
+mod compare;
+mod compare_strings;
 mod functions;
+mod rewrite;
 mod sandbox;
 mod secret_placeholder;
 mod value;
@@ -23,6 +26,7 @@ use std::thread;
 
 use dsl::source::BadScript;
 use dsl::value::Value;
+use engine::plan::Plan;
 use indexmap::IndexMap;
 
 use self::calls::Calls;
@@ -41,18 +45,39 @@ const STACK: usize = 512 << 20;
 pub const NAMES: [&str; 9] =
     ["run", "params", "stage", "node", "step", "attempt", "event", "reason", "output"];
 
+/// The text of a script, and where it is written.
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// The text between the quotes.
+    pub text: String,
+    /// The file and the first line, such as `gates.kup:4`. Plans of kup 0.10.0 and older have none.
+    pub place: Option<String>,
+}
+
+impl Source {
+    /// Returns the script of an action, or `None` for a native verb.
+    pub(crate) fn of(plan: &Plan, action: &str) -> Option<Source> {
+        let text = plan.scripts.get(action)?.clone();
+        Some(Source { text, place: plan.script_places.get(action).cloned() })
+    }
+
+    /// Names a line of the script by its place in the file.
+    fn line(&self, line: usize) -> String {
+        let in_file = self.place.as_ref().and_then(|place| {
+            let (file, first) = place.rsplit_once(':')?;
+            Some(format!("{file}:{}", first.parse::<usize>().ok()? + line - 1))
+        });
+        in_file.unwrap_or_else(|| format!("line {line}"))
+    }
+}
+
 /// The result of running a script.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ScriptResult {
     /// The script makes a request. Its answer is added to the earlier ones for the next call.
     Wants(Demand),
     /// The script has a verdict.
-    Decided {
-        /// The verdict.
-        verdict: Ruling,
-        /// The messages that the script printed.
-        said: Vec<String>,
-    },
+    Decided(Ruling),
     /// The script failed because of an error or a limit. The text contains the position.
     Broken(String),
 }
@@ -137,10 +162,14 @@ pub fn unknown_functions(text: &str) -> Vec<BadScript> {
     on_large_stack(|| Some(Calls::of(text)?.unknown(text))).flatten().unwrap_or_default()
 }
 
-/// Returns whether a script is a gate: a script that can make the run wait or stop. If a gate fails, the run
-/// does not continue.
+/// Returns whether a script is a gate: a script that can make the run wait or stop, by a call or by the result `false`.
 pub fn is_gate(text: &str) -> bool {
-    // In doubt it is one, because this is the safe side.
+    waits_or_stops(text) || on_large_stack(|| calls::returns_condition(text)).unwrap_or(true)
+}
+
+/// Returns whether a script calls `wait` or `stop`.
+pub(crate) fn waits_or_stops(text: &str) -> bool {
+    // In doubt it does, because this is the safe side.
     on_large_stack(|| Calls::of(text)).flatten().is_none_or(|calls| calls.has("wait") || calls.has("stop"))
 }
 
@@ -149,15 +178,34 @@ pub(crate) fn posts(text: &str) -> bool {
     on_large_stack(|| Calls::of(text)).flatten().is_none_or(|calls| calls.has("http_post"))
 }
 
-/// Runs a script with its variables and the answers so far. This uses the CPU for a short time, which the
-/// sandbox limits.
-pub fn run(text: &str, variables: &IndexMap<String, Value>, answers: &[Reply]) -> ScriptResult {
-    if answers.len() > MAX_REQUESTS {
-        return ScriptResult::Broken(format!("it made more than {MAX_REQUESTS} requests"));
-    }
+/// Runs a script with its variables and the answers so far. Also returns the messages that it printed. This uses the CPU for a
+/// short time, which the sandbox limits.
+pub fn run(
+    source: &Source,
+    variables: &IndexMap<String, Value>,
+    answers: &[Reply],
+) -> (ScriptResult, Vec<String>) {
     let transcript = Transcript::new(answers.to_vec());
-    on_large_stack(|| sandbox::run(text, variables, transcript))
-        .unwrap_or_else(|| ScriptResult::Broken("internal error".to_string()))
+    let result = on_large_stack(|| sandbox::run(source, variables, &[], &transcript));
+    (result.unwrap_or_else(|| ScriptResult::Broken("internal error".to_string())), transcript.messages())
+}
+
+/// Returns the error with which a script fails before it makes a request or reads one of the `unknown` variables.
+pub(crate) fn certain_error(
+    source: &Source,
+    variables: &IndexMap<String, Value>,
+    unknown: &[&str],
+) -> Option<String> {
+    let transcript = Transcript::new(Vec::new());
+    match on_large_stack(|| sandbox::run(source, variables, unknown, &transcript))? {
+        ScriptResult::Broken(why) => Some(with_messages(why, &transcript.messages())),
+        ScriptResult::Wants(_) | ScriptResult::Decided(_) => None,
+    }
+}
+
+/// Adds the messages of a failed script to its error. Hooks report only this text.
+pub(crate) fn with_messages(error: String, said: &[String]) -> String {
+    if said.is_empty() { error } else { format!("{error}; it printed: {}", said.join("; ")) }
 }
 
 /// Runs a function on a thread with a large stack. Returns `None` if it panics.

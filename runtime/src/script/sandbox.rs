@@ -14,7 +14,9 @@ use indexmap::IndexMap;
 use rhai::packages::{Package, StandardPackage};
 use rhai::{AST, Dynamic, Engine, EvalAltResult, Module, ParseError, Position, Scope, Shared};
 
-use super::{Demand, NAMES, Reply, Ruling, ScriptResult, functions, value};
+use super::{
+    Demand, MAX_REQUESTS, NAMES, Reply, Ruling, ScriptResult, Source, compare, functions, rewrite, value,
+};
 
 /// The maximum length of a text, in bytes.
 pub(super) const MAX_TEXT: usize = 64 << 10;
@@ -38,6 +40,7 @@ pub(super) struct Transcript(Arc<Mutex<Entries>>);
 
 struct Entries {
     answers: std::vec::IntoIter<Reply>,
+    requests: usize,
     wants: Option<Demand>,
     verdict: Option<Ruling>,
     said: Vec<String>,
@@ -49,6 +52,7 @@ impl Transcript {
     pub(super) fn new(answers: Vec<Reply>) -> Transcript {
         let entries = Entries {
             answers: answers.into_iter(),
+            requests: 0,
             wants: None,
             verdict: None,
             said: Vec::new(),
@@ -60,6 +64,10 @@ impl Transcript {
     /// Returns the answer to a request. If there is none yet, the script ends here with the request.
     pub(super) fn ask(&self, request: Demand) -> Result<Reply, Box<EvalAltResult>> {
         let mut entries = self.entries();
+        entries.requests += 1;
+        if entries.requests > MAX_REQUESTS {
+            return Err(ended());
+        }
         entries.answers.next().ok_or_else(|| {
             entries.wants = Some(request);
             ended()
@@ -78,6 +86,11 @@ impl Transcript {
         if entries.said.len() < MAX_MESSAGES {
             entries.said.push(text.to_string());
         }
+    }
+
+    /// Takes the messages of the script.
+    pub(super) fn messages(&self) -> Vec<String> {
+        std::mem::take(&mut self.entries().said)
     }
 
     /// Records that a response has no `json` because of a limit. The script may still succeed without it.
@@ -118,7 +131,7 @@ pub(super) fn engine(transcript: &Transcript) -> Engine {
     engine.register_fn("sleep", |_: i64| -> Result<(), Box<EvalAltResult>> { Err(no_sleep()) });
     engine.register_fn("sleep", |_: f64| -> Result<(), Box<EvalAltResult>> { Err(no_sleep()) });
     functions::register(&mut engine, transcript);
-    functions::register_orderings(&mut engine);
+    compare::register(&mut engine);
     engine
 }
 
@@ -150,15 +163,32 @@ pub(super) fn byte(text: &str, position: Position) -> usize {
     within.map_or(text.len(), |(i, _)| start + i)
 }
 
-/// Runs a script in the sandbox.
-pub(super) fn run(text: &str, variables: &IndexMap<String, Value>, transcript: Transcript) -> ScriptResult {
-    let mut engine = engine(&transcript);
+/// Runs a script in the sandbox. It ends without a result if it reads an `unknown` variable.
+pub(super) fn run(
+    source: &Source,
+    variables: &IndexMap<String, Value>,
+    unknown: &[&str],
+    transcript: &Transcript,
+) -> ScriptResult {
+    let mut engine = engine(transcript);
+    let text = rewrite::rewritten(&source.text, &mut engine);
     let began = Instant::now();
     engine.on_progress(move |_| (began.elapsed() > TIMEOUT).then_some(Dynamic::UNIT));
     let print = transcript.clone();
     engine.on_print(move |text| print.say(text));
     let debug = transcript.clone();
     engine.on_debug(move |text, _, _| debug.say(text));
+    if !unknown.is_empty() {
+        let unknown = Vec::from_iter(unknown.iter().map(|name| name.to_string()));
+        let transcript = transcript.clone();
+        engine.on_var(move |name, _, _| {
+            if unknown.iter().any(|known| known == name) {
+                transcript.decide(Ruling::Go(String::new()))?;
+            }
+            Ok(None)
+        });
+    }
+
     let mut scope: Scope = NAMES.into_iter().map(|name| (name, Dynamic::UNIT)).collect();
     for (name, seen) in variables {
         match value::dynamic(seen) {
@@ -166,7 +196,7 @@ pub(super) fn run(text: &str, variables: &IndexMap<String, Value>, transcript: T
             Err(why) => return ScriptResult::Broken(format!("`{name}` {why}")),
         };
     }
-    let result = match engine.compile_with_scope(&scope, text) {
+    let result = match engine.compile_with_scope(&scope, &text) {
         Ok(ast) => engine.eval_ast_with_scope::<Dynamic>(&mut scope, &ast),
         Err(error) => return ScriptResult::Broken(format!("it cannot be parsed: {error}")),
     };
@@ -175,12 +205,11 @@ pub(super) fn run(text: &str, variables: &IndexMap<String, Value>, transcript: T
     if let Some(request) = entries.wants.take() {
         return ScriptResult::Wants(request);
     }
-    let said = std::mem::take(&mut entries.said);
     match (entries.verdict.take(), result) {
-        (Some(verdict), _) => ScriptResult::Decided { verdict, said },
-        (None, Ok(last)) => ScriptResult::Decided { verdict: Ruling::Go(last), said },
+        (Some(verdict), _) => ScriptResult::Decided(verdict),
+        (None, Ok(last)) => ScriptResult::Decided(Ruling::Go(last)),
         (None, Err(error)) => {
-            let why = broken(*error, began.elapsed());
+            let why = broken(&error, source, began.elapsed(), entries.requests);
             ScriptResult::Broken(match &entries.exceeded {
                 Some(limit) => format!("{limit} (then: {why})"),
                 None => why,
@@ -190,9 +219,14 @@ pub(super) fn run(text: &str, variables: &IndexMap<String, Value>, transcript: T
 }
 
 /// Returns the reason why a script failed.
-fn broken(mut error: EvalAltResult, took: Duration) -> String {
-    let at = error.take_position().line().map_or(String::new(), |line| format!(" at line {line}"));
-    let why = match error {
+fn broken(error: &EvalAltResult, source: &Source, took: Duration, requests: usize) -> String {
+    // An error inside a function has its own line, and that of each call around it.
+    let inner = error.unwrap_inner();
+    let line = inner.position().line().or(error.position().line());
+    let why = match inner {
+        EvalAltResult::ErrorTerminated(..) if requests > MAX_REQUESTS => {
+            format!("it made more than {MAX_REQUESTS} requests")
+        }
         EvalAltResult::ErrorTerminated(..) => {
             format!("it took longer than {}", Value::Duration(took.as_millis() as u64))
         }
@@ -204,8 +238,11 @@ fn broken(mut error: EvalAltResult, took: Duration) -> String {
                 MAX_TEXT >> 10
             )
         }
-        EvalAltResult::ErrorRuntime(thrown, _) => value::text(&thrown),
-        other => other.to_string(),
+        EvalAltResult::ErrorRuntime(thrown, _) => value::text(thrown),
+        other => {
+            let text = other.to_string();
+            text.strip_suffix(&format!(" ({})", other.position())).unwrap_or(&text).to_string()
+        }
     };
-    why.chars().take(1000).collect::<String>() + &at
+    format!("{why:.1000} at {}", source.line(line.unwrap_or(1)))
 }

@@ -4,6 +4,8 @@ use expect_test::{Expect, expect};
 
 use super::*;
 
+mod comparisons;
+
 fn variables() -> IndexMap<String, Value> {
     let node = IndexMap::from([("name".to_string(), Value::Text("w1".into()))]);
     IndexMap::from([
@@ -14,7 +16,16 @@ fn variables() -> IndexMap<String, Value> {
 }
 
 fn told(text: &str, answers: &[Reply], expect: Expect) {
-    expect.assert_eq(&format!("{:?}", run(text, &variables(), answers)));
+    let (result, said) = super::run(&source(text), &variables(), answers);
+    expect.assert_eq(format!("{result:?} {said:?}").trim_end_matches(" []"));
+}
+
+fn source(text: &str) -> Source {
+    Source { text: text.to_string(), place: None }
+}
+
+fn run(text: &str, variables: &IndexMap<String, Value>, answers: &[Reply]) -> ScriptResult {
+    super::run(&source(text), variables, answers).0
 }
 
 fn answer(status: u16, body: &str) -> Reply {
@@ -23,21 +34,21 @@ fn answer(status: u16, body: &str) -> Reply {
 
 #[test]
 fn a_script_decides_over_what_it_sees() {
-    told("", &[], expect![[r#"Decided { verdict: Go(""), said: [] }"#]]);
+    told("", &[], expect![[r#"Decided(Go(""))"#]]);
     told(
         "say(`looks at ${node.name}`); print(limit); 1.5 * limit",
         &[],
-        expect![[r#"Decided { verdict: Go("4.5"), said: ["looks at w1", "3"] }"#]],
+        expect![[r#"Decided(Go("4.5")) ["looks at w1", "3"]"#]],
     );
     told(
         "if limit > 2 { wait(\"a calm moment\", every) } stop(\"never\")",
         &[],
-        expect![[r#"Decided { verdict: Wait { reason: "a calm moment", again: 30000 }, said: [] }"#]],
+        expect![[r#"Decided(Wait { reason: "a calm moment", again: 30000 })"#]],
     );
     told(
         "try { stop(\"no more\") } catch { } \"not reached\"",
         &[],
-        expect![[r#"Decided { verdict: Stop("no more"), said: [] }"#]],
+        expect![[r#"Decided(Stop("no more"))"#]],
     );
 }
 
@@ -57,11 +68,7 @@ fn what_a_script_asks_ends_it_and_with_the_answer_it_is_run_again() {
         ]],
     );
     let mut answers = vec![answer(503, "down")];
-    told(
-        text,
-        &answers,
-        expect![[r#"Decided { verdict: Wait { reason: "HTTP status 503", again: 15000 }, said: [] }"#]],
-    );
+    told(text, &answers, expect![[r#"Decided(Wait { reason: "HTTP status 503", again: 15000 })"#]]);
     answers = vec![answer(200, r#"{"data":[2.5]}"#)];
     told(
         text,
@@ -73,13 +80,9 @@ fn what_a_script_asks_ends_it_and_with_the_answer_it_is_run_again() {
     answers.push(answer(200, "ok"));
     told(text, &answers, expect![[r#"Wants(Kube("/api/v1/nodes/w1"))"#]]);
     answers.push(answer(200, r#"{"metadata":{"name":"w1"}}"#));
-    told(text, &answers, expect![[r#"Decided { verdict: Go("w1"), said: [] }"#]]);
+    told(text, &answers, expect![[r#"Decided(Go("w1"))"#]]);
     let error = Reply { error: "connection refused".into(), ..Reply::default() };
-    told(
-        text,
-        &[error],
-        expect![[r#"Decided { verdict: Wait { reason: "connection refused", again: 15000 }, said: [] }"#]],
-    );
+    told(text, &[error], expect![[r#"Decided(Wait { reason: "connection refused", again: 15000 })"#]]);
 }
 
 #[test]
@@ -171,7 +174,12 @@ fn a_script_that_would_ask_a_person_is_told_what_does() {
 #[test]
 fn a_script_asks_only_so_often() {
     let answers = vec![answer(200, ""); MAX_REQUESTS + 1];
-    told("", &answers, expect![[r#"Broken("it made more than 32 requests")"#]]);
+    told(r#"for i in 0..32 { kube_get("/") } 1"#, &answers, expect![[r#"Decided(Go("1"))"#]]);
+    told(
+        r#"for i in 0..33 { try { kube_get("/") } catch { } }"#,
+        &answers,
+        expect![[r#"Broken("it made more than 32 requests at line 1")"#]],
+    );
 }
 
 /// With fewer limits, each of these scripts has crashed or blocked a process.
@@ -240,7 +248,7 @@ fn an_answer_of_the_api_that_is_too_large_says_what_to_ask_for() {
 fn an_answer_that_is_too_large_is_cut_and_not_taken_apart() {
     let large = format!("[{}1]", "1,".repeat(100_000));
     let text = "let a = http_get(\"http://p/\"); `${a.body.len()} ${a.json == ()} ${a.ok}`";
-    told(text, &[answer(200, &large)], expect![[r#"Decided { verdict: Go("32768 true true"), said: [] }"#]]);
+    told(text, &[answer(200, &large)], expect![[r#"Decided(Go("32768 true true"))"#]]);
 }
 
 #[test]
@@ -251,5 +259,36 @@ fn an_error_after_an_oversized_response_names_the_limit() {
         matches!(&result, ScriptResult::Broken(why) if why.contains("the limit is 32 KiB")),
         "{result:?}"
     );
-    told("http_get(\"https://a\").ok", &answers, expect![[r#"Decided { verdict: Go("true"), said: [] }"#]]);
+    told("http_get(\"https://a\").ok", &answers, expect![[r#"Decided(Go("true"))"#]]);
+}
+
+#[test]
+fn an_error_names_its_line_in_the_file_and_keeps_the_messages() {
+    let text = "\nfn check(x) {\n  x.nmae\n}\nsay(1); print(2);\ncheck(node)";
+    let source = Source { place: Some("gates.kup:10".into()), ..source(text) };
+    let error = "Property not found: nmae at gates.kup:12".to_string();
+    let said = vec!["1".to_string(), "2".to_string()];
+    assert_eq!(super::run(&source, &variables(), &[]), (ScriptResult::Broken(error), said));
+}
+
+#[test]
+fn a_script_that_ends_with_a_condition_is_a_gate() {
+    let gates = [
+        "a < 5",
+        "a.b == 1;",
+        "!a",
+        "a && b",
+        "a.b.is_empty()",
+        "1 in a",
+        "if a { true } else { false }",
+        "if a { return false; } 1",
+    ];
+    for script in gates {
+        assert!(is_gate(script), "{script}");
+    }
+    for script in
+        ["if a < 5 { say(1) }", "let b = a < 5; say(b)", "fn f() { return false; } say(f())", "true"]
+    {
+        assert!(!is_gate(script), "{script}");
+    }
 }

@@ -1,9 +1,14 @@
 //! What `retry` repeats in scripts, hooks and undos, and what it must not repeat.
 
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
 use dsl::program::Program;
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
 use runtime::journal::Store;
+use runtime::port::{Clock, HttpMock};
+use runtime::script::Reply;
 
 use super::CHANGE;
 use super::probe::{Mode, Ran, check, prepare, run};
@@ -154,16 +159,45 @@ fn retries_continue_after_a_kill() {
     }
 }
 
+/// Answers with a status and `Retry-After: 8`, and records the time of each request.
+struct Limited(u16, Arc<dyn Clock>, Mutex<Vec<Duration>>);
+
+impl HttpMock for Limited {
+    fn answer(&self, _: &str, _: &str, _: Option<&str>) -> Option<Reply> {
+        self.2.lock().unwrap().push(self.1.now());
+        Some(Reply { status: self.0, retry_after: "8".into(), ..Reply::default() })
+    }
+}
+
+#[test]
+fn a_retry_waits_as_long_as_a_rate_limit_asks() {
+    for step in ["post", NOTIFY] {
+        for items in &places(&format!("{step} {{ retry 1 backoff 1s }}"))[..2] {
+            for (status, seconds) in [(429, 9), (500, 1)] {
+                sim::runtime().block_on(async {
+                    let folder = tempfile::tempdir().unwrap();
+                    let (mut run, _) = prepare(&program("", items), Mode::Works).await;
+                    let server = Arc::new(Limited(status, run.ports.clock.clone(), Mutex::default()));
+                    run.ports.http_mock = Some(server.clone());
+                    run.begin(&Store::new(folder.path()), None).await.unwrap();
+
+                    let times = server.2.lock().unwrap();
+                    assert_eq!((times.len(), (times[1] - times[0]).as_secs()), (2, seconds), "{items}");
+                });
+            }
+        }
+    }
+}
+
 #[test]
 fn a_string_is_not_ordered_against_a_number() {
     let result = |script: &str| {
         let variables = [("limit".to_string(), dsl::value::Value::Share(500))].into();
-        format!("{:?}", runtime::script::run(script, &variables, &[]))
+        let source = runtime::script::Source { text: script.to_string(), place: None };
+        format!("{:?}", runtime::script::run(&source, &variables, &[]).0)
     };
     for operator in ["<", "<=", ">", ">="] {
-        for (a, b) in
-            [("\"42.5\"", "5"), ("value", "5.0"), ("limit", "3"), ("value", "limit"), ("\"10\"", "\"9\"")]
-        {
+        for (a, b) in [("\"42.5\"", "5"), ("value", "5.0"), ("limit", "3"), ("value", "limit")] {
             for (left, right) in [(a, b), (b, a)] {
                 let found = result(&format!("let value = \"42.5\"; {left} {operator} {right}"));
                 assert!(
@@ -175,7 +209,7 @@ fn a_string_is_not_ordered_against_a_number() {
     }
     for holds in [
         "parse_float(\"42.5\") > parse_float(limit - \"%\")",
-        "node == () && \"5\" != 5 && !(5.0 == \"5\")",
+        "node == () && \"10\" > \"9\"",
         "\"a\" < \"b\" && \"20260101\" <= \"20270101\" && 1 < 1.5 && 2 >= 2",
         "let a = \"b\"; a > \"a\" && a == \"b\"",
         // This was close to the limit before operators counted as operations.

@@ -510,6 +510,7 @@ impl<'p> Draft<'p> {
             name = format!("{}#{n}", task.name);
         }
         self.plan.scripts.insert(name.clone(), text.clone());
+        self.plan.script_places.extend(task.script_place.clone().map(|place| (name.clone(), place)));
         name
     }
 

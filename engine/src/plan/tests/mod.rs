@@ -95,6 +95,7 @@ fn native(name: &str, params: &[(&str, Option<Expr>)], header: Header) -> Task {
         params: params.collect(),
         header,
         body: TaskBody::Native,
+        script_place: None,
         span: span(0),
     }
 }

@@ -245,6 +245,7 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
             handlers: Default::default(),
             repeated_waits: Default::default(),
             retried_scripts: Default::default(),
+            script_places: Default::default(),
             room: None,
             refusing_drains: Default::default(),
             around_finished_lanes: Default::default(),
