@@ -122,7 +122,8 @@ fn of_rehearsal(plan: &Plan, rehearsed: &mut Rehearsed, is_shipped: bool) -> Vec
 
 /// Returns the finding for a script that fails before any request. It only warns if the run may skip the step.
 fn of_script(plan: &Plan, BrokenScript { step, action, error }: BrokenScript) -> Issue {
-    let text = format!("the script `{action}` fails before any request: {error}");
+    let whose = if plan.step(step).action == action { "" } else { "in a hook, " };
+    let text = format!("{whose}the script `{action}` fails before any request: {error}");
     Issue { step, refuses: !plan.step(step).maybe, finding: REHEARSAL_FAILURE.at(&action, text) }
 }
 

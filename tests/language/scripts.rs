@@ -177,7 +177,8 @@ fn only_an_error_that_does_not_depend_on_the_run_blocks_the_plan() {
         let hook = if event.is_empty() { String::new() } else { format!("on {event} {{ look }}\n") };
         let ran = Kup::new().with("p.kup", playbook(steps, task) + &hook).run("plan p.kup --sim 1+2@v1.34.2");
         let shown = format!("{}{}", ran.stdout, ran.stderr);
-        let is_reported = shown.contains("the script `look` fails before any request");
+        let place = if event.is_empty() { ":" } else { "in a hook," };
+        let is_reported = shown.contains(&format!("{place} the script `look` fails before any request"));
         assert_eq!((ran.code, is_reported), (code, code == 4 || steps == maybe), "{event}: {task}: {shown}");
     }
 }
