@@ -95,6 +95,23 @@ fn status(kup: &Kup, cluster: &str) -> Json {
 struct Api {
     web: Web,
     node: Arc<Mutex<(&'static str, &'static str)>>,
+    /// The next answers for the list of Deployments. The last one stays, and `None` is an error.
+    deployments: Arc<Mutex<Vec<Option<Json>>>>,
+}
+
+/// Returns a list with the Deployment `shop/web`.
+fn web(ready: u32, replicas: u32, generation: u32, image: &str) -> Option<Json> {
+    Some(json!([{
+        "metadata": {"namespace": "shop", "name": "web", "generation": generation},
+        "spec": {"replicas": replicas, "template": {"spec": {"containers": [{"image": image}]}}},
+        "status": {"readyReplicas": ready},
+    }]))
+}
+
+/// Moves the record of the fleet into the past.
+fn end_soak(kup: &Kup) {
+    let record = kup.state().join("fleets/fleet/fleet.jsonl");
+    fs::write(&record, fs::read_to_string(&record).unwrap().replace("\"at\":\"20", "\"at\":\"19")).unwrap();
 }
 
 impl Api {
@@ -102,12 +119,20 @@ impl Api {
     fn start(version: &'static str) -> Api {
         let node = Arc::new(Mutex::new((version, "True")));
         let shared = node.clone();
+        let deployments = Arc::new(Mutex::new(vec![Some(json!([]))]));
+        let lists = deployments.clone();
         let web = Web::answering(move |came| {
             let (version, ready) = *shared.lock().unwrap();
             let status = json!({"conditions": [{"type": "Ready", "status": ready}], "nodeInfo": {"kubeletVersion": version}});
             let body = match came.what.split([' ', '?']).nth(1).unwrap() {
                 _ if version.is_empty() => return (403, "{}".to_string()),
                 "/version" => json!({"gitVersion": version}),
+                "/apis/apps/v1/deployments" => {
+                    let mut lists = lists.lock().unwrap();
+                    let next = if lists.len() > 1 { lists.remove(0) } else { lists[0].clone() };
+                    let Some(items) = next else { return (403, "{}".to_string()) };
+                    json!({"metadata": {}, "items": items})
+                }
                 "/api/v1/nodes" => {
                     json!({"metadata": {}, "items": [{"metadata": {"name": "n1"}, "status": status}]})
                 }
@@ -115,7 +140,11 @@ impl Api {
             };
             (200, body.to_string())
         });
-        Api { web, node }
+        Api { web, node, deployments }
+    }
+
+    fn list(&self, answers: &[Option<Json>]) {
+        *self.deployments.lock().unwrap() = answers.to_vec();
     }
 
     /// Returns a fleet in which this is the cluster with a name.
@@ -236,8 +265,7 @@ fn a_canary_that_has_the_version_must_stay_healthy_during_its_soak() {
     let kup = api.serve("dev", &in_wave(FLEET, "canary", "soak = \"2h\""));
     kup.run("fleet apply").exits(0).prints("canary  waiting until");
     assert_eq!(status(&kup, "eu")["reason"], "soak");
-    let record = kup.state().join("fleets/fleet/fleet.jsonl");
-    fs::write(&record, fs::read_to_string(&record).unwrap().replace("\"at\":\"20", "\"at\":\"19")).unwrap();
+    end_soak(&kup);
     *api.node.lock().unwrap() = ("v1.34.13", "False");
     kup.run("fleet apply").exits(6).prints("canary/dev failed: NotReady nodes: n1");
     *api.node.lock().unwrap() = ("v1.34.12", "True");
@@ -246,6 +274,136 @@ fn a_canary_that_has_the_version_must_stay_healthy_during_its_soak() {
     *api.node.lock().unwrap() = ("v1.34.13", "True");
     kup.run("fleet apply").exits(0).prints("prod    done   2 done");
     assert!(api.web.came().iter().all(|came| came.what.starts_with("GET ")));
+}
+
+/// Returns a fleet whose canary has begun its soak with two of three ready pods.
+fn soaking(fleet: &str) -> (Api, Kup) {
+    let api = Api::start("v1.34.13");
+    api.list(&[web(2, 3, 1, "web:1")]);
+    let kup = api.serve("dev", &in_wave(fleet, "canary", "soak = \"2h\""));
+    kup.run("fleet apply").exits(0).prints("canary  waiting until");
+    (api, kup)
+}
+
+fn edit(kup: &Kup, change: impl Fn(&str) -> String) {
+    commit(kup, &change(&fs::read_to_string(kup.path("fleet.toml")).unwrap()));
+}
+
+#[test]
+fn a_canary_that_stops_answering_has_failed() {
+    let (api, kup) =
+        soaking(&FLEET.replace("[\"dev\"]", "[\"dev\", \"eu\"]").replace("[\"eu\", \"us\"]", "[\"us\"]"));
+    end_soak(&kup);
+    *api.node.lock().unwrap() = ("", "True");
+    kup.run("fleet apply").exits(6).prints("canary/dev failed: kup cannot check it after its upgrade");
+    assert_eq!(keys(&kup), ["fleet-eu-v1-34-13"]);
+
+    // A newer target does not make it a cluster that was offline before its upgrade.
+    edit(&kup, |fleet| fleet.replace("\"v1.34\"", "\"v1.35.12\""));
+    assert_eq!(status(&kup, "dev")["state"], "failed");
+
+    edit(&kup, |fleet| in_wave(&fleet.replace("v1.35.12", "v1.34"), "canary", "may_fail = 1"));
+    kup.run("fleet apply").exits(6).prints("prod/us done");
+}
+
+#[test]
+fn a_wave_needs_one_good_cluster_whatever_it_tolerates() {
+    let (api, kup) = soaking(&in_wave(FLEET, "canary", "may_fail = 1"));
+    end_soak(&kup);
+    *api.node.lock().unwrap() = ("", "True");
+    kup.run("fleet apply").exits(6).prints("wave `canary` has failed");
+    assert!(keys(&kup).is_empty());
+}
+
+#[test]
+fn the_end_of_a_soak_compares_the_workloads_with_their_baseline() {
+    for (change, now, passes) in [
+        ("as degraded as before", web(2, 3, 1, "web:1"), true),
+        ("scaled down", web(1, 1, 2, "web:1"), true),
+        ("scaled up", web(2, 9, 2, "web:1"), true),
+        ("rolling out", web(1, 3, 2, "web:2"), true),
+        ("deleted", Some(json!([])), true),
+        ("lost a pod", web(1, 3, 1, "web:1"), false),
+        ("scaled up and lost a pod", web(1, 9, 2, "web:1"), false),
+        ("unreadable", None, false),
+    ] {
+        let (api, kup) = soaking(&in_wave(FLEET, "prod", "open = false"));
+        api.list(&[now]);
+        end_soak(&kup);
+        assert_eq!(kup.run("fleet apply").code, if passes { 0 } else { 6 }, "{change}");
+        assert_eq!(status(&kup, "dev")["state"], if passes { "done" } else { "failed" }, "{change}");
+    }
+}
+
+#[test]
+fn a_regressed_workload_holds_the_next_wave_until_it_is_repaired_or_accepted() {
+    let finding = "not-recovered@shop/Deployment/web";
+    for is_repaired in [true, false] {
+        let (api, kup) = soaking(FLEET);
+        api.list(&[web(0, 3, 1, "web:1")]);
+        // Neither call takes the damage for a new baseline.
+        kup.run("fleet apply").exits(0);
+        end_soak(&kup);
+        for _ in 0..2 {
+            kup.run("fleet apply").exits(6).prints("0 of 3 pods are ready (expected 2)").prints(finding);
+        }
+        assert!(keys(&kup).is_empty());
+
+        if is_repaired {
+            api.list(&[web(2, 3, 1, "web:1")]);
+        } else {
+            let accept = format!("finding = '{finding}'\nby = 'ann'\nwhy = 'known'\nuntil = 2999-01-01");
+            edit(&kup, |fleet| format!("{fleet}[[accept]]\n{accept}\n"));
+        }
+        kup.run("fleet apply").exits(0).prints("prod    done   2 done");
+    }
+}
+
+#[test]
+fn a_workload_that_breaks_after_a_good_soak_holds_nothing() {
+    let (api, kup) = soaking(&in_wave(FLEET, "prod", "open = false"));
+    end_soak(&kup);
+    kup.run("fleet apply").exits(0).prints("prod    closed");
+    api.list(&[web(0, 3, 1, "web:1")]);
+    kup.run("fleet open prod").exits(0);
+    kup.run("fleet apply").exits(0).prints("prod    done   2 done");
+}
+
+#[test]
+fn the_damage_of_one_patch_is_not_the_baseline_of_the_next() {
+    let (api, kup) = soaking(&FLEET.replace("\"v1.34\"", "\"v1.34.12\""));
+    api.list(&[web(0, 3, 1, "web:1")]);
+    edit(&kup, |fleet| fleet.replace("v1.34.12", "v1.34.13"));
+    kup.run("fleet apply").exits(0).prints("canary  waiting until");
+    end_soak(&kup);
+    kup.run("fleet apply").exits(6).prints("(expected 2)");
+}
+
+#[test]
+fn without_a_baseline_all_pods_must_be_ready() {
+    let (api, kup) = soaking(FLEET);
+    // kup 0.10.0 recorded none.
+    let record = kup.state().join("fleets/fleet/fleet.jsonl");
+    let text = fs::read_to_string(&record).unwrap();
+    fs::write(&record, Vec::from_iter(text.lines().filter(|line| !line.contains("baseline"))).join("\n"))
+        .unwrap();
+    end_soak(&kup);
+    kup.run("fleet apply").exits(6).prints("(expected 3)");
+    api.list(&[web(3, 3, 1, "web:1")]);
+    kup.run("fleet apply").exits(0).prints("prod    done   2 done");
+}
+
+#[test]
+fn a_fleet_without_a_target_checks_its_canary_after_the_soak_that_it_waits_for() {
+    let (good, bad) = (web(3, 3, 1, "web:1"), web(2, 3, 1, "web:1"));
+    let fleet = in_wave(&FLEET.replace("target = \"v1.34\"\n", ""), "canary", "soak = \"1s\"");
+    for (answers, exit) in [([&good, &bad, &bad], 6), ([&good, &bad, &good], 0)] {
+        let api = Api::start("v1.34.13");
+        api.list(&answers.map(Clone::clone));
+        let kup = api.serve("dev", &fleet).with("app.kup", "playbook \"p\"\nstage s { soak 1s }\n");
+        kup.run("fleet run --yes").exits(exit).prints("canary/dev done");
+        assert_eq!(keys(&kup).len(), if exit == 0 { 3 } else { 1 });
+    }
 }
 
 #[test]

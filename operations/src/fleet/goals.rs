@@ -3,8 +3,6 @@
 //! The first wave gets the version of the `target`, and each other wave gets that of the wave before. A wave that has begun
 //! keeps its version until it is done. The clusters say which version they have, and the record says how their runs ended.
 
-use std::time::Duration;
-
 use dsl::value::Version;
 use engine::inventory::Inventory;
 use jiff::Timestamp;
@@ -15,17 +13,12 @@ use stdlib::inventory;
 use super::file::{Fleet, FleetCluster};
 use super::progress::{ClusterLine, ClusterStage, command, of_cluster};
 use super::record::{Line, Process, Record};
-use super::side_by_side;
 use super::target::{Chosen, Today, WindowText};
-use crate::environment::Environment;
-use crate::options::{GlobalOptions, RunOptions};
+use super::{read_cluster, side_by_side};
 use crate::record::cluster_summary::ClusterSummary;
 use crate::record::key;
 use crate::wording::first_of;
 use crate::{Context, Error, Exit, Result};
-
-/// How long a cluster can take to list its nodes.
-const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The next action for a cluster of a fleet that has a `target`.
 #[derive(Clone, Debug)]
@@ -62,7 +55,7 @@ pub struct Drift {
 }
 
 /// The state that a cluster reports.
-struct Seen {
+pub(super) struct Seen {
     /// The oldest version of its API servers and kubelets.
     version: Version,
     /// The nodes that are not ready.
@@ -96,7 +89,7 @@ pub(super) fn assign(cx: &Context, fleet: &mut Fleet, today: &Today) -> Result<V
             chosen = Chosen { version: version.clone(), reason };
         }
         let is_canary = later.iter().any(|facts| facts.is_older_than(&chosen.version));
-        let wave = WaveGoal { cx, fleet, today, version: &chosen.version, is_canary };
+        let wave = WaveGoal { cx, fleet, today, version: &chosen.version, is_canary, later };
         let mut clusters = fleet.waves[i].clusters.clone();
         for (cluster, facts) in clusters.iter_mut().zip(own) {
             let goal =
@@ -147,6 +140,8 @@ struct WaveGoal<'f> {
     version: &'f Version,
     /// Whether a later wave still needs this version.
     is_canary: bool,
+    /// The clusters of the later waves.
+    later: &'f [Facts],
 }
 
 impl WaveGoal<'_> {
@@ -162,21 +157,24 @@ impl WaveGoal<'_> {
     /// Returns the state of a cluster, or `None` if it needs a run.
     fn settled(&self, cluster: &FleetCluster, facts: &Facts) -> Option<ClusterLine> {
         let line = |state, why: String| ClusterLine { why, ..ClusterLine::new(cluster, state) };
-        let Seen { version, not_ready, .. } = match &facts.seen {
+        let seen = match &facts.seen {
             Ok(seen) => seen,
+            Err(why) if self.has_upgraded(facts) => return Some(line(ClusterStage::Failed, no_answer(why))),
             Err(why) => return Some(line(ClusterStage::Unreachable, why.clone())),
         };
         let done = facts.done_with(self.version);
-        if version < self.version {
+        if let Some(why) = seen.downgrade(self.version) {
             // A person may have gone back on purpose, so kup does not repeat the upgrade.
-            let why = format!("it was on {}, but a node now runs {version}", self.version);
             let next = vec![command(self.cx, self.fleet, &format!("apply --again {}", cluster.name))];
             let failed = ClusterLine { next, needs_new_run: true, ..line(ClusterStage::Failed, why) };
             return done.is_some().then_some(failed);
         }
-        if self.is_canary && !not_ready.is_empty() {
-            return Some(line(ClusterStage::Failed, format!("NotReady nodes: {}", first_of(not_ready))));
+        if self.is_canary
+            && let Some(why) = seen.not_ready()
+        {
+            return Some(line(ClusterStage::Failed, why));
         }
+        let version = &seen.version;
         let why = match self.today.patches.why_bad(version) {
             Some(why) => format!("{version} {why}"),
             None if version.release() > self.today.chosen.version => {
@@ -185,6 +183,15 @@ impl WaveGoal<'_> {
             None => String::new(),
         };
         Some(ClusterLine { done, ..line(ClusterStage::Done, why) })
+    }
+
+    /// Returns whether a cluster has reached the wave's version, or an older one that a later wave still lacks. A newer patch
+    /// must not excuse a dead canary.
+    fn has_upgraded(&self, facts: &Facts) -> bool {
+        let Some((goal, line)) = &facts.last else { return false };
+        let is_new = goal.version >= *self.version
+            || self.later.iter().any(|other| other.is_older_than(&goal.version));
+        line.done.is_some() && is_new
     }
 }
 
@@ -246,24 +253,34 @@ impl Facts {
     }
 }
 
-/// Asks a cluster for its versions. This needs no ssh.
+/// Describes the failure of a cluster that cannot be read after its run.
+pub(super) fn no_answer(cause: &str) -> String {
+    format!("kup cannot check it after its upgrade: {cause}")
+}
+
+/// Does the same as [`Seen::read`], outside a runtime.
 fn look(cx: &Context, fleet: &Fleet, cluster: &FleetCluster) -> Result<Seen> {
-    // Without the password for sudo, which a command may have to fetch.
-    let global = GlobalOptions { sudo_password: None, ..fleet.global(cluster, &cx.global) };
-    let args = RunOptions { hosts: None, ..fleet.run_args(cluster) };
-    let cx = cx.with_options(global);
-    let environment = Environment::new(&cx, &args)?;
-    let read = async {
-        let kube = environment.connect(&cx).await?.kube;
-        let kube = kube.ok_or_else(|| Error::environment("it has no API server"))?;
-        let inventory = tokio::time::timeout(TIMEOUT, inventory::cluster(&kube)).await;
-        let inventory = inventory.map_err(|_| Error::environment("timed out listing its nodes"))?;
-        Seen::of(&inventory.map_err(|failure| Error::environment(failure.message))?)
-    };
-    if environment.is_real() { super::runtime()?.block_on(read) } else { sim::runtime().block_on(read) }
+    let runtime = if cluster.access.sim.is_some() { sim::runtime() } else { super::runtime()? };
+    runtime.block_on(Seen::read(cx, fleet, cluster))
 }
 
 impl Seen {
+    /// Asks a cluster for its versions.
+    pub(super) async fn read(cx: &Context, fleet: &Fleet, cluster: &FleetCluster) -> Result<Seen> {
+        Seen::of(&read_cluster(cx, fleet, cluster, async |kube| inventory::cluster(kube).await).await?)
+    }
+
+    /// Describes a node that is older than the version which its cluster had reached.
+    pub(super) fn downgrade(&self, reached: &Version) -> Option<String> {
+        (self.version < *reached)
+            .then(|| format!("it was on {reached}, but a node now runs {}", self.version))
+    }
+
+    /// Names the NotReady nodes.
+    pub(super) fn not_ready(&self) -> Option<String> {
+        (!self.not_ready.is_empty()).then(|| format!("NotReady nodes: {}", first_of(&self.not_ready)))
+    }
+
     fn of(inventory: &Inventory) -> Result<Seen> {
         let nodes = || inventory.nodes.values();
         if let Some(node) = nodes().find(|node| node.kubelet.is_none()) {

@@ -5,11 +5,13 @@
 //! fleet.toml -> file -> target -> goals           with a `target`: the version of each wave and each cluster
 //!                       plan                      the plans of all clusters in one table
 //!                       waves -> cluster_command  on this machine
+//!                             -> evidence         whether a wave passes
 //!                       manifests -> Jobs         on a management cluster
 //!                       progress <- runs, jobs    what waits, and the next commands
 //! ```
 
 mod cluster_command;
+mod evidence;
 mod file;
 mod gate;
 pub mod goals;
@@ -22,18 +24,27 @@ mod target;
 mod waves;
 
 use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use engine::problem::Failure;
 
 pub use self::file::Fleet;
+use self::file::FleetCluster;
 pub use self::gate::open;
 pub use self::jobs::{apply_command, create};
 pub use self::manifests::manifests;
 pub use self::plan::{PlanLine, command_after_plan, plan};
 pub use self::progress::{Rollout, command};
 pub use self::waves::{Caller, WaveEvent, run};
+use crate::environment::Environment;
+use crate::options::{GlobalOptions, RunOptions};
 use crate::{Context, Error, Result};
 
 /// How many clusters kup reads at the same time. Most of that time it waits for their answers.
 const AT_ONCE: usize = 16;
+
+/// How long a cluster can take to answer.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Gives the clusters of a fleet with a `target` their goals. This changes nothing.
 pub fn with_goals(cx: &Context, mut fleet: Fleet) -> Result<Fleet> {
@@ -42,6 +53,24 @@ pub fn with_goals(cx: &Context, mut fleet: Fleet) -> Result<Fleet> {
         goals::assign(cx, &mut fleet, &today)?;
     }
     Ok(fleet)
+}
+
+/// Reads from the API of a cluster. This needs no SSH.
+async fn read_cluster<T>(
+    cx: &Context,
+    fleet: &Fleet,
+    cluster: &FleetCluster,
+    read: impl AsyncFnOnce(&kube::Client) -> Result<T, Failure>,
+) -> Result<T> {
+    // Without the password for sudo, which a command may have to fetch.
+    let cx = cx.with_options(GlobalOptions { sudo_password: None, ..fleet.global(cluster, &cx.global) });
+    let environment = Environment::new(&cx, &RunOptions { hosts: None, ..fleet.run_args(cluster) })?;
+    let kube = environment.connect(&cx).await?.kube;
+    let kube = kube.ok_or_else(|| Error::environment("it has no API server"))?;
+
+    let answer = tokio::time::timeout(TIMEOUT, read(&kube)).await;
+    let answer = answer.map_err(|_| Error::environment("timed out reading its API"))?;
+    answer.map_err(|failure| Error::environment(failure.message))
 }
 
 /// Returns a runtime for the current thread.

@@ -35,9 +35,9 @@ pub enum ClusterStage {
     Paused,
     /// Its run is done.
     Done,
-    /// Its run has failed, was rolled back, or cannot start.
+    /// Its run has failed, was rolled back, or cannot start. Or the cluster has broken since its run.
     Failed,
-    /// kup cannot read its version. This is not a failure of its wave.
+    /// kup cannot read its version before its upgrade. This is not a failure of its wave.
     Unreachable,
 }
 
@@ -73,7 +73,7 @@ pub enum WaveState {
     Soaking,
     /// The next wave can start.
     Done,
-    /// Too many of its clusters have failed.
+    /// Too many of its clusters have failed, or all of them.
     Failed,
     /// None of its clusters answers, so the next wave has no proof that the version works.
     Unreachable,
@@ -381,9 +381,17 @@ fn last_write(journal: &Path) -> Option<Timestamp> {
 fn of_runs(cx: &Context, fleet: &Fleet) -> Result<(Vec<Known>, bool)> {
     let record = Record::read(cx, fleet)?;
     let is_alive = record.is_alive();
+    let with_evidence = |cluster: &FleetCluster| {
+        let line = of_cluster(cx, fleet, &record, cluster, is_alive);
+        match record.evidence_of(fleet, cluster).failure {
+            Some(why) if line.state == ClusterStage::Done => {
+                line.stopped(ClusterStage::Failed, &why, vec![command(cx, fleet, fleet.action())])
+            }
+            Some(_) | None => line,
+        }
+    };
     let of_wave = |wave: &Wave| {
-        let clusters = wave.clusters.iter().map(|cluster| of_cluster(cx, fleet, &record, cluster, is_alive));
-        let clusters: Vec<ClusterLine> = clusters.collect();
+        let clusters: Vec<ClusterLine> = wave.clusters.iter().map(with_evidence).collect();
         let done = clusters.iter().filter_map(|cluster| cluster.done).max();
         Known { is_open: record.is_open(wave), done, clusters }
     };
@@ -396,7 +404,8 @@ impl Known {
         let count = |state| self.clusters.iter().filter(|cluster| cluster.state == state).count();
         let paused = count(ClusterStage::Paused);
         let has_ended = count(ClusterStage::Waiting) + count(ClusterStage::Running) + paused == 0;
-        let has_failed = count(ClusterStage::Failed) > wave.may_fail;
+        let failed = count(ClusterStage::Failed);
+        let has_failed = failed > wave.may_fail || failed == self.clusters.len();
         if count(ClusterStage::Unreachable) > 0 && count(ClusterStage::Done) == 0 && has_ended && !has_failed
         {
             WaveState::Unreachable
@@ -547,6 +556,7 @@ mod tests {
         assert_eq!(state(&[Unreachable, Done], true, true), WaveState::Done);
         assert_eq!(state(&[Unreachable, Failed], true, true), WaveState::Unreachable);
         assert_eq!(state(&[Failed, Done], true, true), WaveState::Done);
+        assert_eq!(state(&[Failed], true, true), WaveState::Failed);
         assert_eq!(state(&[Failed, Waiting, Failed], true, true), WaveState::Failed);
     }
 }

@@ -1,5 +1,5 @@
-//! The memory of a fleet on this machine: a file with one line for each start and end of a kup process, and for each
-//! gate that a person has opened. The journals of the runs contain everything else.
+//! The memory of a fleet on this machine: a file with one line for each start and end of a kup process, for each
+//! gate that a person has opened, and for the evidence about each cluster. The journals of the runs contain everything else.
 
 use std::collections::HashMap;
 use std::fs::{self, DirBuilder, File, OpenOptions, TryLockError};
@@ -13,6 +13,7 @@ use jiff::civil::Date;
 use runtime::journal::lock_alone;
 use serde::{Deserialize, Serialize};
 
+use super::evidence::Evidence;
 use super::file::{ClusterAccess, Fleet, FleetCluster, Wave};
 use super::goals::Goal;
 use crate::identity::whoami;
@@ -30,6 +31,8 @@ pub(super) enum Line {
     Started { file: PathBuf, at: Timestamp, by: String },
     /// The kup process of a cluster has started or ended.
     Process(Process),
+    /// kup has read the baseline of a cluster, or has checked it after its run.
+    Evidence(Evidence),
     /// A person or the file has opened a gate. With a `target`, it is open up to a version.
     Opened { wave: String, at: Timestamp, by: String, version: Option<Version> },
     /// The address `releases` has named a patch that kup's table does not have.
@@ -93,6 +96,8 @@ pub(super) struct Record {
     /// The file with which the fleet was last started.
     pub(super) file: Option<PathBuf>,
     processes: HashMap<String, Process>,
+    /// The latest evidence of each cluster.
+    pub(super) evidence: HashMap<String, Evidence>,
     opened: Vec<(String, Option<Version>)>,
     /// The patches that `releases` has named, with the first day.
     pub(super) published: Vec<(Version, Date)>,
@@ -164,6 +169,9 @@ impl Record {
             Line::Process(process) => {
                 self.processes.insert(process.cluster.clone(), process);
             }
+            Line::Evidence(evidence) => {
+                self.evidence.insert(evidence.cluster.clone(), evidence);
+            }
             Line::Opened { wave, version, .. } => self.opened.push((wave, version)),
             Line::Published { version, on } => self.published.push((version, on)),
         }
@@ -208,6 +216,12 @@ impl Record {
     pub(super) fn process(&self, cluster: &FleetCluster) -> Option<&Process> {
         let version = cluster.goal.as_ref().map(|goal| &goal.version);
         self.processes.get(&cluster.name).filter(|last| last.goal.as_ref().map(|(own, _)| own) == version)
+    }
+
+    /// Returns the evidence about the current run of a cluster.
+    pub(super) fn evidence_of(&self, fleet: &Fleet, cluster: &FleetCluster) -> Evidence {
+        let new = Evidence::new(fleet, cluster);
+        self.evidence.get(&cluster.name).filter(|last| last.key == new.key).cloned().unwrap_or(new)
     }
 
     /// Returns the goal of the last process of a cluster.

@@ -6,15 +6,17 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use futures::{StreamExt, stream};
 use jiff::Timestamp;
 use runtime::action::LONG_WAIT;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
+use super::evidence::Evidence;
 use super::file::{Fleet, FleetCluster, Wave};
-use super::goals;
 use super::progress::{ClusterLine, ClusterStage, command, of_cluster};
 use super::record::{Line, Process, Record};
+use super::{AT_ONCE, goals};
 use crate::error::reason;
 use crate::files::paths::absolute;
 use crate::fleet::cluster_command::ClusterCommand;
@@ -25,6 +27,11 @@ use crate::{Context, Error, Exit, Result};
 
 /// How often the clock is read during a soak. A computer can sleep in between, and its timers then stop.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How long `kup fleet run` repeats a failed check after a soak, because a pod may just be restarting.
+const GRACE_PERIOD: Duration = Duration::from_secs(120);
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The caller that runs a fleet.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -140,7 +147,15 @@ impl Waves<'_> {
         let fleet = self.fleet;
         let mut exit = Exit::Done;
         for (i, wave) in fleet.waves.iter().enumerate() {
-            let states = self.wave(wave).await?;
+            let mut states = self.wave(wave).await?;
+            let later = &fleet.waves[i + 1..];
+            if !later.is_empty() && self.has_passed(wave, &states) {
+                if !self.soak(wave).await? {
+                    return Ok(Exit::Paused);
+                }
+                self.check(wave, later, &mut states).await?;
+            }
+
             let has = |state| number_of(&states, state) > 0;
             if self.is_stopping || has(ClusterStage::Paused) {
                 return Ok(Exit::Paused);
@@ -158,14 +173,107 @@ impl Waves<'_> {
             if has(ClusterStage::Unreachable) && exit == Exit::Done {
                 exit = Exit::Environment;
             }
-            if has(ClusterStage::Unreachable) && !has(ClusterStage::Done) {
-                return Ok(exit);
-            }
-            if i + 1 < fleet.waves.len() && !self.soak(wave).await {
-                return Ok(Exit::Paused);
+            if !self.has_passed(wave, &states) {
+                break;
             }
         }
         Ok(exit)
+    }
+
+    /// Returns whether the states of its clusters let the fleet go beyond a wave. At least one must show that the upgrade works.
+    fn has_passed(&self, wave: &Wave, states: &[ClusterStage]) -> bool {
+        let [done, failed, unreachable] =
+            [ClusterStage::Done, ClusterStage::Failed, ClusterStage::Unreachable]
+                .map(|state| number_of(states, state));
+        !self.is_stopping
+            && done > 0
+            && failed <= wave.may_fail
+            && done + failed + unreachable == states.len()
+    }
+
+    /// Looks at the upgraded clusters of a wave again, just before the `later` waves begin, and updates their states.
+    async fn check(&mut self, wave: &Wave, later: &[Wave], states: &mut [ClusterStage]) -> Result<()> {
+        let (cx, fleet) = (self.cx, self.fleet);
+        let mut later_clusters = later.iter().flat_map(|wave| &wave.clusters);
+        let has_work = later_clusters.any(|cluster| self.progress(cluster).state != ClusterStage::Done);
+
+        let mut open = Vec::new();
+        for (i, cluster) in wave.clusters.iter().enumerate() {
+            // A person may have rolled it back during the soak.
+            if states[i] == ClusterStage::Done && !wave.soak.is_zero() {
+                states[i] = self.progress(cluster).state;
+            }
+            // Each command simulates a new cluster, which says nothing about the upgraded one.
+            let is_due = states[i] == ClusterStage::Done && cluster.access.sim.is_none();
+            if is_due && (has_work || self.record.evidence_of(fleet, cluster).is_open()) {
+                open.push(i);
+            }
+        }
+
+        // The next `kup fleet apply` checks again anyway.
+        let grace = if self.caller == Caller::Person { wave.soak.min(GRACE_PERIOD) } else { Duration::ZERO };
+        let deadline = Instant::now() + grace;
+        while !open.is_empty() {
+            let mut checks = Vec::new();
+            for cluster in open.iter().map(|i| &wave.clusters[*i]) {
+                checks.push(self.record.evidence_of(fleet, cluster).check(
+                    cx,
+                    fleet,
+                    cluster,
+                    !wave.soak.is_zero(),
+                ));
+            }
+            let checked = stream::iter(checks).buffered(AT_ONCE).collect::<Vec<Evidence>>();
+            let Some(results) = self.unless_stopped(checked).await else { break };
+
+            for (i, evidence) in open.iter().zip(results) {
+                states[*i] =
+                    if evidence.failure.is_some() { ClusterStage::Failed } else { ClusterStage::Done };
+                self.keep(&wave.clusters[*i], evidence)?;
+            }
+            open.retain(|i| states[*i] == ClusterStage::Failed);
+
+            let delay = deadline.saturating_duration_since(Instant::now()).min(CHECK_INTERVAL);
+            if open.is_empty() || delay.is_zero() || self.unless_stopped(sleep(delay)).await.is_none() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Records the workloads of a cluster for the end of its wave's soak, unless its run has begun.
+    async fn record_baseline(&mut self, wave: &Wave, cluster: &FleetCluster) -> Result<()> {
+        let has_begun = key::journal(self.cx, &self.fleet.key(cluster)).is_some();
+        if wave.soak.is_zero() || cluster.access.sim.is_some() || has_begun {
+            return Ok(());
+        }
+        let last = self.record.evidence.get(&cluster.name).cloned();
+        let read = Evidence::begin(self.cx, self.fleet, cluster, last);
+        self.unless_stopped(read).await.map_or(Ok(()), |evidence| self.keep(cluster, evidence))
+    }
+
+    /// Records the evidence of a cluster, if it has changed.
+    fn keep(&mut self, cluster: &FleetCluster, evidence: Evidence) -> Result<()> {
+        if evidence == self.record.evidence_of(self.fleet, cluster) {
+            return Ok(());
+        }
+        self.record.add(Line::Evidence(evidence))
+    }
+
+    /// Waits for some work. Returns `None` if a signal stops the fleet first.
+    async fn unless_stopped<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
+        if self.is_stopping {
+            return None;
+        }
+        tokio::select! {
+            biased;
+            _ = self.signals.next() => {
+                (self.report)(WaveEvent::Stopping);
+                self.is_stopping = true;
+                None
+            }
+            result = work => Some(result),
+        }
     }
 
     /// Runs the clusters of a wave that are not done. Returns the states of all its clusters.
@@ -190,6 +298,11 @@ impl Waves<'_> {
                 && can_start(wave, &states, running.len(), waiting[first])
                 && let Some(i) = waiting.remove(first)
             {
+                self.record_baseline(wave, &wave.clusters[i]).await?;
+                if self.is_stopping {
+                    break;
+                }
+
                 // A failure counts until the cluster is done.
                 if states[i] != ClusterStage::Failed {
                     states[i] = ClusterStage::Running;
@@ -326,24 +439,31 @@ impl Waves<'_> {
     }
 
     /// Waits until the soak of a wave is over. Returns false if another process has to wait for the rest.
-    async fn soak(&mut self, wave: &Wave) -> bool {
+    async fn soak(&mut self, wave: &Wave) -> Result<bool> {
         if self.fleet.is_simulated() {
             if self.has_started && !wave.soak.is_zero() {
                 (self.report)(WaveEvent::SoakSkipped { wave: &wave.name });
             }
-            return true;
+            return Ok(true);
         }
         let done = wave.clusters.iter().filter_map(|cluster| self.progress(cluster).done).max();
-        let Some(end) = done.map(|done| done + wave.soak) else { return true };
+        let Some(end) = done.map(|done| done + wave.soak) else { return Ok(true) };
+        // A cluster that was upgraded by hand has no earlier baseline than the start of its soak.
+        for cluster in &wave.clusters {
+            if end > Timestamp::now() && self.progress(cluster).done.is_some() {
+                self.record_baseline(wave, cluster).await?;
+            }
+        }
+
         let mut is_reported = false;
         loop {
             // A negative duration means that the soak is over.
             let left = Duration::try_from(end.duration_since(Timestamp::now())).unwrap_or_default();
             if left.is_zero() {
-                return true;
+                return Ok(true);
             }
-            if self.caller == Caller::Schedule {
-                return false;
+            if self.caller == Caller::Schedule || self.is_stopping {
+                return Ok(false);
             }
             if !is_reported {
                 (self.report)(WaveEvent::Soaking { wave: &wave.name, until: end });
@@ -352,7 +472,7 @@ impl Waves<'_> {
             // During a long soak, kup need not run. A part of the first minute may have passed.
             let is_long = left + POLL_INTERVAL > LONG_WAIT;
             if is_long || timeout(left.min(POLL_INTERVAL), self.signals.next()).await.is_ok() {
-                return false;
+                return Ok(false);
             }
         }
     }

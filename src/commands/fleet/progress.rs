@@ -58,7 +58,8 @@ pub(super) fn print_progress(console: Console, progress: &Rollout) {
 
     // One command can continue several waves.
     let commands: IndexSet<&String> = progress.waves.iter().flat_map(|wave| &wave.next).collect();
-    for command in commands {
+    let is_printed = |command: &String| progress.clusters().any(|cluster| cluster.next.contains(command));
+    for command in commands.into_iter().filter(|command| !is_printed(command)) {
         console.result(&format!("next: {command}"));
     }
 }

@@ -18,6 +18,7 @@
 //! eviction/             which pod may leave now
 //! recovery/             the wait after the uncordon
 //! canary.rs             the pods that a soak moves back
+//! snapshot.rs           compares all workloads with a baseline, for a fleet
 //! ```
 
 pub(crate) mod admission;
@@ -37,6 +38,7 @@ pub(crate) mod pre_cordon;
 pub(crate) mod recovery;
 mod room;
 pub(crate) mod rules;
+pub mod snapshot;
 pub(crate) mod wait;
 mod watch;
 
