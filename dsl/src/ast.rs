@@ -447,6 +447,8 @@ pub(crate) struct TestLines {
     pub answers: Vec<TestAnswer>,
     /// `approve "go on?"`
     pub approved: Vec<Expr>,
+    /// `accept "disk-space@w2" why="known"`
+    pub accepted: Vec<(Expr, Expr)>,
     /// `join w6 after=10m`, `leave w2 after=10m`
     pub nodes: Vec<NodeEvent>,
     /// `set target=v1.34.2 batch=10%`

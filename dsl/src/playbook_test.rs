@@ -38,6 +38,8 @@ pub struct Test {
     pub answers: Vec<TestAnswer>,
     /// The questions that are answered with yes.
     pub approved: Vec<String>,
+    /// The accepted findings with their reasons, as in `--accept` and `--why`.
+    pub accepted: Vec<(String, String)>,
     /// The nodes that join the cluster during the run.
     pub joins: Vec<TestJoin>,
     /// The nodes that leave the cluster during the run.

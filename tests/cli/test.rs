@@ -372,3 +372,27 @@ test "objects" {
     kup.run("test p.kup").exits(0);
     kup.with("c.toml", shape.replace("name: cp1", "name: w9")).run("test p.kup").prints("unknown node `w9`");
 }
+
+#[test]
+fn a_test_is_refused_like_a_run_and_accepts_findings_like_one() {
+    let command = "for s in a b; do if test -f /run/x; then reboot; fi; done";
+    let tested = |lines: &str| {
+        let lines = format!("  set line=\"{command}\"\n{lines}\n");
+        Kup::new().with("ask.kup", format!("{PLAYBOOK}{}", test("a", &lines))).run("test ask.kup")
+    };
+    tested("expect done").exits(2).prints("`kup run` refuses this plan").prints("[unjudged-steps]");
+    tested("expect refused \"unjudged-steps\"").exits(0);
+    tested("expect run command on w1").exits(0);
+
+    tested("accept \"unjudged-steps\" why=\"reviewed\"\nexpect done").exits(0);
+    tested("accept \"swap@w1\" why=\"reviewed\"\nexpect done").exits(2);
+    tested("accept \"unjudged-stps\" why=\"reviewed\"\nexpect refused").exits(2).prints("did you mean");
+    tested("accept \"unjudged-steps\"\nexpect done").exits(2).says("why=");
+}
+
+#[test]
+fn a_task_can_still_be_named_accept() {
+    let task = "task accept (what: string) { read command \"echo ${what}\" on=local }\n";
+    let test = test("a", "  accept \"terms\"\n  expect read command ran\n");
+    Kup::new().with("lib.kup", format!("{task}{test}")).run("test lib.kup").exits(0);
+}

@@ -52,7 +52,7 @@ fn all_commands_and_formats_show_the_same_issues() {
         ("fleet plan --json".to_string(), 4, &everything),
         (format!("rehearse v1.37.4 {options} --seeds 0"), 0, &everything[..2]),
         (format!("upgrade {options} --json"), 0, &everything[..1]),
-        ("test own.kup".to_string(), 0, &everything[..1]),
+        ("test own.kup".to_string(), 2, &everything[..1]),
     ];
     let mut screens = Vec::new();
     for (line, code, issues) in views {
@@ -76,5 +76,5 @@ fn a_test_in_another_file_reviews_its_playbook() {
     let playbook = "playbook \"P\"\nstage s { each node in workers {\n  run command \"for s in a; do if test -f /x; then reboot; fi; done\"\n} }\n";
     let test = "test \"t\" {\n  playbook ./p.kup\n  expect done\n}\n";
     let kup = Kup::new().with("p.kup", playbook).with("t.kup", test);
-    kup.run("test t.kup").exits(0).says("[unjudged-steps]");
+    kup.run("test t.kup").exits(2).prints("[unjudged-steps]");
 }

@@ -122,6 +122,13 @@ impl<'a> Checker<'a> {
             faults: lines.faults.iter().map(|span| (self.text(*span).to_string(), *span)).collect(),
             answers: lines.answers.iter().filter_map(|answer| self.answer(answer)).collect(),
             approved: lines.approved.iter().filter_map(|text| self.plain(text, "a question")).collect(),
+            accepted: lines
+                .accepted
+                .iter()
+                .filter_map(|(finding, why)| {
+                    self.plain(finding, "a finding").zip(self.plain(why, "a reason"))
+                })
+                .collect(),
             joins,
             leaves,
             set: self.set(&lines.set, &subject, span),

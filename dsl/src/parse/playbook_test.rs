@@ -42,6 +42,9 @@ impl Builder<'_> {
             Rule::test_fault => lines.faults.extend(self.spans(inner, Rule::fault)),
             Rule::test_answer => lines.answers.push(self.answer(inner)),
             Rule::test_approve => lines.approved.push(self.atom(next(&mut inner))),
+            Rule::test_accept => {
+                lines.accepted.push((self.atom(next(&mut inner)), self.atom(next(&mut inner))))
+            }
             Rule::test_node => {
                 let word = self.next_span(&mut inner);
                 let node = self.next_span(&mut inner);

@@ -90,6 +90,7 @@ pub(crate) static KEYWORDS: Table = Table(&[
     ("fault", "a fault that a test injects: `fault F40@w2`"),
     ("answer", "mocks a command's output in a test: `answer \"cat /version\" on w1 with \"2.3.0\"`"),
     ("with", "the mocked output in an `answer`"),
+    ("accept", "accepts a finding in a test, like `--accept`: `accept \"disk-space@w2\" why=\"known\"`"),
     ("join", "a node that joins the cluster during a test: `join w6 after=10m`"),
     ("leave", "a node that leaves the cluster during a test: `leave w2 after=10m`"),
     (
@@ -216,6 +217,7 @@ pub(crate) static POLICIES: Table = Table(&[
 /// The lines of a test that can also begin a step, each with an example for hints.
 pub(crate) static TEST_LINES: Table = Table(&[
     ("answer", "answer \"cat /version\" on w1 with \"2.3.0\""),
+    ("accept", "accept \"disk-space@w2\" why=\"known\""),
     ("join", "join w6 after=10m"),
     ("leave", "leave w2 after=10m"),
 ]);

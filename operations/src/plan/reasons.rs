@@ -114,7 +114,7 @@ impl Concern {
         line
     }
 
-    /// Describes a blocker for a command that continues in spite of it.
+    /// Describes a blocker for a command other than `kup run`.
     pub fn refusal(&self) -> String {
         let names: String = self.findings.iter().map(|finding| format!(" [{}]", finding.name())).collect();
         format!("`kup run` refuses this plan: {}{names}", self.line())

@@ -99,6 +99,7 @@ impl RunRequest {
         environment: Environment,
         playbook_dir: PathBuf,
     ) -> RunRequest {
+        let (accept, why) = test.accepted.iter().cloned().unzip();
         RunRequest {
             program: Program::clone(&test.program),
             sources: test.sources.as_deref().unwrap_or(sources).clone(),
@@ -106,7 +107,7 @@ impl RunRequest {
             playbook_dir,
             params: test.set.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect(),
             unused: UnusedSettings::default(),
-            args: RunOptions { sim: Some(test.shape.0.clone()), ..RunOptions::default() },
+            args: RunOptions { sim: Some(test.shape.0.clone()), accept, why, ..RunOptions::default() },
             accepted_in_file: Vec::new(),
         }
     }

@@ -48,8 +48,8 @@ pub struct TestRun {
     codes: Vec<&'static str>,
     /// The laws that the run has broken. No expectation is met then.
     broken: Vec<String>,
-    /// The first unexpected failure of a hook. No expectation is met then.
-    failed_hook: Option<String>,
+    /// An invalid `accept` line, or the first unexpected failure of a hook. No expectation is met then.
+    error: Option<String>,
     /// The failures of all attempts and hooks.
     failures: Vec<String>,
     /// The plan, if there is one, and the inventory that it was made for.
@@ -96,18 +96,12 @@ pub fn run_test(cx: &Context, file: &Path, sources: &Sources, test: &Test) -> Re
                 planned
                     .violations
                     .extend(review.iter().flat_map(|review| review.rehearsed.violations.clone()));
-                result.execute(test, planned, &cluster).await;
+                let blockers = review.as_ref().map_or(&[][..], |review| &review.verdict.blockers);
+                result.execute(test, planned, blockers, &cluster).await;
             }
             Err(refusal) => result.refuse(refusal),
         }
     });
-
-    // A test cannot accept findings, so it names the other blockers instead of failing.
-    if result.outcome != Some(RunOutcome::Refused) {
-        result
-            .warnings
-            .extend(review.iter().flat_map(|review| &review.verdict.blockers).map(Concern::refusal));
-    }
     Ok(result)
 }
 
@@ -194,11 +188,15 @@ impl TestRun {
         if let Refusal::Playbook(found) = &refusal {
             self.codes = found.iter().map(|d| d.code).collect();
         }
+        // A mistyped finding must not satisfy `expect refused`.
+        if let Refusal::Usage { message, hint } = &refusal {
+            self.error = Some(format!("{message}\n{hint}"));
+        }
         self.messages = messages(refusal);
     }
 
-    /// Executes the plan, if an expectation needs that, no preflight check fails and no law is broken.
-    async fn execute(&mut self, test: &Test, planned: Planned, cluster: &Cluster) {
+    /// Executes the plan, if an expectation needs that and `kup run` would start it. `of_review` are the review's blockers.
+    async fn execute(&mut self, test: &Test, planned: Planned, of_review: &[Concern], cluster: &Cluster) {
         let Planned {
             mut plan,
             failed: FailedChecks { blockers, risks, .. },
@@ -228,11 +226,12 @@ impl TestRun {
         violations.retain(|violation| test.is_playbook && laws::forbids_run(violation.law));
 
         let needs_run = test.expected.iter().any(|expected| !is_about_plan(&expected.condition));
-        if !violations.is_empty() || !failed.is_empty() {
+        if !violations.is_empty() || !failed.is_empty() || !of_review.is_empty() {
             self.outcome = Some(RunOutcome::Refused);
             self.codes = violations.iter().map(|violation| violation.law.code()).collect();
             self.messages = violations.into_iter().map(|violation| violation.text).collect();
             self.messages.extend(failed.iter().map(|(id, failure)| describe(&plan, *id, failure)));
+            self.messages.extend(of_review.iter().map(Concern::refusal));
         } else if needs_run {
             self.run(test, &plan, session, cluster).await;
         }
@@ -317,7 +316,7 @@ impl TestRun {
         let unexpected = failed.iter().find(|failure| !is_expected(test, failure)).cloned();
         // Tests without HTTP answers passed with a failed hook up to 0.6.0.
         if test.answers.iter().any(|answer| is_http_request(&answer.line)) {
-            self.failed_hook = unexpected;
+            self.error = unexpected;
         } else {
             self.warnings.extend(unexpected);
         }
@@ -334,8 +333,8 @@ impl TestRun {
         if !self.broken.is_empty() {
             return Some(format!("safety rule violated: {}", self.broken.join("; ")));
         }
-        if self.failed_hook.is_some() {
-            return self.failed_hook.clone();
+        if self.error.is_some() {
+            return self.error.clone();
         }
 
         match &expected.condition {
