@@ -37,7 +37,8 @@ impl<'a> Checker<'a> {
     /// Checks an attachment of a module: `at POINT where CONDITION { }`.
     pub(super) fn attachment(&mut self, module: usize, written: &'a ast::At) -> Attachment {
         let point = self.point(written.point);
-        let lines = self.lines(&point, &written.block);
+        let mut lines = self.lines(&point, &written.block);
+        let is_one_at_a_time = point == Point::Outage && self.take_batch_of_one(&mut lines.assignments);
 
         // Each variable is declared just before the first part that can read it: `node`, `stage`, and then `result`.
         let mut frame = Frame { slots: Attachment::SLOTS, ..Frame::of_extension(module) };
@@ -73,6 +74,7 @@ impl<'a> Checker<'a> {
             filter,
             policy,
             settings,
+            is_one_at_a_time,
             before,
             after,
             record: None,
@@ -84,6 +86,18 @@ impl<'a> Checker<'a> {
             text: format!("at {}", one_line(self.text(span))),
             span,
         }
+    }
+
+    /// Returns whether the lines have `set batch=1`, and removes it if the playbook has no such setting.
+    fn take_batch_of_one(&self, assignments: &mut Vec<ast::Named>) -> bool {
+        let is_batch_of_one = |(name, values): &ast::Named| {
+            self.text(*name) == Attachment::BATCH && self.text(ast::span_of(values)) == "1"
+        };
+        let Some(index) = assignments.iter().position(is_batch_of_one) else { return false };
+        if self.assigned_id(Attachment::BATCH).is_none_or(|id| self.params[id as usize].ty != Type::Batch) {
+            assignments.remove(index);
+        }
+        true
     }
 
     fn point(&mut self, span: Span) -> Point {
@@ -258,6 +272,9 @@ impl<'a> Checker<'a> {
             if !is_found {
                 self.missing_point(program, attachment, &steps);
                 continue;
+            }
+            if attachment.is_one_at_a_time {
+                read.extend(self.assigned_id(Attachment::BATCH));
             }
             for (id, value) in attachment.settings.iter().filter(|(id, _)| !read.contains(id)) {
                 self.unread_setting(attachment, *id, value.span);

@@ -162,7 +162,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the parameter or setting to which `set` gives a value. As in `--set`, it can belong to any file.
-    fn assigned_id(&self, name: &str) -> Option<u32> {
+    pub(super) fn assigned_id(&self, name: &str) -> Option<u32> {
         aliases::find(name, |name| {
             let named = self.params.iter().filter(|param| param.name == name);
             named.min_by_key(|param| self.author(file_of(param))).map(|param| param.id)

@@ -14,6 +14,8 @@ pub struct Attachment {
     pub policy: Policy,
     /// The values of parameters and settings inside the point, by their IDs.
     pub settings: Vec<(u32, Expr)>,
+    /// Whether it has `set batch=1` at `outage`. This limits any loop, also one that does not read the setting.
+    pub is_one_at_a_time: bool,
     /// The steps before the point.
     pub before: Block,
     /// The steps after the point. They have the same frame as those before it.
@@ -75,6 +77,8 @@ impl Point {
 }
 
 impl Attachment {
+    /// The setting that limits how many of the matching nodes are out of service.
+    pub const BATCH: &str = "batch";
     /// The slot of the variable `node`.
     pub const NODE: u32 = 0;
     /// The slot of the variable `stage`.

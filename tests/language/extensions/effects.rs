@@ -59,6 +59,31 @@ fn a_pool_can_have_a_smaller_or_a_larger_batch_than_the_run() {
 }
 
 #[test]
+fn ceph_takes_one_storage_node_at_a_time_in_any_loop() {
+    let book = |head: &str, each: &str| {
+        format!(
+            "playbook \"p\"\n{head}\nstage s {{ each node in {each} {{\n drain\n reboot always=true\n uncordon\n}} }}\n"
+        )
+    };
+    let kup = kup("at outage where pool == \"web\" { set batch=2 }\n")
+        .with("c.toml", format!("{POOLS}answer = [{{ line = \"ceph ...\" }}]\n"))
+        .with("fixed.kup", book("", "workers batch=3"))
+        .with("unread.kup", book("use std/schedule", "workers batch=3 canary=canary"))
+        .with("sequence.kup", book("", "workers"));
+    for (job, storage, others) in [
+        ("std/workers-only --set batch=3", 1, 3),
+        ("std/workers-only --set batch=3 --with x.kup", 2, 3),
+        ("fixed.kup", 1, 3),
+        ("unread.kup", 1, 3),
+        ("sequence.kup", 1, 1),
+    ] {
+        let line = format!("run --with std/ceph {job} --set ceph_pool=web --sim c.toml --yes --json");
+        let ran = kup.run(&line).exits(0);
+        assert_eq!((most_at_once(&ran, "web"), most_at_once(&ran, "")), (storage, others), "{job}");
+    }
+}
+
+#[test]
 fn a_pool_can_have_its_own_rules_for_workloads() {
     let slow = |line: &str| {
         kup(&format!("at outage where {line}\n")).with("c.toml", POOLS.replace("workload = []", SLOW))

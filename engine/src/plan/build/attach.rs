@@ -185,6 +185,17 @@ impl<'p> Draft<'p> {
         matches
     }
 
+    /// Returns the last attachment of a lane with `set batch=1`, and records that these lines have their effect.
+    pub(super) fn apply_batch_of_one(&self, matches: &Matches<'p>) -> Option<usize> {
+        let mut last = None;
+        for found in matches.all.iter().filter(|found| found.attachment.is_one_at_a_time) {
+            let is_batch = |source: &&Source| self.program.param(source.setting).name == Attachment::BATCH;
+            found.sources.iter().filter(is_batch).for_each(|source| self.effects.apply(source));
+            last = Some(found.index);
+        }
+        last
+    }
+
     /// Evaluates the values of a match, and begins to follow its lines if it `counts`.
     fn with_lines(&mut self, mut found: Match<'p>, counts: bool) -> Match<'p> {
         for (line, (setting, written)) in found.attachment.settings.iter().enumerate() {

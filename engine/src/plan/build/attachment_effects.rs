@@ -150,6 +150,13 @@ impl Effects {
         known.set(known.get().max(outcome));
     }
 
+    /// Records that a `set` has its effect, although nothing reads its setting.
+    pub(super) fn apply(&self, source: &Source) {
+        if let Some(used) = source.used {
+            self.raise(used, Outcome::Applied);
+        }
+    }
+
     /// Records that the plan contains the value that a setting has in a frame.
     pub(super) fn read_setting(&self, setting: u32, frame: &Frame) {
         self.note_reader(setting);

@@ -92,6 +92,10 @@ impl<'p> Draft<'p> {
                 && let Some(sizes) = self.batch(each, &lane_frame, false)
             {
                 own_pace.add_batch(lane, attachment, sizes);
+            } else if let Some(attachment) = self.apply_batch_of_one(&lane_matches)
+                && !one_by_one
+            {
+                own_pace.add_batch(lane, attachment, vec![BatchSize::Count(1)]);
             }
             for attachment in lane_matches.of_canary() {
                 own_pace.add_canary(lane, attachment);
