@@ -266,36 +266,44 @@ fn workers_with(updates: &[&[&str]]) -> Kup {
 
 const KERNEL: &[&str] = &["containerd.io", "linux-image-6.1.0-40-amd64"];
 
-#[test]
-fn the_plan_warns_if_the_canary_misses_the_kernel() {
-    let kup = workers_with(&[&[], &["openssl"], KERNEL, &["openssl"], KERNEL]);
-    kup.run("plan std/os-patch --sim c.toml")
-        .exits(0)
-        .prints("canary b1: does not test the kernel update for c1, e1")
-        .prints("`--set first_workers=c1`");
+/// Returns the nodes in the order in which a run patches them.
+fn patched(kup: &Kup, options: &str) -> String {
+    let ran = kup.run(&format!("run std/os-patch --sim c.toml --yes --json {options}")).exits(0);
+    nodes_of(&changes(&ran), "os upgrade").join(" ")
+}
 
-    for setting in ["first_workers=c1", "canary=2", "canary=0"] {
-        let plan = kup.run(&format!("plan std/os-patch --sim c.toml --set {setting}")).exits(0);
-        assert!(!plan.stdout.contains("does not test"), "{}", plan.stdout);
-    }
-    let ran = kup.run("run std/os-patch --sim c.toml --set first_workers=e1,c1 --yes --json").exits(0);
-    assert_eq!(nodes_of(&changes(&ran), "os upgrade"), ["e1", "c1", "b1", "d1"]);
+#[test]
+fn the_canary_gets_the_new_kernel_unless_the_user_chooses_another() {
+    let kup = workers_with(&[&[], &["runc"], KERNEL, &["openssl"], KERNEL]);
+    kup.run("plan std/os-patch --sim c.toml").exits(0).prints("c1 first").prints("riskiest OS update");
+    assert_eq!(patched(&kup, ""), "c1 b1 d1 e1");
+    assert_eq!(patched(&kup, "--without c1"), "e1 b1 d1");
+    assert_eq!(patched(&kup, "--set first_workers=d1"), "d1 b1 c1 e1");
+    assert_eq!(patched(&kup, "--set canary=0"), "b1 c1 d1 e1");
+}
+
+#[test]
+fn a_resume_with_new_settings_keeps_the_chosen_canary() {
+    let kup = workers_with(&[&["openssl"], KERNEL, &["openssl"]]);
+    let line = "run std/os-patch --sim c.toml --set canary_question=Well? --yes --json";
+    assert_eq!(nodes_of(&changes(&kup.run(line).exits(3)), "os upgrade"), ["b1"]);
+    kup.run("resume --set drain_timeout=20m --yes").exits(3);
+    let rest = kup.run(&format!("approve {} --yes --json", run_id(&kup))).exits(0);
+    assert_eq!(nodes_of(&changes(&rest), "os upgrade"), ["a1", "c1"]);
 }
 
 #[test]
 fn the_container_runtime_is_the_next_riskiest_update() {
     let kup = workers_with(&[&["openssl"], &["openssl", "runc"], &["openssl"]]);
-    kup.run("plan std/os-patch --sim c.toml")
-        .prints("canary a1: does not test the container runtime update for b1");
+    assert_eq!(patched(&kup, ""), "b1 a1 c1");
 }
 
 #[test]
 fn a_worker_without_updates_is_not_the_canary() {
     let kup = workers_with(&[&[], KERNEL, KERNEL, KERNEL]);
     let plan = kup.run("plan std/os-patch --sim c.toml").exits(0);
-    assert!(!plan.stdout.contains("does not test"), "{}", plan.stdout);
-    let ran = kup.run("run std/os-patch --sim c.toml --yes --json").exits(0);
-    assert_eq!(nodes_of(&changes(&ran), "os upgrade"), ["b1", "c1", "d1"]);
+    assert!(!plan.stdout.contains("first_workers"), "{}", plan.stdout);
+    assert_eq!(patched(&kup, ""), "b1 c1 d1");
 }
 
 #[test]

@@ -11,8 +11,8 @@ fn kubernetes_and_the_system_are_upgraded_also_with_a_busy_zypper_or_mirror() {
         let kup = Kup::new().with("s.toml", SHAPE);
         let line = format!("run std/kubeadm-and-os --sim s.toml --set target=v1.34.2 --yes --json {fault}");
         let changed = changes(&kup.run(&line).exits(0));
-        assert_eq!(nodes_of(&changed, "os upgrade"), ["cp1", "w1", "w2"], "{fault}");
-        assert_eq!(nodes_of(&changed, "restart kubelet"), ["cp1", "w1", "w2"], "{fault}");
+        assert_eq!(nodes_of(&changed, "os upgrade"), ["cp1", "w2", "w1"], "{fault}");
+        assert_eq!(nodes_of(&changed, "restart kubelet"), ["cp1", "w2", "w1"], "{fault}");
     }
 }
 

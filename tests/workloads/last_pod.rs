@@ -202,7 +202,7 @@ fn a_drain_takes_no_pod_if_the_last_one_would_wait_for_a_node_that_is_excluded()
     let database = r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#;
     let web = r#"name = "web", replicas = 3, startup = "10s""#;
     let kup = Kup::new().with("c.toml", shape(2, &[database, web]).replace("v1.33.4", "v1.36.8"));
-    kup.run("run std/os-patch --sim c.toml --seed 2 --fault F52@w1 --yes").exits(3);
+    kup.run("run std/os-patch --set first_workers=w1 --sim c.toml --seed 2 --fault F52@w1 --yes").exits(3);
 
     let ran = kup.run("resume --without w1 --yes").exits(3);
     assert!(!ran.stderr.contains("caused by draining w2"), "{}", ran.stderr);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use dsl::diagnostic::Diagnostic;
-use dsl::program::{Effect, Expr, ExprKind, Kind, Program, Role};
+use dsl::program::{Effect, Expr, ExprKind, FIRST_WORKERS, Kind, Program, Role};
 use dsl::value::Minor;
 use engine::claim::Name;
 use engine::inventory::Inventory;
@@ -30,7 +30,9 @@ use stdlib::tables::Tables;
 
 use crate::environment::{secrets, sudo};
 use crate::library::rbac::needs_root;
-use crate::plan::checks::{bypassed_steps, expired_kubelet, in_place, node_replace, selected_nodes, urls};
+use crate::plan::checks::{
+    bypassed_steps, canary, expired_kubelet, in_place, node_replace, selected_nodes, urls,
+};
 use crate::plan::failed_checks::{Failed, FailedChecks};
 use crate::plan::names::step_name;
 use crate::plan::reasons::Concern;
@@ -38,6 +40,7 @@ use crate::plan::{accept, intermediate_versions, workload_settings};
 use crate::{Result, library};
 
 /// The request for a plan.
+#[derive(Clone)]
 pub struct PlanRequest<'a> {
     /// The playbook.
     pub program: &'a Program,
@@ -133,6 +136,18 @@ fn expand(
 
 /// Makes a plan. The ports need write access only for the run.
 pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
+    let planned = Box::pin(plan_as_given(ports, request.clone())).await?;
+    let Some(first) = canary::first_workers(&planned.plan, &planned.session.inventory) else {
+        return Ok(planned);
+    };
+
+    // Only the probes show the updates of each node. As a setting, the choice also holds when a resume expands the plan again.
+    let mut given = request.given.clone();
+    given.insert(FIRST_WORKERS.to_string(), first);
+    Box::pin(plan_as_given(ports, PlanRequest { given: &given, ..request })).await
+}
+
+async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
     let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
 
     // Read the nodes, and expand the playbook for them.

@@ -1,14 +1,14 @@
-//! Predicts the canaries of an OS patch, and warns if they miss its riskiest update.
+//! Predicts the canaries of an OS patch, and chooses one that tests its riskiest update.
 
+use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
 use dsl::program::FIRST_WORKERS;
+use engine::inventory::Inventory;
+use engine::params::{GivenValue, Origin};
 use engine::plan::{Lanes, Plan, ScopeId};
+use indexmap::IndexSet;
 use stdlib::os::Risk;
-
-use crate::plan::reasons::{Concern, Topic};
-use crate::plan::review::PlanReview;
-use crate::wording::first_of;
 
 /// Returns the lanes that will probably be the canaries. The run passes over a node that turns out to have no work.
 pub fn expected(plan: &Plan, each: &Lanes) -> Vec<ScopeId> {
@@ -28,45 +28,33 @@ pub fn expected(plan: &Plan, each: &Lanes) -> Vec<ScopeId> {
     lanes
 }
 
-pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
-    let PlanReview { plan, session, .. } = review;
+/// Returns a value for `first_workers` if the canaries miss the riskiest update, and the user has not chosen them.
+pub(in crate::plan) fn first_workers(plan: &Plan, inventory: &Inventory) -> Option<GivenValue> {
+    // A playbook's own parameter can have the stored name of the setting.
+    let has_setting =
+        plan.params.contains_key(FIRST_WORKERS) && plan.shown_name(FIRST_WORKERS) != FIRST_WORKERS;
+    if !has_setting || plan.is_set(FIRST_WORKERS) {
+        return None;
+    }
+
     let risks =
         plan.steps.iter().filter_map(|step| Some((plan.outer_lane(step.scope)?, Risk::of_step(step)?)));
-    let risks: HashMap<ScopeId, Risk> = risks.collect();
-    let names = |lanes: &[ScopeId]| {
-        Vec::from_iter(lanes.iter().filter_map(|lane| plan.node_of(*lane)).map(str::to_string))
+    let risks: HashMap<ScopeId, Risk> = risks.filter(|(_, risk)| *risk > Risk::Ordinary).collect();
+    let is_worker = |lane: &ScopeId| {
+        plan.node_of(*lane).and_then(|name| inventory.nodes.get(name)).is_some_and(|node| !node.control_plane)
     };
 
-    let mut all = Vec::new();
+    let mut chosen = IndexSet::new();
     for each in plan.scope_ids().filter_map(|id| plan.lanes(id)).filter(|each| each.canary > 0) {
-        let highest = each.lanes.iter().filter_map(|lane| risks.get(lane)).max();
-        let update = match highest {
-            Some(Risk::Kernel) => "kernel",
-            Some(Risk::Runtime) => "container runtime",
-            Some(Risk::Ordinary) | None => continue,
-        };
-        let risky = Vec::from_iter(each.lanes.iter().copied().filter(|lane| risks.get(lane) == highest));
-        let canaries = expected(plan, each);
-        if canaries.iter().any(|lane| risky.contains(lane)) {
-            continue;
-        }
-
-        let (canaries, nodes) = (names(&canaries), names(&risky));
-        let text = format!("does not test the {update} update for {}", first_of(&nodes));
-        let mut warning = Concern::new(Topic::Check, format!("canary {}", first_of(&canaries)), text);
-
         // The setting moves no node past a control plane node, or against `order by`.
-        let is_server =
-            |name: &String| session.inventory.nodes.get(name).is_some_and(|node| node.control_plane);
-        let is_fixed =
-            canaries.iter().any(is_server) || each.pools.barriers.iter().any(|barrier| *barrier <= risky[0]);
-        if !is_fixed
-            && plan.params.contains_key(FIRST_WORKERS)
-            && plan.shown_name(FIRST_WORKERS) != FIRST_WORKERS
-        {
-            warning = warning.with_fix(format!("`--set first_workers={0}` makes {0} the canary", nodes[0]));
+        let barrier = each.pools.barriers.first();
+        let movable = each.lanes.iter().take_while(|lane| is_worker(lane) && Some(*lane) != barrier);
+        let Some(riskiest) = movable.min_by_key(|lane| Reverse(risks.get(*lane))) else { continue };
+        if expected(plan, each).iter().all(|canary| risks.get(canary) < risks.get(riskiest)) {
+            chosen.extend(plan.node_of(*riskiest));
         }
-        all.push(warning);
     }
-    all
+
+    let origin = Origin::Playbook("riskiest OS update".to_string());
+    (!chosen.is_empty()).then(|| GivenValue { origin, ..GivenValue::set(&Vec::from_iter(chosen).join(",")) })
 }

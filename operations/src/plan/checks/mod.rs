@@ -48,7 +48,6 @@ const WARNINGS: &[fn(&PlanReview) -> Vec<Concern>] = &[
     drains::stopped_workloads,
     drains::other_findings,
     in_place::warning,
-    canary::warnings,
     batch_size::tight_window,
     batch_size::small_batch,
     node_replace::ready_node,
