@@ -110,6 +110,8 @@ kinds! {
     LOST_AT_BOOT: "lost-at-boot", Node;
     /// An upgrade of the operating system would also change packages of Kubernetes.
     UNHELD_PACKAGES: "unheld-packages", Node;
+    /// A node has Amazon Linux, and the upgrade of the operating system names no release.
+    OS_RELEASE: "os-release", Node, never "the run would install no updates";
     /// An undo would not find the installed package of a node.
     NO_OLD_PACKAGE: "no-old-package", Node;
     /// A package that the playbook names cannot be installed or removed.

@@ -307,6 +307,20 @@ fn a_worker_without_updates_is_not_the_canary() {
 }
 
 #[test]
+fn amazon_linux_needs_a_release() {
+    let pool = "name = 'w', count = 2, packages = 'dnf', os_name = 'Amazon Linux 2023.8.20250915'";
+    let shape = format!(
+        "version = 'v1.33.4'\ncontrol_plane = 1\npool = [{{ {pool} }}, {{ name = 'x', count = 1 }}]\n"
+    );
+    let kup = Kup::new().with("c.toml", shape);
+    let refused = kup.run("run std/os-patch --sim c.toml --yes").exits(4);
+    refused.says("[os-release@").says("--set release=latest");
+    for options in ["--set release=latest", "--only x"] {
+        kup.run(&format!("plan std/os-patch --sim c.toml {options}")).exits(0);
+    }
+}
+
+#[test]
 fn first_workers_chooses_the_canary_of_any_playbook() {
     let book = |set: &str, more: &str| {
         format!(

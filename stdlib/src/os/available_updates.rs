@@ -11,11 +11,10 @@ use runtime::action::Context;
 use serde::Deserialize;
 
 use crate::args::{OsUpgradeArgs, VerbArgs};
-use crate::checks::nameless;
-use crate::finding::RUNTIME;
+use crate::finding::{OS_RELEASE, RUNTIME};
 use crate::handle;
 use crate::host::{Host, failure, runtimes};
-use crate::packages::{KUBERNETES, Package, Packages, dnf, is_rancher};
+use crate::packages::{KUBERNETES, Package, Packages, is_rancher};
 use crate::verb::{Result, count, first_of};
 
 /// The names of kernel packages on distributions with rpm.
@@ -78,18 +77,14 @@ pub(super) async fn packages<'a>(cx: &Context, host: &'a Host) -> Result<Package
     Ok(packages)
 }
 
-/// Returns a warning if a newer release of Amazon Linux exists, and the step does not name one.
-pub(super) async fn newer_release(cx: &Context, host: &Host) -> Result<Option<Finding>> {
+/// Returns the finding for Amazon Linux without a `release`. The node would seem up to date, however old it is.
+pub(super) fn missing_release(cx: &Context, host: &Host) -> Result<Option<Finding>> {
     if !is_locked(host) || OsUpgradeArgs::of(cx)?.release.is_some() {
         return Ok(None);
     }
-    Ok(dnf::newer_amazon_release(host).await?.map(|newest| {
-        let text = format!(
-            "{} is locked to its Amazon Linux release, so it does not receive the updates in {newest}",
-            host.name
-        );
-        nameless(text).with_hint(Advice::new("choose the release: ", Remedy::set("release", newest), ""))
-    }))
+    let text = "Amazon Linux receives updates only from a newer release, and `release` is not set";
+    let hint = Advice::new("choose a release, such as ", Remedy::set("release", "latest"), "");
+    Ok(Some(OS_RELEASE.on(&host.name, text).with_hint(hint)))
 }
 
 /// The packages that have updates.

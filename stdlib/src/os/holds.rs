@@ -57,6 +57,11 @@ pub(crate) async fn check(cx: &Context, node: &Node, changes_repository: bool) -
         return Ok(findings);
     }
     let host = Host::named(cx, node);
+    if let Some(finding) = available_updates::missing_release(cx, &host)? {
+        findings.refuse(finding);
+        return Ok(findings);
+    }
+
     let packages = available_updates::packages(cx, &host).await?;
     let installed = packages.installed(&KUBERNETES.map(String::from)).await?;
     let unheld = packages.unprotected(installed.into_iter().map(|package| package.name).collect()).await?;

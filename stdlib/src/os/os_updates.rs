@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use dsl::value::Value;
+use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 
 use crate::host::Host;
@@ -19,6 +20,11 @@ impl Action for OsUpdates {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
+        // The plan refuses this, but an older kup may have started the run.
+        if let Some(finding) = available_updates::missing_release(cx, &host)? {
+            return Err(Failure::of(vec![finding]));
+        }
+
         let packages = available_updates::packages(cx, &host).await?;
         packages.update_all().await?;
         let updates = Updates::of(&packages).await?;
@@ -32,7 +38,7 @@ impl Action for OsUpdates {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fixture::{Fixture, perform};
+    use crate::testing::fixture::{self, Fixture, perform};
 
     const UPDATE: &str = "apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0";
     const ASK: &str = "apt-get -s -q --with-new-pkgs upgrade -o APT::Color=0";
@@ -61,6 +67,14 @@ mod tests {
         let fixture = Fixture::default().says(UPDATE, "").says(ASK, "").says(REBOOT, "");
         let given = perform(&OsUpdates, &fixture.step(&[])).await.unwrap();
         assert_eq!(given.to_string(), "{packages: 0, kernel: false, reboot: true, wanted: true}");
+    }
+
+    #[tokio::test]
+    async fn amazon_linux_without_a_release_is_never_up_to_date() {
+        let mut cx = Fixture::default().step(&[]);
+        fixture::node(&mut cx).os = "Amazon Linux 2023.8.20250915".to_string();
+        let failure = perform(&OsUpdates, &cx).await.unwrap_err();
+        assert!(failure.hint.contains("`--set release=latest`"), "{failure:?}");
     }
 
     #[tokio::test]

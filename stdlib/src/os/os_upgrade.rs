@@ -35,8 +35,7 @@ impl Action for OsUpgrade {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let updates = Updates::of(&available_updates::packages(cx, &host).await?).await?;
-        let mut warnings = Vec::from_iter(available_updates::newer_release(cx, &host).await?);
-        warnings.extend(updates.runtimes.iter().map(|runtime| runtime.excluded(&host.name)));
+        let warnings = Vec::from_iter(updates.runtimes.iter().map(|runtime| runtime.excluded(&host.name)));
         if updates.own.is_empty() {
             let findings = Findings { warnings, ..Findings::default() };
             let summary = format!("{} has no pending package updates", host.name);
@@ -292,12 +291,10 @@ mod tests {
     async fn amazon_linux_gets_its_updates_from_the_release_that_the_step_names() {
         let asks = "dnf -q repoquery --upgrades --qf %{name} %{version}\\n";
         let upgrade = "dnf -y upgrade --releasever=latest";
-        let newer = "dnf upgrade --releasever=2023.9.20251208\n  dnf upgrade --releasever=2023.12.20261012\n";
         let fixture = Fixture::default()
             .says(asks, "")
             .says(&format!("{asks} --releasever=latest"), "kernel6.12\n")
             .says("dnf -q versionlock list --disablerepo=*", "")
-            .ends("dnf check-release-update", 100, "", newer)
             .says(upgrade, "");
         let upgraded = async |os: &str, args: &[(&str, Value)]| {
             let mut cx = fixture.step(args);
@@ -308,30 +305,8 @@ mod tests {
         };
         let amazon = "Amazon Linux 2023.8.20250915";
         let latest = [("release", Value::Text("latest".into()))];
-        let text = upgraded(amazon, &[]).await;
-        assert!(
-            text.contains("warning: n1 is locked") && text.ends_with("`--set release=2023.12.20261012`"),
-            "{text}"
-        );
         assert_eq!(upgraded("Rocky Linux 9.5", &latest).await, "n1 has no pending package updates");
         assert_eq!(upgraded(amazon, &latest).await, "{packages: 1, kernel: true, reboot: true}");
         assert!(fixture.sent().contains(upgrade));
-    }
-
-    #[tokio::test]
-    async fn a_locked_release_is_reported_although_other_updates_wait() {
-        let fixture = Fixture::default()
-            .says("dnf -q repoquery --upgrades --qf %{name} %{version}\\n", "openssl\n")
-            .says("dnf -q versionlock list --disablerepo=*", "")
-            .ends("dnf check-release-update", 100, "", "dnf upgrade --releasever=2023.12.20261012\n");
-        let mut cx = fixture.step(&[]);
-        let node = fixture::node(&mut cx);
-        node.packages = Some(PackageManager::Dnf);
-        node.os = "Amazon Linux 2023.8.20250915".to_string();
-        let Ok(Check::Needs { desired, .. }) = OsUpgrade.check(&cx).await else { panic!("an update waits") };
-        assert!(
-            desired.contains("n1 is locked") && desired.ends_with("`--set release=2023.12.20261012`"),
-            "{desired}"
-        );
     }
 }

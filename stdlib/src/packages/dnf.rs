@@ -9,7 +9,7 @@ use super::format::Format;
 use super::installable::Ban;
 use super::repository::Repository;
 use super::tool::{Conventions, Search, Tool};
-use super::{InstallMode, Package, Packages, kernels, numbers, query, read, words_of};
+use super::{InstallMode, Package, Packages, kernels, query, read, words_of};
 use crate::host::{Host, failure};
 use crate::verb::Result;
 
@@ -258,15 +258,6 @@ impl Tool for Dnf {
             }
         }
     }
-}
-
-/// Returns the newest release of Amazon Linux, if it is newer than that of a node.
-pub(crate) async fn newer_amazon_release(host: &Host) -> Result<Option<String>> {
-    // It prints a command for each newer release.
-    let output = host.run(Command::read(["dnf", "check-release-update"]).as_root()).await?;
-    let words = output.stdout.split_whitespace().chain(output.stderr.split_whitespace());
-    let releases = words.filter_map(|word| word.strip_prefix("--releasever="));
-    Ok(releases.max_by_key(|release| numbers(release)).map(str::to_string))
 }
 
 /// Returns the options with which dnf reads one repository, and no other.
