@@ -1,4 +1,4 @@
-//! The exceptions of a run: the nodes that it has excluded or lost. A run with exceptions is "done, except" these nodes.
+//! The exceptions of a run: the nodes that it has excluded or lost, or that have joined since its plan. A run with exceptions is "done, except" these nodes.
 
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,8 @@ pub enum Exception {
     Excluded,
     /// It has left the cluster during the run.
     Lost,
+    /// It has joined the cluster during the run, so the plan has no steps for it.
+    Joined,
 }
 
 /// The exceptions of a run, by the names of their nodes.
@@ -34,6 +36,11 @@ impl Exceptions {
     pub fn add(&mut self, plan: &Plan, event: &Event) {
         if let Event::NodeExcluded { node, .. } = event {
             self.0.entry(node.clone()).or_insert(Exception::Excluded);
+        } else if let Event::NodesJoined { nodes } = event {
+            self.0.retain(|_, why| *why != Exception::Joined);
+            for node in nodes {
+                self.0.entry(node.clone()).or_insert(Exception::Joined);
+            }
         } else if let Event::StepWaived { step, by, why, gone } = event
             && by == KUP
             // In the journal of an older version, the reason begins with the node.
@@ -50,10 +57,12 @@ impl Exceptions {
     /// part of the job.
     pub fn with_start(&self, inventory: &Inventory) -> Exceptions {
         let before = inventory.excluded.iter().map(|node| (node.clone(), Exception::Excluded));
-        Exceptions(before.chain(self.0.clone()).filter(|(node, _)| inventory.is_chosen(node)).collect())
+        let counts =
+            |(node, why): &(String, Exception)| *why == Exception::Joined || inventory.is_chosen(node);
+        Exceptions(before.chain(self.0.clone()).filter(counts).collect())
     }
 
-    /// Returns whether the run has neither left out nor lost a node.
+    /// Returns whether there are no such nodes.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -32,7 +32,7 @@ pub(super) struct StatusLine {
     cluster: ClusterName,
     /// The state of the run.
     state: String,
-    /// The nodes that the run has left out or lost.
+    /// The nodes that the run has left out or lost, or that have joined during it.
     #[serde(default, skip_serializing_if = "Exceptions::is_empty")]
     except: Exceptions,
     /// Whether a process is executing the run.

@@ -90,9 +90,13 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
         let state = match exceptions.of(name) {
             Some(Exception::Excluded) => NodeState::Excluded,
             Some(Exception::Lost) => NodeState::Lost,
-            None if rolled_back.contains(&name) && !saved.state().rollback_started => NodeState::RolledBack,
-            None if problems.failed.contains_key(name) => NodeState::Failed,
-            None => state_of(saved, steps),
+            Some(Exception::Joined) | None
+                if rolled_back.contains(&name) && !saved.state().rollback_started =>
+            {
+                NodeState::RolledBack
+            }
+            Some(Exception::Joined) | None if problems.failed.contains_key(name) => NodeState::Failed,
+            Some(Exception::Joined) | None => state_of(saved, steps),
         };
         let was_not_ready = node.kubelet.is_some() && !node.ready && state != NodeState::Done;
         let problem = match problems.failed.get(name).or(problems.waiting.get(name)) {

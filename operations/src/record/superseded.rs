@@ -9,6 +9,7 @@ use dsl::program::{Effect, Kind};
 use dsl::value::Version;
 use engine::claim::Name;
 use engine::event::{Event, Outcome};
+use engine::excluded_nodes::Exception;
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Remedy, Values};
 use engine::scheduler::StepState;
@@ -480,7 +481,7 @@ fn start_time(saved: &RunRecord) -> u64 {
 /// Returns whether a run is done, and has had all nodes of its cluster.
 fn has_all_nodes(saved: &RunRecord) -> bool {
     saved.outcome() == Some(Outcome::Done)
-        && saved.exceptions().is_empty()
+        && [Exception::Excluded, Exception::Lost].iter().all(|why| saved.exceptions().nodes(*why).is_empty())
         && saved.stored.inventory.only.is_empty()
 }
 

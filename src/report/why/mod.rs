@@ -5,6 +5,7 @@
 mod blocked_by;
 
 use engine::event::Outcome;
+use engine::excluded_nodes::Exception;
 use engine::plan::{Gate, Plan, StepId};
 use engine::problem::{Failure, Reason};
 use engine::scheduler::{Mode, OpenHook, StepState};
@@ -170,7 +171,12 @@ impl RunSnapshot<'_> {
             self.plan().ids().filter(|id| self.plan().step(*id).node.as_deref() == Some(node)).collect();
         if steps.is_empty() {
             let excluded = Cause::new(Kind::Turn, format!("{node} {EXCLUDED}"), Vec::new());
-            return self.saved.exceptions().of(node).map(|_| vec![excluded]);
+            return self
+                .saved
+                .exceptions()
+                .of(node)
+                .filter(|why| *why != Exception::Joined)
+                .map(|_| vec![excluded]);
         }
 
         // A step on another node may have failed because of this node.

@@ -24,8 +24,17 @@ fn a_run_and_its_status_and_its_report_name_the_nodes_that_joined() {
     assert_eq!(end["type"], "run_finished");
 
     kup.run("status").exits(0).prints("joined during the run: w6");
-    assert_eq!(kup.run("status --json").exits(0).json()[0]["joined"], json!(["w6"]));
+    let status = kup.run("status --json").exits(0).json().remove(0);
+    assert_eq!(status["joined"], json!(["w6"]));
+    for line in [&status, end] {
+        assert_eq!(line["except"], json!({"w6": "joined"}));
+    }
     kup.run("report").exits(0).prints("<td>joined</td><td>w6</td>");
+
+    let rest =
+        format!("run std/node-reboot --set always=true --only w6 --sim run:{} --yes --json", run_id(&kup));
+    let events = kup.run(&rest).exits(0).json();
+    assert!(events.iter().all(|event| event["except"].is_null()), "{events:?}");
 }
 
 #[test]
