@@ -229,13 +229,14 @@ fn a_repository_that_does_not_answer_is_an_error_when_kup_chooses() {
     for fault in ["F61@w1", "F04@w1"] {
         let sim = format!("--sim 1+1@v1.36.3 --fault {fault}");
         kup.run(&format!("plan v1.36 {sim}")).exits(4).says("cannot choose a v1.36 patch: w1: cannot read ");
-        kup.run(&format!("upgrade {sim}")).exits(0).prints("not checked").prints("w1: cannot read ");
+        kup.run(&format!("upgrade {sim}")).exits(8).prints("not checked").prints("w1: cannot read ");
     }
     kup.run("plan v1.37.4 --sim 1+1@v1.35.3 --fault F61@w1")
         .exits(4)
         .says("cannot choose a v1.36 patch: w1: ");
 
     // This mirror answers, and has no newer minor version.
+    kup.run("upgrade --sim 1+1@v1.36.3 --fault F03@w1").exits(0);
     kup.run("plan v1.36 --sim 1+1@v1.36.3 --fault F03@w1").exits(0);
     kup.run("plan v1.37 --sim 1+1@v1.36.3 --fault F03@w1")
         .exits(4)

@@ -13,6 +13,7 @@ use stdlib::sudo::NodeWithoutRoot;
 use super::cluster_kind::{ClusterKind, KnownCluster};
 use crate::environment::{Environment, sudo};
 use crate::options::RunOptions;
+use crate::plan::intermediate_versions::unreadable_repository;
 use crate::plan::params;
 use crate::playbook::compile;
 use crate::prepare::{Connection, Connector};
@@ -37,6 +38,14 @@ impl KnownCluster {
         let known = self.inventory.releases.releases.last().map_or(0, |release| release.minor);
         let minors = (now.minor..=known.max(now.minor) + 1).map(|minor| Minor { minor, ..now });
         self.ask_nodes(cx, args, connector, &Vec::from_iter(minors)).map(drop)
+    }
+
+    /// Fails if a node cannot read the repository of one of these minor versions.
+    pub fn must_have_read(&self, mut minors: impl Iterator<Item = Minor>) -> Result<()> {
+        minors.try_for_each(|minor| {
+            let Some(CommonPatches::Unreadable(cause)) = self.offered.get(&minor) else { return Ok(()) };
+            Err(Error { exit: Exit::Environment, ..unreadable_repository(minor, cause) })
+        })
     }
 
     /// Records the patches of some minor versions. Returns the nodes on which kup cannot become root.

@@ -113,6 +113,7 @@ pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
         console.note("these are upstream support dates; your provider may support a version for longer");
     }
 
+    cluster.must_have_read(reachable_minors(cluster))?;
     let global = checked?;
     for row in rows {
         if row.minors > 1 || row.verdict == NOT_CHECKED {
