@@ -7,6 +7,7 @@ use operations::options::RunOptions;
 use operations::plan::accept;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
+use operations::plan::verdict::Concern;
 use operations::record::run_location::Place;
 use operations::record::run_record::RunRecord;
 use operations::record::state::{final_exit, waits_for_a_person};
@@ -18,10 +19,12 @@ use operations::run::open_run::{self, abort_command, cost_of_starting_over};
 use operations::run::stay_paused;
 use operations::wording::{count, first_of};
 use operations::{Exit, Result, one_line};
+use stdlib::finding::VERSION_SKEW;
 
 use super::resume::{confirm, print_changes};
 use super::run::NewRun;
 use crate::cli::Cli;
+use crate::run::findings::{Entered, Printer};
 use crate::run::next_steps::{print_exceptions, print_next_commands, print_with_nodes};
 
 /// Returns the run that a command without a key continues, and what it changes there. If it needs a new run instead, warns of
@@ -225,13 +228,12 @@ fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
 }
 
 /// Shows what a repeated command would do: its changes, and the rest of the stored plan.
-pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: &Changes) -> Result<Exit> {
+pub(super) fn preview(cli: &Cli, saved: &RunRecord, changes: &Changes) -> Result<()> {
     let console = cli.console;
     let is_paused = saved.state().stops.is_paused_on_request();
     let mut scheduler = saved.scheduler().clone();
     if !is_paused {
-        let checks = "add `--markdown` to `kup plan` to also check its remaining steps";
-        console.note(&format!("run {} is open, and this command would continue it; {checks}", saved.id()));
+        console.note(&format!("run {} is open, and this command would continue it", saved.id()));
         for step in print_changes(cli, saved, changes)? {
             scheduler.handle(saved.now(false), Input::WorkUndone { step, now: String::new() });
         }
@@ -276,8 +278,36 @@ pub(super) fn preview(cli: &Cli, args: &RunOptions, saved: &RunRecord, changes: 
     }
     if is_paused {
         print_pause(cli, saved, changes);
-    } else {
-        console.next(&args.command("run", &cli.context.global));
     }
-    Ok(Exit::Done)
+    Ok(())
+}
+
+/// Returns whether the remaining work of an open run has a blocker. The versions of a half-upgraded cluster block a new run,
+/// but not the one that has installed them.
+pub(super) fn is_blocked(review: &PlanReview) -> bool {
+    let is_skew = |blocker: &Concern| {
+        !blocker.findings.is_empty() && blocker.findings.iter().all(|finding| VERSION_SKEW.is(finding))
+    };
+    !review.verdict.blockers.iter().all(is_skew)
+}
+
+/// Ends a preview with the verdict on the remaining work.
+pub(super) fn conclude_preview(
+    findings: &Printer<'_>,
+    entered: &Entered,
+    args: &RunOptions,
+    saved: &RunRecord,
+) -> Exit {
+    let cli = findings.cli;
+    if is_blocked(findings.review) {
+        findings.print(entered);
+        cli.console
+            .note(&format!("this blocks a new run; `{}` continues the open one", saved.command("resume")));
+        return Exit::Blocked;
+    }
+
+    if !saved.state().stops.is_paused_on_request() {
+        cli.console.next(&args.command("run", &cli.context.global));
+    }
+    Exit::Done
 }

@@ -29,21 +29,23 @@ pub(crate) fn plan(
     let console = cli.console;
     let mut request = version::request(cli, args, None, &mut connector)?;
     let open = open_run::choose(cli, &mut request, None)?;
+    let shows_open_run = console.style != Style::Json && !form.markdown && !form.diff && !form.downloads;
     if let Some((saved, changes)) = &open {
-        if console.style != Style::Json && !form.markdown && !form.diff && !form.downloads {
-            return open_run::preview(cli, args, saved, changes);
+        if shows_open_run {
+            open_run::preview(cli, saved, changes)?;
+        } else {
+            console.warn_always(&format!(
+                "run {} is open, and this command would continue it; the plan below covers the remaining work, \
+                 and running it with `--plan` starts a new run",
+                saved.id()
+            ));
         }
-        // These formats need the checks and the forecast, which a stored plan lacks.
-        console.warn_always(&format!(
-            "run {} is open, and this command would continue it; the plan below covers the remaining work, \
-             and running it with `--plan` starts a new run",
-            saved.id()
-        ));
+        // Every format checks the remaining work with a new plan, because a stored one has no current findings.
         open_run::keep_options(cli, saved, &mut request)?;
     }
     let continues = open.as_ref().map(|(saved, _)| saved.id());
     version::require(cli, &mut request, "plan", &mut connector)?;
-    let args = &request.args;
+    let (typed, args) = (args, &request.args);
     if is_untrusted {
         refuse_own_commands(&cli.context, args, &request)?;
     }
@@ -66,6 +68,9 @@ pub(crate) fn plan(
         let has_summary = shows_summary(console) && !form.markdown && !form.steps;
         let findings = Printer { cli, request: &request, review: &review };
         let entered = Entered { name: "plan", ..Entered::default() };
+        if shows_open_run && let Some((saved, _)) = &open {
+            return Ok(open_run::conclude_preview(&findings, &entered, typed, saved));
+        }
         if has_summary {
             findings.print_summary(&entered);
         } else if form.markdown {
@@ -90,7 +95,8 @@ pub(crate) fn plan(
         }
 
         if review.verdict.is_blocked() {
-            return Ok(Exit::Blocked);
+            let can_continue = open.is_some() && !open_run::is_blocked(&review);
+            return Ok(if can_continue { Exit::Done } else { Exit::Blocked });
         }
         if !review.plan.has_work() {
             console.say(&console.layout().line(nothing(&review)));

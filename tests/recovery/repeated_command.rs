@@ -411,6 +411,19 @@ fn each_plan_format_mentions_the_run_that_would_continue() {
 }
 
 #[test]
+fn each_plan_format_has_the_same_exit_code_for_an_open_run() {
+    let blocked = OpenRun::start("upgrade v1.37.3 --fault F23@w1", "");
+    let ready = OpenRun::start(RUN, "");
+    let in_window = OpenRun::start(UPGRADE, "--sim 1+1@v1.36.8 --rollback-window 10m");
+    for format in ["", "--json", "--markdown"] {
+        let plan = blocked.enter(&format!("plan v1.37.3 --sim run:RUN {format}"));
+        plan.exits(4).says("would continue it");
+        ready.enter(&format!("plan app.kup --sim run:RUN {format}")).exits(0);
+        in_window.enter(&format!("plan v1.37.3 --sim run:RUN {format}")).exits(0);
+    }
+}
+
+#[test]
 fn a_changed_command_that_stays_asks_once() {
     let open = OpenRun::start(RUN, "--key dev-1");
     // kup was killed just before the pause, so the command continues the run.
