@@ -1,6 +1,6 @@
 //! Checks the items of a playbook, and the order of its stages.
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::block::Around;
 use super::cycle::cycles;
@@ -160,7 +160,6 @@ impl<'a> Checker<'a> {
         }
 
         for (i, (stage, names)) in stages.iter_mut().zip(after_names).enumerate() {
-            // Without `after`, a stage follows the one above it.
             if names.is_none() && i > 0 {
                 stage.after.push(StageId(i as u32 - 1));
             }
@@ -178,6 +177,7 @@ impl<'a> Checker<'a> {
             }
         }
 
+        join_branches(stages, after_names);
         self.stage_cycle(stages);
     }
 
@@ -243,4 +243,36 @@ fn stages_around(mut stages: Vec<Stage>, hooks: &mut [Hook], around: Around, slo
         stages.push(stage("after", after, last));
     }
     stages
+}
+
+/// Lets each stage without `after` wait for all stages above it, except for those that wait for it. It follows the stage directly
+/// above it already, and gets no edge that another one implies.
+fn join_branches(stages: &mut [Stage], after_names: &[Option<&[Span]>]) {
+    let looks_down = |(i, stage): (usize, &Stage)| stage.after.iter().any(|id| id.0 as usize > i);
+    let has_forward_edges = stages.iter().enumerate().any(looks_down);
+
+    // The stages that the last stage without `after` does not wait for, and that stage itself.
+    let mut loose = Vec::new();
+    for (i, names) in after_names.iter().enumerate() {
+        let own = StageId(i as u32);
+        if names.is_none() {
+            let mut earlier: Vec<StageId> =
+                loose.extract_if(.., |id| !has_forward_edges || !waits_for(stages, *id, own)).collect();
+            let implied = earlier.iter().flat_map(|id| &stages[id.0 as usize].after).chain(&stages[i].after);
+            let implied: FxHashSet<u32> = implied.map(|id| id.0).collect();
+            earlier.retain(|id| !implied.contains(&id.0));
+            stages[i].after.extend(earlier);
+        }
+        loose.push(own);
+    }
+}
+
+/// Returns whether a stage waits for another one, directly or not.
+fn waits_for(stages: &[Stage], stage: StageId, other: StageId) -> bool {
+    let mut seen = FxHashSet::default();
+    let mut next = vec![stage];
+    while let Some(id) = next.pop() {
+        next.extend(stages[id.0 as usize].after.iter().filter(|earlier| seen.insert(earlier.0)));
+    }
+    seen.contains(&other.0)
 }

@@ -194,14 +194,14 @@ fn a_line_that_starts_with_an_argument_continues_the_step() {
 }
 
 #[test]
-fn a_stage_without_after_follows_the_previous_stage() {
+fn a_stage_without_after_follows_all_stages_above_it() {
     let stage = |head: &str| format!("stage {head} {{ run command \"x\" on=local }}\n");
     let heads = ["a", "b", "c after a", "d", "e after b, d", "f after start", "g after a ,\tb,d"];
     let text = heads.map(stage).concat();
     let program = program(&format!("playbook \"p\"\n{text}"));
     let after: Vec<Vec<u32>> =
         program.stages.iter().map(|s| s.after.iter().map(|id| id.0).collect()).collect();
-    debug(after, expect!["[[], [0], [0], [2], [1, 3], [], [0, 1, 3]]"]);
+    debug(after, expect!["[[], [0], [0], [2, 1], [1, 3], [], [0, 1, 3]]"]);
 }
 
 #[test]
