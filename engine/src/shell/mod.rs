@@ -22,6 +22,11 @@ const WRAPPERS: [(&str, &[&str]); 9] = [
     ("exec", &[]),
 ];
 
+/// Returns the arguments that run a command of the user. One of several lines ends at its first failed line.
+pub fn invocation(command: &str) -> [&str; 3] {
+    ["sh", if command.trim().contains('\n') { "-ec" } else { "-c" }, command]
+}
+
 /// Returns whether a word sets a variable.
 pub fn is_assignment(word: &str) -> bool {
     let is_name =

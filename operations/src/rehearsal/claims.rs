@@ -107,7 +107,7 @@ impl Claims {
 fn is_of(gap: &Gap, step: &Step) -> bool {
     // A local command can continue on a node, with `ssh`.
     let is_here = step.node.as_ref().is_none_or(|node| gap.machine == *node);
-    let is_line = gap.argv.get(1).is_some_and(|flag| flag == "-c");
+    let is_line = gap.argv.get(1).is_some_and(|flag| flag == "-c" || flag == "-ec");
     match step.arg(Role::Command) {
         Some(Value::Text(line)) => gap.argv.contains(line),
         // Only the run knows a line with results of other steps.

@@ -48,8 +48,9 @@ impl SecretSource for LocalSecrets {
 impl LocalSecrets {
     /// Runs a command line. Its stderr is discarded, because it may contain the secret as well.
     async fn printed(&self, line: &str) -> Result<String, String> {
-        let mut command = Command::new("sh");
-        command.args(["-c", line]).current_dir(&self.playbook_dir);
+        let [shell, args @ ..] = engine::shell::invocation(line);
+        let mut command = Command::new(shell);
+        command.args(args).current_dir(&self.playbook_dir);
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
         let of = line.to_string();
         // The command needs real time, but the clock of a simulated run jumps.

@@ -115,11 +115,12 @@ pub(super) async fn assumed_result(machine: Machine<'_>, argv: &[&str], command:
 pub(super) async fn shell(machine: Machine<'_>, args: &[&str], command: &Command) -> CommandResult {
     let (flags, words) = args.split_at(args.iter().take_while(|arg| arg.starts_with('-')).count());
     let Some((first, rest)) = words.split_first() else { return Ok(success("")) };
-    if flags.iter().any(|flag| !flag.starts_with("--") && flag.contains('c')) {
-        return run(machine, first, rest.get(1..).unwrap_or_default(), command).await;
+    let has_flag = |letter: char| flags.iter().any(|flag| !flag.starts_with("--") && flag.contains(letter));
+    if has_flag('c') {
+        return run_with(machine, first, rest.get(1..).unwrap_or_default(), command, has_flag('e')).await;
     }
     match machine.files(|files| files.text(first)) {
-        Some(text) => run(machine, &text, rest, command).await,
+        Some(text) => run_with(machine, &text, rest, command, has_flag('e')).await,
         None => Ok(failure(127, format!("sh: 0: cannot open {first}: No such file\n"))),
     }
 }
@@ -152,6 +153,17 @@ pub(super) fn run<'a>(
     args: &'a [&'a str],
     command: &'a Command,
 ) -> BoxFuture<'a, CommandResult> {
+    run_with(machine, text, args, command, false)
+}
+
+/// Does the same. `ends_on_error` is the flag `-e` of the shell.
+fn run_with<'a>(
+    machine: Machine<'a>,
+    text: &'a str,
+    args: &'a [&'a str],
+    command: &'a Command,
+    ends_on_error: bool,
+) -> BoxFuture<'a, CommandResult> {
     async move {
         // A script that calls itself would never end, because the simulator does not know its conditions.
         let depth = command.env.iter().filter(|(name, _)| name == LEVEL).count();
@@ -165,7 +177,7 @@ pub(super) fn run<'a>(
             variables: variables.collect(),
             is_single,
             folder: None,
-            ends_on_error: false,
+            ends_on_error,
         };
         if let Some(answer) = shell.answer(text).await? {
             return Ok(answer);

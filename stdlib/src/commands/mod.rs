@@ -58,6 +58,6 @@ fn reading_line(cx: &Context, host: &Host, line: &str) -> Command {
     Command {
         root: !host.is_local(),
         sensitive: result::is_sensitive(cx),
-        ..Command::read(["sh", "-c", line])
+        ..Command::read(engine::shell::invocation(line))
     }
 }

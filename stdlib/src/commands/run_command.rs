@@ -24,7 +24,7 @@ impl Action for RunCommand {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let line = args::text(cx, "line")?;
-        run_once::start(cx, &Host::of(cx)?, vec!["sh".into(), "-c".into(), line.into()]).await
+        run_once::start(cx, &Host::of(cx)?, engine::shell::invocation(line).map(String::from).into()).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {

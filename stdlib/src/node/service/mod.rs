@@ -263,7 +263,7 @@ fn command_for(cx: &Context, host: &Host, setting: &str, line: &str) -> Result<S
 
 /// Runs a command of the user for a node, on this machine.
 async fn tell_balancer(cx: &Context, host: &Host, setting: &str, line: &str) -> Result<()> {
-    let command = Command::change(["sh", "-c", &command_for(cx, host, setting, line)?]);
+    let command = Command::change(engine::shell::invocation(&command_for(cx, host, setting, line)?));
     let output = cx.secrets.mask_output(Host::here(cx).run(Command { root: false, ..command }).await?);
     if output.ok() {
         return Ok(());
