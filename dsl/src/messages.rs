@@ -177,7 +177,6 @@ pub(crate) enum Problem<'t> {
     FailedHookPastNoReturn(&'t str),
     WaitingHookOfFailedRun,
     AlertNeedsNode { event: &'t str, task: &'t str },
-    AlertAfterStep(&'t str),
     UnusedResult(&'t str),
     WhenWithoutResult,
     UnattendedApproval(&'t str),

@@ -277,6 +277,28 @@ pub(crate) fn regressions(saved: &RunRecord, most_nodes: usize) -> Vec<String> {
     lines
 }
 
+/// Lists the hooks that have failed or were cut off, although the run does not depend on them. Their message may be lost.
+pub(crate) fn failed_hooks(saved: &RunRecord, alive: bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (event, reasons) in &saved.summary().failed_hooks {
+        let times = if reasons.len() > 1 { format!(" {} times", reasons.len()) } else { String::new() };
+        lines.extend(reasons.last().map(|why| format!("the hook `on {event}` failed{times}: {why}")));
+    }
+
+    let mut cut_off = IndexMap::new();
+    for open in saved.state().open_hooks().filter(|_| !alive) {
+        let hook = &saved.plan().hooks[open.fired.hook as usize];
+        if !hook.is_about_progress() || !saved.scheduler().is_gate(open.fired) {
+            cut_off.insert(&hook.text, &open.waits);
+        }
+    }
+    for (event, waits) in cut_off {
+        let detail = if waits.is_empty() { String::new() } else { format!(", waiting for {waits}") };
+        lines.push(format!("the hook `on {event}` had not finished when kup exited{detail}"));
+    }
+    lines.iter().map(|line| one_line(line)).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -66,6 +66,9 @@ pub(super) struct StatusLine {
     /// The attachments whose `before` has run, but not their `after`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     unfinished: Vec<String>,
+    /// The hooks whose message may be lost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    failed_hooks: Vec<String>,
     /// The labels and annotations that the run has added to these nodes.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     marked: IndexMap<String, Vec<String>>,
@@ -197,6 +200,7 @@ pub(crate) fn status_line(
             .flat_map(|list| list(saved.scheduler()))
             .collect(),
         cordoned: saved.summary().cordoned.iter().cloned().collect(),
+        failed_hooks: super::ending::failed_hooks(saved, run.alive),
         marked: node_lines::marks(saved),
         later_runs: later.iter().flat_map(|later| &later.all).map(|other| other.run.clone()).collect(),
         overtaken_by: later.and_then(|later| Some(later.superseded_by(later.own_direction())?.run.clone())),

@@ -115,7 +115,8 @@ pub(crate) fn last_screen(
     }
     facts.extend(without_repeats(node_lines(saved, run.alive)));
     let regressions = ending::regressions(saved, MOST_NODES);
-    for line in regressions.iter().chain(&remaining::lines(&cli.context, saved)).chain(notes) {
+    let hooks = ending::failed_hooks(saved, run.alive);
+    for line in regressions.iter().chain(&hooks).chain(&remaining::lines(&cli.context, saved)).chain(notes) {
         facts.push(format!("{YELLOW}{line}{RESET}"));
     }
     facts.extend(explanation(saved).map(str::to_string));
@@ -201,6 +202,9 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
     }
     for line in node_lines(saved, false).into_iter().chain(ending::regressions(saved, usize::MAX)) {
         cli.console.say(&line);
+    }
+    for line in ending::failed_hooks(saved, false) {
+        cli.console.alarm(&format!("{YELLOW}{line}{RESET}"));
     }
     for line in remaining::lines(&cli.context, saved) {
         cli.console.say(&format!("{YELLOW}{}{RESET}", cli.console.style.relabel(&line)));

@@ -86,15 +86,11 @@ fn resume_calls_the_hook_that_stopped_the_run_again() {
 }
 
 #[test]
-fn an_error_in_a_hook_pauses_the_run_only_if_the_hook_can_wait_or_stop() {
-    let broken =
-        "## Breaks off.\ntask broken () script \"\"\" kube_get(\"/version\"); let a = []; a[1] \"\"\"";
-    let ran = run(&format!("on stage started {{ broken }}\n{broken}")).exits(0);
-    assert!(
-        ran.stdout.contains("- hook-failed on stage started: broken: its script failed: Array index 1"),
-        "{}",
-        ran.stdout
-    );
+fn an_error_in_a_hook_pauses_the_run() {
+    let broken = "## Breaks off.\ntask broken () script \"\"\" kube_get(\"/version\"); if stage == \"b\" { throw \"no\" } \"\"\"";
+    run(&format!("on stage started {{ broken }}\n{broken}"))
+        .exits(3)
+        .prints("- hook-stops on stage started: its script failed");
     let gate = "## Breaks off.\ntask gate () script \"\"\" kube_get(\"/version\"); let a = []; if a[1] { wait(\"x\") } \"\"\"";
     let ran = run(&format!("on stage started {{ gate }}\n{gate}")).exits(3);
     assert!(ran.stdout.contains("- hook-stops on stage started: its script failed"), "{}", ran.stdout);
@@ -170,4 +166,33 @@ fn a_verb_that_changes_something_is_refused_in_a_hook() {
         .exits(2)
         .says("error[K0704]")
         .says("move the step into a stage, `before { }` or `after { }`");
+}
+
+#[test]
+fn a_smoke_test_that_fails_for_the_canary_holds_the_other_nodes_until_the_canary_is_excluded() {
+    let text = "playbook \"p\"\nstage a { each node in workers canary=1 { run command \"true\" } }\non node done { smoke }\n\
+        task smoke () script \"\"\" if node.name == \"w1\" { stop(\"broken\") } \"\"\"\n";
+    let kup = Kup::new().with("p.kup", text);
+    for command in ["run p.kup --sim 1+3@v1.34.2 --yes --plain", "resume --yes --plain"] {
+        let ran = kup.run(command).exits(3).prints("w1 hook-stops on node done: broken");
+        assert!(!ran.stdout.contains("w2 begins"), "{}", ran.stdout);
+    }
+    kup.run("resume --without w1 --yes --plain").exits(0).prints("w3 begins");
+}
+
+#[test]
+fn a_page_goes_out_after_a_failed_query_and_a_lost_one_is_named() {
+    let text = "playbook \"p\"\nstage a { run command \"false\" on=local }\n\
+        on step failed { read command \"false\" on=local\npage }\non run waiting { page }\n\
+        task page () script \"\"\" throw \"status 503\" \"\"\"\n";
+    let kup = Kup::new().with("p.kup", text);
+    let lost = "the hook `on run waiting` failed: page: its script failed: status 503";
+    let ran = kup.run("run p.kup --sim 1+1@v1.34.2 --yes --plain").exits(3).says(lost);
+    assert!(
+        told(&ran).iter().any(|line| line.contains("on step failed") && line.contains("status 503")),
+        "{}",
+        ran.stdout
+    );
+    kup.run("status").exits(0).prints(lost);
+    kup.run("status --json").exits(0).prints(lost);
 }

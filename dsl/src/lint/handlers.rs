@@ -3,7 +3,7 @@
 use crate::ast::Item;
 use crate::law::Law;
 use crate::messages::Problem;
-use crate::program::{Block, HookEvent, HookSubject, OnFailure, Role, Step, Stmt, Task, TaskBody, UndoClass};
+use crate::program::{HookEvent, HookSubject, OnFailure, Role, Step, Stmt, Task, TaskBody, UndoClass};
 
 use super::visit::reached;
 use super::{Lints, Subject};
@@ -47,35 +47,22 @@ pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut Lints) {
     }
 }
 
-/// K1018: a hook for a failure or a pause that can fail before it has sent its first message.
+/// K1018: a script in a hook for a failure or a pause that needs a node, which the event may not have.
 pub(super) fn lost_alert(subject: &Subject<'_>, found: &mut Lints) {
     for hook in &subject.program.hooks {
         if !matches!(hook.when, HookEvent::Failed | HookEvent::Waiting) {
             continue;
         }
 
-        let mut fragile = None;
-        for (step, task) in reached(subject, vec![&hook.body]) {
-            let name = task.shown(&task.name);
-            let TaskBody::Script(script) = &task.body else {
-                fragile =
-                    fragile.or(is_in(&hook.body, step).then(|| Problem::AlertAfterStep(name).at(step.span)));
-                continue;
-            };
+        for (_, task) in reached(subject, vec![&hook.body]) {
+            let TaskBody::Script(script) = &task.body else { continue };
             if hook.on != HookSubject::Node && task.slot_of("node").is_none() && needs_node(script) {
-                found.push(Problem::AlertNeedsNode { event: &hook.text, task: name }.at(hook.span));
-            }
-            if script.contains("http_post") {
-                found.extend(fragile.filter(|_| is_in(&hook.body, step)));
-                break;
+                found.push(
+                    Problem::AlertNeedsNode { event: &hook.text, task: task.shown(&task.name) }.at(hook.span),
+                );
             }
         }
     }
-}
-
-/// Returns whether the step is written in the block itself, and not in a task that the block calls.
-fn is_in(block: &Block, step: &Step) -> bool {
-    block.steps().any(|own| own.span == step.span)
 }
 
 /// Returns whether a script reads a field of `node` and never tests that there is one.
@@ -215,7 +202,7 @@ mod tests {
         }
 
         let read = "read command \"uptime\" on=local";
-        assert!(reported("run waiting", &format!("{read}\npage"), "reason"));
+        assert!(!reported("run waiting", &format!("{read}\npage"), "reason"));
         assert!(!reported("run waiting", &format!("page\n{read}\npage"), "reason"));
         assert!(!reported("run done", &format!("{read}\npage"), "reason"));
     }

@@ -705,9 +705,6 @@ impl Problem<'_> {
                     .label("its script reads a field of `node`")
                     .hint("write `node?.name` in the script, or test `node == ()` first")
             }
-            Problem::AlertAfterStep(verb) => warning(code::K1018, format!("no message is sent if `{verb}` fails"))
-                .label("a failed step ends the hook")
-                .hint("send a message before this step"),
             Problem::UnusedResult(name) => warning(code::K1019, format!("unused result `{name}`"))
                 .label("never used")
                 .hint("use it, or remove the `let`"),

@@ -261,15 +261,9 @@ pub struct PlanHook {
 }
 
 impl PlanHook {
-    /// Returns whether the run, stage or node must wait for this hook before it starts.
-    pub(crate) fn holds(&self) -> bool {
-        let has_start = matches!(self.on, HookSubject::Run | HookSubject::Stage | HookSubject::Node);
-        self.when == HookEvent::Started && has_start
-    }
-
-    /// Returns whether the hook may stop the run. Each verb can, except the scripts that are known to only report.
-    pub(crate) fn can_stop(&self, reporting_scripts: &HashSet<String>) -> bool {
-        self.steps.iter().any(|step| !reporting_scripts.contains(&step.action))
+    /// Returns whether the hook follows a start or a success, and not a failure or a wait.
+    pub fn is_about_progress(&self) -> bool {
+        matches!(self.when, HookEvent::Started | HookEvent::Done)
     }
 }
 

@@ -69,7 +69,7 @@
 //! any          RunResumed       Going, or RollingBack once a rollback has started
 //! ```
 
-use dsl::program::Effect;
+use dsl::program::{Effect, HookEvent, HookSubject};
 use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 
@@ -100,7 +100,7 @@ impl RunState {
 
         match event {
             Event::RunStarted => self.started = true,
-            Event::RunResumed { .. } => self.resume(),
+            Event::RunResumed { .. } => self.resume(plan),
             Event::RunPaused { .. } => self.mode = Mode::Paused,
             Event::Stopping { .. } => self.mode = Mode::Stopping,
             Event::RollbackStarted { .. } => {
@@ -187,6 +187,9 @@ impl RunState {
             Event::DrainGaveWay { step, to, .. } => self.step_mut(*step).gave_way_to = Some(*to),
             Event::UndoStarted { step, attempt } => {
                 self.note_undo(plan, *step);
+                if self.node_rollback.is_some() || self.step_rollback.is_some() {
+                    self.drop_hooks(plan, |fired| fired.step == Some(*step));
+                }
                 // A restart that runs again must not find the files of its first time.
                 if self.step(*step).state == StepState::Undone {
                     self.step_mut(*step).undo_round = self.step(*step).undo_attempt;
@@ -229,7 +232,10 @@ impl RunState {
             }
 
             Event::HookStarted { fired, reason, output } => {
-                self.hook_started(plan, *fired, reason.clone(), output.clone())
+                self.last_hook = self.last_hook.max(fired.number);
+                let (reason, output) = (reason.clone(), output.clone());
+                let open = OpenHook { fired: *fired, reason, output, waits: String::new(), stopped: false };
+                self.hooks.insert(fired.number, open);
             }
             Event::HookWaiting { fired, reason } => {
                 if let Some(open) = self.hooks.get_mut(&fired.number) {
@@ -265,11 +271,16 @@ impl RunState {
 
     /// Prepares the state for a resumed run: forgets the failures, waits and times that were valid only before the
     /// pause.
-    fn resume(&mut self) {
+    fn resume(&mut self, plan: &Plan) {
         self.mode = if self.rollback_started { Mode::RollingBack } else { Mode::Going };
         self.failed_in_a_row = 0;
         self.close_gates();
 
+        // The run starts `on run done` anew when it reaches its end.
+        self.drop_hooks(plan, |fired| {
+            let hook = &plan.hooks[fired.hook as usize];
+            (hook.on, hook.when) == (HookSubject::Run, HookEvent::Done)
+        });
         for open in self.hooks.values_mut() {
             open.stopped = false;
             open.waits.clear();
@@ -451,6 +462,7 @@ impl RunState {
             self.leave_lane_out(plan, step);
         }
         self.end_probe(step);
+        self.drop_hooks(plan, |fired| fired.step == Some(step));
         self.step_mut(step).skipped_by = Some(format!("skipped by {by}: {why}"));
         self.forget_failure(plan, step);
     }
@@ -465,15 +477,6 @@ impl RunState {
             record.skipped_by = None;
         }
         self.forget_failure(plan, step);
-    }
-
-    fn hook_started(&mut self, plan: &Plan, fired: Fired, reason: String, output: String) {
-        self.last_hook = self.last_hook.max(fired.number);
-        if plan.hooks[fired.hook as usize].holds() {
-            self.scope_mut(fired.scope).blocking_hooks += 1;
-        }
-        let open = OpenHook { fired, reason, output, waits: String::new(), stopped: false };
-        self.hooks.insert(fired.number, open);
     }
 
     /// Ends an attempt that has not started its work, if there is one.
@@ -516,6 +519,7 @@ impl RunState {
     /// Skips all remaining steps of a node and of its lanes. A step that is running there counts as failed.
     fn exclude_node(&mut self, plan: &Plan, node: &str, by: &str, why: &str) {
         self.excluded_nodes.push(node.to_string());
+        self.drop_hooks(plan, |fired| plan.lane_node(fired.scope) == Some(node));
         let why = if why.is_empty() { String::new() } else { format!(": {why}") };
 
         for lane in plan.scope_ids().filter(|lane| plan.node_of(*lane) == Some(node)) {
@@ -548,17 +552,21 @@ impl RunState {
         }
     }
 
-    /// Records the end of a hook. If the hook holds back the run, a stage or a node and answered "stop", it
-    /// stays open, and a resumed run starts it again.
+    /// Records the end of a hook. One that has refused to let the run go on stays open, and a resumed run asks it again.
     fn hook_ended(&mut self, plan: &Plan, fired: Fired, end: &HookEnd) {
-        let holds = plan.hooks[fired.hook as usize].holds();
-        if holds && matches!(end, HookEnd::Stopped(_)) {
-            if let Some(open) = self.hooks.get_mut(&fired.number) {
-                open.stopped = true;
-            }
-        } else if self.hooks.remove(&fired.number).is_some() && holds {
-            self.scope_mut(fired.scope).blocking_hooks -= 1;
+        let has_refused =
+            matches!(end, HookEnd::Stopped(_)) && plan.hooks[fired.hook as usize].is_about_progress();
+        match self.hooks.get_mut(&fired.number) {
+            Some(open) if has_refused => open.stopped = true,
+            _ => drop(self.hooks.remove(&fired.number)),
         }
+    }
+
+    /// Forgets the open hooks about progress that has become void.
+    fn drop_hooks(&mut self, plan: &Plan, is_void: impl Fn(Fired) -> bool) {
+        self.hooks.retain(|_, open| {
+            !plan.hooks[open.fired.hook as usize].is_about_progress() || !is_void(open.fired)
+        });
     }
 
     fn lane_opened(&mut self, each: ScopeId, lane: ScopeId) {

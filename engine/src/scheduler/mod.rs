@@ -36,7 +36,7 @@ use crate::plan::{Gate, Plan, ScopeId, StepId};
 
 pub use self::adoption::{Adopted, AdoptedUndos};
 pub use self::calls::Call;
-use self::decide::{ActiveRun, LaneSteps, WindowState};
+use self::decide::{ActiveRun, LaneSteps, Trigger, WindowState};
 pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT, Hold};
 pub use self::input::Input;
 pub use self::operation::{HealthCheck, Operation, UnfinishedWork};
@@ -59,8 +59,10 @@ pub struct Scheduler {
     stays: bool,
     /// Whether the driver can compare the cluster with its baseline.
     has_checkpoints: bool,
-    /// The names of the scripts that can neither stop the run nor let it wait.
-    reporting_scripts: HashSet<String>,
+    /// The hooks that cannot stop the run, by their index in the plan.
+    reporting_hooks: HashSet<u32>,
+    /// The latest event that calls for hooks, until they have all started.
+    latest_trigger: Option<Trigger>,
     /// The facts about the nodes, for the laws. `None` if the driver cannot read the state of the cluster.
     guard: Option<Guard>,
     /// The nodes, for the laws about unplanned work.
@@ -117,9 +119,9 @@ impl Scheduler {
         self.stays = true;
     }
 
-    /// Declares the scripts that can neither stop the run nor let it wait. A rollback does not wait for their hooks.
-    pub fn set_reporting_scripts(&mut self, names: impl IntoIterator<Item = String>) {
-        self.reporting_scripts = names.into_iter().collect();
+    /// Declares the hooks that cannot stop the run, by their index in the plan. Nothing but the end of the run waits for them.
+    pub fn set_reporting_hooks(&mut self, hooks: HashSet<u32>) {
+        self.reporting_hooks = hooks;
     }
 
     /// Declares the nodes of the run. Unplanned work must then obey the laws, and a failed undo on a control plane node or a
@@ -148,6 +150,7 @@ impl Scheduler {
     pub fn apply(&mut self, now: u64, event: &Event) {
         self.revise_plan(event);
         self.state.apply(&self.plan, now, event);
+        self.note_owed_hooks(event);
     }
 
     /// Returns the next event to make durable.

@@ -145,6 +145,13 @@ pub struct OpenHook {
     pub stopped: bool,
 }
 
+impl OpenHook {
+    /// Returns the operation that runs the hook.
+    pub(super) fn operation(&self) -> super::Operation {
+        super::Operation::Hook { fired: self.fired, reason: self.reason.clone(), output: self.output.clone() }
+    }
+}
+
 /// The mode of the run as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
@@ -285,8 +292,6 @@ pub struct ScopeRecord {
     pub runs: Option<bool>,
     /// For a lane: whether one of its steps failed for good.
     pub failed: bool,
-    /// The number of hooks that still hold the scope back.
-    pub blocking_hooks: u32,
     /// For an `each`: the number of lanes that were opened.
     pub lanes_opened: usize,
     /// For an `each`: the number of lanes that succeeded.

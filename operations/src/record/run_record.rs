@@ -466,6 +466,7 @@ fn replay(
 ) -> (Scheduler, RunSummary, TimeSpent) {
     let mut spent = TimeSpent::default();
     let mut scheduler = Scheduler::new(Arc::new(plan.clone()), recorded.header.seed);
+    scheduler.set_reporting_hooks(runtime::driver::reporting_hooks(plan));
     for (at, event) in &mut recorded.events {
         spent.advance(&scheduler, *at);
         scheduler.apply(*at, event);

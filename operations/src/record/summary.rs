@@ -4,13 +4,14 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use dsl::program::HookSubject;
 use dsl::value::{Value, Version};
 use engine::checkpoint::rollout_wait;
 use engine::downtime_totals::Downtime;
-use engine::event::Event;
+use engine::event::{Event, HookEnd};
 use engine::excluded_nodes::KUP;
 use engine::law;
-use engine::plan::{Gate, Plan, StepId, Work};
+use engine::plan::{Gate, Plan, PlanHook, StepId, Work};
 use engine::problem::{Accepted, Awaited, Failure, Note, Remedy};
 use engine::scheduler::RunState;
 use indexmap::{IndexMap, IndexSet};
@@ -60,6 +61,8 @@ pub struct RunSummary {
     pub warnings: IndexMap<String, IndexSet<String>>,
     /// The regressions that a user has accepted, each with its nodes.
     pub regressions: IndexMap<String, IndexSet<String>>,
+    /// The reasons why hooks that do not hold the run have failed, by the event of the hook.
+    pub failed_hooks: IndexMap<String, Vec<String>>,
     /// The time of the last event.
     pub end: u64,
     /// The number of failed attempts.
@@ -397,6 +400,7 @@ impl RunSummary {
                     self.untested.entry(gap.clone()).or_default().insert(tested.node.clone());
                 }
             }
+            Event::HookEnded { fired, end } => self.note_hook(&plan.hooks[fired.hook as usize], end),
             Event::RunStarted
             | Event::ClusterChecked(_)
             | Event::ScopeOpened { .. }
@@ -419,10 +423,20 @@ impl RunSummary {
             | Event::ApprovalRefused { .. }
             | Event::HookStarted { .. }
             | Event::HookWaiting { .. }
-            | Event::HookEnded { .. }
             | Event::RunPaused { .. }
             | Event::Stopping { .. } => {}
         }
+    }
+
+    /// Records a hook that has failed without an effect on the run.
+    fn note_hook(&mut self, hook: &PlanHook, end: &HookEnd) {
+        let why = match end {
+            HookEnd::Failed(why) => why,
+            // The run has stopped already.
+            HookEnd::Stopped(why) if hook.on == HookSubject::Run && !hook.is_about_progress() => why,
+            HookEnd::Stopped(_) | HookEnd::Passed(_) => return,
+        };
+        self.failed_hooks.entry(hook.text.clone()).or_default().push(why.clone());
     }
 
     /// Records that a step is to be skipped.

@@ -313,7 +313,10 @@ impl TestRun {
             }
         }
 
-        let unexpected = failed.iter().find(|failure| !is_expected(test, failure)).cloned();
+        let unexpected = failed
+            .iter()
+            .find(|failure| !is_expected(test, failure) && !failure.contains(runtime::driver::NOT_SENT))
+            .cloned();
         // Tests without HTTP answers passed with a failed hook up to 0.6.0.
         if test.answers.iter().any(|answer| is_http_request(&answer.line)) {
             self.error = unexpected;

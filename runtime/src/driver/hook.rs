@@ -1,26 +1,53 @@
 //! Runs a hook: its verbs in order, until one of them answers "stop". A verb that answers "wait" is called
 //! again until its timeout.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use dsl::program::{HookEvent, HookSubject};
 use dsl::value::Value;
 use engine::event::{Fired, HookEnd};
-use engine::plan::{Plan, UndoStep, fill, fill_line};
+use engine::plan::{Plan, PlanHook, UndoStep, fill, fill_line};
 use engine::problem::Reason;
 use engine::scheduler::{Call, Input};
 
 use super::executor::Executor;
 use super::script_context::{ScriptContext, Variables, stage};
 use crate::credentials;
-use crate::script::is_gate;
+use crate::script;
 
-/// Returns the names of the scripts in hooks of failures that call neither `stop` nor `wait`.
-pub(super) fn reporting_scripts(plan: &Plan) -> Vec<String> {
-    let hooks = plan.hooks.iter().filter(|hook| hook.when == HookEvent::Failed);
-    let steps = || hooks.clone().flat_map(|hook| &hook.steps);
-    let used = plan.scripts.iter().filter(|(name, _)| steps().any(|step| step.action == **name));
-    used.filter(|(_, text)| !is_gate(text)).map(|(name, _)| name.clone()).collect()
+/// The tasks of `std/notify`.
+const NOTIFIERS: [&str; 2] = ["notify slack", "notify webhook"];
+
+/// Returns the hooks that cannot stop the run, by their index in the plan.
+pub fn reporting_hooks(plan: &Plan) -> HashSet<u32> {
+    // Each lane has its own copy of a hook, and its scripts need to be parsed only once.
+    let mut known = HashMap::new();
+    let mut reporting = HashSet::new();
+    for (index, hook) in (0..).zip(&plan.hooks) {
+        let mut steps = hook.steps.iter();
+        if steps.all(|step| {
+            *known.entry((&hook.text, &step.action)).or_insert_with(|| only_reports(plan, hook, step))
+        }) {
+            reporting.insert(index);
+        }
+    }
+    reporting
+}
+
+/// Returns whether a step of a hook only sends a message, so that its failure says nothing about the cluster.
+fn only_reports(plan: &Plan, hook: &PlanHook, step: &UndoStep) -> bool {
+    let Some(text) = plan.scripts.get(&step.action).filter(|text| !script::is_gate(text)) else {
+        return false;
+    };
+    match (hook.on, hook.when) {
+        (_, HookEvent::Failed | HookEvent::Waiting) => true,
+        // A request can prepare the work, as one to a load balancer does.
+        (HookSubject::Run | HookSubject::Stage | HookSubject::Node, HookEvent::Started) => {
+            NOTIFIERS.contains(&step.action.as_str())
+        }
+        (_, HookEvent::Started | HookEvent::Done) => script::only_posts(text),
+    }
 }
 
 impl Executor {
@@ -39,7 +66,7 @@ impl Executor {
             event: &hook.text,
             reason,
             output,
-            retries: None,
+            ..ScriptContext::default()
         };
 
         // The arguments of the steps can contain these variables, which the plan could not know.
@@ -54,26 +81,38 @@ impl Executor {
 
         let mut messages = Vec::new();
         let mut failures = Vec::new();
+        let mut stop = None;
         for (i, step) in hook.steps.iter().enumerate() {
-            let args = match self.fill_arguments(step, &variables) {
-                Ok(args) => Arc::new(args),
-                Err(why) => {
-                    let text = format!("cannot build the arguments of `{}`: {why}", step.text);
-                    return HookEnd::Failed(text);
+            let only_reports = only_reports(&self.plan, hook, step);
+            if stop.is_some() && !only_reports {
+                continue;
+            }
+
+            let key = format!("hook/{}/{}", fired.number, i + 1);
+            let result = match self.fill_arguments(step, &variables) {
+                Ok(args) => {
+                    let call = Call { key, args: Arc::new(args), ..Call::default() };
+                    self.hook_step(fired, step, call, ScriptContext { only_reports, ..context }).await
                 }
+                Err(why) => Err(format!("cannot build the arguments of `{}`: {why}", step.text)),
             };
 
-            let call = Call { key: format!("hook/{}/{}", fired.number, i + 1), args, ..Call::default() };
-            match self.hook_step(fired, step, call, context).await {
-                HookEnd::Passed(text) => messages.push(text),
-                HookEnd::Stopped(text) => return HookEnd::Stopped(text),
+            match result {
+                Ok(text) => messages.push(text),
                 // The verbs after it do not depend on it, so they still run.
-                HookEnd::Failed(text) => failures.push(format!("{}: {text}", step.action)),
+                Err(why) if only_reports => failures.push(format!("{}: {why}", step.action)),
+                // The node that has failed often fails a query too, and the page must still go out.
+                Err(why) if !hook.is_about_progress() && !self.plan.scripts.contains_key(&step.action) => {
+                    stop = Some(why)
+                }
+                Err(why) => return HookEnd::Stopped(why),
             }
         }
 
         messages.retain(|text| !text.is_empty());
-        if failures.is_empty() {
+        if let Some(why) = stop {
+            HookEnd::Stopped([vec![why], failures].concat().join("; "))
+        } else if failures.is_empty() {
             HookEnd::Passed(messages.join("; "))
         } else {
             HookEnd::Failed(failures.join("; "))
@@ -91,14 +130,14 @@ impl Executor {
         Ok(args)
     }
 
-    /// Runs one step of a hook, with its timeout and its retries.
+    /// Runs one step of a hook, with its timeout and its retries. Returns its message, or why it has failed.
     async fn hook_step(
         &self,
         fired: Fired,
         step: &UndoStep,
         call: Call,
         context: ScriptContext<'_>,
-    ) -> HookEnd {
+    ) -> Result<String, String> {
         let mut limits = step.limits();
         limits.timeout.get_or_insert(step.timeout);
         let context = ScriptContext { retries: limits.retry.map(|retry| retry.times), ..context };
@@ -106,13 +145,9 @@ impl Executor {
         let result =
             async { self.run_single(step, &self.single(step, call, 1, context)?, limits, &waiting).await };
 
-        let script = self.plan.scripts.get(&step.action);
-        match result.await {
-            Ok(Value::Text(text)) if script.is_some() => HookEnd::Passed(text),
-            Ok(_) => HookEnd::Passed(String::new()),
-            // A verb or a gate that fails has not let the run continue.
-            Err(failure) if script.is_none_or(|text| is_gate(text)) => HookEnd::Stopped(failure.message),
-            Err(failure) => HookEnd::Failed(failure.message),
+        match result.await.map_err(|failure| failure.message)? {
+            Value::Text(text) if self.plan.scripts.contains_key(&step.action) => Ok(text),
+            _ => Ok(String::new()),
         }
     }
 }

@@ -59,12 +59,13 @@ use engine::scheduler::{Input, Mode, Operation, Scheduler};
 pub use self::broken_scripts::{BrokenScript, broken_scripts};
 pub use self::downloads::downloads;
 use self::executor::{Calls, Executor};
+pub use self::hook::reporting_hooks;
 pub use self::maintenance_windows::Windows;
 use self::pending_changes::Unsettled;
 pub use self::previews::previews;
 pub use self::probe::{done_by_hand, expect_work, probe, probe_again};
 pub use self::rebuild::rebuild;
-pub use self::script_action::unsendable;
+pub use self::script_action::{NOT_SENT, unsendable};
 
 /// The maximum number of inputs, and of operations, per sync. It limits how long events wait when there are many
 /// of either.
@@ -176,7 +177,7 @@ impl<'a> Driver<'a> {
         if can_read_cluster {
             scheduler.enforce_laws(&session.inventory);
         }
-        scheduler.set_reporting_scripts(hook::reporting_scripts(scheduler.plan()));
+        scheduler.set_reporting_hooks(reporting_hooks(scheduler.plan()));
 
         let (sender, results) = mpsc::unbounded_channel();
         let plan = scheduler.plan().clone();

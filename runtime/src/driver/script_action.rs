@@ -27,6 +27,9 @@ const REDIRECTS: usize = 5;
 /// The longest delay that a server can ask for with `Retry-After`, in seconds.
 const MAX_RETRY_AFTER: u64 = 300;
 
+/// How the failure of a hook begins whose script has tolerated a failed request.
+pub const NOT_SENT: &str = "the message was not sent";
+
 /// The names and values of the headers of a request.
 type Headers = Vec<(String, String)>;
 
@@ -43,6 +46,8 @@ pub(super) struct Script {
     has_masked: AtomicBool,
     /// See [`ScriptContext::retries`].
     retries: Option<AtomicU32>,
+    /// See [`ScriptContext::only_reports`].
+    only_reports: bool,
 }
 
 impl Script {
@@ -61,6 +66,7 @@ impl Script {
             secrets: session.secrets.clone(),
             has_masked: AtomicBool::new(false),
             retries: context.retries.map(AtomicU32::new),
+            only_reports: context.only_reports,
         })
     }
 
@@ -78,6 +84,9 @@ impl Script {
             Ok(Ruling::Go(_)) if is_lost && self.take_retry() => {
                 wait_for_rate_limit(&cx.ports, &last).await;
                 return Err(Failure::transient(error));
+            }
+            Ok(Ruling::Go(_)) if self.only_reports && !error.is_empty() => {
+                return Err(Failure::last(format!("{NOT_SENT}: {}", masked(&error))));
             }
             // A server can also send this result as a string.
             Ok(Ruling::Go(text)) if text == "false" && !cx.gives => {

@@ -178,6 +178,12 @@ pub(crate) fn posts(text: &str) -> bool {
     on_large_stack(|| Calls::of(text)).flatten().is_none_or(|calls| calls.has("http_post"))
 }
 
+/// Returns whether a script sends POST requests, and makes no other request.
+pub(crate) fn only_posts(text: &str) -> bool {
+    let calls = on_large_stack(|| Calls::of(text)).flatten();
+    calls.is_some_and(|calls| calls.has("http_post") && !calls.has("http_get") && !calls.has("kube_get"))
+}
+
 /// Runs a script with its variables and the answers so far. Also returns the messages that it printed. This uses the CPU for a
 /// short time, which the sandbox limits.
 pub fn run(

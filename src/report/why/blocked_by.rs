@@ -22,7 +22,10 @@ impl RunSnapshot<'_> {
         }
 
         let mut causes = self.gates(|gate| self.is_before(*gate, id));
-        causes.extend(self.hooks(|open| around.contains(&open.fired.scope)));
+        let scheduler = self.saved.scheduler();
+        causes.extend(
+            self.hooks(|open| around.iter().any(|id| scheduler.gates_of(*id).any(|gate| gate == open))),
+        );
         if causes.is_empty() {
             causes.extend(self.held(id));
         }

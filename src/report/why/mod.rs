@@ -321,6 +321,7 @@ impl RunSnapshot<'_> {
             let event = &self.plan().hooks[open.fired.hook as usize].text;
             let how = match (open.stopped, self.alive) {
                 (true, _) => "stopped the run",
+                (false, true) if !self.saved.scheduler().is_gate(open.fired) => "is in progress",
                 (false, true) => "is holding up the run",
                 (false, false) => "was holding up the run when kup exited",
             };

@@ -2,6 +2,7 @@
 //! with which `kup check` reports it. A warning must be true: the run then shows no effect. `*` marks an error that only
 //! `kup plan` reports.
 
+mod hooks;
 mod probe;
 mod scripts;
 

@@ -30,22 +30,19 @@ impl Scheduler {
     pub(super) fn start_attempt(&mut self, step: StepId) {
         let attempt = self.state.step(step).attempt + 1;
         self.emit(Event::AttemptStarted { step, attempt });
-        self.operations.push_back(Operation::Probe(step, attempt));
-        self.set_timeout(step, self.plan.step(step).timeout);
+        self.probe(step);
     }
 
     /// Continues with a step that was running: polls the work if it had started, and probes the step otherwise.
     pub(super) fn continue_attempt(&mut self, step: StepId) {
         let record = self.state.step(step);
-        let attempt = record.attempt;
-        let operation = match (record.state, record.handle.clone()) {
-            (StepState::Running { phase: Phase::Following }, Some(handle)) => {
-                Operation::Follow { step, attempt, handle }
-            }
-            _ => Operation::Probe(step, attempt),
+        let (StepState::Running { phase: Phase::Following }, Some(handle)) =
+            (record.state, record.handle.clone())
+        else {
+            return self.probe(step);
         };
 
-        self.operations.push_back(operation);
+        self.operations.push_back(Operation::Follow { step, attempt: record.attempt, handle });
         self.set_timeout(step, self.plan.step(step).timeout);
     }
 

@@ -9,7 +9,7 @@ use crate::scheduler::{Scheduler, StepState};
 /// Why a vertex cannot start although its turn has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hold {
-    /// A hook has not let its scope start yet.
+    /// A hook that can stop the run has not passed yet.
     Hook,
     /// Earlier steps run again.
     Redo,

@@ -1,10 +1,8 @@
-//! Hooks: which hooks an event starts, and how their answers are handled. A run, a stage or a node starts
-//! only after the hooks of its start have let it continue. All other hooks run in parallel with the steps,
-//! and the run waits for them only before it ends. If the playbook rolls back or aborts after a failure, the
-//! hooks of the failure can prevent this, so the run waits for them first.
-//!
-//! If the script of a hook fails, the run continues. The exception is a gate, a hook that can stop the run:
-//! the driver reports its failure as `Stopped`.
+//! Hooks: which hooks an event starts, and how their answers are handled. A gate is a hook that can stop the run. What follows
+//! its event waits for its answer, and so does the rollback or the abort of `on failure`. All other hooks only report: they run
+//! beside the steps, and the run waits for them only before it ends.
+
+use std::collections::BTreeSet;
 
 use dsl::program::{HookEvent, HookSubject};
 use dsl::value::Value;
@@ -12,11 +10,21 @@ use dsl::value::Value;
 use super::hold::Hold;
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Fired, HookEnd, Outcome};
-use crate::plan::{Plan, PlanHook, ScopeId, ScopeKind, StepId, Vertex};
-use crate::scheduler::{Mode, Operation, Scheduler, StepState};
+use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Vertex};
+use crate::scheduler::{Mode, OpenHook, Operation, Phase, Scheduler, StepState};
+
+/// What waits in this process because of gates, besides the parked vertices.
+#[derive(Clone, Debug, Default)]
+pub(super) struct HookWaits {
+    /// The attempts that have started, but whose probe waits for a gate of their step.
+    probes: BTreeSet<StepId>,
+    /// The gates that judge a node or a stage as soon as its undone steps have run again, by number.
+    postponed: BTreeSet<u32>,
+}
 
 /// An event as hooks see it.
-pub(super) struct Trigger {
+#[derive(Clone, Debug)]
+pub(in crate::scheduler) struct Trigger {
     when: HookEvent,
     /// The subjects of the event, and the scope of each.
     about: Vec<(HookSubject, ScopeId)>,
@@ -24,6 +32,8 @@ pub(super) struct Trigger {
     attempt: u32,
     reason: String,
     output: String,
+    /// The hooks that have started for it, by their index in the plan.
+    started: Vec<u32>,
 }
 
 impl Trigger {
@@ -35,6 +45,7 @@ impl Trigger {
             attempt: 0,
             reason: String::new(),
             output: String::new(),
+            started: Vec::new(),
         }
     }
 }
@@ -42,11 +53,11 @@ impl Trigger {
 impl Scheduler {
     /// Returns what an event means for hooks. The end of the run is not included, because its hooks run before
     /// the event.
-    pub(super) fn trigger(&self, event: &Event) -> Option<Trigger> {
+    fn trigger(&self, event: &Event) -> Option<Trigger> {
         use HookEvent::{Done, Failed, Started, Waiting};
         use HookSubject::{Attempt, Node, Run, Stage, Step};
 
-        if !self.run.active || self.plan.hooks.is_empty() {
+        if self.plan.hooks.is_empty() {
             return None;
         }
 
@@ -113,7 +124,14 @@ impl Scheduler {
         }
         about.retain(|(subject, _)| subjects.contains(subject));
 
-        Trigger { when, about, step: Some(step), attempt, reason: reason.to_string(), output: String::new() }
+        let reason = reason.to_string();
+        Trigger {
+            about,
+            step: Some(step),
+            attempt,
+            reason,
+            ..Trigger::of_scope(when, HookSubject::Step, scope)
+        }
     }
 
     /// Returns the reason for the hooks of a run or a stage that is done: `except w2`, or an empty text.
@@ -122,40 +140,100 @@ impl Scheduler {
         self.inventory.as_ref().map_or_else(|| later.text(), |inventory| later.with_start(inventory).text())
     }
 
-    /// Starts the hooks of an event.
-    pub(super) fn start_hooks(&mut self, trigger: &Trigger) {
+    /// Records which hooks an event calls for. A replay does this too, so it finds those that a kill has kept from starting.
+    pub(in crate::scheduler) fn note_owed_hooks(&mut self, event: &Event) {
+        if let (Event::HookStarted { fired, .. }, Some(trigger)) = (event, &mut self.latest_trigger) {
+            trigger.started.push(fired.hook);
+        } else if let Some(trigger) = self.trigger(event) {
+            self.latest_trigger = Some(trigger);
+        }
+    }
+
+    /// Records the start of the hooks that are owed, and returns the operations that run them.
+    pub(super) fn record_owed_hooks(&mut self) -> Vec<Operation> {
+        let Some(Trigger { when, about, step, attempt, reason, output, started }) =
+            self.latest_trigger.take()
+        else {
+            return Vec::new();
+        };
+
         let plan = self.plan.clone();
-        for (subject, scope) in trigger.about.iter().copied() {
+        let mut operations = Vec::new();
+        for (subject, scope) in about {
             for (hook, declared) in (0..).zip(&plan.hooks) {
                 let is_for_scope = declared.scope.is_none_or(|of| of == scope);
-                if declared.on != subject || declared.when != trigger.when || !is_for_scope {
+                if declared.on != subject || declared.when != when || !is_for_scope || started.contains(&hook)
+                {
                     continue;
                 }
 
-                let fired = Fired {
-                    number: self.state.last_hook + 1,
-                    hook,
-                    scope,
-                    step: trigger.step,
-                    attempt: trigger.attempt,
-                };
-                let reason = trigger.reason.clone();
-                let output = trigger.output.clone();
+                let fired = Fired { number: self.state.last_hook + 1, hook, scope, step, attempt };
                 self.emit(Event::HookStarted { fired, reason: reason.clone(), output: output.clone() });
-                self.operations.push_back(Operation::Hook { fired, reason, output });
+                operations.push(self.state.hooks[&fired.number].operation());
+            }
+        }
+        operations
+    }
+
+    /// Starts the hooks that had not ended when the run was paused or kup was killed. `forward` is false if the run only stops or
+    /// rolls back, and needs no gate's permission to go on.
+    pub(super) fn repeat_hooks(&mut self, forward: bool) {
+        self.record_owed_hooks();
+        for open in self.state.hooks.values() {
+            if self.guards_progress(open.fired) && !forward {
+                continue;
+            }
+            if self.judges_undone_work(open.fired) {
+                self.run.hook_waits.postponed.insert(open.fired.number);
+            } else {
+                self.operations.push_back(open.operation());
             }
         }
     }
 
-    /// Starts the hooks again that were running when the run was paused or kup was killed.
-    pub(super) fn repeat_hooks(&mut self, also_holding: bool) {
-        for open in self.state.hooks.values() {
-            if also_holding || !self.plan.hooks[open.fired.hook as usize].holds() {
-                self.operations.push_back(Operation::Hook {
-                    fired: open.fired,
-                    reason: open.reason.clone(),
-                    output: open.output.clone(),
-                });
+    /// Returns whether a gate would judge a node or a stage that was done, and has gone back since.
+    fn judges_undone_work(&self, fired: Fired) -> bool {
+        let is_end = fired.step.is_none() && self.plan.hooks[fired.hook as usize].when == HookEvent::Done;
+        is_end && self.is_gate(fired) && self.awaits_redo(Vertex::Close(fired.scope))
+    }
+
+    /// Starts the postponed gates whose steps have run again.
+    pub(super) fn start_postponed_hooks(&mut self) {
+        for number in std::mem::take(&mut self.run.hook_waits.postponed) {
+            let Some(open) = self.state.hooks.get(&number) else { continue };
+            if !self.is_going() || self.judges_undone_work(open.fired) {
+                self.run.hook_waits.postponed.insert(number);
+            } else {
+                self.operations.push_back(open.operation());
+            }
+        }
+    }
+
+    /// Probes the current attempt of a step, as soon as the gates of this step have passed.
+    pub(super) fn probe(&mut self, step: StepId) {
+        if self.is_going() && self.gates().any(|open| open.fired.step == Some(step)) {
+            self.run.hook_waits.probes.insert(step);
+            return;
+        }
+        self.operations.push_back(Operation::Probe(step, self.state.step(step).attempt));
+        self.set_timeout(step, self.plan.step(step).timeout);
+    }
+
+    /// Removes and returns the attempts that still wait for their probe.
+    pub(super) fn take_held_probes(&mut self) -> Vec<StepId> {
+        let held = std::mem::take(&mut self.run.hook_waits.probes).into_iter();
+        held.filter(|id| self.phase(*id, self.state.step(*id).attempt) == Some(Phase::Probing)).collect()
+    }
+
+    /// Lets everything that waits for a gate look again whether it can start.
+    pub(super) fn release_from_hooks(&mut self) {
+        for step in self.take_held_probes() {
+            self.probe(step);
+        }
+        for vertex in self.run.parked.remove(&Hold::Hook).unwrap_or_default() {
+            match vertex {
+                Vertex::Open(each) if self.state.scope(each).opened => self.open_lanes(each),
+                vertex => self.run.ready.push_back(vertex),
             }
         }
     }
@@ -167,16 +245,14 @@ impl Scheduler {
         }
     }
 
-    /// Handles the end of a hook: releases the steps that wait for hooks, or pauses the run if the hook says stop.
+    /// Handles the end of a hook, and pauses the run if the hook says stop.
     pub(super) fn hook_ended(&mut self, fired: Fired, end: HookEnd) {
         if !self.is_hook_running(fired) {
             return;
         }
 
         self.emit(Event::HookEnded { fired, end: end.clone() });
-        let HookEnd::Stopped(why) = end else {
-            return self.unpark_all(Hold::Hook);
-        };
+        let HookEnd::Stopped(why) = end else { return };
 
         let name = format!("`on {}`", self.plan.hooks[fired.hook as usize].text);
         let reason = format!("{name} stopped the run: {why}");
@@ -202,7 +278,41 @@ impl Scheduler {
             Vertex::Close(id) => Some(id),
             Vertex::Step(id) => Some(self.plan.step(id).scope),
         };
-        scope.is_some_and(|scope| self.state.scope(scope).blocking_hooks > 0)
+        scope.is_some_and(|scope| self.gates_of(scope).next().is_some())
+    }
+
+    /// Returns the gates that keep the next steps and scopes directly in a scope from starting, and the scope from closing.
+    pub fn gates_of(&self, scope: ScopeId) -> impl Iterator<Item = &OpenHook> {
+        let plan = &self.plan;
+        self.gates().filter(move |OpenHook { fired, .. }| {
+            match (fired.step, plan.hooks[fired.hook as usize].when) {
+                // With `on failure { continue }`, the next node follows a failure.
+                (Some(step), HookEvent::Failed) => plan.is_in(plan.step(step).scope, scope),
+                (Some(step), _) => plan.step(step).scope == scope,
+                (None, HookEvent::Done) => plan.scope(fired.scope).parent == Some(scope),
+                (None, _) => fired.scope == scope,
+            }
+        })
+    }
+
+    /// Returns the gates that have not passed yet.
+    fn gates(&self) -> impl Iterator<Item = &OpenHook> {
+        self.state.hooks.values().filter(|open| self.is_gate(open.fired))
+    }
+
+    /// Returns whether a hook can stop the run.
+    pub fn is_gate(&self, fired: Fired) -> bool {
+        !self.reporting_hooks.contains(&fired.hook)
+    }
+
+    /// Returns whether a hook is a gate whose answer only matters to a run that goes forward.
+    fn guards_progress(&self, fired: Fired) -> bool {
+        self.is_gate(fired) && self.plan.hooks[fired.hook as usize].is_about_progress()
+    }
+
+    /// Returns whether the run would be done, if its last gates passed.
+    pub(super) fn awaits_last_gates(&self) -> bool {
+        self.run.ending == Some(Outcome::Done) && self.gates().next().is_some()
     }
 
     /// Starts the hooks for the end of the run. Returns whether this end must wait, because all running hooks may finish.
@@ -221,19 +331,20 @@ impl Scheduler {
             let reason = std::mem::take(&mut self.run.reason);
             let reason = if outcome == Outcome::Done { self.exceptions() } else { reason };
             let trigger = Trigger { reason, ..Trigger::of_scope(when, HookSubject::Run, ScopeId(0)) };
-            self.start_hooks(&trigger);
+            self.latest_trigger = Some(trigger);
+            let hooks = self.record_owed_hooks();
+            self.operations.extend(hooks);
         }
 
-        self.has_running_hooks(false)
+        self.has_running_hooks(outcome == Outcome::Done)
     }
 
     /// Returns whether the run must wait for hooks of a failure, because they can still prevent the rollback or the
     /// abort that the playbook wants.
     pub(super) fn awaits_failure_hooks(&self) -> bool {
-        let can_prevent =
-            |hook: &PlanHook| hook.when == HookEvent::Failed && hook.can_stop(&self.reporting_scripts);
-        self.follows_on_failure()
-            && self.state.hooks.values().any(|open| can_prevent(&self.plan.hooks[open.fired.hook as usize]))
+        let is_of_failure =
+            |open: &OpenHook| self.plan.hooks[open.fired.hook as usize].when == HookEvent::Failed;
+        self.follows_on_failure() && self.gates().any(is_of_failure)
     }
 
     /// Returns whether a run that is stopping will roll back or abort because of the playbook's `on failure`, and
@@ -246,11 +357,11 @@ impl Scheduler {
         }
     }
 
-    /// Returns whether a hook is still running. With `also_holding`, this includes hooks that hold back a
-    /// run, stage or node.
-    pub(super) fn has_running_hooks(&self, also_holding: bool) -> bool {
-        let counts = |hook: u32| also_holding || !self.plan.hooks[hook as usize].holds();
-        self.state.hooks.values().any(|open| !open.stopped && counts(open.fired.hook))
+    /// Returns whether the run waits for a hook that is still running. `forward` is false if it pauses or rolls back.
+    pub(super) fn has_running_hooks(&self, forward: bool) -> bool {
+        let is_running =
+            |open: &&OpenHook| !open.stopped && !self.run.hook_waits.postponed.contains(&open.fired.number);
+        self.state.hooks.values().filter(is_running).any(|open| forward || !self.guards_progress(open.fired))
     }
 
     fn is_hook_running(&self, fired: Fired) -> bool {

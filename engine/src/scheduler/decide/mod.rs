@@ -43,6 +43,8 @@ use self::drains::Drains;
 use self::failures::Finishing;
 pub use self::hold::Hold;
 use self::hold::Parked;
+use self::hooks::HookWaits;
+pub(super) use self::hooks::Trigger;
 use self::last_checkpoint::LastCheckpoint;
 use self::laws::ClusterWatch;
 use self::lifecycle::AfterStop;
@@ -67,6 +69,9 @@ pub(super) struct ActiveRun {
     /// Vertices that can start, in the order in which they became free.
     ready: VecDeque<Vertex>,
     parked: Parked,
+    hook_waits: HookWaits,
+    /// Whether a hook has passed or become void since the run last looked at what waits for hooks.
+    has_closed_hook: bool,
     cluster: ClusterWatch,
     drains: Drains,
     deadlocks: Deadlocks,
@@ -169,25 +174,36 @@ impl Scheduler {
     fn emit(&mut self, mut event: Event) {
         self.complete_root_cause(&mut event);
         self.revise_plan(&event);
+        let open_hooks = self.state.hooks.len();
         let freed = self.state.apply(&self.plan, self.now, &event);
         self.run.ready.extend(freed);
+        self.run.has_closed_hook |= self.state.hooks.len() < open_hooks;
 
         self.operations.extend(self.cleanup(&event));
-        let trigger = self.trigger(&event);
+        // A resumed run records the hooks that an earlier process owes before it starts any hook.
+        let starts_hooks = self.run.active && !matches!(event, Event::RunResumed { .. });
+        if starts_hooks {
+            self.note_owed_hooks(&event);
+        }
         self.events.push_back(event);
-        if let Some(trigger) = trigger {
-            self.start_hooks(&trigger);
+        if starts_hooks {
+            let hooks = self.record_owed_hooks();
+            self.operations.extend(hooks);
         }
     }
 
     /// Starts everything that can start, and ends the run if nothing is left to do.
     fn advance(&mut self) {
         self.requeue_after_checks();
+        if std::mem::take(&mut self.run.has_closed_hook) && self.is_going() {
+            self.release_from_hooks();
+        }
         while self.is_going() {
             let next = self.run.ready.pop_front().or_else(|| self.next_after_deadlock());
             let Some(vertex) = next.or_else(|| self.next_after_redo()) else { break };
             self.reach(vertex);
         }
+        self.start_postponed_hooks();
 
         if !self.run.active {
             return;

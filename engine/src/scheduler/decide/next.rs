@@ -162,6 +162,9 @@ impl Scheduler {
         if self.is_out_of_service(id) || self.is_held_back(id) {
             return;
         }
+        if self.gates_of(id).next().is_some() {
+            return self.park(Vertex::Open(id), Hold::Hook);
+        }
         if self.awaits_redo(Vertex::Open(id)) {
             return self.park(Vertex::Open(id), Hold::Redo);
         }

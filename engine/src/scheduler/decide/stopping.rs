@@ -123,7 +123,10 @@ impl Scheduler {
 
     /// Lets a run in progress pause after its running steps.
     fn start_pause(&mut self, stop: Stop) {
-        if self.run.ending.is_some() {
+        if self.awaits_last_gates() {
+            // Without their answer, the run is not done.
+            self.run.ending = None;
+        } else if self.run.ending.is_some() {
             // Only the last hooks are still running. An interrupt means that the user does not want to wait for them.
             self.run.interrupts = 2;
             return;
@@ -234,6 +237,8 @@ impl Scheduler {
         });
 
         self.abandon_held_steps();
+        let unprobed = self.take_held_probes();
+        self.run.abandoned.extend(unprobed);
         let waits: Vec<StepId> = self.plan.ids().filter(|id| self.only_waits(*id)).collect();
         for id in waits {
             self.let_go(id);

@@ -121,9 +121,11 @@ fn a_hook_that_says_stop_holds_the_run_and_is_asked_again_by_a_resumed_one() {
 fn a_hook_that_was_under_way_when_kup_died_is_performed_again() {
     let mut driver =
         TestDriver::started(&with(&[(HookSubject::Step, HookEvent::Done)], &[step("a"), step("b")]));
+    driver.scheduler.set_reporting_hooks([0].into());
     driver.ok("a");
     assert_eq!(driver.asked(), ["hook 1 step done", "probe b 1"]);
     let mut driver = driver.restarted();
+    driver.scheduler.set_reporting_hooks([0].into());
     driver.put(Input::StartRun { by: "ben".into(), why: String::new() });
     assert_eq!(driver.asked(), ["hook 1 step done", "probe b 1"]);
     driver.goes(1);
@@ -159,9 +161,117 @@ fn who_interrupts_waits_for_no_hook() {
     driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Paused });
     let mut driver = TestDriver::started(&with(&[(HookSubject::Run, HookEvent::Done)], &[step("a")]));
+    driver.scheduler.set_reporting_hooks([0].into());
     driver.ok("a");
     driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Done });
+}
+
+#[test]
+fn a_run_is_not_done_if_its_last_gate_is_interrupted() {
+    let mut driver = TestDriver::started(&with(&[(HookSubject::Run, HookEvent::Done)], &[step("a")]));
+    driver.ok("a");
+    driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
+    assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Paused });
+    let mut driver = resumed(&driver);
+    assert_eq!(driver.asked(), ["hook 2 run done"]);
+    driver.goes(2);
+    assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Done });
+}
+
+fn resumed(driver: &TestDriver) -> TestDriver {
+    let mut driver = driver.restarted();
+    driver.put(Input::StartRun { by: "ben".into(), why: String::new() });
+    driver
+}
+
+fn serial_lanes() -> Vec<Element> {
+    let lane = |name: &str| (name.to_string(), vec![step("s")]);
+    vec![Element::Each(vec![lane("n1"), lane("n2")], vec![1], 0, 0)]
+}
+
+#[test]
+fn the_next_node_waits_for_the_gate_of_the_previous_one_also_after_a_resume() {
+    let mut driver = TestDriver::started(&with(&[(HookSubject::Node, HookEvent::Done)], &serial_lanes()));
+    driver.ok("n1/s");
+    assert_eq!(driver.asked(), ["hook 1 node done"]);
+    driver.hook(1, HookEnd::Stopped("smoke".into()));
+    assert_eq!(driver.paused(), "`on node done` stopped the run: smoke");
+
+    let mut driver = resumed(&driver);
+    assert_eq!(driver.asked(), ["hook 1 node done"]);
+    driver.goes(1);
+    driver.ok("n2/s");
+    driver.goes(2);
+    assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Done });
+}
+
+#[test]
+fn a_hook_that_only_reports_holds_nothing() {
+    for when in [HookEvent::Started, HookEvent::Done] {
+        let plan = with(&[(HookSubject::Node, when)], &serial_lanes());
+        let mut driver = TestDriver::new(&plan);
+        driver.scheduler.set_reporting_hooks([0].into());
+        driver.put(Input::StartRun { by: "ana".into(), why: String::new() });
+        driver.ok("n1/s");
+        driver.ok("n2/s");
+        driver.hook(1, HookEnd::Failed("status 503".into()));
+        driver.goes(2);
+        assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Done });
+    }
+}
+
+#[test]
+fn a_step_waits_for_the_gate_of_its_start_and_for_that_of_the_step_before_it() {
+    let hooks = [(HookSubject::Step, HookEvent::Started), (HookSubject::Step, HookEvent::Done)];
+    let mut driver = TestDriver::started(&with(&hooks, &[step("a"), step("b")]));
+    assert_eq!(driver.asked(), ["hook 1 step started"]);
+    driver.hook(1, HookEnd::Stopped("not now".into()));
+    assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Paused });
+
+    let mut driver = resumed(&driver);
+    assert_eq!(driver.asked(), ["hook 1 step started"]);
+    driver.goes(1);
+    driver.ok("a");
+    assert_eq!(driver.asked(), ["hook 2 step done"]);
+    driver.goes(2);
+    assert_eq!(driver.asked(), ["hook 3 step started"]);
+}
+
+#[test]
+fn no_gate_is_lost_wherever_the_journal_ends() {
+    let subjects = [HookSubject::Run, HookSubject::Node, HookSubject::Step];
+    let hooks = [HookEvent::Started, HookEvent::Done].map(|when| subjects.map(|on| (on, when))).concat();
+    let plan = with(&hooks, &serial_lanes());
+    let finish = |mut driver: TestDriver| {
+        while driver.scheduler.is_active() {
+            match driver.operations.front() {
+                Some(Operation::Hook { fired, .. }) => driver.goes(fired.number),
+                Some(&(Operation::Probe(id, _) | Operation::Follow { step: id, .. })) => {
+                    driver.operations.retain(|operation| matches!(operation, Operation::Hook { .. }));
+                    let attempt = driver.scheduler.state().step(id).attempt;
+                    driver.put(Input::Probed(id, attempt, Check::Done("there".into())));
+                }
+                other => panic!("{other:?}"),
+            }
+        }
+        driver
+    };
+    let passed = |driver: &TestDriver| -> BTreeSet<_> {
+        let ends = driver.journal.iter().filter_map(|(_, event)| match event {
+            Event::HookEnded { fired, .. } => Some((fired.hook, fired.scope)),
+            _ => None,
+        });
+        ends.collect()
+    };
+
+    let mut whole = finish(TestDriver::started(&plan));
+    let all = passed(&whole);
+    assert_eq!(all.len(), 10);
+    while whole.journal.pop().is_some() {
+        whole.scheduler = Scheduler::replay(plan.clone(), 7, whole.journal.iter().cloned());
+        assert_eq!(passed(&finish(resumed(&whole))), all, "after {:?}", whole.journal.last());
+    }
 }
 
 #[test]
@@ -215,7 +325,7 @@ fn a_rollback_after_a_failure_waits_for_a_hook_only_if_it_can_stop_the_run() {
     driver.goes(1);
     assert_eq!(driver.asked(), ["undo a 1"]);
     let mut driver = TestDriver::started(&Arc::new(with_failure_hook(OnFailure::Rollback)));
-    driver.scheduler.set_reporting_scripts(["work".to_string()]);
+    driver.scheduler.set_reporting_hooks([0].into());
     assert_eq!(fail_b_with(driver).asked(), ["hook 1 step failed", "undo a 1"]);
 }
 

@@ -187,7 +187,10 @@ impl World {
         let mut open = Vec::new();
         for (_, event) in &self.journal {
             match event {
-                Event::HookStarted { fired, .. } if self.plan.hooks[fired.hook as usize].holds() => {
+                Event::HookStarted { fired, .. }
+                    if self.plan.hooks[fired.hook as usize].when == dsl::program::HookEvent::Started
+                        && fired.step.is_none() =>
+                {
                     open.push(*fired);
                 }
                 Event::HookEnded { fired, end: HookEnd::Passed(_) | HookEnd::Failed(_) } => {
