@@ -185,11 +185,19 @@ fn elements(value: Value, ty: &Type) -> Vec<Value> {
 
 fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, Diagnostic> {
     match (func, args) {
-        (Func::Label, [key, of]) => {
+        (Func::Label, [key, of, default @ ..]) => {
             let key = eval(key, env)?;
             let of = eval(of, env)?;
             let label = key.as_text().zip(of.as_text()).and_then(|(key, node)| env.facts.label(node, key));
-            Ok(Value::Text(label.unwrap_or_default()))
+            match (label.unwrap_or_default(), default) {
+                (label, [default]) if label.is_empty() => eval(default, env),
+                (label, _) => Ok(Value::Text(label)),
+            }
+        }
+        (Func::Join, [list, separator]) => {
+            let items = elements(eval(list, env)?, &list.ty);
+            let items: Vec<String> = items.iter().map(Value::to_string).collect();
+            Ok(Value::Text(items.join(&eval_ref(separator, env)?.to_string())))
         }
         (Func::Groups, [set, key]) => {
             groups(names(eval(set, env)?), |node| eval(key, &Env { it: Some(node), ..*env }))
@@ -211,7 +219,7 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
                 }
             }
         }
-        (Func::Groups | Func::Contains | Func::ForNode, _) | (_, [] | [_, _, ..]) => {
+        (Func::Groups | Func::Contains | Func::ForNode | Func::Join, _) | (_, [] | [_, _, ..]) => {
             let problem = Problem::WrongArguments { func: func.entry().name, takes: func.entry().takes };
             Err(problem.at(expr.span))
         }
@@ -273,7 +281,7 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
             _ => Value::None,
         },
         // They can have several arguments, and are evaluated above.
-        Func::Groups | Func::Nodes | Func::Contains | Func::ForNode => Value::None,
+        Func::Groups | Func::Nodes | Func::Contains | Func::ForNode | Func::Join => Value::None,
         Func::Hops => match &*value {
             Value::Version(to) => {
                 let hops = env.facts.hops(to).map_err(|why| Problem::NoUpgradePath(&why).at(expr.span))?;

@@ -39,6 +39,11 @@ pub trait Loader {
         None
     }
 
+    /// Returns the text of a file that a playbook copies to its nodes, unless it is large or cannot be read.
+    fn local_file(&self, _playbook: &str, _path: &str) -> Option<String> {
+        None
+    }
+
     /// Checks a script, which is written in another language. The script can use the variables with these names.
     /// The default implementation accepts every script.
     fn script(&self, _text: &str, _names: &[&str]) -> Result<(), BadScript> {

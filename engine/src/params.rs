@@ -568,7 +568,7 @@ mod tests {
             assert_eq!(
                 errors,
                 [
-                    "cannot evaluate the default for `v`: the node's `apiserver` is unknown; set it with `--set v=VALUE`"
+                    "cannot evaluate the default for `v`: `apiserver` is unknown for w1; set it with `--set v=VALUE`"
                 ]
             );
         }

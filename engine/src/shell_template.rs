@@ -1,6 +1,65 @@
 //! Builds shell command lines that contain values from outside, such as the output of a command. Each of
-//! these values becomes one word, quoted as its place in the line requires. Text from the playbook itself
-//! stays unchanged.
+//! these values becomes one word, quoted as its place in the line requires. So does each item of a list. Text from
+//! the playbook itself stays unchanged.
+
+use dsl::value::Value;
+
+/// A piece of a string that is a command line.
+pub(crate) struct LinePart {
+    pub(crate) value: Value,
+    /// Whether it comes from the result of a step.
+    pub(crate) is_result: bool,
+}
+
+/// Why some parts make no command line.
+#[derive(Debug)]
+pub(crate) struct BadLine {
+    pub(crate) text: String,
+    pub(crate) hint: &'static str,
+}
+
+/// Joins the parts of a command line.
+pub(crate) fn command_line(parts: &[LinePart]) -> Result<String, BadLine> {
+    let unquotable = |what: &str, why: String| BadLine {
+        text: format!("{what} must be quoted, but {why}"),
+        hint: "put it in double quotes, or use it as a separate word",
+    };
+
+    let mut line = ShellTemplate::default();
+    for (i, LinePart { value, is_result }) in parts.iter().enumerate() {
+        let items = match value {
+            Value::List(items) => items.iter().map(Value::to_string).collect(),
+            Value::Nodes(names) => names.clone(),
+            Value::None => {
+                let hint = "test it with `when VALUE != none { ... }`";
+                return Err(BadLine { text: "a value in it is `none`".to_string(), hint });
+            }
+            _ if *is_result => {
+                line.push_value(&value.to_string())
+                    .map_err(|why| unquotable("the result of an earlier step", why))?;
+                continue;
+            }
+            _ => {
+                line.push_text(&value.to_string());
+                continue;
+            }
+        };
+
+        // Without this, `/srv/${tenants}/*` would mean all of /srv.
+        let next = parts.get(i + 1).and_then(|part| part.value.to_string().chars().next());
+        if items.is_empty() && [line.text.chars().next_back(), next].into_iter().flatten().any(joins_words) {
+            let hint = "test it with `if count(LIST) > 0 { ... }`, or write `join(LIST, \",\")`";
+            return Err(BadLine { text: "a list in the middle of a word is empty".to_string(), hint });
+        }
+        line.push_words(&items).map_err(|why| unquotable("an item of a list", why))?;
+    }
+    Ok(line.into_text())
+}
+
+/// Returns whether a character beside a value belongs to the same word of a command.
+fn joins_words(c: char) -> bool {
+    !c.is_whitespace() && !"'\";&|()<>".contains(c)
+}
 
 /// A command line that is being built.
 #[derive(Clone, Debug, Default)]
@@ -122,6 +181,20 @@ impl ShellTemplate {
         Ok(())
     }
 
+    /// Adds values with spaces between them. Outside of quotes, each of them is one word.
+    fn push_words(&mut self, words: &[String]) -> Result<(), String> {
+        for (i, word) in words.iter().enumerate() {
+            if i > 0 {
+                self.push_text(" ");
+            }
+            match self.open.last() {
+                None | Some(Quote::Parens) if word.is_empty() => self.push_text("''"),
+                _ => self.push_value(word)?,
+            }
+        }
+        Ok(())
+    }
+
     /// Returns whether the next character continues the last word.
     fn in_word(&self) -> bool {
         self.text.chars().next_back().is_some_and(|c| !c.is_whitespace() && !";&|(".contains(c))
@@ -182,6 +255,26 @@ mod tests {
                 let ran = Command::new("sh").args(["-c", &line]).output().unwrap();
                 assert_eq!(String::from_utf8_lossy(&ran.stdout), value, "{line}");
             }
+        }
+    }
+
+    #[test]
+    fn a_list_is_one_word_for_each_item() {
+        let line = |before: &str, items: &[&str], after: &str| {
+            let text = |text: &str| Value::Text(text.to_string());
+            let values = [text(before), Value::List(items.iter().copied().map(text).collect()), text(after)];
+            command_line(&values.map(|value| LinePart { value, is_result: false })).map_err(|why| why.text)
+        };
+        for (before, items, after, printed) in [
+            ("printf '<%s>' ", &["shop", "a b", "", "$(id)", "*"][..], "", "<shop><a b><><$(id)><*>"),
+            ("printf '<%s>' \"", &["shop", "$HOME"], "\"", "<shop $HOME>"),
+            ("printf '<%s>' x ", &[], "; true", "<x>"),
+        ] {
+            let ran = Command::new("sh").args(["-c", &line(before, items, after).unwrap()]).output().unwrap();
+            assert_eq!(String::from_utf8_lossy(&ran.stdout), printed);
+        }
+        for (before, after) in [("rm -rf /srv/", ""), ("rm -rf ", "/*")] {
+            assert_eq!(line(before, &[], after).unwrap_err(), "a list in the middle of a word is empty");
         }
     }
 

@@ -9,6 +9,7 @@ mod first_attempts;
 mod hooks;
 mod http_requests;
 mod main_playbook;
+mod missing_values;
 mod modules;
 mod policies;
 mod random_extensions;

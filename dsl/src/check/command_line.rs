@@ -9,7 +9,6 @@ use crate::value::{Type, Value};
 
 use super::Checker;
 use super::expr::Frame;
-use super::settings::{Author, file_of};
 
 impl<'a> Checker<'a> {
     /// Checks the command lines that are written in a step.
@@ -45,14 +44,15 @@ impl<'a> Checker<'a> {
                 continue;
             }
 
-            // The names of kup's settings, such as `url`, are also usual for variables of the environment.
-            let is_of_playbook = match variable.kind {
-                ExprKind::Param(id) => self.author(file_of(&self.params[id as usize])) != Author::Library,
-                _ => true,
-            };
             // A string cannot contain a secret, and a line that sets the variable itself means that of the shell.
-            if is_of_playbook && !variable.ty.is_secret() && !declares(text, name) {
-                self.report(Problem::NotReplaced { written, name, is_raw }, line.range(at));
+            if self.is_variable_of_playbook(frame, name, line)
+                && !variable.ty.is_secret()
+                && !declares(text, name)
+            {
+                // In single quotes it can be meant for another program, and `${name:-x}` expects to have no value.
+                let is_plain = written.trim_matches(['$', '{', '}']).split('.').next() == Some(name);
+                let is_empty = is_plain && text[..at.start].matches('\'').count().is_multiple_of(2);
+                self.report(Problem::NotReplaced { written, name, is_raw, is_empty }, line.range(at));
             }
         }
 
@@ -65,7 +65,7 @@ impl<'a> Checker<'a> {
             if is_alone && frame.locals.get(name).is_some_and(|(ty, _)| *ty == Type::Node) {
                 let at = at..at + length + 2;
                 self.report(
-                    Problem::NotReplaced { written: &text[at.clone()], name, is_raw },
+                    Problem::NotReplaced { written: &text[at.clone()], name, is_raw, is_empty: false },
                     line.range(at),
                 );
             }

@@ -383,7 +383,11 @@ impl<'a> Checker<'a> {
                 self.in_time(frame, &call, "the command of `for_node`")?;
                 return Ok(call);
             }
-            (Func::Groups | Func::Contains | Func::ForNode, _) | (_, [] | [_, _, ..]) => {
+            (Func::Join, [list, separator]) => return self.join(frame, list, separator, span),
+            (Func::Label, [key, default]) if matches!(default.kind, ast::ExprKind::Named(..)) => {
+                return self.label_with_default(frame, key, default, span);
+            }
+            (Func::Groups | Func::Contains | Func::ForNode | Func::Join, _) | (_, [] | [_, _, ..]) => {
                 return Err(Problem::WrongArguments { func: text, takes }.at(span));
             }
             (_, [arg]) => arg,
@@ -414,21 +418,56 @@ impl<'a> Checker<'a> {
         Ok(Expr { kind: ExprKind::Call(func, std::iter::once(arg).chain(node).collect()), ty, span })
     }
 
-    /// Refuses the first argument with a name, unless it is the `to` of `hops`. `text` is the name of the function.
+    /// Refuses the first argument with a name, unless the function has it. `text` is the name of the function.
     fn refuse_argument_name(&self, func: Func, text: &str, args: &[ast::Expr]) -> Fallible<()> {
         let name = args.iter().find_map(|arg| match &arg.kind {
             ast::ExprKind::Named(name, _) => Some(*name),
             _ => None,
         });
         let Some(name) = name else { return Ok(()) };
-        if func == Func::Hops && self.text(name) == "to" {
-            return Ok(());
-        }
-
-        let known = if func == Func::Hops { "only `to` by name" } else { "no named arguments" };
+        let known = match (func, self.text(name)) {
+            (Func::Hops, "to") => return Ok(()),
+            (Func::Label, "default") if !matches!(args[0].kind, ast::ExprKind::Named(..)) => return Ok(()),
+            (Func::Hops, _) => "only `to` by name",
+            (Func::Label, _) => "a key, and then only `default` by name",
+            _ => "no named arguments",
+        };
         let of = &format!("`{text}`");
         let hint = &format!("`{text}` takes {known}");
         Err(Problem::UnknownArgument { name: self.text(name), of, hint }.at(name))
+    }
+
+    /// Checks `label("key", default="value")`.
+    fn label_with_default(
+        &mut self,
+        frame: &Frame<'a>,
+        key: &ast::Expr,
+        default: &ast::Expr,
+        span: Span,
+    ) -> Checked {
+        let node = if frame.it {
+            Expr { kind: ExprKind::It, ty: Type::Node, span }
+        } else {
+            here(frame.here, span, false).ok_or_else(|| Problem::LabelOutsideWhere.at(span))?
+        };
+        let key = self.expr(frame, key, Some(&Type::Text));
+        let default = self.expr(frame, default, Some(&Type::Text));
+        let (key, default) = self.both(key, default)?;
+
+        let call = Expr { kind: ExprKind::Call(Func::Label, vec![key, node, default]), ty: Type::Text, span };
+        self.in_time(frame, &call, "a label with a default")?;
+        Ok(call)
+    }
+
+    /// Checks `join(list, "separator")`.
+    fn join(&mut self, frame: &Frame<'a>, list: &ast::Expr, separator: &ast::Expr, span: Span) -> Checked {
+        let list = self.set_or_list(frame, list);
+        let separator = self.expr(frame, separator, Some(&Type::Text));
+        let (list, separator) = self.both(list, separator)?;
+        if list.ty.is_secret() {
+            return Err(Problem::SecretInString.at(list.span));
+        }
+        Ok(Expr { kind: ExprKind::Call(Func::Join, vec![list, separator]), ty: Type::Text, span })
     }
 
     /// Checks a call with a text and a second argument.

@@ -36,6 +36,7 @@ impl<'a> Checker<'a> {
         if frame.module == 0 || self.author(frame.module) == Author::User {
             self.templates(frame, step.span, &args);
             self.command_lines(frame, id, &args);
+            self.unfilled_content(frame, id, step.span, &args);
         }
         if self.tasks[id as usize].header.effect == Effect::Decides && !frame.handler {
             return Err(Problem::OnlyInHandlers(&self.tasks[id as usize].name).at(step.span));

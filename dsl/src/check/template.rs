@@ -1,12 +1,14 @@
-//! Warns about `{{ name }}` in a string: other tools replace it, but kup passes it on as it is.
+//! Reports placeholders that kup would pass on as they are: `{{ name }}` in a string, and `${name}` in the content of a file.
 
 use crate::messages::Problem;
+use crate::node_command::{declares, shell_variables};
 use crate::program::{Expr, ExprKind};
 use crate::span::Span;
 use crate::value::Value;
 
 use super::Checker;
 use super::expr::Frame;
+use super::settings::{Author, file_of};
 
 /// Words that Go templates use alone, such as in `kubectl -o go-template`.
 const GO_WORDS: [&str; 4] = ["end", "else", "break", "continue"];
@@ -16,14 +18,57 @@ impl<'a> Checker<'a> {
     pub(super) fn templates(&mut self, frame: &Frame<'a>, step: Span, args: &[Expr]) {
         for arg in args {
             arg.any(&mut |part| {
-                let at = part.span;
-                let is_written = at.file == step.file && step.start <= at.start && at.end <= step.end;
-                if is_written && matches!(part.kind, ExprKind::Literal(Value::Text(_))) {
-                    self.templates_in(frame, at);
+                if is_in(part.span, step) && matches!(part.kind, ExprKind::Literal(Value::Text(_))) {
+                    self.templates_in(frame, part.span);
                 }
                 false
             });
         }
+    }
+
+    /// Reports a `${name}` of the playbook in the content of a `write file` that has no values for it.
+    pub(super) fn unfilled_content(&mut self, frame: &Frame<'a>, verb: u32, step: Span, args: &[Expr]) {
+        let task = &self.tasks[verb as usize];
+        if task.name != "write file" {
+            return;
+        }
+        let written = |name: &str| args.get(task.slot_of(name)?).filter(|arg| is_in(arg.span, step));
+        if written("values").or(written("secrets")).is_some() {
+            return;
+        }
+
+        let Some(arg) = written("text").or(written("from")) else { return };
+        let content = match &arg.kind {
+            ExprKind::Literal(Value::Text(path) | Value::Path(path)) if written("text").is_none() => {
+                self.loader.local_file(&self.root().path, path)
+            }
+            // In other strings, a `${` was escaped on purpose.
+            ExprKind::Literal(Value::Text(text)) if self.text(arg.span).starts_with("\"\"\"") => {
+                Some(text.clone())
+            }
+            _ => None,
+        };
+
+        let content = content.unwrap_or_default();
+        for (at, name) in shell_variables(&content) {
+            let written = &content[at];
+            let is_placeholder =
+                written.starts_with("${") && written[2 + name.len()..].starts_with(['}', '.']);
+            if is_placeholder
+                && self.is_variable_of_playbook(frame, name, arg.span)
+                && !declares(&content, name)
+            {
+                return self.report(Problem::UnfilledInFile { written }, arg.span);
+            }
+        }
+    }
+
+    /// Returns whether the author has declared a name. Those of kup's settings, such as `url`, are also usual for the environment.
+    pub(super) fn is_variable_of_playbook(&self, frame: &Frame<'a>, name: &str, at: Span) -> bool {
+        self.variable(frame, name, at).is_some_and(|variable| match variable.kind {
+            ExprKind::Param(id) => self.author(file_of(&self.params[id as usize])) != Author::Library,
+            _ => true,
+        })
     }
 
     /// Reports each `{{ name }}` in a string that names a variable, because kup would not replace it.
@@ -54,4 +99,8 @@ impl<'a> Checker<'a> {
             start += 2 + piece.len();
         }
     }
+}
+
+fn is_in(part: Span, step: Span) -> bool {
+    part.file == step.file && step.start <= part.start && part.end <= step.end
 }

@@ -90,11 +90,24 @@ impl Problem<'_> {
             Problem::TemplateInString(name) => warning(code::K0112, "`{{ }}` is not interpolated in strings")
                 .label("not kup syntax")
                 .hint(format!("write `${{{name}}}`")),
-            Problem::NotReplaced { written, name, is_raw } => {
+            Problem::NotReplaced { written, name, is_raw, is_empty } => {
                 let place = if is_raw { " in a `\"` string; `\"\"\"` strings are raw" } else { "" };
-                warning(code::K0112, format!("`{written}` is not interpolated in this command"))
-                    .label("passed to the shell unchanged")
-                    .hint(format!("write `${{{name}}}`{place}"))
+                let text = format!("`{written}` is not interpolated in this command");
+                let hint = format!("write `${{{name}}}`{place}");
+                if is_empty {
+                    return error(code::K0112, text)
+                        .label("the shell replaces this with nothing")
+                        .hint(hint)
+                        .hint(format!("for a variable of the environment, write `$(printenv {name})`"));
+                }
+                warning(code::K0112, text).label("passed to the shell unchanged").hint(hint)
+            }
+            Problem::UnfilledInFile { written } => {
+                let name = written.trim_matches(['$', '{', '}']);
+                error(code::K0112, format!("the file would contain `{written}` instead of its value"))
+                    .label("written unchanged")
+                    .hint(format!("add `values=\"{name}={written}\"`, or `secrets=` for a secret"))
+                    .hint("if the file needs this very text, add `values=[]`")
             }
             Problem::Binary => {
                 error(code::K0113, "this is not a text file").hint("pass the path to a `.kup` file")

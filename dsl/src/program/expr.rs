@@ -157,7 +157,7 @@ pub enum Func {
     Rest,
     /// `count(nodes) -> number`
     Count,
-    /// `label("name") -> string`, of the node that `where` tests, or of the node in the second argument
+    /// `label("name") -> string`, of the node that `where` tests, or of the node in the second argument. A third one is the default.
     Label,
     /// `minor(version) -> minor`
     Minor,
@@ -185,4 +185,6 @@ pub enum Func {
     Contains,
     /// `for_node(line, node) -> string`
     ForNode,
+    /// `join(list, "separator") -> string`
+    Join,
 }

@@ -31,6 +31,11 @@ impl Traits {
     pub fn param(&self, role: Role) -> Option<&str> {
         self.params(role).next()
     }
+
+    /// Returns whether a shell runs the value of a parameter.
+    pub fn is_command_line(&self, name: &str) -> bool {
+        self.params(Role::Command).chain(self.params(Role::Guard)).any(|param| param == name)
+    }
 }
 
 /// The meaning of an argument, as in `argument command(line)`.

@@ -80,7 +80,7 @@ fn completion_proposes_arguments_by_name_and_type() {
     completes("install kubeadm, ¦", expect!["kubeadm, kubelet, kubectl"]);
     completes("package repository minor=¦", expect!["target, minor, first_patch, v1.34"]);
     completes("wait healthy ¦", expect!["node, control_plane, etcd, cluster, scope=, node="]);
-    completes("calm note=¦", expect![[r#"box, mode, local, here, first, bare, for_node, "text""#]]);
+    completes("calm note=¦", expect![[r#"box, mode, local, here, first, bare, for_node, join, "text""#]]);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn completion_in_a_record_proposes_values_but_no_field_names() {
     completes(
         "calm note={ a: bo¦",
         expect![
-            "box for `bo`, target for `bo`, mode for `bo`, nodes for `bo`, control_plane for `bo`, workers for `bo`, etcd for `bo`, local for `bo`, here for `bo`, first for `bo`, rest for `bo`, count for `bo`, minor for `bo`, bare for `bo`, pools for `bo`, zones for `bo`, groups for `bo`, hops for `bo`, contains for `bo`, for_node for `bo`, first_patch for `bo`"
+            "box for `bo`, target for `bo`, mode for `bo`, nodes for `bo`, control_plane for `bo`, workers for `bo`, etcd for `bo`, local for `bo`, here for `bo`, first for `bo`, rest for `bo`, count for `bo`, minor for `bo`, bare for `bo`, pools for `bo`, zones for `bo`, groups for `bo`, hops for `bo`, contains for `bo`, for_node for `bo`, first_patch for `bo`, join for `bo`"
         ],
     );
     completes(
@@ -157,7 +157,7 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "if ¦",
         expect![
-            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops, contains, for_node, first_patch"
+            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops, contains, for_node, first_patch, join"
         ],
     );
     completes(
@@ -170,7 +170,7 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "run command \"echo ${¦\" on=local",
         expect![
-            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops, contains, for_node, first_patch"
+            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops, contains, for_node, first_patch, join"
         ],
     );
     completes("run command \"echo ¦\"", expect![]);
@@ -182,7 +182,7 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "each x in nodes where ¦",
         expect![
-            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows, kernel_version, internal_ip, external_ip, kubeadm, box, target, mode, nodes, workers, local, here, first, rest, count, minor, label, bare, pools, zones, groups, hops, contains, for_node, first_patch"
+            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows, kernel_version, internal_ip, external_ip, kubeadm, box, target, mode, nodes, workers, local, here, first, rest, count, minor, label, bare, pools, zones, groups, hops, contains, for_node, first_patch, join"
         ],
     );
     completes(

@@ -16,7 +16,7 @@ pub(crate) struct Function {
 
 impl Func {
     /// All functions, in the order of the reference.
-    pub(crate) const ALL: [Func; 17] = [
+    pub(crate) const ALL: [Func; 18] = [
         Func::First,
         Func::Rest,
         Func::Count,
@@ -34,6 +34,7 @@ impl Func {
         Func::Contains,
         Func::ForNode,
         Func::FirstPatch,
+        Func::Join,
     ];
 
     /// Returns the function with this name.
@@ -75,10 +76,11 @@ impl Func {
             },
             Func::Label => Function {
                 name: "label",
-                takes: "a quoted label key",
+                takes: "a quoted label key, and optionally `default=`",
                 argument: Some(Type::Text),
                 result: Type::Text,
-                doc: "`label(\"key\")`: a label's value on the current node of a `where` or `each`",
+                doc: "`label(\"key\")`: a label's value on the current node of a `where` or `each`; \
+                `default=\"VALUE\"` replaces a missing or empty one",
             },
             Func::Bare => Function {
                 name: "bare",
@@ -164,6 +166,13 @@ impl Func {
                 argument: Some(Type::Text),
                 result: Type::Bool,
                 doc: "`contains(os, \"24.04\")`: whether a string contains a substring",
+            },
+            Func::Join => Function {
+                name: "join",
+                takes: "a list or set, and a separator",
+                argument: None,
+                result: Type::Text,
+                doc: "`join(list, \",\")`: the items of a list or set as one string",
             },
             Func::ForNode => Function {
                 name: "for_node",

@@ -232,7 +232,7 @@ pub struct Takes {
     pub on_control_plane: u64,
 }
 
-/// A note about the set of an `each`, or about a part of a text, that behaves differently than it looks.
+/// A note about the set of an `each` that behaves differently than it looks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PlanNote {
     /// The lanes go one at a time whatever `batch` says, since control plane nodes are among them.
@@ -241,8 +241,6 @@ pub enum PlanNote {
     OnlyCanaries,
     /// These nodes have no value for the fact by which the set is grouped.
     Ungrouped(Vec<String>),
-    /// The part has no value, so the text contains the word `none`.
-    NoneInText,
 }
 
 /// A hook: steps that run when something happens during the run.

@@ -12,7 +12,7 @@ use super::{AdoptedUndos, Operation, Scheduler, StepState};
 use crate::check;
 use crate::plan::{Branch, StepId, Undo, eval_with_results, roles};
 use crate::problem::Failure;
-use crate::shell_template::ShellTemplate;
+use crate::shell_template::{LinePart, command_line};
 
 /// The arguments of an action by parameter.
 type Arguments = Arc<IndexMap<String, Value>>;
@@ -124,6 +124,13 @@ impl Scheduler {
         Ok(calls)
     }
 
+    /// Returns the arguments of a check that has run before, with the results that they contain.
+    pub(super) fn arguments_of_check(&self, id: StepId) -> Arguments {
+        let step = self.plan.step(id);
+        let is_line = |name: &str| step.traits.is_command_line(name);
+        self.fill_in(&step.args, &step.later, is_line).unwrap_or_else(|_| step.args.clone())
+    }
+
     fn fill_in(
         &self,
         args: &Arguments,
@@ -144,27 +151,21 @@ impl Scheduler {
             return Ok(Value::None);
         }
 
-        let mut line = ShellTemplate::default();
-        self.fill(&mut line, expr).map_err(|failure| Failure {
-            message: format!("cannot build `{name}`: {}", failure.message),
-            ..failure
+        let mut parts = Vec::new();
+        self.add_parts(&mut parts, expr)?;
+        let line = command_line(&parts).map_err(|why| {
+            Failure::last(format!("cannot build `{name}`: {}", why.text)).with_hint(why.hint)
         })?;
-        Ok(Value::Text(line.into_text()))
+        Ok(Value::Text(line))
     }
 
-    fn fill(&self, line: &mut ShellTemplate, expr: &Expr) -> Result<(), Failure> {
-        if let ExprKind::Text(parts) = &expr.kind {
-            return parts.iter().try_for_each(|part| self.fill(line, part));
+    fn add_parts(&self, parts: &mut Vec<LinePart>, expr: &Expr) -> Result<(), Failure> {
+        if let ExprKind::Text(inner) = &expr.kind {
+            return inner.iter().try_for_each(|part| self.add_parts(parts, part));
         }
 
-        let text = self.value(expr)?.to_string();
-        if expr.any(&mut |part| matches!(part.kind, ExprKind::Result(..))) {
-            return line.push_value(&text).map_err(|why| {
-                Failure::last(format!("the result of an earlier step must be quoted, but {why}"))
-                    .with_hint("put it in double quotes, or use it as a separate word")
-            });
-        }
-        line.push_text(&text);
+        let is_result = expr.any(&mut |part| matches!(part.kind, ExprKind::Result(..)));
+        parts.push(LinePart { value: self.value(expr)?, is_result });
         Ok(())
     }
 

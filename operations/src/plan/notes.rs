@@ -14,7 +14,6 @@ use super::review::PlanReview;
 use super::{laws, maintenance_windows, unpatched};
 use crate::library::shipped;
 use crate::one_line;
-use crate::playbook::position::{SourcePosition, place};
 
 /// The subject of a note. Some formats show a kind in its own section.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +54,7 @@ fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
     all.extend(relaxed_tests(plan, &review.session.playbook_dir));
     all.extend(newer_patch(plan, &review.session.inventory));
 
-    // The other notes quote the playbook: a set of nodes, or for `NoneInText` a value.
+    // The other notes quote a set of nodes from the playbook.
     let set = |span| one_line(request.sources.slice(span));
     for span in &plan.unmatched {
         let is_shipped = shipped::text(request.sources.path(span.file)).is_some();
@@ -77,14 +76,6 @@ fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
             PlanNote::Ungrouped(nodes) => {
                 let nodes = one_line(&nodes.join(", "));
                 format!("`{set}` puts ungrouped nodes in a group with an empty name: {nodes}")
-            }
-            PlanNote::NoneInText => {
-                let SourcePosition { file, line, .. } = place(&request.sources, *span);
-                format!(
-                    "`{set}` has no value, so the string at {}:{line} contains the word `none`; give it a value, or \
-                     write `if {set} != none {{ ... }}` around the step",
-                    one_line(&file)
-                )
             }
         });
     }

@@ -90,6 +90,18 @@ impl<U: Fn(&str) -> Option<String>> Loader for PlaybookFiles<'_, U> {
         (comes_first && self.project.locate(&file).is_file()).then(|| relative(&folder, &file))
     }
 
+    fn local_file(&self, playbook: &str, path: &str) -> Option<String> {
+        // Configuration files are small, and an editor checks the playbook after each key.
+        const LARGEST: u64 = 1 << 20;
+        let file = Path::new(playbook)
+            .parent()
+            .filter(|_| shipped::text(playbook).is_none())
+            .unwrap_or(Path::new(""))
+            .join(path);
+        let is_small = file.metadata().is_ok_and(|about| about.is_file() && about.len() <= LARGEST);
+        is_small.then(|| std::fs::read_to_string(file).ok()).flatten()
+    }
+
     fn shipped(&self) -> Vec<&'static str> {
         library::module_names()
     }

@@ -235,6 +235,7 @@ impl<'p> Draft<'p> {
         Frame {
             locals,
             later: outer.waiting_settings().collect(),
+            missing: Default::default(),
             here: node.map(String::from),
             settings: outer.settings.clone(),
             sources: outer.sources.clone(),
@@ -415,8 +416,12 @@ impl<'p> Draft<'p> {
             name = format!("{name} {}", self.plan.scope(place.stage).key);
         }
         let subject = found.frame.here.clone().filter(|_| point.has_node()).map_or(Value::None, Value::Text);
-        let mut frame =
-            Frame { locals: vec![Value::Text(name), subject], later: Vec::new(), ..found.frame.clone() };
+        let mut frame = Frame {
+            locals: vec![Value::Text(name), subject],
+            later: Vec::new(),
+            missing: Default::default(),
+            ..found.frame.clone()
+        };
 
         // The policies around the point are meant for the user's steps.
         let place = Place { policies: Policies::default(), line: Some(*span), ..place.clone() };

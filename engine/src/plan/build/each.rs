@@ -103,6 +103,7 @@ impl<'p> Draft<'p> {
 
             // Add the approval, the question and the steps of the lane.
             lane_frame.set_element(each.slot, element);
+            lane_frame.set_missing(each.slot, self.missing_value(&each.over, frame));
             match canaries {
                 None => self.ask(&each.policy, &lane_frame, Gate::Scope(lane)),
                 // The approval is requested once, with the values of the first lane after the canaries.

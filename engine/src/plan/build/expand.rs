@@ -279,6 +279,8 @@ impl<'p> Draft<'p> {
         };
         self.note_refusal(step, first);
         if let Some((binding, result)) = step.result.as_ref().zip(result) {
+            let missing = self.missing_results.iter().rfind(|(given, _)| *given == result);
+            frame.set_missing(binding.slot, missing.map(|(_, missing)| missing.clone()));
             frame.bind(binding.slot, result);
         }
         if self.task(step).header.kind == Kind::Release
@@ -345,16 +347,20 @@ impl<'p> Draft<'p> {
         if step.result.is_none() && !matches.use_result() {
             return None;
         }
-        self.keep(self.simplify(gives.as_ref()?, &inner_frame))
+        let gives = gives.as_ref()?;
+        let result = self.keep(self.simplify(gives, &inner_frame))?;
+        let missing = self.missing_value(gives, &inner_frame);
+        self.missing_results.extend(missing.map(|missing| (result.clone(), missing)));
+        Some(result)
     }
 
     /// Evaluates the arguments of a call. Reports each one that fails, and notes empty sets of nodes.
     fn checked_args(&mut self, step: &'p program::Step, frame: &Frame) -> Option<Args> {
         let task = self.task(step);
         self.read_arguments(step, frame);
-        let mut args = Args { known: Vec::with_capacity(step.args.len()), later: Vec::new() };
+        let mut args = Args { known: Vec::with_capacity(step.args.len()), ..Args::default() };
         for (arg, param) in step.args.iter().zip(&task.params) {
-            let added = self.add_arg(&mut args, arg, &param.ty, frame);
+            let added = self.add_arg(&mut args, arg, task, param, frame);
             self.keep(added);
         }
         if args.known.len() < step.args.len() {

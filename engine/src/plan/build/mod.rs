@@ -12,7 +12,7 @@ mod explicit_refusal;
 mod handlers;
 mod hooks;
 mod limits;
-mod missing_facts;
+mod missing_values;
 mod node_settings;
 mod node_state;
 mod node_tests;
@@ -38,27 +38,28 @@ use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::eval::{ClusterFacts, Env, FIRST_SETTING, eval, eval_ref};
 use dsl::partial_eval::{needs_result, simplify};
 use dsl::program::{
-    self, Effect, Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Step as Call, Task,
+    self, Effect, Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Step as Call, Task, TaskParam,
 };
 use dsl::span::Span;
-use dsl::value::{Type, Value, Version};
+use dsl::value::{Value, Version};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
 use self::attach::Outages;
 use self::attachment_effects::{Effects, PartialSet, Source};
 use self::expand::Place;
-use self::missing_facts::none_in_text;
+use self::missing_values::{MissingValue, acts_on_arguments};
 use self::node_tests::Untested;
 use self::policies::Policies;
 use super::batches::{pool_sizes, takes_pods};
-use super::{Gate, Plan, PlanAttachment, PlanNote, ScopeId, Step, Takes, Work, scope};
+use super::{Gate, Plan, PlanAttachment, ScopeId, Step, Takes, Work, scope};
 use crate::claim::Name;
 use crate::inventory::Inventory;
+use crate::shell_template::{LinePart, command_line};
 use crate::workloads::{NodeSettings, WorkloadSettings};
 
 pub use self::effective_undo::with_drains_as_undos;
-pub(crate) use self::missing_facts::refuse_missing_facts;
+pub(crate) use self::missing_values::refuse_missing_facts;
 pub use self::node_state::reads_selected_state;
 pub use self::unmatched::unmatched_attachments;
 
@@ -96,7 +97,6 @@ fn expand_all(
         expand::pass(&mut first);
         draft.outages = Outages::of(&first.plan, inventory);
     }
-    draft.note_defaults();
     expand::pass(&mut draft); // stages, loops, choices and tasks become scopes and steps
     server_canary::pass(&mut draft); // without workers, a control plane node is the canary
     edges::pass(&mut draft); // the order of the text becomes edges
@@ -200,6 +200,8 @@ struct Draft<'p> {
     hop_loops: Vec<ScopeId>,
     /// How many times each key was wanted. The hash of the key stands for it, so no key is copied.
     keys: HashMap<u64, u32>,
+    /// The results of tasks that were made from a missing value.
+    missing_results: Vec<(Expr, MissingValue)>,
     findings: Vec<Diagnostic>,
 }
 
@@ -209,6 +211,8 @@ struct Frame {
     locals: Vec<Value>,
     /// The slots that depend on earlier results and have no value yet.
     later: Vec<(u32, Expr)>,
+    /// The slots whose text was made from a missing value.
+    missing: BTreeMap<u32, MissingValue>,
     here: Option<String>,
     /// The values of all parameters and settings, if an argument or an attachment has changed one of them.
     settings: Option<Rc<[Value]>>,
@@ -221,11 +225,12 @@ struct Frame {
 impl Frame {
     /// Creates a frame inside this one, with the given arguments and number of slots.
     fn inner(&self, args: Args, slots: u32) -> Frame {
-        let Args { known: mut locals, later } = args;
+        let Args { known: mut locals, later, missing } = args;
         locals.resize((slots as usize).max(locals.len()), Value::None);
         Frame {
             locals,
             later,
+            missing,
             here: self.here.clone(),
             settings: self.settings.clone(),
             sources: self.sources.clone(),
@@ -246,6 +251,12 @@ impl Frame {
         }
     }
 
+    /// Records whether the value in a slot was made from a missing one.
+    fn set_missing(&mut self, slot: u32, missing: Option<MissingValue>) {
+        self.missing.remove(&slot);
+        self.missing.extend(missing.map(|missing| (slot, missing)));
+    }
+
     /// Puts the element of a lane into its slot.
     fn set_element(&mut self, slot: u32, element: Value) {
         if let Value::Node(name) = &element {
@@ -264,6 +275,8 @@ struct Args {
     known: Vec<Value>,
     /// The arguments that depend on earlier results, each with the index of its parameter.
     later: Vec<(u32, Expr)>,
+    /// The arguments that were made from a missing value, by the index of their parameter.
+    missing: BTreeMap<u32, MissingValue>,
 }
 
 impl Args {
@@ -329,21 +342,8 @@ impl<'p> Draft<'p> {
             stages: Vec::with_capacity(stages),
             facts_read: Vec::new(),
             keys: HashMap::with_capacity(2 * stages),
+            missing_results: Vec::new(),
             findings: Vec::new(),
-        }
-    }
-
-    /// Notes the parameters whose value is a default with the word `none`.
-    fn note_defaults(&mut self) {
-        let frame = Frame::default();
-        for param in &self.program.params {
-            let value = &self.params[param.id as usize];
-            if let Some(default) = &param.default
-                && let Some(part) = none_in_text(default, &self.env(&frame))
-                && self.eval_in(default, &frame).as_ref() == Ok(value)
-            {
-                self.note(part.span, PlanNote::NoneInText);
-            }
         }
     }
 
@@ -389,33 +389,52 @@ impl<'p> Draft<'p> {
     /// Evaluates the arguments of a call. Returns the first error.
     fn args(&mut self, call: &Call, frame: &Frame) -> Result<Args> {
         self.read_arguments(call, frame);
-        let mut args = Args { known: Vec::with_capacity(call.args.len()), later: Vec::new() };
+        let mut args = Args { known: Vec::with_capacity(call.args.len()), ..Args::default() };
         for (arg, param) in call.args.iter().zip(&self.task(call).params) {
-            self.add_arg(&mut args, arg, &param.ty, frame)?;
+            self.add_arg(&mut args, arg, self.task(call), param, frame)?;
         }
         Ok(args)
     }
 
-    /// Evaluates the next argument of a call. `ty` is the type of its parameter.
-    fn add_arg(&mut self, args: &mut Args, arg: &Expr, ty: &Type, frame: &Frame) -> Result<()> {
+    /// Evaluates the next argument of a call, which is for `param` of `task`.
+    fn add_arg(
+        &self,
+        args: &mut Args,
+        arg: &Expr,
+        task: &Task,
+        param: &TaskParam,
+        frame: &Frame,
+    ) -> Result<()> {
         let env = self.env(frame);
-        refuse_missing_facts(arg, ty, &env)?;
-        let none = none_in_text(arg, &env);
+        let slot = args.known.len() as u32;
+        refuse_missing_facts(arg, &param.ty, &env)?;
+        if let Some(missing) = self.missing_value(arg, frame) {
+            if acts_on_arguments(task) {
+                return Err(missing.error());
+            }
+            args.missing.insert(slot, missing);
+        }
+
         let value = if needs_result(arg, &env) {
             match simplify(arg, &env)? {
                 Expr { kind: ExprKind::Literal(value), .. } => value,
                 later => {
-                    args.later.push((args.known.len() as u32, later));
+                    args.later.push((slot, later));
                     Value::None
                 }
             }
+        } else if let ExprKind::Text(parts) = &arg.kind
+            && task.header.traits.is_command_line(&param.name)
+        {
+            let parts = parts.iter().map(|part| Ok(LinePart { value: eval(part, &env)?, is_result: false }));
+            let line = command_line(&parts.collect::<Result<Vec<_>>>()?);
+            Value::Text(line.map_err(|why| {
+                plan_error(code::K0610, Some(arg.span), why.text, "in this command", &[why.hint])
+            })?)
         } else {
             eval(arg, &env)?
         };
         args.known.push(value);
-        if let Some(part) = none {
-            self.note(part.span, PlanNote::NoneInText);
-        }
         Ok(())
     }
 
@@ -525,9 +544,11 @@ impl<'p> Draft<'p> {
 
     /// Adds a finding. Several lanes with the same finding report it only once.
     fn find(&mut self, finding: Diagnostic) {
-        // A missing upgrade path is one problem, however many lines ask for it.
+        // A missing upgrade path is one problem, however many lines ask for it. So is a value that many nodes lack.
         let is_same = |known: &Diagnostic| {
-            *known == finding || (known.code == code::K0318 && known.message == finding.message)
+            *known == finding
+                || (known.code == code::K0318 && known.message == finding.message)
+                || (known.code == code::K0610 && finding.code == code::K0610 && known.span == finding.span)
         };
         if !self.findings.iter().any(is_same) {
             self.findings.push(finding);

@@ -217,10 +217,7 @@ fn a_command_cannot_contain_a_fact_that_its_node_does_not_have() {
     assert_eq!(built("kubelet").expect("a plan").steps[0].args["line"].to_string(), "install v1.33.4");
     let findings = built("apiserver").expect_err("workers have no API server");
     assert_eq!(findings.len(), 1, "once for all lanes");
-    assert_eq!(
-        (findings[0].code, findings[0].message.as_str()),
-        ("K0610", "the node's `apiserver` is unknown")
-    );
+    assert_eq!((findings[0].code, findings[0].message.as_str()), ("K0610", "`apiserver` is unknown for w1"));
 }
 
 #[test]

@@ -342,7 +342,7 @@ fn a_drain_also_serves_what_happens_between_its_stage_and_that_of_the_uncordon()
         stage back {\napprove \"Is the rack back?\"\neach node in workers { uncordon }\n}";
     assert_eq!(wanted(question, &["uncordon"]), ["drain", "uncordon"]);
     let zones = "stage zones { each zone in zones(workers) {\neach node in zone.nodes { drain }\n\
-        run command \"restart-switch ${zone.name}\" on=local\neach node in zone.nodes { uncordon }\n} }";
+        run command \"restart-switch\" on=local\neach node in zone.nodes { uncordon }\n} }";
     assert_eq!(wanted(zones, &["uncordon"]), ["drain", "run command", "uncordon"]);
     // These come before the drain, or after the uncordon.
     let around = "stage before { run command \"silence\" on=local }\n\
