@@ -11,6 +11,7 @@ mod http_requests;
 mod main_playbook;
 mod missing_values;
 mod modules;
+mod order_and_failures;
 mod policies;
 mod random_extensions;
 mod renamed;

@@ -1,6 +1,9 @@
 //! The operations that the scheduler asks the driver to perform.
 
+use std::sync::Arc;
+
 use dsl::value::Value;
+use indexmap::IndexMap;
 
 use crate::event::Fired;
 use crate::plan::{ScopeId, StepId};
@@ -57,7 +60,7 @@ pub enum Operation {
         /// Whether the undo is part of a rollback.
         rolls_back: bool,
         /// The health of the node, if the undo uncordons it. If the node is not healthy, the answer is `StaysCordoned`.
-        health: Option<HealthCheck>,
+        health: Vec<HealthCheck>,
         /// Whether the undo only succeeds when the API server and the member of etcd on its node work.
         awaits_server: bool,
         /// Whether the step is undone alone. Its undo then succeeds only when the cluster works as before.
@@ -106,6 +109,8 @@ pub enum Operation {
 pub enum HealthCheck {
     /// This wait of the plan must succeed.
     Wait(StepId),
+    /// This check has failed after a change that stays, and must pass now. It has these arguments.
+    FailedCheck(StepId, Arc<IndexMap<String, Value>>),
     /// No wait can show it, because the node looked healthy while pods failed there, with this cause.
     Unknown(String),
 }

@@ -5,7 +5,8 @@ use dsl::value::Value;
 
 use crate::claim::Name;
 use crate::event::Event;
-use crate::plan::{Step, StepId, service};
+use crate::law::Law;
+use crate::plan::{Step, StepId, Undo, service};
 use crate::problem::{Class, Failure};
 use crate::scheduler::{HealthCheck, Scheduler};
 
@@ -14,19 +15,35 @@ pub const HEALTH_TIMEOUT: u64 = 2 * 60 * 1000;
 
 impl Scheduler {
     /// Returns how the driver judges the node before it undoes a step, if this uncordons the node in a rollback.
-    pub(super) fn health_before_undo(&self, drain: StepId) -> Option<HealthCheck> {
-        if !self.must_be_healthy(drain) {
-            return None;
-        }
+    pub(super) fn health_before_undo(&self, drain: StepId) -> Vec<HealthCheck> {
+        let Some(node) = service::kept_out(self.plan.step(drain)).filter(|_| self.must_be_healthy(drain))
+        else {
+            return Vec::new();
+        };
 
-        let node = service::kept_out(self.plan.step(drain))?;
-        if let Some(test) = self.test_before_undo(node, drain) {
-            return Some(HealthCheck::Wait(test));
-        }
-        match self.state.suspects.cause(node) {
-            Some(cause) => Some(HealthCheck::Unknown(cause.to_string())),
-            None => self.wait_before_undo(drain).map(HealthCheck::Wait),
-        }
+        let health = match (self.test_before_undo(node, drain), self.state.suspects.cause(node)) {
+            (Some(test), _) => Some(HealthCheck::Wait(test)),
+            (None, Some(cause)) => Some(HealthCheck::Unknown(cause.to_string())),
+            (None, None) => self.wait_before_undo(drain).map(HealthCheck::Wait),
+        };
+        let check = self.check_of_kept_change(drain).filter(|id| health != Some(HealthCheck::Wait(*id)));
+        let check = check.map(|id| HealthCheck::FailedCheck(id, self.arguments_of_check(id)));
+        health.into_iter().chain(check).collect()
+    }
+
+    /// Returns the check that has failed in the lane of a drain, after a change that `allow no-undo` keeps. The rollback has not
+    /// repaired that change, however healthy the node looks.
+    fn check_of_kept_change(&self, drain: StepId) -> Option<StepId> {
+        let plan = &self.plan;
+        let stays = |id: &StepId| {
+            let step = plan.step(*id);
+            let is_kept = step.undo == Undo::Nothing && step.allows(Law::UndoOrSaySo);
+            is_kept && !plan.repeats_in_rollback(*id) && self.has_changed_its_node(*id)
+        };
+        let change = plan.steps_beside(drain).find(stays)?;
+
+        let has_failed = |id: &StepId| self.state.step(*id).failed && !plan.step(*id).can_change();
+        plan.steps_beside(drain).filter(|id| *id > change).find(has_failed)
     }
 
     /// Returns the wait or the node test before the failed undo of a drain. A user can skip it to get the node uncordoned.
@@ -34,7 +51,11 @@ impl Scheduler {
         if !self.awaits_decision_on_undo(drain) {
             return None;
         }
-        let HealthCheck::Wait(check) = self.health_before_undo(drain)? else { return None };
+        let (HealthCheck::Wait(check) | HealthCheck::FailedCheck(check, _)) =
+            self.health_before_undo(drain).pop()?
+        else {
+            return None;
+        };
         Some(check).filter(|check| self.state.step(*check).skipped_by.is_none())
     }
 

@@ -309,10 +309,15 @@ impl Scheduler {
             Undo::Steps(steps) => steps.iter().map(|s| s.timeout).fold(0, u64::saturating_add).max(1),
             _ => step.timeout.saturating_add(self.rollout_timeout(id)),
         };
-        let awaits_health = matches!(self.health_before_undo(id), Some(HealthCheck::Wait(_)))
+        let health = self.health_before_undo(id);
+        let awaits_health = health.iter().any(|check| !matches!(check, HealthCheck::Unknown(_)))
             || self.ends_restore(id)
             || self.must_settle(id);
-        own.saturating_add(drain).saturating_add(if awaits_health { HEALTH_TIMEOUT } else { 0 })
+        own.saturating_add(drain).saturating_add(if awaits_health {
+            HEALTH_TIMEOUT * health.len().max(1) as u64
+        } else {
+            0
+        })
     }
 
     /// Handles the answer of an undo attempt.

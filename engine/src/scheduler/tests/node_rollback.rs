@@ -239,7 +239,7 @@ fn a_node_that_is_not_healthy_stays_cordoned() {
     driver.back("n2/install");
     let wait = driver.id("n2/wait");
     assert!(
-        matches!(driver.operations[0], Operation::Undo { ref health, .. } if *health == Some(HealthCheck::Wait(wait)))
+        matches!(driver.operations[0], Operation::Undo { ref health, .. } if *health == [HealthCheck::Wait(wait)])
     );
 
     driver.answer("n2/drain", |s, a| Input::StaysCordoned(s, a, Failure::last("n2 is sick")));

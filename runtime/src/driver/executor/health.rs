@@ -42,19 +42,33 @@ impl Executor {
         self.session.ports.clock.sleep(MANIFEST_DELAY).await;
     }
 
-    /// Judges a node before the undo of its drain. Fails if it must stay cordoned. Without `health`, there is nothing to judge.
+    /// Judges a node before the undo of its drain. Fails if it must stay cordoned.
     pub(in crate::driver) async fn await_health(
         &self,
         drain: StepId,
         attempt: u32,
-        health: Option<HealthCheck>,
+        health: Vec<HealthCheck>,
+        calls: &Calls,
+    ) -> Result<(), Failure> {
+        for check in health {
+            self.pass_health_check(drain, attempt, check, calls).await?;
+        }
+        Ok(())
+    }
+
+    async fn pass_health_check(
+        &self,
+        drain: StepId,
+        attempt: u32,
+        check: HealthCheck,
         calls: &Calls,
     ) -> Result<(), Failure> {
         let node = kept_out(self.plan.step(drain)).unwrap_or_default();
-        let wait = match health {
-            None => return Ok(()),
-            Some(HealthCheck::Wait(wait)) => wait,
-            Some(HealthCheck::Unknown(cause)) => {
+        let has_failed_before = matches!(check, HealthCheck::FailedCheck(..));
+        let (wait, args) = match check {
+            HealthCheck::Wait(wait) => (wait, self.plan.step(wait).args.clone()),
+            HealthCheck::FailedCheck(check, args) => (check, args),
+            HealthCheck::Unknown(cause) => {
                 // No wait can show this problem, so note it on the node for other runs. If the API does not answer, the failure
                 // below still keeps the cordon.
                 if let Some(quarantine) = &self.actions.quarantine {
@@ -70,14 +84,19 @@ impl Executor {
 
         let step = self.plan.step(wait);
         let accepted = calls.iter().flatten().next().map(|call| call.accepted.clone()).unwrap_or_default();
-        let call = Call { key: step.key.clone(), args: step.args.clone(), accepted, ..Call::default() };
+        let call = Call { key: step.key.clone(), args, accepted, ..Call::default() };
         let job = self.step(wait, attempt, vec![call])?;
 
         // Run the wait of the playbook for a limited time, and report its last reason at intervals.
         let shared_reason = Mutex::new(Reason::default());
         let last_reason = || shared_reason.lock().unwrap_or_else(PoisonError::into_inner);
         let on_wait = |reason, _| *last_reason() = reason;
-        let mut work = pin!(self.run_with_retries(&job, &on_wait));
+        let mut work = pin!(async {
+            if has_failed_before {
+                return self.run_to_end(&job, &on_wait).await.map(drop);
+            }
+            self.run_with_retries(&job, &on_wait).await
+        });
         let mut result = None;
         for _ in 0..HEALTH_TIMEOUT / REPORT_INTERVAL {
             result = within(&*self.session.ports.clock, REPORT_INTERVAL, &mut work).await;
@@ -101,7 +120,14 @@ impl Executor {
             // The time is up.
             None => last_reason().clone(),
         };
-        let failure = Failure::last(format!("{node} is not healthy, so it stays cordoned"));
+        let failure = Failure::last(if has_failed_before {
+            format!(
+                "{node} keeps a change without an undo, and still fails `{}`, so it stays cordoned",
+                step.short_text()
+            )
+        } else {
+            format!("{node} is not healthy, so it stays cordoned")
+        });
         let failure = failure.because(cause).with_hint(format!("repair {node}, then retry the rollback"));
         // The root cause shows later screens that the node still has its cordon, also if the API is away.
         let of_a_node = failure.cause.clone().filter(|root_cause| root_cause.as_node().is_some());
