@@ -27,12 +27,24 @@ pub(crate) fn command_line(parts: &[LinePart]) -> Result<String, BadLine> {
 
     let mut line = ShellTemplate::default();
     for (i, LinePart { value, is_result }) in parts.iter().enumerate() {
+        // Without a value, `/srv/${tenant}/*` would mean all of /srv.
+        let previous = line.text.chars().next_back();
+        let next = || parts.get(i + 1).and_then(|part| part.value.to_string().chars().next());
+        let neighbors = || [previous, next()].into_iter().flatten();
+
         let items = match value {
             Value::List(items) => items.iter().map(Value::to_string).collect(),
             Value::Nodes(names) => names.clone(),
             Value::None => {
                 let hint = "test it with `when VALUE != none { ... }`";
                 return Err(BadLine { text: "a value in it is `none`".to_string(), hint });
+            }
+            Value::Text(text) if *is_result && text.is_empty() && neighbors().any(|c| c == '/') => {
+                let hint = "test it with `when VALUE != \"\" { ... }`";
+                return Err(BadLine {
+                    text: "the result of an earlier step is empty, and part of a path".to_string(),
+                    hint,
+                });
             }
             _ if *is_result => {
                 line.push_value(&value.to_string())
@@ -45,9 +57,7 @@ pub(crate) fn command_line(parts: &[LinePart]) -> Result<String, BadLine> {
             }
         };
 
-        // Without this, `/srv/${tenants}/*` would mean all of /srv.
-        let next = parts.get(i + 1).and_then(|part| part.value.to_string().chars().next());
-        if items.is_empty() && [line.text.chars().next_back(), next].into_iter().flatten().any(joins_words) {
+        if items.is_empty() && neighbors().any(joins_words) {
             let hint = "test it with `if count(LIST) > 0 { ... }`, or write `join(LIST, \",\")`";
             return Err(BadLine { text: "a list in the middle of a word is empty".to_string(), hint });
         }

@@ -2,8 +2,6 @@
 
 use crate::support::{Kup, Ran};
 
-const HOSTS: &str = "[[host]]\nname = \"a\"\nlabels = { tenant = \"shop\" }\n[[host]]\nname = \"b\"\n";
-
 /// Plans a step for each worker of a cluster without labels and zones.
 fn plan(items: &str, step: &str) -> Ran {
     let text = format!("playbook \"p\"\n{items}\nstage s {{ each node in workers {{\n{step}\n}} }}\n");
@@ -43,7 +41,7 @@ fn the_plan_refuses_a_missing_value_on_each_way_into_a_step() {
         ),
         ("param tenants: [string] = []", r#"run command "rm -rf /srv/${tenants}/*""#, "is empty"),
     ] {
-        plan(items, step).exits(2).says("error[K0610]").says(message);
+        plan(items, step).exits(4).says("error[K0610]").says(message);
     }
 }
 
@@ -67,14 +65,29 @@ fn a_playbook_can_test_for_a_missing_value_or_replace_it() {
 }
 
 #[test]
-fn only_the_nodes_without_a_label_get_its_default() {
-    let text = r#"playbook "p"
-stage s { each node in nodes where label("tenant", default="x") != "y" { run command "echo ${label(\"tenant\", default=\"all\")}" } }"#;
-    let kup = Kup::new().with("p.kup", text).with("hosts.toml", HOSTS);
-    kup.run("plan --steps p.kup --sim hosts:a,b --no-cluster --hosts hosts.toml")
-        .exits(0)
-        .prints("echo shop")
-        .prints("echo all");
+fn a_default_replaces_only_a_missing_label() {
+    let step = r#"run command "echo ${label(\"kubernetes.io/hostname\", default=\"nobody\")}""#;
+    plan("", step).exits(0).prints("echo w1");
+}
+
+#[test]
+fn a_missing_value_in_one_field_leaves_the_others_usable() {
+    let task = "task about (node: node) { read command \"true\" on=node\ngives { name: \"${node}\", zone: node.zone } }";
+    plan(task, "let it_is = about node\nrun command \"echo ${it_is.name}\"").exits(0);
+    plan(task, "let it_is = about node\nrun command \"echo ${it_is.zone}\"")
+        .exits(4)
+        .says("w1 has no `zone`");
+}
+
+#[test]
+fn an_empty_result_is_no_part_of_a_path() {
+    for (line, code) in [("rm -rf /srv/${tenant}/*", 3), ("echo --tenant=${tenant}", 0)] {
+        let text = format!(
+            "playbook \"p\"\nstage s {{ each node in workers {{\nlet tenant = read command \"true\"\nrun command \"{line}\"\n}} }}\n"
+        );
+        let ran = Kup::new().with("p.kup", text).run("run p.kup --sim 1+1@v1.34.2 --yes --plain").exits(code);
+        assert_eq!(ran.stdout.contains("is empty, and part of a path"), code == 3, "{}", ran.stdout);
+    }
 }
 
 #[test]
@@ -87,7 +100,7 @@ fn a_list_in_a_command_is_one_word_for_each_item() {
 
     let text = format!(
         "playbook \"p\"\n{items}\nstage s {{\nlet id = read command \"ticket\" on=local\nread command \"show ${{id}} ${{spaces}}\" on=local\n}}\n\
-         test \"t\" {{\non sim(1+1@v1.34.2)\nanswer \"ticket\" with \"7\"\nanswer \"show 7 shop 'a b'\" with \"\"\nexpect done\n}}\n"
+         test \"t\" {{\n  on sim(1+1@v1.34.2)\n  answer \"ticket\" with \"7\"\n  answer \"show 7 shop 'a b'\" with \"\"\n  expect done\n}}\n"
     );
     Kup::new().with("p.kup", text).run("test p.kup").exits(0);
 }

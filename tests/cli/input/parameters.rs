@@ -206,19 +206,17 @@ fn a_set_without_nodes_is_reported() {
 }
 
 #[test]
-fn a_text_that_contains_none_is_reported() {
+fn a_text_that_would_contain_none_is_refused() {
     let book = "playbook \"Racks\"\nparam rack: string?\nparam folder: string = \"/data/${rack}\"\nstage one {\n\
                 run command \"mkdir /data/${rack}\" on=local {\n\
                 undo { run command \"rmdir /data/${rack} ${folder}\" on=local }\n}\n\
                 if rack != none { run command \"echo ${rack}\" on=local { allow undo-or-say-so \"x\" } }\n}\n";
     let kup = Kup::new().with("book.kup", book);
-    let unset = kup.run("run book.kup --sim 1+1@v1.33.4 --yes").exits(0);
-    let lines =
-        unset.stderr.lines().filter_map(|line| line.split_once("`rack` has no value, so the string at "));
-    let places: Vec<&str> = lines.filter_map(|(_, rest)| rest.split(' ').next()).collect();
-    assert_eq!(places, ["book.kup:3", "book.kup:5", "book.kup:6"], "{}", unset.stderr);
-    let set = kup.run("plan book.kup --sim 1+1@v1.33.4 --set rack=r1").exits(0);
-    assert!(!set.stderr.contains("contains the word `none`"), "{}", set.stderr);
+    kup.run("run book.kup --sim 1+1@v1.33.4 --yes")
+        .exits(4)
+        .says("would get the word `none`")
+        .says("book.kup:5:");
+    kup.run("plan book.kup --sim 1+1@v1.33.4 --set rack=r1").exits(0);
 }
 
 #[test]

@@ -88,7 +88,7 @@ fn the_shell_finds_an_open_quote_and_a_missing_fi() {
 #[test]
 fn an_extension_has_the_same_warnings_with_its_playbook() {
     let extension = "param spare: string = \"\"\n\
-                     at outage { after {\n  read command \"a {{ node }}\"\n  read command \"b $node\"\n  read command \"\"\n} }\n";
+                     at outage { after {\n  read command \"a {{ node }}\"\n  read command \"b '$node'\"\n  read command \"\"\n} }\n";
     let kup = Kup::new().with("e.kup", extension);
     for line in ["check e.kup".to_string(), format!("{UPGRADE} --with e.kup")] {
         kup.run(&line).says("`{{ }}`").says("`$node`").says("K1005").says("`spare`");

@@ -17,6 +17,8 @@ pub(super) struct MissingValue {
     span: Span,
     message: String,
     hint: String,
+    /// In a record, the fields that it concerns.
+    fields: Vec<String>,
 }
 
 impl MissingValue {
@@ -25,7 +27,7 @@ impl MissingValue {
     }
 
     fn of_node(span: Span, node: &str, what: &str, hint: String) -> MissingValue {
-        MissingValue { span, message: format!("{node} has no {what}"), hint }
+        MissingValue { span, message: format!("{node} has no {what}"), hint, fields: Vec::new() }
     }
 }
 
@@ -57,7 +59,7 @@ impl Draft<'_> {
                 (eval_ref(default, &self.env(&Frame::default())).ok().as_deref() == value(expr).as_ref())
                     .then_some(missing)
             }
-            ExprKind::Call(Func::Label, args) if let [key, node] = &args[..] => {
+            ExprKind::Call(Func::Label, operands) if let [key, node] = &operands[..] => {
                 let key = value(key).filter(|_| is_empty())?;
                 let hint = format!(
                     "add a default, as in `label(\"{key}\", default=\"VALUE\")`, or select the nodes with `where label(\"{key}\") != \"\"`"
@@ -73,15 +75,25 @@ impl Draft<'_> {
                 let hint = format!("select the nodes with `where {fact} != \"\"`");
                 Some(MissingValue::of_node(expr.span, &value(node)?.to_string(), &format!("`{fact}`"), hint))
             }
-            ExprKind::Field(of, _) => self.missing_value(of, frame),
+            ExprKind::Field(of, field) => {
+                let missing = self.missing_value(of, frame)?;
+                let concerns = missing.fields.is_empty() || missing.fields.contains(field);
+                concerns.then(|| MissingValue { fields: Vec::new(), ..missing })
+            }
             ExprKind::Text(parts) => first_of(parts).or_else(|| {
                 parts.iter().find_map(|part| none_in(part, &env).or_else(|| unnamed_group(part, &env)))
             }),
             ExprKind::List(parts) => first_of(parts),
-            ExprKind::Record(fields) => fields.iter().find_map(|(_, field)| self.missing_value(field, frame)),
-            ExprKind::Call(Func::Label, args) => first_of(args.get(2..)?).filter(|_| is_empty()),
-            ExprKind::Call(Func::Join | Func::ForNode | Func::Env | Func::File | Func::Command, args) => {
-                first_of(args)
+            ExprKind::Record(fields) => {
+                let missing = fields
+                    .iter()
+                    .filter_map(|(name, of)| Some((name.clone(), self.missing_value(of, frame)?)));
+                let (fields, missing): (Vec<String>, Vec<MissingValue>) = missing.unzip();
+                Some(MissingValue { fields, ..missing.into_iter().next()? })
+            }
+            ExprKind::Call(Func::Label, operands) => first_of(operands.get(2..)?).filter(|_| is_empty()),
+            ExprKind::Call(Func::Join | Func::ForNode | Func::Env | Func::File | Func::Command, operands) => {
+                first_of(operands)
             }
             _ => None,
         }
@@ -100,6 +112,7 @@ fn none_in(part: &Expr, env: &Env<'_>) -> Option<MissingValue> {
         span: part.span,
         message: format!("this value is not set, so a step{place} would get the word `none`"),
         hint: "set it, or write `if VALUE != none { ... }` around the step".to_string(),
+        fields: Vec::new(),
     })
 }
 
