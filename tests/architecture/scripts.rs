@@ -9,13 +9,10 @@ use super::code;
 const SENDERS: [&str; 3] = ["runtime/src/real/ssh/", "stdlib/src/", "stdlib/providers/src/"];
 
 /// The files that start a shell without a `ShellScript`, and what this shell runs.
-const OTHER_SHELLS: [(&str, &str); 8] = [
+const OTHER_SHELLS: [(&str, &str); 5] = [
     ("runtime/src/real/ssh/quote.rs", "the persistent shell, and the functions of two files"),
-    ("stdlib/src/commands/mod.rs", "a line of the user"),
-    ("stdlib/src/commands/run_command.rs", "a line of the user"),
     ("stdlib/src/host/facts.rs", "the commands that the checks of a plan ask for"),
     ("stdlib/src/host/quote.rs", "quoted lists of arguments"),
-    ("stdlib/src/node/service/mod.rs", "a line of the user"),
     ("stdlib/src/packages/zypper.rs", "nothing"),
     ("stdlib/src/sudo.rs", "nothing"),
 ];

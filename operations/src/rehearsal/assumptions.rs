@@ -139,6 +139,9 @@ impl Assumptions {
             }
         }
 
+        lock(&cluster.world).ignores_failed_lines =
+            self.remedies.values().any(|remedy| *remedy == Remedy::IgnoreFailure);
+
         // Mark the steps and undos that need a remedy, and remember their verbs.
         let mut helped: HashSet<String> = HashSet::new();
         for step in &mut plan.steps {

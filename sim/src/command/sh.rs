@@ -117,7 +117,8 @@ pub(super) async fn shell(machine: Machine<'_>, args: &[&str], command: &Command
     let Some((first, rest)) = words.split_first() else { return Ok(success("")) };
     let has_flag = |letter: char| flags.iter().any(|flag| !flag.starts_with("--") && flag.contains(letter));
     if has_flag('c') {
-        return run_with(machine, first, rest.get(1..).unwrap_or_default(), command, has_flag('e')).await;
+        let ends_on_error = has_flag('e') && !machine.world(|w| w.ignores_failed_lines);
+        return run_with(machine, first, rest.get(1..).unwrap_or_default(), command, ends_on_error).await;
     }
     match machine.files(|files| files.text(first)) {
         Some(text) => run_with(machine, &text, rest, command, has_flag('e')).await,
