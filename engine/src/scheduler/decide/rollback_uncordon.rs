@@ -42,8 +42,18 @@ impl Scheduler {
         };
         let change = plan.steps_beside(drain).find(stays)?;
 
-        let has_failed = |id: &StepId| self.state.step(*id).failed && !plan.step(*id).can_change();
-        plan.steps_beside(drain).filter(|id| *id > change).find(has_failed)
+        let later = || plan.steps_beside(drain).filter(|id| *id > change);
+        // The change itself has failed halfway, so only the check after it can show that the node works.
+        if self.state.step(change).failed {
+            let check =
+                later().find(|id| plan.step(*id).kind == Kind::Query && plan.step(*id).work.is_wanted());
+            return check.filter(|id| self.state.step(*id).skipped_by.is_none());
+        }
+
+        // A self-test can also be a command.
+        let is_check =
+            |step: &Step| !step.can_change() || (step.kind == Kind::Command && step.undo == Undo::Nothing);
+        later().find(|id| self.state.step(*id).failed && is_check(plan.step(*id)))
     }
 
     /// Returns the wait or the node test before the failed undo of a drain. A user can skip it to get the node uncordoned.

@@ -67,6 +67,15 @@ impl Executor {
         let has_failed_before = matches!(check, HealthCheck::FailedCheck(..));
         let (wait, args) = match check {
             HealthCheck::Wait(wait) => (wait, self.plan.step(wait).args.clone()),
+            // Only a user may repeat a command that can change the node.
+            HealthCheck::FailedCheck(check, _) if self.plan.step(check).can_change() => {
+                let step = self.plan.step(check).short_text();
+                let text = format!(
+                    "{node} keeps a change without an undo, and has failed `{step}`, so it stays cordoned"
+                );
+                let hint = format!("repair {node}, skip that step, and then retry the rollback");
+                return Err(Failure::last(text).with_hint(hint).blaming(RootCause::node(node).lasting()));
+            }
             HealthCheck::FailedCheck(check, args) => (check, args),
             HealthCheck::Unknown(cause) => {
                 // No wait can show this problem, so note it on the node for other runs. If the API does not answer, the failure
@@ -122,7 +131,7 @@ impl Executor {
         };
         let failure = Failure::last(if has_failed_before {
             format!(
-                "{node} keeps a change without an undo, and still fails `{}`, so it stays cordoned",
+                "{node} keeps a change without an undo, and fails `{}`, so it stays cordoned",
                 step.short_text()
             )
         } else {
