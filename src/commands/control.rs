@@ -14,6 +14,7 @@ use operations::record::state::waits_for_a_person;
 use operations::run::decision::{is_idle, must_be_open, open_step, reason};
 use operations::run::launch::{self, Claim};
 use operations::run::{cluster_notes, released_pods};
+use operations::shell_word;
 use operations::{Error, Exit, Result, one_line};
 use runtime::soak;
 
@@ -106,6 +107,9 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
     let console = cli.console;
     let by = whoami();
     let why = reason(Some(why))?;
+    if let Some(event) = step.strip_prefix("on ") {
+        return skip_gates(cli, event, run, by, why);
+    }
     let (mut saved, id) = open_step(&cli.context, "skip", step, run, &why)?;
     let key = saved.plan().step(id).key.clone();
 
@@ -131,6 +135,22 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
 
     let how = if is_undo { "counts as undone" } else { "will be skipped" };
     console.say(&format!("`{}` {how}", one_line(&key)));
+    Ok(Exit::Done)
+}
+
+/// Lets a paused run continue without the gates of an event that have stopped it.
+fn skip_gates(cli: &Cli, event: &str, run: Option<&str>, by: String, why: String) -> Result<Exit> {
+    let command = format!("skip {}", shell_word(&format!("on {event}")));
+    let mut saved = RunRecord::open_unfinished(&cli.context, run, &command, &[("--why", why.as_str())])?;
+    if saved.has_other_process() {
+        return Err(saved.refusal("is in progress; a gate can only be skipped after it has stopped the run"));
+    }
+
+    let input = Input::SkipGates { event: event.to_string(), by, why };
+    saved.append(input, &one_line(&format!("no hook `on {event}` is holding it")))?;
+    cli.console.say(&saved.cluster_line());
+    propose(cli, &saved, "resume", "continue the run");
+    cli.console.say(&one_line(&format!("`on {event}` counts as passed this time")));
     Ok(Exit::Done)
 }
 

@@ -79,6 +79,7 @@ fn print_details(console: Console, run: &RunSnapshot<'_>, left: Option<u64>) {
         .into_iter()
         .chain(ending::regressions(saved, usize::MAX))
         .chain(ending::untested(saved))
+        .chain(ending::stopped_gates(saved))
         .chain(ending::failed_hooks(saved, run.alive))
     {
         console.wrapped(&line);

@@ -299,6 +299,26 @@ pub(crate) fn failed_hooks(saved: &RunRecord, alive: bool) -> Vec<String> {
     lines.iter().map(|line| one_line(line)).collect()
 }
 
+/// Names the gates that have stopped the run, and the ways past them.
+pub(crate) fn stopped_gates(saved: &RunRecord) -> Vec<String> {
+    let plan = saved.plan();
+    let mut nodes_of: IndexMap<&str, Vec<String>> = IndexMap::new();
+    for open in saved.state().open_hooks().filter(|open| open.stopped && saved.state().can_go_forward()) {
+        let nodes = nodes_of.entry(&plan.hooks[open.fired.hook as usize].text).or_default();
+        nodes.extend(plan.lane_node(open.fired.scope).map(str::to_string));
+    }
+
+    let mut lines = Vec::new();
+    for (event, nodes) in nodes_of {
+        let subject = if nodes.is_empty() { String::new() } else { format!(" for {}", first_of(&nodes)) };
+        let skip = saved.options.complete(&format!("kup skip 'on {event}' {} --why \"...\"", saved.id()));
+        lines.push(one_line(&format!(
+            "`on {event}` runs again{subject} on resume; to continue without it: {skip}"
+        )));
+    }
+    lines
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

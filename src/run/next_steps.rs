@@ -115,7 +115,7 @@ pub(crate) fn last_screen(
     }
     facts.extend(without_repeats(node_lines(saved, run.alive)));
     let regressions = ending::regressions(saved, MOST_NODES);
-    let hooks = ending::failed_hooks(saved, run.alive);
+    let hooks = [ending::stopped_gates(saved), ending::failed_hooks(saved, run.alive)].concat();
     for line in regressions.iter().chain(&hooks).chain(&remaining::lines(&cli.context, saved)).chain(notes) {
         facts.push(format!("{YELLOW}{line}{RESET}"));
     }
@@ -203,7 +203,7 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
     for line in node_lines(saved, false).into_iter().chain(ending::regressions(saved, usize::MAX)) {
         cli.console.say(&line);
     }
-    for line in ending::failed_hooks(saved, false) {
+    for line in ending::stopped_gates(saved).into_iter().chain(ending::failed_hooks(saved, false)) {
         cli.console.alarm(&format!("{YELLOW}{line}{RESET}"));
     }
     for line in remaining::lines(&cli.context, saved) {

@@ -196,3 +196,21 @@ fn a_page_goes_out_after_a_failed_query_and_a_lost_one_is_named() {
     kup.run("status").exits(0).prints(lost);
     kup.run("status --json").exits(0).prints(lost);
 }
+
+#[test]
+fn a_user_can_skip_a_gate_that_has_stopped_the_run() {
+    for event in ["run started", "stage b started", "stage a done", "run done"] {
+        let kup = Kup::new().with(
+            "p.kup",
+            playbook(&format!("on {event} {{ read command \"echo link down; false\" on=local }}")),
+        );
+        let skip = format!("skip 'on {event}' --why mistyped");
+        kup.run("run p.kup --sim 1+1@v1.34.2 --yes --plain")
+            .exits(3)
+            .prints("link down")
+            .says(&format!("kup skip 'on {event}'"));
+        kup.run("resume --yes --plain").exits(3);
+        kup.enter(&skip).exits(0);
+        kup.run("resume --yes --plain").exits(0);
+    }
+}

@@ -558,6 +558,10 @@ impl RunState {
             matches!(end, HookEnd::Stopped(_)) && plan.hooks[fired.hook as usize].is_about_progress();
         match self.hooks.get_mut(&fired.number) {
             Some(open) if has_refused => open.stopped = true,
+            Some(open) if open.stopped => {
+                self.skipped_gates.insert(fired.hook);
+                self.hooks.remove(&fired.number);
+            }
             _ => drop(self.hooks.remove(&fired.number)),
         }
     }

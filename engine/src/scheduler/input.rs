@@ -59,6 +59,15 @@ pub enum Input {
     HookWaiting(Fired, String),
     /// A hook has ended.
     HookEnded(Fired, HookEnd),
+    /// A user lets a paused run continue without the gates that have stopped it.
+    SkipGates {
+        /// The event of their hooks, such as `node done`.
+        event: String,
+        /// The user.
+        by: String,
+        /// The reason.
+        why: String,
+    },
     /// A deadline from `poll_timeout` has passed.
     Tick,
     /// A signal interrupts the run. The first interrupt starts no new steps, the second cancels the steps

@@ -102,6 +102,8 @@ pub struct RunState {
     pub(super) repeated_checks: BTreeSet<StepId>,
     /// The hooks that have not let the run continue yet, by number.
     pub(super) hooks: BTreeMap<u32, OpenHook>,
+    /// The hooks that a user has skipped, by their index in the plan. The end of the run does not start them again.
+    pub(super) skipped_gates: BTreeSet<u32>,
     /// The number of hooks started so far.
     pub(super) last_hook: u32,
     pub(super) steps: Vec<StepRecord>,

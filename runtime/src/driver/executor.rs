@@ -174,6 +174,7 @@ impl Executor {
             | Input::Abort { .. }
             | Input::LockTaken { .. }
             | Input::Window { .. }
+            | Input::SkipGates { .. }
             | Input::Approval { .. }) => input,
         };
 

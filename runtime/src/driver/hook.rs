@@ -8,7 +8,7 @@ use dsl::program::{HookEvent, HookSubject};
 use dsl::value::Value;
 use engine::event::{Fired, HookEnd};
 use engine::plan::{Plan, PlanHook, UndoStep, fill, fill_line};
-use engine::problem::Reason;
+use engine::problem::{Failure, Reason};
 use engine::scheduler::{Call, Input};
 
 use super::executor::Executor;
@@ -88,11 +88,18 @@ impl Executor {
                 continue;
             }
 
+            // A script that never looks at the response cannot have meant to tolerate its failure.
+            let text = self.plan.scripts.get(&step.action);
+            let is_blind = |text: &String| {
+                !text.contains(".ok") && !text.contains(".status") && script::only_posts(text)
+            };
+            let needs_delivery = only_reports || text.is_some_and(is_blind);
+
             let key = format!("hook/{}/{}", fired.number, i + 1);
             let result = match self.fill_arguments(step, &variables) {
                 Ok(args) => {
                     let call = Call { key, args: Arc::new(args), ..Call::default() };
-                    self.hook_step(fired, step, call, ScriptContext { only_reports, ..context }).await
+                    self.hook_step(fired, step, call, ScriptContext { needs_delivery, ..context }).await
                 }
                 Err(why) => Err(format!("cannot build the arguments of `{}`: {why}", step.text)),
             };
@@ -145,7 +152,14 @@ impl Executor {
         let result =
             async { self.run_single(step, &self.single(step, call, 1, context)?, limits, &waiting).await };
 
-        match result.await.map_err(|failure| failure.message)? {
+        let with_output =
+            |failure: Failure| match failure.output.lines().rfind(|line| !line.trim().is_empty()) {
+                Some(line) if !failure.message.contains(line.trim()) => {
+                    format!("{}; {}", failure.message, line.trim())
+                }
+                _ => failure.message.clone(),
+            };
+        match result.await.map_err(with_output)? {
             Value::Text(text) if self.plan.scripts.contains_key(&step.action) => Ok(text),
             _ => Ok(String::new()),
         }

@@ -46,8 +46,8 @@ pub(super) struct Script {
     has_masked: AtomicBool,
     /// See [`ScriptContext::retries`].
     retries: Option<AtomicU32>,
-    /// See [`ScriptContext::only_reports`].
-    only_reports: bool,
+    /// See [`ScriptContext::needs_delivery`].
+    needs_delivery: bool,
 }
 
 impl Script {
@@ -66,7 +66,7 @@ impl Script {
             secrets: session.secrets.clone(),
             has_masked: AtomicBool::new(false),
             retries: context.retries.map(AtomicU32::new),
-            only_reports: context.only_reports,
+            needs_delivery: context.needs_delivery,
         })
     }
 
@@ -85,7 +85,7 @@ impl Script {
                 wait_for_rate_limit(&cx.ports, &last).await;
                 return Err(Failure::transient(error));
             }
-            Ok(Ruling::Go(_)) if self.only_reports && !error.is_empty() => {
+            Ok(Ruling::Go(_)) if self.needs_delivery && !error.is_empty() => {
                 return Err(Failure::last(format!("{NOT_SENT}: {}", masked(&error))));
             }
             // A server can also send this result as a string.

@@ -26,8 +26,8 @@ pub(super) struct ScriptContext<'a> {
     pub(super) output: &'a str,
     /// How many more attempts may follow a failed request that the script tolerates. With `None`, even an error is final.
     pub(super) retries: Option<u32>,
-    /// Whether the script only sends a message for a hook. It then fails if its last request does.
-    pub(super) only_reports: bool,
+    /// Whether the script fails if its last request does.
+    pub(super) needs_delivery: bool,
 }
 
 impl ScriptContext<'_> {

@@ -178,10 +178,13 @@ pub(crate) fn posts(text: &str) -> bool {
     on_large_stack(|| Calls::of(text)).flatten().is_none_or(|calls| calls.has("http_post"))
 }
 
-/// Returns whether a script sends POST requests, and makes no other request.
+/// Returns whether a script sends POST requests, makes no other request, and reads no JSON from a response.
 pub(crate) fn only_posts(text: &str) -> bool {
     let calls = on_large_stack(|| Calls::of(text)).flatten();
-    calls.is_some_and(|calls| calls.has("http_post") && !calls.has("http_get") && !calls.has("kube_get"))
+    let reads = |calls: &Calls| {
+        text.contains(".json") || ["http_get", "kube_get", "from_json"].iter().any(|name| calls.has(name))
+    };
+    calls.is_some_and(|calls| calls.has("http_post") && !reads(&calls))
 }
 
 /// Runs a script with its variables and the answers so far. Also returns the messages that it printed. This uses the CPU for a

@@ -7,12 +7,13 @@ use expect_test::expect;
 use super::CHANGE;
 use super::probe::{Mode, check, run};
 
-const STEPS: [(&str, &str); 7] = [
+const STEPS: [(&str, &str); 8] = [
     ("query", "read command \"echo probe\" on=first(nodes)"),
     ("stop", r#"if !http_get(URL).ok { stop("down") }"#),
     ("throw", r#"if !http_get(URL).ok { throw "down" }"#),
     ("false", "http_get(URL).ok"),
     ("POST", r#"if !http_post(URL, "x").ok { throw "down" }"#),
+    ("JSON", r#"http_post(URL, "x").json.passed"#),
     ("ignored", r#"http_post(URL, "x"); "sent""#),
     ("notify", "notify webhook \"x\" url=URL"),
 ];
@@ -43,7 +44,7 @@ fn cell(event: &str, step: &str) -> &'static str {
 
 #[test]
 fn a_failure_in_a_hook_holds_the_run_or_is_reported() {
-    let row = |name: &str, cells: [&str; 7]| {
+    let row = |name: &str, cells: [&str; 8]| {
         let cells = String::from_iter(cells.map(|cell| format!(" {cell:7}")));
         format!("{name:15}{}\n", cells.trim_end())
     };
@@ -56,16 +57,16 @@ fn a_failure_in_a_hook_holds_the_run_or_is_reported() {
     }
 
     expect![[r#"
-        hook            query   stop    throw   false   POST    ignored notify
-        run started     holds   holds   holds   holds   holds   holds   reports
-        stage started   holds   holds   holds   holds   holds   holds   reports
-        node started    holds   holds   holds   holds   holds   holds   reports
-        step started    holds   holds   holds   holds   reports reports reports
-        attempt started holds   holds   holds   holds   reports reports reports
-        attempt done    holds   holds   holds   holds   reports reports reports
-        step done       holds   holds   holds   holds   reports reports reports
-        node done       holds   holds   holds   holds   reports reports reports
-        stage done      holds   holds   holds   holds   reports reports reports
+        hook            query   stop    throw   false   POST    JSON    ignored notify
+        run started     holds   holds   holds   holds   holds   holds   holds   reports
+        stage started   holds   holds   holds   holds   holds   holds   holds   reports
+        node started    holds   holds   holds   holds   holds   holds   holds   reports
+        step started    holds   holds   holds   holds   reports holds   reports reports
+        attempt started holds   holds   holds   holds   reports holds   reports reports
+        attempt done    holds   holds   holds   holds   reports holds   reports reports
+        step done       holds   holds   holds   holds   reports holds   reports reports
+        node done       holds   holds   holds   holds   reports holds   reports reports
+        stage done      holds   holds   holds   holds   reports holds   reports reports
     "#]]
     .assert_eq(&table);
 }

@@ -271,6 +271,19 @@ impl Scheduler {
         }
     }
 
+    /// Lets the gates of an event pass that have stopped the run, because a user says so.
+    pub(super) fn skip_gates(&mut self, event: &str, by: &str, why: &str) {
+        let is_meant =
+            |open: &&OpenHook| open.stopped && self.plan.hooks[open.fired.hook as usize].text == event;
+        let gates = Vec::from_iter(self.state.hooks.values().filter(is_meant).map(|open| open.fired));
+        if self.run.active || !self.state.can_go_forward() {
+            return;
+        }
+        for fired in gates {
+            self.emit(Event::HookEnded { fired, end: HookEnd::Passed(format!("skipped by {by}: {why}")) });
+        }
+    }
+
     /// Returns whether a vertex must wait for a hook.
     pub(super) fn awaits_hook(&self, vertex: Vertex) -> bool {
         let scope = match vertex {
@@ -331,7 +344,10 @@ impl Scheduler {
             let reason = std::mem::take(&mut self.run.reason);
             let reason = if outcome == Outcome::Done { self.exceptions() } else { reason };
             let trigger = Trigger { reason, ..Trigger::of_scope(when, HookSubject::Run, ScopeId(0)) };
-            self.latest_trigger = Some(trigger);
+            // A resumed run is repeating the hooks that a kill has cut off.
+            let repeated = self.state.hooks.values().map(|open| open.fired.hook);
+            let started = repeated.chain(self.state.skipped_gates.iter().copied()).collect();
+            self.latest_trigger = Some(Trigger { started, ..trigger });
             let hooks = self.record_owed_hooks();
             self.operations.extend(hooks);
         }

@@ -140,6 +140,7 @@ impl Scheduler {
             Input::RollbackStep { step, by, why } => self.roll_back_step(step, by, why),
             Input::RollbackNode { node, by, why } => self.roll_back_node(node, by, why),
             Input::Skip { step, by, why } => self.skip(step, by, why, None),
+            Input::SkipGates { event, by, why } => self.skip_gates(&event, &by, &why),
             Input::ExcludeNode { node, by, why } => self.exclude_node(node, by, why),
             Input::Retry { step, by, why } => self.retry(step, by, why),
             Input::Accept(accepted) => self.accept(accepted),
