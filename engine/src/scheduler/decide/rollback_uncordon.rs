@@ -42,7 +42,9 @@ impl Scheduler {
         };
         let change = plan.steps_beside(drain).find(stays)?;
 
-        let later = || plan.steps_beside(drain).filter(|id| *id > change);
+        // The node test and the wait for workloads have their own rules, which let a node return to end an outage.
+        let is_own = |step: &Step| step.tested_node().is_none() && step.kind != Kind::Recovery;
+        let later = || plan.steps_beside(drain).filter(|id| *id > change && is_own(plan.step(*id)));
         // The change itself has failed halfway, so only the check after it can show that the node works.
         if self.state.step(change).failed {
             let check =
