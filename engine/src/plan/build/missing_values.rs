@@ -80,9 +80,9 @@ impl Draft<'_> {
                 let concerns = missing.fields.is_empty() || missing.fields.contains(field);
                 concerns.then(|| MissingValue { fields: Vec::new(), ..missing })
             }
-            ExprKind::Text(parts) => first_of(parts).or_else(|| {
-                parts.iter().find_map(|part| none_in(part, &env).or_else(|| unnamed_group(part, &env)))
-            }),
+            ExprKind::Text(parts) => first_of(parts)
+                .or_else(|| parts.iter().find_map(|part| none_in(part, &env)))
+                .or_else(|| parts.windows(2).find_map(|pair| unnamed_group(in_path(pair)?, &env))),
             ExprKind::List(parts) => first_of(parts),
             ExprKind::Record(fields) => {
                 let missing = fields
@@ -151,7 +151,8 @@ fn missing_fact<'e>(value: &'e Expr, env: &Env<'_>) -> Option<(&'e str, &'e Expr
     parts.iter().find_map(|part| missing_fact(part, env))
 }
 
-/// Returns a missing value if a part of a text is the name of the group of nodes without a zone, pool or label.
+/// Returns a missing value if a part of a path is the name of the group of nodes without a zone, pool or label. Elsewhere, the
+/// empty name is this group's name.
 fn unnamed_group(part: &Expr, env: &Env<'_>) -> Option<MissingValue> {
     let ExprKind::Field(group, field) = &part.kind else { return None };
     let group = eval_ref(group, env).ok().filter(|_| field == "name")?;
@@ -160,4 +161,13 @@ fn unnamed_group(part: &Expr, env: &Env<'_>) -> Option<MissingValue> {
     };
     let hint = "test it with `if GROUP.name != \"\" { ... }`".to_string();
     Some(MissingValue::of_node(part.span, nodes.first()?, "value to group by", hint))
+}
+
+/// Returns the one of two neighboring parts of a text that a slash in the other one touches.
+fn in_path(pair: &[Expr]) -> Option<&Expr> {
+    match (&pair[0].kind, &pair[1].kind) {
+        (ExprKind::Literal(Value::Text(before)), _) if before.ends_with('/') => Some(&pair[1]),
+        (_, ExprKind::Literal(Value::Text(after))) if after.starts_with('/') => Some(&pair[0]),
+        _ => None,
+    }
 }
