@@ -86,7 +86,7 @@ impl Script {
                 return Err(Failure::transient(error));
             }
             Ok(Ruling::Go(_)) if self.needs_delivery && !error.is_empty() => {
-                return Err(Failure::last(format!("{NOT_SENT}: {}", masked(&error))));
+                return Err(Failure::last(format!("{NOT_SENT}: {}", masked(error))));
             }
             // A server can also send this result as a string.
             Ok(Ruling::Go(text)) if text == "false" && !cx.gives => {

@@ -56,5 +56,5 @@ pub(in crate::plan) fn first_workers(plan: &Plan, inventory: &Inventory) -> Opti
     }
 
     let origin = Origin::Playbook("riskiest OS update".to_string());
-    (!chosen.is_empty()).then(|| GivenValue { origin, ..GivenValue::set(&Vec::from_iter(chosen).join(",")) })
+    (!chosen.is_empty()).then(|| GivenValue { origin, ..GivenValue::set(Vec::from_iter(chosen).join(",")) })
 }
