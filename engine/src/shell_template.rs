@@ -18,8 +18,8 @@ pub(crate) struct BadLine {
     pub(crate) hint: &'static str,
 }
 
-/// Joins the parts of a command line.
-pub(crate) fn command_line(parts: &[LinePart]) -> Result<String, BadLine> {
+/// Joins the parts of a command line. `has_real_results` is false in a simulation, where an unknown command prints nothing.
+pub(crate) fn command_line(parts: &[LinePart], has_real_results: bool) -> Result<String, BadLine> {
     let unquotable = |what: &str, why: String| BadLine {
         text: format!("{what} must be quoted, but {why}"),
         hint: "put it in double quotes, or use it as a separate word",
@@ -39,7 +39,9 @@ pub(crate) fn command_line(parts: &[LinePart]) -> Result<String, BadLine> {
                 let hint = "test it with `when VALUE != none { ... }`";
                 return Err(BadLine { text: "a value in it is `none`".to_string(), hint });
             }
-            Value::Text(text) if *is_result && text.is_empty() && neighbors().any(|c| c == '/') => {
+            Value::Text(text)
+                if *is_result && has_real_results && text.is_empty() && neighbors().any(|c| c == '/') =>
+            {
                 let hint = "test it with `when VALUE != \"\" { ... }`";
                 return Err(BadLine {
                     text: "the result of an earlier step is empty, and part of a path".to_string(),
@@ -273,7 +275,8 @@ mod tests {
         let line = |before: &str, items: &[&str], after: &str| {
             let text = |text: &str| Value::Text(text.to_string());
             let values = [text(before), Value::List(items.iter().copied().map(text).collect()), text(after)];
-            command_line(&values.map(|value| LinePart { value, is_result: false })).map_err(|why| why.text)
+            command_line(&values.map(|value| LinePart { value, is_result: false }), true)
+                .map_err(|why| why.text)
         };
         for (before, items, after, printed) in [
             ("printf '<%s>' ", &["shop", "a b", "", "$(id)", "*"][..], "", "<shop><a b><><$(id)><*>"),

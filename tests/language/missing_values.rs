@@ -1,5 +1,6 @@
 //! A missing value never becomes the text of a step, a list is several words, and a file keeps no placeholder by mistake.
 
+use crate::support::sshd::{Hosts, OPTIONS};
 use crate::support::{Kup, Ran};
 
 /// Plans a step for each worker of a cluster without labels and zones.
@@ -81,12 +82,16 @@ fn a_missing_value_in_one_field_leaves_the_others_usable() {
 
 #[test]
 fn an_empty_result_is_no_part_of_a_path() {
-    for (line, code) in [("rm -rf /srv/${tenant}/*", 3), ("echo --tenant=${tenant}", 0)] {
-        let text = format!(
-            "playbook \"p\"\nstage s {{ each node in workers {{\nlet tenant = read command \"true\"\nrun command \"{line}\"\n}} }}\n"
-        );
-        let ran = Kup::new().with("p.kup", text).run("run p.kup --sim 1+1@v1.34.2 --yes --plain").exits(code);
-        assert_eq!(ran.stdout.contains("is empty, and part of a path"), code == 3, "{}", ran.stdout);
+    for (query, line, code, printed) in [
+        ("true", "echo /srv/${tenant}/*", 3, "is empty, and part of a path"),
+        ("true", "echo tenant=${tenant}", 0, "finished done"),
+        // The rehearsal does not know this command, and gets no output from it.
+        ("expr 1 + 1", "echo /srv/${tenant}/*", 0, "finished done"),
+    ] {
+        let steps = format!("let tenant = run command \"{query}\" on=local\nrun command \"{line}\" on=local");
+        let kup = Kup::new().with("p.kup", format!("playbook \"p\"\nstage s {{\n{steps}\n}}\n"));
+        let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
+        kup.run(&format!("run p.kup --yes --plain {OPTIONS}")).exits(code).prints(printed);
     }
 }
 

@@ -153,7 +153,7 @@ impl Scheduler {
 
         let mut parts = Vec::new();
         self.add_parts(&mut parts, expr)?;
-        let line = command_line(&parts).map_err(|why| {
+        let line = command_line(&parts, self.has_real_results).map_err(|why| {
             Failure::last(format!("cannot build `{name}`: {}", why.text)).with_hint(why.hint)
         })?;
         Ok(Value::Text(line))

@@ -59,6 +59,8 @@ pub struct Scheduler {
     stays: bool,
     /// Whether the driver can compare the cluster with its baseline.
     has_checkpoints: bool,
+    /// Whether the results of steps come from real commands.
+    has_real_results: bool,
     /// The hooks that cannot stop the run, by their index in the plan.
     reporting_hooks: HashSet<u32>,
     /// The latest event that calls for hooks, until they have all started.
@@ -117,6 +119,11 @@ impl Scheduler {
     /// Declares that the process of the run stays. The run then also waits for a time that is far away instead of pausing.
     pub fn set_staying(&mut self) {
         self.stays = true;
+    }
+
+    /// Declares whether the results of steps come from real commands. A simulation invents an empty one for each unknown command.
+    pub fn set_real_results(&mut self, are_real: bool) {
+        self.has_real_results = are_real;
     }
 
     /// Declares the hooks that cannot stop the run, by their index in the plan. Nothing but the end of the run waits for them.

@@ -178,6 +178,7 @@ impl<'a> Driver<'a> {
             scheduler.enforce_laws(&session.inventory);
         }
         scheduler.set_reporting_hooks(reporting_hooks(scheduler.plan()));
+        scheduler.set_real_results(session.ports.http.is_some());
 
         let (sender, results) = mpsc::unbounded_channel();
         let plan = scheduler.plan().clone();

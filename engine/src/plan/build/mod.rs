@@ -427,7 +427,7 @@ impl<'p> Draft<'p> {
             && task.header.traits.is_command_line(&param.name)
         {
             let parts = parts.iter().map(|part| Ok(LinePart { value: eval(part, &env)?, is_result: false }));
-            let line = command_line(&parts.collect::<Result<Vec<_>>>()?);
+            let line = command_line(&parts.collect::<Result<Vec<_>>>()?, false);
             Value::Text(line.map_err(|why| {
                 plan_error(code::K0610, Some(arg.span), why.text, "in this command", &[why.hint])
             })?)
