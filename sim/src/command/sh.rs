@@ -113,6 +113,7 @@ pub(super) async fn assumed_result(machine: Machine<'_>, argv: &[&str], command:
 
 /// Runs `sh -c LINE` or `sh FILE`.
 pub(super) async fn shell(machine: Machine<'_>, args: &[&str], command: &Command) -> CommandResult {
+    let args = args.strip_prefix(&["-o", "pipefail"]).unwrap_or(args);
     let (flags, words) = args.split_at(args.iter().take_while(|arg| arg.starts_with('-')).count());
     let Some((first, rest)) = words.split_first() else { return Ok(success("")) };
     let has_flag = |letter: char| flags.iter().any(|flag| !flag.starts_with("--") && flag.contains(letter));
