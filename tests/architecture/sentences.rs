@@ -20,6 +20,7 @@ const DISPLAY: &[&str] = &[
     "operations/src/options/global.rs",
     "operations/src/plan/laws.rs",
     "operations/src/rehearsal/mod.rs",
+    "runtime/src/driver/hook.rs",
     "runtime/src/driver/script_action.rs",
     "runtime/src/script/functions.rs",
     "src/report/ending.rs",

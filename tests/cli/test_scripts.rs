@@ -47,7 +47,7 @@ fn a_test_warns_of_an_unanswered_request() {
 
 #[test]
 fn an_error_in_a_hook_fails_the_test() {
-    let script = r#" http_post("https://alerts.example/", "done").json.ticket "#;
+    let script = r#" http_post("https://alerts.example/", "done").ticket "#;
     let text = playbook(script, "answer \"POST ...\" with \"{}\"\nexpect done");
     let text = text.replace("{ ask alerts }", "{ soak 1s }") + "on run done { ask alerts }\n";
     Kup::new().with("p.kup", text).run("test p.kup").exits(2).prints("a hook failed").prints("ticket");

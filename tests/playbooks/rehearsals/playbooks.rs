@@ -286,7 +286,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         own_given: None,
         shapes: [("1+2@v1.33.4", 7), (DNF_33, 3), (EXTERNAL_GPU, 6)],
         again: [0; 3],
-        rollback: [Rollback::Refused("workers/w1/os-upgrade"), Rollback::Refused("workers/w1/os-upgrade")],
+        rollback: [Rollback::Refused("workers/w2/os-upgrade"), Rollback::Refused("workers/w1/os-upgrade")],
         faults: &[
             ("F40@w1", 0, FaultResult::Succeeds),
             ("F41@w1", 1, FaultResult::Succeeds),
