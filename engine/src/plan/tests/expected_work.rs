@@ -336,13 +336,13 @@ fn a_drain_without_a_step_that_needs_it_has_another_purpose() {
 #[test]
 fn a_drain_also_serves_what_happens_between_its_stage_and_that_of_the_uncordon() {
     let command = "stage out { each node in workers { drain } }\n\
-        stage switch { run command \"restart-switch ${zone.name}\" on=local }\nstage back { each node in workers { uncordon } }";
+        stage switch { run command \"restart-switch\" on=local }\nstage back { each node in workers { uncordon } }";
     assert_eq!(wanted(command, &["uncordon"]), ["drain", "run command", "uncordon"]);
     let question = "stage out { each node in workers { drain } }\n\
         stage back {\napprove \"Is the rack back?\"\neach node in workers { uncordon }\n}";
     assert_eq!(wanted(question, &["uncordon"]), ["drain", "uncordon"]);
     let zones = "stage zones { each zone in zones(workers) {\neach node in zone.nodes { drain }\n\
-        run command \"restart-switch\" on=local\neach node in zone.nodes { uncordon }\n} }";
+        run command \"restart-switch ${zone.name}\" on=local\neach node in zone.nodes { uncordon }\n} }";
     assert_eq!(wanted(zones, &["uncordon"]), ["drain", "run command", "uncordon"]);
     // These come before the drain, or after the uncordon.
     let around = "stage before { run command \"silence\" on=local }\n\
