@@ -159,7 +159,7 @@ pub struct Plan {
     /// The settings for the workloads of the cluster. `None` in plans of kup 0.3.0 and older, whose runs do not watch them.
     #[serde(rename = "applications", default, skip_serializing_if = "Option::is_none")]
     pub workloads: Option<WorkloadSettings>,
-    /// What the forecast announced when the run started. It does not change the plan's digest.
+    /// The forecast at the start of the run. It does not change the plan's digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub room: Option<crate::workloads::PlannedRoom>,
     /// The number of failed lanes that take no place in the batch of an `each`, where it is not 0.

@@ -552,7 +552,7 @@ impl RunState {
         }
     }
 
-    /// Records the end of a hook. One that has refused to let the run go on stays open, and a resumed run asks it again.
+    /// Records the end of a hook. A `started` or `done` gate that stopped the run stays open, so it runs again on resume.
     fn hook_ended(&mut self, plan: &Plan, fired: Fired, end: &HookEnd) {
         let has_refused =
             matches!(end, HookEnd::Stopped(_)) && plan.hooks[fired.hook as usize].is_about_progress();

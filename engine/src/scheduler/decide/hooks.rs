@@ -1,6 +1,6 @@
-//! Hooks: which hooks an event starts, and how their answers are handled. A gate is a hook that can stop the run. What follows
-//! its event waits for its answer, and so does the rollback or the abort of `on failure`. All other hooks only report: they run
-//! beside the steps, and the run waits for them only before it ends.
+//! Starts the hooks of an event, and handles their results. A gate is a hook that can stop the run. It blocks the next steps, and
+//! the rollback or the abort of `on failure`. All other hooks only report: they run in the background, and the run waits for them
+//! only before it ends.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ use crate::event::{Event, Fired, HookEnd, Outcome};
 use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Vertex};
 use crate::scheduler::{Mode, OpenHook, Operation, Phase, Scheduler, StepState};
 
-/// What waits in this process because of gates, besides the parked vertices.
+/// The work that gates delay in this process, besides the parked vertices.
 #[derive(Clone, Debug, Default)]
 pub(super) struct HookWaits {
     /// The attempts that have started, but whose probe waits for a gate of their step.
@@ -176,7 +176,7 @@ impl Scheduler {
     }
 
     /// Starts the hooks that had not ended when the run was paused or kup was killed. `forward` is false if the run only stops or
-    /// rolls back, and needs no gate's permission to go on.
+    /// rolls back, and needs no gate's permission.
     pub(super) fn repeat_hooks(&mut self, forward: bool) {
         self.record_owed_hooks();
         for open in self.state.hooks.values() {
