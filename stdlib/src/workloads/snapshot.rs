@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 
 use engine::problem::Finding;
 use engine::workloads::Count;
-use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 
 use super::controller::title;
 use super::health::Evidence;
-use super::health::controller_status::{ControllerStatus, RecordedWorkload, Statuses, list_kind};
+use super::health::controller_status::{ControllerStatus, RecordedWorkload, Statuses, list_all};
 use crate::finding::NOT_RECOVERED;
 use crate::verb::Result;
 
@@ -23,12 +22,7 @@ impl Snapshot {
     /// Lists the workloads. A missing permission is an error.
     pub async fn read(kube: &kube::Client) -> Result<Snapshot> {
         let is_optional = false;
-        let lists = futures::try_join!(
-            list_kind::<Deployment>(kube, "Deployment", is_optional),
-            list_kind::<StatefulSet>(kube, "StatefulSet", is_optional),
-            list_kind::<DaemonSet>(kube, "DaemonSet", is_optional),
-        )?;
-        Ok(Snapshot([lists.0, lists.1, lists.2].into_iter().flatten().flatten().collect()))
+        Ok(Snapshot(list_all(kube, is_optional).await?.unwrap_or_default()))
     }
 
     /// Returns a new baseline. A workload that has regressed since `earlier` keeps its entry, so that the damage does not

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::inventory::Node;
 use engine::problem::Reason;
-use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
@@ -22,7 +21,7 @@ use crate::node_test::{Tester, facts};
 use crate::pod_owner::namespace_of;
 use crate::verb::{Result, count};
 use crate::workloads::health::Evidence;
-use crate::workloads::health::controller_status::{ControllerStatus, RecordedWorkload, Statuses, list_kind};
+use crate::workloads::health::controller_status::{ControllerStatus, RecordedWorkload, Statuses, list_all};
 use crate::workloads::{Watch, title};
 
 /// How many regressed workloads get their cause, which costs a few requests each.
@@ -31,13 +30,7 @@ const MOST_EXPLAINED: usize = 3;
 /// Returns `None` without the permissions.
 pub(super) async fn list(kube: &kube::Client) -> Result<Option<Statuses>> {
     let is_optional = true;
-    let lists = futures::try_join!(
-        list_kind::<Deployment>(kube, "Deployment", is_optional),
-        list_kind::<StatefulSet>(kube, "StatefulSet", is_optional),
-        list_kind::<DaemonSet>(kube, "DaemonSet", is_optional),
-    )?;
-    let (Some(deployments), Some(sets), Some(daemons)) = lists else { return Ok(None) };
-    Ok(Some(deployments.into_iter().chain(sets).chain(daemons).collect()))
+    list_all(kube, is_optional).await
 }
 
 pub(super) fn facts_of(all: &Statuses) -> BTreeMap<String, String> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use engine::workloads::Count;
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ListParams, ObjectMeta};
 use serde::Deserialize;
@@ -136,6 +137,17 @@ impl ControllerStatus {
 
 /// The workloads by `NAMESPACE/KIND/NAME`.
 pub(crate) type Statuses = BTreeMap<String, ControllerStatus>;
+
+/// Lists all three kinds of workloads. Returns `None` if a permission is missing and the list `is_optional`.
+pub(crate) async fn list_all(kube: &kube::Client, is_optional: bool) -> Result<Option<Statuses>> {
+    let lists = futures::try_join!(
+        list_kind::<Deployment>(kube, "Deployment", is_optional),
+        list_kind::<StatefulSet>(kube, "StatefulSet", is_optional),
+        list_kind::<DaemonSet>(kube, "DaemonSet", is_optional),
+    )?;
+    let (Some(deployments), Some(sets), Some(daemons)) = lists else { return Ok(None) };
+    Ok(Some(deployments.into_iter().chain(sets).chain(daemons).collect()))
+}
 
 /// Returns `None` without the permission, if the kind `is_optional`.
 pub(crate) async fn list_kind<K: ResourceKind>(
