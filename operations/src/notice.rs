@@ -122,6 +122,8 @@ pub enum Notice<'a> {
     JobsUnknown,
     /// The pods of a fleet have no volume for the snapshots of their playbook.
     NoVolumeForSnapshots,
+    /// The manifests of a fleet contain this parameter, which is a credential.
+    CredentialInManifests { name: &'a str, variable: &'a str },
     /// These clusters of a fleet have no Secret on the management cluster.
     NoCredentials { namespace: &'a str, clusters: &'a [&'a str] },
 }

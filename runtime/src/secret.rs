@@ -8,19 +8,16 @@
 //! ```
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use dsl::program::ExprKind;
 use dsl::value::{Secret, Value};
 use indexmap::IndexSet;
 
 use crate::credentials;
 pub use crate::credentials::MASK;
+use crate::credentials::replacements::{Replacements, encoded, printed};
 use crate::port::Output;
 use engine::check::{Check, Returned};
 use engine::plan::Plan;
@@ -46,8 +43,6 @@ struct Known {
     marks: Replacements,
     /// The text of each mark.
     texts: Replacements,
-    /// The passwords that the commands of the plan have as plain text. A program can repeat one in its error.
-    written: Replacements,
 }
 
 /// The texts of all secrets that this process has read.
@@ -71,8 +66,7 @@ pub const MIN_LENGTH: usize = 4;
 impl Secrets {
     /// Creates the secrets of a run.
     pub fn new(source: Arc<dyn SecretSource>) -> Secrets {
-        let known =
-            Known { marks: Replacements::new(), texts: Replacements::new(), written: Replacements::new() };
+        let known = Known { marks: Replacements::new(), texts: Replacements::new() };
         Secrets { source, known: Mutex::new(known) }
     }
 
@@ -121,8 +115,6 @@ impl Secrets {
 
     /// Reads all secrets of a plan, so that a missing one is reported before anything is started.
     pub async fn reveal_all(&self, plan: &Plan) -> Result<(), Failure> {
-        self.note_written(plan);
-
         let mut result = Ok(());
         for secret in secrets_in(plan.values().chain(beside_results(plan))) {
             // The others must be known even if one is missing, because they are masked.
@@ -133,19 +125,6 @@ impl Secrets {
             let _ = self.reveal(secret).await;
         }
         result
-    }
-
-    fn note_written(&self, plan: &Plan) {
-        let mut known = self.known();
-        for text in plan.values().filter_map(Value::as_text) {
-            for at in credentials::positions(text).into_iter().filter(|at| at.len() >= MIN_LENGTH) {
-                // In a config file, a password such as `kubernetes` would hide that word in every message.
-                let is_word = text[at.clone()].chars().all(char::is_alphabetic);
-                if !(is_word && text.contains('\n')) {
-                    known.written.add(&text[at], MASK);
-                }
-            }
-        }
     }
 
     /// Reads the secrets of a plan that are in variables and files, because the answers of its probes can contain them.
@@ -174,8 +153,7 @@ impl Secrets {
 
     /// Returns a message in which all known secrets and recognizable credentials are masked.
     pub fn mask(&self, text: String) -> String {
-        let text = self.mask_data(text);
-        credentials::mask(&self.known().written.mask(text)).into_owned()
+        credentials::mask(&self.mask_data(text)).into_owned()
     }
 
     /// Masks only the known secrets. This is for a text that later steps use, which may need an address with its login.
@@ -275,27 +253,6 @@ pub(crate) fn place(secret: &Secret) -> String {
     }
 }
 
-/// Returns the forms in which tools print a text. The first one is the text itself.
-fn printed(text: &str) -> [String; 5] {
-    let json = serde_json::Value::from(text).to_string();
-    let json = json[1..json.len() - 1].to_string();
-    // Tools written in Go, such as kubectl, also escape these characters in JSON.
-    let go = json.replace('&', r"\u0026").replace('<', r"\u003c").replace('>', r"\u003e");
-    // A shell with `set -x` quotes its words, and messages have no tabs.
-    [text.to_string(), json, go, text.replace('\'', r"'\''"), text.replace('\t', " ")]
-}
-
-/// Returns what base64 makes of a secret, for each place at which it can begin in the encoded text. Up to two bytes at
-/// both ends are left out, because their characters also depend on the text around the secret.
-fn encoded(secret: &str) -> impl Iterator<Item = String> {
-    let groups = (0..3).filter_map(move |skip| {
-        let rest = secret.as_bytes().get(skip..)?;
-        Some(STANDARD.encode(&rest[..rest.len() / 3 * 3]))
-    });
-    // Shorter ones also occur by chance.
-    groups.filter(|text| text.len() >= 2 * MIN_LENGTH)
-}
-
 struct Closed;
 
 #[async_trait]
@@ -343,76 +300,10 @@ fn collect<'v>(value: &'v Value, found: &mut IndexSet<&'v Secret>) {
     }
 }
 
-/// Texts with their replacements. The time of a search grows only slowly with their number.
-#[derive(Clone)]
-struct Replacements {
-    all: BTreeMap<String, String>,
-    /// Whether a text begins with this byte.
-    first: [bool; 256],
-}
-
-impl Replacements {
-    const fn new() -> Replacements {
-        Replacements { all: BTreeMap::new(), first: [false; 256] }
-    }
-
-    /// Adds a text, unless it has a replacement already.
-    fn add(&mut self, text: &str, replacement: &str) {
-        if let Some(first) = text.bytes().next() {
-            self.first[usize::from(first)] = true;
-            self.all.entry(text.to_string()).or_insert_with(|| replacement.to_string());
-        }
-    }
-
-    /// Returns the length and the replacement of the longest known text with which `rest` begins.
-    fn longest(&self, mut rest: &str) -> Option<(usize, &str)> {
-        loop {
-            let (text, replacement) =
-                self.all.range::<str, _>((Bound::Unbounded, Bound::Included(rest))).next_back()?;
-            if rest.starts_with(text.as_str()) {
-                return Some((text.len(), replacement));
-            }
-            // All texts that fit are before this one in the order, so they are within the common beginning.
-            let same = text.chars().zip(rest.chars()).take_while(|(one, other)| one == other);
-            rest = &rest[..same.map(|(c, _)| c.len_utf8()).sum::<usize>()];
-        }
-    }
-
-    /// Returns the start, the end and the replacement of all known texts in a text. They can overlap.
-    fn find<'a>(&'a self, text: &'a str) -> impl Iterator<Item = (usize, usize, &'a str)> {
-        let starts = text.bytes().enumerate().filter(|(_, byte)| self.first[usize::from(*byte)]);
-        starts.filter_map(|(at, _)| self.longest(&text[at..]).map(|(length, new)| (at, at + length, new)))
-    }
-
-    /// Replaces the texts in one pass, so that no replacement is replaced itself.
-    fn replace(&self, text: String) -> String {
-        let mut out = String::new();
-        let mut done = 0;
-        for (start, end, replacement) in self.find(&text) {
-            if start >= done {
-                out.extend([&text[done..start], replacement]);
-                done = end;
-            }
-        }
-        if done == 0 { text } else { out + &text[done..] }
-    }
-
-    /// Masks the texts. Texts that overlap get one mask, so that no part of them stays.
-    fn mask(&self, text: String) -> String {
-        let mut out = String::new();
-        let mut done = 0;
-        for (start, end, _) in self.find(&text) {
-            if start >= done {
-                out.extend([&text[done..start], MASK]);
-            }
-            done = done.max(end);
-        }
-        if done == 0 { text } else { out + &text[done..] }
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
     use indexmap::IndexMap;
 
     use super::*;

@@ -522,7 +522,7 @@ pub(crate) struct ResumeArgs {
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     pub(crate) without: Vec<String>,
     /// Change a setting for the rest of the run, e.g. `drain_timeout=1h`. Can be repeated.
-    #[arg(long, value_name = "NAME=VALUE")]
+    #[arg(long, value_name = "NAME=VALUE", value_parser = operations::options::read_setting)]
     pub(crate) set: Vec<String>,
     /// Accept a finding from a failed check, e.g. `disk-space@w3`. Can be repeated.
     #[arg(long, value_name = "FINDING")]

@@ -161,6 +161,9 @@ impl Listener for Console {
                 "no kubeconfig found, so use these manifests only for new Jobs: reapplying them would \
                  close open waves",
             ),
+            Notice::CredentialInManifests { name, variable } => self.warn(&format!(
+                "the manifests contain `set.{name}` in plain text; read it from a Secret with `jobs.env.{variable}` instead"
+            )),
             Notice::NoVolumeForSnapshots => self.note(
                 "the playbook takes snapshots, but `jobs.snapshots` sets no volume for them, so a check \
                  will block every cluster; see `kup doc fleets`",

@@ -4,11 +4,13 @@
 use std::path::Path;
 
 use dsl::program::{Param, Program};
+use dsl::value::Type;
 use engine::params::{self, GivenValue, Origin, RawValue};
 use operations::files::paths::absolute;
 use operations::plan::params::Given;
 use operations::plan::request::RunRequest;
 use operations::{Error, PasswordSource, Result, one_line, printable};
+use runtime::credentials::{is_credential_name, learn_text};
 
 use crate::layout::width_of;
 use crate::style::{BOLD, DIM, RED, RESET};
@@ -99,7 +101,9 @@ fn ask_for(console: Console, param: &Param, folder: &Path) -> Option<GivenValue>
     let help = if param.doc.is_empty() { param.ty.to_string() } else { one_line(&param.doc) };
     let question = format!("{BOLD}{}{RESET} {DIM}({help}){RESET}: ", printable(&param.name));
     loop {
-        let text = console.ask_text(&question)?;
+        let is_hidden = param.ty == Type::Text && is_credential_name(&param.name);
+        let text = if is_hidden { console.ask_secret(&question) } else { console.ask_text(&question) }?;
+        learn_text(&param.name, &text);
         if text.is_empty() {
             continue;
         }

@@ -34,6 +34,9 @@ const DISPLAY: &[&str] = &[
 /// This file repeats the journal of a simulated run, also that of an older kup.
 const REPLAY: &[&str] = &["runtime/src/driver/rebuild.rs"];
 
+/// This file looks for the text that the test of a playbook expects.
+const EXPECTATIONS: &[&str] = &["operations/src/rehearsal/playbook_test.rs"];
+
 /// In these files, the sentence is that of Kubernetes, of ssh or of a library.
 const FOREIGN: &[&str] = &[
     "operations/src/files/loader.rs",
@@ -60,6 +63,10 @@ fn only_the_listed_files_search_in_a_sentence() {
             }
         }
     }
-    let listed = [OLD_JOURNALS, DISPLAY, REPLAY, FOREIGN].concat().into_iter().map(String::from).collect();
+    let listed = [OLD_JOURNALS, DISPLAY, REPLAY, EXPECTATIONS, FOREIGN]
+        .concat()
+        .into_iter()
+        .map(String::from)
+        .collect();
     assert_eq!(found, listed, "add a value to the type instead of searching in its text");
 }

@@ -9,7 +9,7 @@ use super::cluster_command::ATTRIBUTES;
 use super::file::{Fleet, FleetCluster, Jobs, Wave};
 use super::jobs;
 use crate::environment::Api;
-use crate::options::RunOptions;
+use crate::options::{RunOptions, shown_setting, split_setting, variable as variable_of};
 use crate::plan::request::RunRequest;
 use crate::{Context, Error, Notice, Result, library, shell_word};
 
@@ -36,6 +36,10 @@ pub fn manifests(cx: &Context, fleet: &Fleet) -> Result<String> {
     }
     let found = found.unwrap_or_default();
     report_missing(cx, fleet, jobs)?;
+    for pair in fleet.shared_args(&fleet.folder).set.iter().filter(|pair| shown_setting(pair) != **pair) {
+        let (name, _) = split_setting(pair).unwrap_or_default();
+        cx.report(Notice::CredentialInManifests { name, variable: &variable_of(name) });
+    }
     let mut text = shared(fleet, jobs);
     for (i, wave) in fleet.waves.iter().enumerate() {
         let existing = found.get(i).and_then(Option::as_ref).and_then(|job| job.spec.as_ref());
@@ -104,7 +108,7 @@ fn script(fleet: &Fleet, jobs: &Jobs, cluster: &FleetCluster) -> Vec<String> {
         Some(_) => String::new(),
         None => format!(" --kubeconfig {CLUSTER_DIR}/kubeconfig --ssh-config {CLUSTER_DIR}/ssh_config"),
     };
-    let words = args.words("run");
+    let words = args.unmasked_words("run");
     let key = fleet.key(cluster);
     let journals = jobs::journals(jobs);
     let run = format!("exec {words} --key {key} --yes --stay --journal {journals}{access} \"$@\"");

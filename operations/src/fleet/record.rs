@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use dsl::value::Version;
 use jiff::Timestamp;
 use jiff::civil::Date;
+use runtime::credentials::mask;
 use runtime::journal::lock_alone;
 use serde::{Deserialize, Serialize};
 
@@ -149,7 +150,8 @@ impl Record {
             let is_replaced = fleet.target.is_some() && last.exit == Some(Exit::Done.code());
             if !is_replaced && key::open(cx, &key).is_ok_and(|run| run.is_some()) {
                 let name = &cluster.name;
-                let then = &last.request;
+                // The file no longer has the old credentials, so the masker needs their names without `--set`.
+                let then = last.request.split(" --set ").map(mask).collect::<Vec<_>>().join(" --set ");
                 let message =
                     format!("the command for `{name}` has changed from `{then}` to `{now}` since it started");
                 return Err(Error::usage(message)

@@ -389,7 +389,7 @@ impl Waves<'_> {
         Ok(ClusterCommand {
             cluster: cluster.name.clone(),
             kup: self.kup.clone(),
-            line: self.fleet.command(cluster, &self.cx.global),
+            line: self.fleet.unmasked_command(cluster, &self.cx.global),
             log: self.record.log(cluster),
             cx: self.cx.clone(),
             key: self.fleet.key(cluster),

@@ -11,5 +11,6 @@ pub mod waivers;
 
 pub use self::global::GlobalOptions;
 pub use self::job::{Job, UpgradeRequest};
-pub use self::run::{RunOptions, sets, split_setting};
+pub use self::run::{RunOptions, read_setting, sets, split_setting};
+pub(crate) use self::run::{shown_setting, variable};
 pub use self::upgrade_form::UpgradeForm;

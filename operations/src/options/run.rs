@@ -5,9 +5,11 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
 use dsl::aliases;
+use dsl::value::Value;
 use dsl::written::Desired;
 use engine::plan::Plan;
 use engine::problem::Values;
+use runtime::credentials;
 use serde::{Deserialize, Serialize};
 
 use crate::options::global::GlobalOptions;
@@ -132,6 +134,12 @@ impl RunOptions {
 
     /// Returns the same command without the options by which it reaches its cluster.
     pub fn words(&self, verb: &str) -> String {
+        let set = self.set.iter().map(|pair| shown_setting(pair)).collect();
+        RunOptions { set, ..self.clone() }.unmasked_words(verb)
+    }
+
+    /// Returns the same with the credentials, for a command that kup executes or compares.
+    pub(crate) fn unmasked_words(&self, verb: &str) -> String {
         match &self.upgrade {
             Some(form) => form.words(if verb == "run" { "upgrade" } else { verb }, self),
             None => format!("kup {verb}{}", self.arguments()),
@@ -230,6 +238,38 @@ impl RunOptions {
 /// Splits the `NAME=VALUE` of `--set` or `--set-file`.
 pub fn split_setting(pair: &str) -> Option<(&str, &str)> {
     pair.split_once('=').map(|(name, value)| (name.trim(), value))
+}
+
+/// Returns the environment variable that sets a parameter. Its name cannot contain a dash.
+pub(crate) fn variable(name: &str) -> String {
+    format!("KUP_PARAM_{}", name.replace('-', "_"))
+}
+
+/// Returns a pair of `--set` for a printed command. If it contains a credential, its value is `$KUP_PARAM_name`.
+pub(crate) fn shown_setting(pair: &str) -> String {
+    let Some((name, value)) = split_setting(pair) else { return pair.to_string() };
+    let is_masked = |text: &str| credentials::mask(text) != text;
+    let is_named = !credentials::in_value(name, &Value::Text(value.to_string())).is_empty();
+    if is_named || is_masked(value) || is_masked(&option("--set", [pair])) {
+        return format!("{name}=${}", variable(name));
+    }
+    pair.to_string()
+}
+
+/// Reads a pair of `--set` from the command line. kup expands `$KUP_PARAM_name` itself, because a shell would turn an unset
+/// variable into an empty password.
+pub fn read_setting(pair: &str) -> Result<String, String> {
+    let Some((name, value)) = split_setting(pair) else { return Ok(pair.to_string()) };
+    let variable = variable(name);
+    if value.strip_prefix('$') != Some(&variable) {
+        credentials::learn_text(name, value);
+        return Ok(pair.to_string());
+    }
+
+    let value = std::env::var(&variable).or_else(|_| std::env::var(variable.to_ascii_uppercase()));
+    let value = value.map_err(|_| format!("${variable} is not set; export it with the value of `{name}`"))?;
+    credentials::learn_text(name, &value);
+    Ok(format!("{name}={value}"))
 }
 
 /// Returns whether such a pair is for a parameter, by its current or its stored name.

@@ -35,6 +35,8 @@ impl UpgradeForm {
                 Some((TARGET, target)) if target == self.target => {}
                 // A hint has suggested another version.
                 Some((TARGET, target)) => version = target,
+                // Only `--set` expands a variable.
+                Some((_, value)) if value.starts_with('$') => set.push(pair.clone()),
                 Some((name, value)) if self.options.iter().any(|option| is_for(option, name)) => {
                     let name = aliases::current(name);
                     options += &format!(" --{} {}", name.replace('_', "-"), shell_word(value));

@@ -6,21 +6,19 @@ use std::path::Path;
 use dsl::aliases::{self, ALIASES};
 use dsl::eval::Data;
 use dsl::program::{Param, Program};
-use dsl::value::Secret;
+use dsl::value::{Secret, Value};
 use engine::params::{self, GivenValue, Origin, RawValue};
 use indexmap::IndexMap;
 use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
+use runtime::credentials;
 
 use crate::files::loader;
 use crate::files::paths::{absolute, folder_of};
 use crate::library::settings;
-use crate::options::{RunOptions, connection, split_setting};
+use crate::options::{RunOptions, connection, split_setting, variable};
 use crate::{Error, Result};
-
-/// The prefix of environment variables that set a parameter.
-const VARIABLE: &str = "KUP_PARAM_";
 
 /// The given values of parameters, by their names.
 pub type Given = IndexMap<String, GivenValue>;
@@ -34,6 +32,7 @@ pub(crate) fn read(args: &RunOptions) -> Result<Given> {
         let text = loader::read(Path::new(&file), "file")?;
         let text = text.strip_suffix('\n').unwrap_or(&text);
         let text = text.strip_suffix('\r').unwrap_or(text).to_string();
+        credentials::learn_text(&name, &text);
         let origin = Origin::SetFile(file);
         given.insert(name, GivenValue { written: RawValue::Text(text), origin, folder: here.clone() });
     }
@@ -108,6 +107,7 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
         let written = if param.ty.is_secret() {
             RawValue::Secret(Secret::Env(variable.clone()))
         } else {
+            credentials::learn_text(&param.name, &text);
             RawValue::Text(text)
         };
         let origin = Origin::Environment(variable);
@@ -118,8 +118,6 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
 
 /// Returns the environment variable for a parameter: its exact name if that is set, or else the uppercase form.
 fn variable_of(program: &Program, name: &str) -> String {
-    // The name of an environment variable cannot contain a dash.
-    let variable = |name: &str| format!("{VARIABLE}{}", name.replace('-', "_"));
     let exact = variable(name);
     let uppercase = exact.to_ascii_uppercase();
     if std::env::var_os(&exact).is_some() || std::env::var_os(&uppercase).is_none() {
@@ -164,6 +162,7 @@ pub(crate) fn values_file(path: &Path) -> Result<Given> {
     let folder = folder_of(path)?;
     let given = |(key, value): (String, toml::Value)| {
         let data = data(value).map_err(|why| Error::usage(format!("`{name}`: `{key}` {why}")))?;
+        credentials::learn(&key, &untyped(&data));
         let origin = Origin::Values(name.clone());
         Ok((key, GivenValue { written: RawValue::Data(data), origin, folder: folder.clone() }))
     };
@@ -186,6 +185,18 @@ pub(crate) fn data(value: toml::Value) -> Result<Data, &'static str> {
         }
         toml::Value::Datetime(_) => return Err("is a date, which no parameter accepts"),
     })
+}
+
+/// Returns the texts of a value, so that its credentials are known before an error can quote them.
+pub(crate) fn untyped(data: &Data) -> Value {
+    match data {
+        Data::Text(text) => Value::Text(text.clone()),
+        Data::List(items) => Value::List(items.iter().map(untyped).collect()),
+        Data::Record(fields) => {
+            Value::Record(fields.iter().map(|(name, field)| (name.clone(), untyped(field))).collect())
+        }
+        Data::Number(_) | Data::Bool(_) => Value::None,
+    }
 }
 
 /// Converts an error in the values of the parameters, with its hint.

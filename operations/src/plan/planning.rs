@@ -16,6 +16,7 @@ use engine::plan::effects::{Certainty, Change, HostEffects};
 use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work, WrittenPaths};
 use engine::problem::{Accepted, Failure};
 use indexmap::IndexMap;
+use runtime::credentials;
 use runtime::driver;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
@@ -109,8 +110,11 @@ fn expand(
     inventory: &Inventory,
 ) -> Result<Plan, Refusal> {
     let values = params::resolve(program, given, inventory).map_err(Refusal::Params)?;
+    // An error of the plan can quote a value.
+    program.params.iter().zip(&values).for_each(|(param, value)| credentials::learn(&param.name, value));
     let origins = params::origins(program, given);
     let mut plan = plan::build(program, inventory, &values).map_err(Refusal::Playbook)?;
+    credentials::learn_plan(&plan);
     args::verify(&plan).map_err(|failure| {
         let hint = "this is a bug in kup, unless one of your modules declares this verb as a `native task`"
             .to_string();

@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use dsl::playbook_test::Test;
-use dsl::program::Program;
+use dsl::program::{ExprKind, Program};
 use dsl::source::Sources;
 use engine::params::{GivenValue, Origin};
 use engine::problem::Accepted;
 use indexmap::IndexMap;
+use runtime::credentials;
 use runtime::port::Ports;
 use stdlib::tables::Tables;
 
@@ -64,6 +65,12 @@ impl RunRequest {
 
         let extensions = SharedExtensions::of(&args);
         let checked = extensions.compile(cx, file, &args)?;
+        // A diagnostic can quote the line of a default.
+        for param in checked.program.iter().flat_map(|program| &program.params) {
+            if let Some(ExprKind::Literal(default)) = param.default.as_ref().map(|default| &default.kind) {
+                credentials::learn(&param.name, default);
+            }
+        }
         cx.report(Notice::Tables(&Tables::in_use()));
         cx.report(Notice::Diagnostics { sources: &checked.sources, found: &checked.diagnostics });
         let Some(program) = checked.program else {

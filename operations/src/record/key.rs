@@ -6,6 +6,7 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{Seek, Write};
 use std::path::PathBuf;
 
+use runtime::credentials;
 use runtime::journal::{RunDir, Store, lock_alone};
 use serde::{Deserialize, Serialize};
 
@@ -66,6 +67,7 @@ impl KeyedRequest {
             let name = names.into_iter().find(|name| before.get(*name) != now.get(*name))?;
             let shown = |value: Option<&String>| {
                 value.map_or("unset".to_string(), |value| {
+                    credentials::learn_text(name, value);
                     format!("`{}`", one_line(value).chars().take(80).collect::<String>())
                 })
             };

@@ -6,6 +6,7 @@ use dsl::program::Param;
 use engine::params::{self, GivenValue, Origin, ParamError, RawValue};
 use engine::plan::{self, Edits, NewSettings, Plan, PlanPair};
 use indexmap::IndexMap;
+use runtime::credentials::{MASK, in_value};
 use stdlib::inventory;
 
 use crate::identity::whoami;
@@ -73,7 +74,11 @@ pub(crate) fn change(
     for Param { name, .. } in changed {
         if let Some(text) = texts.get(name) {
             settings.insert(name.clone(), text.clone());
-            was.insert(name.clone(), old.params[name].to_string());
+            let before = &old.params[name];
+            was.insert(
+                name.clone(),
+                if in_value(name, before).is_empty() { before.to_string() } else { MASK.into() },
+            );
         }
     }
     let settings = NewSettings { by: whoami(), why: String::new(), settings, was, edits };

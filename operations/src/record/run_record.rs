@@ -14,6 +14,7 @@ use engine::plan::{Plan, StepId};
 use engine::scheduler::{Input, Mode, RunState, Scheduler};
 use engine::stop::Stop;
 use engine::version_skew::versioned;
+use runtime::credentials;
 use runtime::driver::millis;
 use runtime::journal::{Journal, JournalError, Records, RunDir, StoredPlan};
 use runtime::{file, local_files};
@@ -116,6 +117,7 @@ impl RunRecord {
 
     /// Adds an event that this process has written to the journal. Returns it with complete hints.
     pub fn add(&mut self, at: u64, time: Option<u64>, mut event: Event) -> &Event {
+        credentials::learn_event(&event);
         self.recorded.times.extend(time);
         self.spent.advance(&self.scheduler, at);
         self.scheduler.apply(at, &event);

@@ -19,6 +19,7 @@ use engine::inventory::Inventory;
 use engine::params::Origin;
 use engine::plan::{self, Plan, PlanHook, Step, StepId};
 use engine::problem::Failure;
+use runtime::credentials::mask;
 use runtime::session::Session;
 use sim::{Answer, Cluster, Join, Leave};
 
@@ -162,10 +163,15 @@ fn is_approved(asked: &str, approved: &[String]) -> bool {
 fn is_expected(test: &Test, failure: &str) -> bool {
     test.expected.iter().any(|expected| match &expected.condition {
         Predicate::Failure(text) | Predicate::RunOutcome(_, ExpectedMessage::Text(text)) => {
-            failure.contains(text)
+            has_text(failure, text)
         }
         _ => false,
     })
+}
+
+/// Returns whether a message contains the expected text, whose credentials the run has masked.
+fn has_text(message: &str, text: &str) -> bool {
+    message.contains(text) || message.contains(&*mask(text))
 }
 
 /// Formats a failure with its step on one line.
@@ -354,7 +360,7 @@ impl TestRun {
                 (changes as u64 != *wanted)
                     .then(|| format!("{}; {}", count(changes, "change"), self.summary()))
             }
-            Predicate::Failure(text) if self.failures.iter().any(|failure| failure.contains(text)) => None,
+            Predicate::Failure(text) if self.failures.iter().any(|failure| has_text(failure, text)) => None,
             Predicate::Failure(_) if self.failures.is_empty() => {
                 Some(format!("nothing failed; {}", self.summary()))
             }
@@ -362,7 +368,7 @@ impl TestRun {
             Predicate::RunOutcome(end, message) => {
                 let has_message = match message {
                     ExpectedMessage::Anything => true,
-                    ExpectedMessage::Text(text) => self.messages.iter().any(|s| s.contains(text)),
+                    ExpectedMessage::Text(text) => self.messages.iter().any(|s| has_text(s, text)),
                     ExpectedMessage::Code(_) if *end != RunOutcome::Refused => {
                         return Some(format!("only `refused` can have a code; {}", self.summary()));
                     }

@@ -9,9 +9,9 @@ use engine::params::RawValue;
 use engine::problem::Accepted;
 
 use crate::files::paths::path_from;
-use crate::options::RunOptions;
 use crate::options::connection::ACCEPT;
 use crate::options::stored::{has_other_hosts, has_values_file, load_run_options};
+use crate::options::{RunOptions, shown_setting};
 use crate::plan::accept;
 use crate::plan::params::{self, Given};
 use crate::plan::rollback_options::written;
@@ -89,7 +89,8 @@ pub fn check(cx: &Context, saved: &RunRecord, verb: &str, set: &[String]) -> Res
         return Err(error.hint(or_keep));
     }
 
-    let options: String = pairs.iter().map(|pair| format!(" --set {}", shell_word(pair))).collect();
+    let options: String =
+        pairs.iter().map(|pair| format!(" --set {}", shell_word(&shown_setting(pair)))).collect();
     let apply = saved.options.complete(&format!("kup resume {}{options}", saved.id()));
     if named.is_some() {
         return Err(Error::new(Exit::Blocked, text)

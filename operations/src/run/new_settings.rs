@@ -4,7 +4,7 @@ use dsl::aliases;
 use engine::params::GivenValue;
 use engine::plan::NewSettings;
 
-use crate::options::split_setting;
+use crate::options::{shown_setting, split_setting};
 use crate::plan::{params, url_credentials, workload_settings};
 use crate::record::new_settings::{SettingsChange, SettingsRefusal, change};
 use crate::record::run_record::RunRecord;
@@ -17,7 +17,8 @@ pub fn read(saved: &RunRecord, pairs: &[String], why: &str) -> Result<Option<New
     if texts.is_empty() {
         return Ok(None);
     }
-    let options: Vec<String> = pairs.iter().map(|pair| format!("--set {}", shell_word(pair))).collect();
+    let options: Vec<String> =
+        pairs.iter().map(|pair| format!("--set {}", shell_word(&shown_setting(pair)))).collect();
     let refuse = |reason: &str| {
         let message = format!("run {} cannot be resumed with `{}`: {reason}", saved.id(), options.join(" "));
         Error::new(Exit::Blocked, message)

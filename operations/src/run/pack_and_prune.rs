@@ -7,7 +7,7 @@ use std::time::Duration;
 use dsl::value::Value;
 use engine::event::Event;
 use indexmap::IndexSet;
-use runtime::credentials::{contains_credential, mask, mask_stdout};
+use runtime::credentials::{contains_credential, in_value, mask, mask_stdout};
 use runtime::journal::{self, RunDir};
 
 use crate::environment::simulation::runs_on_cluster;
@@ -98,6 +98,13 @@ pub fn unmasked_credentials(saved: &RunRecord) -> IndexSet<String> {
     }
 
     for (_, event) in &saved.recorded.events {
+        if let Event::SettingsChanged(new) = event {
+            let named = new
+                .settings
+                .iter()
+                .filter(|(name, text)| has_credential(name, &Value::Text((*text).clone())));
+            places.extend(named.map(|(name, _)| format!("the setting `{name}`")));
+        }
         if let Event::StepDone { step, value, .. } = event {
             let step = plan.step(*step);
             let is_bare = |text: &str| mask_stdout(&step.text, text) != text;
@@ -116,12 +123,7 @@ pub fn unmasked_credentials(saved: &RunRecord) -> IndexSet<String> {
 }
 
 fn has_credential(name: &str, value: &Value) -> bool {
-    match value {
-        Value::Text(text) => contains_credential(&serde_json::json!({ name: text }).to_string()),
-        Value::List(items) => items.iter().any(|item| has_credential(name, item)),
-        Value::Record(fields) => fields.iter().any(|(name, field)| has_credential(name, field)),
-        _ => false,
-    }
+    !in_value(name, value).is_empty()
 }
 
 /// Imports a run from a file.

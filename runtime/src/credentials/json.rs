@@ -30,12 +30,26 @@ pub(super) fn find(line: &str) -> Spans {
         if is_value && ((is_in_data && is_literal(string)) || is_credential(name, string)) {
             found.push(start..end);
         } else if string.len() >= 8 {
-            let inner = in_string(&line[start - 1..=end]);
+            let inner = in_string(&line[start - 1..=end], &positions);
             found.extend(inner.into_iter().map(|span| start + span.start..start + span.end));
         }
 
         earlier = [earlier[1], earlier[2], string];
         done = end + 1;
+    }
+    found
+}
+
+/// Searches the strings of a line, except for the names of fields.
+pub(super) fn in_values(line: &str, search: &dyn Fn(&str) -> Spans) -> Spans {
+    let mut found = Spans::new();
+    let mut done = 0;
+    while let Some((start, end)) = next_string(line, done) {
+        done = end + 1;
+        if !line[done..].starts_with(':') {
+            let inner = in_string(&line[start - 1..=end], search);
+            found.extend(inner.into_iter().map(|span| start + span.start..start + span.end));
+        }
     }
     found
 }
@@ -54,11 +68,11 @@ fn next_string(line: &str, from: usize) -> Option<(usize, usize)> {
 }
 
 /// Returns the credentials in a quoted string, as positions in its escaped content.
-fn in_string(quoted: &str) -> Spans {
+fn in_string(quoted: &str, search: &dyn Fn(&str) -> Spans) -> Spans {
     let escaped = &quoted[1..quoted.len() - 1];
     let decoded = if escaped.contains('\\') { serde_json::from_str::<String>(quoted).ok() } else { None };
-    let Some(decoded) = decoded else { return positions(escaped) };
-    let spans = positions(&decoded);
+    let Some(decoded) = decoded else { return search(escaped) };
+    let spans = search(&decoded);
     if spans.is_empty() {
         return spans;
     }

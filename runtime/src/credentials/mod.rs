@@ -1,12 +1,14 @@
-//! The masker: finds credentials by their usual forms, for screens, diffs, logs, reports and packed runs. `secret.rs` adds
-//! the secrets that a playbook declares.
+//! The masker: finds credentials by their usual forms, for screens, diffs, logs, reports and packed runs. `known.rs` adds
+//! the values that it has recognized before, and `secret.rs` the secrets that a playbook declares.
 //!
 //! It guesses, so it must never touch data that a run uses. It sees all output, so it scans by hand, in linear time: release
 //! builds do not optimize the regex crates.
 
 mod blocks;
 mod json;
+mod known;
 mod names;
+pub(crate) mod replacements;
 mod tokens;
 mod values;
 
@@ -15,6 +17,7 @@ use std::ops::Range;
 
 use crate::address::logins;
 
+pub use known::{OLD_CREDENTIAL, in_value, is_distinctive, learn, learn_event, learn_plan, learn_text};
 pub use names::is_credential_name;
 
 /// The text that replaces a secret.
@@ -25,10 +28,12 @@ type Spans = Vec<Range<usize>>;
 
 /// Masks all credentials. The text keeps its number of lines, and JSON stays valid.
 pub fn mask(text: &str) -> Cow<'_, str> {
-    let spans = positions(text);
+    let mut spans = positions(text);
+    spans.extend(known::find(text));
     if spans.is_empty() {
         return Cow::Borrowed(text);
     }
+    spans.sort_by_key(|span| span.start);
 
     let mut masked = String::new();
     let mut done = 0;
@@ -103,8 +108,8 @@ pub fn has_mask(text: &str) -> bool {
     text.contains(MASK) && mask(&text.replace(MASK, "0123456789abcdef")) == text
 }
 
-/// Returns the positions of all credentials, ordered by their start. They can overlap.
-pub(crate) fn positions(text: &str) -> Spans {
+/// Returns the positions of the credentials that have a usual form. They can overlap.
+fn positions(text: &str) -> Spans {
     let lines = lines(text);
     let mut spans = blocks::find(&lines);
     spans.extend(blocks::vault_keys(text));
@@ -114,7 +119,6 @@ pub(crate) fn positions(text: &str) -> Spans {
     }
 
     spans.retain(|span| !span.is_empty() && text[span.clone()] != *MASK);
-    spans.sort_by_key(|span| span.start);
     spans
 }
 

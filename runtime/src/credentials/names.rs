@@ -211,7 +211,8 @@ pub(super) fn is_literal(value: &str) -> bool {
 
 fn is_variable(value: &str) -> bool {
     let Some(name) = value.strip_prefix('$') else { return false };
-    name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_')
+    name.starts_with("KUP_PARAM_")
+        || name.chars().all(|c| c.is_ascii_uppercase() || c.is_ascii_digit() || c == '_')
         || name.chars().all(|c| c.is_ascii_lowercase() || c == '_')
 }
 

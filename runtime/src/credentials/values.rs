@@ -110,7 +110,7 @@ fn after_equals<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
     }
 
     let kind = names::kind(name)?;
-    // The commands that kup suggests must work.
+    // The commands that kup suggests must work. They have a variable in place of a credential.
     if matches!(last_word(before), "--set" | "--set-file") && !name.contains('.') && !before.contains("helm ")
     {
         return None;

@@ -18,6 +18,7 @@ use super::format::JournalHeader;
 use super::read::Records;
 use super::stored_plan::StoredPlan;
 use super::write::Journal;
+use crate::credentials;
 
 const JOURNAL: &str = "journal.jsonl";
 const PLAN: &str = "plan.json";
@@ -216,6 +217,7 @@ impl RunDir {
         let path = self.path.join(PLAN);
         let text = fs::read_to_string(&path).map_err(JournalError::read(&path))?;
         StoredPlan::from_json(&text)
+            .inspect(|stored| credentials::learn_plan(&stored.plan))
             .map_err(|e| JournalError::Content(format!("cannot read `{}`: {e}", path.display())))
     }
 
@@ -254,7 +256,9 @@ impl RunDir {
         let path = self.journal();
         tracing::debug!("reading the journal of run {}", self.run);
         let bytes = fs::read(&path).map_err(JournalError::read(&path))?;
-        Records::read(&bytes, &Keys::new(&stored.plan), &stored.digest)
+        let records = Records::read(&bytes, &Keys::new(&stored.plan), &stored.digest)?;
+        records.events.iter().for_each(|(_, event)| credentials::learn_event(event));
+        Ok(records)
     }
 
     /// Opens the journal to continue it. An incomplete record at the end is cut off.

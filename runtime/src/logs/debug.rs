@@ -12,7 +12,9 @@ static FILE: OnceLock<LogFile> = OnceLock::new();
 pub fn open(run: &Path) {
     FILE.get_or_init(|| LogFile::new(run, DEBUG));
 
-    let command: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    // After `--set`, the masker would leave a short password as it is.
+    let command: Vec<String> =
+        std::env::args_os().map(|word| without_secrets(&word.to_string_lossy())).collect();
     let version = env!("CARGO_PKG_VERSION");
     let (os, arch) = (std::env::consts::OS, std::env::consts::ARCH);
     tracing::info!(%version, %os, %arch, pid = std::process::id(), "{}", command.join(" "));

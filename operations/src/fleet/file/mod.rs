@@ -327,12 +327,12 @@ impl Fleet {
 
     /// Returns the playbook and its parameters, as the file names them.
     pub(crate) fn request(&self) -> String {
-        self.shared_args(Path::new("")).words("run")
+        self.shared_args(Path::new("")).unmasked_words("run")
     }
 
     /// Returns the part of the command for a cluster that cannot change after its run has begun.
     pub(super) fn request_of(&self, cluster: &FleetCluster) -> String {
-        self.args_of(cluster, Path::new("")).words("run")
+        self.args_of(cluster, Path::new("")).unmasked_words("run")
     }
 
     /// Returns the clusters of all waves.
@@ -431,6 +431,13 @@ impl Fleet {
         let words = self.run_args(cluster).words("run");
         let words = format!("{words} --key {} --yes", self.key(cluster));
         self.global(cluster, global).complete(&words)
+    }
+
+    /// Returns the same command with its credentials, for a child process.
+    pub(crate) fn unmasked_command(&self, cluster: &FleetCluster, global: &GlobalOptions) -> String {
+        let rest =
+            self.global(cluster, global).complete(&format!("kup run --key {} --yes", self.key(cluster)));
+        self.run_args(cluster).unmasked_words("run") + rest.trim_start_matches("kup run")
     }
 }
 

@@ -6,6 +6,7 @@ use dsl::eval::{Data, read_data};
 use dsl::program::{ExprKind, Program};
 use dsl::value::{Secret, Type};
 use engine::params::GivenValue;
+use runtime::credentials;
 use toml::Spanned;
 
 use super::{Fleet, Mistake, check_text, mistake};
@@ -20,6 +21,7 @@ use crate::{Error, Exit, Result};
 pub(super) fn read(name: &Spanned<String>, value: &toml::Value) -> Result<(String, Data), Mistake> {
     let at = name.span().start;
     let data = params::data(value.clone()).or_else(|why| mistake(at, format!("`set.{name}` {why}"), ""))?;
+    credentials::learn(name.get_ref(), &params::untyped(&data));
     check_text(at, &pair(name.get_ref(), &data), &format!("set.{name}"))?;
     Ok((name.to_string(), data))
 }

@@ -1,7 +1,7 @@
 //! Warns of credentials in a plan. kup masks them in all output, but a run stores its parameters as plain text.
 
 use dsl::value::Value;
-use runtime::credentials::contains_credential;
+use runtime::credentials::{contains_credential, in_value, is_distinctive};
 
 use super::commands::COMMANDS;
 use crate::plan::reasons::{Concern, Topic};
@@ -16,9 +16,13 @@ pub(super) fn stored_as_plain_text(review: &PlanReview) -> Vec<Concern> {
     let is_open = |value: &Value| any_text(value, has_credential);
     let mut all = Vec::new();
     for (name, value) in &plan.params {
-        if is_open(value) {
+        let found = in_value(name, value);
+        if is_open(value) || !found.is_empty() {
             let what = if any_text(value, has_login) { "credentials" } else { "a password or token" };
-            let text = format!("`{name}` contains {what}, which the run would store in plain text");
+            let mut text = format!("`{name}` contains {what}, which the run would store in plain text");
+            if !found.iter().all(|credential| is_distinctive(credential)) {
+                text += "; it is too short or common to be masked everywhere";
+            }
             all.push(Concern::new(Topic::Other, "login", text).with_fix(safe_way(name)));
         }
     }

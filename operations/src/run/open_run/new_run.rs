@@ -77,7 +77,7 @@ pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOption
     };
     args.set.extend(first.set.into_iter().filter(is_omitted));
     args.set_file.extend(first.set_file.into_iter().filter(is_omitted));
-    (args.words("run") != request.args.words("run")).then_some(args)
+    (args.unmasked_words("run") != request.args.unmasked_words("run")).then_some(args)
 }
 
 /// Fails if a new plan would override a decision in an open run. Otherwise returns a note for each open run of another playbook
