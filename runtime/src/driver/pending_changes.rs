@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use super::executor::Executor;
 use super::within;
 use crate::action::{Check, PendingChange, PendingChanges, parse_record, recorded_undos};
+use crate::credentials;
 use crate::failed_read::{OrLog, retried};
 use crate::step_warnings::warn_in_step;
 
@@ -99,6 +100,10 @@ impl Executor {
 
         if change.host.is_none() {
             limit_for_lease(&mut entries);
+            // Many users can read Leases. The run's own rollback has the state in its journal.
+            for entry in &mut entries {
+                entry.undo_state.take_if(|state| has_credential(state));
+            }
         }
         let text = serde_json::json!(entries).to_string();
         let text = text.as_str();
@@ -229,6 +234,11 @@ fn limit_for_lease(entries: &mut [UnfinishedChange]) {
             has_list(state) || serde_json::json!(state).to_string().len() > MAX_STATE_IN_LEASE
         });
     }
+}
+
+fn has_credential(state: &Value) -> bool {
+    let text = state.to_string();
+    !credentials::in_value("", state).is_empty() || credentials::mask(&text) != text
 }
 
 fn has_list(state: &Value) -> bool {

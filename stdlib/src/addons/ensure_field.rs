@@ -6,6 +6,7 @@ use engine::inventory::Inventory;
 use engine::problem::{Advice, Class, Failure, Remedy};
 use kube::api::{Api, DynamicObject, Patch, PatchParams};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
+use runtime::credentials::{self, MASK, OLD_CREDENTIAL};
 use runtime::failed_read::if_available;
 use runtime::preview::Preview;
 use serde_json::{Value as Json, json};
@@ -30,6 +31,9 @@ const USUAL_APIS: [&str; 8] = [
 /// The maximum number of keys in a field path.
 const MAX_DEPTH: usize = 100;
 
+/// The field with the previous value, if the undo state also names it as a credential.
+const OLD_VALUE: &str = "value";
+
 /// Implements the three verbs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ensure {
@@ -50,10 +54,18 @@ impl Action for Ensure {
 
         let now = at(&object, &path);
         let wanted = self.wanted(cx, &target, now);
+        let [old, new] = [now, &wanted].map(|value| credential(&object, &path, value));
+        let current = if old.is_some() { MASK.to_string() } else { shown(now) };
         if target.has(&object, &path, &wanted).await? {
-            return Ok(done(format!("{} has {}", target.name.title(), shown(now))));
+            return Ok(done(format!("{} has {current}", target.name.title())));
         }
-        Ok(needs_with(shown(now), shown(&wanted), Value::Text(now.to_string())))
+
+        let desired = if new.is_some() { MASK.to_string() } else { shown(&wanted) };
+        let mut state = Value::Text(now.to_string());
+        if let Some(old) = old {
+            state = Value::Record([(OLD_VALUE.to_string(), state), (OLD_CREDENTIAL.to_string(), old)].into());
+        }
+        Ok(needs_with(current, desired, state))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
@@ -85,12 +97,14 @@ impl Action for Ensure {
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        let old: Json = serde_json::from_str(read_text(Some(before))).map_err(|error| {
-            Failure::last(format!("cannot read the previous value from the journal: {error}"))
-        })?;
+        let old: Json =
+            serde_json::from_str(read_text(before.get(OLD_VALUE).or(Some(before)))).map_err(|error| {
+                Failure::last(format!("cannot read the previous value from the journal: {error}"))
+            })?;
         let (path, target) = (self.path(cx)?, Target::of(cx, *self).await?);
         let Some(object) = target.read().await? else { return Ok(()) };
         let now = at(&object, &path);
+        credential(&object, &path, now);
         if *now == old {
             return Ok(());
         }
@@ -278,6 +292,17 @@ impl Target {
     }
 }
 
+/// If a field's value is a credential by its name, masks it from now on, and returns it as a record with that name.
+fn credential(object: &Json, path: &[String], value: &Json) -> Option<Value> {
+    let (key, parent) = path.split_last()?;
+    // A container's variable has its name next to its value.
+    let name = at(object, parent)["name"].as_str().filter(|_| key == "value").unwrap_or(key);
+    let named = Value::Record([(name.to_string(), Value::Text(value.as_str()?.to_string()))].into());
+    let is_credential =
+        credentials::is_credential_name(name) && !credentials::in_value("", &named).is_empty();
+    is_credential.then_some(named).inspect(|named| credentials::learn("", named))
+}
+
 fn is_percentage(value: &Json) -> bool {
     value.as_str().and_then(|text| text.strip_suffix('%')).is_some_and(|number| number.parse::<u32>().is_ok())
 }
@@ -382,7 +407,7 @@ fn shown(value: &Json) -> String {
         Json::String(text) if text.lines().count() > 1 => {
             format!("a string of {} lines", text.lines().count())
         }
-        value => value.to_string().chars().take(120).collect(),
+        value => credentials::mask(&value.to_string()).chars().take(120).collect(),
     }
 }
 
