@@ -111,3 +111,52 @@ fn a_control_plane_node_that_the_cluster_needs_is_not_even_drained() {
         }
     }
 }
+
+const LEDGER: &str = r#"version = "v1.33.4"
+control_plane = 1
+pool = [{ name = "w", count = 3 }]
+workload = [{ name = "ledger", namespace = "shop", kind = "StatefulSet", replicas = 1, local_volumes = ["w2"] }]
+"#;
+const VOLUME: &str = "data-loss@shop/local-ledger-0";
+
+#[test]
+fn a_local_volume_blocks_the_replacement_until_its_loss_is_accepted() {
+    let replace = |more: &str| {
+        Kup::new()
+            .with("c.toml", LEDGER)
+            .run(&format!("run std/node-replace --sim c.toml --yes --json {more}"))
+    };
+    let resets =
+        |more: &str| changes(&replace(more).exits(3)).iter().any(|one| one.starts_with("reset node"));
+
+    replace("--set old=w2").exits(4).says(VOLUME).says("pod ledger-0");
+    replace("--set old=w2 --set emptydir=delete --accept data-loss --why caches").exits(4).says(VOLUME);
+    assert!(resets(&format!("--set old=w2 --accept {VOLUME} --why restored")));
+    assert!(resets("--set old=w1"));
+    assert_eq!(changes(&replace("--set old=w2 --set gone=true").exits(3)), ["delete node on w2"]);
+}
+
+#[test]
+fn any_plan_that_removes_a_node_names_its_local_volume() {
+    for step in [
+        "reset node",
+        "delete node",
+        "run command \"sudo kubeadm reset -f\"",
+        "run command \"kubectl delete node ${node}\" on=local",
+    ] {
+        for (node, is_lost) in [("w1", false), ("w2", true)] {
+            let lane = format!("each node in workers where name == \"{node}\" {{\ndrain\n{step}\n}}");
+            let playbook = format!("use std/replace\nplaybook \"p\"\nstage s {{\n{lane}\n}}\n");
+            let plan =
+                Kup::new().with("c.toml", LEDGER).with("p.kup", &playbook).run("plan p.kup --sim c.toml");
+            assert_eq!((plan.stdout + &plan.stderr).contains(VOLUME), is_lost, "{step} on {node}");
+        }
+    }
+}
+
+#[test]
+fn a_provider_that_replaces_nodes_loses_their_local_volumes() {
+    let shape = LEDGER.replace("control_plane = 1", "control_plane = 0\nmanaged = \"eks\"");
+    let kup = Kup::new().with("c.toml", &shape);
+    kup.run("plan std/eks --set cluster=sim --set target=v1.34 --sim c.toml").exits(4).says(VOLUME);
+}

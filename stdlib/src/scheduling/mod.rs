@@ -18,6 +18,7 @@ pub(crate) mod cordon;
 pub(crate) mod ids;
 pub(crate) mod kured;
 pub(crate) mod label_selector;
+pub(crate) mod local_volumes;
 pub(crate) mod node_marks;
 pub(crate) mod pdb_index;
 pub(crate) mod pdb_operators;

@@ -233,6 +233,27 @@ impl HostEffects {
             && self.does(Change::Swap) == Certainty::No
     }
 
+    /// Returns the node `here` if `kubeadm reset` runs on it, and the arguments of `kubectl delete node`.
+    pub fn removed_nodes<'a>(&'a self, here: Option<&'a str>) -> Vec<&'a str> {
+        let mut nodes = Vec::new();
+        for command in &self.0 {
+            let words: Vec<&str> = command.words.iter().map(String::as_str).collect();
+            let has = |word: &str| words.contains(&word);
+            match command.binary().rsplit('/').next() {
+                _ if words.iter().any(|word| word.starts_with("--dry-run")) => {}
+                Some("kubeadm") if has("reset") => nodes.extend(here),
+                Some("kubectl") if has("delete") => {
+                    let is_kind = |word: &str| ["no", "node", "nodes"].contains(&word);
+                    nodes.extend(words.iter().copied().skip_while(|word| !is_kind(word)).skip(1));
+                    let pairs = words.iter().copied().filter_map(|word| word.split_once('/'));
+                    nodes.extend(pairs.filter(|(kind, _)| is_kind(kind)).map(|(_, name)| name));
+                }
+                _ => {}
+            }
+        }
+        nodes
+    }
+
     /// Returns whether the commands only restart, reload or check, such as `nginx -t && systemctl reload nginx`.
     pub(crate) fn only_reload(&self) -> bool {
         let is_repeatable = |command: &Command| {

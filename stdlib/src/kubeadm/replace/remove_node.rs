@@ -2,14 +2,16 @@
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::Failure;
+use engine::problem::{Failure, Finding};
 use k8s_openapi::api::core::v1::Node;
 use kube::api::{Api, DeleteParams};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::Command;
 
+use crate::finding::DATA_LOSS;
 use crate::host::{Host, background, failure};
 use crate::kubeadm::replace::join_node::KUBELET;
+use crate::scheduling::local_volumes;
 use crate::verb::{Result, done, needs};
 use crate::{api, args};
 
@@ -34,6 +36,7 @@ impl Action for ResetNode {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
+        keeps_local_volumes(cx, &host.name).await?;
         let command = Command::change(["kubeadm", "reset", "--force"]);
         background::start(cx, &host, &command, WHAT).await
     }
@@ -68,6 +71,18 @@ impl Action for DeleteNode {
     }
 }
 
+/// Repeats the plan's check, because a volume can be bound while the run waits.
+async fn keeps_local_volumes(cx: &Context, name: &str) -> Result<()> {
+    let is_accepted = |finding: &Finding| cx.accepted.contains(&finding.name());
+    let Some(kube) = cx.ports.kube.as_ref().filter(|_| !is_accepted(&DATA_LOSS.at(name, ""))) else {
+        return Ok(());
+    };
+    let lost = local_volumes::lost_with(kube, &[name].into()).await?;
+    let lost: Vec<Finding> =
+        lost.into_iter().map(|(_, finding)| finding).filter(|one| !is_accepted(one)).collect();
+    if lost.is_empty() { Ok(()) } else { Err(Failure::of(lost)) }
+}
+
 /// Checks that a node is not the only control plane node. The cluster would be lost without it, even with an external etcd.
 fn is_not_the_last(cx: &Context, name: &str) -> Result<()> {
     let nodes = &cx.inventory.nodes;
@@ -83,10 +98,14 @@ fn is_not_the_last(cx: &Context, name: &str) -> Result<()> {
 mod tests {
     use std::sync::Arc;
 
+    use serde_json::json;
+
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
 
     const SHOW: &str = "systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus";
+
+    const VOLUMES: &str = "/api/v1/persistentvolumes";
 
     fn plane(fixture: &Fixture, others: bool) -> Context {
         let mut cx = fixture.step(&[]);
@@ -129,11 +148,33 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn keeps_a_volume_that_was_bound_after_the_plan() {
+        let fixture = Fixture::default().file(KUBELET, "kind: Config\n");
+        fixture.cluster.node("n1", "v1.34.2", false);
+        fixture.cluster.pod("shop", "db-0", "n1", |pod| {
+            pod["spec"]["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "db"}}]);
+        });
+        let spec = json!({"claimRef": {"namespace": "shop", "name": "db"}, "hostPath": {"path": "/db"}});
+        fixture
+            .cluster
+            .put(VOLUMES, json!({"metadata": {}, "items": [{"spec": spec, "status": {"phase": "Bound"}}]}));
+
+        let failure = perform(&ResetNode, &fixture.step(&[])).await.unwrap_err();
+        assert_eq!(
+            Vec::from_iter(failure.findings.iter().map(Finding::name)),
+            ["data-loss@shop/db"],
+            "{failure:?}"
+        );
+        assert!(!fixture.sent().contains("kubeadm reset"));
+    }
+
+    #[tokio::test]
     async fn reports_why_a_reset_failed() {
         let fixture = Fixture::default()
             .file(KUBELET, "kind: Config\n")
             .says(SHOW, "LoadState=loaded\nActiveState=failed\nSubState=failed\nResult=exit-code\nExecMainCode=1\nExecMainStatus=1\n")
             .file("/run/kup/kup-r1-a2906e1d50-1.err", "error: cannot stop it\n");
+        fixture.cluster.put(VOLUMES, json!({"metadata": {}, "items": []}));
         let failure = perform(&ResetNode, &fixture.step(&[])).await.unwrap_err();
         assert!(failure.output.contains("cannot stop it"), "{failure:?}");
         assert!(fixture.sent().contains("-- kubeadm reset --force"));

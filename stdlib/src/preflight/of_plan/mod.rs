@@ -46,6 +46,7 @@ pub(super) mod kubelet_start;
 mod l2_announcements;
 pub(super) mod lost_at_boot;
 pub mod rehearsal;
+mod removed_nodes;
 mod swap;
 pub mod unfinished_runs;
 
@@ -122,6 +123,7 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<Issue> {
     all.extend(l2_announcements::warning(&cx, plan).await);
     all.extend(refused_pods(&cx, plan).await);
     all.extend(bypass_pdbs::check(&cx, plan).await);
+    all.extend(removed_nodes::check(&cx, plan).await);
     for (step, refuses, finding) in of_plan::check(&cx, plan).await {
         all.push(Issue { step, refuses, finding });
     }
