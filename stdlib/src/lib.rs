@@ -98,6 +98,7 @@ pub fn actions() -> Actions {
 pub const MODULES: &[(&str, &str)] = &[
     ("std/addon", include_str!("addons/addon.kup")),
     ("std/binaries", include_str!("binaries/binaries.kup")),
+    ("std/encryption", include_str!("kubeadm/encryption/encryption.kup")),
     ("std/etcd", include_str!("etcd/etcd.kup")),
     ("std/gate", include_str!("hooks/gate.kup")),
     ("std/kubeadm", include_str!("kubeadm/upgrade/kubeadm.kup")),

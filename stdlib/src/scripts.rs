@@ -42,6 +42,7 @@ scripts! {
     PULL: sh, "kup-pull", "kubeadm/upgrade/pull.sh";
     READ_CERTIFICATE: sh, "kup-read-certificate", "kubeadm/read_certificate.sh";
     RENEW_KUBELET: sh, "kup-renew-kubelet", "kubeadm/upgrade/renew_kubelet.sh";
+    REWRITE: sh, "kup-rewrite", "kubeadm/encryption/rewrite.sh";
     SHOW_UNIT: sh, "kup-show-unit", "host/show_unit.sh";
     SNAPSHOT_HASH: sh, "kup-snapshot-hash", "etcd/snapshot_hash.sh";
     TEST_HOST: sh, "kup-test-host", "node_test/host.sh";

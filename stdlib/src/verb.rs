@@ -11,6 +11,9 @@ use runtime::action::{Check, Context, Progress};
 /// The result of a verb or of a part of it.
 pub type Result<T, E = Failure> = std::result::Result<T, E>;
 
+/// The content of every secret in a rehearsal.
+pub const PLACEHOLDER: &str = "the-secret-of-a-rehearsal";
+
 /// A problem that a check found, with its causes; `None` if everything is healthy.
 pub type Trouble = Option<Reason>;
 

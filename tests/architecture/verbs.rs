@@ -36,6 +36,7 @@ const BLOCKING: &[&str] = &[
     "stdlib/src/addons/helm_upgrade.rs",
     "stdlib/src/etcd/defrag.rs",
     "stdlib/src/etcd/snapshot.rs",
+    "stdlib/src/kubeadm/encryption/mod.rs",
     "stdlib/src/node/package_repository.rs",
 ];
 

@@ -4,6 +4,7 @@ mod addon;
 mod binaries;
 mod control_plane;
 mod downgrade;
+mod encryption_key;
 mod etcd;
 mod expired_certificates;
 mod k3s_rke2;

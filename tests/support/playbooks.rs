@@ -60,9 +60,18 @@ const GKE: Given = &[("cluster", "sim"), ("location", "europe-west3"), ("target"
 /// The parameters of `std/encryption-key`.
 const KEYS: Given = &[
     ("path", "/etc/kubernetes/enc.yaml"),
-    ("added", "command(echo round-one)"),
-    ("first", "command(echo round-two)"),
-    ("only", "command(echo round-three)"),
+    (
+        "added",
+        "command(echo {kind: EncryptionConfiguration, resources: [{resources: [secrets], providers: [{aescbc: {keys: [{name: old, secret: old-key}, {name: new, secret: new-key}]}}]}]})",
+    ),
+    (
+        "first",
+        "command(echo {kind: EncryptionConfiguration, resources: [{resources: [secrets], providers: [{aescbc: {keys: [{name: new, secret: new-key}, {name: old, secret: old-key}]}}]}]})",
+    ),
+    (
+        "only",
+        "command(echo {kind: EncryptionConfiguration, resources: [{resources: [secrets], providers: [{aescbc: {keys: [{name: new, secret: new-key}]}}]}]})",
+    ),
 ];
 
 const CGROUPS_V1: &str =

@@ -52,8 +52,7 @@ macro_rules! encrypted {
     ($shape:literal) => {
         concat!(
             $shape,
-            "[[answer]]\nline = \"grep -q -e --encryption-provider-config=/etc/kubernetes/enc.yaml \
-             /etc/kubernetes/manifests/kube-apiserver.yaml\"\n"
+            "[[answer]]\nline = \"grep -q -e --encryption-provider-config=/etc/kubernetes/enc.yaml ...\"\n"
         )
     };
 }
@@ -131,7 +130,7 @@ pub(crate) async fn planned(
     operations::plan::planning::plan(ports, request).await.unwrap()
 }
 
-/// Returns the place of each secret as its content.
+/// Returns the place of each secret as its content, or the text after `echo`.
 struct Places;
 
 #[async_trait]
@@ -140,7 +139,7 @@ impl SecretSource for Places {
         let (Secret::Env(place) | Secret::File(place) | Secret::Command(place)) = secret else {
             return Err("it is on a host".to_string());
         };
-        Ok(place.clone())
+        Ok(place.trim_start_matches("echo ").to_string())
     }
 }
 

@@ -58,7 +58,7 @@ struct Placeholders;
 #[async_trait]
 impl SecretSource for Placeholders {
     async fn read(&self, _: &Secret) -> Result<String, String> {
-        Ok("the-secret-of-a-rehearsal".to_string())
+        Ok(stdlib::verb::PLACEHOLDER.to_string())
     }
 }
 

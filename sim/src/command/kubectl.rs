@@ -1,7 +1,7 @@
 //! `kubectl --raw` on a control plane, sent to its own apiserver: the dry run of a pod, and `/metrics`. Only the metric about
 //! deprecated APIs and the start time are simulated. The `kubectl` of k3s and RKE2 only asks for `/readyz`.
 
-use runtime::port::Output;
+use runtime::port::{Command, Output};
 use serde_json::{Value, json};
 
 use crate::api::admission;
@@ -46,6 +46,31 @@ fn dry_run(world: &World, node: &str, namespace: &str, args: &[&str], stdin: &[u
         Ok(()) => success(new.to_string()),
         Err(error) => failure(1, error),
     }
+}
+
+/// Runs `kup-rewrite`. An answer to `kubectl get RESOURCE` or `kubectl patch RESOURCE` can make it fail.
+pub(super) async fn rewrite(process: &Process, resource: &str, command: &Command) -> ToolResult {
+    const CONFIG: &str = "/etc/kubernetes/admin.conf";
+    if !command.root || !process.on(|n| n.files.exists(CONFIG)) {
+        return Err(failure(1, format!("error: cannot load {CONFIG}\n")));
+    }
+    process.busy(500, 3000).await?;
+
+    let node = &process.node;
+    process.world(|w| {
+        if !w.component_up(node, "kube-apiserver") {
+            return Err(failure(1, CONNECTION_REFUSED));
+        }
+        if !w.reaches_etcd(node) {
+            return Err(etcd_failed());
+        }
+        for line in ["get", "patch"].map(|verb| format!("kubectl {verb} {resource}")) {
+            if let Some(output) = super::sh::answer(w, node, &line).filter(|output| !output.ok()) {
+                return Err(output);
+            }
+        }
+        Ok(success(""))
+    })
 }
 
 /// Runs `kubectl get --raw /readyz` of k3s and RKE2, against the server's own apiserver.

@@ -5,7 +5,9 @@ use runtime::port::{Command, Output};
 
 use super::kubeadm::only_server;
 use super::sh::{self, Machine};
-use super::{containerd, crictl, dns, etcd, node_test, old_packages, pod_logs, rancher, run_instant};
+use super::{
+    containerd, crictl, dns, etcd, kubectl, node_test, old_packages, pod_logs, rancher, run_instant,
+};
 use crate::cli::{ToolResult, failure, success};
 use crate::node::certificates;
 use crate::node::process::Process;
@@ -61,6 +63,7 @@ pub(super) async fn run(
         ("kup-renew-kubelet", [node, _, path, _, _]) => {
             process.after(500, 1500, |process| certificates::renew_kubelet(process, node, path)).await
         }
+        ("kup-rewrite", [resource]) => kubectl::rewrite(process, resource, command).await,
         ("kup-snapshot-hash", [path]) => Ok(process.on(|n| etcd::hashes(n, path))),
         ("kup-test-host", []) => node_test::host(process).await,
         ("kup-test-process", [_]) => node_test::process(process).await,

@@ -7,6 +7,7 @@ mod ask_kubeadm;
 pub(crate) mod certificates;
 pub(crate) mod edits;
 pub(crate) mod emulation;
+mod encryption;
 pub(crate) mod etcd_servers;
 pub(crate) mod expected_pod;
 pub(crate) mod installer;
@@ -28,7 +29,7 @@ mod warnings;
 
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
-    [upgrade::verbs(), reconfigure::verbs(), replace::verbs(), rollback::verbs()]
+    [upgrade::verbs(), reconfigure::verbs(), replace::verbs(), rollback::verbs(), encryption::verbs()]
         .into_iter()
         .flatten()
         .collect()

@@ -57,8 +57,9 @@ fn every_playbook_succeeds_and_a_second_run_has_nothing_to_do() {
                 ((first, second), failed)
             });
             let (came, failed) = came;
-            let wanted =
-                ((Outcome::Done, rehearsal.shapes[shape].1), (Outcome::Done, rehearsal.again[shape]));
+            // A second rotation with the same files would bring the old key back.
+            let second = if rehearsal.playbook == "encryption-key" { Outcome::Paused } else { Outcome::Done };
+            let wanted = ((Outcome::Done, rehearsal.shapes[shape].1), (second, rehearsal.again[shape]));
             (came != wanted).then(|| {
                 format!("{} on {:?}: {came:?}, not {wanted:?}: {failed:?}", rehearsal.playbook, job.shape)
             })

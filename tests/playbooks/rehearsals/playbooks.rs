@@ -340,7 +340,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
             (encrypted!("version = \"v1.33.4\"\ncontrol_plane = 3\n"), 32),
             (encrypted!("version = \"v1.33.4\"\ncontrol_plane = 3\netcd = { hosts = 3 }\n"), 32),
         ],
-        again: [14, 32, 32],
+        again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
         faults: &[
             ("F40@cp1", 0, FaultResult::Succeeds),

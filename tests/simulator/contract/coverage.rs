@@ -55,8 +55,10 @@ const ELSEWHERE: [&str; 8] =
 /// cluster cannot be removed. `wait applications` needs the notes of a run; the lab's row `applications` covers it.
 /// `try node` needs them too, and has the row `node-faults`.
 /// The verbs for a user's own files, secrets, services, packages and objects have the row `runbook`.
-/// `wait renewal` has the row `neglected`.
-const ALONE: [&str; 18] = [
+/// `wait renewal` has the row `neglected`. The lab's `key-rotation.sh` covers the verbs of std/encryption.
+const ALONE: [&str; 20] = [
+    "check encryption keys",
+    "rewrite encrypted objects",
     "wait renewal",
     "check release",
     "helm upgrade",

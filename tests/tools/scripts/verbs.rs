@@ -292,3 +292,34 @@ fn the_file_states_expand_only_patterns_and_follow_no_symlink() {
         assert_eq!(sh.run(&code, &["2", "./a b"]).code, 3);
     }
 }
+
+#[test]
+fn a_rewrite_fails_unless_each_object_is_written_or_deleted() {
+    const DELETED: &str = "Error from server (NotFound): secrets \"a\" not found\n";
+    const KUBECTL: &str = r#"kubectl() {
+        if [ "$1" = get ]; then cat listed; return "$(cat get-code)"; fi
+        cat > patched; cat errors >&2; return "$(cat patch-code)"
+    }"#;
+    let code = format!("{KUBECTL}\n{}", script("stdlib/src/kubeadm/encryption/rewrite.sh"));
+
+    for sh in shells() {
+        let succeeds = |listed: &str, get: &str, errors: &str, patch: &str| {
+            for (file, text) in
+                [("listed", listed), ("get-code", get), ("errors", errors), ("patch-code", patch)]
+            {
+                sh.put(file, text);
+            }
+            sh.run(&code, &["secrets"]).code == 0
+        };
+        assert!(succeeds("{a}\n{b}", "0", "Warning: deprecated\n", "0"));
+        assert_eq!(sh.text("patched"), "{a}\n{b}\n");
+        assert!(succeeds("", "0", "error: no objects passed to patch\n", "1"));
+        assert!(succeeds("{a}", "0", &format!("Warning: deprecated\n{DELETED}"), "1"));
+
+        assert!(!succeeds("", "1", "", "0") && !succeeds("{a}", "1", "", "0"));
+        assert!(!succeeds("{a}", "0", "", "1") && !succeeds("{a}", "0", DELETED, "137"));
+        for error in ["(Forbidden): a webhook denied the request", "(NotFound): namespaces \"b\" not found"] {
+            assert!(!succeeds("{a}", "0", &format!("{DELETED}Error from server {error}\n"), "1"));
+        }
+    }
+}
