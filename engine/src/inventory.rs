@@ -17,6 +17,9 @@ use crate::version_skew::is_combined;
 pub struct Inventory {
     /// The UID of the namespace `kube-system`, which identifies a cluster permanently. Empty for plain hosts.
     pub cluster: String,
+    /// The kubeconfig context of the run's first process, for the names of snapshots. Empty if it had none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub context: String,
     /// The lowest version of all API servers, if there is a cluster.
     pub version: Option<Version>,
     /// The versions through which an upgrade can go. Not stored with a plan, because the plan already

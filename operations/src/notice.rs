@@ -21,6 +21,8 @@ pub enum Notice<'a> {
     Tables(&'a Tables),
     /// This kup cannot read a table in the plan of a run, and uses its own.
     StoredTableUnusable { why: &'a str },
+    /// The run's snapshot is gone, and no remaining step needs it.
+    SnapshotLost { path: &'a str },
     /// The tables of the project are no longer those of the run.
     TablesChanged,
     /// No run was named. kup has opened the last one, although an earlier one is real.

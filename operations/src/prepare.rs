@@ -44,6 +44,14 @@ impl Connector {
         Ok(Connection { context: cx.clone(), ports, cluster, may_ask: self.may_ask })
     }
 
+    /// Connects for a playbook.
+    pub async fn connect_for(&mut self, cx: &Context, request: &RunRequest) -> Result<Connection> {
+        match self.connect(cx, &request.environment, &request.args).await {
+            Ok(connection) => Ok(connection),
+            Err(error) => Err(request.with_way_around_api(cx, error).await),
+        }
+    }
+
     /// Keeps a connection to real machines. A simulated cluster ends with its runtime.
     pub(crate) fn keep(&mut self, connection: Connection, environment: &Environment) {
         self.kept = environment.is_real().then_some(connection);
@@ -84,7 +92,14 @@ impl Connection {
             };
 
             let Refusal::Sudo(closed) = &refusal else {
-                return Err(request.error(&self.context, refusal));
+                // Without its data, etcd starts empty. The API then denies access, or shows no nodes.
+                let may_be_empty = matches!(refusal, Refusal::Inventory(_) | Refusal::Playbook(_));
+                let error = request.error(&self.context, refusal);
+                return Err(if may_be_empty {
+                    request.with_way_around_api(&self.context, error).await
+                } else {
+                    error
+                });
             };
             if !self.prompt(&request.environment, closed).await? {
                 return Err(request.error(&self.context, refusal));

@@ -218,6 +218,7 @@ async fn with_a_journal(plan: &Arc<Plan>, waits: bool, sync: bool) {
                 shells: Arc::new(Nowhere),
                 clock: Arc::new(real::SystemClock::default()),
                 http: None,
+                context: String::new(),
                 http_mock: None,
             },
             inventory: Arc::default(),

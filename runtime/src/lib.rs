@@ -12,6 +12,7 @@ pub mod download;
 pub mod driver;
 pub mod failed_read;
 pub mod file;
+pub mod git_ignore;
 pub mod hinted_error;
 pub mod journal;
 pub mod local_files;

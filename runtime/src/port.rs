@@ -26,6 +26,8 @@ pub struct Ports {
     pub kube: Option<kube::Client>,
     /// The address of the cluster's API, as written in the kubeconfig; empty for plain hosts.
     pub server: String,
+    /// The name of its context; empty if there is no kubeconfig.
+    pub context: String,
     /// The shells of the nodes and of the local host.
     pub shells: Arc<dyn Shells>,
     /// The clock.

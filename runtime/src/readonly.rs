@@ -149,6 +149,7 @@ mod tests {
                 shells: Arc::new(Here),
                 clock: Arc::new(SystemClock::default()),
                 http: None,
+                context: String::new(),
                 http_mock: None,
             }),
             sent,

@@ -54,7 +54,7 @@ pub(crate) fn plan(
         let given = questions::parameters(console, &request)?;
         console.waiting("checking the cluster");
         let mut connection =
-            connector.connect(&cli.context, &request.environment, &request.args).await?;
+            connector.connect_for(&cli.context, &request).await?;
         if form.downloads {
             return Ok(downloads::print(console, connection.downloads(&request, &given).await?));
         }

@@ -105,7 +105,7 @@ fn begin(
     request.environment.clone().block_on(async {
         let mut given = questions::parameters(console, request)?;
         console.waiting("checking the cluster");
-        let mut connection = connector.connect(&cli.context, &request.environment, &request.args).await?;
+        let mut connection = connector.connect_for(&cli.context, request).await?;
         let mut review = connection.review(request, &given).await?;
         let cli = &Cli { context: connection.context.clone(), console };
         if !shows_summary(console) {

@@ -22,7 +22,6 @@ use operations::record::root_causes;
 use operations::record::run_record::RunRecord;
 use operations::wording::count;
 use operations::{one_line, printable, shell_word};
-use stdlib::args::snapshot_directory;
 use stdlib::finding::{OLD_NODES, OTHER_TOOL};
 
 use crate::cli::Cli;
@@ -136,7 +135,7 @@ pub(crate) fn last_screen(
         sentences.push(format!("See `{command}{node}` for the full output."));
     }
     if saved.is_over() {
-        if let Some(dir) = last_snapshot(saved).and_then(Path::parent) {
+        if let Some(dir) = saved.last_snapshot().and_then(|(_, file)| Path::new(file).parent()) {
             let verb = if saved.is_simulated() { "would be" } else { "is" };
             let dir = Path::new(".").join(short(dir.into()));
             sentences.push(one_line(&format!("The etcd snapshot {verb} in {}.", dir.display())));
@@ -149,14 +148,6 @@ pub(crate) fn last_screen(
 
     lines.extend(proposal_rows(cli, saved, run.alive));
     lines.join("\n")
-}
-
-/// Returns the file of the last snapshot. The journal has its path even if the run has continued in another checkout.
-fn last_snapshot(saved: &RunRecord) -> Option<&Path> {
-    saved.recorded.events.iter().rev().find_map(|(_, event)| {
-        let Event::StepDone { step, value, .. } = event else { return None };
-        snapshot_directory(saved.plan().step(*step)).and(value.get("path")?.as_text()).map(Path::new)
-    })
 }
 
 /// Replaces the lines after the first ones with the same heading by their number.

@@ -21,6 +21,9 @@ impl Listener for Console {
             Notice::StoredTableUnusable { why } => {
                 self.warn_always(&format!("{why}; the run continues with this kup's data tables"))
             }
+            Notice::SnapshotLost { path } => {
+                self.warn_always(&one_line(&format!("the run's snapshot {path} is missing or has changed")))
+            }
             Notice::TablesChanged => {
                 self.note("the data tables have changed; the run keeps the ones it started with")
             }

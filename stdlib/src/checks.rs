@@ -186,7 +186,7 @@ pub fn nameless(text: String) -> Finding {
 }
 
 /// Makes a finding that cannot be accepted at all.
-fn unacceptable(text: String) -> Finding {
+pub(crate) fn unacceptable(text: String) -> Finding {
     Finding { never: FAILS_LATER.to_string(), ..nameless(text) }
 }
 

@@ -72,6 +72,8 @@ kinds! {
     ETCD_SERVERS: "etcd-servers", Cluster;
     /// etcd has an alarm or an unhealthy member.
     ETCD_BROKEN: "etcd-broken", Cluster, never "if another member stops, etcd can lose quorum";
+    /// A restore would use the snapshot of another cluster.
+    FOREIGN_SNAPSHOT: "foreign-snapshot", Cluster;
     /// A release of etcd can lose data, or cannot be upgraded safely to the next one.
     ETCD_RELEASE: "etcd-release", Cluster;
     /// The kubeconfig points to a different cluster than the one that the provider's command would upgrade.

@@ -69,9 +69,7 @@ fn the_other_playbooks_succeed_on_a_real_cluster() {
     let db = runner.file("snapshots", "db").display().to_string();
     let db = db.replace(&runner.lab.folder.path().display().to_string(), "HERE");
     runner.run(&format!("run std/etcd-restore --yes --set from={db}"), 3);
-    for code in [3, 3, 0] {
-        runner.run(&format!("approve {}", runner.lab.last_run()), code);
-    }
+    runner.run(&format!("approve {}", runner.lab.last_run()), 0);
     let found =
         runner.lab.kubectl(&["get", "configmap", "after-the-snapshot", "--ignore-not-found", "-o", "name"]);
     assert_eq!(found, "", "the ConfigMap is newer than the snapshot");

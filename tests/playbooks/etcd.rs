@@ -104,9 +104,9 @@ fn a_backup_does_not_need_the_other_members() {
     let job = "run std/etcd-backup --sim 3+0@v1.33.4 --yes --fault";
     kup.run(&format!("{job} F18@cp2")).exits(0);
     // A learner can be behind the others.
-    let refused = kup.run(&format!("{job} F18@cp1")).exits(3).prints("cp1 is still a learner");
-    refused.says("for std/etcd-backup, use `--set from=NODE`");
-    kup.run(&format!("{job} F18@cp1 --set from=cp2")).exits(0);
+    kup.run(&format!("{job} F18@cp1"))
+        .exits(0)
+        .prints("the snapshot is from cp2: etcd member cp1 is still a learner");
 }
 
 #[test]
@@ -166,7 +166,7 @@ fn approved(kup: &Kup, first: Ran) -> Vec<Ran> {
 }
 
 #[test]
-fn a_stacked_etcd_is_restored_on_every_member_after_three_approvals() {
+fn a_stacked_etcd_is_restored_on_every_member_after_one_approval() {
     for shape in ["1+1@v1.33.4", "3+2@v1.33.4", "5+1@v1.34.2"] {
         let kup = Kup::new().with("s.db", snapshot());
         let first = kup.run(&format!("{RESTORE} --sim {shape}")).exits(3);
@@ -176,7 +176,7 @@ fn a_stacked_etcd_is_restored_on_every_member_after_three_approvals() {
             "{shape}: nothing changes before the first approval"
         );
         let rans = approved(&kup, first);
-        assert_eq!(rans.len(), 4, "{shape}: three approvals");
+        assert_eq!(rans.len(), 2, "{shape}: one approval");
         let last = rans.last().unwrap();
         assert_eq!(last.code, 0, "{shape}: {}{}", last.stdout, last.stderr);
         let all: Vec<String> = rans.iter().flat_map(changes).collect();
@@ -198,9 +198,13 @@ fn a_restore_survives_a_lost_connection_and_can_be_rolled_back() {
     let first = kup.run(&format!("{RESTORE} --sim 3+1@v1.33.4 --fault F40@cp2")).exits(3);
     let rans = approved(&kup, first);
     assert_eq!(rans.last().unwrap().code, 0, "{rans:?}");
-    // Before the last approval, the old data can still be restored.
-    let kup = Kup::new().with("s.db", snapshot());
-    kup.run(&format!("{RESTORE} --sim 3+1@v1.33.4")).exits(3);
+    kup.run("rollback --yes").exits(0).says(" rolled back in ");
+
+    // A restore can also be rolled back while etcd is stopped.
+    let kup = Kup::new()
+        .with("s.db", snapshot())
+        .with("restore.kup", include_str!("../runbooks/samples/restore.kup"));
+    kup.run("run restore.kup --json --yes --set snapshot=s.db --sim 3+1@v1.33.4").exits(3);
     let approve = format!("approve {} --json", run_id(&kup));
     kup.run(&approve).exits(3);
     let all = "etcd, kube-apiserver, kube-controller-manager, kube-scheduler on cp1, cp2, cp3";

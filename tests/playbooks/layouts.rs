@@ -65,12 +65,9 @@ fn an_etcd_service_is_found_on_control_plane_nodes_with_names_of_their_own() {
 #[test]
 fn an_etcd_service_on_the_control_plane_nodes_can_be_restored() {
     let kup = kup(SERVICE).with("s.db", snapshot());
-    let mut last = kup.run("run std/etcd-restore --sim s.toml --json --yes --set from=s.db").exits(3);
-    let mut all = changes(&last);
-    for _ in 0..3 {
-        last = kup.run(&format!("approve {} --json", run_id(&kup)));
-        all.extend(changes(&last));
-    }
+    kup.run("run std/etcd-restore --sim s.toml --json --yes --set from=s.db").exits(3);
+    let last = kup.run(&format!("approve {} --json", run_id(&kup)));
+    let all = changes(&last);
     assert_eq!(last.code, 0, "{}{}", last.stdout, last.stderr);
     assert_eq!(nodes_of(&all, "etcd restore"), ["cp1", "cp2", "cp3"]);
     assert!(last.stdout.contains("cluster healthy"), "{}", last.stdout);

@@ -1,6 +1,7 @@
 //! The shipped playbooks, on several kinds of clusters and with faults.
 
 mod addon;
+mod backups;
 mod binaries;
 mod control_plane;
 mod downgrade;

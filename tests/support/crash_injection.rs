@@ -41,6 +41,7 @@ impl ChangeLimit {
         Ports {
             kube: ports.kube.clone().map(|client| self.client(client)),
             server: ports.server.clone(),
+            context: ports.context.clone(),
             shells: Arc::new(LimitedShells(ports.shells.clone(), self.clone())),
             clock: ports.clock.clone(),
             http: ports.http.clone(),

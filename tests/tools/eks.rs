@@ -287,6 +287,7 @@ fn step(machine: Machine, args: &[(&str, &str)]) -> Context {
         shells: Arc::new(machine),
         clock: Arc::new(Fast),
         http: None,
+        context: String::new(),
         http_mock: None,
     };
     // Each step has a different key. The request token is derived from it.

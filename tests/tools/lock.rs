@@ -154,6 +154,7 @@ async fn the_lock_is_kept_while_the_credentials_expire_and_are_renewed() {
             shells: Arc::new(Here),
             clock: Arc::new(Fast(tokio::time::Instant::now())),
             http: None,
+            context: String::new(),
             http_mock: None,
         };
         let who = LockOwner { host: "a".into(), user: "ann".into() };

@@ -53,7 +53,7 @@ use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 use serde::{Deserialize, Serialize};
 
-use crate::claim::Claim;
+use crate::claim::{Claim, Name};
 use crate::problem::Accepted;
 use crate::workloads::WorkloadSettings;
 
@@ -344,6 +344,12 @@ impl Plan {
     /// Returns the number of steps that are certain to change something.
     pub fn changes(&self) -> usize {
         self.steps.iter().filter(|step| step.changes() && !step.maybe).count()
+    }
+
+    /// Returns whether the plan is a backup: it saves a snapshot, and otherwise only reads.
+    pub fn only_saves_snapshots(&self) -> bool {
+        let saves = |step: &Step| Name::Snapshot.is_in(&step.ensures) && !step.is_custom();
+        self.steps.iter().any(saves) && self.steps.iter().all(|step| saves(step) || !step.can_change())
     }
 
     /// Returns whether any step will or may change something.

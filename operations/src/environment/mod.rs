@@ -1,7 +1,7 @@
 //! Where a run happens: on real machines, or on simulated ones in virtual time. This is decided here, once for each
 //! command, and no other module has to know the difference.
 
-mod control_plane_hosts;
+pub(crate) mod control_plane_hosts;
 pub mod reachability;
 pub mod same_machines;
 pub mod simulation;

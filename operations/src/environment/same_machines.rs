@@ -31,14 +31,18 @@ pub(super) async fn must_be_same_cluster(cx: &Context, ports: &Ports, saved: &Ru
     if reached.is_none() && !own.is_empty() {
         reached = cluster_identity::from_runs(cx);
     }
-    if reached.is_none_or(|reached| reached == *own) { Ok(()) } else { Err(saved.on_other_cluster()) }
+    if reached.is_none_or(|reached| reached == *own) || cluster_identity::is_restored_by(cx, saved) {
+        Ok(())
+    } else {
+        Err(saved.on_other_cluster())
+    }
 }
 
 /// Gives each node the address that the API has now, if `--ssh` has taken its old one from there. The ID of its machine must
 /// still be the same.
 pub(super) async fn follow_addresses(cx: &Context, ports: &Ports, saved: &mut RunRecord) {
     let has_destination = saved.run_options().is_some_and(|args| args.ssh.is_some());
-    let Some(kube) = ports.kube.as_ref().filter(|_| has_destination) else { return };
+    let Some(kube) = ports.kube.as_ref().filter(|_| has_destination && !saved.has_restored()) else { return };
     let Some(now) = retried(ports, || inventory::cluster(kube)).await.or_log() else { return };
 
     for node in saved.stored.inventory.nodes.values_mut() {
@@ -70,6 +74,7 @@ pub(super) async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undo
     let run = saved.id();
     let stored = &saved.stored;
     let scheduler = saved.scheduler();
+    let ports = &Ports { kube: ports.kube.clone().filter(|_| !saved.has_restored()), ..ports.clone() };
     let mut changed =
         inventory::changed_nodes(ports, &stored.inventory, &|fact| stored.plan.ensures(fact)).await;
     // Excluded nodes are not changed any more, but a rollback undoes what was done there before.

@@ -15,6 +15,7 @@ use engine::params::{self, GivenValue, Origin, ParamError};
 use engine::plan::effects::{Certainty, Change, HostEffects};
 use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work, WrittenPaths};
 use engine::problem::{Accepted, Failure};
+use engine::version_skew::versioned;
 use indexmap::IndexMap;
 use runtime::credentials;
 use runtime::driver;
@@ -171,7 +172,13 @@ async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>) -> Result<Planne
         return Err(Refusal::Params(vec![error]));
     }
     let given = &selected_nodes::with_implied(program, given, &inventory);
-    let mut plan = expand(program, given, &inventory)?;
+    // A node that does not answer lacks some facts, which is then the likely cause of an error in the playbook.
+    let mut plan = expand(program, given, &inventory).map_err(|refusal| {
+        match inventory::check_silent(&inventory, &lost) {
+            Err(error) if matches!(refusal, Refusal::Playbook(_)) => Refusal::Inventory(error),
+            _ => refusal,
+        }
+    })?;
     let selection_warnings = selected_nodes::check(program, &inventory, &plan, only)?;
 
     // A lost node must not keep the others from getting back what kup has taken. Its own step fails if it has work.
@@ -212,6 +219,10 @@ async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>) -> Result<Planne
         inventory: Arc::new(inventory),
     };
     let (mut plan, mut probes) = driver::expect_work(plan, &library::actions(), &session).await;
+    if !only_releases && probes.values().any(|probe| probe.as_ref().is_err_and(|failure| failure.unreachable))
+    {
+        inventory::check_silent(&session.inventory, &lost).map_err(Refusal::Inventory)?;
+    }
     exclude_budget_check(&mut plan, &mut probes, &session).await;
     in_place::keep_runtimes(&mut plan, &probes);
     let mut failed = failed(&plan, &probes);
@@ -248,15 +259,34 @@ fn needs_login(
     plan.steps.is_empty() || inventory::needs_login(&plan, &shown, &library::actions())
 }
 
-/// Returns whether a plan can run without a node that does not answer: it changes nothing in the cluster, and each step works on
-/// another node. A step without a node may read all of them, and all steps for etcd but a snapshot need all its members.
+/// Returns whether a plan can run without a node that does not answer.
 fn can_run_without(plan: &Plan, inventory: &Inventory, lost: &str) -> bool {
-    let is_elsewhere =
-        |step: &Step| !step.touches_cluster() && step.node.as_deref().is_some_and(|node| node != lost);
-    let saves = |step: &Step| Name::Snapshot.is_in(&step.ensures);
-    let needs_member = inventory.nodes[lost].etcd && !plan.steps.iter().all(saves);
+    // A backup uses any member that answers.
+    if plan.only_saves_snapshots() && plan.steps.iter().all(|step| !step.prepares && step.can_change()) {
+        return true;
+    }
+
+    let is_lost = |node: &Option<String>| node.as_deref() == Some(lost);
+    let hooks = plan.hooks.iter().flat_map(|hook| &hook.steps);
+    let mut others = hooks.chain(plan.steps.iter().flat_map(|step| step.undo.steps()));
     // A plan can be empty only because kup does not know enough about the node.
-    !plan.steps.is_empty() && plan.steps.iter().all(is_elsewhere) && !needs_member
+    if plan.steps.is_empty()
+        || plan.steps.iter().any(|step| is_lost(&step.node))
+        || others.any(|step| is_lost(&step.node))
+    {
+        return false;
+    }
+
+    let node = &inventory.nodes[lost];
+    if node.is_worker() && !node.etcd && plan.steps.iter().any(Step::can_change) {
+        // Without a cluster, a fact of this host is empty, so a condition may have left it out.
+        let lacks_facts = inventory.cluster.is_empty() && plan.reads_host_facts;
+        // The checks of an upgrade ask every node.
+        return !lacks_facts && plan.steps.iter().all(|step| versioned(step).next().is_none());
+    }
+    // A check without a node may ask all of them, and all steps for etcd but a snapshot need every member.
+    let is_read_elsewhere = |step: &Step| !step.touches_cluster() && step.node.is_some();
+    plan.steps.iter().all(is_read_elsewhere) && (!node.etcd || plan.only_saves_snapshots())
 }
 
 /// Leaves out a failed check of disruption budgets if it passes for the nodes whose drains have work. In a plan without drains,

@@ -3,19 +3,21 @@
 use std::path::{Path, PathBuf};
 
 use dsl::playbook_test::Test;
-use dsl::program::{ExprKind, Program};
+use dsl::program::{ExprKind, Kind, Program};
 use dsl::source::Sources;
 use engine::params::{GivenValue, Origin};
 use engine::problem::Accepted;
 use indexmap::IndexMap;
 use runtime::credentials;
 use runtime::port::Ports;
+use stdlib::hosts::{HostEntry, HostRole};
+use stdlib::playbook_id::PlaybookId;
 use stdlib::tables::Tables;
 
 use super::intermediate_versions::unreadable_repository;
 use super::shared_extensions::SharedExtensions;
 use super::unused_settings::UnusedSettings;
-use crate::environment::{Environment, sudo};
+use crate::environment::{Environment, control_plane_hosts, sudo};
 use crate::files::paths::{absolute, folder_of};
 use crate::library::shipped;
 use crate::options::RunOptions;
@@ -162,7 +164,10 @@ impl RunRequest {
         ports: &Ports,
         given: &IndexMap<String, GivenValue>,
     ) -> Result<Planned, Refusal> {
-        let hosts = self.environment.hosts_of_run(ports, &self.args).await.map_err(Refusal::Inventory)?;
+        let mut hosts = self.environment.hosts_of_run(ports, &self.args).await.map_err(Refusal::Inventory)?;
+        if let Some(hosts) = hosts.as_mut().filter(|_| ports.kube.is_none() && self.only_needs_etcd()) {
+            assume_stacked_etcd(hosts);
+        }
         let usage = |error: Error| Refusal::Usage { message: error.message, hint: error.hints.concat() };
         let request = PlanRequest {
             program: &self.program,
@@ -177,6 +182,27 @@ impl RunRequest {
         let planned = planning::plan(ports, request).await?;
         self.unused.check(&planned.plan, &planned.session.inventory).map_err(Refusal::Params)?;
         Ok(planned)
+    }
+
+    /// Returns whether the playbook restores or backs up etcd, which also works without the API.
+    fn only_needs_etcd(&self) -> bool {
+        self.program.called().any(|task| task.header.kind == Kind::Restore)
+            || PlaybookId::of(&self.program.title) == PlaybookId::BuiltIn("etcd-backup")
+    }
+
+    /// Adds the command that works without the API to an error of the cluster, if the playbook has one.
+    pub(crate) async fn with_way_around_api(&self, cx: &Context, mut error: Error) -> Error {
+        if !self.only_needs_etcd() || self.args.no_cluster || !self.environment.is_real() {
+            return error;
+        }
+        if error.message.is_empty() {
+            error.message = "the playbook does not fit the nodes that the API shows".to_string();
+        }
+        let given = self.given().unwrap_or_default();
+        let paths =
+            self.program.params.iter().filter_map(|param| Some(given.get(&param.name)?.paths(&param.ty)));
+        let files: Vec<String> = paths.flatten().map(|(absolute, _)| absolute).collect();
+        control_plane_hosts::without_api(cx, &self.args, &files, error).await
     }
 
     /// Converts a refusal. Its details go to the listener.
@@ -194,6 +220,15 @@ impl RunRequest {
             }
             Refusal::Sudo(closed) => sudo::error(cx, closed),
             Refusal::Repository(minor, cause) => unreadable_repository(minor, &cause),
+        }
+    }
+}
+
+/// Gives the control plane hosts the role `etcd`, unless a host has it. The steps verify this before anything stops.
+fn assume_stacked_etcd(hosts: &mut [HostEntry]) {
+    if hosts.iter().all(|host| !host.roles.contains(&HostRole::Etcd)) {
+        for host in hosts.iter_mut().filter(|host| host.roles.contains(&HostRole::ControlPlane)) {
+            host.roles.push(HostRole::Etcd);
         }
     }
 }

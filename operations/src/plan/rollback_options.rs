@@ -15,7 +15,7 @@ use engine::scheduler::{Scheduler, StepState};
 use engine::version_skew::versioned;
 use indexmap::{IndexMap, IndexSet};
 use stdlib::args::{EtcdSnapshotArgs, KubeadmUpgradeArgs, VerbArgs, snapshot_directory};
-use stdlib::etcd::snapshot;
+use stdlib::etcd::destination;
 use stdlib::finding::{DATA_LOSS, REHEARSAL_FAILURE};
 
 use crate::environment::Environment;
@@ -158,11 +158,13 @@ impl Afterwards<'_> {
         let step = plan.steps.iter().find(|step| step.changes() && Name::Snapshot.is_in(&step.ensures))?;
         let folder = engine::local_path(&session.playbook_dir, &snapshot_directory(step)?).ok()?;
         let run = &self.environment.simulation().map_or(RUN.to_string(), Simulation::name_of_next_run);
-        let name = snapshot::file_name(&session.inventory, run, step.node.as_deref()?, &step.key);
+        let is_plain = EtcdSnapshotArgs::of_step(step).is_some_and(|snapshot| snapshot.encrypt_to.is_empty());
+        let is_encrypted = EtcdSnapshotArgs::is_of(step) && !is_plain;
+        let name =
+            destination::file_name(&session.inventory, run, step.node.as_deref()?, &step.key, is_encrypted);
         let file = short(normalized(&folder).join(name)).display().to_string();
         let mut members = session.inventory.nodes.values().filter(|node| node.etcd);
         // An encrypted snapshot needs a key, which only the user knows. k3s and RKE2 restore their own snapshots.
-        let is_plain = EtcdSnapshotArgs::of_step(step).is_some_and(|snapshot| snapshot.encrypt_to.is_empty());
         let can_restore = is_plain && members.all(|node| node.stacked());
         Some(Backup {
             restore: can_restore.then(|| self.command("std/etcd-restore", &[format!("from={file}")])),

@@ -12,7 +12,7 @@ use stdlib::inventory;
 
 use crate::Context;
 use crate::options::stored::{StoredOptions, has_other_authority};
-use crate::record::run_record::SIMULATED;
+use crate::record::run_record::{RunRecord, SIMULATED};
 
 /// How long the API may delay a command such as `kup pause`.
 pub(super) const PATIENCE: Duration = Duration::from_secs(4);
@@ -65,6 +65,14 @@ pub(crate) fn from_runs(cx: &Context) -> Option<String> {
         });
     }
     only_cluster(&runs)
+}
+
+/// Returns whether a run has restored etcd at the selected address, with the same CA. The snapshot may have brought another UID.
+pub(crate) fn is_restored_by(cx: &Context, saved: &RunRecord) -> bool {
+    let connection = cx.global.connection();
+    saved.has_restored()
+        && saved.cluster().is_selected_by(&connection)
+        && real::endpoint_of(&connection).is_ok_and(|endpoint| !has_other_authority(&saved.folder, &endpoint))
 }
 
 fn only_cluster(runs: &[(RunDir, JournalHeader)]) -> Option<String> {

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use dsl::program::Kind;
 use dsl::value::Version;
 use engine::event::{Event, Outcome};
 use engine::excluded_nodes::Exceptions;
@@ -447,6 +448,21 @@ impl RunRecord {
     fn journal_age(&self) -> u64 {
         let written = self.folder.journal().metadata().and_then(|meta| meta.modified());
         written.ok().and_then(|at| at.elapsed().ok()).map_or(0, millis)
+    }
+
+    /// Returns the last snapshot and its file. The journal has its path even if the run has continued in another checkout.
+    pub fn last_snapshot(&self) -> Option<(StepId, &str)> {
+        self.recorded.events.iter().rev().find_map(|(_, event)| {
+            let Event::StepDone { step, value, .. } = event else { return None };
+            stdlib::args::snapshot_directory(self.plan().step(*step))?;
+            Some((*step, value.get("path")?.as_text()?))
+        })
+    }
+
+    /// Returns whether the run has replaced etcd's data. The API may then show another cluster, with other machines.
+    pub(crate) fn has_restored(&self) -> bool {
+        let plan = self.plan();
+        plan.ids().any(|id| plan.step(id).kind == Kind::Restore && self.state().step(id).undo_state.is_some())
     }
 
     /// Returns whether the cluster of the run is simulated.

@@ -13,7 +13,7 @@ use runtime::real::{self, Connect};
 use crate::options::GlobalOptions;
 use crate::options::sim::{first_run, has_simulation};
 use crate::options::stored::{StoredOptions, has_values_file, load_run_options};
-use crate::record::cluster_identity::{has_given_options, identify, real_runs};
+use crate::record::cluster_identity::{has_given_options, identify, is_restored_by, real_runs};
 use crate::record::cluster_name::ClusterName;
 use crate::record::run_record::{RunRecord, SIMULATED};
 use crate::record::superseded::{changed_by, successor};
@@ -260,7 +260,7 @@ impl RunRecord {
             return Ok(());
         }
         match identify(cx) {
-            Some(named) if named != own => return Err(self.on_other_cluster()),
+            Some(named) if named != own && !is_restored_by(cx, self) => return Err(self.on_other_cluster()),
             Some(_) => {}
             // This can be another address of the same cluster, and the run may be what restores its API.
             None => cx.report(Notice::ClusterUnverified { cluster: &self.cluster().to_string() }),

@@ -35,7 +35,7 @@ use crate::run::caller::RunCaller;
 use crate::run::execution::Execution;
 use crate::run::key::RunKey;
 use crate::run::notify::Notify;
-use crate::run::{checkout, downgrades, rollback_goal};
+use crate::run::{checkout, downgrades, lost_snapshot, rollback_goal};
 use crate::{Context, Error, Exit, Notice, Result, library};
 
 /// Takes the lock, stores the plan and executes it. This must be called inside the runtime of the environment.
@@ -59,7 +59,7 @@ pub async fn start(
     // A killed process of the same key may still have the lock, although its run has not begun.
     let on_conflict = if key.is_some() { OnConflict::Wait } else { OnConflict::Fail };
     let cluster = &session.inventory.cluster;
-    let lock = async |dir: &Path| take_lock(cx, &session.ports, dir, cluster, &id, on_conflict).await;
+    let lock = async |dir: &Path| take_lock(cx, &session.ports, &plan, dir, cluster, &id, on_conflict).await;
 
     // All runs on a real cluster share a lock in the store. A simulated run has its own, in its folder.
     let (lock, folder) = if environment.is_real() {
@@ -201,11 +201,16 @@ fn begin(
 async fn take_lock(
     cx: &Context,
     ports: &Ports,
+    plan: &Plan,
     dir: &Path,
     cluster: &str,
     run: &str,
     on_conflict: OnConflict,
 ) -> Result<Lock> {
+    // Another run can hold the lock for days, while it waits for its window.
+    if plan.only_saves_snapshots() {
+        return Ok(Lock::default());
+    }
     let mut report = |why: &str| cx.report(Notice::WaitsForLock { why });
     Ok(Lock::acquire_with(ports, dir, cluster, run, &lock_owner(), on_conflict, &mut report).await?)
 }
@@ -311,7 +316,8 @@ pub fn resume_if_reachable(
         let store = cx.store()?;
         let inventory = Arc::new(saved.stored.inventory.clone());
         let dir = if environment.is_real() { store.root() } else { saved.folder.path() };
-        let lock = take_lock(cx, &ports, dir, &inventory.cluster, saved.id(), on_conflict).await;
+        let lock =
+            take_lock(cx, &ports, saved.plan(), dir, &inventory.cluster, saved.id(), on_conflict).await;
         let lock = lock.map_err(|error| access.explain(error))?;
         if let Err(error) = must_not_be_superseded(cx, &mut saved, &ports, &lock, &inputs).await {
             lock.release().await;
@@ -340,6 +346,7 @@ pub fn resume_if_reachable(
         // A person may have changed the nodes during the pause.
         if goes_forward {
             let mut found = downgrades::inputs(&saved, &session).await;
+            found.extend(lost_snapshot::input(cx, &saved, &session).await);
             found.extend(driver::done_by_hand(saved.scheduler(), &library::actions(), &session).await);
             let after_takeover = usize::from(lock.taken_from().is_some());
             inputs.splice(after_takeover..after_takeover, found);

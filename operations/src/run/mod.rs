@@ -13,6 +13,7 @@ mod execution;
 pub mod key;
 pub mod launch;
 pub mod leftovers;
+mod lost_snapshot;
 pub mod new_settings;
 mod notify;
 pub mod open_run;

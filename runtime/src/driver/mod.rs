@@ -52,6 +52,7 @@ use crate::logs::CommandLog;
 use crate::port::Clock;
 use crate::session::Session;
 use crate::{audit_trail, local_files};
+use dsl::program::Kind;
 use engine::event::{Event, Outcome};
 use engine::plan::{StepId, Undo};
 use engine::scheduler::{Input, Mode, Operation, Scheduler};
@@ -258,7 +259,9 @@ impl<'a> Driver<'a> {
         while let Some(event) = self.scheduler.poll_event() {
             // Before the run ends, name the nodes that have joined since the plan was made, because it no longer includes them.
             let ends = matches!(event, Event::RunFinished { outcome: Outcome::Done | Outcome::Paused });
-            if ends && self.scheduler.is_past_its_nodes() {
+            // A restore also brings back nodes that have left since its snapshot.
+            let restores = || self.scheduler.plan().steps.iter().any(|step| step.kind == Kind::Restore);
+            if ends && self.scheduler.is_past_its_nodes() && !restores() {
                 self.record()?;
                 let nodes = self.executor.joined_nodes().await;
                 // This changes no decision, so it is not an input of the scheduler.

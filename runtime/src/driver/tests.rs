@@ -245,6 +245,7 @@ fn session(clock: Arc<dyn Clock>) -> Session {
             shells: Arc::new(NoShells),
             clock,
             http: None,
+            context: String::new(),
             http_mock: None,
         },
         inventory: Arc::default(),

@@ -18,7 +18,8 @@ use super::format::JournalHeader;
 use super::read::Records;
 use super::stored_plan::StoredPlan;
 use super::write::Journal;
-use crate::credentials;
+use crate::failed_read::OrLog;
+use crate::{credentials, git_ignore};
 
 const JOURNAL: &str = "journal.jsonl";
 const PLAN: &str = "plan.json";
@@ -78,7 +79,16 @@ impl Store {
         let made = DirBuilder::new().recursive(true).mode(0o700).create(self.runs());
         let made = made.and_then(|()| DirBuilder::new().mode(0o700).create(&folder.path));
         made.map_err(JournalError::not_started(&folder.path))?;
+        self.hide_from_git().or_log();
         Ok(folder)
+    }
+
+    /// Makes Git ignore the store's directories, because `--state-dir` can be in a work tree.
+    fn hide_from_git(&self) -> io::Result<()> {
+        let path = self.root.join(git_ignore::FILE);
+        let existing = path.try_exists()?.then(|| fs::read_to_string(&path)).transpose()?;
+        let patterns = ["/runs/", "/locks/", "/keys/", "/copies/", "/contexts/", "/fleets/"];
+        git_ignore::with_patterns(existing.as_deref(), &patterns).map_or(Ok(()), |text| fs::write(path, text))
     }
 
     /// Returns the run with exactly this id. This does not read the list of all runs.

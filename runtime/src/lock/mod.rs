@@ -44,11 +44,12 @@ impl LockOwner {
 }
 
 /// The lock of a cluster. Dropping it releases the file lock, but only [`Lock::release`] releases the lease
-/// before it expires.
+/// before it expires. The default value holds nothing.
+#[derive(Default)]
 pub struct Lock {
     lease: Option<Keeper>,
     from: Option<String>,
-    _file: File,
+    _file: Option<File>,
 }
 
 /// An error while acquiring the lock.
@@ -136,7 +137,7 @@ impl Lock {
     ) -> Result<Lock, LockError> {
         let (file, last) = file::acquire(state_root, cluster, run, who, ports.clock.wall())?;
         let Some(client) = &ports.kube else {
-            return Ok(Lock { lease: None, from: None, _file: file });
+            return Ok(Lock { lease: None, from: None, _file: Some(file) });
         };
         let owns_run = on_conflict == OnConflict::TakeOwn;
         let holder = |run: &str| who.holder(run);
@@ -153,7 +154,7 @@ impl Lock {
             }
             Err(e) => return Err(e),
         };
-        Ok(Lock { lease: Some(Keeper::start(lease, held)), from, _file: file })
+        Ok(Lock { lease: Some(Keeper::start(lease, held)), from, _file: Some(file) })
     }
 
     /// Releases the lease that a killed run has left. A copy of the run may be active elsewhere, so the lock file must show that

@@ -107,6 +107,7 @@ impl Cluster {
             shells: Arc::new(NoShells),
             clock: Arc::new(Leaping(start, ahead)),
             http: None,
+            context: String::new(),
             http_mock: None,
         }
     }

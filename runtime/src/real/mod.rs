@@ -23,10 +23,12 @@ use crate::port::{HttpClient, Ports};
 
 /// Creates the real ports.
 pub fn ports(cluster: Option<ClusterClient>, ssh: SshOptions) -> Ports {
+    let context = cluster.as_ref().and_then(ClusterClient::context).unwrap_or_default().to_string();
     let (kube, server) = cluster.map(|cluster| (cluster.client, cluster.server)).unzip();
     Ports {
         kube,
         server: server.unwrap_or_default(),
+        context,
         shells: Arc::new(Ssh::new(ssh)),
         clock: Arc::new(SystemClock::default()),
         http: Some(http_client()),

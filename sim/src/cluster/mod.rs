@@ -90,6 +90,7 @@ impl Cluster {
             shells: Arc::new(NodeShells(self.world.clone())),
             clock: Arc::new(self.clock()),
             http: None,
+            context: String::new(),
             http_mock: Some(Arc::new(self.clone())),
         }
     }

@@ -100,6 +100,7 @@ async fn etcdctl(process: &Process, args: Args<'_>) -> ToolResult {
     match words.as_slice() {
         ["snapshot", "save", path] => return save(process, path).await,
         ["member", "remove", _] | ["move-leader", _] => process.busy(50, 200).await?,
+        ["del", _] if !process.world(|w| w.etcd.quorum()) => return time_out(process).await,
         ["defrag"] => process.busy(400, 1500).await?,
         _ => {}
     }
@@ -114,6 +115,9 @@ async fn etcdctl(process: &Process, args: Args<'_>) -> ToolResult {
         ["alarm", "disarm"] => {
             w.etcd.members.values_mut().for_each(|member| member.full = false);
             success("")
+        }
+        ["del", "/registry/leases/kube-system/kup"] => {
+            success(format!("{}\n", u8::from(w.store.remove("leases", "kube-system", "kup").is_some())))
         }
         ["move-leader", id] => w.etcd.move_leader(node, id),
         ["defrag"] => w.etcd.defrag(node, endpoint),

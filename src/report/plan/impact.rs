@@ -93,8 +93,13 @@ impl Headline {
 pub(super) fn headlines(review: &PlanReview) -> Vec<Headline> {
     let PlanReview { plan, session, forecast: Forecast { drains, .. }, .. } = review;
     let mut all = Vec::new();
-    if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Restore) {
+    if let Some(restore) = plan.steps.iter().find(|step| step.changes() && step.kind == Kind::Restore) {
         all.push(Headline::risk("all writes to etcd since the snapshot will be lost".into(), Vec::new()));
+        if let Work::Change { desired, .. } = &restore.work
+            && !desired.is_empty()
+        {
+            all.push(Headline::remark(format!("the snapshot: {desired}")));
+        }
     }
 
     // Without a forecast of the drains, kup cannot name workloads, and only describes the interruptions.

@@ -282,6 +282,9 @@ impl VerbArgs for EtcdSnapshotArgs {
 pub struct RancherSnapshotArgs {
     /// The local directory.
     pub into: String,
+    /// The public age keys. Plans of kup 0.10.0 lack this argument.
+    #[serde(default)]
+    pub encrypt_to: Vec<String>,
 }
 
 impl VerbArgs for RancherSnapshotArgs {

@@ -22,7 +22,7 @@ const MAGIC: &[u8] = b"age-encryption.org/";
 type Recipient = age::x25519::Recipient;
 
 /// Encrypts files for a list of public keys. It stores the hash of the last file before encryption.
-pub struct Recipients {
+pub(crate) struct Recipients {
     keys: Vec<Recipient>,
     hash: Arc<Mutex<Option<String>>>,
 }

@@ -3,13 +3,17 @@
 use runtime::action::{Verb, verb};
 
 mod defrag;
+pub mod destination;
 mod encrypt;
 pub(crate) mod move_leader;
+pub mod origin;
 mod read_member;
 mod read_snapshot;
 pub mod releases;
 mod restore;
-pub mod snapshot;
+pub(crate) mod restore_checks;
+mod retention;
+mod snapshot;
 pub(crate) mod snapshot_tool;
 pub mod sqlite;
 pub(crate) mod static_pods;

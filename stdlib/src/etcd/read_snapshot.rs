@@ -13,6 +13,7 @@ use sha2::{Digest, Sha256};
 
 use crate::args;
 use crate::etcd::encrypt::{self, ENDING};
+use crate::etcd::origin::{Origin, Ownership};
 use crate::host::{Host, failure, hash};
 use crate::verb::{Result, needs};
 
@@ -35,9 +36,31 @@ impl Action for ReadEtcdSnapshot {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        read(cx).await?;
-        Ok(Progress::Done(Value::Text("the snapshot can be restored".into())))
+        let snapshot = origin_of(cx, &read(cx).await?).await?;
+        // The plan has judged the origin, unless only the key reveals it.
+        if check(cx).await? != snapshot
+            && target(cx).await?.is_some_and(|cluster| snapshot.ownership(&cluster) == Ownership::Foreign)
+        {
+            let finding = snapshot.foreign(cx);
+            if !cx.accepted.contains(&finding.name()) {
+                return Err(Failure::of(vec![finding]));
+            }
+        }
+        Ok(Progress::Done(Value::Text(format!("can be restored: {}", snapshot.describe(cx)))))
     }
+}
+
+/// Describes the cluster that a run restores. Returns `None` if it has no etcd member.
+pub(super) async fn target(cx: &Context) -> Result<Option<Origin>> {
+    let Some(member) = cx.inventory.nodes.values().find(|node| node.etcd) else { return Ok(None) };
+    Origin::of_cluster(cx, &Host::named(cx, member), "").await.map(Some)
+}
+
+async fn origin_of(cx: &Context, content: &[u8]) -> Result<Origin> {
+    let path = args::path(cx, "from")?;
+    let recorded = Origin::beside(&Host::here(cx), &path.display().to_string()).await?;
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    Ok(recorded.unwrap_or_else(|| Origin::in_data(&name, content)))
 }
 
 /// Reads the snapshot in the argument `from`, and decrypts it if necessary.
@@ -55,11 +78,14 @@ pub(super) async fn read(cx: &Context) -> Result<Vec<u8>> {
     Ok(content)
 }
 
-/// Checks the same snapshot without decrypting it, because a plan cannot read the key.
-pub(super) async fn check(cx: &Context) -> Result<()> {
+/// Checks the same snapshot and returns its origin. It does not decrypt it, because a plan cannot read the key.
+pub(super) async fn check(cx: &Context) -> Result<Origin> {
     let (path, content) = stored(cx).await?;
     let has_key = matches!(cx.args.get("key"), Some(Value::Secret(_)));
-    if encrypt::is_encrypted(&content) && !has_key { Err(no_key(&path)) } else { Ok(()) }
+    if encrypt::is_encrypted(&content) && !has_key {
+        return Err(no_key(&path));
+    }
+    origin_of(cx, &content).await
 }
 
 /// Returns the path and the content of the file. Fails if it has changed since `etcd snapshot` saved its hash in a

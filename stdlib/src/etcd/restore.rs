@@ -17,6 +17,7 @@ use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::{Command, Output};
 
+use crate::components::etcd::cluster::EtcdClient;
 use crate::components::etcd::member::{self, EtcdFlags};
 use crate::components::settings;
 use crate::etcd::{read_snapshot, snapshot_tool, static_pods};
@@ -27,6 +28,7 @@ use crate::verb::{Result, done, needs_with};
 use crate::{args, document};
 
 const MARK: &str = "/var/lib/kup/etcd-restored";
+const LEASE_KEY: &str = "/registry/leases/kube-system/kup";
 const WHAT: &str = "`etcdutl snapshot restore`";
 
 pub(crate) struct EtcdRestore;
@@ -48,18 +50,20 @@ impl Action for EtcdRestore {
         embedded_etcd::refuse(&host)?;
         // All members get the same file, and it can have gigabytes. So a plan reads it only for the first one.
         let first = cx.inventory.nodes.values().find(|node| node.etcd);
+        let mut origin = String::new();
         if first.is_none_or(|first| first.name == host.name) {
-            read_snapshot::check(cx).await?;
+            origin = read_snapshot::check(cx).await?.describe(cx);
         }
         let path = args::path(cx, "from")?;
         if host.read(MARK).await?.is_some_and(|run| run.trim() == &*cx.run_id) {
             return Ok(done(format!("restored from {}", path.display())));
         }
-        let own = Peer::of(&host).await?;
+        // Without the API, nothing else shows that the host has a member.
+        let is_assumed = cx.inventory.cluster.is_empty();
+        let own = Peer::of(&host).await.map_err(|failure| Failure { certain: is_assumed, ..failure })?;
         // Without a tool, the run must stop before it stops the control plane.
         own.tool(&host, cx).await?;
-        let then = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
-        Ok(needs_with("", then, Value::Text(own.data)))
+        Ok(needs_with("", origin, Value::Text(own.data)))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
@@ -118,6 +122,17 @@ pub(crate) async fn must_not_be_half_done(cx: &Context) -> Result<()> {
     }
     let hint = "finish the restore with std/etcd-restore, or roll back its run with `kup rollback`";
     Err(Failure::last("etcd stays stopped, because not all members have been restored").with_hint(hint))
+}
+
+/// Deletes kup's Lease if this run has restored the host's member. The Lease belongs to whichever run was active during the
+/// snapshot, and would block the next one. This must happen before the first API server starts, so only the first member does it.
+pub(super) async fn free_restored_lock(cx: &Context, host: &Host) -> Result<()> {
+    let is_first =
+        cx.inventory.nodes.values().find(|node| node.etcd).is_some_and(|node| node.name == host.name);
+    if is_first && host.read(MARK).await?.is_some_and(|run| run.trim() == &*cx.run_id) {
+        EtcdClient::on(host).await?.change("etcdctl", &["del", LEASE_KEY]).await?;
+    }
+    Ok(())
 }
 
 /// Puts the restored data into place when the tool has ended.

@@ -1,24 +1,23 @@
 //! `etcd snapshot`: saves a snapshot of etcd, verifies it, copies it from the node, and compares the hashes of the copy and
 //! the original. It fails if the cluster has an alarm, a learner or an unhealthy member, because an upgrade usually follows.
 //!
-//! `etcd backup` does the same, even if no later step of the run needs it, and even if another member is down. A backup is then
-//! more important than usual.
-
-use std::path::{Path, PathBuf};
+//! `etcd backup` does the same, even if no later step of the run needs it. One healthy member is enough, because a backup is
+//! more important than usual if the others are down.
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::inventory::Inventory;
 use engine::problem::{Advice, Failure, Remedy};
 use runtime::action::{Action, Check, Context, Progress};
-use runtime::port::{Command, Encryption};
+use runtime::port::Command;
 use runtime::step_warnings::warn_in_step;
 use serde::Deserialize;
 
 use crate::args::{EtcdSnapshotArgs, VerbArgs};
-use crate::components::etcd::cluster::EtcdClient;
+use crate::components::etcd::cluster::{EtcdClient, MemberStatus};
 use crate::components::etcd::member::EtcdMember;
-use crate::etcd::encrypt::{ENDING, Recipients};
+use crate::etcd::destination::{CopiedSnapshot, Destination, is_copied};
+use crate::etcd::origin::Origin;
+use crate::etcd::retention;
 use crate::etcd::snapshot_tool::SnapshotTool;
 use crate::host::pod_volume::must_outlive_pod;
 use crate::host::rancher::embedded_etcd;
@@ -30,6 +29,7 @@ use crate::verb::{Result, done, needs, number, record};
 const BAD_SNAPSHOT: &str = "do not continue without a valid snapshot; check this node's etcd member";
 
 /// Implements `etcd snapshot` and `etcd backup`.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SaveEtcd {
     Snapshot,
     Backup,
@@ -39,39 +39,89 @@ pub(crate) enum SaveEtcd {
 impl Action for SaveEtcd {
     async fn check(&self, cx: &Context) -> Result<Check> {
         embedded_etcd::refuse(&Host::of(cx)?)?;
-        let (into, _) = destination(cx)?;
-        let here = Host::here(cx);
-        let path = into.display().to_string();
-        if is_copied(&here, &path).await? {
+        let EtcdSnapshotArgs { into, encrypt_to, .. } = EtcdSnapshotArgs::of(cx)?;
+        if keep(cx) == Some(0) {
+            let failure = Failure::last("`keep=0` would delete every backup").for_certain();
+            return Err(failure.with_hint("keep at least 1, or omit `keep` to delete nothing"));
+        }
+
+        let path = Destination::of(cx, &into, &encrypt_to)?.path();
+        if is_copied(&Host::here(cx), &path).await? {
             return Ok(done(format!("{path} is verified")));
         }
-        must_outlive_pod(cx, &into).await?;
+        must_outlive_pod(cx, path.as_ref()).await?;
         Ok(needs("", path))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let etcd = EtcdClient::of(cx).await?;
-        let revision = match self {
-            SaveEtcd::Snapshot => etcd.healthy().await?.revision,
-            SaveEtcd::Backup => etcd.healthy_member().await?.revision(),
+        let (etcd, member) = match self {
+            SaveEtcd::Snapshot => {
+                let etcd = EtcdClient::of(cx).await?;
+                let healthy = etcd.healthy().await?;
+                (etcd, (healthy.revision, healthy.version))
+            }
+            SaveEtcd::Backup => {
+                let (etcd, status) = healthy_member(cx).await?;
+                (etcd, (status.revision(), status.version))
+            }
         };
-        save_and_clean_up(cx, &etcd, revision).await.map(Progress::Done)
+        self.save_and_clean_up(cx, &etcd, member).await.map(Progress::Done)
     }
 }
 
-/// Saves a snapshot of a member, and removes all files from its node. `before` is the revision of etcd.
-async fn save_and_clean_up(cx: &Context, etcd: &EtcdClient, before: u64) -> Result<Value> {
-    let host = &etcd.host;
-    // The file stays on the node until it is copied.
-    let (inside, folder) = etcd.member.folder(&*host.shell).await.map_err(|error| failure::shell(&error))?;
-    let [inside, file] = [&inside, &folder].map(|folder| format!("{folder}/kup-{}.db", cx.run_id));
-    let saved = save(cx, etcd, &Paths { inside: &inside, file: &file, folder: &folder }, before).await;
-    // An interrupted save leaves a file with the ending `.part`.
-    let left = ["rm", "-rf", &file, &format!("{file}.part"), &scratch(&file)];
-    if let Err(failure) = host.change(&left).await {
-        warn_in_step(format!("the etcd snapshot {file} may remain on {}: {failure}", host.name));
+/// Returns how many backups stay in the directory. `None` keeps all.
+fn keep(cx: &Context) -> Option<usize> {
+    let Some(Value::Number(keep)) = cx.args.get("keep") else { return None };
+    Some(usize::try_from(*keep).unwrap_or_default())
+}
+
+/// Returns the member of the step's node, or another one if that is not healthy.
+async fn healthy_member(cx: &Context) -> Result<(EtcdClient, MemberStatus)> {
+    let ask = async |host: &Host| {
+        let etcd = EtcdClient::on(host).await?;
+        let status = etcd.healthy_member().await?;
+        Ok::<_, Failure>((etcd, status))
+    };
+    let own = Host::of(cx)?;
+    let failure = match ask(&own).await {
+        Ok(found) => return Ok(found),
+        Err(failure) => failure,
+    };
+
+    for node in cx.inventory.nodes.values().filter(|node| node.etcd && node.name != own.name) {
+        if let Ok(found) = ask(&Host::named(cx, node)).await {
+            warn_in_step(format!("the snapshot is from {}: {}", node.name, failure.message));
+            return Ok(found);
+        }
     }
-    saved
+    Err(failure)
+}
+
+impl SaveEtcd {
+    /// Saves a snapshot of a member with this revision and version, and removes all files from its node.
+    async fn save_and_clean_up(
+        self,
+        cx: &Context,
+        etcd: &EtcdClient,
+        (revision, version): (u64, String),
+    ) -> Result<Value> {
+        let host = &etcd.host;
+        let mut origin = Origin::of_cluster(cx, host, &version).await?;
+        origin.is_backup = self == SaveEtcd::Backup;
+
+        // The file stays on the node until it is copied.
+        let (inside, folder) =
+            etcd.member.folder(&*host.shell).await.map_err(|error| failure::shell(&error))?;
+        let [inside, file] = [&inside, &folder].map(|folder| format!("{folder}/kup-{}.db", cx.run_id));
+        let saved =
+            save(cx, etcd, &Paths { inside: &inside, file: &file, folder: &folder }, revision, &origin).await;
+        // An interrupted save leaves a file with the ending `.part`.
+        let left = ["rm", "-rf", &file, &format!("{file}.part"), &scratch(&file)];
+        if let Err(failure) = host.change(&left).await {
+            warn_in_step(format!("the etcd snapshot {file} may remain on {}: {failure}", host.name));
+        }
+        saved
+    }
 }
 
 /// The place of a snapshot on its node.
@@ -91,7 +141,14 @@ impl Paths<'_> {
     }
 }
 
-async fn save(cx: &Context, etcd: &EtcdClient, paths: &Paths<'_>, revision: u64) -> Result<Value> {
+async fn save(
+    cx: &Context,
+    etcd: &EtcdClient,
+    paths: &Paths<'_>,
+    revision: u64,
+    origin: &Origin,
+) -> Result<Value> {
+    let EtcdSnapshotArgs { into, encrypt_to, tested } = EtcdSnapshotArgs::of(cx)?;
     let host = &etcd.host;
     if let EtcdMember::Service(_) = etcd.member {
         host.make_folder(paths.folder).await?;
@@ -105,12 +162,30 @@ async fn save(cx: &Context, etcd: &EtcdClient, paths: &Paths<'_>, revision: u64)
             Status { revision, ..Status::default() }
         }
     };
-    let tool = if EtcdSnapshotArgs::of(cx)?.tested { tool } else { None };
+
+    let mut tool = tool.filter(|_| tested);
+    if tool.is_some()
+        && let Some(text) = lacks_space(host, paths, &status).await?
+    {
+        if !origin.is_backup {
+            let hint =
+                Advice::new("free up disk space, or skip the test: ", Remedy::set("tested", false), "");
+            return Err(Failure::last(text).with_hint(hint));
+        }
+        warn_in_step(format!("the snapshot was not tested: {text}"));
+        tool = None;
+    }
     if let Some(tool) = tool {
         test(etcd, tool, paths, &status).await?;
     }
-    let (into, seal) = destination(cx)?;
-    let CopiedSnapshot { path, sha256, size } = copy(cx, host, paths.file, &into, seal).await?;
+
+    let destination = Destination::of(cx, &into, &encrypt_to)?;
+    let CopiedSnapshot { path, sha256, size } = destination.copy(cx, host, paths.file, Some(origin)).await?;
+    if let Some(keep) = keep(cx)
+        && let Err(failure) = retention::prune(cx, path.as_ref(), origin, keep).await
+    {
+        warn_in_step(format!("old backups were not deleted: {}", failure.message));
+    }
     Ok(record([
         ("path", Value::Text(path)),
         ("sha256", Value::Text(sha256)),
@@ -158,28 +233,27 @@ fn scratch(file: &str) -> String {
     format!("{}-tested", file.trim_end_matches(".db"))
 }
 
-/// Restores the snapshot to a separate folder on the node, and compares the result with the snapshot. This does
-/// not change the member. It requires enough free space, because a full disk could destroy the only good copy.
-async fn test(etcd: &EtcdClient, tool: SnapshotTool, paths: &Paths<'_>, saved: &Status) -> Result<()> {
-    let host = &etcd.host;
-    let folder = scratch(paths.file);
-    let inside = scratch(paths.seen_by(tool));
+/// Returns why a node has no room for a test restore. A full disk could destroy the only good copy of the data.
+async fn lacks_space(host: &Host, paths: &Paths<'_>, saved: &Status) -> Result<Option<String>> {
     let needs = saved.total_size + LOG_SIZE;
     let free = host.ask(Command::read(["df", "--output=avail", "-B1", paths.folder])).await?;
     let free: u64 = free.lines().last().and_then(|line| line.trim().parse().ok()).unwrap_or_default();
     // Keep the same amount of space free, so that the test does not affect the member.
-    if free < 2 * needs {
+    Ok((free < 2 * needs).then(|| {
         let free = format!("{} on {} has {} free", paths.folder, host.name, Value::Size(free));
-        let text = format!(
+        format!(
             "{free}, but the test restore takes {} and needs twice that much free space",
             Value::Size(needs)
-        );
-        return Err(Failure::last(text).with_hint(Advice::new(
-            "free up disk space, or skip the test: ",
-            Remedy::set("tested", false),
-            "",
-        )));
-    }
+        )
+    }))
+}
+
+/// Restores the snapshot to a separate folder on the node, and compares the result with the snapshot. This does
+/// not change the member.
+async fn test(etcd: &EtcdClient, tool: SnapshotTool, paths: &Paths<'_>, saved: &Status) -> Result<()> {
+    let host = &etcd.host;
+    let folder = scratch(paths.file);
+    let inside = scratch(paths.seen_by(tool));
     // Remove the incomplete data of an earlier attempt, because the tool requires that the folder does not exist.
     host.change(&["rm", "-rf", &folder]).await?;
     tool.change(etcd, &["snapshot", "restore", paths.seen_by(tool), "--data-dir", &inside]).await?;
@@ -193,107 +267,6 @@ async fn test(etcd: &EtcdClient, tool: SnapshotTool, paths: &Paths<'_>, saved: &
     let revision = saved.revision;
     let text = format!("after a test restore, the snapshot has {found}, not {keys} at {revision}");
     Err(Failure::last(text).with_hint(BAD_SNAPSHOT))
-}
-
-/// A snapshot on the local machine.
-pub struct CopiedSnapshot {
-    /// The file that was written.
-    pub path: String,
-    /// The hash of that file.
-    pub sha256: String,
-    /// The size in bytes.
-    pub size: u64,
-}
-
-/// Copies a snapshot from its node to the local machine, and encrypts it if the step has a public
-/// key. Compares the received data with the hash of the original.
-pub async fn copy(
-    cx: &Context,
-    host: &Host,
-    file: &str,
-    into: &Path,
-    seal: Option<Recipients>,
-) -> Result<CopiedSnapshot> {
-    let copied = fetch(cx, host, file, into, seal).await?;
-
-    // This file has the format of `sha256sum -c`. It is written last, so a snapshot that has it is verified.
-    let CopiedSnapshot { path, sha256, .. } = &copied;
-    let name = into.file_name().map_or_else(|| path.clone(), |name| name.to_string_lossy().into_owned());
-    Host::here(cx).write(&format!("{path}.sha256"), &format!("{sha256}  {name}\n"), 0o600).await?;
-    Ok(copied)
-}
-
-/// Copies any file of a backup to a path on the local machine, and compares the hashes.
-pub async fn fetch(
-    cx: &Context,
-    host: &Host,
-    file: &str,
-    into: &Path,
-    seal: Option<Recipients>,
-) -> Result<CopiedSnapshot> {
-    let origin = hash(host, file).await?;
-    let here = Host::here(cx);
-    if let Some(folder) = into.parent() {
-        here.ask(unprivileged(["mkdir".to_string(), "-p".to_string(), folder.display().to_string()])).await?;
-    }
-    let encryption = seal.as_ref().map(|seal| seal as &dyn Encryption);
-    let size = host.shell.fetch(file, into, encryption).await;
-    let size = size.map_err(|error| failure::shell(&error))?;
-    let path = into.display().to_string();
-    let sha256 = hash(&here, &path).await?;
-    let read = seal.map_or_else(|| sha256.clone(), |seal| seal.hash().unwrap_or_default());
-    if read != origin {
-        let text =
-            format!("{path} does not match the file on {}: its checksum is {read}, not {origin}", host.name);
-        return Err(Failure::transient(text));
-    }
-    Ok(CopiedSnapshot { path, sha256, size })
-}
-
-/// Returns the local path of this step's etcd snapshot, and the keys that encrypt it.
-fn destination(cx: &Context) -> Result<(PathBuf, Option<Recipients>)> {
-    let EtcdSnapshotArgs { into, encrypt_to, .. } = EtcdSnapshotArgs::of(cx)?;
-    let seal = Recipients::of(&encrypt_to)?;
-    let mut path = target(cx, &into)?.into_os_string();
-    path.push(if seal.is_some() { ENDING } else { "" });
-    Ok((path.into(), seal))
-}
-
-/// Returns whether there is a verified snapshot at a path on the local machine.
-pub async fn is_copied(here: &Host, path: &str) -> Result<bool> {
-    let Some(line) = here.read(&format!("{path}.sha256")).await? else { return Ok(false) };
-    let Some(known) = line.split_whitespace().next() else { return Ok(false) };
-    Ok(hash(here, path).await.is_ok_and(|found| found == known))
-}
-
-/// Returns the path of this step's snapshot on the local machine, without the ending of an encrypted file.
-pub fn target(cx: &Context, into: &str) -> Result<PathBuf> {
-    let file = file_name(&cx.inventory, &cx.run_id, &Host::of(cx)?.name, &cx.key);
-    Ok(engine::local_path(&cx.playbook_dir, into).map_err(Failure::last)?.join(file))
-}
-
-/// Returns the name of a snapshot. It contains the step: a run may save a snapshot before each minor release, and must not
-/// confuse them.
-pub fn file_name(inventory: &Inventory, run: &str, host: &str, step: &str) -> String {
-    let cluster = if inventory.cluster.is_empty() { "hosts" } else { &inventory.cluster };
-    let plain = |c: char| if c.is_alphanumeric() || matches!(c, '.' | '_') { c } else { '-' };
-    let step: String = step.chars().map(plain).collect();
-    format!("{cluster}-{run}-{host}-{step}.db")
-}
-
-/// Returns the SHA-256 hash of a file, computed on its host.
-async fn hash(host: &Host, path: &str) -> Result<String> {
-    let said = host.ask(Command { root: !host.is_local(), ..Command::read(["sha256sum", path]) }).await?;
-    let hash = hash::in_line(&said);
-    if hash.len() == 64 && hash.bytes().all(|b| b.is_ascii_hexdigit()) {
-        return Ok(hash.to_string());
-    }
-    Err(Failure::last(format!("`sha256sum {path}` printed no checksum")).with_output(failure::tail(&said)))
-}
-
-/// Returns a command for the local machine that runs as the user of kup, and not as root.
-pub(crate) fn unprivileged(argv: [String; 3]) -> Command {
-    Command { root: false, ..Command::change(argv) }
 }
 
 #[derive(Default, Deserialize)]

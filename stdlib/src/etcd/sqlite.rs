@@ -1,19 +1,17 @@
 //! Saves SQLite, which k3s has instead of etcd, while it runs. k3s has no command for this, and nodes have no `sqlite3`.
 //! <https://docs.k3s.io/datastore/backup-restore>, <https://www.sqlite.org/fileformat2.html#walformat>
 
-use std::path::Path;
-
 use runtime::action::Context;
 use runtime::port::Command;
 use runtime::step_warnings::warn_in_step;
 
-use crate::etcd::snapshot::{self, CopiedSnapshot};
+use crate::etcd::destination::{CopiedSnapshot, Destination};
 use crate::host::{Host, failure};
 use crate::scripts;
 use crate::verb::Result;
 
 /// Copies a database and its write-ahead log to the local machine.
-pub async fn save(cx: &Context, host: &Host, database: &str, into: &Path) -> Result<CopiedSnapshot> {
+pub async fn save(cx: &Context, host: &Host, database: &str, into: &Destination) -> Result<CopiedSnapshot> {
     let copy = format!("{database}.kup-{}", cx.run_id);
     let saved = save_through(cx, host, database, &copy, into).await;
     if let Err(failure) = host.change(&["rm", "-f", &copy, &log(&copy)]).await {
@@ -27,15 +25,14 @@ async fn save_through(
     host: &Host,
     database: &str,
     copy: &str,
-    into: &Path,
+    into: &Destination,
 ) -> Result<CopiedSnapshot> {
     let output = host.run(Command::change(scripts::COPY_SQLITE.argv(&[database, copy]))).await?;
     failure::expect("the SQLite backup", output)?;
 
     // The database comes last, because its hash marks the backup as complete.
-    let local_log = log(&into.display().to_string());
-    snapshot::fetch(cx, host, &log(copy), local_log.as_ref(), None).await?;
-    snapshot::copy(cx, host, copy, into, None).await
+    into.fetch(cx, host, &log(copy), &log("db")).await?;
+    into.copy(cx, host, copy, None).await
 }
 
 /// Returns the file in which SQLite looks for the write-ahead log of a database.

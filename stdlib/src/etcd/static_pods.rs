@@ -9,6 +9,7 @@ use async_trait::async_trait;
 use dsl::value::Value;
 use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
+use runtime::step_warnings::warn_in_step;
 
 use crate::args;
 use crate::components::etcd::member::{self, MANIFESTS, STOPPED};
@@ -65,7 +66,14 @@ impl Action for ToggleStaticPods {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        self.shift(&host, &args::words(cx, "pods")?).await?;
+        let pods = args::words(cx, "pods")?;
+        if *self == ToggleStaticPods::Start
+            && pods.iter().any(|pod| pod == "kube-apiserver")
+            && let Err(failure) = restore::free_restored_lock(cx, &host).await
+        {
+            warn_in_step(format!("the restored lock was not freed, but will expire: {}", failure.message));
+        }
+        self.shift(&host, &pods).await?;
         Ok(pending(&Value::None, format!("waiting for the kubelet on {}", host.name), POLL_INTERVAL))
     }
 

@@ -123,7 +123,12 @@ impl Host {
 
     /// Returns the local machine.
     pub fn here(cx: &Context) -> Host {
-        Host { name: LOCAL.to_string(), node: None, shell: cx.ports.shells.here() }
+        Host::local(&cx.ports)
+    }
+
+    /// Does the same outside of a step.
+    pub fn local(ports: &Ports) -> Host {
+        Host { name: LOCAL.to_string(), node: None, shell: ports.shells.here() }
     }
 
     /// Returns whether this is the local machine.

@@ -62,7 +62,7 @@ pub async fn read(
     Ok(inventory)
 }
 
-/// Fails if the machine of a node is lost, unless a step of the plan deletes this node. If another node has the same machine ID, the
+/// Fails if a node does not answer, unless it is NotReady and a step of the plan deletes it. If another node has the same machine ID, the
 /// machine may only have a new name, so this also fails.
 pub fn check_lost(
     inventory: &Inventory,
@@ -73,12 +73,18 @@ pub fn check_lost(
         let id = &inventory.nodes[name].machine_id;
         !id.is_empty() && inventory.nodes.values().any(|node| node.name != name && node.machine_id == *id)
     };
+    check_silent(inventory, &lost)?;
     lost.retain(|lost| !is_deleted(is_ensured, &lost.node) || has_twin(&lost.node));
     if lost.is_empty() { Ok(()) } else { Err(error::no_answer(inventory, &lost)) }
 }
 
-/// Reads the inventory like [`read`], and also returns the nodes whose machines may be lost: they do not answer, and
-/// the API reports them as not ready. Pass them to [`check_lost`].
+/// Fails if one of these nodes does not answer although the API does not report it as NotReady.
+pub fn check_silent(inventory: &Inventory, lost: &[UnreachableNode]) -> Result<(), InventoryError> {
+    let is_up = |lost: &UnreachableNode| inventory.nodes[&lost.node].ready || inventory.cluster.is_empty();
+    if lost.iter().any(is_up) { Err(error::no_answer(inventory, lost)) } else { Ok(()) }
+}
+
+/// Reads the inventory like [`read`], and also returns the nodes that do not answer. Pass them to [`check_lost`].
 #[runtime::boxed]
 pub async fn read_with_lost(
     ports: &Ports,
@@ -101,6 +107,7 @@ pub async fn read_for(
             let read = futures::try_join!(read_api(kube), health::cluster::stuck_pods(kube));
             let (mut shown, sick) = read.map_err(error::api)?;
             shown.inventory.unhealthy = sick;
+            shown.inventory.context.clone_from(&ports.context);
             for (name, gpus) in devices::gpus_by_node(kube, &shown.inventory).await.map_err(error::api)? {
                 if let Some(node) = shown.inventory.nodes.get_mut(&name) {
                     node.gpu += gpus;
@@ -117,7 +124,7 @@ pub async fn read_for(
     }
     join(&mut inventory, hosts)?;
     // Without a cluster, the roles of the hosts file are final.
-    let claims = match &ports.kube {
+    let mut claims = match &ports.kube {
         Some(_) => roles::weigh(&mut inventory, &serving, hosts)?,
         None => roles::Claims::default(),
     };
@@ -132,6 +139,7 @@ pub async fn read_for(
     if (!managed || !hosts.is_empty()) && (!knows_roles || needs_login(&inventory)) {
         must_not_run_talos(&inventory)?;
         lost = node_identity::ask_all(ports, &mut inventory, &machines).await?;
+        claims.retain(|name, _| !lost.iter().any(|lost| lost.node == *name && inventory.nodes[name].etcd));
         let settled = roles::settle(ports, &inventory, &claims).await;
         // A lost machine cannot show its role.
         settled.map_err(|error| if lost.is_empty() { error } else { error::no_answer(&inventory, &lost) })?;

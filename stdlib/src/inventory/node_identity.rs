@@ -98,7 +98,7 @@ fn same(node: &Node, one: &str, other: &str) -> bool {
 }
 
 /// Asks every node for its identity, in parallel, and reports all problems together. Returns the nodes that do not
-/// answer, if the API reports all of them as not ready: their machines may be lost.
+/// answer. The plan decides whether it needs them.
 pub(crate) async fn ask_all(
     ports: &Ports,
     inventory: &mut Inventory,
@@ -135,8 +135,7 @@ pub(crate) async fn ask_all(
     }
     // A wrong host is the more serious problem, because every command would run there.
     expect_right_machines(wrong)?;
-    let may_be_lost = |node: &UnreachableNode| seen.get(&node.node).is_some_and(|seen| !seen.ready);
-    if !silent.iter().all(may_be_lost) {
+    if silent.len() == inventory.nodes.len() && !silent.is_empty() {
         return Err(no_answer(inventory, &silent));
     }
     match tell_apart(ports, inventory, seen, &silent).await {
@@ -547,7 +546,8 @@ mod tests {
         // A kubelet that still reports shows that the machine is not lost.
         let up = cluster(&[("w1", "id-w1", "b1", true)]);
         let real = machines(&[CP1]).ports(Some(&up));
-        let error = read_with_lost(&real, None, &[]).await.unwrap_err();
+        let (inventory, lost) = read_with_lost(&real, None, &[]).await.unwrap();
+        let error = check_lost(&inventory, lost, &|fact| fact == "deleted(w1)").unwrap_err();
         assert!(error.to_string().starts_with("cannot reach w1: "), "{error}");
     }
 

@@ -28,7 +28,7 @@ use crate::api::{self, ResourceKind};
 use crate::args;
 use crate::checks::{Findings, MOST_NAMED};
 use crate::components::installers::is_kubeadm;
-use crate::etcd::snapshot::unprivileged;
+use crate::etcd::destination::make_directory_for;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::not_ready_anywhere;
 use crate::health::unready_pod::find_unready;
@@ -174,9 +174,7 @@ impl Action for SaveWorkloads {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let path = file_of_run(cx, "into")?;
         let here = Host::here(cx);
-        if let Some(folder) = path.parent() {
-            here.ask(unprivileged(["mkdir", "-p", &folder.display().to_string()].map(String::from))).await?;
-        }
+        make_directory_for(&here, &path).await?;
 
         let saved = note(cx).await?;
         let text = serde_json::to_string_pretty(&saved);

@@ -201,6 +201,7 @@ fn reading_many_hosts_takes_linear_time() {
             shells: Arc::new(Clones),
             clock: Arc::new(Still),
             http: None,
+            context: String::new(),
             http_mock: None,
         };
         work(|| {

@@ -50,6 +50,16 @@ impl Scheduler {
             return false;
         }
 
+        // A lost snapshot is taken again at once, before any further change.
+        let saves =
+            |id: &StepId| Name::Snapshot.is_in(&plan.step(*id).ensures) && !plan.step(*id).is_custom();
+        if saves(&id) && self.state.redo.contains(&id) {
+            return false;
+        }
+        if plan.step(id).can_change() && self.state.redo.range(..id).any(saves) {
+            return true;
+        }
+
         if self.state.redo.range(..id).any(|earlier| plan.is_in(scope, plan.lane_or_stage(*earlier))) {
             return true;
         }

@@ -1,5 +1,5 @@
-//! Warns of snapshots in a Git work tree. `actions/checkout` and the GitLab runner clean it before each job, also of ignored
-//! files.
+//! Warns of snapshots in the Git work tree of a CI job. `actions/checkout` and the GitLab runner clean it before each job,
+//! also of ignored files.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -28,6 +28,8 @@ pub(super) fn warning(review: &PlanReview) -> Vec<Concern> {
 
 /// Returns a warning if a folder for snapshots is in a work tree. The folder need not exist.
 pub fn in_work_tree(folder: &Path) -> Option<Concern> {
+    // GitHub, GitLab, Jenkins and most others set this variable.
+    std::env::var_os("CI")?;
     let folder = normalized(folder);
     // A link can lead out of the work tree.
     let existing = folder.ancestors().find_map(|path| path.canonicalize().ok())?;
@@ -36,7 +38,7 @@ pub fn in_work_tree(folder: &Path) -> Option<Concern> {
     }
 
     let text = format!(
-        "`{}` is in a Git work tree, where `git clean` or the next CI job can delete the snapshots, and a commit would publish all Secrets",
+        "`{}` is in a Git work tree, where the next CI job can delete the snapshots",
         folder.display()
     );
     let fix = "use a directory outside it, such as /var/lib/kup/snapshots";

@@ -1,8 +1,6 @@
 //! `k3s snapshot` and `rke2 snapshot`: save the embedded etcd with the server's own command, or the SQLite of k3s. They copy the
 //! backup to the local machine, and compare the hashes. The server's token is also copied, because a restore needs it.
 
-use std::path::Path;
-
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::problem::Failure;
@@ -10,7 +8,7 @@ use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::Command;
 use runtime::step_warnings::warn_in_step;
 use stdlib::args::{RancherSnapshotArgs, VerbArgs};
-use stdlib::etcd::snapshot::{CopiedSnapshot, copy, fetch, is_copied, target};
+use stdlib::etcd::destination::{CopiedSnapshot, Destination, is_copied};
 use stdlib::etcd::sqlite;
 use stdlib::host::Host;
 use stdlib::host::rancher::layout::RancherLayout;
@@ -23,7 +21,7 @@ pub(crate) struct RancherSnapshot(pub(crate) &'static RancherDistribution);
 #[async_trait]
 impl Action for RancherSnapshot {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let path = target(cx, &RancherSnapshotArgs::of(cx)?.into)?.display().to_string();
+        let path = destination(cx)?.path();
         if is_copied(&Host::here(cx), &path).await? {
             return Ok(done(format!("{path} is verified")));
         }
@@ -46,10 +44,10 @@ impl Action for RancherSnapshot {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let layout = RancherLayout::read(self.0, &host).await?;
-        let into = target(cx, &RancherSnapshotArgs::of(cx)?.into)?;
+        let into = destination(cx)?;
 
         // The token comes first, because the hash of the datastore marks the backup as complete.
-        fetch(cx, &host, &layout.token(), &into.with_extension("token"), None).await?;
+        into.fetch(cx, &host, &layout.token(), "token").await?;
         let has_etcd = cx.node.as_ref().is_some_and(|node| node.etcd);
         let copied = match &layout.sqlite {
             Some(database) if *self.0 == K3S && !has_etcd => sqlite::save(cx, &host, database, &into).await?,
@@ -69,7 +67,7 @@ impl RancherSnapshot {
         cx: &Context,
         host: &Host,
         layout: &RancherLayout,
-        into: &Path,
+        into: &Destination,
     ) -> Result<CopiedSnapshot> {
         let base = format!("kup-{}", cx.run_id);
         let binary = self.0.binary(host).await?;
@@ -78,13 +76,18 @@ impl RancherSnapshot {
         host.change(&command).await?;
 
         let file = newest(host, &layout.snapshots, &base).await?;
-        let copied = copy(cx, host, &file, into, None).await;
+        let copied = into.copy(cx, host, &file, None).await;
         // Delete the snapshot on the server, because only the local copy is needed.
         if let Err(failure) = host.change(&["rm", "-f", &file]).await {
             warn_in_step(format!("the etcd snapshot {file} may remain on {}: {failure}", host.name));
         }
         copied
     }
+}
+
+fn destination(cx: &Context) -> Result<Destination> {
+    let RancherSnapshotArgs { into, encrypt_to } = RancherSnapshotArgs::of(cx)?;
+    Destination::of(cx, &into, &encrypt_to)
 }
 
 /// Finds the saved file. The server adds the node's name and the time to the file name, and `.zip` if it is compressed.

@@ -25,8 +25,6 @@ const NO_MEMBER: &str =
     "check `crictl ps -a --name etcd` on that host, or `systemctl status etcd` if etcd runs as a service";
 
 /// The hint if a backup cannot use a member.
-const OTHER_MEMBER: &str = "choose a healthy member; for std/etcd-backup, use `--set from=NODE`";
-
 /// The state of a healthy cluster.
 #[derive(Debug)]
 pub(crate) struct ClusterStatus {
@@ -164,12 +162,12 @@ impl EtcdClient {
         let member = members.iter().find(|member| member.id == own.id());
         if let Some(ListedMember { name, is_learner: true, .. }) = member {
             let text = format!("etcd member {name} is still a learner");
-            return Err(Failure::last(text).with_hint(OTHER_MEMBER));
+            return Err(Failure::last(text));
         }
         for sick in self.unhealthy_members(&members).await? {
             let failure = sick.failure();
             if member.is_some_and(|member| member.name == sick.name) {
-                return Err(failure.with_hint(OTHER_MEMBER));
+                return Err(failure);
             }
             warn_in_step(failure.message);
         }

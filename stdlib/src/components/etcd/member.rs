@@ -95,7 +95,7 @@ pub(crate) async fn find_services(
     });
     let searches = nodes.map(|node| async move {
         // The plan reports a node that has never answered, and may replace it.
-        if node.ready || !node.cgroup.is_empty() {
+        if !node.cgroup.is_empty() {
             let found = find(&*Host::on(ports, node).shell, Some(&*node)).await;
             let found = if_available(found.map_err(|error| failure::shell(&error)))?;
             node.etcd_service = matches!(found, Some(MemberSearch::Member(EtcdMember::Service(_))));

@@ -25,6 +25,7 @@ use crate::args::{InstallRuntimeArgs, OsUpgradeArgs, VerbArgs};
 use crate::checks::{Findings, nameless};
 use crate::components::settings::Kubelet;
 use crate::container_runtime::{cgroup_driver, configuration};
+use crate::etcd::restore_checks;
 use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, RUNTIME, SWAP, UNHELD_PACKAGES};
 use crate::host::facts::has_swap;
 use crate::host::{Host, failure, runtimes, together};
@@ -116,6 +117,10 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<Issue> {
         merge(&mut all, found);
     }
 
+    if let Some((step, findings)) = restore_checks::check(&cx, plan).await {
+        all.extend(findings.named.into_iter().map(|finding| Issue { step, refuses: true, finding }));
+        all.extend(findings.warnings.into_iter().map(|finding| Issue { step, refuses: false, finding }));
+    }
     all.extend(too_deep(&cx, plan));
     all.extend(other_tool(plan, &cx.inventory));
     all.extend(runtime_excluded(plan, &cx.inventory));
