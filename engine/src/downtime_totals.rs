@@ -16,6 +16,9 @@ pub const API: &str = "API";
 /// The subject that says whether kup sees the pods of the cluster.
 pub const WORKLOADS: &str = "workloads";
 
+/// The subject that says that kup itself was suspended.
+pub const KUP: &str = "kup";
+
 /// The exit of a container and the shortage that it causes reach the journal within this time.
 const SAME_RESTART: u64 = 2000;
 
@@ -136,6 +139,8 @@ impl Downtime {
     pub fn add(&mut self, at: u64, event: &Event) {
         self.end = at;
         match event {
+            // The time of a run stands still while kup is suspended.
+            Event::Measured(Measured { of, .. }) if of == KUP => self.gaps += 1,
             Event::Measured(Measured { of, state, ago }) => {
                 let state = self.with_baseline(of, *state);
                 let periods = self.periods.entry(of.clone()).or_default();

@@ -148,7 +148,8 @@ impl From<JournalError> for Error {
 impl From<LockError> for Error {
     fn from(e: LockError) -> Error {
         let exit = match &e {
-            LockError::Held { .. } => Exit::Locked,
+            LockError::Held { .. } | LockError::Overtaken(_) => Exit::Locked,
+            LockError::Continued(_) => Exit::Blocked,
             LockError::File { .. } | LockError::Forbidden(_) | LockError::Api(_) => Exit::Environment,
         };
         Error::of(exit, e.hinted())

@@ -2,6 +2,8 @@
 
 use runtime::download::Download;
 use runtime::driver;
+use runtime::failed_read::OrLog;
+use runtime::lock::LockView;
 use runtime::port::Ports;
 use stdlib::sudo::NodeWithoutRoot;
 
@@ -14,7 +16,7 @@ use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::record::cluster_name::ClusterName;
 use crate::review::review;
-use crate::{Context, Error, Result, library};
+use crate::{Context, Error, Notice, Result, library, one_line};
 
 /// Opens the connection of a command. The choice of a version and the plan share it, so that kup logs in and prompts only once.
 pub struct Connector {
@@ -47,7 +49,22 @@ impl Connector {
     /// Connects for a playbook.
     pub async fn connect_for(&mut self, cx: &Context, request: &RunRequest) -> Result<Connection> {
         match self.connect(cx, &request.environment, &request.args).await {
-            Ok(connection) => Ok(connection),
+            Ok(connection) => {
+                let view = if request.environment.is_real() {
+                    LockView::read(&connection.ports).await.or_log()
+                } else {
+                    None
+                };
+                if let Some(holder) = view.and_then(|view| view.holder).filter(|holder| holder.is_alive) {
+                    let text = format!(
+                        "`{}` holds the cluster lock; see `{}`",
+                        holder.name,
+                        cx.global.complete("kup status")
+                    );
+                    cx.report(Notice::RemoteRun(&one_line(&text)));
+                }
+                Ok(connection)
+            }
             Err(error) => Err(request.with_way_around_api(cx, error).await),
         }
     }

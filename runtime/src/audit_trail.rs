@@ -251,8 +251,8 @@ impl Shells for RecordingShells {
         Arc::new(RecordingShell { inner: self.inner.here(), ssh: None, recorder: self.recorder.clone() })
     }
 
-    fn refuse_earlier(&self, run: &str, number: u64) {
-        self.inner.refuse_earlier(run, number);
+    fn refuse_earlier(&self, file: &str, mark: &str) {
+        self.inner.refuse_earlier(file, mark);
     }
 
     fn unit_has_ended(&self, ssh: &str, unit: &str, output: &Output) {

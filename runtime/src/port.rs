@@ -59,9 +59,9 @@ pub trait Shells: Send + Sync {
     fn on(&self, ssh: &str) -> Arc<dyn Shell>;
     /// Returns the shell of the local host.
     fn here(&self) -> Arc<dyn Shell>;
-    /// Lets the nodes refuse the commands of earlier processes of a run. The number of each process is higher than that of
-    /// the one before. Simulated nodes ignore it, because only one process can reach them.
-    fn refuse_earlier(&self, _run: &str, _number: u64) {}
+    /// Lets the nodes refuse the changes of earlier owners. `mark` starts with a number that grows with each owner, and `file` has
+    /// the highest one. Simulated nodes ignore it, because only one process can reach them.
+    fn refuse_earlier(&self, _file: &str, _mark: &str) {}
     /// Reports how a command in a systemd unit has ended, for the journal and the command log.
     fn unit_has_ended(&self, _ssh: &str, _unit: &str, _output: &Output) {}
 }

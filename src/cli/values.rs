@@ -21,7 +21,13 @@ pub(crate) fn apply(cli: &Cli, global: &mut GlobalArgs, command: &mut Command) -
     match command {
         Command::Plan { args, .. } | Command::Rbac { args, .. } => with_nodes(cli, &file, global, args),
         Command::Run(run) | Command::Upgrade(UpgradeArgs { run, .. }) => {
-            with_nodes(cli, &file, global, &mut run.args)
+            let given = global.journal.clone();
+            with_nodes(cli, &file, global, &mut run.args)?;
+            if run.key.is_none() && std::mem::replace(&mut global.journal, given.clone()) != given {
+                cli.console
+                    .note("`journal` applies only with `--key`, so this run is stored on this machine");
+            }
+            Ok(())
         }
         // A rehearsal copies the cluster through its API.
         Command::Rehearse(RehearseArgs { run, .. }) => for_new_run(cli, &file, global, run).map(drop),
@@ -121,5 +127,6 @@ fn with_nodes(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunArg
 fn fill(global: &mut GlobalArgs, connection: AccessFlags) {
     global.kubeconfig = global.kubeconfig.take().or(connection.kubeconfig);
     global.context = global.context.take().or(connection.context);
+    global.journal = global.journal.take().or(connection.journal);
     global.ssh_config = global.ssh_config.take().or(connection.ssh_config);
 }

@@ -8,6 +8,7 @@ use engine::scheduler::{Input, Mode};
 use engine::stop::StopCause;
 use operations::identity::whoami;
 use operations::record::control_socket::{PAUSED, Request, send};
+use operations::record::remote_runs;
 use operations::record::run_location::Place;
 use operations::record::run_record::RunRecord;
 use operations::record::state::waits_for_a_person;
@@ -18,7 +19,7 @@ use operations::shell_word;
 use operations::{Error, Exit, Result, one_line};
 use runtime::soak;
 
-use super::resume;
+use super::{remote_run, resume};
 use crate::cli::Cli;
 use crate::run::next_steps::{print_with_nodes, propose, report_changed_playbook};
 use crate::terminal::Console;
@@ -61,7 +62,22 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
     let console = cli.console;
     let by = whoami();
     let why = reason(Some(why))?;
-    let mut saved = RunRecord::open_unfinished(&cli.context, run, "abort", &[("--why", why.as_str())])?;
+    let opened = RunRecord::open_unfinished(&cli.context, run, "abort", &[("--why", why.as_str())]);
+    let closable = opened.and_then(|mut saved| {
+        if !saved.has_other_process() {
+            cluster_notes::must_be_closable(&cli.context, &mut saved)?;
+        }
+        Ok(saved)
+    });
+    let mut saved = match (closable, run) {
+        (Ok(saved), _) => saved,
+        (Err(error), None) => return Err(error),
+        (Err(error), Some(run)) => {
+            let found = remote_runs::of_selected_cluster(&cli.context).unwrap_or_default();
+            let remote = found.iter().find(|remote| remote.run == run).ok_or(error)?;
+            return remote_run::abort(cli, remote, yes);
+        }
+    };
     let name = saved.id().to_string();
 
     let too_late = "it has already finished or is being rolled back";

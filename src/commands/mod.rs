@@ -31,6 +31,7 @@ mod open_run;
 mod plan;
 mod rbac;
 mod rehearse;
+mod remote_run;
 mod report;
 mod resume;
 mod rollback;

@@ -11,7 +11,7 @@ use operations::record::run_record::RunRecord;
 use operations::record::superseded::{Direction, LaterRuns};
 use operations::run::decision::{Changes, must_be_excludable, must_be_idle, must_keep_work, reason};
 use operations::run::launch::{self, Claim};
-use operations::run::{changed_values, new_settings};
+use operations::run::{changed_values, cluster_notes, new_settings};
 use operations::{Error, Exit, Result, one_line};
 use stdlib::finding;
 
@@ -41,6 +41,8 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     if !saved.is_paused() {
         must_be_idle(&saved)?;
     }
+    cluster_notes::add_to(&cli.context, &mut saved);
+    LaterRuns::of(&cli.context, &saved).must_be_current()?;
     if let Some(exit) = exit_if_over(cli, &saved)? {
         return Ok(exit);
     }
@@ -132,7 +134,9 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
     }
 
     let options = [("--force", force.as_deref().unwrap_or_default())];
-    let saved = RunRecord::open_unfinished(&cli.context, run, "takeover", &options)?;
+    let mut saved = RunRecord::open_unfinished(&cli.context, run, "takeover", &options)?;
+    cluster_notes::add_to(&cli.context, &mut saved);
+    LaterRuns::of(&cli.context, &saved).must_be_current()?;
     must_be_idle(&saved)?;
     saved.must_be_here("takeover")?;
     if let Some(exit) = exit_if_over(cli, &saved)? {

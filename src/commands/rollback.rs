@@ -7,6 +7,7 @@ use operations::identity::whoami;
 use operations::record::control_socket::Request;
 use operations::record::run_record::RunRecord;
 use operations::record::superseded::{Direction, LaterRuns};
+use operations::run::cluster_notes;
 use operations::run::decision::{find_node, reason};
 use operations::run::launch::{self, Claim};
 use operations::run::rollback_goal;
@@ -31,7 +32,8 @@ pub(crate) fn rollback(
 ) -> Result<Exit> {
     let console = cli.console;
     let why = reason(why)?;
-    let saved = RunRecord::open_for_rollback(&cli.context, run)?;
+    let mut saved = RunRecord::open_for_rollback(&cli.context, run)?;
+    cluster_notes::add_to(&cli.context, &mut saved);
     for node in &unreachable {
         find_node(&saved, node)?;
     }

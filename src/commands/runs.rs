@@ -9,6 +9,7 @@ use operations::environment::simulation;
 use operations::record::cluster_name::ClusterName;
 use operations::record::run_record::RunRecord;
 use operations::record::selection::narrow_to_values;
+use operations::record::superseded::LaterRuns;
 use operations::record::{key, remote_runs};
 use operations::run::pack_and_prune;
 use operations::wording::count;
@@ -69,7 +70,9 @@ fn list(cli: &Cli) -> Result<Exit> {
         let from =
             saved.iter().flat_map(|saved| &saved.stored.inventory.version).map(Version::to_string).next();
         let (state, cluster, description, title) = match saved {
-            Ok(saved) => (state(&saved), Some(saved.cluster()), saved.description(), saved.stored.plan.title),
+            Ok(saved) => {
+                (state(cli, &saved), Some(saved.cluster()), saved.description(), saved.stored.plan.title)
+            }
             // An unreadable run must not prevent the others from being listed.
             Err(error) => ("unreadable", None, one_line(&error.message), error.message),
         };
@@ -143,8 +146,11 @@ fn print_rows(cli: &Cli, rows: &[Row]) {
     }
 }
 
-fn state(saved: &RunRecord) -> &'static str {
+fn state(cli: &Cli, saved: &RunRecord) -> &'static str {
     match saved.outcome() {
+        _ if !saved.is_over() && !saved.is_alive() && LaterRuns::of(&cli.context, saved).is_closed() => {
+            "closed"
+        }
         Some(_) => mode_word(saved.state().mode),
         None if saved.is_alive() => "running",
         None => "interrupted",

@@ -8,6 +8,7 @@ use indexmap::IndexMap;
 use operations::advice::{next_command, remaining};
 use operations::plan::estimate::{Durations, about};
 use operations::plan::names::step_name;
+use operations::record::remote_runs::{self, RemoteRun};
 use operations::record::run_location::Place;
 use operations::record::run_record::RunRecord;
 use operations::record::superseded::LaterRuns;
@@ -15,6 +16,7 @@ use operations::run::cluster_notes;
 use operations::wording::{count, first_of, said_by, step_label, took, utc_time};
 use operations::{Exit, Result, one_line, printable};
 
+use super::remote_run;
 use crate::cli::Cli;
 use crate::report::cluster_state::ClusterState;
 use crate::report::ending;
@@ -32,13 +34,29 @@ const MOST_LINES: usize = 8;
 /// Prints the status of a run.
 pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
-    let mut saved = RunRecord::open_to_show(&cli.context, run)?;
-    cluster_notes::add_to(&cli.context, &mut saved);
+    let is_meant = |remote: &RemoteRun| run.is_none_or(|run| run == remote.run);
+    let mut saved = match RunRecord::open_to_show(&cli.context, run) {
+        Ok(saved) => saved,
+        Err(error) => {
+            let mut found = remote_runs::of_selected_cluster(&cli.context).unwrap_or_default();
+            found.retain(is_meant);
+            found.iter().for_each(|remote| remote_run::print(cli, remote));
+            return if found.is_empty() { Err(error) } else { Ok(Exit::Done) };
+        }
+    };
+    if !saved.is_over() {
+        cluster_notes::add_to(&cli.context, &mut saved);
+    }
     let later = if saved.is_over() { None } else { Some(LaterRuns::of(&cli.context, &saved)) };
     let run = RunSnapshot::new(&saved);
     let left = run.time_left(|| Durations::before(&cli.context, &saved.folder));
 
-    let cluster = ClusterState::of(&cli.context, &saved);
+    let mut remote = if run.alive { Vec::new() } else { cluster_notes::remote_beside(&cli.context, &saved) };
+    let mut cluster = ClusterState::of(&cli.context, &saved);
+    // An open run on another machine still needs its cordons.
+    if !remote.is_empty() {
+        cluster.leftovers = Some(Vec::new());
+    }
     if console.style == Style::Json {
         let next = next_command::for_run(&cli.context, &saved, run.alive);
         console.result(&status_line(&run, left, later.as_ref(), cluster, next));
@@ -50,6 +68,13 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
             console.result(&format!("{YELLOW}{line}{RESET}"));
         }
         print_what_remains(cli, &run, later.as_ref());
+    }
+
+    // A script expects one object.
+    remote.retain(|remote| console.style != Style::Json && is_meant(remote));
+    for remote in &remote {
+        console.result("");
+        remote_run::print(cli, remote);
     }
     Ok(Exit::Done)
 }

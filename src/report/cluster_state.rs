@@ -12,7 +12,7 @@ use operations::{Context, one_line};
 pub(crate) struct ClusterState {
     pub(super) open_runs: Vec<RunRecord>,
     /// `None` if kup could not ask the cluster.
-    pub(super) leftovers: Option<Vec<String>>,
+    pub(crate) leftovers: Option<Vec<String>>,
     old_nodes: Option<String>,
 }
 

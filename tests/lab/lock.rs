@@ -87,7 +87,7 @@ fn of_two_runs_at_the_same_time_only_one_works() {
     let refused = ended(begin(&lab, "b", "look.kup"));
     assert_eq!(refused.status.code(), Some(7), "{}", said(&refused));
     assert!(said(&refused).contains("its lease expires in"), "{}", said(&refused));
-    assert!(said(&refused).contains("kup takeover"), "{}", said(&refused));
+    assert!(said(&refused).contains("repeat this command"), "{}", said(&refused));
     std::thread::sleep(Duration::from_secs(60));
     let waited = ended(begin(&lab, "b", "look.kup"));
     assert_eq!(

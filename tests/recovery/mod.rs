@@ -25,4 +25,5 @@ mod rollback_plan;
 mod root_causes;
 mod run_secrets;
 mod superseded;
+mod team;
 mod undo_again;

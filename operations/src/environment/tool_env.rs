@@ -96,8 +96,8 @@ impl Shells for ToolEnv {
         Arc::new(self.clone())
     }
 
-    fn refuse_earlier(&self, run: &str, number: u64) {
-        self.shells.refuse_earlier(run, number);
+    fn refuse_earlier(&self, file: &str, mark: &str) {
+        self.shells.refuse_earlier(file, mark);
     }
 }
 

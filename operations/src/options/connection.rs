@@ -7,7 +7,8 @@ use serde::Deserialize;
 use crate::files::paths::path_from;
 
 /// The keys of a values file that are not parameters.
-pub(crate) const KEYS: [&str; 7] = ["kubeconfig", "context", "ssh", "ssh_config", "hosts", WITH, ACCEPT];
+pub(crate) const KEYS: [&str; 8] =
+    ["kubeconfig", "context", "ssh", "ssh_config", "hosts", "journal", WITH, ACCEPT];
 
 /// The key with the extensions.
 pub(crate) const WITH: &str = "with";
@@ -28,6 +29,8 @@ pub struct AccessFlags {
     pub ssh_config: Option<PathBuf>,
     /// The hosts file.
     pub hosts: Option<PathBuf>,
+    /// The namespace for the journals of runs with a key.
+    pub journal: Option<String>,
     /// The extensions in a values file. A fleet file has its own key for them.
     #[serde(skip)]
     pub with: Vec<PathBuf>,

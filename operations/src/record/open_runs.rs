@@ -57,7 +57,7 @@ fn ends_as_over(folder: &RunDir) -> bool {
 
 /// Returns whether a run that is not over still waits for a person or a process.
 pub(crate) fn is_open(cx: &Context, saved: &RunRecord) -> bool {
-    !saved.has_ended() && LaterRuns::of(cx, saved).finished_by().is_none()
+    !saved.has_ended() && !LaterRuns::of(cx, saved).is_closed()
 }
 
 /// Returns the other open runs on the cluster of a run, the last one first.

@@ -4,11 +4,11 @@ use std::fs::{File, TryLockError};
 use std::path::Path;
 use std::sync::Arc;
 
-use runtime::journal::RunDir;
+use runtime::journal::{RunDir, start_of};
 
 use crate::record::in_secrets::{self, Elsewhere, RunOwnership};
-use crate::record::key;
 use crate::record::run_record::RunRecord;
+use crate::record::{key, remote_runs};
 use crate::{Context, Error, Result};
 
 /// Where a run is kept.
@@ -51,7 +51,13 @@ impl RunRecord {
         match (key::open(cx, name)?, &cx.global.journal) {
             (Some(saved), _) => Ok(saved),
             (None, Some(namespace)) => in_secrets::open_id(cx, namespace, name),
-            (None, None) => RunRecord::load(cx, store.open(run)?),
+            (None, None) => match store.open(run) {
+                Ok(folder) => RunRecord::load(cx, folder),
+                Err(error) if start_of(name).is_some() => {
+                    Err(remote_runs::explain_missing(cx, name, error.into()))
+                }
+                Err(error) => Err(error.into()),
+            },
         }
     }
 

@@ -17,10 +17,15 @@ use engine::stop::Stop;
 use engine::version_skew::versioned;
 use runtime::credentials;
 use runtime::driver::millis;
+use runtime::failed_read::OrLog;
 use runtime::journal::{Journal, JournalError, Records, RunDir, StoredPlan};
+use runtime::lock::owners::Owner;
 use runtime::{file, local_files};
+use serde::{Deserialize, Serialize};
 use stdlib::finding;
 
+use crate::digest::digest;
+use crate::identity::who;
 use crate::options::stored::load_run_options;
 use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_name::ClusterName;
@@ -46,9 +51,21 @@ pub struct RunRecord {
     pub options: GlobalOptions,
     /// The notes of the runs that have changed its cluster. Empty until kup has asked the cluster.
     pub(crate) notes_on_cluster: Vec<ChangingRun>,
+    /// The owner of the run, if kup has learned that this copy is outdated.
+    pub(crate) continued_by: Option<Owner>,
     scheduler: Scheduler,
     summary: RunSummary,
     spent: TimeSpent,
+}
+
+/// The file with what has closed a copy of a run, so that commands know it without the cluster.
+const CLOSED_FILE: &str = "closed.json";
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Closed {
+    continued_by: Option<Owner>,
+    finished_by: Option<ChangingRun>,
 }
 
 impl RunRecord {
@@ -69,8 +86,42 @@ impl RunRecord {
             options.context = Some(recorded.header.cluster_name.clone());
         }
         let (scheduler, summary, spent) = replay(&stored.plan, &mut recorded, &options);
-        let notes_on_cluster = Vec::new();
-        RunRecord { folder, stored, recorded, place, options, notes_on_cluster, scheduler, summary, spent }
+        let Closed { continued_by, finished_by } = folder.read_json(CLOSED_FILE).unwrap_or_default();
+        let notes_on_cluster = Vec::from_iter(finished_by);
+        RunRecord {
+            folder,
+            stored,
+            recorded,
+            place,
+            options,
+            notes_on_cluster,
+            continued_by,
+            scheduler,
+            summary,
+            spent,
+        }
+    }
+
+    /// Identifies this copy of the run.
+    pub(crate) fn copy_id(&self) -> String {
+        let path = self.folder.path().canonicalize().unwrap_or_else(|_| self.folder.path().into());
+        digest(&format!("{} {}", who().host, path.display()))[..12].to_string()
+    }
+
+    /// Returns whether this copy has all changes of the run's last owner. Secrets always have them.
+    pub(crate) fn is_current(&self, owner: &Owner) -> bool {
+        !matches!(self.place, Place::Here) || owner.allows(&self.copy_id(), &self.recorded.times)
+    }
+
+    /// Notes the run's last owner, and the later run that has finished its work.
+    pub(crate) fn learn(&mut self, owner: Option<&Owner>, finished_by: Option<ChangingRun>) {
+        if let Some(owner) = owner {
+            self.continued_by = Some(owner.clone()).filter(|owner| !self.is_current(owner));
+        }
+        if self.continued_by.is_some() || finished_by.is_some() {
+            let closed = Closed { continued_by: self.continued_by.clone(), finished_by };
+            self.folder.write_json(CLOSED_FILE, &closed).or_log();
+        }
     }
 
     /// Reads the journal again, because another process may have written to it.
@@ -390,7 +441,7 @@ impl RunRecord {
     }
 
     /// Returns whether the run is over or was ended for good, so that nothing can continue it.
-    pub(super) fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.is_over() || self.is_aborted()
     }
 

@@ -105,7 +105,8 @@ impl RunRecord {
 
     /// Opens the last run. A newer one with an empty or damaged journal is named, because the user may mean that one.
     fn open_last(cx: &Context) -> Result<RunRecord> {
-        if cx.global.journal.is_some() {
+        // A values file sets the namespace for all commands.
+        if cx.global.journal.is_some() && cx.global.values.is_none() {
             return Err(Error::usage("`--journal` requires a run name").hint("pass the run's key"));
         }
 

@@ -17,6 +17,7 @@ use engine::version_skew::{self, versioned};
 use jiff::Timestamp;
 use runtime::driver::millis;
 use runtime::journal::RunDir;
+use runtime::lock::owners::Owner;
 use serde::{Deserialize, Serialize};
 use stdlib::playbook_id::PlaybookId;
 
@@ -205,6 +206,7 @@ impl<'r> LaterRuns<'r> {
 
     /// Fails if a later run has adopted the change of a step.
     pub fn must_allow_undo(&self, id: StepId) -> Result<()> {
+        self.must_be_current()?;
         self.adopter_of(id).map_or(Ok(()), |later| Err(self.adoption_error(later)))
     }
 
@@ -286,8 +288,29 @@ impl<'r> LaterRuns<'r> {
         }
     }
 
+    /// Returns whether this copy of the run has nothing left to do, although its journal has not ended.
+    pub fn is_closed(&self) -> bool {
+        self.saved.continued_by.is_some() || self.finished_by().is_some()
+    }
+
+    /// Says who has continued or closed the run, if this copy is outdated.
+    fn continuation(&self) -> Option<String> {
+        let Owner { by, state, time, .. } = self.saved.continued_by.as_ref()?;
+        let time = utc_time(time.as_millisecond().unsigned_abs(), 0);
+        Some(one_line(&format!("{by} has continued or closed it elsewhere; its state at {time}: {state}")))
+    }
+
+    /// Fails if another copy of the run is the current one.
+    pub fn must_be_current(&self) -> Result<()> {
+        let Some(text) = self.continuation() else { return Ok(()) };
+        let error =
+            Error::new(Exit::Blocked, format!("this copy of run {} is outdated: {text}", self.saved.id()));
+        Err(error.hint("nothing was changed").hint("a new run starts from the cluster's current state"))
+    }
+
     /// Fails if a later run has superseded this one.
     pub fn must_allow(&self, direction: Direction<'_>) -> Result<()> {
+        self.must_be_current()?;
         // The journal still describes a worker that no later run has changed.
         let can_undo_node = matches!(direction, Direction::Back(Some(node)) if !is_control_plane(self.saved, node))
             && self.superseded_by(direction).is_none();
@@ -321,7 +344,7 @@ impl<'r> LaterRuns<'r> {
 
     /// Removes the proposals that kup would refuse, and adds those that work.
     pub(crate) fn correct(&self, cx: &Context, commands: &mut Vec<Proposal>) {
-        if self.finished_by().is_some() {
+        if self.is_closed() {
             return commands.clear();
         }
         commands.retain(|command| match command.remedy() {
@@ -394,6 +417,9 @@ impl<'r> LaterRuns<'r> {
 
     /// Returns a line for each later run.
     pub fn lines(&self) -> Vec<String> {
+        if let Some(text) = self.continuation() {
+            return vec![format!("closed: this copy is outdated: {text}")];
+        }
         if let Some(later) = self.finished_by() {
             return vec![format!("closed: a later run completed its work: {}", later.text())];
         }

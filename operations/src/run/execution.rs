@@ -1,6 +1,5 @@
 //! Executes a run that has its lock and its journal, until it pauses or ends.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,9 +9,11 @@ use engine::scheduler::{Input, Scheduler};
 use engine::stop::StopCause;
 use runtime::driver::millis;
 use runtime::driver::{self, Run, RunError};
+use runtime::failed_read::OrLog;
 use runtime::journal::Journal;
 use runtime::lock::Lock;
 use runtime::logs::{self, LogFile};
+use runtime::port::Ports;
 use runtime::session::Session;
 use stdlib::leftovers;
 use tokio::sync::mpsc;
@@ -22,14 +23,14 @@ use crate::environment::Environment;
 use crate::environment::simulation::Simulation;
 use crate::record::control_socket::{self, Control};
 use crate::record::run_location::Place;
-use crate::record::run_record::{RunRecord, system_time};
-use crate::record::superseded::ChangingRun;
+use crate::record::run_record::RunRecord;
+use crate::record::superseded::{ChangingRun, LaterRuns};
 use crate::rehearsal::Witness;
 use crate::run::caller::{Attendance, RunCaller};
 use crate::run::event_subscribers::Followers;
 use crate::run::launch::Claim;
 use crate::run::notify::Notify;
-use crate::run::{cluster_notes, rollback_goal};
+use crate::run::{cluster_notes, owner, rollback_goal};
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// A new or a saved run that is ready to be executed.
@@ -67,6 +68,13 @@ impl Execution<'_> {
         // This cannot fail, because the new channel has enough capacity.
         first.into_iter().for_each(|input| drop(inputs.try_send(input)));
 
+        let ungated = self.session.ports.clone();
+        self.session.ports = lock.gated(ungated.clone());
+        if self.environment.is_real() {
+            let clock = ungated.clock.clone();
+            self.journal.set_time_source(move |_| millis(clock.wall()));
+        }
+
         // Start all that sends inputs to the run, or reads its events.
         let attendance = self.operator.attend(&self.saved, &self.session.inventory, inputs.clone());
         let has_stopped = Arc::new(AtomicBool::new(false));
@@ -77,16 +85,23 @@ impl Execution<'_> {
         let mut readers =
             Readers { attendance, followers, witness, command_log, has_stopped, has_begun: false };
 
-        // Drive the run while the guard watches the lock. The note on the cluster first has the planned changes, and then the real ones.
-        self.leave_note(&lock, |saved| ChangingRun::as_planned(saved, system_time())).await;
-        let guard = guard_lock(self.cx, &lock, &inputs);
-        let outcome = tokio::select! {
-            outcome = self.drive(receiver, &mut readers) => outcome,
-            never = guard => match never {},
+        // The note on the cluster first has the planned changes, and then the real ones.
+        let now = millis(ungated.clock.wall());
+        self.leave_note(&ungated, &lock, |saved| ChangingRun::as_planned(saved, now)).await;
+        let outcome = match lock.guard(self.drive(receiver, &mut readers, &lock)).await {
+            Ok(outcome) => outcome,
+            Err(later) => {
+                readers.attendance.stopped(Exit::Paused);
+                if let Some(control) = control {
+                    control.close().await;
+                }
+                return Err(self.give_up(later, &ungated).await);
+            }
         };
+        self.session.ports = ungated;
         let exit = outcome.as_ref().map_or(Exit::Paused, |outcome| Exit::of(*outcome, is_rollback));
         readers.attendance.stopped(exit);
-        self.leave_note(&lock, ChangingRun::so_far).await;
+        self.leave_note(&self.session.ports, &lock, ChangingRun::so_far).await;
         lock.release().await;
         if let Some(why) = readers.command_log.problem().or_else(logs::debug::problem) {
             self.cx.report(Notice::LogsIncomplete { why: &why });
@@ -149,6 +164,27 @@ impl Execution<'_> {
         ended
     }
 
+    /// Ends a process that has lost the lock. To its journal, this is like a kill, so that a resume checks its open steps.
+    async fn give_up(self, later: String, ports: &Ports) -> Error {
+        let Execution { cx, mut saved, journal, .. } = self;
+        drop(journal);
+        cx.report(Notice::LockLost { to: &later });
+        // The Secrets of the run belong to the later owner.
+        if matches!(saved.place, Place::Owned(_)) {
+            return Error::new(Exit::Locked, "another process has taken over the run").in_run(&saved.folder);
+        }
+
+        saved.append_if_new(Input::Pause { cause: StopCause::Lock, by: later, why: String::new() }).ok();
+        cluster_notes::refresh(cx, &mut saved, ports).await.or_log();
+        let later_runs = LaterRuns::of(cx, &saved);
+        let error = later_runs.must_allow(later_runs.own_direction()).err().unwrap_or_else(|| {
+            Error::usage(format!("run {} has stopped, because it has lost the lock", saved.id()))
+                .hint(format!("when the other run has finished, see `{}`", saved.command("status")))
+        });
+        let hints = error.hints.into_iter().filter(|hint| hint != "nothing was changed").collect();
+        Error { exit: Exit::Paused, hints, ..error }
+    }
+
     /// Returns the node whose rollback this process starts or continues.
     fn node_in_rollback(&self, inputs: &[Input]) -> Option<String> {
         for input in inputs {
@@ -193,9 +229,14 @@ impl Execution<'_> {
     }
 
     /// Notes on a real cluster what the run changes there.
-    async fn leave_note(&self, lock: &Lock, note: impl FnOnce(&RunRecord) -> Option<ChangingRun>) {
+    async fn leave_note(
+        &self,
+        ports: &Ports,
+        lock: &Lock,
+        note: impl FnOnce(&RunRecord) -> Option<ChangingRun>,
+    ) {
         if self.environment.is_real() && lock.fencing() > 0 {
-            cluster_notes::write(&self.session.ports, self.saved.id(), note(&self.saved)).await;
+            cluster_notes::write(ports, self.saved.id(), note(&self.saved)).await;
         }
     }
 
@@ -210,6 +251,7 @@ impl Execution<'_> {
         &mut self,
         inputs: mpsc::Receiver<Input>,
         readers: &mut Readers,
+        lock: &Lock,
     ) -> Result<Outcome, RunError> {
         // The scheduler can wait instead of pausing if this process stays, or if a person is there to approve.
         let mut scheduler = self.saved.scheduler().clone();
@@ -225,6 +267,7 @@ impl Execution<'_> {
         let actions =
             readers.followers.actions().measuring_downtime().logging_commands(readers.command_log.clone());
         let time_of = self.journal.times();
+        let mut owner = self.environment.is_real().then(|| owner::of(&self.saved));
         let mut sink = |at: u64, event: &Event| {
             // The last hooks and clean-ups can still take some time. Answers for a paused run are for the process that
             // continues it.
@@ -235,6 +278,11 @@ impl Execution<'_> {
 
             let time = time_of(at);
             readers.attendance.event(&plan, at, time, self.saved.add(at, time, event.clone()));
+            if let Some(owner) = &mut owner
+                && owner::update(owner, &self.saved)
+            {
+                lock.describe(owner);
+            }
             if let Some(witness) = &mut readers.witness {
                 witness.event(event);
             }
@@ -261,8 +309,11 @@ impl Execution<'_> {
             .inspect_err(|why| self.cx.report(Notice::NoSocketForRun { why }));
         if let Place::Owned(owner) = &self.saved.place {
             owner.listen(self.saved.scheduler().plan().clone(), inputs.clone(), false, has_stopped.clone());
-            // An earlier process of the run may still work, and not know that this one has taken over.
-            self.session.ports.shells.refuse_earlier(self.saved.id(), owner.number());
+            // Plain hosts have no lock to fence, but an earlier process of the same run may still work on them.
+            if !owner::is_on_cluster(&self.saved) {
+                let file = format!("/run/kup/.{}", self.saved.id());
+                self.session.ports.shells.refuse_earlier(&file, &owner.number().to_string());
+            }
         }
         control.ok()
     }
@@ -285,12 +336,4 @@ impl Execution<'_> {
         };
         Error { exit, ..error }
     }
-}
-
-/// Starts no new steps after another process has taken the lock, because two runs must not change the same cluster.
-async fn guard_lock(cx: &Context, lock: &Lock, inputs: &mpsc::Sender<Input>) -> Infallible {
-    let by = lock.taken().await;
-    cx.report(Notice::LockLost { to: &by });
-    let _ = inputs.send(Input::Pause { cause: StopCause::Lock, by, why: String::new() }).await;
-    std::future::pending().await
 }

@@ -8,6 +8,7 @@ use engine::inventory::Inventory;
 use engine::plan::Plan;
 use engine::scheduler::Input;
 use runtime::driver::millis;
+use runtime::failed_read::OrLog;
 use runtime::journal::{Journal, JournalHeader, RunDir, StoredPlan, run_id};
 use runtime::lock::{Lock, OnConflict};
 use runtime::port::Ports;
@@ -26,16 +27,16 @@ use crate::plan::review::PlanReview;
 use crate::playbook::compile::own_digest;
 use crate::record::cluster_name::ClusterName;
 use crate::record::run_location::Place;
-use crate::record::run_record::{RunRecord, system_time};
+use crate::record::run_record::RunRecord;
+use crate::record::stored_playbook;
 use crate::record::superseded::{Direction, LaterRuns};
-use crate::record::{remote_runs, stored_playbook};
 use crate::run::access::RunAccess;
 use crate::run::approval::Codes;
 use crate::run::caller::RunCaller;
 use crate::run::execution::Execution;
 use crate::run::key::RunKey;
 use crate::run::notify::Notify;
-use crate::run::{checkout, downgrades, lost_snapshot, rollback_goal};
+use crate::run::{checkout, cluster_notes, downgrades, lost_snapshot, owner, rollback_goal};
 use crate::{Context, Error, Exit, Notice, Result, library};
 
 /// Takes the lock, stores the plan and executes it. This must be called inside the runtime of the environment.
@@ -86,7 +87,12 @@ pub async fn start(
     };
     let header = header(cx, environment, &session, &id, &stored, name, now);
 
-    let (saved, journal) = match begin(cx, environment, &request.args, &folder, &header, stored, key) {
+    let begun = async {
+        let (saved, journal) = begin(cx, environment, &request.args, &folder, &header, stored, key)?;
+        fence(&saved, &lock).await?;
+        Ok((saved, journal))
+    };
+    let (saved, journal) = match begun.await {
         Ok(begun) => begun,
         Err(error) => {
             // The run has not started, so the same command must be able to take the lock again.
@@ -184,9 +190,6 @@ fn begin(
     }
 
     let mut journal = folder.begin(header, &stored.plan, environment.is_real())?;
-    if environment.is_real() {
-        journal.set_time_source(|_| system_time());
-    }
 
     // Read the new run back. With a key, this process then publishes it, and owns it.
     let recorded = folder.read(&stored)?;
@@ -213,6 +216,14 @@ async fn take_lock(
     }
     let mut report = |why: &str| cx.report(Notice::WaitsForLock { why });
     Ok(Lock::acquire_with(ports, dir, cluster, run, &lock_owner(), on_conflict, &mut report).await?)
+}
+
+/// Shuts out the former owners of a real cluster.
+async fn fence(saved: &RunRecord, lock: &Lock) -> Result<()> {
+    match owner::fence(saved, lock.taken_from().is_some()) {
+        Some(fence) => Ok(Box::pin(lock.fence(fence)).await?),
+        None => Ok(()),
+    }
 }
 
 /// Reads the file of `--notify`, if there is one.
@@ -311,6 +322,13 @@ pub fn resume_if_reachable(
             Direction::Forward(_) => true,
         };
 
+        // An outdated copy must not take the lock from the current one.
+        if environment.is_real() {
+            let refreshed = cluster_notes::refresh(cx, &mut saved, &ports).await;
+            refreshed.or_log();
+            LaterRuns::of(cx, &saved).must_be_current()?;
+        }
+
         // Take the lock. Only then is it certain whether another run has superseded this one.
         let on_conflict = claim.on_conflict(&saved.place);
         let store = cx.store()?;
@@ -319,7 +337,11 @@ pub fn resume_if_reachable(
         let lock =
             take_lock(cx, &ports, saved.plan(), dir, &inventory.cluster, saved.id(), on_conflict).await;
         let lock = lock.map_err(|error| access.explain(error))?;
-        if let Err(error) = must_not_be_superseded(cx, &mut saved, &ports, &lock, &inputs).await {
+        let fenced = async {
+            must_not_be_superseded(cx, &mut saved, &ports, &lock, &inputs).await?;
+            fence(&saved, &lock).await
+        };
+        if let Err(error) = fenced.await {
             lock.release().await;
             return Err(error);
         }
@@ -368,11 +390,11 @@ async fn must_not_be_superseded(
     inputs: &[Input],
 ) -> Result<()> {
     // Without the lease, kup has reported already that the API does not answer.
-    if !saved.is_simulated() && lock.fencing() > 0 {
-        match remote_runs::read(ports).await {
-            Ok(notes) => saved.notes_on_cluster = notes,
-            Err(why) => cx.report(Notice::LaterRunsUnknown { why: &why }),
-        }
+    if !saved.is_simulated()
+        && lock.fencing() > 0
+        && let Err(why) = cluster_notes::refresh(cx, saved, ports).await
+    {
+        cx.report(Notice::LaterRunsUnknown { why: &why });
     }
 
     let later = LaterRuns::of(cx, saved);

@@ -17,6 +17,7 @@ mod lost_snapshot;
 pub mod new_settings;
 mod notify;
 pub mod open_run;
+mod owner;
 pub mod pack_and_prune;
 pub mod released_pods;
 pub mod rollback_goal;

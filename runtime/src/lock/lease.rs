@@ -1,18 +1,18 @@
 //! The lock in the cluster: a Lease. It is created if it does not exist, and replaced only if it has not
 //! changed since it was read.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease as Object;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry;
 use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use super::LockError;
+use super::owners::{self, Owner};
 use crate::api_time;
 use crate::port::{Clock, api_message};
 
@@ -21,7 +21,11 @@ pub(super) const NAME: &str = "kup";
 /// How long a lease is valid without a renewal.
 const DURATION: Duration = Duration::from_secs(60);
 /// The interval between renewals.
-const RENEW_INTERVAL: Duration = Duration::from_secs(15);
+pub(super) const RENEW_INTERVAL: Duration = Duration::from_secs(15);
+/// The interval after a failed renewal.
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The age from which an outage of the API no longer explains an expired lease.
+const LONG_EXPIRED: Duration = Duration::from_secs(600);
 
 /// The lease, as used by one run.
 #[derive(Clone)]
@@ -31,8 +35,6 @@ pub(super) struct Lease {
     /// The run, its host and its user: `RUN@HOST (USER)`.
     holder: String,
     on_conflict: OnConflict,
-    /// The last value of `leaseTransitions` with which the lease belonged to this run, or 0.
-    fencing: Arc<AtomicI32>,
 }
 
 /// Reports to the user why kup waits.
@@ -61,13 +63,30 @@ pub(super) struct Acquired {
 }
 
 /// The lease as read from the API.
-struct LeaseState {
+pub(super) struct LeaseState {
     version: String,
-    holder: String,
+    pub(super) holder: String,
     acquired: Option<Timestamp>,
-    renewed: Option<Timestamp>,
+    pub(super) renewed: Option<Timestamp>,
     lasts: Duration,
-    transitions: i32,
+    pub(super) transitions: i32,
+    pub(super) owners: BTreeMap<String, Owner>,
+}
+
+impl LeaseState {
+    /// Returns the holder, or the last one if the lease is free.
+    pub(super) fn last_holder(&self) -> String {
+        if !self.holder.is_empty() {
+            return self.holder.clone();
+        }
+        let last = self.owners.iter().max_by_key(|(_, owner)| owner.time);
+        last.map_or("another run".to_string(), |(run, owner)| format!("{run} ({})", owner.by))
+    }
+}
+
+/// Returns the run in the name of a holder.
+pub(super) fn run_of(holder: &str) -> &str {
+    holder.split('@').next().unwrap_or_default()
 }
 
 /// Formats a time since the Unix epoch for the API.
@@ -75,7 +94,7 @@ pub(super) fn stamp(wall: Duration) -> String {
     timestamp(wall).strftime("%Y-%m-%dT%H:%M:%S.%6fZ").to_string()
 }
 
-fn timestamp(wall: Duration) -> Timestamp {
+pub(super) fn timestamp(wall: Duration) -> Timestamp {
     let seconds = i64::try_from(wall.as_secs()).unwrap_or(i64::MAX);
     Timestamp::new(seconds, wall.subsec_nanos() as i32).unwrap_or(Timestamp::UNIX_EPOCH)
 }
@@ -87,7 +106,7 @@ impl Lease {
         holder: String,
         on_conflict: OnConflict,
     ) -> Lease {
-        Lease { api: Api::namespaced(kube, NAMESPACE), clock, holder, on_conflict, fencing: Arc::default() }
+        Lease { api: Api::namespaced(kube, NAMESPACE), clock, holder, on_conflict }
     }
 
     /// Acquires the lease. `ended` is a holder whose process is known to have exited.
@@ -120,7 +139,7 @@ impl Lease {
                 return Ok(Acquired { transitions, from });
             }
         }
-        Err(LockError::Api("it keeps changing".to_string()))
+        Err(LockError::changing())
     }
 
     /// Frees the lease if its current holder is dead. A holder that takes it in the meantime keeps it.
@@ -134,7 +153,7 @@ impl Lease {
         Ok(())
     }
 
-    /// Waits until the lease of another run has expired, and takes it if it then stays unchanged for its full duration.
+    /// Waits until the lease of another run has expired, and takes it if it then stays unchanged.
     async fn take_if_abandoned(
         &self,
         seen: &LeaseState,
@@ -148,11 +167,15 @@ impl Lease {
             report(&format!("the lock held by `{holder}` expires in {} s", left.as_secs().max(1)));
             self.clock.sleep(left).await;
         }
+
+        // A live holder renews as soon as the API is back. One without a recorded owner is slower.
+        let is_certain = |age| seen.owners.contains_key(run_of(holder)) || age > LONG_EXPIRED;
+        let watch = if self.age(seen).is_some_and(is_certain) { RETRY_INTERVAL * 3 } else { *lasts };
         report(&format!(
             "the lock held by `{holder}` looks abandoned; watching it for {} s",
-            lasts.as_secs()
+            watch.as_secs()
         ));
-        self.clock.sleep(*lasts).await;
+        self.clock.sleep(watch).await;
         match self.read().await? {
             Some(now) if now.version == seen.version => {
                 report(&format!("taking over the expired lock from `{holder}`"));
@@ -167,32 +190,49 @@ impl Lease {
     /// Returns whether the lease is free, or belongs to this run on this host. In the second case it is safe
     /// to take, because the lock file proves that no other kup is running here. If this process owns the run, the host
     /// does not matter.
-    fn may_take(&self, seen: &LeaseState) -> bool {
+    pub(super) fn may_take(&self, seen: &LeaseState) -> bool {
         let end = if self.on_conflict == OnConflict::TakeOwn { "@" } else { " (" };
         let of = |holder: &str| holder.split(end).next().map(str::to_string);
         seen.holder.is_empty() || of(&seen.holder) == of(&self.holder)
     }
 
-    /// Returns how long the lease is still valid, according to the clocks of both hosts. Returns `None` if it
-    /// has expired, or if the clocks differ so much that only watching the lease can help.
-    fn time_left(&self, seen: &LeaseState) -> Option<Duration> {
-        let now = timestamp(self.clock.wall());
-        let age = now.duration_since(seen.renewed?);
-        let age = Duration::try_from(age).ok()?;
-        seen.lasts.checked_sub(age).filter(|rest| !rest.is_zero())
+    pub(super) fn is_holder(&self, seen: &LeaseState) -> bool {
+        seen.holder == self.holder
     }
 
-    async fn read(&self) -> Result<Option<LeaseState>, LockError> {
+    pub(super) fn run(&self) -> &str {
+        run_of(&self.holder)
+    }
+
+    /// Returns the time since the last renewal, unless that is far in the future. Two clocks that follow the cluster's differ a little.
+    fn age(&self, seen: &LeaseState) -> Option<Duration> {
+        let age = timestamp(self.clock.wall()).duration_since(seen.renewed?);
+        (age.as_secs() > -5).then(|| Duration::try_from(age).unwrap_or_default())
+    }
+
+    /// Returns how long the lease is still valid. Returns `None` if it has expired, or if only watching it can tell.
+    pub(super) fn time_left(&self, seen: &LeaseState) -> Option<Duration> {
+        seen.lasts.checked_sub(self.age(seen)?).filter(|rest| !rest.is_zero())
+    }
+
+    pub(super) async fn read(&self) -> Result<Option<LeaseState>, LockError> {
         let Some(object) = self.api.get_opt(NAME).await.map_err(error)? else { return Ok(None) };
         let spec = object.spec.unwrap_or_default();
         let lasts = spec.lease_duration_seconds.and_then(|s| u64::try_from(s).ok()).filter(|s| *s > 0);
+        // The server stamps each write, so a holder's slow clock cannot make its lease look expired.
+        let writes = object.metadata.managed_fields.into_iter().flatten();
+        let is_renewal = |write: &ManagedFieldsEntry| {
+            write.fields_v1.as_ref().is_some_and(|fields| fields.0["f:spec"].get("f:renewTime").is_some())
+        };
+        let written = writes.filter(is_renewal).filter_map(|write| Some(write.time?.0));
         Ok(Some(LeaseState {
             version: object.metadata.resource_version.unwrap_or_default(),
             holder: spec.holder_identity.unwrap_or_default(),
             acquired: spec.acquire_time.map(|time| api_time::convert(time.0)),
-            renewed: spec.renew_time.map(|time| api_time::convert(time.0)),
+            renewed: written.chain(spec.renew_time.map(|time| time.0)).max().map(api_time::convert),
             lasts: lasts.map_or(DURATION, Duration::from_secs),
             transitions: spec.lease_transitions.unwrap_or_default(),
+            owners: owners::parse(object.metadata.annotations.unwrap_or_default()),
         }))
     }
 
@@ -223,9 +263,17 @@ impl Lease {
         }
     }
 
-    /// Replaces the lease. Returns `None` if it has changed since it was read.
     async fn take(&self, seen: &LeaseState) -> Result<Option<i32>, LockError> {
-        let transitions = seen.transitions.saturating_add(1);
+        self.replace(Some(seen), seen.transitions.saturating_add(1)).await
+    }
+
+    /// Gives this run the lease with a number. Returns `None` if it has changed since it was read.
+    pub(super) async fn replace(
+        &self,
+        seen: Option<&LeaseState>,
+        transitions: i32,
+    ) -> Result<Option<i32>, LockError> {
+        let Some(seen) = seen else { return self.create(transitions).await };
         let patch = json!([
             { "op": "test", "path": "/metadata/resourceVersion", "value": seen.version },
             { "op": "add", "path": "/spec", "value": self.spec(transitions) },
@@ -249,53 +297,59 @@ impl Lease {
         settle(patched, transitions)
     }
 
-    /// Finds out why a renewal was refused, and repairs the lease if possible.
-    async fn recover(
-        &self,
-        transitions: Option<i32>,
-        watched: &mut Option<Watched>,
-    ) -> Result<Recovered, LockError> {
-        let Some(seen) = self.read().await? else {
-            return Ok(Recovered::Ours(self.create(transitions.unwrap_or(1)).await?));
-        };
-        if transitions == Some(seen.transitions) && seen.holder == self.holder {
-            return Ok(Recovered::Ours(transitions));
-        }
-        let ours = self.may_take(&seen) && transitions.is_none_or(|t| seen.transitions <= t);
-        if ours || seen.holder.is_empty() {
-            return Ok(Recovered::Ours(self.take(&seen).await?));
-        }
-        // Each new holder increases the number. A lower number therefore comes from the past: after a restore
-        // of etcd, the lease belongs to the run that made the backup, and that run has ended.
-        let older = transitions.is_none_or(|held| seen.transitions < held);
-        let now = self.clock.now();
-        match watched {
-            Some(last) if last.version != seen.version => Ok(Recovered::Taken(seen.holder)),
-            Some(last) if now - last.since < seen.lasts => Ok(Recovered::Ours(None)),
-            Some(_) => {
-                tracing::warn!("taking over the expired lock from `{}`", seen.holder);
-                let transitions = seen.transitions.max(transitions.unwrap_or_default());
-                Ok(Recovered::Ours(self.take(&LeaseState { transitions, ..seen }).await?))
+    /// Returns whether the lease still belongs to this run, and was renewed.
+    pub(super) async fn renew(&self, transitions: i32) -> Result<bool, LockError> {
+        Ok(self.update(transitions, "renewTime", &stamp(self.clock.wall())).await?.is_some())
+    }
+
+    pub(super) async fn free(&self, transitions: i32) -> Result<(), LockError> {
+        self.update(transitions, "holderIdentity", "").await.map(drop)
+    }
+
+    /// Reads the lease, if it belongs to this run.
+    pub(super) async fn read_own(&self, transitions: i32) -> Result<LeaseState, LockError> {
+        let is_own = |seen: &LeaseState| seen.transitions == transitions && self.is_holder(seen);
+        self.read().await?.filter(is_own).ok_or_else(LockError::changing)
+    }
+
+    /// Records this run's owner, if the lease belongs to it.
+    pub(super) async fn publish(&self, transitions: i32, owner: &Owner) -> Result<(), LockError> {
+        // A renewal can get between the read and the write.
+        let mut repeats = 0..3;
+        loop {
+            let written =
+                self.annotate(&self.read_own(transitions).await?, self.run(), owner, transitions).await;
+            if written.is_ok() || repeats.next().is_none() {
+                return written;
             }
-            None if older && self.time_left(&seen).is_none() => {
-                *watched = Some(Watched { version: seen.version, since: now });
-                Ok(Recovered::Ours(None))
-            }
-            None => Ok(Recovered::Taken(seen.holder)),
         }
     }
-}
 
-/// A lease of another run that looks abandoned.
-struct Watched {
-    version: String,
-    since: Duration,
-}
+    /// Records that a run has ended without its process, which may only be asleep. A higher number stops that process.
+    pub(super) async fn close(&self, run: &str, owner: &Owner) -> Result<(), LockError> {
+        let Some(seen) = self.read().await? else { return Ok(()) };
+        let holds = run_of(&seen.holder) == run;
+        if let Some(left) = self.time_left(&seen).filter(|_| holds) {
+            return Err(held(&seen, left));
+        }
+        let owner = Owner { time: timestamp(self.clock.wall()), ..owner.clone() };
+        self.annotate(&seen, run, &owner, seen.transitions + i32::from(holds)).await
+    }
 
-enum Recovered {
-    /// With a number, the lease belongs to this run. Without one, it looks abandoned, but this is not certain yet.
-    Ours(Option<i32>),
-    Taken(String),
+    async fn annotate(
+        &self,
+        seen: &LeaseState,
+        run: &str,
+        owner: &Owner,
+        transitions: i32,
+    ) -> Result<(), LockError> {
+        let patch = Patch::Merge(json!({
+            "metadata": { "resourceVersion": seen.version, "annotations": owners::patch(&seen.owners, run, owner) },
+            "spec": { "leaseTransitions": transitions },
+        }));
+        let patched = self.api.patch(NAME, &PatchParams::default(), &patch).await;
+        settle(patched, transitions)?.map(drop).ok_or_else(LockError::changing)
+    }
 }
 
 fn held(seen: &LeaseState, rest: Duration) -> LockError {
@@ -321,80 +375,5 @@ fn error(error: kube::Error) -> LockError {
         }
         kube::Error::Api(status) => LockError::Api(format!("{} {}", status.code, api_message(&status))),
         other => LockError::Api(other.to_string()),
-    }
-}
-
-/// Renews a lease until it is dropped.
-pub(super) struct Keeper {
-    lease: Lease,
-    taken: watch::Receiver<Option<String>>,
-    task: JoinHandle<()>,
-}
-
-impl Keeper {
-    /// Starts to renew the lease. Without a number, the lease must first be acquired when the API is available again.
-    pub(super) fn start(lease: Lease, held: Option<i32>) -> Keeper {
-        lease.fencing.store(held.unwrap_or_default(), Ordering::Relaxed);
-        let (report, taken) = watch::channel(None);
-        let task = tokio::spawn(keep(lease.clone(), held, report));
-        Keeper { lease, taken, task }
-    }
-
-    pub(super) fn fencing(&self) -> i32 {
-        self.lease.fencing.load(Ordering::Relaxed)
-    }
-
-    /// Waits until another run takes the lease, and returns its holder. Returns `None` if the task that renews the lease
-    /// has ended, because it cannot report anything any more.
-    pub(super) async fn taken(&self) -> Option<String> {
-        self.taken.clone().wait_for(Option::is_some).await.ok()?.clone()
-    }
-
-    pub(super) async fn release(self) {
-        self.task.abort();
-        let free = self.lease.update(self.fencing(), "holderIdentity", "");
-        let freed = tokio::select! {
-            freed = free => freed.map(drop).map_err(|e| e.to_string()),
-            () = self.lease.clock.sleep(Duration::from_secs(10)) => Err("no response".to_string()),
-        };
-        if let Err(e) = freed {
-            tracing::warn!("the lease was not released: {e}; it will expire automatically");
-        }
-    }
-}
-
-impl Drop for Keeper {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
-async fn keep(lease: Lease, mut held: Option<i32>, report: watch::Sender<Option<String>>) {
-    let mut watched = None;
-    loop {
-        lease.clock.sleep(RENEW_INTERVAL).await;
-        let renewed = match held {
-            Some(n) => lease.update(n, "renewTime", &stamp(lease.clock.wall())).await,
-            None => Ok(None),
-        };
-        let recovered = match renewed {
-            Ok(Some(_)) => continue,
-            Ok(None) => lease.recover(held, &mut watched).await,
-            Err(e) => Err(e),
-        };
-        match recovered {
-            Ok(Recovered::Ours(Some(n))) => {
-                held = Some(n);
-                watched = None;
-                lease.fencing.store(n, Ordering::Relaxed);
-            }
-            Ok(Recovered::Ours(None)) => {}
-            Ok(Recovered::Taken(who)) => {
-                let _ = report.send(Some(who));
-                return;
-            }
-            // The API is unavailable while its only server is being upgraded. The next round tries again.
-            Err(e) => tracing::debug!("the lease was not renewed: {e}"),
-        }
     }
 }

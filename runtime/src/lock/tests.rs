@@ -10,6 +10,8 @@ use serde_json::{Value, json};
 use super::*;
 use crate::port::{Clock, Shell, Shells};
 
+mod random_owners;
+
 /// Tokio's paused clock, with an offset that simulates a wrong clock.
 struct Leaping(tokio::time::Instant, u64);
 
@@ -62,6 +64,14 @@ impl Store {
             (&Method::GET, _) => return self.lease.clone().map_or(status(404), |l| (200, l)),
             (&Method::POST, _) if self.lease.is_some() => return status(409),
             (&Method::POST, body) => body,
+            (&Method::PATCH, body) if body.is_object() => {
+                let Some(mut lease) = self.lease.clone() else { return status(404) };
+                if body["metadata"]["resourceVersion"] != lease["metadata"]["resourceVersion"] {
+                    return status(409);
+                }
+                crate::merge_patch::strategic(&mut lease, &body);
+                lease
+            }
             (&Method::PATCH, body) => {
                 let Some(mut lease) = self.lease.clone() else { return status(404) };
                 for op in body.as_array().unwrap() {
@@ -95,13 +105,16 @@ impl Cluster {
                 let bytes = request.into_body().collect().await.unwrap().to_bytes();
                 let body = serde_json::from_slice(&bytes).unwrap_or_default();
                 let (code, answer) = store.lock().unwrap().answer(&method, body);
-                let answer =
-                    Response::builder().status(code).body(Body::from(answer.to_string().into_bytes()));
+                let date = lease::timestamp(Leaping(start, 0).wall()).strftime("%a, %d %b %Y %H:%M:%S GMT");
+                let answer = Response::builder()
+                    .status(code)
+                    .header("date", date.to_string())
+                    .body(Body::from(answer.to_string().into_bytes()));
                 Ok::<_, std::convert::Infallible>(answer.unwrap())
             }
         });
         let kube = Some(kube::Client::new(api, "default"));
-        Ports {
+        crate::cluster_clock::follow(Ports {
             kube,
             server: String::new(),
             shells: Arc::new(NoShells),
@@ -109,7 +122,7 @@ impl Cluster {
             http: None,
             context: String::new(),
             http_mock: None,
-        }
+        })
     }
 
     fn spec(&self) -> Value {
@@ -145,8 +158,8 @@ async fn a_second_run_is_told_who_holds_the_lock() {
     assert_eq!(
         error.to_string(),
         "the cluster has been locked by `one@one (ann)` since 2027-01-15T08:00:00Z; if it has crashed, its lease \
-         expires in 50 s\nhint: check that run with `kup status` on its host, and try again when it finishes\nhint: if its \
-         host is gone, continue the run here with `kup takeover RUN` once the lease expires"
+         expires in 50 s\nhint: check that run with `kup status`, and try again when it finishes\nhint: if its \
+         host is gone, repeat this command once the lease expires"
     );
     lock.release().await;
     assert_eq!(cluster.spec()["holderIdentity"], "");
@@ -169,6 +182,15 @@ async fn an_abandoned_lease_is_watched_for_its_duration_and_then_taken() {
         .unwrap();
     assert_eq!((lock.fencing(), begun.elapsed().as_secs()), (2, 60));
     assert!(told[0].contains("watching it for 60 s"), "{told:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lease_that_has_long_expired_is_taken_within_seconds() {
+    let cluster = Cluster::default();
+    drop(ask(&cluster, "one", 0).await.unwrap());
+    wait(3600).await;
+    let begun = tokio::time::Instant::now();
+    assert_eq!((ask(&cluster, "two", 0).await.unwrap().fencing(), begun.elapsed().as_secs()), (2, 3));
 }
 
 #[tokio::test(start_paused = true)]
@@ -303,50 +325,43 @@ async fn the_run_that_broke_the_only_api_may_mend_it() {
     assert!(matches!(ask("two").await, Err(LockError::Api(_))));
 }
 
-/// Simulates an etcd that was restored from a backup of the run `old`. It contains the lease of that run,
-/// from a minute ago.
-async fn restored(resumed: bool) -> (Cluster, tempfile::TempDir, Lock) {
+#[tokio::test(start_paused = true)]
+async fn a_run_takes_the_lease_back_after_a_restore_of_etcd() {
     let cluster = Cluster::default();
-    let root = tempfile::tempdir().unwrap();
-    let ask = async |run: &str| Lock::acquire(&cluster.ports(0), root.path(), "u-1", run, &who("a")).await;
-    let old = ask("old").await.unwrap();
+    let old = ask(&cluster, "old", 0).await.unwrap();
     let saved = cluster.0.lock().unwrap().lease.clone();
     old.release().await;
-    let mut lock = ask("one").await.unwrap();
-    cluster.down(true);
-    if resumed {
-        drop(lock);
-        lock = ask("one").await.unwrap();
-    }
-    wait(90).await;
+
+    let lock = ask(&cluster, "one", 0).await.unwrap();
     cluster.0.lock().unwrap().lease = saved;
-    cluster.down(false);
     wait(20).await;
-    assert_eq!(cluster.spec()["holderIdentity"], "old@a (ann)", "it is watched first");
-    (cluster, root, lock)
+    assert_eq!(cluster.spec()["holderIdentity"], "one@one (ann)");
+    assert_eq!(cluster.spec()["leaseTransitions"], json!(2), "the number never falls");
+    assert!(lock.taken().now_or_never().is_none());
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_run_that_restored_etcd_takes_the_lease_back_from_the_one_that_saved_it() {
-    for resumed in [false, true] {
-        let (cluster, _root, lock) = restored(resumed).await;
-        wait(80).await;
-        assert_eq!(cluster.spec()["holderIdentity"], "one@a (ann)");
-        assert!(lock.taken().now_or_never().is_none());
-        assert_eq!(cluster.spec()["leaseTransitions"], json!(lock.fencing()));
-        assert!(resumed || lock.fencing() > 2, "the number only grows");
-    }
+async fn a_run_that_began_without_the_api_leaves_the_lease_of_another_one_alone() {
+    let cluster = Cluster::default();
+    let root = tempfile::tempdir().unwrap();
+    let resume = async || Lock::acquire(&cluster.ports(0), root.path(), "u-1", "one", &who("a")).await;
+    resume().await.unwrap().release().await;
+    let _other = ask(&cluster, "two", 0).await.unwrap();
+
+    cluster.down(true);
+    let lock = resume().await.unwrap();
+    cluster.down(false);
+    assert_eq!(lock.taken().await, "two@two (ann)");
+    assert_eq!(cluster.spec()["holderIdentity"], "two@two (ann)");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lease_that_came_with_a_restored_etcd_is_theirs_where_somebody_renews_it() {
-    let (cluster, _root, lock) = restored(true).await;
-    {
-        let mut store = cluster.0.lock().unwrap();
-        store.lease.as_mut().unwrap()["metadata"]["resourceVersion"] = json!("1000");
-    }
-    assert_eq!(lock.taken().await, "old@a (ann)");
-    assert_eq!(cluster.spec()["holderIdentity"], "old@a (ann)");
+async fn a_free_lease_with_a_higher_number_is_lost() {
+    let cluster = Cluster::default();
+    let lock = ask(&cluster, "one", 0).await.unwrap();
+    cluster.0.lock().unwrap().lease.as_mut().unwrap()["spec"] =
+        json!({"holderIdentity": "", "leaseTransitions": 2});
+    assert_eq!(lock.taken().await, "another run");
 }
 
 #[tokio::test(start_paused = true)]

@@ -19,13 +19,14 @@ pub use local::LocalHost;
 pub use secret_sources::LocalSecrets;
 pub use ssh::{Passwords, Ssh, SshOptions};
 
+use crate::cluster_clock;
 use crate::port::{HttpClient, Ports};
 
 /// Creates the real ports.
 pub fn ports(cluster: Option<ClusterClient>, ssh: SshOptions) -> Ports {
     let context = cluster.as_ref().and_then(ClusterClient::context).unwrap_or_default().to_string();
     let (kube, server) = cluster.map(|cluster| (cluster.client, cluster.server)).unzip();
-    Ports {
+    cluster_clock::follow(Ports {
         kube,
         server: server.unwrap_or_default(),
         context,
@@ -33,7 +34,7 @@ pub fn ports(cluster: Option<ClusterClient>, ssh: SshOptions) -> Ports {
         clock: Arc::new(SystemClock::default()),
         http: Some(http_client()),
         http_mock: None,
-    }
+    })
 }
 
 /// Returns a client for HTTP requests. A simulated run has none for its scripts, but its monitoring is real.

@@ -152,6 +152,9 @@ fn classify(what: &str, error: &kube::Error) -> Failure {
             Failure { class: known.class, busy: known.busy, ..failure }.with_hint(&known.hint)
         }
         kube::Error::HyperError(_) | kube::Error::Service(_) | kube::Error::ReadEvents(_) => {
+            if runtime::login_state::is_expired() {
+                return Failure::busy(cannot(&format!("kup's login has expired: {text}")));
+            }
             if let Some(why) = certificate::wrong_dates(&text) {
                 let text = format!("the API server connection failed: {}", why.message);
                 return Failure::last(cannot(&text)).with_hint(why.hints.concat());

@@ -342,7 +342,7 @@ fn clock_error((ahead, doubt): (f64, f64), (median, median_doubt): (f64, f64)) -
     (off.abs() > MOST_CLOCK_OFFSET + doubt + median_doubt).then_some(off)
 }
 
-/// Compares the clocks of all nodes and kup's own clock.
+/// Compares the clock of each node with their median. kup's own clock follows the API server's.
 fn clocks(all: &[Facts], findings: &mut Findings) {
     let median = median_clock(all.iter().filter_map(|facts| facts.ahead));
     for facts in all {

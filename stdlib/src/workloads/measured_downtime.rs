@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::downtime_totals::{API, Measured, Reading};
+use engine::downtime_totals::{API, KUP, Measured, Reading};
 use engine::event::Event;
 use engine::workload_history::UnrelatedCause;
 use engine::workloads::WorkloadSettings;
 use kube::client::Body;
 use runtime::credentials::mask;
+use runtime::login_state;
 use runtime::port::{AskOnce, Command};
 use runtime::session::Session;
 use runtime::workloads::Observation;
@@ -34,6 +35,15 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// After this time without a change, kup records any number of missing pods. A large workload changes too often to record each one.
 const LASTING: Duration = Duration::from_secs(15);
 
+/// If the clock time has advanced by this much more than the run's time, kup was suspended.
+const SUSPENSION: Duration = Duration::from_secs(5);
+
+/// How often kup asks a node for the API while it cannot reach the API itself.
+const NODE_INTERVAL: Duration = Duration::from_secs(20);
+
+/// The command that reaches the API from a control plane node.
+const KUBECTL: [&str; 2] = ["kubectl", "--kubeconfig=/etc/kubernetes/admin.conf"];
+
 /// How many nodes kup tries to reach if all requests fail.
 const WITNESSES: usize = 3;
 
@@ -46,6 +56,15 @@ pub(crate) struct DowntimeMeter {
     history: Arc<Recorder>,
     /// The workloads that lack pods, until the journal has their number.
     short: Mutex<BTreeSet<WorkloadId>>,
+}
+
+/// What kup knows about a time in which its own requests to the API fail.
+#[derive(Default)]
+struct OwnAccess {
+    /// When they began to fail, or when kup last asked a node.
+    since: Option<Duration>,
+    /// Whether the API answers on that node.
+    is_lost: bool,
 }
 
 impl DowntimeMeter {
@@ -85,6 +104,10 @@ impl DowntimeMeter {
             }
         };
 
+        let clock = &self.watch.session.ports.clock;
+        let mut clock_start = clock.wall().saturating_sub(clock.now());
+        let mut own_access = OwnAccess::default();
+
         self.watch.await_work().await;
         loop {
             // A simulation measures only while the run works.
@@ -95,6 +118,19 @@ impl DowntimeMeter {
 
             let sent = self.watch.now();
             let answers = tokio::time::timeout(TIMEOUT, self.answers(subject)).await.unwrap_or(false);
+            let last_start = std::mem::replace(&mut clock_start, clock.wall().saturating_sub(clock.now()));
+            if clock_start > last_start + SUSPENSION && !self.watch.is_simulated() {
+                if subject == API {
+                    self.record_reading(KUP, Reading::NotMeasured, Duration::ZERO);
+                }
+                continue;
+            }
+            if subject == API && self.is_own_fault(answers, &mut own_access).await {
+                record(Reading::NotMeasured, self.watch.now() - sent);
+                self.watch.sleep(INTERVAL).await;
+                continue;
+            }
+
             if !answers && !has_last_failed {
                 working.fetch_sub(1, Ordering::Relaxed);
             } else if answers && has_last_failed {
@@ -152,6 +188,51 @@ impl DowntimeMeter {
         // The second request closes its connection. So next time, one of the two needs a new connection, and one reuses the other.
         let (kept, closed) = futures::join!(ask("keep-alive"), ask("close"));
         kept.and(closed).is_some()
+    }
+
+    /// Returns whether only kup has lost the API: its login has expired, or its own drain has evicted a proxy.
+    async fn is_own_fault(&self, answers: bool, access: &mut OwnAccess) -> bool {
+        if answers || self.watch.is_simulated() {
+            *access = OwnAccess::default();
+            return false;
+        }
+        if login_state::is_expired() {
+            return true;
+        }
+
+        let now = self.watch.now();
+        if !access.is_lost && now >= *access.since.get_or_insert(now) + NODE_INTERVAL {
+            access.since = Some(now);
+            if let Some(text) = self.lost_by_drain().await {
+                access.is_lost = true;
+                (self.watch.send)(Observation::Event(Box::new(Event::Warned { node: None, text })));
+            }
+        }
+        access.is_lost
+    }
+
+    /// Returns a warning if the run has drained a node, and the API still answers on a control plane node.
+    async fn lost_by_drain(&self) -> Option<String> {
+        let drained = {
+            let state = self.watch.state();
+            let nodes = state.recent_nodes.keys().filter(|node| !state.back_since.contains_key(*node));
+            Vec::from_iter(nodes.cloned().collect::<BTreeSet<String>>()).join(" ")
+        };
+        let Session { inventory, ports, .. } = &self.watch.session;
+        let server = inventory.nodes.values().find(|node| node.control_plane && !drained.is_empty())?;
+        let host = Some(Host::on(ports, server)).filter(Host::has_systemd)?;
+        let ask = host.ask(Command::read(KUBECTL.into_iter().chain(["get", "--raw", OBJECT])).as_root());
+        tokio::time::timeout(TIMEOUT, ask).await.ok()?.ok()?;
+
+        // The API may just have returned.
+        let is_back = tokio::time::timeout(TIMEOUT, self.answers(API)).await.unwrap_or(false);
+        (!is_back).then(|| {
+            format!(
+                "the API is up, but kup has lost its way to it since it drained {drained}; if a proxy ran there, run `ssh {} sudo {} uncordon {drained}`",
+                server.ssh,
+                KUBECTL.join(" ")
+            )
+        })
     }
 
     /// Returns whether kup reaches no node either. Then its own network is probably down.

@@ -41,6 +41,11 @@ fn the_fence_refuses_only_a_lower_number() {
         assert_eq!(refused.result(), (76, ""));
         assert_eq!(refused.stderr, "kup: refused because of run/fence\n");
 
+        // Of two owners with the same number, the first one wins.
+        for (mark, exit) in [("11 ann", 0), ("11 bob", 76), ("11 ann", 0), ("12 bob", 0)] {
+            assert_eq!(sh.run(&code, &["run/fence", mark, "true"]).code, exit, "{mark}");
+        }
+
         // The number cannot be written below a file.
         assert_eq!(sh.ask(&code, &["run/fence/below", "1", "echo", "ran"]), "ran\n");
     }

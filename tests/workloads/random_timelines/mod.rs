@@ -6,6 +6,8 @@ mod kubelets;
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
+use runtime::cluster_clock;
+use runtime::port::{Clock, Ports};
 
 use self::kubelets::{Kubelets, Truth};
 use super::*;
@@ -73,6 +75,8 @@ struct Timeline {
     is_upgrade: bool,
     reboots: bool,
     is_graceful: bool,
+    /// How far the clock of kup's machine is ahead of the cluster, in seconds.
+    clock_ahead: i64,
     interruption: Break,
     /// How long no kup process runs, in seconds.
     gap: u64,
@@ -147,7 +151,8 @@ impl Timeline {
         let kill = Break::Kill(random.u64(5..if is_upgrade { 900 } else { 400 }));
         let interruption = random.choice([Break::None, Break::None, kill, Break::Approval]).unwrap();
         let (reboots, is_graceful, gap) = (random.bool(), random.bool(), random.u64(10..900));
-        Timeline { troubles, kinds, shape, is_upgrade, reboots, is_graceful, interruption, gap }
+        let clock_ahead = random.choice([0, 0, 35, -35, 300, -300, 3600]).unwrap();
+        Timeline { troubles, kinds, shape, is_upgrade, reboots, is_graceful, interruption, gap, clock_ahead }
     }
 
     fn trouble(&self, cause: Cause) -> Option<&Trouble> {
@@ -213,10 +218,29 @@ impl Timeline {
     }
 }
 
+struct WrongClock(Arc<dyn Clock>, i64);
+
+#[async_trait::async_trait]
+impl Clock for WrongClock {
+    fn now(&self) -> Duration {
+        self.0.now()
+    }
+
+    fn wall(&self) -> Duration {
+        self.0.wall() + Duration::from_secs((86_400 + self.1).cast_unsigned()) - Duration::from_secs(86_400)
+    }
+
+    async fn sleep(&self, time: Duration) {
+        self.0.sleep(time).await;
+    }
+}
+
 /// Plays a timeline, and adds it to the score. Returns a description if kup was wrong.
 async fn play(timeline: &Timeline, score: &Mutex<BTreeMap<&'static str, u64>>) -> Option<String> {
     let mut trial = timeline.plan().await;
     trial.run.measures = true;
+    let clock = Arc::new(WrongClock(trial.run.ports.clock.clone(), timeline.clock_ahead));
+    trial.run.ports = cluster_clock::follow(Ports { clock, ..trial.run.ports.clone() });
     let truth = Arc::new(Mutex::new(Truth::default()));
     let mut kubelets = trial.world(|world| Kubelets::new(world, timeline, truth.clone()));
     let (world, began) = (trial.run.cluster.world.clone(), tokio::time::Instant::now());

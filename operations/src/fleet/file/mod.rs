@@ -470,7 +470,7 @@ impl ClusterAccess {
     fn connection(&self, folder: &Path) -> AccessFlags {
         let ClusterAccess { kubeconfig, context, ssh, hosts, ssh_config, sim: _, window: _, with: _ } =
             self.clone();
-        AccessFlags { kubeconfig, context, ssh, ssh_config, hosts, with: Vec::new() }.resolved(folder)
+        AccessFlags { kubeconfig, context, ssh, ssh_config, hosts, ..AccessFlags::default() }.resolved(folder)
     }
 
     /// Returns the value of `--sim`. The path of a shape file starts at this folder.

@@ -13,9 +13,10 @@ use crate::options::{RunOptions, split_setting};
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::playbook::compile;
-use crate::record::remote_runs;
+use crate::record::remote_runs::{self, RemoteRun};
 use crate::record::run_record::RunRecord;
 use crate::record::superseded::ChangingRun;
+use crate::run::cluster_notes;
 use crate::wording::first_of;
 use crate::{Context, Error, Exit, Result};
 
@@ -100,7 +101,9 @@ pub async fn check_new_plan(
     }
 
     for mut saved in unfinished(cx, args) {
-        saved.notes_on_cluster.clone_from(&on_cluster);
+        if cluster == Some(&saved.stored.inventory.cluster) && args.sim.is_none() {
+            cluster_notes::refresh(cx, &mut saved, &review.session.ports).await.or_log();
+        }
         if !is_on_cluster(cx, &saved, args, cluster) || is_replaced(cx, &saved) {
             continue;
         }
@@ -115,7 +118,10 @@ pub async fn check_new_plan(
         }
     }
 
-    notes.extend(remote_runs::still_open(cx, &on_cluster));
+    if on_cluster.iter().any(|note| note.is_open) {
+        let remote = remote_runs::open(cx, &review.session.ports).await.or_log();
+        notes.extend(remote.iter().flatten().map(RemoteRun::line));
+    }
     Ok(notes)
 }
 

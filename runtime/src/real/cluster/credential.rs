@@ -4,12 +4,14 @@
 
 use std::io::IsTerminal;
 use std::process::Stdio;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value as Json, json};
+use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 
 use super::kubeconfig::{SelectedContext, optional, reason, text};
@@ -19,6 +21,12 @@ use crate::hinted_error::Hinted;
 
 /// How long the content of a token file is used before the file is read again.
 const TOKEN_FILE_MAX_AGE: SignedDuration = SignedDuration::from_secs(60);
+
+/// How long a run waits for a credential plugin.
+const PLUGIN_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// How long kup waits for one before a run, if it cannot prompt. A person may follow a link that it has printed.
+const FIRST_LOGIN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A certificate with its key, both in PEM.
 pub(super) type Identity = (Vec<u8>, Vec<u8>);
@@ -161,16 +169,37 @@ async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, H
     command.stdin(if is_interactive { Stdio::inherit() } else { Stdio::null() });
     // Instructions such as the URL for a login help only before the run starts.
     command.stderr(if asks { Stdio::inherit() } else { Stdio::piped() });
-    let output = command.output().await.map_err(|e| match e.kind() {
-        std::io::ErrorKind::NotFound => {
-            let hint: Vec<&str> = text(exec, "installHint").split_whitespace().collect();
-            about("is not installed").hint(&hint.join(" "))
+    let mut child =
+        command.stdout(Stdio::piped()).kill_on_drop(true).spawn().map_err(|e| match e.kind() {
+            std::io::ErrorKind::NotFound => {
+                let hint: Vec<&str> = text(exec, "installHint").split_whitespace().collect();
+                about("is not installed").hint(&hint.join(" "))
+            }
+            _ => about(&format!("cannot be run: {}", reason(&e))),
+        })?;
+
+    // During a run, a plugin that waits for a browser is started again, so that it finds a login from another terminal.
+    let mut errors = Vec::new();
+    let stderr = child.stderr.take();
+    let read = async {
+        if let Some(mut stderr) = stderr {
+            while stderr.read_buf(&mut errors).await.is_ok_and(|length| length > 0) {}
         }
-        _ => about(&format!("cannot be run: {}", reason(&e))),
-    })?;
+    };
+    let limit = match (asks, is_interactive) {
+        (_, true) => Duration::MAX,
+        (true, false) => FIRST_LOGIN_TIMEOUT,
+        (false, false) => PLUGIN_TIMEOUT,
+    };
+    let ended = tokio::time::timeout(limit, async { tokio::join!(child.wait_with_output(), read).0 }).await;
+    let said = String::from_utf8_lossy(&errors);
+    let said = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default().trim();
+    let Ok(output) = ended else {
+        let problem = about(&format!("is waiting{}{said}", if said.is_empty() { "" } else { ": " }));
+        return Err(problem.hint("log in again in another terminal, for example with `kubectl version`"));
+    };
+    let output = output.map_err(|e| about(&format!("cannot be run: {}", reason(&e))))?;
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        let said = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default().trim();
         let code = output.status.code().map_or("a signal".to_string(), |code| format!("exit code {code}"));
         return Err(about(&format!("failed with {code}{}{said}", if said.is_empty() { "" } else { ": " })));
     }

@@ -201,6 +201,7 @@ impl ClusterClient {
     /// Requests the version of the API server.
     pub async fn reach(&self) -> Result<String, ConnectError> {
         let asked = throttling::timeout(Duration::from_secs(15), self.client.apiserver_version()).await;
+        let is_unauthorized = matches!(&asked, Some(Err(kube::Error::Api(status))) if status.code == 401);
         let reason = match asked {
             Some(Ok(version)) => return Ok(version.git_version),
             Some(Err(kube::Error::Api(status))) => {
@@ -210,7 +211,13 @@ impl ClusterClient {
             None => "no response within 15 s".to_string(),
         };
         let known = certificate::wrong_dates(&reason).or_else(|| self.expired_login(&reason));
-        let reason = known.unwrap_or_else(|| reason.into());
+        let reason = match known {
+            Some(known) => known,
+            None if is_unauthorized => {
+                Hinted::new(reason, "your login has expired or is invalid; log in again")
+            }
+            None => reason.into(),
+        };
         Err(ConnectError::Unreachable { server: self.server.clone(), reason })
     }
 

@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use http::header::AUTHORIZATION;
 use http::{Request, Response, StatusCode};
@@ -20,7 +20,7 @@ use tower::BoxError;
 
 use super::credential::Credential;
 use super::{ConnectError, Source, Target, starting_server, throttle};
-use crate::throttling;
+use crate::{login_state, throttling};
 
 /// The timeout for one answer of the API.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,6 +40,8 @@ pub(super) struct Login {
     client: kube::Client,
     credential: Credential,
     number: u64,
+    /// The last attempt to replace it that has failed.
+    failure: Option<(Instant, String)>,
 }
 
 impl RenewingClient {
@@ -47,7 +49,7 @@ impl RenewingClient {
     pub(super) async fn start(source: Source, target: Target) -> Result<kube::Client, ConnectError> {
         let credential = target.credential(true).await?;
         let client = target.client(credential.identity.as_ref())?;
-        let login = Mutex::new(Login { client, credential, number: 0 });
+        let login = Mutex::new(Login { client, credential, number: 0, failure: None });
         let namespace = target.selected.namespace.clone();
         let renewing =
             Arc::new(RenewingClient { source, target, login, was_allowed: AtomicBool::new(false) });
@@ -109,21 +111,33 @@ impl RenewingClient {
 
     /// Returns the login to use. `refused` is the number of a login whose credential the API has rejected.
     async fn current(self: Arc<Self>, refused: Option<u64>) -> Result<Login, BoxError> {
+        let asked = Instant::now();
         let login = self.login.lock().await.clone();
         if login.is_valid(refused) {
             return Ok(login);
         }
         // The caller may be cancelled, but the new credential must be kept.
-        tokio::spawn(self.renewed(refused)).await?
+        tokio::spawn(self.renewed(refused, asked)).await?
     }
 
-    async fn renewed(self: Arc<Self>, refused: Option<u64>) -> Result<Login, BoxError> {
+    async fn renewed(self: Arc<Self>, refused: Option<u64>, asked: Instant) -> Result<Login, BoxError> {
         let mut login = self.login.lock().await;
         if login.is_valid(refused) {
             return Ok(login.clone());
         }
+        // The requests that have waited for a failed attempt share its error.
+        if let Some((at, error)) = &login.failure
+            && *at > asked
+        {
+            return Err(error.as_str().into());
+        }
+
+        login_state::set_expired(true);
         let target = self.source.read_again(&self.target).map_err(in_one_line)?;
-        let credential = target.credential(false).await.map_err(in_one_line)?;
+        let credential = target.credential(false).await.map_err(in_one_line);
+        let credential =
+            credential.inspect_err(|error| login.failure = Some((Instant::now(), error.to_string())))?;
+        login_state::set_expired(false);
         if credential.header == login.credential.header && credential.identity == login.credential.identity {
             // The credential has not changed. If the API has rejected it, another attempt would not help.
             login.credential.until = credential.until;

@@ -1,6 +1,5 @@
-//! Lets a node refuse the commands of a kup whose run was taken over by another one. A kup that is cut off from the API, or
-//! was stopped for a while, does not notice this. So each process of such a run has a higher number than the one before, and
-//! each command that changes a node first compares its number with the highest one that the node has seen.
+//! Lets a node refuse the commands of a kup that has lost the lock, and has not noticed. Each command that changes a node first
+//! compares its fencing token with the highest one that the node has seen.
 
 use super::persistent_shell::RawOutput;
 use crate::port::{Command, ShellError};
@@ -13,17 +12,16 @@ const MESSAGE: &str = "kup: refused because of ";
 /// Compares the numbers, and then runs the command.
 const SCRIPT: ShellScript = ShellScript::sh("sh", include_str!("fence.sh"));
 
-/// The number of this process.
+/// The fencing token of this process.
 pub(super) struct Fence {
-    /// The file on a node with the highest number. It is gone after the next boot.
+    /// The file on a node with the highest token.
     file: String,
-    number: u64,
+    mark: String,
 }
 
 impl Fence {
-    /// Creates the fence for a process of a run.
-    pub(super) fn new(run: &str, number: u64) -> Fence {
-        Fence { file: format!("/run/kup/.{run}"), number }
+    pub(super) fn new(file: &str, mark: &str) -> Fence {
+        Fence { file: file.to_string(), mark: mark.to_string() }
     }
 
     /// Returns a command that only runs if the node has not seen a higher number. Returns `None` if the command changes
@@ -33,7 +31,7 @@ impl Fence {
         if !command.changes || !command.root {
             return None;
         }
-        let check = SCRIPT.argv(&[&self.file, &self.number.to_string()]);
+        let check = SCRIPT.argv(&[&self.file, &self.mark]);
         let argv = check.into_iter().chain(command.argv.iter().cloned()).collect();
         Some(Command { argv, ..command.clone() })
     }
@@ -47,7 +45,7 @@ pub(super) fn accepted(host: &str, output: RawOutput) -> Result<RawOutput, Shell
     let errors = String::from_utf8_lossy(&output.2).into_owned();
     let Some(file) = errors.trim_end().strip_prefix(MESSAGE) else { return Ok(output) };
     Err(ShellError::Refused(format!(
-        "{host} refused the command, because another kup process took over this run; if none is running, delete \
+        "{host} refused the command, because another kup process took over; if none is running, delete \
          {file} on {host}"
     )))
 }
@@ -59,7 +57,7 @@ mod tests {
     use super::*;
 
     fn run(number: u64, file: &Path, argv: &[&str]) -> Result<RawOutput, ShellError> {
-        let fence = Fence { file: file.display().to_string(), number };
+        let fence = Fence { file: file.display().to_string(), mark: format!("{number}") };
         let command = fence.around(&Command::change(argv.iter().copied())).unwrap();
         let ran = std::process::Command::new(&command.argv[0]).args(&command.argv[1..]).output().unwrap();
         accepted("w1", (ran.status.code().unwrap(), ran.stdout, ran.stderr))
@@ -97,7 +95,7 @@ mod tests {
 
     #[test]
     fn only_changes_are_checked() {
-        let fence = Fence::new("r1", 7);
+        let fence = Fence::new("/run/kup/.r1", "7");
         assert_eq!(fence.around(&Command::change(["true"])).unwrap().argv[4], "/run/kup/.r1");
         assert_eq!(fence.around(&Command::read(["true"]).as_root()), None);
     }

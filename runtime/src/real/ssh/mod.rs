@@ -152,8 +152,8 @@ impl Shells for Ssh {
         Arc::new(LocalHost)
     }
 
-    fn refuse_earlier(&self, run: &str, number: u64) {
-        *self.shared.fence.lock().unwrap_or_else(PoisonError::into_inner) = Some(Fence::new(run, number));
+    fn refuse_earlier(&self, file: &str, mark: &str) {
+        *self.shared.fence.lock().unwrap_or_else(PoisonError::into_inner) = Some(Fence::new(file, mark));
     }
 }
 

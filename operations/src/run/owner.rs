@@ -1,0 +1,119 @@
+//! What a run tells the other machines about itself, and which nodes check its fencing token.
+
+use dsl::program::Kind;
+use engine::event::{Event, Outcome};
+use engine::plan::Step;
+use engine::scheduler::StepState;
+use runtime::lock::Fence;
+use runtime::lock::owners::{Owner, Tip};
+
+use crate::identity::whoami;
+use crate::library::rbac::needs_root;
+use crate::library::shipped;
+use crate::options::RunOptions;
+use crate::options::run::is_extension_file;
+use crate::plan::names::step_name;
+use crate::record::key::key_of;
+use crate::record::run_location::Place;
+use crate::record::run_record::RunRecord;
+use crate::shell_word;
+
+/// The most cordoned nodes that the Lease names for one run.
+const MOST_CORDONED: usize = 50;
+
+/// Returns the fence of a run. Plain hosts have none, because unrelated runs can share them.
+pub(super) fn fence(saved: &RunRecord, is_takeover: bool) -> Option<Fence<'_>> {
+    let (plan, inventory) = (saved.plan(), &saved.stored.inventory);
+    if saved.is_simulated() || !is_on_cluster(saved) {
+        return None;
+    }
+
+    // The former owner may still work on any node. Otherwise kup does not try sudo where the plan does not need it.
+    let mut nodes = stdlib::sudo::nodes_for_root(plan, inventory, needs_root);
+    if is_takeover && !nodes.is_empty() {
+        nodes = inventory.nodes.values().collect();
+    }
+    nodes.retain(|node| !node.windows && !node.cgroup.is_empty());
+    Some(Fence {
+        nodes: nodes.into_iter().map(|node| node.ssh.clone()).collect(),
+        only_reads: !plan.steps.iter().any(Step::touches_cluster),
+        copy: saved.copy_id(),
+        times: matches!(saved.place, Place::Here).then_some(&saved.recorded.times),
+    })
+}
+
+/// Returns whether a run works on a cluster, with or without its API.
+pub(super) fn is_on_cluster(saved: &RunRecord) -> bool {
+    let inventory = &saved.stored.inventory;
+    !inventory.cluster.is_empty() || inventory.nodes.values().any(|node| node.control_plane)
+}
+
+/// Describes a run before this process has added an event.
+pub(super) fn of(saved: &RunRecord) -> Owner {
+    // Repeating a restore would lose all writes since.
+    let restores = saved.plan().steps.iter().any(|step| step.kind == Kind::Restore);
+    let args = saved.run_options().filter(|args| is_portable(args) && !restores);
+    let journal_options = match (key_of(&saved.folder), &saved.options.journal) {
+        (Some(key), Some(namespace)) => {
+            format!(" --key {} --journal {}", shell_word(&key), shell_word(namespace))
+        }
+        _ => String::new(),
+    };
+    Owner {
+        by: whoami(),
+        copy: saved.copy_id(),
+        title: saved.description(),
+        command: args.map(|args| args.with_exact_version().words("run") + &journal_options),
+        journal_options,
+        ..Owner::default()
+    }
+}
+
+/// Adds the run's last event to its description. Returns whether that has changed.
+pub(super) fn update(owner: &mut Owner, saved: &RunRecord) -> bool {
+    let Some((_, event)) = saved.recorded.events.last() else { return false };
+    let (is_tip, step) = match event {
+        Event::WorkFound { step, .. } | Event::UndoStarted { step, .. } => (true, Some(*step)),
+        Event::RunStarted | Event::RunResumed { .. } | Event::RunFinished { .. } => (true, None),
+        Event::StepDone { step, .. } if saved.plan().step(*step).changes() => (false, Some(*step)),
+        _ if owner.tip.is_none() => (true, None),
+        _ => return false,
+    };
+    if is_tip {
+        let index = saved.recorded.events.len() - 1;
+        owner.tip = saved.recorded.time(index).map(|time| Tip { index, time });
+    }
+
+    let plan = saved.plan();
+    if let Some(step) = step {
+        let changes = || plan.ids().filter(|id| plan.step(*id).changes());
+        let done = changes().filter(|id| saved.state().step(*id).state == StepState::Done).count();
+        owner.progress =
+            format!("{done} of {} changes made; last step: {}", changes().count(), step_name(plan, step));
+    }
+    owner.cordoned = saved.summary().cordoned.iter().take(MOST_CORDONED).cloned().collect();
+    owner.is_open = !saved.has_ended();
+    owner.state = state(saved).to_string();
+    true
+}
+
+fn state(saved: &RunRecord) -> &'static str {
+    match saved.outcome() {
+        _ if saved.is_aborted() => "aborted",
+        None => "running",
+        Some(Outcome::Done) => "done",
+        Some(Outcome::Paused) => "paused",
+        Some(Outcome::Failed) => "failed",
+        Some(Outcome::Compensated) => "rolled back",
+    }
+}
+
+/// Returns whether a command needs no file of its machine.
+fn is_portable(args: &RunOptions) -> bool {
+    args.file.as_deref().is_none_or(shipped::is_named)
+        && !args.with.iter().any(|extension| is_extension_file(extension))
+        && args.values.is_none()
+        && args.hosts.is_none()
+        && args.set_file.is_empty()
+        && args.path.is_empty()
+}
