@@ -128,26 +128,3 @@ async fn a_values_file_shares_the_journal_of_a_run_with_a_key() {
     kup.run(&format!("run app.kup --yes --values v.toml --key one {DESK}")).exits(0);
     kup.run("run app.kup --yes --values v.toml").exits(0).says("`journal` applies only with `--key`");
 }
-
-/// Returns tokens that expire at once. During the run, it waits for a browser once.
-const PLUGIN: &str = r#"if [ -e waiting ] && mkdir go 2> /dev/null; then echo 'open https://login.example' >&2; exec sleep 40; fi
-until=$(date -u -d '2 seconds' +%FT%TZ)
-echo '{"apiVersion":"client.authentication.k8s.io/v1","kind":"ExecCredential","status":{"token":"t","expirationTimestamp":"'$until'"}}'
-"#;
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn an_expired_login_is_named_and_is_no_outage() {
-    let kup = cluster().await.with("plugin.sh", PLUGIN);
-    let exec =
-        "user: { exec: { apiVersion: client.authentication.k8s.io/v1, command: sh, args: [plugin.sh] } }";
-    let config = std::fs::read_to_string(kup.path("kc")).unwrap().replace("user: {}", exec);
-    let kup = kup.with("kc", config);
-
-    kup.run("run app.kup --yes")
-        .exits(0)
-        .prints("kup's login has expired")
-        .prints("open https://login.example");
-    let readings = kup.run("show --json").json();
-    let has = |state: &str| readings.iter().any(|event| event["of"] == "API" && event["state"] == state);
-    assert!(has("not_measured") && !has("failed"), "{readings:?}");
-}

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, Write};
+use std::net::TcpStream;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::kubeconfigs::{certificates, listen, read_request, tls};
+use crate::cli::access::cluster_name::real_cluster;
 use crate::support::Kup;
 
 /// The number of requests for which the API accepts a token.
@@ -171,4 +173,53 @@ async fn the_lock_is_kept_while_the_credentials_expire_and_are_renewed() {
         lock.release().await;
         assert_eq!(api.lock().unwrap().lease.as_ref().unwrap()["spec"]["holderIdentity"], "");
     }
+}
+
+/// Returns tokens that expire at once. During the run, it waits for a browser once.
+const BROWSER: &str = r#"if [ -e waiting ] && mkdir hung 2> /dev/null; then echo 'open https://login.example' >&2; exec sleep 40; fi
+echo '{"apiVersion":"client.authentication.k8s.io/v1","kind":"ExecCredential",
+  "status":{"token":"t","expirationTimestamp":"2020-01-01T00:00:00Z"}}'
+"#;
+
+/// Puts TLS before an API, because kup sends no credential without it.
+fn with_tls(kup: &Kup, address: String) -> u16 {
+    let config = tls(&kup.path("."));
+    listen(Box::new(move |stream| {
+        let mut stream = StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream);
+        let request = read_request(&mut BufReader::new(&mut stream));
+        let header =
+            |name: &str| request.get(name).map_or("application/json", |value| value.trim_end_matches(';'));
+        let (line, body, kind, accept) =
+            (&request["line"], &request["body"], header("content-type"), header("accept"));
+        let head = format!("host: api\r\nconnection: close\r\naccept: {accept}\r\ncontent-type: {kind}");
+
+        let Ok(mut api) = TcpStream::connect(&address) else { return };
+        let _ = write!(api, "{line}\r\n{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        let _ = std::io::copy(&mut api, &mut stream);
+    }))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn an_expired_login_is_named_and_is_no_outage() {
+    let (kup, url) = real_cluster().await;
+    if !certificates(&kup.path(".")) {
+        return;
+    }
+    let port = with_tls(&kup, url.replace("http://", ""));
+    let config = format!(
+        "current-context: c\ncontexts: [{{ name: c, context: {{ cluster: k, user: u }} }}]\n\
+         clusters: [{{ name: k, cluster: {{ server: 'https://localhost:{port}', certificate-authority: ca.crt }} }}]\n\
+         users: [{{ name: u, user: {{ exec: {{ apiVersion: client.authentication.k8s.io/v1, command: sh, args: [plugin.sh] }} }} }}]\n"
+    );
+    let playbook = "playbook \"Cordon\"\nstage work { each node in workers batch=1 {\n  cordon\n  \
+                    wait until \"touch waiting; test -e hung\" on=local every=1s\n  uncordon\n} }\n";
+    let kup = kup.with("kc", config).with("plugin.sh", BROWSER).with("app.kup", playbook);
+
+    kup.run("run app.kup --yes")
+        .exits(0)
+        .prints("kup's login has expired")
+        .prints("open https://login.example");
+    let events = kup.run("show --json").json();
+    let has = |state: &str| events.iter().any(|event| event["of"] == "API" && event["state"] == state);
+    assert!(has("not_measured") && !has("failed"), "{events:?}");
 }

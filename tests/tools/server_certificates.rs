@@ -151,7 +151,7 @@ fn kup_says_which_certificate_has_expired_and_how_to_renew_it() {
         ("plain_expired", "plain", "its certificate expired on 2021-01-01", RENEW),
         ("plain", "plain_expired", "`plain_expired` in the kubeconfig expired on 2021-01-01", "admin.conf"),
         ("early", "plain", "its certificate is not valid before 2098-01-01", "clock skew"),
-        ("plain", "plain", "HTTP 401", "kubectl version"),
+        ("plain", "plain", "HTTP 401", "log in again"),
     ] {
         let (port, _) = serve(&kup, &[server], server);
         let config = format!(

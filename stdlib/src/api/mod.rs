@@ -123,8 +123,14 @@ pub(crate) fn raw<T>(
 
 /// Returns the failure of a call that timed out.
 pub(crate) fn silent(what: &str) -> Failure {
-    Failure::busy(format!("cannot {what}: the API server did not respond within {}s", TIMEOUT.as_secs()))
-        .blaming(RootCause::cluster())
+    let cause = match runtime::login_state::last_line() {
+        Some(line) if line.is_empty() => {
+            "kup's login has expired, and the credential plugin is waiting".to_string()
+        }
+        Some(line) => format!("kup's login has expired, and the credential plugin is waiting: {line}"),
+        None => format!("the API server did not respond within {}s", TIMEOUT.as_secs()),
+    };
+    Failure::busy(format!("cannot {what}: {cause}")).blaming(RootCause::cluster())
 }
 
 /// Converts an API error to a failure, with its class and a hint.

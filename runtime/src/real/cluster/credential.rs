@@ -18,6 +18,7 @@ use super::kubeconfig::{SelectedContext, optional, reason, text};
 use super::oidc;
 use crate::file;
 use crate::hinted_error::Hinted;
+use crate::login_state;
 
 /// How long the content of a token file is used before the file is read again.
 const TOKEN_FILE_MAX_AGE: SignedDuration = SignedDuration::from_secs(60);
@@ -183,7 +184,9 @@ async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, H
     let stderr = child.stderr.take();
     let read = async {
         if let Some(mut stderr) = stderr {
-            while stderr.read_buf(&mut errors).await.is_ok_and(|length| length > 0) {}
+            while stderr.read_buf(&mut errors).await.is_ok_and(|length| length > 0) {
+                login_state::set_last_line(last_line(&errors));
+            }
         }
     };
     let limit = match (asks, is_interactive) {
@@ -192,8 +195,7 @@ async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, H
         (false, false) => PLUGIN_TIMEOUT,
     };
     let ended = tokio::time::timeout(limit, async { tokio::join!(child.wait_with_output(), read).0 }).await;
-    let said = String::from_utf8_lossy(&errors);
-    let said = said.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default().trim();
+    let said = last_line(&errors);
     let Ok(output) = ended else {
         let problem = about(&format!("is waiting{}{said}", if said.is_empty() { "" } else { ": " }));
         return Err(problem.hint("log in again in another terminal, for example with `kubectl version`"));
@@ -248,4 +250,8 @@ fn info(exec: &Json, cluster: &Json, is_interactive: bool) -> Result<Json, Strin
         spec["cluster"] = details;
     }
     Ok(json!({ "kind": "ExecCredential", "apiVersion": text(exec, "apiVersion"), "spec": spec }))
+}
+
+fn last_line(output: &[u8]) -> String {
+    String::from_utf8_lossy(output).trim_end().lines().last().unwrap_or_default().trim().to_string()
 }
