@@ -12,10 +12,9 @@ use stdlib::args::{ARGS_STRUCTS, ArgsStruct};
 use super::code;
 
 /// The verbs whose struct has each parameter, except the node.
-const COMPLETE: [&str; 12] = [
+const COMPLETE: [&str; 11] = [
     "drain",
     "ensure packages",
-    "etcd backup",
     "etcd snapshot",
     "k3s snapshot",
     "os upgrade",

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value as Json, json};
 
-use crate::support::web::Web;
+use crate::support::web::{LockLease, Web};
 use crate::support::{Kup, repository};
 
 /// It is faster than an upgrade, and fails on a cluster with GPUs.
@@ -121,12 +121,22 @@ impl Api {
         let shared = node.clone();
         let deployments = Arc::new(Mutex::new(vec![Some(json!([]))]));
         let lists = deployments.clone();
+        let lease = LockLease::default();
         let web = Web::answering(move |came| {
+            if let Some(answer) = lease.answer(came) {
+                return answer;
+            }
             let (version, ready) = *shared.lock().unwrap();
             let status = json!({"conditions": [{"type": "Ready", "status": ready}], "nodeInfo": {"kubeletVersion": version}});
             let body = match came.what.split([' ', '?']).nth(1).unwrap() {
                 _ if version.is_empty() => return (403, "{}".to_string()),
                 "/version" => json!({"gitVersion": version}),
+                path if path.ends_with("/leases/kup") => {
+                    return (
+                        404,
+                        json!({"status": "Failure", "code": 404, "reason": "NotFound"}).to_string(),
+                    );
+                }
                 "/apis/apps/v1/deployments" => {
                     let mut lists = lists.lock().unwrap();
                     let next = if lists.len() > 1 { lists.remove(0) } else { lists[0].clone() };

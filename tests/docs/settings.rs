@@ -36,7 +36,7 @@ would ignore a protection that you set, such as `window` or `batch`, kup refuses
 const GROUPS: [(&str, &str); 9] = [
     ("Batches and canaries", "batch canary soak canary_question canary_pods first_workers move_once"),
     ("Maintenance windows and failures", "window failures"),
-    ("Rollback and backup", "rollback_window snapshots unsaved"),
+    ("Rollback and backup", "rollback_window snapshots encrypt_to unsaved"),
     (
         "Drains",
         "drain_timeout gpu_drain_timeout emptydir unmanaged grace bypass_pdbs job_wait job_selector in_place",

@@ -81,18 +81,11 @@ fn nonsense_in_the_hints_of_a_run_changes_no_proposal() {
 
 #[test]
 fn an_example_in_a_hint_is_not_proposed() {
-    let named = "version = \"v1.36.8\"\ncontrol_plane = 3\n\
-                 control_plane_nodes = [\"master-a\", \"master-b\", \"master-c\"]\n";
     let kubespray = "version = \"v1.36.8\"\ncontrol_plane = 3\ncomponents = \"kubespray\"\n";
-    let cases = [
-        (named, "std/etcd-backup --fault F18@master-a".to_string(), "from=cp2"),
-        (kubespray, format!("{MINOR} --fault F03@cp1"), "mirror.example"),
-    ];
-    for (shape, job, example) in cases {
-        let ran = Kup::new().with("c.toml", shape).run(&format!("run {job} --sim c.toml --yes"));
-        assert_ne!(ran.code, 0, "{job}");
-        assert!(!proposed(&ran).iter().any(|command| command.contains(example)), "{}", ran.stderr);
-    }
+    let kup = Kup::new().with("c.toml", kubespray);
+    let ran = kup.run(&format!("run {MINOR} --fault F03@cp1 --sim c.toml --yes"));
+    assert_ne!(ran.code, 0);
+    assert!(!proposed(&ran).iter().any(|command| command.contains("mirror.example")), "{}", ran.stderr);
 }
 
 #[test]

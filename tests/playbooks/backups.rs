@@ -148,11 +148,12 @@ stage change {
 "#;
     let kup = kup.with("p.kup", book);
     for is_deleted in [false, true] {
-        kup.run("run p.kup --hosts e1.toml --ssh-config ssh/config --yes").exits(3);
+        let paused = kup.run("run p.kup --hosts e1.toml --ssh-config ssh/config --yes").exits(3);
+        let next = paused.stderr.lines().find_map(|line| line.strip_prefix("next: kup approve")).unwrap();
         if is_deleted {
             fs::remove_dir_all(kup.path("snapshots")).unwrap();
         }
-        let ran = kup.run("approve --json").exits(0);
+        let ran = kup.run(&format!("approve{next} --json")).exits(0);
         assert_eq!(changes(&ran)[0] == "etcd snapshot on e1", is_deleted, "{:?}", changes(&ran));
         assert_eq!(files(&kup, ".db").len(), 1);
     }

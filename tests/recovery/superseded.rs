@@ -165,6 +165,8 @@ async fn the_cluster_names_a_later_run_of_another_machine() {
     let run = id(&kup.run("run raise.kup --yes").exits(3));
     kup.run("status").prints("next: kup approve");
 
+    // kup learns this cluster's time in whole seconds.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
     let later = id(&kup.run("run raise.kup --yes --state-dir elsewhere").exits(3));
     kup.run("status")
         .prints(&format!("superseded: run {later} (New kubelets) by tester changed the version of "));

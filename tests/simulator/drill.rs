@@ -50,9 +50,7 @@ fn a_broken_upgrade_finishes_after_a_backup_a_replacement_and_a_restore() {
     id(&kup.run(&format!("approve {replacement}")).exits(0).prints("cp3 done join node"));
 
     let restoration = id(&kup.run(&format!("{restore} --yes")).exits(3));
-    for code in [3, 3, 0] {
-        id(&kup.run(&format!("approve {restoration}")).exits(code));
-    }
+    id(&kup.run(&format!("approve {restoration}")).exits(0));
 
     let resumed = kup.run(&format!("resume {first} --yes")).exits(0);
     id(&resumed.says("on real machines, kup would stop here: cp3 has been replaced by a different machine"));

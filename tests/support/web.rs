@@ -15,6 +15,36 @@ pub(crate) struct Came {
     pub(crate) body: String,
 }
 
+/// The Lease of the lock, for the mock of an API.
+#[derive(Default)]
+pub(crate) struct LockLease(Mutex<Option<serde_json::Value>>);
+
+impl LockLease {
+    /// Answers a request for it. Returns `None` for any other request, and if it does not exist.
+    pub(crate) fn answer(&self, came: &Came) -> Option<(u16, String)> {
+        let (method, path) = came.what.split_once(' ')?;
+        let path = path.split('?').next()?;
+        let body: serde_json::Value = serde_json::from_str(&came.body).unwrap_or_default();
+        let mut stored = self.0.lock().unwrap();
+        let mut lease = match method {
+            "POST" if path.ends_with("/leases") && body["metadata"]["name"] == "kup" => body.clone(),
+            _ if path.ends_with("/leases/kup") => stored.clone()?,
+            _ => return None,
+        };
+
+        if body.is_object() {
+            json_patch::merge(&mut lease, &body);
+        } else if body.is_array()
+            && json_patch::patch(&mut lease, &serde_json::from_value::<json_patch::Patch>(body).ok()?)
+                .is_err()
+        {
+            return Some((422, r#"{"kind":"Status","status":"Failure","code":422}"#.to_string()));
+        }
+        lease["metadata"]["resourceVersion"] = "1".into();
+        Some((200, stored.insert(lease).to_string()))
+    }
+}
+
 /// An HTTP server on a local port.
 pub(crate) struct Web {
     port: u16,

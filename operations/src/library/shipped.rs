@@ -99,7 +99,10 @@ impl Shipped {
         };
         let lines = TESTS.split("\n}\n").find(fits)?.lines();
         let setup = lines.filter(|line| {
-            ["  on ", "  answer ", "  approve ", "  set "].iter().any(|start| line.starts_with(start))
+            // A long setting continues on the next line.
+            ["  on ", "  answer ", "  approve ", "  set", "      "]
+                .iter()
+                .any(|start| line.starts_with(start))
         });
         Some(setup.collect::<Vec<_>>().join("\n"))
     }

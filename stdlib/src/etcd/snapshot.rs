@@ -428,8 +428,10 @@ mod tests {
             crictl exec abc123 etcdutl snapshot status /var/lib/etcd/kup-r1.db -w json
             sha256sum /var/lib/etcd/kup-r1.db
             here: mkdir -p /playbooks/snapshots
+            here: write /playbooks/snapshots/.gitignore 644
             fetch /var/lib/etcd/kup-r1.db /playbooks/snapshots/c0ffee-r1-n1-workers-n1-step.db
             here: sha256sum /playbooks/snapshots/c0ffee-r1-n1-workers-n1-step.db
+            here: write /playbooks/snapshots/c0ffee-r1-n1-workers-n1-step.db.json 600
             here: write /playbooks/snapshots/c0ffee-r1-n1-workers-n1-step.db.sha256 600
             rm -rf /var/lib/etcd/kup-r1.db /var/lib/etcd/kup-r1.db.part /var/lib/etcd/kup-r1-tested
         "#]]

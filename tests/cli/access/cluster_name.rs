@@ -107,16 +107,14 @@ async fn a_simulation_does_not_hide_a_real_run_that_has_not_ended() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn the_events_of_a_real_run_have_the_time_of_this_machine() {
+async fn the_events_of_a_real_run_have_the_time_of_its_cluster() {
     let (kup, _) = real_cluster().await;
-    let before = jiff::Timestamp::now() - jiff::SignedDuration::from_secs(2);
+    // The clock of the simulated API starts at this time.
+    let before: jiff::Timestamp = "2025-12-31T23:59:58Z".parse().unwrap();
     let events = kup.run("run p.kup --yes --json").exits(3).json();
     for event in &events {
         let time: jiff::Timestamp = event["time"].as_str().unwrap().parse().unwrap();
-        assert!(
-            before < time && time < jiff::Timestamp::now() + jiff::SignedDuration::from_secs(2),
-            "{event}"
-        );
+        assert!(before < time && time < before + jiff::SignedDuration::from_secs(120), "{event}");
     }
     assert_eq!(kup.run("show --json").json(), events);
 }

@@ -89,14 +89,15 @@ async fn a_machine_without_runs_names_the_open_run_of_the_cluster() {
     let playbook = "playbook \"Cordon\"\nstage s { each node in workers batch=1 { cordon\n uncordon { approve \"well?\" } } }\n";
     let kup = real_cluster().await.0.with("app.kup", playbook);
     let run = id(&kup.run("run app.kup --yes").exits(3));
-    for (command, exit) in [("status", 2), ("why", 2), ("runs", 0), ("runs --json", 0)] {
+    kup.run("status --state-dir elsewhere").exits(0).prints(&format!("run {run} by tester"));
+    for (command, exit) in [("why", 2), ("runs", 0), ("runs --json", 0)] {
         let ran = kup.run(&format!("{command} --state-dir elsewhere")).exits(exit);
         let ran = ran.says(&format!("run {run} (Cordon) by tester"));
         assert!(ran.stdout.is_empty() && !ran.stderr.contains("kup upgrade"), "{}", ran.stderr);
     }
 
     kup.run("run app.kup --yes --state-dir demo --sim 1+1@v1.33.4").exits(3);
-    kup.run("status --state-dir demo --context blue").exits(8).says(&run);
+    kup.run("status --state-dir demo --context blue").exits(0).prints(&run);
     kup.run("runs --state-dir demo --context blue").exits(0).says(&run);
     for (command, exit) in [("status", 0), ("runs", 0), ("rollback", 2)] {
         let plain = kup.run(&format!("{command} --state-dir demo"));

@@ -1,7 +1,7 @@
 //! Clusters that cannot be used: kup exits with code 8 and changes nothing.
 
 use crate::support::Kup;
-use crate::support::web::Web;
+use crate::support::web::{LockLease, Web};
 
 const TARGET: &str = "--set target=v1.34.2";
 
@@ -164,15 +164,18 @@ pub(crate) fn api(id: &'static str) -> Web {
 
 /// Does the same with an ID that can change. Without one, the API is unavailable.
 pub(super) fn changing_api(id: impl Fn() -> Option<&'static str> + Send + 'static) -> Web {
+    let lease = LockLease::default();
     Web::answering(move |came| {
         let Some(id) = id() else { return (503, String::new()) };
+        if let Some(answer) = lease.answer(came) {
+            return answer;
+        }
         let (method, path) = came.what.split_once(' ').unwrap();
         match (method, path.split('?').next().unwrap()) {
             (_, "/version") => (200, r#"{"major":"1","minor":"33","gitVersion":"v1.33.4","gitCommit":"","gitTreeState":"","buildDate":"","goVersion":"","compiler":"","platform":""}"#.to_string()),
             (_, "/api/v1/nodes") => (200, r#"{"kind":"NodeList","apiVersion":"v1","metadata":{},"items":[{"metadata":{"name":"w1"}}]}"#.to_string()),
             (_, "/api/v1/namespaces/kube-system/pods") => (200, r#"{"kind":"PodList","apiVersion":"v1","metadata":{},"items":[]}"#.to_string()),
             (_, "/api/v1/namespaces/kube-system") => (200, format!(r#"{{"metadata":{{"name":"kube-system","uid":"{id}"}}}}"#)),
-            // The lease that is used as lock. It is returned as it was sent.
             ("POST" | "PUT" | "PATCH", _) => (200, came.body.clone()),
             _ => (404, r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","message":"none","reason":"NotFound","code":404}"#.to_string()),
         }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use crate::cli::new_templates::with_cluster;
 use crate::support::sshd::Hosts;
-use crate::support::web::Web;
+use crate::support::web::{LockLease, Web};
 use crate::support::{Kup, Ran};
 
 /// The resolver refuses a name with an empty part, and asks no server.
@@ -25,9 +25,13 @@ stage mark {
 
 /// Starts the API server of a cluster with one node at 127.0.0.1.
 fn api(labels: &'static str) -> Web {
+    let lease = LockLease::default();
     Web::answering(move |came| {
         let status = r#"{"addresses":[{"type":"InternalIP","address":"127.0.0.1"}],"conditions":[{"type":"Ready","status":"True"}]}"#;
         let node = format!(r#"{{"metadata":{{"name":"{NODE}","labels":{{{labels}}}}},"status":{status}}}"#);
+        if let Some(answer) = lease.answer(came) {
+            return answer;
+        }
         let (method, path) = came.what.split_once(' ').unwrap();
         match (method, path.split('?').next().unwrap().trim_start_matches("/api/v1/")) {
             (_, "/version") => (200, r#"{"major":"1","minor":"33","gitVersion":"v1.33.4","gitCommit":"","gitTreeState":"","buildDate":"","goVersion":"","compiler":"","platform":""}"#.to_string()),
@@ -35,7 +39,6 @@ fn api(labels: &'static str) -> Web {
             (_, path) if path.strip_prefix("nodes/") == Some(NODE) => (200, node),
             (_, "namespaces/kube-system/pods") => (200, r#"{"kind":"PodList","apiVersion":"v1","metadata":{},"items":[]}"#.to_string()),
             (_, "namespaces/kube-system") => (200, r#"{"metadata":{"name":"kube-system","uid":"one"}}"#.to_string()),
-            // The lease of the lock.
             ("POST" | "PUT" | "PATCH", _) => (200, came.body.clone()),
             _ => (404, r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Failure","message":"none","reason":"NotFound","code":404}"#.to_string()),
         }

@@ -86,7 +86,7 @@ fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {
     for jobs in JOBS {
         sim::runtime().block_on(run_and_undo(jobs, recorded.clone(), &mut verbs));
     }
-    let entries = entries();
+    let entries = Vec::from_iter(entries().into_iter().chain(super::replacements::entries()));
     let through = Recorded::default();
     sim::runtime().block_on(async {
         let cluster = sim::Cluster::start(sim::Shape::parse("1+1@v1.33.13").expect("a shape"), 1, Vec::new());

@@ -2,11 +2,15 @@
 
 use super::{Case, Comparison, case};
 
+const CTL: &str = "etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key";
+
+pub(super) fn ctl(args: &str, alike: Comparison) -> Case {
+    case("cp1", &format!("{CTL} {args}"), alike)
+}
+
 /// Returns the commands of the etcd tools, which `crictl exec` runs in the etcd container.
 pub(super) fn etcd() -> Vec<Case> {
     use Comparison::{Json, Words};
-    const CTL: &str = "etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key";
-    let ctl = |args: &str, alike| case("cp1", &format!("{CTL} {args}"), alike);
     vec![
         ctl("endpoint health --cluster -w json", Json),
         ctl("endpoint health -w json", Json),

@@ -1,9 +1,9 @@
-//! The entries with which kup tests whether an evicted pod can be replaced. They change nothing.
+//! The entries with which kup tests whether an evicted pod can be replaced, and frees a restored lock. They change nothing.
 
 use serde_json::{Value, json};
 
 use super::Comparison::{Code, Json, Words};
-use super::{Comparison, Entry, Request, case};
+use super::{Comparison, Entry, Request, case, members};
 
 pub(super) fn entries() -> Vec<Entry> {
     let generated = json!({"generateName": "contract-"});
@@ -28,6 +28,7 @@ pub(super) fn entries() -> Vec<Entry> {
         get("/api/v1/namespaces/default/events?fieldSelector=reason%3DFailedCreate"),
         Entry::Command(case("w1", "crictl inspecti -q registry.k8s.io/kube-proxy:v1.33.13", Code)),
         Entry::Command(case("w1", "crictl inspecti -q registry.k8s.io/nope:1", Words(&["no such image"]))),
+        Entry::Etcd(members::ctl("del /registry/leases/kube-system/kup", Words(&["0"]))),
     ]
 }
 
