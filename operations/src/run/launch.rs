@@ -89,7 +89,7 @@ pub async fn start(
 
     let begun = async {
         let (saved, journal) = begin(cx, environment, &request.args, &folder, &header, stored, key)?;
-        fence(&saved, &lock).await?;
+        owner::fence(&saved, &lock, &session.ports).await?;
         Ok((saved, journal))
     };
     let (saved, journal) = match begun.await {
@@ -218,14 +218,6 @@ async fn take_lock(
     Ok(Lock::acquire_with(ports, dir, cluster, run, &lock_owner(), on_conflict, &mut report).await?)
 }
 
-/// Shuts out the former owners of a real cluster.
-async fn fence(saved: &RunRecord, lock: &Lock) -> Result<()> {
-    match owner::fence(saved, lock.taken_from().is_some()) {
-        Some(fence) => Ok(Box::pin(lock.fence(fence)).await?),
-        None => Ok(()),
-    }
-}
-
 /// Reads the file of `--notify`, if there is one.
 async fn read_notify(global: &GlobalOptions, environment: &Environment, secrets: &Secrets) -> Result<Notify> {
     let Some(path) = global.notify_file() else { return Ok(Notify::default()) };
@@ -339,7 +331,7 @@ pub fn resume_if_reachable(
         let lock = lock.map_err(|error| access.explain(error))?;
         let fenced = async {
             must_not_be_superseded(cx, &mut saved, &ports, &lock, &inputs).await?;
-            fence(&saved, &lock).await
+            owner::fence(&saved, &lock, &ports).await
         };
         if let Err(error) = fenced.await {
             lock.release().await;

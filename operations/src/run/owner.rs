@@ -2,10 +2,13 @@
 
 use dsl::program::Kind;
 use engine::event::{Event, Outcome};
+use engine::inventory::Node;
 use engine::plan::Step;
 use engine::scheduler::StepState;
-use runtime::lock::Fence;
 use runtime::lock::owners::{Owner, Tip};
+use runtime::lock::{Fence, Lock};
+use runtime::port::Ports;
+use stdlib::host::background::unit_of_other_run;
 
 use crate::identity::whoami;
 use crate::library::rbac::needs_root;
@@ -16,30 +19,51 @@ use crate::plan::names::step_name;
 use crate::record::key::key_of;
 use crate::record::run_location::Place;
 use crate::record::run_record::RunRecord;
-use crate::shell_word;
+use crate::{Error, Exit, Result, shell_word};
 
 /// The most cordoned nodes that the Lease names for one run.
 const MOST_CORDONED: usize = 50;
 
-/// Returns the fence of a run. Plain hosts have none, because unrelated runs can share them.
-pub(super) fn fence(saved: &RunRecord, is_takeover: bool) -> Option<Fence<'_>> {
+/// Shuts out the former owners of a real cluster. Plain hosts have no fence, because unrelated runs can share them.
+pub(super) async fn fence(saved: &RunRecord, lock: &Lock, ports: &Ports) -> Result<()> {
     let (plan, inventory) = (saved.plan(), &saved.stored.inventory);
     if saved.is_simulated() || !is_on_cluster(saved) {
-        return None;
+        return Ok(());
     }
 
     // The former owner may still work on any node. Otherwise kup does not try sudo where the plan does not need it.
     let mut nodes = stdlib::sudo::nodes_for_root(plan, inventory, needs_root);
-    if is_takeover && !nodes.is_empty() {
+    if lock.taken_from().is_some() && !nodes.is_empty() {
         nodes = inventory.nodes.values().collect();
     }
     nodes.retain(|node| !node.windows && !node.cgroup.is_empty());
-    Some(Fence {
-        nodes: nodes.into_iter().map(|node| node.ssh.clone()).collect(),
-        only_reads: !plan.steps.iter().any(Step::touches_cluster),
+
+    let only_reads = !plan.steps.iter().any(Step::touches_cluster);
+    let fence = Fence {
+        nodes: nodes.iter().map(|node| node.ssh.clone()).collect(),
+        only_reads,
         copy: saved.copy_id(),
         times: matches!(saved.place, Place::Here).then_some(&saved.recorded.times),
-    })
+    };
+    Box::pin(lock.fence(fence)).await?;
+
+    // A release waits for such commands itself.
+    if only_reads || plan.steps.iter().any(|step| step.kind == Kind::Release) {
+        return Ok(());
+    }
+    nodes.retain(|node| !inventory.excluded.contains(&node.name));
+    must_be_idle(ports, &nodes, saved.id()).await
+}
+
+/// Fails while a node still executes a long command of another run, which no fence can stop.
+async fn must_be_idle(ports: &Ports, nodes: &[&Node], run: &str) -> Result<()> {
+    let ask = async |node: &&Node| Some((node.name.clone(), unit_of_other_run(ports, node, run).await?));
+    let answers = futures::future::join_all(nodes.iter().map(ask)).await;
+    let Some((node, unit)) = answers.into_iter().flatten().next() else { return Ok(()) };
+
+    Err(Error::new(Exit::Locked, format!("a command of another run is still running on {node}"))
+        .hint("nothing was changed; try again when it has ended")
+        .hint(format!("`systemctl status {unit}` on {node} shows it; stop it only if it hangs")))
 }
 
 /// Returns whether a run works on a cluster, with or without its API.

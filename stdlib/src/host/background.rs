@@ -18,10 +18,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
+use engine::inventory::Node;
 use engine::problem::Failure;
 use runtime::action::{BackgroundWork, Context, Progress};
+use runtime::failed_read::OrLog;
 use runtime::logs::{self, NodeLog};
-use runtime::port::{Command, Output, ShellError, SshFault};
+use runtime::port::{Command, Output, Ports, ShellError, SshFault};
 use serde::{Deserialize, Serialize};
 
 use crate::host::systemd::{self, property};
@@ -34,6 +36,9 @@ pub(crate) const FOLDER: &str = "/run/kup";
 
 /// How often a unit is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a node has to list its units.
+const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The handle of a unit. A verb can add its own fields.
 #[derive(Default, Serialize, Deserialize)]
@@ -133,6 +138,18 @@ pub(crate) async fn running_units(host: &Host, files: &[String]) -> Result<Vec<S
         }
     }
     Ok(running)
+}
+
+/// Returns a unit that another run has started on a node, and that still runs. A run cannot change a node that does not answer.
+pub async fn unit_of_other_run(ports: &Ports, node: &Node, run: &str) -> Option<String> {
+    let list =
+        Command::read(["systemctl", "list-units", "--state=running", "--plain", "--no-legend", "kup-[0-9]*"]);
+    let host = Host::on(ports, node);
+    let listed = tokio::time::timeout(LIST_TIMEOUT, host.ask(list)).await.ok()?.or_log()?;
+
+    let own = format!("kup-{run}-");
+    let mut units = listed.lines().filter_map(|line| line.split_whitespace().next());
+    units.find(|unit| unit.starts_with("kup-") && !unit.starts_with(&own)).map(failure::printable)
 }
 
 /// Removes the units of this attempt and of earlier ones, except those that are still running: the step has timed out, and its
@@ -420,6 +437,17 @@ mod tests {
             systemctl reset-failed kup-r1-a2906e1d50-1.service
         "#]]
         .assert_eq(&fixture.sent());
+    }
+
+    #[tokio::test]
+    async fn only_the_unit_of_another_run_is_in_the_way() {
+        let list = "systemctl list-units --state=running --plain --no-legend kup-[0-9]*";
+        let fixture =
+            Fixture::default().says(list, "kup-1-a2906e1d50-1.service loaded active running kubeadm\n");
+        let cx = fixture.step(&[]);
+        let node = &cx.inventory.nodes[0];
+        assert_eq!(unit_of_other_run(&cx.ports, node, "1").await, None);
+        assert_eq!(unit_of_other_run(&cx.ports, node, "2").await.unwrap(), "kup-1-a2906e1d50-1.service");
     }
 
     #[tokio::test]
