@@ -158,7 +158,7 @@ async fn refusal(world: &SimulatedRun, store: &Store, step: &str) -> Option<Stri
 fn every_playbook_survives_a_fault_or_pauses_with_the_reason() {
     for_all_playbooks(|rehearsal| {
         let program = shipped(rehearsal.playbook, "");
-        let go = |job: &Job, fault: Option<Fault>| {
+        let go = |job: &Job, fault: Option<Fault>, has_all_nodes: bool| {
             sim::runtime().block_on(async {
                 let root = tempfile::tempdir().unwrap();
                 let store = Store::new(root.path());
@@ -166,7 +166,7 @@ fn every_playbook_survives_a_fault_or_pauses_with_the_reason() {
                 let outcome = world.begin(&store, None).await.unwrap();
                 // If the run pauses, a node may be down, so the state cannot be read.
                 let state = match outcome {
-                    Outcome::Done => world.end(&store).await.state,
+                    Outcome::Done if has_all_nodes => world.end(&store).await.state,
                     _ => Vec::new(),
                 };
                 let nodes = &sim::world::lock(&world.cluster.world).nodes;
@@ -176,13 +176,17 @@ fn every_playbook_survives_a_fault_or_pauses_with_the_reason() {
         };
         let met = |(fault, shape, met): &(&str, usize, FaultResult)| {
             let job = rehearsal.job(*shape);
-            let (outcome, struck, events, state) = go(&job, Some(Fault::parse(fault).unwrap()));
+            let (outcome, struck, events, state) =
+                go(&job, Some(Fault::parse(fault).unwrap()), !matches!(met, FaultResult::Avoids));
             // A run pauses without a failed step if a step would break a law.
             let is_end = |event: &Event| matches!(event, Event::StepFailed { .. } | Event::RunPaused { .. });
             let failed = events.iter().position(is_end);
             let is_well = match met {
                 // The fault must have occurred, or the test would prove nothing.
-                FaultResult::Succeeds => outcome == Outcome::Done && struck && state == go(&job, None).3,
+                FaultResult::Succeeds => {
+                    outcome == Outcome::Done && struck && state == go(&job, None, true).3
+                }
+                FaultResult::Avoids => outcome == Outcome::Done && struck,
                 FaultResult::Pauses(words) => {
                     let says = |event: &Event| match event {
                         Event::StepFailed { failure, .. } => failure.message.contains(words),

@@ -33,6 +33,8 @@ pub(super) enum Rollback {
 pub(super) enum FaultResult {
     /// The run succeeds, and the cluster is in the same state as without the fault.
     Succeeds,
+    /// The run succeeds without the broken node.
+    Avoids,
     /// The run pauses with a reason that contains this text, and starts nothing new.
     Pauses(&'static str),
 }
@@ -134,7 +136,8 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         faults: &[
             ("F40@cp1", 0, FaultResult::Succeeds),
             ("F40@cp1", 1, FaultResult::Succeeds),
-            ("F56@cp1", 1, FaultResult::Pauses("cannot reach cp1")),
+            ("F56@cp1", 0, FaultResult::Pauses("cannot reach cp1")),
+            ("F56@cp1", 1, FaultResult::Avoids),
         ],
     },
     Rehearsal {
