@@ -142,9 +142,11 @@ impl Keeper {
             (state.mark.number, state.owner.clone().filter(|owner| Some(owner) != state.published.as_ref()))
         };
         if let Some(owner) = owner.filter(|_| self.later_owner().is_none()) {
-            lease
-                .publish(number, &Owner { time: timestamp(self.ports.clock.wall()), ..owner.clone() })
-                .await?;
+            let dated = Owner { time: timestamp(self.ports.clock.wall()), ..owner.clone() };
+            if let Err(error) = lease.publish(number, &dated).await {
+                // A takeover since the renewal must not pass for a silent API.
+                return self.recover(lease).await.and(Err(error));
+            }
             let mut state = self.state();
             (state.published, state.must_claim) = (Some(owner), false);
         }
@@ -256,7 +258,8 @@ impl Keeper {
         }
     }
 
-    /// Runs the work of a run, and abandons it as soon as the lock is lost. After a suspension, it checks the lock first.
+    /// Runs the work of a run, and abandons it as soon as the lock is lost. After a suspension, it checks the lock first,
+    /// without the mutex of [`Keeper::check`], which the work may hold.
     pub(super) async fn guard<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
         let clock = &self.ports.clock;
         let mut work = std::pin::pin!(work);
@@ -268,7 +271,11 @@ impl Keeper {
             tokio::select! {
                 biased;
                 later = self.lost() => return Err(later),
-                () = was_suspended => self.check_now().await,
+                () = was_suspended => {
+                    // A restore of etcd may have brought this process's Lease back, so only the nodes know a later owner.
+                    self.renew_in_time().await;
+                    self.check_nodes(&self.witnesses()).await;
+                }
                 result = &mut work => {
                     self.check_at_end().await;
                     return self.later_owner().map_or(Ok(result), Err);
@@ -284,7 +291,9 @@ impl Keeper {
         let clock = &self.ports.clock;
         let deadline = clock.now() + LAST_NEWS;
         loop {
-            self.check_now().await;
+            if !self.renew_in_time().await {
+                self.check_nodes(&self.witnesses()).await;
+            }
             let is_untold = {
                 let state = self.state();
                 self.lease.is_some()
@@ -295,13 +304,6 @@ impl Keeper {
                 return;
             }
             clock.sleep(RETRY_INTERVAL).await;
-        }
-    }
-
-    /// Asks the API, or else the nodes. The work may hold the mutex of [`Keeper::check`], and stands still meanwhile.
-    async fn check_now(&self) {
-        if !self.renew_in_time().await {
-            self.check_nodes(&self.witnesses()).await;
         }
     }
 

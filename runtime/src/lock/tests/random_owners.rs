@@ -22,6 +22,9 @@ const NODES: [&str; 2] = ["cp1", "w1"];
 /// Each step changes a node, the local machine's surroundings, or the API.
 const STEPS: [&str; 6] = ["cp1", "api", "w1", "local", "api", "w1"];
 
+/// Seeds in which a process wakes up to its own restored Lease, or loses it between two requests.
+const RARE: &[u64] = &[1568, 4129, 7080];
+
 #[derive(Default)]
 struct World {
     api: Store,
@@ -434,7 +437,8 @@ fn random_owners_never_overlap() {
     let count = if number("KUP_SEED").is_some() { 1 } else { number("KUP_SEEDS").unwrap_or(500) };
 
     let (mut handovers, mut failed) = (0, Vec::new());
-    for seed in first..first + count {
+    let rare = if number("KUP_SEED").is_some() { &[] } else { RARE };
+    for seed in (first..first + count).chain(rare.iter().copied()) {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         let world = runtime.block_on(play(seed));
