@@ -104,6 +104,19 @@ async fn a_colleague_closes_a_run_without_a_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_colleague_sees_a_run_that_pauses_before_its_first_change() {
+    let asks = "playbook \"Ask\"\nstage work { each node in workers batch=1 {\n  approve \"Now?\"\n  cordon\n  uncordon\n} }\n";
+    let kup = cluster().await.with("asks.kup", asks).with("go", "");
+    let run = id(&kup.run("run asks.kup --yes").exits(3));
+    kup.run(&format!("status {DESK}")).exits(0).prints(&run).prints("state: paused");
+
+    // kup learns this cluster's time in whole seconds.
+    std::thread::sleep(Duration::from_secs(1));
+    kup.run("run app.kup --yes --state-dir other").exits(0);
+    kup.run(&format!("status {DESK}")).exits(2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn only_a_copy_with_all_changes_continues() {
     let kup = cluster().await;
     let run = id(&kup.run("run app.kup --yes").exits(3));

@@ -61,7 +61,10 @@ pub(crate) async fn open(cx: &Context, ports: &Ports) -> Result<Vec<RemoteRun>, 
     };
     let mut runs =
         Vec::from_iter(notes.iter().filter(|note| note.is_open && !is_finished(note)).map(|note| &note.run));
-    // A run that has changed nothing has no note.
+    // A run that has changed nothing has no note. It matters while it holds the lock, and until the next run starts.
+    let last = view.owners.iter().max_by_key(|(_, owner)| owner.time);
+    let has_no_note = |run: &&String| notes.iter().all(|note| note.run != **run);
+    runs.extend(last.filter(|(_, owner)| owner.is_open).map(|(run, _)| run).filter(has_no_note));
     let holder = view.holder.as_ref().filter(|holder| holder.is_alive);
     runs.extend(holder.map(|holder| &holder.run).filter(|run| !runs.contains(run)));
 
