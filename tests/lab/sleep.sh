@@ -40,11 +40,10 @@ cd "$OUT"
 cat > long.kup << 'END'
 playbook "Long"
 stage work {
-  run command "sh -c 'touch /run/began; sleep 100; touch /run/ended'" on=first(workers) {
+  run command "sh -c 'touch /run/began; sleep 120; touch /run/ended'" on=first(workers) {
     long
     undo { run command "rm /run/began /run/ended" on=first(workers) }
   }
-  approve "Is it well?"
 }
 END
 begin 8 run long.kup
