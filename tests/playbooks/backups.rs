@@ -46,7 +46,7 @@ fn etcd_host() -> Option<(Kup, Hosts)> {
     let hosts = Hosts::start_with(&kup, &["e1"], kup.path("bin/login").to_str())?;
     let config = fs::read_to_string(kup.path("ssh/config")).unwrap();
     let kup = kup
-        .with("ssh/config", config + "Host e0 w1\n ProxyCommand false\n")
+        .with("ssh/config", config + "Host e0 w1\n HostName 127.0.0.1\n Port 1\n")
         .with("e1.toml", "host = [{ name = 'e1', roles = ['etcd'] }]")
         .with(
             "hosts.toml",
