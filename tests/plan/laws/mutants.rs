@@ -218,6 +218,7 @@ const SAFE: &[(&str, &str, &str)] = &[
     ("migrate node", "kubectl |", TWO_NETWORKS),
     ("kubectl", "without run command", TWO_NETWORKS),
     ("encryption-key", "without rewrite secrets", "only the second round changes the key of the Secrets"),
+    ("rewrite secrets", "run command | rewrite encrypted objects", "both write with the same key"),
     ("configure apiservers", "without replace configuration", OLD_KEY),
     ("configure apiservers", "without start static pods", "the next node waits for a healthy control plane"),
     ("replace configuration", "without write file", OLD_KEY),
