@@ -139,7 +139,7 @@ fn the_next_command_finds_the_cluster_that_each_fault_has_left() {
     // F42 would end this process.
     for (index, kind) in FaultKind::all().filter(|kind| *kind != FaultKind::Crash).enumerate() {
         // Each seed tries each fault at another place.
-        for seed in tier::seeds(2).into_iter().take(if tier::is_quick() { 1 } else { places.len() }) {
+        for seed in tier::seeds(1).into_iter().take(if tier::is_quick() { 1 } else { places.len() }) {
             let (shape, node) = places[(index + seed as usize) % places.len()];
             cases.push((shape, sim::Fault { kind, node: node.to_string() }.to_string()));
         }

@@ -35,6 +35,9 @@ for part in "$@"; do
       KUP_TIER=full KUP_SEEDS=1000 tests/run.sh laws::random random_rollbacks skipped_steps::random many_seeds
       # Five tests take this many seeds each, at several seconds per seed. nextest ends a test after an hour.
       KUP_TIER=full KUP_SEEDS=400 tests/run.sh printed_commands::
+      KUP_TIER=full KUP_SEEDS=200 tests/run.sh random_shapes
+      KUP_TIER=full KUP_SEEDS=100 tests/run.sh addons_keep_the_promise_together
+      KUP_TIER=full KUP_SEEDS=2 tests/run.sh recovery::rebuild
       KUP_TIER=full KUP_SEEDS=50000 tests/run.sh random_extension
       ;;
     timing) KUP_TIER=long tests/run.sh --ignored ;;

@@ -170,7 +170,7 @@ fn each_addon_keeps_the_promise_on_each_small_cluster() {
 #[test]
 fn addons_keep_the_promise_together() {
     let addons = addons();
-    let broken = side_by_side(&tier::seeds(100), |seed| {
+    let broken = side_by_side(&tier::seeds(35), |seed| {
         let mut random = Rng::with_seed(*seed);
         let (names, chosen): (Vec<&String>, Vec<&Addon>) =
             addons.iter().filter(|_| random.usize(..3) == 0).unzip();

@@ -96,7 +96,7 @@ fn differences(result: &Value, totals: &mut Totals) -> Vec<String> {
 
 #[test]
 fn a_run_keeps_to_its_forecast() {
-    let seeds = tier::seeds(200);
+    let seeds = tier::seeds(40);
     let totals = Mutex::new(Totals::default());
     let wrong = side_by_side(&seeds, |seed| {
         let (shape, settings) = random_cluster(*seed);

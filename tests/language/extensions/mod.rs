@@ -82,10 +82,10 @@ impl Case {
     }
 }
 
-/// Tries each upgrade with each file alone, and with all of them. The quick check tries only all of them.
+/// Tries each upgrade with all files. The long tier also tries each file alone.
 fn each_case(test: impl Fn(&Case, &Kup) + Sync) {
     let names = FILES.map(|(name, _)| name);
-    let alone = names.iter().filter(|_| !tier::is_quick()).map(|name| vec![*name]);
+    let alone = names.iter().filter(|_| tier::is_long()).map(|name| vec![*name]);
     let sets: Vec<Vec<&str>> = alone.chain([names.to_vec()]).collect();
     let of_upgrade =
         |(playbook, target)| sets.iter().map(move |files| Case { playbook, target, files: files.clone() });

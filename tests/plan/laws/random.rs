@@ -18,7 +18,7 @@ use crate::support::simulation::{Job, SimulatedRun};
 use crate::support::{side_by_side, tier};
 
 /// The number of accepted playbooks in the full check.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 70;
 
 /// How many playbooks are tried for each seed until the laws accept one.
 const TRIES: usize = 200;

@@ -21,7 +21,7 @@ use crate::support::simulation::{Job, Point, SimulatedRun, ann};
 use crate::support::{side_by_side, tier};
 
 /// The number of runs in the full check.
-const SEEDS: u64 = 300;
+const SEEDS: u64 = 120;
 
 const JOB: Job = Job { playbook: "random", given: &[], shape: "1+3@v1.33.4" };
 const WORKERS: [&str; 3] = ["w1", "w2", "w3"];

@@ -571,17 +571,17 @@ fn try_seeds(night: Night, seeds: &[u64]) {
 
 #[test]
 fn the_printed_commands_lead_to_a_healthy_cluster() {
-    try_seeds(Night::Usual, &tier::seeds(60));
+    try_seeds(Night::Usual, &tier::seeds(20));
 }
 
 #[test]
 fn an_impatient_operator_gets_through_a_bad_night() {
-    try_seeds(Night::Bad, &tier::seeds(20));
+    try_seeds(Night::Bad, &tier::seeds(8));
 }
 
 #[test]
 fn a_tired_operator_repeats_commands_and_works_by_hand() {
-    try_seeds(Night::Tired, &tier::seeds(30));
+    try_seeds(Night::Tired, &tier::seeds(10));
 }
 
 #[test]
