@@ -11,24 +11,6 @@ pub(crate) enum Style {
     Json,
 }
 
-/// Line labels on a terminal, each with the released spelling that scripts match in plain output.
-const PLAIN_LABELS: [(&str, &str); 3] =
-    [("availability:", "harm:"), ("excluded:", "left out:"), ("total time:", "time of the whole run:")];
-
-impl Style {
-    /// Returns a line with its leading label as this style spells it.
-    pub(crate) fn relabel(self, line: &str) -> String {
-        if self != Style::Human {
-            for (label, plain) in PLAIN_LABELS {
-                if let Some(rest) = line.strip_prefix(label) {
-                    return format!("{plain}{rest}");
-                }
-            }
-        }
-        line.to_string()
-    }
-}
-
 /// For errors.
 pub(crate) const RED: &str = "\x1b[1;31m";
 

@@ -1,7 +1,6 @@
 //! The kup language: parses and checks text, and returns a [`program::Program`]. This crate does no I/O: a
 //! loader provides the text, and problems are returned as [`diagnostic::Diagnostic`]s.
 
-pub mod aliases;
 mod apply_fixes;
 mod ast;
 mod check;
@@ -10,6 +9,7 @@ pub mod diagnostic;
 pub mod eval;
 pub mod explanation;
 mod format;
+pub mod former_names;
 mod given_value;
 pub mod ide;
 pub mod law;

@@ -15,7 +15,6 @@ pub use self::attachment::{Attachment, Point, RecordingSteps};
 pub use self::expr::{Expr, ExprKind, Func, Read, Set};
 pub use self::hook::{Hook, HookEvent, HookSubject};
 pub use self::traits::{Property, Role, Traits};
-use crate::aliases;
 pub use crate::ast::Op;
 use crate::law::Law;
 use crate::span::Span;
@@ -57,11 +56,11 @@ pub struct Program {
 }
 
 /// The stored name of `first_workers`, which orders each loop with canaries.
-pub const FIRST_WORKERS: &str = "early";
+pub const FIRST_WORKERS: &str = "first_workers";
 
 /// The settings that no step reads, because they apply to the whole run of a playbook that drains.
 pub const RUN_SETTINGS: [&str; 7] =
-    ["health", "recovery_timeout", "gates", "canary_pods", "url", "harm", "api_harm"];
+    ["health", "recovery_timeout", "gates", "canary_pods", "url", "max_downtime", "max_api_downtime"];
 
 /// The parameter with the version of an upgrade.
 pub const TARGET: &str = "target";
@@ -111,13 +110,6 @@ pub struct Param {
     pub span: Span,
     /// The meaning of the value for kup itself, if it has one.
     pub role: Option<ParamRole>,
-}
-
-impl Param {
-    /// Returns the name for messages. [`Param::name`] is the stored one.
-    pub fn shown_name(&self) -> &str {
-        if self.is_shipped { aliases::current(&self.name) } else { &self.name }
-    }
 }
 
 /// The meaning of a parameter that a policy or a handler uses. It limits the values more than the type does.
@@ -582,16 +574,11 @@ impl Task {
 
     /// Returns the position of the parameter with this name, which is also its slot.
     pub(crate) fn slot_of(&self, name: &str) -> Option<usize> {
-        aliases::find(name, |name| self.params.iter().position(|param| param.name == name))
+        self.params.iter().position(|param| param.name == name)
     }
 
-    /// Returns the name for messages, given the stored name of this task or of one of its parameters.
-    pub fn shown<'n>(&self, name: &'n str) -> &'n str {
-        if self.module.starts_with("std/") { aliases::current(name) } else { name }
-    }
-
-    /// Returns whether a plan has the steps of this task without a scope around them. These tasks were once written out in
-    /// std/kubeadm-minor, and users keep its plan in their tests and its hash in their approvals.
+    /// Returns whether a plan has the steps of this task without a scope around them. These tasks only choose between
+    /// steps, so a scope would lengthen each step's key and say nothing.
     pub fn is_inline(&self) -> bool {
         self.module.trim_end_matches(".kup") == "std/optional"
     }
@@ -672,14 +659,6 @@ impl Block {
 }
 
 impl Program {
-    /// Returns the user's parameters and tasks that have the stored name of a renamed one of kup.
-    pub fn own_names(&self) -> Vec<String> {
-        let params = self.params.iter().map(|param| (param.name.as_str(), param.shown_name()));
-        let tasks = self.tasks.iter().map(|task| (task.name.as_str(), task.shown(&task.name)));
-        let own = params.chain(tasks).filter(|(name, shown)| *shown != aliases::current(name));
-        own.map(|(name, _)| name.to_string()).collect()
-    }
-
     /// Returns the parameter or the setting with an ID.
     pub fn param(&self, id: u32) -> &Param {
         let mut all = self.params.iter().chain(&self.fixed);

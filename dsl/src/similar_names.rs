@@ -22,6 +22,10 @@ pub(crate) fn starts_with_words(text: &str, words: &str) -> bool {
 /// smallest edit distance is returned.
 pub fn nearest<'c>(word: &str, candidates: impl IntoIterator<Item = &'c str>) -> Option<&'c str> {
     let candidates: Vec<&str> = candidates.into_iter().collect();
+    if let Some(current) = current_name(word, &candidates) {
+        return Some(current);
+    }
+
     let continues = |c: &&str| c.strip_prefix(word).is_some_and(|rest| rest.starts_with(' '));
     let mut longer = candidates.iter().copied().filter(continues);
     if let (Some(one), None) = (longer.next(), longer.next()) {
@@ -39,6 +43,11 @@ pub fn nearest<'c>(word: &str, candidates: impl IntoIterator<Item = &'c str>) ->
 /// Returns the candidate for an automatic fix. It must be one small typo away from `word`, and no other
 /// candidate can be as similar. Digits must match, because `node3` is not a typo of `node1`.
 pub(crate) fn certain<'c>(word: &str, candidates: impl IntoIterator<Item = &'c str>) -> Option<&'c str> {
+    let candidates: Vec<&str> = candidates.into_iter().collect();
+    if let Some(current) = current_name(word, &candidates) {
+        return Some(current);
+    }
+
     let digits = |w: &str| w.bytes().filter(u8::is_ascii_digit).collect::<Vec<u8>>();
     let limit = match word.chars().count() {
         0..3 => return None,
@@ -55,6 +64,12 @@ pub(crate) fn certain<'c>(word: &str, candidates: impl IntoIterator<Item = &'c s
         _ => None,
     }
     .filter(|one| digits(one) == digits(word))
+}
+
+/// Returns the candidate whose former name is `word`.
+fn current_name(word: &str, candidates: &[&str]) -> Option<&'static str> {
+    // `windows` is more often a typo of `window`.
+    crate::former_names::current(word).filter(|current| word != "windows" && candidates.contains(current))
 }
 
 /// Computes the edit distance: insertions, deletions, replacements and swaps of adjacent characters. Another separator is

@@ -1,8 +1,8 @@
 //! The events of a run. The journal is a list of events, the state of the scheduler is their fold, and all
 //! readers (terminal, JSON, replay) receive the same events.
 //!
-//! The names of variants and fields are those in the journal. An older journal must keep its meaning, so a
-//! renamed field needs `#[serde(rename)]`, and a new field `#[serde(default, skip_serializing_if = "omits")]`.
+//! The names of variants and fields are those in the journal. Give a new field
+//! `#[serde(default, skip_serializing_if = "omits")]`. Any other change needs a conversion in `runtime::migration`.
 //!
 //! End the comment of a new event with a JSON example, and add the event to `events()` in
 //! `runtime/src/journal/tests.rs`. Then check the lists that the compiler does not: `put_field` in
@@ -179,8 +179,8 @@ pub enum Event {
         /// The result, or a human-readable message if the work was already done.
         value: Value,
         /// The warnings included in the message, if any.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        warnings: Option<Vec<String>>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<String>,
     },
     /// The step failed and will not be retried. `culprit` identifies the root cause.
     /// `{"type":"step_failed","step":"workers/w1/drain","attempt":3,
@@ -356,7 +356,7 @@ pub enum Event {
     },
     /// kup recorded the health of a node's workloads before draining it. `counts` lists the workloads whose pods are evicted
     /// for the first time, and those that a user accepted. `objects` lists existing problems with operator-managed objects.
-    /// `baseline` lists all workloads, as counted by `note workloads`. `traffic` shows whether the node is a backend for
+    /// `baseline` lists all workloads, as counted by `record workloads`. `traffic` shows whether the node is a backend for
     /// Service load balancers, and is repeated when that changes.
     /// `history` lists a workload's crashes, and its trouble that is unrelated to the run. `revisions` lists the pod templates before the first change, and
     /// `changed` says when the node was changed. `lost_jobs` names the evicted Jobs, and `outlasted_jobs` has the UIDs

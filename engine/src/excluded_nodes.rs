@@ -41,10 +41,7 @@ impl Exceptions {
             for node in nodes {
                 self.0.entry(node.clone()).or_insert(Exception::Joined);
             }
-        } else if let Event::StepWaived { step, by, why, gone } = event
-            && by == KUP
-            // In the journal of an older version, the reason begins with the node.
-            && let Some(node) = gone.as_deref().or(why.split(' ').next())
+        } else if let Event::StepWaived { step, gone: Some(node), .. } = event
             && plan.nodes_of(*step).any(|own| own == node)
             && self.of(node) != Some(Exception::Lost)
             && !plan.ensures(&format!("deleted({node})"))

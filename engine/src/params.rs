@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use dsl::eval::{ClusterFacts, Data, Env, eval, parse_value, read_data};
 use dsl::maintenance_window::Window;
+use dsl::nearest;
 use dsl::program::{Expr, Param, ParamRole, Program, Set};
 use dsl::value::{LOCAL, Secret, Type, Value};
-use dsl::{aliases, nearest};
 use indexmap::IndexMap;
 
 use crate::local_path;
@@ -254,10 +254,11 @@ fn misuse(program: &Program, param: &Param, value: &Value) -> Option<ParamError>
         (Some(ParamRole::Timeout), Value::Duration(0)) => {
             ("a timeout must be greater than 0".to_string(), set(param))
         }
-        // The included playbooks have `window`, and `windows` for Microsoft Windows.
+        // The included playbooks have `window`, and `windows_from` for Microsoft Windows.
         (None, Value::Text(text)) if text.contains(' ') && text.contains(':') => {
+            let singular = name.trim_end_matches("_from").strip_suffix('s');
             let is_meant = |other: &&Param| {
-                other.role == Some(ParamRole::Window) && name.strip_suffix('s') == Some(other.name.as_str())
+                other.role == Some(ParamRole::Window) && singular == Some(other.name.as_str())
             };
             let meant = &program.params.iter().find(is_meant)?.name;
             let why = format!("this parameter is not the maintenance window ({})", param.doc);
@@ -270,7 +271,7 @@ fn misuse(program: &Program, param: &Param, value: &Value) -> Option<ParamError>
 
 /// Returns the error for a parameter that the playbook does not have.
 fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamError {
-    let names: Vec<&str> = program.params.iter().map(Param::shown_name).collect();
+    let names: Vec<&str> = program.params.iter().map(|param| param.name.as_str()).collect();
     let hint = match name.split_once('.') {
         // The name is a field of a record, and fields are not parameters.
         Some((of, _)) if names.contains(&of) => {
@@ -285,7 +286,6 @@ fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamErro
             None => related_params(program, name),
         },
     };
-    let name = aliases::current(name);
     let file = if let Origin::Values(file) = &given.origin { format!("{file}: ") } else { String::new() };
     ParamError { message: format!("{file}unknown parameter `{name}`"), hint, missing: None }
 }
@@ -298,11 +298,8 @@ fn related_params(program: &Program, name: &str) -> String {
         name.split(['_', '-']).map(|word| word.trim_end_matches('s')).filter(|word| word.len() > 2).collect();
     let score = |param: &Param| {
         let doc = param.doc.to_lowercase();
-        let in_name = words.iter().filter(|word| param.shown_name().contains(**word)).count();
-        (
-            words.iter().filter(|word| param.shown_name().contains(**word) || doc.contains(**word)).count(),
-            in_name,
-        )
+        let in_name = words.iter().filter(|word| param.name.contains(**word)).count();
+        (words.iter().filter(|word| param.name.contains(**word) || doc.contains(**word)).count(), in_name)
     };
 
     let mut related: Vec<&Param> = program.params.iter().collect();
@@ -311,19 +308,19 @@ fn related_params(program: &Program, name: &str) -> String {
         related.retain(|param| score(param).0 == best);
         related.sort_by_key(|param| Reverse(score(param)));
     }
-    let shown = Vec::from_iter(related.iter().take(MOST).map(|param| param.shown_name())).join(", ");
+    let shown = Vec::from_iter(related.iter().take(MOST).map(|param| param.name.as_str())).join(", ");
     match best {
         0 if related.len() <= MOST => format!("available parameters: {shown}"),
         0 => format!("available parameters include {shown}; `kup doc settings` lists the shared ones"),
         _ => {
-            format!("related parameters: {shown}; `kup doc {}` describes the first", related[0].shown_name())
+            format!("related parameters: {shown}; `kup doc {}` describes the first", related[0].name)
         }
     }
 }
 
 /// Returns the error for a value that does not match the type of its parameter.
 fn invalid(param: &Param, given: &GivenValue, why: &str) -> ParamError {
-    let (name, ty) = (param.shown_name(), &param.ty);
+    let (name, ty) = (&param.name, &param.ty);
     let (origin, hint) = match &given.origin {
         Origin::Set | Origin::Default | Origin::Playbook(_) | Origin::Asked => (String::new(), set(param)),
         origin @ Origin::SetFile(_) => (format!(" ({origin})"), set(param)),
@@ -338,7 +335,7 @@ fn invalid(param: &Param, given: &GivenValue, why: &str) -> ParamError {
 
 /// Returns a hint with a `--set` option. An example with braces is quoted for the shell.
 fn set(param: &Param) -> String {
-    let name = param.shown_name();
+    let name = &param.name;
     let example = example(&param.ty);
     let quote = if example.contains('{') { "'" } else { "" };
     format!("for example `--set {quote}{name}={example}{quote}`")
@@ -507,11 +504,11 @@ mod tests {
 
     #[test]
     fn a_set_has_each_node_once() {
-        let program = program(&[("early", Type::Nodes, None)]);
+        let program = program(&[("first_workers", Type::Nodes, None)]);
         let node = |name: &str| (name.to_string(), Node { name: name.to_string(), ..Node::default() });
         let nodes = ["w1", "w2", "w3"].map(node).into();
         let inventory = Inventory { nodes, ..Inventory::default() };
-        let given = IndexMap::from([("early".to_string(), GivenValue::set("w3,w1,w3"))]);
+        let given = IndexMap::from([("first_workers".to_string(), GivenValue::set("w3,w1,w3"))]);
         let expected = Value::Nodes(vec!["w3".to_string(), "w1".to_string()]);
         assert_eq!(super::resolve(&program, &given, &inventory), Ok(vec![expected]));
     }

@@ -1,5 +1,5 @@
 //! The time between the canaries of an `each` and its other lanes. It is not a step, because only the run knows which lanes are
-//! canaries, and a new step would break users' `expect plan` tests. The driver works through it in parts, and each result is an event.
+//! canaries. The driver works through it in parts, and each result is an event.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -32,10 +32,8 @@ pub struct WorkloadSettings {
     /// The addresses that the run measures.
     pub urls: Vec<String>,
     /// How long each of them may fail, in milliseconds.
-    #[serde(rename = "harm")]
     pub max_downtime: Option<u64>,
     /// The same for the API.
-    #[serde(rename = "api_harm")]
     pub max_api_downtime: Option<u64>,
     /// Whether the next node is prepared while workloads recover. A run of kup 0.4.0 keeps the order of its steps.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -109,8 +107,8 @@ impl WorkloadSettings {
             recovery_timeout: duration("recovery_timeout").unwrap_or_default(),
             gates: String::new(),
             urls: urls.iter().map(Value::to_string).collect(),
-            max_downtime: duration("harm"),
-            max_api_downtime: duration("api_harm"),
+            max_downtime: duration("max_downtime"),
+            max_api_downtime: duration("max_api_downtime"),
             prepares_ahead: true,
             checkpoints: true,
             watches_soak: true,
@@ -165,7 +163,7 @@ impl Count {
     }
 }
 
-/// All workloads of a cluster, as `note workloads` has counted them.
+/// All workloads of a cluster, as `record workloads` has counted them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkloadBaseline {
     /// The folder of its file, as the playbook names it. A run can have several.

@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use dsl::aliases;
 use dsl::program::Kind;
-use engine::plan::{Plan, Step};
+use engine::plan::Step;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use stdlib::args;
@@ -22,16 +21,11 @@ pub fn first_of(names: &[String]) -> String {
 pub fn step_label(step: &Step) -> String {
     let text = step.short_text();
     let is_baseline = step.prepares && step.ensures.iter().any(|claim| claim.parts().0 == "workloads");
-    match text.strip_prefix(aliases::current(&step.action)).or(text.strip_prefix(&step.action)) {
+    match text.strip_prefix(&step.action) {
         Some(rest) if step.kind == Kind::NodeTest => format!("node test{rest}"),
         Some("") if is_baseline => "workload baseline".to_string(),
         Some(_) | None => text,
     }
-}
-
-/// Returns the name that sets a parameter: the stored one, if the user's own parameter has the current name.
-pub fn setting_name<'n>(plan: &Plan, name: &'n str) -> &'n str {
-    if plan.params.contains_key(aliases::current(name)) { name } else { plan.shown_name(name) }
 }
 
 /// Returns the directory of a step's snapshot, as seen from the working directory.
@@ -42,7 +36,7 @@ pub fn snapshot_place(step: &Step, playbook_dir: &Path) -> Option<String> {
     Some(if is_right { written } else { Path::new(".").join(short(real)).display().to_string() })
 }
 
-/// Returns the name of a pool for screens. Plans and JSON keep the released names, such as `gpu with GPUs`.
+/// Returns the name of a pool for screens. Plans and JSON have names such as `gpu with GPUs`.
 pub fn pool_label(pool: &str) -> String {
     match pool.split_once(" with ") {
         Some(("workers", "GPUs")) => "GPU workers".to_string(),

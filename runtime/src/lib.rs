@@ -21,6 +21,7 @@ pub mod lock;
 pub mod login_state;
 pub mod logs;
 pub mod merge_patch;
+pub mod migration;
 pub mod node_tests;
 pub mod pod;
 pub mod port;

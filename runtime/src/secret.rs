@@ -235,7 +235,7 @@ impl Secrets {
         }
         Failure {
             message: self.mask(failure.message),
-            causes: failure.causes.map(|causes| self.mask_all(causes.into()).into()),
+            causes: self.mask_all(failure.causes.into()).into(),
             output: self.mask_cut(self.mask(failure.output)),
             hint: failure.hint.map(mask),
             ..failure

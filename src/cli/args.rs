@@ -11,7 +11,6 @@ use clap::builder::Resettable::Reset;
 use clap::{Arg, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use operations::options::{GlobalOptions, RunOptions};
-use operations::plan::reviewed::Reviewed;
 use operations::{Context, Exit};
 
 use self::approved::ApprovedPlan;
@@ -502,9 +501,6 @@ pub(crate) struct RunCommandArgs {
     /// Run only the approved plan, and fail if the steps changed or the forecast got worse. `kup plan --verbose` prints the value.
     #[arg(long, value_name = "VALUE")]
     pub(crate) plan: Option<ApprovedPlan>,
-    /// The second part of `--plan`, as kup 0.4.0 and 0.5.0 have printed it.
-    #[arg(long, value_name = "VALUE", requires = "plan", hide = true)]
-    pub(crate) forecast: Option<Reviewed>,
     /// Idempotency key for the run. Repeating the command continues the run or reports its result.
     #[arg(long, value_name = "NAME")]
     pub(crate) key: Option<String>,

@@ -38,8 +38,8 @@ pub(super) struct NewRun {
 }
 
 impl From<RunCommandArgs> for NewRun {
-    fn from(RunCommandArgs { args, yes, plan, forecast, key, stay }: RunCommandArgs) -> NewRun {
-        let forecast = forecast.or_else(|| plan.clone()?.forecast);
+    fn from(RunCommandArgs { args, yes, plan, key, stay }: RunCommandArgs) -> NewRun {
+        let forecast = plan.as_ref().and_then(|plan| plan.forecast.clone());
         NewRun { args: args.options(), yes, plan: plan.map(|plan| plan.hash), forecast, key, stay }
     }
 }

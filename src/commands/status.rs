@@ -97,7 +97,7 @@ fn print_details(console: Console, run: &RunSnapshot<'_>, left: Option<u64>) {
     let mut downtime = downtime_lines(saved.scheduler().plan(), saved.summary());
     if !downtime.is_empty() {
         downtime.extend(run.last_measured().map(|when| format!("  last measured {when}")));
-        console.wrapped(&(console.style.relabel(&downtime.join("\n")) + "\n"));
+        console.wrapped(&(downtime.join("\n") + "\n"));
     }
     print_joined(console, saved);
     for line in node_lines(saved, run.alive)
@@ -128,8 +128,7 @@ fn print_details(console: Console, run: &RunSnapshot<'_>, left: Option<u64>) {
 fn print_what_remains(cli: &Cli, run: &RunSnapshot<'_>, later: Option<&LaterRuns<'_>>) {
     let console = cli.console;
     let saved = run.saved;
-    let mut notes: Vec<String> =
-        remaining::lines(&cli.context, saved).iter().map(|line| cli.console.style.relabel(line)).collect();
+    let mut notes = remaining::lines(&cli.context, saved);
     if let Some(later) = later {
         notes.extend(later.lines());
     }

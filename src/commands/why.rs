@@ -54,7 +54,7 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
         console.wrapped(&format!("{CYAN}hint{RESET}: {}", one_line(hint)));
     }
     for line in remaining::lines(&cli.context, &saved) {
-        console.wrapped(&console.style.relabel(&line));
+        console.wrapped(&line);
     }
     if console.style != Style::Human {
         for (label, command) in next_command::for_script(&cli.context, &saved, run.alive) {

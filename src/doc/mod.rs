@@ -68,9 +68,6 @@ pub(crate) struct VerbDoc {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Param {
     name: String,
-    /// The current name, if the parameter was renamed.
-    #[serde(skip)]
-    shown_name: String,
     /// The type as written.
     #[serde(rename = "type")]
     ty: String,
@@ -185,7 +182,6 @@ impl VerbDoc {
         let mut header: Vec<&str> = lines.next().into_iter().collect();
         header.extend(lines.take_while(|l| l.starts_with([' ', ')', '{', '}'])));
         let param = |p: &program::TaskParam| Param {
-            shown_name: task.shown(&p.name).to_string(),
             name: p.name.clone(),
             ty: p.ty.to_string(),
             named: !p.positional,
@@ -223,7 +219,6 @@ impl PlaybookDoc {
     pub(crate) fn of(name: String, checked: &CheckedProgram) -> PlaybookDoc {
         let program = checked.program.as_ref();
         let param = |p: &program::Param| Param {
-            shown_name: p.shown_name().to_string(),
             name: p.name.clone(),
             ty: p.ty.to_string(),
             named: true,
@@ -249,9 +244,9 @@ impl PlaybookDoc {
 
     /// Returns the source text, and then all parameters and settings as a comment. So it still is a playbook.
     pub(crate) fn with_settings(&self) -> String {
-        let declaration = |Param { shown_name, ty, default, .. }: &Param| match default.as_deref() {
-            None | Some("none") => format!("{shown_name}: {ty}"),
-            Some(default) => format!("{shown_name}: {ty} = {default}"),
+        let declaration = |Param { name, ty, default, .. }: &Param| match default.as_deref() {
+            None | Some("none") => format!("{name}: {ty}"),
+            Some(default) => format!("{name}: {ty} = {default}"),
         };
         let mut text = self.text.trim_end().to_string();
         if !self.params.is_empty() {
@@ -323,11 +318,7 @@ mod tests {
         for verb in reference.verbs() {
             assert!(verb.first_sentence().len() > 10, "{}", verb.name);
             let first = verb.header.lines().next().unwrap();
-            assert!(
-                first.contains(&format!("task {} (", dsl::aliases::current(&verb.name))),
-                "{:?}",
-                verb.header
-            );
+            assert!(first.contains(&format!("task {} (", verb.name)), "{:?}", verb.header);
             assert_eq!(verb.native, verb.effect.is_some(), "{}", verb.name);
         }
         let drain = reference.verbs().find(|v| v.name == "drain").unwrap();

@@ -87,7 +87,7 @@ pub(crate) fn other_names() -> impl Iterator<Item = (&'static str, ManualPage)> 
     OTHER_NAMES.iter().filter_map(|(other, target)| Some((other.as_str(), look_up(target)?)))
 }
 
-/// Finds a page or a section by one of its other names, in the same forms as [`find`]. The `guides/` of a name is optional.
+/// Finds a page or a section by one of its other names, in the same forms as [`find`].
 pub(crate) fn find_by_other_name(topic: &str) -> Option<ManualPage> {
     OTHER_NAMES.iter().find(|(other, _)| is_named(other, topic)).and_then(|(_, target)| look_up(target))
 }
@@ -102,7 +102,7 @@ fn look_up(target: &str) -> Option<ManualPage> {
 fn is_named(name: &str, topic: &str) -> bool {
     let topic = topic.strip_suffix(".md").unwrap_or(topic).replace(' ', "-");
     let topic = topic.strip_prefix("docs/").unwrap_or(&topic);
-    name == topic || name.rsplit('/').next() == Some(topic)
+    name == topic
 }
 
 /// Returns the smallest section of "How an upgrade works" that defines a word. Such a word is bold there.
@@ -221,8 +221,8 @@ mod tests {
             let expected = look_up(target).unwrap_or_else(|| panic!("`{other}`: there is no `{target}`"));
             assert_eq!(find_by_other_name(other).map(|page| page.text), Some(expected.text), "{other}");
         }
-        for topic in ["guides/old-name", "old-name", "old name", "old-name.md", "docs/guides/old-name.md"] {
-            assert!(is_named("guides/old-name", topic), "{topic}");
+        for topic in ["a-name", "a name", "a-name.md", "docs/a-name.md"] {
+            assert!(is_named("a-name", topic), "{topic}");
         }
     }
 

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 
-use dsl::aliases;
 use dsl::explanation::explanations;
 use dsl::vocabulary::{self, Word};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
@@ -51,13 +50,7 @@ pub(crate) fn files(reference: &FullReference) -> Vec<(String, String)> {
     all.extend(reference.modules.iter().map(|one| page(file_of(one.name), one.name, module(one))));
     let contents = contents();
     all.push(page(file_of("index"), "Documentation", start(&all, &contents)));
-    let moved = pages::other_names().map(|(other, page)| (file_of(other), redirect(&page)));
-    all.into_iter().map(|page| (page.file.clone(), page.html(&contents))).chain(moved).collect()
-}
-
-/// Returns a page that sends the browser to another one.
-fn redirect(to: &ManualPage) -> String {
-    format!(include_str!("redirect.html"), file = address(to), title = escaped(to.title()))
+    all.into_iter().map(|page| (page.file.clone(), page.html(&contents))).collect()
 }
 
 /// Returns the link to a page or a section.
@@ -186,7 +179,7 @@ fn start(all: &[HtmlPage], contents: &Contents) -> String {
     out += "</div>\n<ul id=found class=list hidden>\n";
     for (other, page) in pages::other_names() {
         let file = address(&page);
-        let words = other.trim_start_matches("guides/").replace('-', " ");
+        let words = other.replace('-', " ");
         out +=
             &format!("<li data-text=\"\"><a href=\"{file}\">{} ({words})</a></li>\n", escaped(page.title()));
     }
@@ -208,10 +201,7 @@ fn verbs(reference: &FullReference) -> String {
         let link = format!("<a href=\"{}\">{}</a>", file_of(module.name), module.name);
         let about =
             inline(module.about.replace('\n', " ").split_inclusive(". ").next().unwrap_or_default().trim());
-        let rows = module
-            .verbs
-            .iter()
-            .map(|verb| row(&link_to(verb), aliases::current(&verb.name), &verb.first_sentence()));
+        let rows = module.verbs.iter().map(|verb| row(&link_to(verb), &verb.name, &verb.first_sentence()));
         format!("{}<p>{about}</p>\n{}", heading(2, module.name, &link), list(rows))
     };
     reference.modules.iter().map(module).collect()
@@ -245,11 +235,7 @@ fn code(text: &str) -> String {
 }
 
 fn verb(verb: &VerbDoc) -> String {
-    let link = format!(
-        "<a href=\"#{}\"><code>{}</code></a>",
-        anchor(&verb.name),
-        escaped(aliases::current(&verb.name))
-    );
+    let link = format!("<a href=\"#{}\"><code>{}</code></a>", anchor(&verb.name), escaped(&verb.name));
     let mut out = heading(2, &verb.name, &link);
     out.extend(verb.effect.as_ref().map(|effect| format!("<p><small>{effect}</small></p>\n")));
     out + &markdown(&verb.doc, "") + &params(&verb.params, false) + &code(&verb.header)
@@ -263,7 +249,7 @@ fn params(params: &[Param], with_doc: bool) -> String {
     let mut out = format!("<div class=wide><table><tr><th>parameter<th>type<th>default{purpose}</tr>\n");
     let cell = |code: &str| format!("<td><code>{}</code>", escaped(code));
     for param in params {
-        let name = if param.named { format!("{}=", param.shown_name) } else { param.shown_name.clone() };
+        let name = if param.named { format!("{}=", param.name) } else { param.name.clone() };
         let default = param.default.as_deref().map_or("<td>required".to_string(), cell);
         let doc = if with_doc { format!("<td>{}", inline(&param.doc)) } else { String::new() };
         out += &format!("<tr>{}{}{default}{doc}</tr>\n", cell(&name), cell(&param.ty));

@@ -337,7 +337,7 @@ impl From<&Timetable> for EstimateLine {
 fn blocker(step: &Step, failure: &Failure) -> Blocker {
     Blocker {
         step: step.key.clone(),
-        text: step.stored_text(),
+        text: step.text.clone(),
         message: failure.message.clone(),
         hint: failure.hint.to_string(),
         remedies: failure.hint.remedies().to_vec(),
@@ -383,7 +383,7 @@ fn step_line(plan: &Plan, id: StepId) -> StepLine {
     StepLine {
         step: step.key.clone(),
         action: step.action.clone(),
-        text: step.stored_text(),
+        text: step.text.clone(),
         node: step.node.clone(),
         effect: step.effect,
         work: work.to_string(),

@@ -91,7 +91,7 @@ impl Object {
                 let step = plan.step(StepId(index));
                 self.put("step", json!(step.key));
                 self.put("action", json!(step.action));
-                self.put("text", json!(step.stored_text()));
+                self.put("text", json!(step.text));
                 self.put("node", json!(step.node));
             }
             "scope" => {
@@ -106,7 +106,6 @@ impl Object {
 
             "failure" => self.put("failure", failure(&read(value))),
             "value" => self.put("value", plain(&read::<Value>(value))),
-            "warnings" if value == json!([]) => {}
             "before" if matches!(event, Event::Measured(_) | Event::NodeTested(_)) => self.put(name, value),
             // Only kup needs these, to continue the work or to undo it.
             "before" | "handle" | "edits" | "awaited" | "causes" => {}

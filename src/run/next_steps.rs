@@ -198,7 +198,7 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
         cli.console.alarm(&format!("{YELLOW}{line}{RESET}"));
     }
     for line in remaining::lines(&cli.context, saved) {
-        cli.console.say(&format!("{YELLOW}{}{RESET}", cli.console.style.relabel(&line)));
+        cli.console.say(&format!("{YELLOW}{line}{RESET}"));
     }
     if let Some(text) = explanation(saved) {
         cli.console.say(text);

@@ -216,13 +216,13 @@ impl RunOutput {
 
         let spent = saved.time_spent(summary.end);
         if spent.has_waited() || self.start > 0 {
-            say(&console.style.relabel(&format!("total time: {}", spent.text())));
+            say(&format!("total time: {}", spent.text()));
         }
         if only_checks(saved.plan()) && console.style != Style::Human {
             say(&verdict_line(&PlanVerdict::of_run(saved.plan(), summary)));
         }
         for line in downtime_lines(saved.scheduler().plan(), summary) {
-            say(&console.style.relabel(&line));
+            say(&line);
         }
         say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
 

@@ -138,7 +138,7 @@ fn the_engine_knows_no_argument_by_name() {
 
     let mut found = Vec::new();
     for (file, text) in dense_files(&["engine/src/"]) {
-        if file.ends_with("plan/old_plans.rs") {
+        if file.ends_with("migration/verb_headers.rs") {
             continue;
         }
         let is_generic = generic.iter().any(|name| file.ends_with(&format!("/{name}")));

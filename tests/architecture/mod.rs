@@ -122,7 +122,7 @@ fn the_engine_knows_no_verb_by_name() {
         let is_setting = line.contains("params.get(\"soak\")");
         // `install` is also the name of a binary.
         let has_other_names =
-            file.ends_with("plan/old_plans.rs") || file.ends_with("plan/effects/binaries.rs");
+            file.ends_with("migration/verb_headers.rs") || file.ends_with("plan/effects/binaries.rs");
         !has_other_names && !is_setting && names.iter().any(|name| line.contains(name))
     });
     assert!(lines.is_empty(), "give the verb a `kind` in its header instead: {lines:#?}");

@@ -96,7 +96,8 @@ fn only_the_listed_files_know_a_verb_by_name() {
     let files = files(&["runtime/src/", "stdlib/src/", "stdlib/providers/src/", "operations/src/", "src/"]);
 
     let mut found: BTreeSet<(&str, &str)> = BTreeSet::new();
-    for (file, text) in &files {
+    // Old plans have only the names.
+    for (file, text) in files.iter().filter(|(file, _)| !file.starts_with("runtime/src/migration/")) {
         for comparison in COMPARISONS {
             for rest in text.split(comparison).skip(1) {
                 found.insert((file.as_str(), rest.split('"').next().unwrap_or_default()));

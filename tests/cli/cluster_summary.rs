@@ -60,7 +60,7 @@ fn the_status_of_another_playbook_names_old_workers() {
 #[test]
 fn the_summary_follows_a_rollback_window_and_its_rollback() {
     let kup = Kup::new();
-    kup.run("upgrade v1.37.4 --sim 3+1@v1.36.8 --way-back 10m --yes").exits(3);
+    kup.run("upgrade v1.37.4 --sim 3+1@v1.36.8 --rollback-window 10m --yes").exits(3);
     kup.run("status").prints("control plane v1.37.4 (emulating v1.36, kubelet v1.36.8), 1 worker v1.36.8");
 
     kup.run("rollback --yes");

@@ -23,15 +23,6 @@ fn doc_prints_a_page_by_each_of_its_names() {
 }
 
 #[test]
-fn the_old_paths_of_a_guide_still_work() {
-    let kup = Kup::new();
-    let shown = kup.run("doc customize").exits(0).stdout;
-    for name in ["customise", "customise.md", "guides/customise", "docs/guides/customise.md"] {
-        assert_eq!(kup.run(&format!("doc {name}")).exits(0).stdout, shown, "{name}");
-    }
-}
-
-#[test]
 fn a_name_with_two_meanings_leads_to_both() {
     let kup = Kup::new();
     let page =
@@ -74,7 +65,7 @@ fn another_name_of_a_page_leads_to_it_in_the_terminal_and_on_the_site() {
     let kup = Kup::new();
     let page = |topic: &str| kup.run(&format!("doc {topic}")).exits(0).stdout;
     assert_eq!(page("rollback"), page("roll-back"));
-    assert_eq!(page("upgrade"), page("upgrade-kubeadm"));
+    assert_eq!(page("upgrade"), page("production"));
     assert_eq!(page("windows").lines().next().map(str::trim), Some("Maintenance windows"));
     assert_eq!(page("maintenance window"), page("windows"));
     kup.run("doc rollback").says("the verb with the same name, run `kup doc verb rollback`");
@@ -82,9 +73,6 @@ fn another_name_of_a_page_leads_to_it_in_the_terminal_and_on_the_site() {
     // Both folders are new.
     kup.run("doc --site out/pages").exits(0);
     let read = |name: &str| fs::read_to_string(kup.path(&format!("out/pages/{name}"))).unwrap();
-    let moved = read("maintenance-window.html");
-    let file = moved.split("0; url=").nth(1).and_then(|rest| rest.split('"').next()).unwrap();
-    assert!(read(file.split('#').next().unwrap()).contains("window"), "{file}");
     assert!(read("index.html").contains(" (maintenance window)</a>"));
 }
 
@@ -96,8 +84,8 @@ fn another_name_of_a_section_leads_to_it_in_the_terminal_and_on_the_site() {
     assert_eq!(kup.run("doc hosts --json").exits(0).json()[0]["title"], "The hosts file");
 
     kup.run("doc --site out").exits(0);
-    let moved = fs::read_to_string(kup.path("out/hosts.html")).unwrap();
-    assert!(moved.contains("url=requirements.html#the-hosts-file\""), "{moved}");
+    let index = fs::read_to_string(kup.path("out/index.html")).unwrap();
+    assert!(index.contains("requirements.html#the-hosts-file\">The hosts file (hosts)"));
 }
 
 #[test]
@@ -125,24 +113,4 @@ fn the_reference_of_commands_is_printed_without_its_comment() {
     let shown =
         Kup::new().run("doc commands").exits(0).prints("kup runs prune").prints("--rollback-window").stdout;
     assert!(!shown.contains("<!--"), "{shown}");
-}
-
-#[test]
-fn the_old_name_of_a_page_leads_to_the_page_with_its_subject() {
-    let kup = Kup::new();
-    for (old, heading) in [
-        ("approvals-and-windows", "Approvals"),
-        ("etcd-backup", "Restore etcd"),
-        ("follow-a-run", "Follow a run"),
-        ("docs/hosts.md", "The hosts file"),
-        ("patch-nodes", "Patch nodes"),
-        ("promises", "Compatibility between kup versions"),
-        ("replace-a-node", "Replace a node"),
-        ("shapes", "Cluster specs"),
-        ("sources", "Data tables"),
-        ("guides/test-in-ci", "Test in CI"),
-        ("way-back", "Keep a rollback window"),
-    ] {
-        kup.run(&format!("doc {old} --source")).exits(0).prints(&format!("# {heading}\n"));
-    }
 }

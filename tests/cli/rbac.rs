@@ -161,8 +161,8 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
 fn rbac_includes_the_rights_of_a_task_that_only_orders_the_nodes() {
     let text = "playbook \"Busy nodes last\"\n\n\
         stage one {\n  each node in workers order by busy(node) last { run command \"true\" }\n}\n\n\
-        task busy (node: node) {\n  let noted = note pods node\n  gives noted.pods > 10\n}\n";
-    // Every run can list the pods in kube-system, but `note pods` needs those of all namespaces.
+        task busy (node: node) {\n  let noted = record pods node\n  gives noted.pods > 10\n}\n";
+    // Every run can list the pods in kube-system, but `record pods` needs those of all namespaces.
     let rule = "resources: [\"pods\"]\n  verbs: [list]";
     let ran = Kup::new().with("busy.kup", text).run("rbac busy.kup").exits(0);
     let (cluster_role, _) = ran.stdout.split_once("kind: ClusterRoleBinding").unwrap();

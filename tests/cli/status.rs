@@ -15,7 +15,7 @@ const POOLS: &str = "version = \"v1.36.8\"\ncontrol_plane = 1\n\
 /// Returns the part of the status about nodes.
 fn nodes(kup: &Kup) -> String {
     let status = kup.run("status").exits(0).stdout;
-    status[status.find("nodes: ").unwrap()..status.find("\nharm:").unwrap()].to_string()
+    status[status.find("nodes: ").unwrap()..status.find("\navailability:").unwrap()].to_string()
 }
 
 fn status(kup: &Kup) -> Value {

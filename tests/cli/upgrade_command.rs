@@ -58,7 +58,10 @@ fn a_dry_run_has_the_plan_of_the_equal_command_and_changes_nothing() {
         kup.run(&format!("upgrade v1.34 {SIM} --rollback-window 7d --set batch=2 --dry-run --json")).exits(0);
     let ran = ran.says("v1.34.13 is the latest usable v1.34 patch");
     let plan = &ran.json()[0];
-    assert_eq!((&plan["params"]["target"], &plan["params"]["way_back"]), (&"v1.34.13".into(), &"7d".into()));
+    assert_eq!(
+        (&plan["params"]["target"], &plan["params"]["rollback_window"]),
+        (&"v1.34.13".into(), &"7d".into())
+    );
     assert_eq!(kup.run(&format!("{} --json", same_as(&ran))).exits(0).json()[0]["hash"], plan["hash"]);
     kup.run(&format!("upgrade v1.33.5 {SIM} --markdown")).exits(0).prints("# ");
     assert!(!kup.state().join("runs").exists());
@@ -85,7 +88,7 @@ fn a_plan_takes_the_options_of_an_upgrade_and_proposes_them_again() {
     let of_version = plan(&format!("plan v1.34.2 {options}"));
     let of_playbook = plan(&format!("plan std/kubeadm-minor --set target=v1.34.2 {options}"));
     let hash = &of_version.json()[0]["hash"];
-    assert_eq!(of_version.json()[0]["params"]["way_back"], "7d");
+    assert_eq!(of_version.json()[0]["params"]["rollback_window"], "7d");
     assert_eq!(&of_playbook.json()[0]["hash"], hash);
 
     // `--plan` refuses a run that has lost an option. This one pauses before the end of its rollback window.

@@ -32,7 +32,7 @@ const SCENES: [(&[&str], &str); 17] = [
     (&["status", "why", "logs", "watch", "report", "show", "runs"], "broken_worker"),
     (&["resume", "retry"], "repaired_worker"),
     (&["takeover"], "unpacked_run"),
-    (&["rollback", "approve"], "open_way_back"),
+    (&["rollback", "approve"], "open_rollback_window"),
     (&["pause"], "running_run"),
     (&["hosts"], "inventory"),
     (&["check-apis"], "manifests"),

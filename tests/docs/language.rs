@@ -134,11 +134,10 @@ fn a_worker_that_has_left_needs_no_place_in_the_order() {
 }
 
 #[test]
-fn lines_of_older_tests_keep_their_meaning() {
-    // `approve` was a policy of the steps of a test, and verbs could have these names.
+fn a_task_can_have_the_name_of_a_line_of_a_test() {
     let text = "## Answers.\ntask answer (text: string) { run command \"echo ${text}\" on=local }\n\n\
                 ## Joins.\ntask join (kind: worker | other; on: node) { run command \"join ${kind}\" on=on }\n\n\
-                test \"asks\" {\n  approve \"really?\"\n  answer \"x\"\n  expect paused \"really?\"\n  expect no run command ran\n}\n\n\
+                test \"answers\" {\n  answer \"x\"\n  expect done\n  expect run command ran\n}\n\n\
                 test \"joins\" {\n  join worker on=first(workers)\n  expect done\n  expect join on w1 ran\n}\n";
     Kup::new().with("lib.kup", text).run("test lib.kup").exits(0).says("2 passed");
 }

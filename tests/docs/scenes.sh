@@ -17,7 +17,7 @@ repaired_worker() {
 }
 
 # The upgrade has ended, and waits for the approval that closes its way back.
-open_way_back() { paused_upgrade --way-back 7d; }
+open_rollback_window() { paused_upgrade --rollback-window 7d; }
 
 packed_run() {
   repaired_worker

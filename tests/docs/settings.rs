@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use dsl::aliases::current;
 use dsl::program::{ExprKind, Param};
 use dsl::source::Sources;
 use dsl::value::Value;
@@ -71,15 +70,6 @@ A playbook can also give a shared setting its own default or meaning.
 
 ";
 
-const END: &str = "
-## Old names
-
-The old names of renamed settings keep working, such as `way_back` for `rollback_window`.
-";
-
-/// An old name that is still a parameter. The page omits it.
-const OLD_NAME: &str = "windows";
-
 /// The line of each setting, by the text of the file that declares it and its position there.
 #[derive(Default)]
 struct Rows(BTreeMap<String, BTreeMap<u32, String>>);
@@ -124,7 +114,6 @@ fn the_page_has_each_setting_with_its_default() {
     for extension in shipped::extensions() {
         page += &section(&format!("std/{}", extension.name), rows.of(extension.text), &mut listed);
     }
-    page += END;
     expect_file!["../../docs/settings.md"].assert_eq(&page);
 }
 
@@ -142,7 +131,7 @@ fn the_help_of_an_upgrade_leads_to_all_settings() {
     let playbooks = shipped::all().chain(shipped::extensions()).map(|one| one.text);
     for text in playbooks.chain(modules().iter().map(|(_, text)| *text)) {
         for name in text.lines().filter_map(|line| line.strip_prefix("param ")?.split(':').next()) {
-            assert!(name == OLD_NAME || listed.contains(current(name)), "`kup doc settings` lacks `{name}`");
+            assert!(listed.contains(name), "`kup doc settings` lacks `{name}`");
         }
     }
 }
@@ -152,7 +141,7 @@ impl Rows {
     fn add(&mut self, playbook: &str, extensions: &[PathBuf]) {
         let checked = compile::read(Path::new(playbook), &[], extensions).unwrap();
         let params = &checked.program.as_ref().expect(playbook).params;
-        for param in params.iter().filter(|param| param.name != OLD_NAME) {
+        for param in params.iter() {
             let of_file = self.0.entry(checked.sources.text(param.span.file).to_string()).or_default();
             of_file.insert(param.span.start, row(param, &checked.sources));
         }
@@ -180,7 +169,7 @@ fn row(Param { name, ty, default, doc, .. }: &Param, sources: &Sources) -> Strin
         }
         Some(value) => default_in_words(sources.slice(value.span), doc),
     };
-    let (name, ty) = (current(name), ty.to_string());
+    let ty = ty.to_string();
     format!("- `{name}` ({}; {default}): {}", ty.trim_end_matches('?'), doc.replace('\n', " "))
 }
 

@@ -83,7 +83,7 @@ END
 }
 
 rollback() {
-  upgrade way-back 3 --set way_back=7d
+  upgrade way-back 3 --set rollback_window=7d
   same "the API servers" "$(api_versions)" "v$TO"
 
   { printf 'Host cp3\n  UserKnownHostsFile /dev/null\n'; cat "$SSH_CONFIG"; } > "$OUT/ssh_config"

@@ -90,7 +90,7 @@ fn a_new_control_plane_goes_back_without_a_trace_and_the_next_one_finishes() {
     let before = installed(&lab, &CONTROL_PLANE);
     let probe = lab.probe();
 
-    let switch = kup(&lab, "run std/kubeadm-minor --yes --set target=v1.34.4 --set way_back=7d", 3);
+    let switch = kup(&lab, "run std/kubeadm-minor --yes --set target=v1.34.4 --set rollback_window=7d", 3);
     let status = lab.kup(&["status"]).output().expect("kup starts");
     let status = String::from_utf8_lossy(&status.stdout);
     for text in ["the end of the soak at", "kup resume", "kup rollback"] {
@@ -119,7 +119,7 @@ fn a_new_control_plane_goes_back_without_a_trace_and_the_next_one_finishes() {
         assert_eq!(now, then, "an object has changed");
     }
 
-    let again = kup(&lab, "run std/kubeadm-minor --yes --set target=v1.34.4 --set way_back=1m", 3);
+    let again = kup(&lab, "run std/kubeadm-minor --yes --set target=v1.34.4 --set rollback_window=1m", 3);
     let finish = kup(&lab, &format!("approve {}", lab.last_run()), 0);
     let (requests, failed, report) = probe.end();
     eprintln!(
@@ -150,7 +150,7 @@ fn an_upgrade_that_is_killed_after_each_record_goes_back() {
     // One node of each kind is enough, because kup continues one step after another.
     let lab = Lab::up("cp1", "w1");
     let before = installed(&lab, &["cp1"]);
-    let upgrade = "run std/kubeadm-minor --yes --set target=v1.34.4 --set way_back=7d";
+    let upgrade = "run std/kubeadm-minor --yes --set target=v1.34.4 --set rollback_window=7d";
     for (mut line, again) in [(upgrade, "resume --yes"), ("rollback --yes", "rollback --yes")] {
         while next <= last
             && let Some(written) = killed(&lab, line, next)

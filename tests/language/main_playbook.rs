@@ -49,18 +49,6 @@ fn a_variant_drops_no_policy_of_the_loop() {
 }
 
 #[test]
-fn a_hash_from_before_the_plain_uncordon_still_works() {
-    let kup = copy("      uncordon\n", "      uncordon { undo { drain } }\n");
-    kup.run(&format!("run my.kup {MINOR} --yes")).exits(0);
-    let run = std::fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap().file_name();
-    let stored =
-        runtime::journal::Store::new(kup.state()).get(run.to_str().unwrap()).unwrap().load().unwrap();
-
-    let hash = engine::plan::digest(&stored.plan);
-    kup.run(&format!("run std/kubeadm-minor {MINOR} --yes --plan {hash}")).exits(0);
-}
-
-#[test]
 fn an_extending_playbook_replaces_the_failure_handler() {
     let text = r#"playbook std/kubeadm-minor
 
@@ -94,10 +82,10 @@ fn only_a_step_that_could_have_an_undo_is_reported_for_lacking_one() {
 }
 
 #[test]
-fn an_unedited_copy_of_a_released_playbook_stays_accepted() {
-    let released = include_str!("kubeadm-minor-0.9.0.txt");
-    let respaced = format!("# Our copy.\n{}", released.replace("kubelet, kubectl", "kubelet,kubectl"));
-    for text in [released, &respaced] {
+fn an_unedited_copy_is_accepted_also_with_other_spacing() {
+    let shipped = include_str!("../../playbooks/kubeadm-minor.kup");
+    let respaced = format!("# Our copy.\n{}", shipped.replace("kubelet, kubectl", "kubelet,kubectl"));
+    for text in [shipped, &respaced] {
         Kup::new().with("my.kup", text).run(&format!("plan my.kup {MINOR} --rollback-window 1h")).exits(0);
     }
 }

@@ -1,4 +1,4 @@
-//! Renamed settings and verbs: both names work, screens show the current one, and JSON keeps the stored one.
+//! A renamed setting or verb has only its current name, and the former one gets an error that shows it.
 
 use crate::support::Kup;
 
@@ -9,79 +9,59 @@ fn plan(kup: &Kup, options: &str) -> serde_json::Value {
 }
 
 #[test]
-fn both_names_of_a_setting_give_the_same_plan_from_every_source() {
+fn each_source_of_a_setting_takes_the_current_name_and_refuses_the_former_one() {
     let kup = Kup::new().with("new.toml", "rollback_window = '1h'").with("old.toml", "way_back = '1h'");
-    let old = plan(&kup, "--set way_back=1h");
-    assert_eq!(old["params"]["way_back"], "1h");
-    assert!(old["hash"].is_string(), "{old}");
-
-    let texts = plan(&kup, "--set graceful_shutdown=true")["steps"].to_string();
-    assert!(texts.contains(" smooth=true") && texts.contains("note workloads into="), "{texts}");
-
-    for options in [
-        "--set rollback_window=1h",
-        "--way-back 1h",
-        "--rollback-window 1h",
-        "--values new.toml",
-        "--values old.toml",
-    ] {
-        assert_eq!(plan(&kup, options)["hash"], old["hash"], "{options}");
+    let expected = plan(&kup, "--set rollback_window=1h");
+    assert_eq!(expected["params"]["rollback_window"], "1h");
+    for options in ["--rollback-window 1h", "--values new.toml"] {
+        assert_eq!(plan(&kup, options)["hash"], expected["hash"], "{options}");
     }
-    for variable in ["KUP_PARAM_ROLLBACK_WINDOW", "KUP_PARAM_way_back"] {
-        assert_eq!(plan(&Kup::new().env(variable, "1h"), "")["hash"], old["hash"], "{variable}");
-    }
+    assert_eq!(plan(&Kup::new().env("KUP_PARAM_ROLLBACK_WINDOW", "1h"), "")["hash"], expected["hash"]);
 
-    for options in ["--values new.toml --set way_back=0s", "--values old.toml --set rollback_window=0s"] {
-        assert_eq!(plan(&kup, options)["params"]["way_back"], "0s", "{options}");
+    for options in ["--set way_back=1h", "--values old.toml"] {
+        kup.run(&format!("plan {JOB} {options}")).exits(2).says("did you mean `rollback_window`?");
     }
-    kup.run(&format!("plan {JOB} --set way_back=1h --set rollback_window=2h")).exits(2).says("is set twice");
-}
-
-#[test]
-fn screens_show_only_the_current_names() {
-    let kup = Kup::new();
-    let old = "--set way_back=1h --set api_harm=5m --set smooth=true --set lost=allow --set early=w2";
-    let plan = kup.run(&format!("plan {JOB} {old} --verbose")).exits(0).prints("max_api_downtime=5m");
-    let manual = kup.run("doc std/kubeadm-minor").exits(0).prints("graceful_shutdown: bool");
-
-    for (_, stored) in dsl::aliases::ALIASES {
-        let names = if stored.contains(' ') {
-            vec![stored.to_string()]
-        } else {
-            vec![format!(" {stored}="), format!(" {stored}: ")]
-        };
-        for screen in [&plan.stdout, &manual.stdout] {
-            assert!(!names.iter().any(|name| screen.contains(name)), "`{stored}` is in {screen}");
-        }
-    }
-    for topic in ["note workloads", "record workloads"] {
-        kup.run(&format!("doc {topic}")).exits(0).prints("native task record workloads");
+    kup.run("plan std/node-reboot --sim --values old.toml").exits(2).says("did you mean `rollback_window`?");
+    for variable in ["KUP_PARAM_WAY_BACK", "KUP_PARAM_way_back"] {
+        Kup::new()
+            .env(variable, "1h")
+            .run(&format!("plan {JOB}"))
+            .exits(2)
+            .says("`KUP_PARAM_rollback_window`");
     }
 }
 
 #[test]
-fn a_playbook_can_use_either_name_without_a_warning() {
-    let text = r#"playbook std/kubeadm-minor
+fn json_has_the_current_names() {
+    let texts = plan(&Kup::new(), "--set graceful_shutdown=true")["steps"].to_string();
+    for name in [" graceful_shutdown=true", "record workloads into=", "/record-workloads"] {
+        assert!(texts.contains(name), "{name}: {texts}");
+    }
+}
 
+#[test]
+fn a_playbook_with_a_former_name_is_refused_and_can_be_fixed() {
+    let text = r#"use std/validate
+playbook "Baseline"
 set max_api_downtime=5m
-at record workloads { after { read command "echo ${rollback_window}" on=local } }
-
-test "it runs" {
-  on sim(1+1@v1.36.8)
-  set target=v1.37.4 first_workers=w1
-
-  expect done
-  expect record workloads before read command
+stage work {
+  record workloads into="./a"
+  each node in workers {
+    record pods
+    drain
+    uncordon
+  }
+  wait workloads recorded="./a"
+  read command "echo ${max_api_downtime}" on=local
 }
 "#;
-    let mut old = text.to_string();
-    for (current, stored) in dsl::aliases::ALIASES {
-        old = old.replace(current, stored);
+    for former in ["api_harm", "note workloads", "note pods", "noted"] {
+        let current = dsl::former_names::current(former).unwrap();
+        let kup = Kup::new().with("my.kup", text.replace(current, former));
+        kup.run("check my.kup").exits(2).says(&format!("did you mean `{current}`?"));
+        kup.run("check --fix my.kup").exits(0);
+        assert_eq!(std::fs::read_to_string(kup.path("my.kup")).unwrap(), text, "{former}");
     }
-    let kup = Kup::new().with("new.kup", text).with("old.kup", old);
-    let checked = kup.run("check new.kup old.kup").exits(0);
-    assert!(!checked.stderr.contains("warning"), "{}", checked.stderr);
-    kup.run("test new.kup old.kup").exits(0).prints("ok     new.kup").prints("ok     old.kup");
 }
 
 #[test]
@@ -111,32 +91,14 @@ fn a_paused_run_accepts_the_current_name() {
 }
 
 #[test]
-fn an_option_sets_its_setting_although_an_extension_has_the_current_name() {
-    let notice = "param rollback_window: string = \"Sunday\"\n\
-        at stage preflight { after { read command \"echo ${rollback_window}\" on=local } }\n";
-    let kup = Kup::new().with("notice.kup", notice);
-    for option in ["--way-back", "--rollback-window"] {
-        let params = &plan(&kup, &format!("--with notice.kup {option} 2d"))["params"];
-        assert_eq!([&params["way_back"], &params["rollback_window"]], ["2d", "Sunday"]);
-    }
-
-    // The printed command keeps both values.
-    for job in [JOB, "v1.37.4 --sim 1+2@v1.36.8"] {
-        let options = "--with notice.kup --way-back 2d --set rollback_window=Monday";
-        let shown = kup.run(&format!("plan {job} {options}")).exits(0).says("is your own parameter");
-        let next = shown.stderr.lines().find_map(|line| line.strip_prefix("next: kup ")).unwrap();
-        let (job, _) = next.split_once(' ').unwrap().1.split_once(" --plan ").unwrap();
-        let again = kup.enter(&format!("plan {job} --json")).exits(0).json();
-        assert_eq!(
-            [&again[0]["params"]["way_back"], &again[0]["params"]["rollback_window"]],
-            ["2d", "Monday"]
-        );
-    }
+fn a_script_reads_a_setting_by_its_current_name() {
+    let text = r#"playbook "Announce"
+task announce () script """ say(`the budget is ${params.max_api_downtime}`) """
+stage change {
+  announce
+  run command "true" on=local { allow no-undo "it changes nothing" }
 }
-
-#[test]
-fn a_hook_gets_the_stored_name_of_its_step() {
-    let text = "use std/validate\nplaybook \"Baseline\"\nstage work { record workloads\n wait workloads }\n\
-        on step done { read command \"test '${step}' != 'record workloads'\" on=local }\n";
-    Kup::new().with("own.kup", text).run("run own.kup --sim 1+1@v1.36.8 --yes").exits(0);
+"#;
+    let line = "run own.kup --sim 1+2@v1.36.8 --set max_api_downtime=1h --yes --json";
+    Kup::new().with("own.kup", text).run(line).exits(0).prints("the budget is 1h");
 }

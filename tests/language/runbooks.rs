@@ -230,11 +230,11 @@ fn a_huge_source_is_refused_without_being_read() {
 }
 
 #[test]
-fn a_task_of_a_module_hides_a_new_verb_of_kup() {
+fn a_task_of_a_module_conflicts_with_a_verb_that_is_always_in_scope() {
     let module = "task restart service (name: string) { read command \"echo own ${name}\" }\n";
     let playbook = format!("use ./own\n{}", lane("restart service \"a\""));
     let kup = Kup::new().with("own.kup", module).with("p.kup", &playbook);
-    kup.run("run p.kup --sim --yes").exits(0).prints("own a");
+    kup.run("run p.kup --sim --yes").exits(2).says("K0212");
 }
 
 const TALOS: &str = "version = \"v1.36.8\"\ncontrol_plane = 3\nos = \"Talos (v1.10.7)\"\npool = [{ name = \"w\", count = 2 }]\n";
@@ -348,11 +348,11 @@ fn a_failed_wait_for_workloads_leads_to_the_handler() {
         workload = [{ name = "db", namespace = "shop", kind = "StatefulSet", replicas = 3, one_per_node = true }]"#;
     let playbook = r#"use std/validate
         playbook "P"
-        stage note { note workloads into="./snap" }
+        stage note { record workloads into="./snap" }
         stage work {
           run command "kubectl drain w1 --ignore-daemonsets" on=local { undo { run command "kubectl uncordon w1" on=local } }
         }
-        stage validate { wait workloads noted="./snap" { timeout 2m } }
+        stage validate { wait workloads recorded="./snap" { timeout 2m } }
         on failure { rollback }"#;
     Kup::new().with("c.toml", shape).with("p.kup", playbook).run("run p.kup --sim c.toml --yes").exits(5);
 }

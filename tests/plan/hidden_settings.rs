@@ -19,7 +19,7 @@ fn blockers(from: &str, to: &str, files: &[(&str, &str)]) -> String {
             ports.shells.on("cp1").write(path, text.as_bytes(), 0o600).await.unwrap();
         }
         let program = shipped("kubeadm-minor", "");
-        let given = [("target", to), ("lost", "allow")];
+        let given = [("target", to), ("overwrite_edits", "allow")];
         let plan = planned(&cluster, &ports, &program, &given, &[], Path::new("/job")).await;
         plan.failed
             .blockers

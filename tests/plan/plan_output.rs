@@ -164,10 +164,10 @@ fn the_status_of_a_run_is_also_there_for_programs() {
 fn a_plan_and_a_run_say_when_and_where_the_point_of_no_return_is() {
     let kup = Kup::new();
     let upgrade = "std/kubeadm-minor --sim 1+1@v1.33.4 --set target=v1.34.2";
-    let planned = kup.run(&format!("plan {upgrade} --set way_back=7d")).exits(0);
+    let planned = kup.run(&format!("plan {upgrade} --set rollback_window=7d")).exits(0);
     planned.prints("until `kubeadm upgrade apply` starts again on cp1 (about 7d01h into the run");
     // Each simulated day of a run takes about one second.
-    kup.run(&format!("run {upgrade} --set way_back=1h --yes")).exits(3);
+    kup.run(&format!("run {upgrade} --set rollback_window=1h --yes")).exits(3);
     for command in ["status", "why", "report"] {
         let ran = kup.run(command).exits(0);
         ran.prints("After that, `kup rollback` cannot restore the old version").prints("kup rollback 2");

@@ -36,7 +36,7 @@ fn planned(kup: &Kup, job: &str) -> Sequences {
             let node = scopes.find(|name| is_node(name)).unwrap_or_default();
             let label = match step["action"].as_str().unwrap() {
                 "try node" => "node test",
-                "note workloads" => "workload baseline",
+                "record workloads" => "workload baseline",
                 verb => verb,
             };
             all.entry(node.to_string()).or_default().push(label.to_string());

@@ -111,20 +111,3 @@ fn the_forecast_of_500_workloads_is_short_and_notices_one_that_suffers_more() {
     kup = kup.with("c.toml", apps(490, &["name = \"db\", replicas = 5", "name = \"app490\", replicas = 2"]));
     kup.run(&format!("{run} --yes --quiet")).exits(0);
 }
-
-#[test]
-fn a_value_of_kup_0_4_0_still_decides() {
-    let mut workloads =
-        ["name = \"wiki\", startup = \"1m\"", "name = \"cache\", replicas = 2, emptydir = true"]
-            .map(String::from)
-            .to_vec();
-    let plan =
-        cluster(&workloads, "").run(&format!("plan {JOB} --set emptydir=delete --json")).json().remove(0);
-    let hash = plan["hash"].as_str().unwrap();
-
-    let run = format!("run {JOB} --set emptydir=delete --forecast 0m.43d1c4.fe5e92 --plan {hash} --yes");
-    cluster(&workloads, "").run(&run).exits(0);
-
-    workloads.push("name = \"blog\"".to_string());
-    cluster(&workloads, "").run(&run).exits(4).says("default/blog has no ready pods");
-}

@@ -39,7 +39,8 @@ fn an_upgrade_saves_an_external_etcd_but_does_not_change_it() {
 #[test]
 fn the_end_of_a_rollback_window_begins_with_a_new_snapshot() {
     let kup = Kup::new();
-    let run = "run std/kubeadm-minor --sim 1+1@v1.33.4 --yes --json --set target=v1.34.2 --set way_back=1h";
+    let run =
+        "run std/kubeadm-minor --sim 1+1@v1.33.4 --yes --json --set target=v1.34.2 --set rollback_window=1h";
     assert!(changes(&kup.run(run).exits(3)).contains(&"etcd snapshot on cp1".to_string()));
     let after = changes(&kup.run(&format!("approve {} --json", run_id(&kup))).exits(0));
     assert_eq!(after[0], "etcd snapshot on cp1", "{after:?}");

@@ -109,7 +109,8 @@ fn the_plan_reports_that_a_rollback_is_not_possible() {
 fn a_control_plane_goes_back_before_its_node_groups_are_upgraded() {
     for (provider, given, verb) in &PROVIDERS[..2] {
         let kup = Kup::new();
-        let line = format!("run std/{provider} --sim 0+2@v1.33.4-{provider} --yes --set way_back=1h {given}");
+        let line =
+            format!("run std/{provider} --sim 0+2@v1.33.4-{provider} --yes --set rollback_window=1h {given}");
         kup.run(&line).exits(3).says("kup rollback");
         let back = kup.run("rollback --yes --json").exits(0).json();
         let undone = back.iter().filter(|event| event["type"] == "undo_done").count();

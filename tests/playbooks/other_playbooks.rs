@@ -90,7 +90,7 @@ fn workers_only_upgrades_old_workers_and_can_be_rolled_back() {
     for (shape, _) in &shapes {
         let ran = kup.run(&format!("run std/workers-only --sim {shape} --yes --json")).exits(0);
         let all = changes(&ran);
-        assert!(all.iter().all(|one| one.contains(" on w") || one == "note workloads"), "{shape}: {all:?}");
+        assert!(all.iter().all(|one| one.contains(" on w") || one == "record workloads"), "{shape}: {all:?}");
         let workers = if *shape == "3+3.toml" { 3 } else { 2 };
         assert_eq!(nodes_of(&all, "restart kubelet").len(), workers, "{shape}");
     }
@@ -116,7 +116,7 @@ fn a_worker_that_is_excluded_is_reported_and_not_contacted() {
     let events = ran.json();
     assert!(events.iter().all(|e| e["node"] != "w2") && events.iter().any(|e| e["node"] == "w3"));
     assert!(ran.stdout.contains("3 nodes and the control plane run v1.34.2; excluded: w2"), "{}", ran.stdout);
-    kup.run("status").exits(0).prints("state: done").prints("\nleft out: w2; once repaired, ");
+    kup.run("status").exits(0).prints("state: done").prints("\nexcluded: w2; once repaired, ");
     kup.run(&format!("plan {job} --without cp1"))
         .exits(8)
         .says("cannot be excluded")

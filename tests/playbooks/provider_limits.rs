@@ -144,8 +144,7 @@ fn metrics_are_sent_again_after_the_pause_that_the_server_asks_for() {
 
 #[test]
 fn a_rollback_of_eks_may_take_longer_than_the_12_hours_of_auto_mode() {
-    let line =
-        "plan std/eks --sim 0+1@v1.33.4-eks --set cluster=sim --set target=v1.34 --set way_back=5d --json";
+    let line = "plan std/eks --sim 0+1@v1.33.4-eks --set cluster=sim --set target=v1.34 --set rollback_window=5d --json";
     let ran = Kup::new().run(line).exits(0).prints("has the upgrade policy STANDARD");
     let plan = &ran.json()[0];
     let step =

@@ -268,7 +268,8 @@ fn kup_names_the_variable_of_kubespray_in_the_plan_and_at_the_end() {
 #[test]
 fn kubespray_keeps_a_rollback_window_open() {
     let kup = kup(KUBESPRAY);
-    kup.run("run std/kubeadm-minor --sim s.toml --yes --set target=v1.34.2 --set way_back=5m").exits(3);
+    kup.run("run std/kubeadm-minor --sim s.toml --yes --set target=v1.34.2 --set rollback_window=5m")
+        .exits(3);
     kup.run("rollback --yes").exits(0).says(" rolled back in ");
 }
 

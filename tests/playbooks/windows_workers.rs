@@ -41,7 +41,7 @@ fn other_upgrades_include_windows_workers_and_linux_playbooks_ignore_them() {
     for (playbook, target) in [("kubeadm-hops", "v1.34.2"), ("kubeadm-patch", "v1.33.5")] {
         let line = format!("plan --steps std/{playbook} --sim shape.toml --set target={target}");
         kup.run(&line).prints("check windows nodes").prints("windows upgrade kubelet");
-        kup.run(&format!("{line} --set windows=https://x")).exits(0).prints("https://x");
+        kup.run(&format!("{line} --set windows_from=https://x")).exits(0).prints("https://x");
     }
     kup.run("run std/preflight --sim shape.toml --yes --set target=v1.34.2").exits(0);
     let ran = kup.run("plan std/os-patch --sim shape.toml");

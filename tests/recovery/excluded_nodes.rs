@@ -63,7 +63,7 @@ fn after_the_repair_the_proposed_command_finishes_the_job() {
     kup.run(&format!("run repair.kup --sim run:{first} --yes")).exits(0);
     run_next(&kup, &first).exits(0).prints("w2 done uncordon").prints(" finished done\n");
     kup.run(&validate).exits(0);
-    let status = kup.run(&format!("status {first}")).prints("left out: w2; completed by a later run");
+    let status = kup.run(&format!("status {first}")).prints("excluded: w2; completed by a later run");
     assert!(!status.stdout.contains("next: "), "{}", status.stdout);
 }
 

@@ -161,7 +161,7 @@ fn a_run_that_is_killed_at_any_point_ends_like_an_undisturbed_one() {
 const GRACEFUL_SHUTDOWN: [Job; 2] = [
     Job {
         playbook: MAIN,
-        given: &[("target", "v1.34.2"), ("smooth", "true"), LEAVE, JOIN],
+        given: &[("target", "v1.34.2"), ("graceful_shutdown", "true"), LEAVE, JOIN],
         shape: KEEPALIVED,
     },
     Job { playbook: "node-reboot", given: &[("always", "true"), LEAVE, JOIN], shape: KUBE_VIP },
@@ -239,14 +239,14 @@ fn count(all: &[String], line: &str) -> usize {
 /// An upgrade whose control plane first behaves like the old version.
 const ROLLBACK_WINDOW: Job = Job {
     playbook: "kubeadm-minor",
-    given: &[("target", "v1.34.2"), ("way_back", "1h")],
+    given: &[("target", "v1.34.2"), ("rollback_window", "1h")],
     shape: "3+1@v1.33.4",
 };
 
 /// The same with new flags, a load balancer and a virtual address.
 const GRACEFUL_ROLLBACK_WINDOW: Job = Job {
     playbook: "kubeadm-minor",
-    given: &[("target", "v1.34.2"), ("way_back", "1h"), ("smooth", "true"), LEAVE, JOIN],
+    given: &[("target", "v1.34.2"), ("rollback_window", "1h"), ("graceful_shutdown", "true"), LEAVE, JOIN],
     shape: KUBE_VIP,
 };
 
@@ -254,12 +254,12 @@ const GRACEFUL_ROLLBACK_WINDOW: Job = Job {
 const OTHER_ROLLBACK_WINDOWS: [Job; 3] = [
     Job {
         playbook: "kubeadm-hops",
-        given: &[("target", "v1.34.2"), ("way_back", "1h")],
+        given: &[("target", "v1.34.2"), ("rollback_window", "1h")],
         shape: "3+1@v1.32.4",
     },
     Job {
         playbook: "eks",
-        given: &[("cluster", "sim"), ("target", "v1.34"), ("way_back", "1h")],
+        given: &[("cluster", "sim"), ("target", "v1.34"), ("rollback_window", "1h")],
         shape: "0+2@v1.33.4-eks",
     },
     Job {
@@ -268,7 +268,7 @@ const OTHER_ROLLBACK_WINDOWS: [Job; 3] = [
             ("cluster", "sim"),
             ("location", "europe-west3"),
             ("target", "v1.34.2-gke.1036000"),
-            ("way_back", "1h"),
+            ("rollback_window", "1h"),
         ],
         shape: "0+2@v1.33.4-gke",
     },

@@ -98,7 +98,7 @@ fn a_resume_repeats_what_a_person_has_undone() {
 
 #[test]
 fn a_resume_does_not_repeat_kubeadm_for_a_kube_proxy_that_is_old_on_purpose() {
-    let paused = Paused::at("3+1@v1.36.8 --seed 1 --set way_back=10m --fault F23@cp1");
+    let paused = Paused::at("3+1@v1.36.8 --seed 1 --set rollback_window=10m --fault F23@cp1");
     paused.enter("approve RUN --yes").exits(3);
 
     // The old kubelet has just returned, and has not reported the API server as Ready yet.
@@ -137,7 +137,7 @@ fn a_run_with_hops_takes_a_setting_and_goes_back_from_its_own_hop() {
 
 #[test]
 fn a_rollback_takes_no_api_server_back_under_a_newer_kubelet() {
-    let paused = Paused::at("1+2@v1.36.8 --way-back 10m");
+    let paused = Paused::at("1+2@v1.36.8 --rollback-window 10m");
     paused.by_hand("w1", &by_hand::change_worker("v1.37.3"));
     let refused = paused.enter("rollback RUN --yes").exits(4).says("the kubelet on w1 is newer");
     let command = refused.stderr.split('`').find(|part| part.starts_with("kup run ")).unwrap();
@@ -147,7 +147,7 @@ fn a_rollback_takes_no_api_server_back_under_a_newer_kubelet() {
 
 #[test]
 fn a_rollback_without_the_api_warns_that_it_cannot_check_the_skew() {
-    let paused = Paused::at("1+1@v1.36.8 --way-back 10m");
+    let paused = Paused::at("1+1@v1.36.8 --rollback-window 10m");
     let stop = "mv /etc/kubernetes/manifests/kube-apiserver.yaml /root/ && sleep 60";
     paused.by_hand("cp1", &[stop.to_string()]);
     paused.enter("rollback RUN --yes").says("without a version skew check");

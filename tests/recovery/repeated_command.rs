@@ -226,8 +226,8 @@ fn a_run_with_another_key_keeps_the_omitted_options() {
 
 #[test]
 fn the_proposed_new_run_works_after_the_abort_of_a_rollback_window() {
-    let open = OpenRun::start(UPGRADE, "--sim 1+1@v1.36.8 --way-back 10m --with lb.kup");
-    let refused = open.refuses(UPGRADE, "--way-back 1h").says("gives up the rollback window");
+    let open = OpenRun::start(UPGRADE, "--sim 1+1@v1.36.8 --rollback-window 10m --with lb.kup");
+    let refused = open.refuses(UPGRADE, "--rollback-window 1h").says("gives up the rollback window");
 
     open.kup.enter(&format!("{} --yes", hinted(&refused, "abort"))).exits(0);
     let again = refused.stderr.rsplit('`').find_map(|part| part.strip_prefix("kup ")).unwrap();
@@ -245,12 +245,12 @@ fn an_added_shipped_extension_runs_too() {
 
 #[test]
 fn no_repeated_command_closes_a_rollback_window() {
-    let open = OpenRun::start(UPGRADE, "--sim 1+1@v1.36.8 --way-back 10m");
+    let open = OpenRun::start(UPGRADE, "--sim 1+1@v1.36.8 --rollback-window 10m");
     open.enter(&format!("{UPGRADE} --sim run:RUN --dry-run")).exits(0).says("would continue it");
     open.repeat(UPGRADE, "").exits(3);
     assert_eq!(runs(&open.kup), 1);
 
-    for options in ["--set way_back=0s", "--with lb.kup", "--key dev-1"] {
+    for options in ["--set rollback_window=0s", "--with lb.kup", "--key dev-1"] {
         open.refuses(UPGRADE, options);
     }
     open.refuses("upgrade v1.37.4", "");

@@ -110,7 +110,7 @@ fn values_that_need_another_plan_are_refused_with_the_reason() {
         ("failures=2", "it changes how many nodes may fail"),
         ("window=Sat 02:00-05:00 UTC", "it changes the maintenance window"),
         ("move_once=true", "it adds the step `workers/"),
-        ("smooth=true", "it changes flags that the first control plane node sets"),
+        ("graceful_shutdown=true", "it changes flags that the first control plane node sets"),
         ("snapshots=./other", "it changes a file of `backup/"),
     ] {
         let refused = kup.run_args(&["resume", "--set", pair, "--yes"]).exits(4).says(reason);
@@ -122,7 +122,7 @@ fn values_that_need_another_plan_are_refused_with_the_reason() {
     kup.run("resume --set candidates=allow --yes").exits(4).says("no remaining step uses it");
     kup.run("resume --set emtydir=delete --yes").exits(2).says("did you mean `emptydir`?");
     kup.run("resume --set drain_timeout=soon --yes").exits(2).says("`drain_timeout`");
-    kup.run("resume --set harm=30s --yes").exits(2).says("`url` is empty");
+    kup.run("resume --set max_downtime=30s --yes").exits(2).says("`url` is empty");
     kup.run("resume --set mirror=https://ann:secret@mirror.example --yes")
         .exits(4)
         .says("contains credentials");

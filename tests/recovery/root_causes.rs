@@ -65,7 +65,7 @@ fn a_lost_control_plane_node_always_gets_its_warning_and_its_way_out() {
         ("F56@cp2", "cp2"),
         ("F57@cp2", "cp2"),
         ("F16@cp2", "cp3"),
-        ("F16@cp2 --set smooth=true", "cp3"),
+        ("F16@cp2 --set graceful_shutdown=true", "cp3"),
     ] {
         let kup = Kup::new();
         let warning = format!("warning: {lost} is unreachable, so do not restart another control plane node");

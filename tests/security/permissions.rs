@@ -33,7 +33,7 @@ const PARAMETERS: &[(&str, Given)] = &[
     ("cilium", NETWORK),
     ("kubeadm-config", &[("from", "kubeadm.yaml")]),
     ("kubeadm-hops", &[("target", "v1.34.2"), ("move_once", "true")]),
-    ("kubeadm-minor", &[("target", "v1.34.2"), ("addons", "[cni.yaml]"), ("way_back", "1h")]),
+    ("kubeadm-minor", &[("target", "v1.34.2"), ("addons", "[cni.yaml]"), ("rollback_window", "1h")]),
     ("rollback-control-plane", &[("to", "v1.32.4")]),
     ("rollback-worker", &[("to", "v1.32.4")]),
     ("validate", &[("target", "v1.33.4")]),

@@ -191,7 +191,7 @@ fn with_a_rollback_window_the_run_pauses_before_the_soak_and_can_roll_back() {
     for (fault, cause) in tier::sample(&REGRESSIONS[..4], 1) {
         let kup = Kup::new();
         let paused =
-            kup.run(&format!("upgrade v1.34.2 --sim 1+2@v1.33.4 --way-back 7d --fault {fault} --yes"));
+            kup.run(&format!("upgrade v1.34.2 --sim 1+2@v1.33.4 --rollback-window 7d --fault {fault} --yes"));
         let paused = paused.exits(3).says("the cluster regressed").says(cause).says("kup rollback");
         assert!(!paused.stderr.contains("Paused after 7d"), "{}", paused.stderr);
         kup.run("rollback --yes").exits(0).says("rolled back");
@@ -201,7 +201,8 @@ fn with_a_rollback_window_the_run_pauses_before_the_soak_and_can_roll_back() {
 #[tokio::test(start_paused = true)]
 async fn a_regression_during_the_soak_keeps_the_rollback_window_open() {
     let trial =
-        Trial::of(UPGRADE, &with_servers(1), &[("target", "v1.34.2"), ("way_back", "1h")], |_| ()).await;
+        Trial::of(UPGRADE, &with_servers(1), &[("target", "v1.34.2"), ("rollback_window", "1h")], |_| ())
+            .await;
     let cluster = trial.run.cluster.clone();
     tokio::spawn(async move {
         tokio::time::sleep(Duration::from_secs(1800)).await;
@@ -307,7 +308,8 @@ async fn a_regression_during_the_canary_soak_stops_the_next_worker() {
 #[tokio::test(start_paused = true)]
 async fn a_checkpoint_follows_the_approval_that_closes_the_rollback_window() {
     let trial =
-        Trial::of(UPGRADE, &with_servers(1), &[("target", "v1.34.2"), ("way_back", "1m")], |_| ()).await;
+        Trial::of(UPGRADE, &with_servers(1), &[("target", "v1.34.2"), ("rollback_window", "1m")], |_| ())
+            .await;
     trial.expect(trial.begin().await, Outcome::Done);
 
     let journal = trial.journal();

@@ -15,7 +15,7 @@ fn the_last_screen_the_status_and_the_report_have_the_figures() {
     let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
     kup.run(REBOOT_ALL).exits(0).says("dropped to 1 of 2 ready for ");
     kup.run("status")
-        .prints("harm:\n  API ")
+        .prints("availability:\n  API ")
         .prints(", during control_plane/cp1/reboot")
         .prints("shop/StatefulSet/db ");
     let downtime = downtime(&kup);
@@ -46,7 +46,7 @@ fn the_pods_that_are_missing_now_come_first() {
     let [lowest, now] = [&web["lowest"], &web["now"]["ready"]].map(|pods| pods.as_u64().unwrap());
     assert!(lowest < now && now < 24, "{web}");
     kup.run("status")
-        .prints("harm:\n  shop/Deployment/web")
+        .prints("availability:\n  shop/Deployment/web")
         .prints(&format!("still degraded: {now} of 24 ready for "));
 }
 
@@ -62,7 +62,7 @@ fn a_pod_whose_loss_a_user_has_accepted_is_still_missing() {
 #[test]
 fn a_spent_budget_pauses_the_run_after_its_node_and_the_totals_stay() {
     let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
-    kup.run(&format!("{REBOOT_ALL} --set api_harm=5s"))
+    kup.run(&format!("{REBOOT_ALL} --set max_api_downtime=5s"))
         .exits(3)
         .prints("the API has been down for 5s, the limit set by `max_api_downtime`");
     let status = kup.run("status --json").json().remove(0);
@@ -100,7 +100,10 @@ fn an_address_that_kup_cannot_see_is_not_measured() {
 
 #[test]
 fn a_budget_needs_an_address() {
-    Kup::new().run("plan std/node-reboot --sim 1+1@v1.33.4 --set harm=30s").exits(2).says("`url` is empty");
+    Kup::new()
+        .run("plan std/node-reboot --sim 1+1@v1.33.4 --set max_downtime=30s")
+        .exits(2)
+        .says("`url` is empty");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
@@ -119,7 +122,7 @@ async fn an_address_that_fails_spends_its_budget_and_is_in_the_metrics() {
     let kup = Kup::new().with("p.kup", playbook).with("kc", config).env("KUBECONFIG", "kc");
     let kup = kup.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{}", collector.host()));
     let url = format!("http://{}/", shop.host());
-    kup.run(&format!("run p.kup --yes --set url={url} --set harm=2s"))
+    kup.run(&format!("run p.kup --yes --set url={url} --set max_downtime=2s"))
         .exits(3)
         .prints(&format!("{url} has been down for 2s"));
     assert!(lock(&cluster.world).store.list("nodes").all(|node| node["spec"]["unschedulable"] != true));

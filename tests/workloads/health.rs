@@ -51,8 +51,8 @@ fn playbook(judge: Judge) -> String {
     };
     format!(
         "use std/validate, std/etcd\nplaybook \"Reboot w1\"\nparam which: nodes = workers\n\
-         stage all {{\n let saved = save workloads into=snapshots\n note workloads\n\
-         each node in which {{\n let moved = note pods\n drain\n reboot always=true\n run command \"sleep 120\"\n\
+         stage all {{\n let saved = save workloads into=snapshots\n record workloads\n\
+         each node in which {{\n let moved = record pods\n drain\n reboot always=true\n run command \"sleep 120\"\n\
          wait healthy\n uncordon\n {in_lane}\n }}\n\
          each node in workers where name == \"w3\" {{ run command \"sleep 180\" }}\n {at_end}\n}}\n"
     )

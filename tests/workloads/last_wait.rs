@@ -8,7 +8,7 @@ use super::*;
 const CHANGE: &str = r#"
 use std/validate, std/etcd
 playbook "Change the workers"
-stage note { note workloads into=snapshots }
+stage note { record workloads into=snapshots }
 stage workers {
   each node in workers {
     cordon
@@ -16,7 +16,7 @@ stage workers {
     uncordon
   }
 }
-stage validate { wait workloads noted=snapshots }
+stage validate { wait workloads recorded=snapshots }
 "#;
 
 /// Only a playbook with a drain has the settings for workloads.
@@ -89,7 +89,8 @@ async fn it_follows_the_settings_and_the_annotation() {
     assert_eq!(trial.resume().await, Outcome::Done);
 
     let patient =
-        losing(&playbook.replace("noted=snapshots", "noted=snapshots { timeout 1h }"), &[], &["web"]).await;
+        losing(&playbook.replace("recorded=snapshots", "recorded=snapshots { timeout 1h }"), &[], &["web"])
+            .await;
     assert_eq!(patient.begin().await, Outcome::Paused);
     patient.status_has(&["no progress for 1h"]);
 }

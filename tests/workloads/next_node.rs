@@ -53,11 +53,6 @@ async fn the_next_node_waits_for_the_pods_of_the_previous_one() {
     assert_eq!(overlaps(&plan(&cluster(&[], &[])).await).await, []);
 }
 
-#[test]
-fn the_old_setting_is_still_accepted() {
-    Kup::new().run("upgrade v1.34.2 --sim 1+3@v1.33.4 --set turn_off=overlap --yes").exits(0);
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_node_waits_for_the_workloads_that_it_holds() {
     // Its budget would let two pods be missing.

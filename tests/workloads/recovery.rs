@@ -251,7 +251,7 @@ fn a_wait_for_pods_that_cannot_start_blames_their_node_within_two_minutes() {
 #[tokio::test(start_paused = true)]
 async fn wait_pods_has_the_same_judge_and_also_waits_with_health_warn() {
     let playbook = REBOOT
-        .replace("    drain\n", "    let was = note pods\n    drain\n")
+        .replace("    drain\n", "    let was = record pods\n    drain\n")
         .replace("    uncordon\n", "    uncordon\n    wait pods was.owners { timeout 5m }\n");
     let trial = Trial::of(&playbook, &shape(4, &[DOOMED]), &[("health", "warn")], |_| ()).await;
     assert_eq!((trial.begin().await, trial.drained()), (Outcome::Paused, vec!["w1".to_string()]));

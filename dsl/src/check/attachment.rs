@@ -4,7 +4,6 @@ use super::expr::{Frame, Here};
 use super::settings::{Ids, Reader};
 use super::step::{one_line, word};
 use super::{Checker, Meaning};
-use crate::aliases;
 use crate::ast::{self, Arg, PolicyKind};
 use crate::messages::{Problem, name_list};
 use crate::program::{Attachment, Block, Expr, ExprKind, ParamRole, Point, Program, Step, Stmt, TaskBody};
@@ -109,9 +108,7 @@ impl<'a> Checker<'a> {
             _ => match ROLES.into_iter().find(|(name, _)| *name == text) {
                 Some((_, point)) => point,
                 None => {
-                    let Some(id) =
-                        aliases::find(&text, |name| self.tasks.iter().position(|task| task.name == name))
-                    else {
+                    let Some(id) = self.tasks.iter().position(|task| task.name == text) else {
                         return Point::Verb(text);
                     };
                     self.references.add(span, Meaning::Verb(id as u32));

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use crate::aliases;
 use crate::ast;
 use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
@@ -135,9 +134,6 @@ pub(super) fn shipped_verbs(loader: &dyn Loader) -> Vec<(String, &'static str)> 
         let names = heads.filter_map(|head| head.split(['(', '{']).next());
         for name in names.map(str::trim) {
             verbs.push((name.to_string(), module));
-            if aliases::stored(name) != name {
-                verbs.push((aliases::stored(name).to_string(), module));
-            }
         }
     }
     verbs

@@ -4,7 +4,6 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use crate::aliases;
 use crate::ast::{self, Arg, Expect, TestCluster};
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::messages::Problem;
@@ -259,8 +258,8 @@ impl<'a> Checker<'a> {
         let mut set: Vec<(String, String)> = Vec::with_capacity(values.len());
         for (name, written) in values {
             let text = self.text(*name);
-            let Some(index) = aliases::find(text, |text| names().rposition(|known| known == text)) else {
-                let known: Vec<&str> = params.iter().map(|param| param.shown_name()).collect();
+            let Some(index) = names().rposition(|known| known == text) else {
+                let known: Vec<&str> = names().collect();
                 self.found.push(self.unknown_argument(text, *name, "the playbook", &known));
                 continue;
             };
@@ -345,12 +344,12 @@ impl<'a> Checker<'a> {
         // The longest verb wins.
         let verb = (1..=words.len()).rev().find_map(|n| {
             let name = words[..n].join(" ");
-            aliases::find(&name, |name| tasks.iter().position(|task| task.name == name)).map(|id| (id, n))
+            tasks.iter().position(|task| task.name == name).map(|id| (id, n))
         });
         let Some((id, verb_words)) = verb else {
             // The word can also be a mistyped outcome, as in `expect done`.
             let words = words.join(" ");
-            let names = tasks.iter().map(|task| task.shown(&task.name));
+            let names = tasks.iter().map(|task| task.name.as_str());
             let outcomes = ["done", "paused", "undone", "failed", "refused"];
             let problem = Problem::UnknownVerb(&words).at(steps.step.span);
             self.found.push(

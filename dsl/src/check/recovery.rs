@@ -3,7 +3,6 @@
 
 use super::Checker;
 use super::whole_run::changes_cluster;
-use crate::aliases;
 use crate::program::{
     Claim, Effect, FIRST_WORKERS, Kind, Policy, Program, RUN_SETTINGS, Step, Stmt, TURN_OFF, Task, TaskBody,
     TaskId,
@@ -43,11 +42,10 @@ impl Checker<'_> {
         self.shipped_setting(TURN_OFF).filter(|_| !self.is_shadowed(TURN_OFF) && changes_cluster(program))
     }
 
-    /// Returns the setting that chooses the canaries, if a program has some and uses neither of its names itself.
+    /// Returns the setting that chooses the canaries, if a program has some and does not use its name itself.
     pub(super) fn canary_setting(&self, program: &Program) -> Option<u32> {
-        let is_shadowed =
-            self.is_shadowed(FIRST_WORKERS) || self.is_shadowed(aliases::current(FIRST_WORKERS));
-        self.shipped_setting(FIRST_WORKERS).filter(|_| !is_shadowed && has_canaries(program))
+        self.shipped_setting(FIRST_WORKERS)
+            .filter(|_| !self.is_shadowed(FIRST_WORKERS) && has_canaries(program))
     }
 
     /// Returns a call of the verb of the standard library that has a kind, with its default arguments.

@@ -5,7 +5,6 @@ use super::load::{Files, Module, load, shipped_verbs};
 use super::playbook_test::{absent_verbs, complete, tested_playbooks};
 use super::references::{LocalVariable, Meaning, Reference};
 use super::{Checker, Verbs};
-use crate::aliases;
 use crate::ast;
 use crate::diagnostic::Diagnostic;
 use crate::messages::{NO_PLAYBOOK, Problem};
@@ -135,9 +134,7 @@ impl SemanticModel {
     pub(crate) fn task_param(&self, task: u32, at: u32) -> Option<&ast::Param> {
         let name = &self.tasks().get(task as usize)?.params.get(at as usize)?.name;
         let params = self.declarations.get(task as usize)?.params.iter();
-        params
-            .map(|(param, _)| param)
-            .find(|param| [name.as_str(), aliases::current(name)].contains(&self.sources.slice(param.name)))
+        params.map(|(param, _)| param).find(|param| self.sources.slice(param.name) == name)
     }
 
     /// Returns all tasks of all modules that were read.

@@ -7,7 +7,6 @@ use rustc_hash::FxHashMap;
 
 use super::expr::{Frame, none};
 use super::{Checker, Meaning, cycles, task};
-use crate::aliases;
 use crate::ast;
 use crate::diagnostic::Diagnostic;
 use crate::messages::{Problem, name_list};
@@ -47,11 +46,6 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Returns the name that a declaration gets in the program: kup's own files declare current names, and plans store the first ones.
-    pub(super) fn declared_name<'n>(&self, module: usize, written: &'n str) -> &'n str {
-        if self.author(module) == Author::User { written } else { aliases::stored(written) }
-    }
-
     /// Returns whether a parameter takes the name of another one, which then keeps its default.
     fn hides(&self, param: &Param, other: &Param) -> bool {
         param.name == other.name
@@ -67,7 +61,7 @@ impl<'a> Checker<'a> {
             let used = loaded.modules[module].used().map(|(used, _)| used);
             let visible: Vec<usize> = loaded.prelude.iter().copied().chain(used).collect();
             for param in self.params.iter().filter(|param| visible.contains(&file_of(param))) {
-                let name = self.declared_name(file_of(param), loaded.sources.slice(param.span));
+                let name = loaded.sources.slice(param.span);
                 let known = self.param_scopes[module].get(name).map(|id| &self.params[*id as usize]);
                 if !known.is_some_and(|known| self.hides(known, param)) {
                     self.param_scopes[module].insert(name, param.id);
@@ -83,7 +77,7 @@ impl<'a> Checker<'a> {
 
     /// Checks a `param`, and adds it to the scope of its module. Outside the playbook, it is a setting.
     fn declare_param(&mut self, module: usize, param: &'a ast::Param) {
-        let name = self.declared_name(module, self.text(param.name));
+        let name = self.text(param.name);
         let Some(ty) = self.ty(&param.ty) else {
             self.broken_names.insert(name);
             return;
@@ -97,7 +91,7 @@ impl<'a> Checker<'a> {
         // `param soak: duration = soak` only shows a setting to the readers of a playbook.
         let names_itself = param.default.as_ref().is_some_and(|default| self.text(default.span) == name);
         if names_itself
-            && let Some(id) = aliases::find(name, |name| self.param_scopes[module].get(name).copied())
+            && let Some(id) = self.param_scopes[module].get(name).copied()
             && self.params[id as usize].ty == ty
         {
             return self.references.add(param.name, Meaning::Param(id));
@@ -136,10 +130,6 @@ impl<'a> Checker<'a> {
 
     /// Returns the parameter or setting that a name means in a frame.
     pub(super) fn param_id(&self, frame: &Frame<'a>, name: &str) -> Option<u32> {
-        aliases::find(name, |name| self.declared_param_id(frame, name))
-    }
-
-    fn declared_param_id(&self, frame: &Frame<'a>, name: &str) -> Option<u32> {
         let own = self.param_scopes[frame.module].get(name).copied();
         if frame.module == self.loaded.playbook || !(frame.sees_playbook || frame.module == 0) {
             return own;
@@ -163,10 +153,8 @@ impl<'a> Checker<'a> {
 
     /// Returns the parameter or setting to which `set` gives a value. As in `--set`, it can belong to any file.
     pub(super) fn assigned_id(&self, name: &str) -> Option<u32> {
-        aliases::find(name, |name| {
-            let named = self.params.iter().filter(|param| param.name == name);
-            named.min_by_key(|param| self.author(file_of(param))).map(|param| param.id)
-        })
+        let named = self.params.iter().filter(|param| param.name == name);
+        named.min_by_key(|param| self.author(file_of(param))).map(|param| param.id)
     }
 
     /// Checks one `NAME=VALUE` of a `set`.
@@ -178,7 +166,7 @@ impl<'a> Checker<'a> {
         let text = self.text(*name);
         let Some(id) = self.assigned_id(text) else {
             if !self.broken_names.contains(text) {
-                let known: Vec<&str> = self.params.iter().map(Param::shown_name).collect();
+                let known: Vec<&str> = self.params.iter().map(|param| param.name.as_str()).collect();
                 let problem =
                     Problem::UnknownSetting { name: text, known: &name_list(known.iter().copied()) };
                 self.found.push(problem.at(*name).suggest(text, known));

@@ -301,8 +301,8 @@ impl<'a> Checker<'a> {
 
     /// Reports an argument that is not a parameter of a task.
     pub(super) fn unknown_task_argument(&self, name: &str, span: Span, task: &Task) -> Diagnostic {
-        let known: Vec<&str> = task.params.iter().map(|param| task.shown(&param.name)).collect();
-        self.unknown_argument(name, span, &format!("`{}`", task.shown(&task.name)), &known)
+        let known: Vec<&str> = task.params.iter().map(|param| param.name.as_str()).collect();
+        self.unknown_argument(name, span, &format!("`{}`", task.name), &known)
     }
 
     /// Reports an argument that does not exist. `of` describes the owner of the known arguments.

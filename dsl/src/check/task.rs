@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use crate::aliases::ALIASES;
 use crate::ast;
 use crate::lexer::plain_line_ends;
 use crate::messages::Problem;
@@ -19,21 +18,6 @@ use super::{Checker, Meaning, Progress, Verbs, cycles};
 
 /// The clause that gives roles to parameters.
 const ARGUMENT: &str = "argument";
-
-/// The verbs that are always in scope since kup 0.6.0 or later. A module from before can have a task with such a name, which then wins.
-const NEWER_VERBS: [&str; 11] = [
-    "ensure annotation",
-    "ensure field",
-    "ensure label",
-    "ensure line",
-    "ensure packages",
-    "ensure service",
-    "read secret",
-    "require",
-    "restart service",
-    "restore kept files",
-    "try node",
-];
 
 impl<'a> Checker<'a> {
     /// Declares the tasks of all modules with their parameters, and builds the scopes.
@@ -126,31 +110,19 @@ impl<'a> Checker<'a> {
         }
 
         // A task of the file hides verbs of other modules with the same name, so that new verbs of kup break no playbook.
-        let is_chosen = |id: &u32| !self.loaded.prelude.contains(&self.declarations[*id as usize].0);
-        for (name, same_name) in &mut scope {
-            if same_name.iter().any(is_own) {
-                same_name.retain(is_own);
-            } else if NEWER_VERBS.contains(&name.as_str()) && same_name.iter().any(is_chosen) {
-                same_name.retain(is_chosen);
-            }
+        for same_name in scope.values_mut().filter(|same_name| same_name.iter().any(is_own)) {
+            same_name.retain(is_own);
         }
 
         // A module that no `use` names only adds the verbs that are still missing.
         for id in self.loaded.implied.iter().flat_map(|implied| &tasks_of[*implied]) {
             scope.entry(self.tasks[*id as usize].name.clone()).or_insert_with(|| vec![*id]);
         }
-
-        for (current, stored) in ALIASES {
-            if let Some(ids) = scope.get(stored).cloned() {
-                scope.entry(current.to_string()).or_insert(ids);
-            }
-        }
         scope
     }
 
     fn declare_task(&mut self, module: usize, task: &'a ast::Task) -> u32 {
         let name = task.words.iter().map(|w| self.text(*w)).collect::<Vec<_>>().join(" ");
-        let name = self.declared_name(module, &name).to_string();
         let first = self.text(task.words[0]);
         if RESERVED.contains(&first) {
             self.report(Problem::KeywordAsVerb(first), task.words[0]);
@@ -179,7 +151,7 @@ impl<'a> Checker<'a> {
     fn task_params(&mut self, module: usize, id: u32, task: &'a ast::Task) -> Vec<TaskParam> {
         let mut params: Vec<TaskParam> = Vec::new();
         for (param, positional) in &task.params {
-            let name = self.declared_name(module, self.text(param.name)).to_string();
+            let name = self.text(param.name).to_string();
             if params.iter().any(|p| p.name == name) {
                 self.duplicate("parameter", param.name);
                 continue;

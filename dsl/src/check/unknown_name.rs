@@ -36,7 +36,7 @@ impl<'a> Checker<'a> {
 
         // Otherwise it can be a mistyped form of a name in scope.
         let mut known: Vec<&str> = frame.locals.iter().map(|(name, _)| *name).collect();
-        let params = self.params.iter().map(|param| param.shown_name());
+        let params = self.params.iter().map(|param| param.name.as_str());
         known.extend(params.filter(|name| self.param_id(frame, name).is_some()));
         known.extend(["nodes", "control_plane", "workers", "etcd", "local", "here", "true", "false"]);
         if frame.it {

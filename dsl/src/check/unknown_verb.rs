@@ -8,6 +8,7 @@ use super::step::word;
 use super::{Checker, Verbs};
 use crate::ast::{self, Arg, ExprKind as Written};
 use crate::diagnostic::Diagnostic;
+use crate::former_names;
 use crate::messages::{Problem, name_list};
 use crate::parse::program;
 use crate::similar_names::{begins_with, certain, nearest, starts_with_words};
@@ -28,6 +29,12 @@ impl<'a> Checker<'a> {
         let written = self.words(&step.args[..leading]);
         let typed: Vec<&str> = written.split(' ').collect();
         let spans: Vec<Span> = step.args[..leading].iter().filter_map(word).collect();
+        if let Some((former, current)) =
+            former_names::at_start(&written).filter(|(verb, _)| verb.contains(' '))
+        {
+            let span = spans[0].to(spans[former.matches(' ').count()]);
+            return Problem::UnknownVerb(former).at(span).suggest(former, [current]);
+        }
         let foreign = foreign_statement(&typed, step.args.len() > leading, spans[0]);
         foreign.unwrap_or_else(|| self.mistyped_verb(frame, &typed, &spans))
     }

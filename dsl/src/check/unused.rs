@@ -5,7 +5,6 @@ use super::settings::file_of;
 use crate::ast::TaskBody;
 use crate::lint::deletion;
 use crate::messages::Problem;
-use crate::program::WINDOW;
 
 impl Checker<'_> {
     /// Warns about declarations that are never used. It runs only if there are no errors, because the use
@@ -38,11 +37,8 @@ impl Checker<'_> {
             }
         }
 
-        // Up to kup 0.7.0, `window` needed `use std/schedule`.
-        let uses_window = self.shipped_setting(WINDOW).is_some_and(|id| self.used_params.contains(&id));
         for (module, span) in self.root().used() {
-            let was_needed = uses_window && self.text(span) == "std/schedule";
-            if !used_modules[module] && module != 0 && !was_needed {
+            if !used_modules[module] && module != 0 {
                 let deletion = deletion::module(&self.loaded.sources, &self.root().ast, span);
                 self.found.push(Problem::UnusedModule(self.text(span)).at(span).delete(deletion));
             }

@@ -35,8 +35,8 @@ impl Checker<'_> {
             return;
         }
 
-        // `harm` is a limit for `url`, so a playbook gets both or neither.
-        for names in [&["url", "harm"][..], &["api_harm"]] {
+        // `max_downtime` is a limit for `url`, so a playbook gets both or neither.
+        for names in [&["url", "max_downtime"][..], &["max_api_downtime"]] {
             if !names.iter().any(|name| self.is_shadowed(name)) {
                 program.run_settings.extend(names.iter().filter_map(|name| self.shipped_setting(name)));
             }

@@ -3,7 +3,6 @@
 
 use super::completion_context::{BlockKind, Context, POLICY, Purpose, context};
 use super::{Analysis, FILE};
-use crate::aliases;
 use crate::check::Meaning;
 use crate::program::{Effect, Func, Param, Set, Task, TaskBody};
 use crate::span::Span;
@@ -101,7 +100,7 @@ impl Analysis {
             Context::Setting => {
                 for (at, param) in self.model.params.iter().enumerate() {
                     let doc = self.describe(Meaning::Param(at as u32), &param.name).unwrap_or_default();
-                    let label = format!("{}=", param.shown_name());
+                    let label = format!("{}=", param.name);
                     list.add(&label, CompletionKind::Argument, &param.ty.to_string(), &doc);
                 }
             }
@@ -172,9 +171,7 @@ impl Analysis {
         let mut verbs: Vec<_> = scope.iter().filter(|(name, _)| name.starts_with(begin)).collect();
         verbs.sort_unstable();
         for (name, id) in verbs.into_iter().filter_map(|(name, ids)| Some((name, *ids.first()?))) {
-            let Some(task) =
-                self.model.tasks().get(id as usize).filter(|task| fits(task) && task.shown(name) == name)
-            else {
+            let Some(task) = self.model.tasks().get(id as usize).filter(|task| fits(task)) else {
                 continue;
             };
             let doc = self.describe(Meaning::Verb(id), name).unwrap_or_default();
@@ -185,32 +182,21 @@ impl Analysis {
     /// Proposes the verbs that begin with some words. Those of shipped modules need no `use`.
     fn longer_verbs(&self, list: &mut List, begin: &str) {
         self.verbs(list, begin, |_| true);
-        for (name, module) in self
-            .model
-            .shipped_verbs
-            .iter()
-            .filter(|(name, _)| name.starts_with(begin) && aliases::current(name) == name)
-        {
+        for (name, module) in self.model.shipped_verbs.iter().filter(|(name, _)| name.starts_with(begin)) {
             list.add(name, CompletionKind::Verb, module, "");
         }
     }
 
     fn arguments(&self, list: &mut List, id: u32, task: &Task, front: &[&str]) {
         let given = |name: &str| front.windows(2).any(|pair| pair == [name, "="]);
-        for (at, param) in
-            task.params.iter().enumerate().filter(|(_, p)| !given(&p.name) && !given(task.shown(&p.name)))
-        {
+        for (at, param) in task.params.iter().enumerate().filter(|(_, p)| !given(&p.name)) {
             let doc = self.describe(Meaning::Argument(id, at as u32), &param.name).unwrap_or_default();
             let detail = param.ty.to_string();
             // Required arguments come first.
             let first = list.all.iter().position(|p| p.kind == CompletionKind::Argument);
             let required = first.filter(|_| param.default.is_none());
-            let completion = list.completion(
-                &format!("{}=", task.shown(&param.name)),
-                CompletionKind::Argument,
-                &detail,
-                &doc,
-            );
+            let completion =
+                list.completion(&format!("{}=", param.name), CompletionKind::Argument, &detail, &doc);
             list.all.insert(required.unwrap_or(list.all.len()), completion);
         }
     }

@@ -57,9 +57,7 @@ pub(super) fn lost_alert(subject: &Subject<'_>, found: &mut Lints) {
         for (_, task) in reached(subject, vec![&hook.body]) {
             let TaskBody::Script(script) = &task.body else { continue };
             if hook.on != HookSubject::Node && task.slot_of("node").is_none() && needs_node(script) {
-                found.push(
-                    Problem::AlertNeedsNode { event: &hook.text, task: task.shown(&task.name) }.at(hook.span),
-                );
+                found.push(Problem::AlertNeedsNode { event: &hook.text, task: &task.name }.at(hook.span));
             }
         }
     }
@@ -95,7 +93,7 @@ fn point_of_no_return<'p>(subject: &Subject<'p>) -> Option<&'p str> {
     let mut blocks = Vec::from_iter(subject.program.bodies());
     blocks.reverse();
     let (_, task) = reached(subject, blocks).into_iter().find(is_one_way)?;
-    Some(task.shown(&task.name))
+    Some(&task.name)
 }
 
 /// Returns whether the file has a hook for each failed step, or for a run that ends in this state.

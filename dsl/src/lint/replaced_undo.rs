@@ -31,7 +31,7 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
             reverts(&undo.text, verb, task, if is_direct { &names } else { &[] })
         });
         if !restores {
-            found.push(Problem::ReplacedUndo(task.shown(&task.name)).at(step.span));
+            found.push(Problem::ReplacedUndo(&task.name).at(step.span));
         }
     });
 }

@@ -101,27 +101,6 @@ mod tests {
     }
 
     #[test]
-    fn the_import_that_window_once_needed_is_not_reported() {
-        let playbook = |policy: &str| {
-            format!("use std/schedule\nplaybook \"p\"\nstage s {{ {policy}\n run command \"a\" on=local }}")
-        };
-        check(
-            &playbook("window window"),
-            expect![[r#"
-            ok
-        "#]],
-        );
-        check(
-            &playbook(""),
-            expect![[r#"
-                1:5 `std/schedule` warning K0217 unused module `std/schedule`
-                    use it, or remove it
-                ok
-            "#]],
-        );
-    }
-
-    #[test]
     fn an_unused_loop_variable_is_reported() {
         steps(
             "each x in [\"a\", \"b\"] { run command \"date\" on=local }\n\

@@ -128,7 +128,7 @@ impl Write for Text {
 /// Writes the canonical text of a plan, from which its digest is computed.
 fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
     write!(text, "plan 1 {:?}", plan.on_failure)?;
-    describe_arguments(&plan.hashed_params(), text)?;
+    describe_arguments(&plan.params, text)?;
     writeln!(text)?;
     describe_inputs(plan, text)?;
 

@@ -19,7 +19,6 @@ mod expected_work;
 mod explicit_refusal;
 mod lanes;
 mod new_settings;
-mod old_plans;
 mod placeholders;
 mod point_of_no_return;
 mod pool_limits;
@@ -45,8 +44,7 @@ pub(crate) mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 
-use dsl::aliases;
-use dsl::program::{self, FIRST_WORKERS, HookEvent, HookSubject, OnFailure, TARGET};
+use dsl::program::{self, HookEvent, HookSubject, OnFailure, TARGET};
 use dsl::span::Span;
 use dsl::value::{Value, Version};
 use indexmap::IndexMap;
@@ -61,9 +59,7 @@ pub use self::attachments::{AttachedBlock, IdleLine, OwnValue, PlanAttachment, o
 pub use self::batches::batches;
 pub use self::branch::Branch;
 pub(crate) use self::build::refuse_missing_facts;
-pub use self::build::{
-    USUAL_ADVICE, build, durations, reads_selected_state, unmatched_attachments, with_drains_as_undos,
-};
+pub use self::build::{USUAL_ADVICE, build, durations, reads_selected_state, unmatched_attachments};
 pub use self::digest::{LocalFiles, WrittenPaths, digest, portable_digest};
 pub(crate) use self::expected_work::unplanned_steps;
 pub use self::expected_work::{ProbeResult, WrappedLane, expect_work};
@@ -101,7 +97,6 @@ pub struct Plan {
     #[serde(default)]
     pub origins: IndexMap<String, String>,
     /// The steps, in the order of the text and of the lanes.
-    #[serde(deserialize_with = "old_plans::read_steps", serialize_with = "old_plans::write_steps")]
     pub steps: Vec<Step>,
     /// The scopes. A parent comes before its children, and scope 0 is the playbook.
     pub scopes: Vec<Scope>,
@@ -177,9 +172,6 @@ pub struct Plan {
     /// The places of each `before` block and its `after` block, outside of attachments. Empty in plans of kup 0.8.0 and older.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub brackets: Vec<(Span, Span)>,
-    /// The user's parameters and tasks that have the stored name of a renamed one of kup. Screens do not rename them.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub own_names: Vec<String>,
     /// Whether the playbook accepts `first_workers` only because it has canaries.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub implies_first_workers: bool,
@@ -309,25 +301,9 @@ impl Plan {
         if let Some(Value::Version(target)) = self.params.get(TARGET) { Some(target) } else { None }
     }
 
-    /// Returns the parameters that the hash covers. It leaves out an implied `first_workers` that is empty, as in kup 0.9.0.
-    pub fn hashed_params(&self) -> IndexMap<String, Value> {
-        let mut params = self.params.clone();
-        if self.implies_first_workers
-            && params.get(FIRST_WORKERS).is_some_and(|first| first.to_string().is_empty())
-        {
-            params.shift_remove(FIRST_WORKERS);
-        }
-        params
-    }
-
-    /// Returns the name for messages, given the stored name of a parameter or a task.
-    pub fn shown_name<'n>(&self, name: &'n str) -> &'n str {
-        if self.own_names.iter().any(|own| own == name) { name } else { aliases::current(name) }
-    }
-
     /// Returns whether the setting `rollback_window` asks for a rollback window.
     pub fn has_rollback_window(&self) -> bool {
-        matches!(self.params.get("way_back"), Some(Value::Duration(1..)))
+        matches!(self.params.get("rollback_window"), Some(Value::Duration(1..)))
     }
 
     /// Returns whether the setting `turn_off` contains a word.

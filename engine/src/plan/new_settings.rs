@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use dsl::aliases;
 use dsl::program::Kind;
 use dsl::value::Value;
 use indexmap::IndexMap;
@@ -77,7 +76,7 @@ impl NewSettings {
         let mut parts = Vec::new();
         for (name, value) in &self.settings {
             let was = self.was.get(name).map_or("none", String::as_str);
-            parts.push(format!("{}={value} (was {was})", aliases::current(name)));
+            parts.push(format!("{name}={value} (was {was})"));
         }
         parts.join(", ")
     }

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
-use dsl::aliases::ALIASES;
 use dsl::program::HookSubject;
 use dsl::value::{Value, Version};
 use indexmap::{IndexMap, IndexSet};
@@ -16,21 +15,10 @@ use crate::problem::Accepted;
 
 /// Returns the plan as `expect plan` compares it. Users keep this text in their tests, so its words must stay.
 pub fn show(plan: &Plan, inventory: &Inventory) -> String {
-    let plan = &with_stored_names(plan);
     let mut out = show_steps(plan, inventory, &|_| Vec::new());
     out.push('\n');
     summary(&mut out, plan);
     out
-}
-
-/// Returns a plan whose texts have the stored names of verbs, arguments and settings.
-fn with_stored_names(plan: &Plan) -> Plan {
-    let mut plan = plan.clone();
-    plan.own_names = Vec::from(ALIASES.map(|(_, stored)| stored.to_string()));
-    for step in &mut plan.steps {
-        step.text = step.stored_text();
-    }
-    plan
 }
 
 /// Returns each step of the plan, with its nodes and hooks. `details` returns the lines to print under a step.
@@ -118,8 +106,8 @@ fn waits(plan: &Plan, stage: ScopeId, last: &mut BTreeSet<ScopeId>) -> String {
 /// Returns the parameters that were given on one line, each with its value and the origin of the value.
 pub fn params(plan: &Plan) -> String {
     let of = |(name, value): (&String, &Value)| match plan.origins.get(name) {
-        Some(origin) => format!("{}={} ({origin})", plan.shown_name(name), value.brief()),
-        None => format!("{}={}", plan.shown_name(name), value.brief()),
+        Some(origin) => format!("{name}={} ({origin})", value.brief()),
+        None => format!("{name}={}", value.brief()),
     };
     let default = Origin::Default.to_string();
     let given = plan.params.iter().filter(|(name, _)| plan.origins.get(*name) != Some(&default));
@@ -357,7 +345,7 @@ impl Stages<'_> {
                 self.scope(out, id, depth + 1);
             }
             ScopeKind::Task(name) => {
-                line(out, depth, self.plan.shown_name(name));
+                line(out, depth, name);
                 self.gate(out, Gate::Scope(id), depth + 1);
                 self.scope(out, id, depth + 1);
             }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use dsl::aliases;
 use dsl::law::Law;
 use dsl::program::{Effect, Expr, Kind, Retry, Role, Traits};
 use dsl::span::Span;
@@ -138,23 +137,10 @@ impl Step {
         if self.node.is_some() { None } else { Name::Kubelet.subject_in(&self.ensures) }
     }
 
-    /// Returns the text for programs, which has the stored names of the verb and its arguments.
-    pub fn stored_text(&self) -> String {
-        let mut text = self.text.clone();
-        for (current, stored) in aliases::ALIASES {
-            if self.action == stored && text.starts_with(current) {
-                text.replace_range(..current.len(), stored);
-            } else if self.args.contains_key(stored) {
-                text = text.replace(&format!(" {current}="), &format!(" {stored}="));
-            }
-        }
-        text
-    }
-
     /// Returns the text without the named arguments, for example `helm upgrade cilium cilium/cilium`.
     pub fn short_text(&self) -> String {
         // The playbook can give the step a name, which has no arguments.
-        if !self.text.starts_with(&self.action) && !self.text.starts_with(aliases::current(&self.action)) {
+        if !self.text.starts_with(&self.action) {
             return self.text.clone();
         }
         let mut is_quoted = false;

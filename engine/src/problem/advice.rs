@@ -10,8 +10,6 @@ use crate::text::like_text;
 pub struct Advice {
     text: Box<str>,
     remedies: Box<[Remedy]>,
-    /// Whether it is from a journal that has only the sentence. kup then writes it again in the same form.
-    is_old: bool,
 }
 
 impl Advice {
@@ -23,12 +21,7 @@ impl Advice {
 
     /// Creates advice whose sentence names its remedies in its own words.
     pub fn with_remedies(text: &str, remedies: Vec<Remedy>) -> Advice {
-        Advice { text: text.into(), remedies: remedies.into(), is_old: false }
-    }
-
-    /// Reads a hint that has only a sentence: one from the journal of an older kup, or from a table of a user.
-    pub fn parse(text: &str) -> Advice {
-        Advice::with_remedies(text, old::remedies(text))
+        Advice { text: text.into(), remedies: remedies.into() }
     }
 
     /// Joins the advice for several problems. Equal advice appears once.
@@ -109,22 +102,19 @@ pub(super) mod as_hint {
     struct Stored {
         #[serde(default, skip_serializing_if = "String::is_empty")]
         hint: String,
-        /// `None` without a hint, and in the journals of older versions.
+        /// `None` without a hint.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         remedies: Option<Vec<Remedy>>,
     }
 
     pub(in crate::problem) fn serialize<S: Serializer>(advice: &Advice, to: S) -> Result<S::Ok, S::Error> {
-        let remedies = (!advice.is_old && *advice != Advice::default()).then(|| advice.remedies.to_vec());
+        let remedies = (*advice != Advice::default()).then(|| advice.remedies.to_vec());
         Stored { hint: advice.to_string(), remedies }.serialize(to)
     }
 
     pub(in crate::problem) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Advice, D::Error> {
         let Stored { hint, remedies } = Stored::deserialize(from)?;
-        Ok(match remedies {
-            Some(remedies) => Advice::with_remedies(&hint, remedies),
-            None => Advice { is_old: !hint.is_empty(), ..Advice::parse(&hint) },
-        })
+        Ok(Advice::with_remedies(&hint, remedies.unwrap_or_default()))
     }
 }
 
@@ -150,67 +140,10 @@ pub mod as_fix {
     }
 }
 
-/// Finds the remedies in a sentence.
-mod old {
-    use super::Remedy;
-    use crate::problem::Values;
-
-    /// The examples in the hints of kup 0.5.0 and older that look like values.
-    const EXAMPLES: [&str; 2] = ["e.g. `--set from=cp2`", "`--set mirror=https://mirror.example/release`"];
-
-    pub(super) fn remedies(hint: &str) -> Vec<Remedy> {
-        let text = EXAMPLES.iter().fold(hint.to_string(), |text, example| text.replace(example, ""));
-        let mut remedies: Vec<Remedy> =
-            values(&text).iter().map(|(name, value)| Remedy::set(name, value)).collect();
-
-        for command in text.split("`kup ").skip(1).filter_map(|rest| Some(rest.split_once('`')?.0)) {
-            match command.split(' ').collect::<Vec<&str>>().as_slice() {
-                ["retry", ..] => remedies.push(Remedy::RETRY),
-                ["skip", ..] => remedies.push(Remedy::SKIP),
-                ["run", playbook, options @ ..] => {
-                    let excluded = options.windows(2).filter(|pair| pair[0] == "--without");
-                    let without = excluded.map(|pair| pair[1].to_string()).collect();
-                    remedies.push(Remedy::Run {
-                        playbook: playbook.to_string(),
-                        set: values(command),
-                        without,
-                    });
-                }
-                _ => {}
-            }
-        }
-        remedies
-    }
-
-    /// Returns the pairs `name=value`, without placeholders such as `FILE`. A hint begins with its safest value for a name.
-    fn values(text: &str) -> Values {
-        let mut values = Values::new();
-        for word in text.split(|c: char| c.is_whitespace() || "`,;()".contains(c)) {
-            // The address of a mirror ends with a colon.
-            let word = if word.contains("://") {
-                word.trim_end_matches('.')
-            } else {
-                word.trim_end_matches(['.', ':'])
-            };
-            if let Some((name, value)) = word.split_once('=')
-                && !value.trim_matches(['[', ']']).chars().all(|c| c.is_ascii_uppercase())
-            {
-                values.entry(name.to_string()).or_insert_with(|| value.to_string());
-            }
-        }
-        values
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::problem::Failure;
-
-    fn read(hint: &str) -> Advice {
-        let failure = serde_json::json!({ "class": "final", "message": "no", "hint": hint });
-        serde_json::from_value::<Failure>(failure).unwrap().hint
-    }
 
     #[test]
     fn a_new_journal_has_only_the_remedies_that_were_given() {
@@ -222,24 +155,5 @@ mod tests {
             assert_eq!(stored["hint"], *hint);
             assert_eq!(serde_json::from_value::<Failure>(stored).unwrap().hint, hint);
         }
-    }
-
-    #[test]
-    fn an_old_hint_has_its_first_values_without_placeholders_and_examples() {
-        let hint =
-            read("add `--set emptydir=delete` (or emptydir=refuse), from=FILE, groups=[GROUP] or wait=5m.");
-        assert_eq!(Vec::from_iter(hint.values()), [("emptydir", "delete"), ("wait", "5m")]);
-        assert_eq!(read("choose a healthy member, e.g. `--set from=cp2` for std/etcd-backup").remedies(), []);
-        let mirror = "https://pkgs.k8s.io/core:/stable:";
-        assert_eq!(read(&format!("`--set mirror={mirror}`")).remedies(), [Remedy::set("mirror", mirror)]);
-    }
-
-    #[test]
-    fn an_old_hint_has_its_commands() {
-        assert_eq!(read("see `kup doc`, then `kup retry a r1`; or `kup skip").remedies(), [Remedy::RETRY]);
-        let back = Remedy::run("std/rollback-worker", &[("which", "w2")]);
-        assert!(
-            read("take it back: `kup run std/rollback-worker --set which=w2`").remedies().contains(&back)
-        );
     }
 }

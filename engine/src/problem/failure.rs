@@ -15,9 +15,9 @@ pub struct Failure {
     pub class: Class,
     /// The cause, as a fragment that can follow "failed:".
     pub message: String,
-    /// The causes at the end of the message. `None` in the journals of older versions. See [`Failure::reason`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub causes: Option<Box<[String]>>,
+    /// The causes at the end of the message. See [`Failure::reason`].
+    #[serde(default, skip_serializing_if = "omits")]
+    pub causes: Box<[String]>,
     /// The end of the command's output, if a command was run. Contains only printable text.
     #[serde(default, skip_serializing_if = "omits")]
     pub output: String,
@@ -33,7 +33,7 @@ pub struct Failure {
     /// For a check: its warnings, which remain if a user accepts the findings. `output` has their sentences.
     #[serde(skip)]
     pub warnings: Box<[Finding]>,
-    /// Whether the timeout of the step has ended it. See [`Failure::is_timeout`].
+    /// Whether the timeout of the step has ended it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub timed_out: bool,
     /// Whether a shared resource is locked or down: a node's package database, a mirror, a registry or the
@@ -84,7 +84,7 @@ impl Failure {
         Failure {
             class: Class::Transient,
             message: message.into(),
-            causes: Some(Box::default()),
+            causes: Box::default(),
             output: String::new(),
             hint: Advice::default(),
             certain: false,

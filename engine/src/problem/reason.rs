@@ -1,10 +1,10 @@
 //! Reasons with their causes, and notes with their warnings. Each has its parts as data, beside the whole sentence for people.
-//! No code searches in a sentence, because it can contain text from outside. The exception is [`old`], for the files of older
-//! versions.
+//! No code searches in a sentence, because it can contain text from outside.
 
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
+use super::advice::as_hint;
 use super::{Advice, Class, Failure, Finding, RootCause};
 use crate::text::like_text;
 
@@ -20,19 +20,16 @@ const WARNING: &str = "; warning: ";
 /// Why a step waits, with the chain of causes: `pod shop/db-1 <- PDB shop/db needs 2 healthy, has 1 <- pod shop/db-0 is not Ready`.
 /// It dereferences to this sentence. An empty reason means that the step does not wait.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "old::StoredReason", into = "old::StoredReason")]
+#[serde(from = "StoredReason", into = "StoredReason")]
 pub struct Reason {
     sentence: String,
     causes: Vec<String>,
     /// The thing that the step waits for, if kup acts on it.
     pub awaited: Option<Awaited>,
     /// The node or workload at the end of the causes, if it is known.
-    #[serde(rename = "culprit")]
     pub cause: Option<Box<RootCause>>,
     /// The advice, if only a user can end the wait. The failure after the wait gets it.
     pub advice: Option<Box<Advice>>,
-    /// Whether the next node could begin during this wait. Only the journals of kup 0.9.0 and older have it.
-    pub lets_next_begin: bool,
 }
 
 /// The things that a step can wait for, and on which kup acts.
@@ -107,7 +104,6 @@ impl Reason {
         let parts = self.parts().into_iter().enumerate().map(|(index, part)| change(index, part));
         Reason {
             awaited: self.awaited,
-            lets_next_begin: self.lets_next_begin,
             cause: self.cause.clone(),
             advice: self.advice.clone(),
             ..parts.collect()
@@ -147,11 +143,6 @@ impl Failure {
         is_away && self.class != Class::Final
     }
 
-    /// Returns whether the timeout of the step has ended it. The journal of an older version has only the message.
-    pub fn is_timeout(&self) -> bool {
-        self.timed_out || self.message.starts_with(old::TIMED_OUT)
-    }
-
     /// Returns whether the step waits for the end of an outage. Its attempts then do not count.
     pub fn is_outage(&self) -> bool {
         self.is_busy() || self.is_absence()
@@ -168,7 +159,7 @@ impl Failure {
 
     /// Adds a remark to the end of the message, which is also the end of its last cause.
     pub fn add_remark(&mut self, remark: &str) {
-        let last_cause = self.causes.as_deref_mut().and_then(<[String]>::last_mut);
+        let last_cause = self.causes.last_mut();
         for text in last_cause.into_iter().chain([&mut self.message]) {
             *text = format!("{text}; {remark}");
         }
@@ -177,9 +168,8 @@ impl Failure {
     fn continued(mut self, words: &str, reason: &Reason) -> Failure {
         if !reason.is_empty() {
             self.message = format!("{}{words}{reason}", self.message);
-            let earlier = self.causes.take().unwrap_or_default().into_vec();
-            self.causes =
-                Some(earlier.into_iter().chain(reason.parts().into_iter().map(str::to_string)).collect());
+            let added = reason.parts().into_iter().map(str::to_string);
+            self.causes = self.causes.into_iter().chain(added).collect();
         }
         self.cause = reason.cause.clone().or(self.cause);
         if let Some(advice) = &reason.advice {
@@ -190,7 +180,7 @@ impl Failure {
 
     /// Returns the message as a chain of causes.
     pub fn reason(&self) -> Reason {
-        let causes = self.causes.clone().map_or_else(|| old::failure_causes(&self.message), Vec::from);
+        let causes = self.causes.to_vec();
         Reason { sentence: self.message.clone(), causes, cause: self.cause.clone(), ..Reason::default() }
     }
 }
@@ -198,19 +188,19 @@ impl Failure {
 /// The message of a step that has succeeded, or has no work, with its warnings. A warning is something that a person should act
 /// on, but that does not block the run. A note dereferences to the whole sentence.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "old::StoredNote", into = "old::StoredNote")]
 pub struct Note {
     sentence: String,
     /// The sentence of each finding.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     findings: Vec<Finding>,
 }
 
 impl Note {
-    /// Returns the note of a finished step. `warnings` is `None` in an older journal.
-    pub fn of_step(value: &Value, warnings: Option<&[String]>) -> Note {
+    /// Returns the note of a finished step.
+    pub fn of_step(value: &Value, warnings: &[String]) -> Note {
         let mut sentence = if *value == Value::None { String::new() } else { value.to_string() };
-        let warnings = warnings.map_or_else(|| old::warnings(&sentence), <[String]>::to_vec);
 
         // The result of a command can be a whole file.
         let (lines, bytes) = (sentence.lines().count(), sentence.len());
@@ -219,7 +209,11 @@ impl Note {
         } else if warnings.is_empty() && bytes > 4000 {
             sentence = format!("{bytes} bytes");
         }
-        Note { sentence, findings: plain(&warnings), warnings }
+        Note {
+            sentence,
+            findings: warnings.iter().map(Finding::plain).collect(),
+            warnings: warnings.to_vec(),
+        }
     }
 
     /// Adds warnings that have only a sentence.
@@ -264,10 +258,6 @@ impl Note {
     }
 }
 
-fn plain(warnings: &[String]) -> Vec<Finding> {
-    warnings.iter().map(Finding::plain).collect()
-}
-
 impl From<String> for Reason {
     fn from(sentence: String) -> Reason {
         Reason { sentence, ..Reason::default() }
@@ -283,107 +273,30 @@ impl From<String> for Note {
 like_text!(Reason, sentence);
 like_text!(Note, sentence);
 
-/// Finds the parts in the sentences of kup 0.1.0 and 0.2.0, whose journals and plans have nothing else.
-mod old {
-    use super::{
-        Advice, Awaited, BECAUSE, Deserialize, Finding, Note, Reason, RootCause, Serialize, WAITING_FOR,
-        WARNING, plain,
-    };
-    use crate::problem::advice::as_hint;
+/// A reason as the fields of an event.
+#[derive(Serialize, Deserialize)]
+struct StoredReason {
+    reason: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    causes: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    awaited: Option<Awaited>,
+    #[serde(rename = "culprit", skip_serializing_if = "Option::is_none")]
+    cause: Option<Box<RootCause>>,
+    #[serde(flatten, with = "as_hint")]
+    advice: Advice,
+}
 
-    pub(super) const TIMED_OUT: &str = "timed out after ";
-
-    /// A journal has only the sentence, unless it needs the parts to be read correctly.
-    #[derive(Clone, Serialize, Deserialize)]
-    pub(super) struct StoredReason {
-        reason: String,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        causes: Option<Vec<String>>,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        awaited: Option<Awaited>,
-        #[serde(rename = "culprit", skip_serializing_if = "Option::is_none")]
-        cause: Option<Box<RootCause>>,
-        #[serde(flatten, with = "as_hint")]
-        advice: Advice,
-        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-        lets_next_begin: bool,
+impl From<Reason> for StoredReason {
+    fn from(Reason { sentence, causes, awaited, cause, advice }: Reason) -> StoredReason {
+        StoredReason { reason: sentence, causes, awaited, cause, advice: *advice.unwrap_or_default() }
     }
+}
 
-    impl From<Reason> for StoredReason {
-        fn from(reason: Reason) -> StoredReason {
-            let cause = reason.cause.clone();
-            let advice = reason.advice.as_deref().cloned().unwrap_or_default();
-            let plain = StoredReason {
-                reason: reason.to_string(),
-                causes: None,
-                awaited: None,
-                cause,
-                advice,
-                lets_next_begin: reason.lets_next_begin,
-            };
-            match Reason::from(plain.clone()) == reason {
-                true => plain,
-                false => StoredReason { causes: Some(reason.causes), awaited: reason.awaited, ..plain },
-            }
-        }
-    }
-
-    impl From<StoredReason> for Reason {
-        fn from(stored: StoredReason) -> Reason {
-            let StoredReason { reason, causes, awaited, cause, advice, lets_next_begin } = stored;
-            let advice = (advice != Advice::default()).then(|| Box::new(advice));
-            if let Some(causes) = causes {
-                return Reason { sentence: reason, causes, awaited, cause, advice, lets_next_begin };
-            }
-            let awaited = reason.starts_with("another drain").then_some(Awaited::AnotherDrain);
-            Reason { awaited, cause, advice, lets_next_begin, ..reason.split(BECAUSE).collect() }
-        }
-    }
-
-    /// A stored plan has only the sentence, unless it needs the lists to be read correctly.
-    #[derive(Serialize, Deserialize)]
-    #[serde(untagged)]
-    pub(super) enum StoredNote {
-        Sentence(String),
-        Parts {
-            sentence: String,
-            warnings: Vec<String>,
-            #[serde(default, skip_serializing_if = "Vec::is_empty")]
-            findings: Vec<Finding>,
-        },
-    }
-
-    impl From<StoredNote> for Note {
-        fn from(stored: StoredNote) -> Note {
-            let (sentence, warnings, findings) = match stored {
-                StoredNote::Sentence(sentence) => (sentence.clone(), warnings(&sentence), Vec::new()),
-                StoredNote::Parts { sentence, warnings, findings } => (sentence, warnings, findings),
-            };
-            let findings = if findings.is_empty() { plain(&warnings) } else { findings };
-            Note { sentence, warnings, findings }
-        }
-    }
-
-    impl From<Note> for StoredNote {
-        fn from(Note { sentence, warnings: own, mut findings }: Note) -> StoredNote {
-            if findings == plain(&own) {
-                findings.clear();
-            }
-            match warnings(&sentence) == own && findings.is_empty() {
-                true => StoredNote::Sentence(sentence),
-                false => StoredNote::Parts { sentence, warnings: own, findings },
-            }
-        }
-    }
-
-    pub(super) fn warnings(sentence: &str) -> Vec<String> {
-        sentence.split(WARNING).skip(1).map(str::to_string).collect()
-    }
-
-    pub(super) fn failure_causes(message: &str) -> Vec<String> {
-        let is_timeout = [TIMED_OUT, "no end after "].iter().any(|start| message.starts_with(start));
-        let rest = message.split_once(WAITING_FOR).filter(|_| is_timeout).or(message.split_once(BECAUSE));
-        rest.map_or(Vec::new(), |(_, rest)| rest.split(BECAUSE).map(str::to_string).collect())
+impl From<StoredReason> for Reason {
+    fn from(StoredReason { reason, causes, awaited, cause, advice }: StoredReason) -> Reason {
+        let advice = (advice != Advice::default()).then(|| Box::new(advice));
+        Reason { sentence: reason, causes, awaited, cause, advice }
     }
 }
 
@@ -432,17 +345,5 @@ mod tests {
 
         let failure = Failure::last("timed out after 5m").blaming(RootCause::node("w3")).waiting_for(&reason);
         assert_eq!(stored(&failure).reason().cause.as_deref(), Some(&node));
-    }
-
-    #[test]
-    fn the_sentences_of_older_versions_are_split() {
-        let reason: Reason = serde_json::from_str(r#"{"reason":"another drain, so <- pod a"}"#).unwrap();
-        assert_eq!(reason.parts(), ["another drain, so", "pod a"]);
-        assert_eq!(reason.awaited, Some(Awaited::AnotherDrain));
-        let failure = r#"{"class":"final","message":"no end after 5m, waiting for a <- b"}"#;
-        let failure: Failure = serde_json::from_str(failure).unwrap();
-        assert_eq!(failure.reason().parts(), ["no end after 5m", "a", "b"]);
-        let note = Note::of_step(&Value::Text("fine; warning: old".into()), None);
-        assert_eq!((note.text(), note.warnings()), ("fine", &["old".to_string()][..]));
     }
 }

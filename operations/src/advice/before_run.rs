@@ -1,7 +1,6 @@
 //! Proposes the command that lets a plan run to its end. It must settle all that blocks the plan and each certain pause, or else
 //! kup proposes none.
 
-use dsl::aliases;
 use engine::plan::Plan;
 use engine::problem::{Advice, Remedy, Values};
 use indexmap::IndexSet;
@@ -95,8 +94,6 @@ pub(super) fn new_values(advice: &Advice, plan: &Plan, args: Option<&RunOptions>
             _ => {}
         }
     }
-    values.retain(|name, value| {
-        aliases::find(name, |name| plan.params.get(name)).is_some_and(|known| known.to_string() != *value)
-    });
+    values.retain(|name, value| plan.params.get(name).is_some_and(|known| known.to_string() != *value));
     values
 }

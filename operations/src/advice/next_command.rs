@@ -337,7 +337,7 @@ fn new_run(saved: &RunRecord) -> Option<Proposal> {
     let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == Kind::Soak).peekable();
     let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
     if is_last && plan.has_rollback_window() {
-        args.set_stored(plan, "way_back", "0s");
+        args.set_value("rollback_window", "0s");
     }
     Some(Proposal::new_run(args, "finish in a new run"))
 }

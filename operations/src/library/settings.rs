@@ -17,7 +17,7 @@ pub const USUAL: [&str; 10] = [
     "url",
     "drain_timeout",
     "emptydir",
-    "way_back",
+    "rollback_window",
     "snapshots",
 ];
 

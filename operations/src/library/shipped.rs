@@ -53,7 +53,7 @@ const EXTENSIONS: &[(&str, &str)] = &[
 ];
 
 /// The tests of the playbooks. They show on which cluster and with which values a copy of a playbook can run.
-/// Those of `cilium` need other files, and `way-back` has no further playbook.
+/// Those of `cilium` need other files, and `rollback-window` has no further playbook.
 const TESTS: &str = concat!(
     include_str!("../../playbooks/tests/containerd.kup"),
     include_str!("../../playbooks/tests/encryption-key.kup"),

@@ -26,7 +26,7 @@ pub struct UpgradeRequest {
     pub written: String,
     /// The options, without a playbook and a target.
     pub options: RunOptions,
-    /// The parameters that were given by their own options, such as `way_back` by `--rollback-window`.
+    /// The parameters that were given by their own options, such as `rollback_window` by `--rollback-window`.
     pub own_options: Vec<String>,
 }
 

@@ -4,10 +4,8 @@ use std::ffi::OsStr;
 use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
-use dsl::aliases;
 use dsl::value::Value;
 use dsl::written::Desired;
-use engine::plan::Plan;
 use engine::problem::Values;
 use runtime::credentials;
 use serde::{Deserialize, Serialize};
@@ -88,15 +86,6 @@ impl RunOptions {
     /// Gives a parameter another value.
     pub(crate) fn set_value(&mut self, name: &str, value: &str) {
         self.set.retain(|pair| !sets(pair, name));
-        self.set.push(format!("{name}={value}"));
-    }
-
-    /// Does the same for a stored name. If the plan has a parameter with the current name too, that one keeps its value.
-    pub(crate) fn set_stored(&mut self, plan: &Plan, name: &str, value: &str) {
-        if !plan.params.contains_key(aliases::current(name)) {
-            return self.set_value(plan.shown_name(name), value);
-        }
-        self.set.retain(|pair| split_setting(pair).is_none_or(|(own, _)| own != name));
         self.set.push(format!("{name}={value}"));
     }
 
@@ -272,9 +261,9 @@ pub fn read_setting(pair: &str) -> Result<String, String> {
     Ok(format!("{name}={value}"))
 }
 
-/// Returns whether such a pair is for a parameter, by its current or its stored name.
+/// Returns whether such a pair is for a parameter.
 pub fn sets(pair: &str, name: &str) -> bool {
-    split_setting(pair).is_some_and(|(own, _)| aliases::stored(own) == aliases::stored(name))
+    split_setting(pair).is_some_and(|(own, _)| own == name)
 }
 
 /// Returns whether `--with` names a file, and not a shipped extension or one of a library.

@@ -1,7 +1,6 @@
 //! The form of a command that names a version, such as `kup upgrade v1.37`. Proposed commands keep this form, because its
 //! user has never named a playbook.
 
-use dsl::aliases;
 use dsl::program::TARGET;
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +14,7 @@ pub struct UpgradeForm {
     pub version: String,
     /// The version that kup has chosen for it, such as `v1.37.3`.
     pub target: String,
-    /// The parameters that were given by their own options, such as `way_back` by `--rollback-window`.
+    /// The parameters that were given by their own options, such as `rollback_window` by `--rollback-window`.
     pub options: Vec<String>,
 }
 
@@ -25,11 +24,6 @@ impl UpgradeForm {
         let mut version = self.version.as_str();
         let mut options = String::new();
         let mut set = Vec::new();
-        // If both names of a setting are given, the current one is the playbook's own parameter.
-        let is_for = |option: &str, name: &str| {
-            name == option
-                || (aliases::stored(name) == aliases::stored(option) && args.value(option).is_none())
-        };
         for pair in &args.set {
             match split_setting(pair) {
                 Some((TARGET, target)) if target == self.target => {}
@@ -37,8 +31,7 @@ impl UpgradeForm {
                 Some((TARGET, target)) => version = target,
                 // Only `--set` expands a variable.
                 Some((_, value)) if value.starts_with('$') => set.push(pair.clone()),
-                Some((name, value)) if self.options.iter().any(|option| is_for(option, name)) => {
-                    let name = aliases::current(name);
+                Some((name, value)) if self.options.iter().any(|option| option == name) => {
                     options += &format!(" --{} {}", name.replace('_', "-"), shell_word(value));
                 }
                 _ => set.push(pair.clone()),
@@ -58,11 +51,11 @@ mod tests {
         let form = UpgradeForm {
             version: "v1.37".into(),
             target: "v1.37.3".into(),
-            options: vec!["way_back".into()],
+            options: vec!["rollback_window".into()],
         };
         RunOptions {
             file: Some("std/kubeadm-minor".into()),
-            set: ["target=v1.37.3", "way_back=7d", "failures=2"].map(String::from).to_vec(),
+            set: ["target=v1.37.3", "rollback_window=7d", "failures=2"].map(String::from).to_vec(),
             upgrade: Some(form),
             ..RunOptions::default()
         }

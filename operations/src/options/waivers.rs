@@ -1,7 +1,5 @@
 //! Names the protections that a command gives up, so that nobody copies a proposed command without knowing them.
 
-use dsl::aliases;
-
 use super::{RunOptions, split_setting};
 use crate::one_line;
 
@@ -38,7 +36,7 @@ pub fn describe<'a>(set: impl IntoIterator<Item = (&'a str, &'a str)>, accept: &
     for (name, value) in set {
         let is_listed = !["", "[]", "none"].contains(&value);
         for (setting, risky, effect) in SETTINGS {
-            if aliases::current(name) == setting && (value == risky || risky == ANY) && is_listed {
+            if name == setting && (value == risky || risky == ANY) && is_listed {
                 parts.push(format!("{effect} ({name}={value})"));
             }
         }
@@ -74,12 +72,16 @@ mod tests {
 
     #[test]
     fn only_the_risky_value_of_a_setting_is_named() {
-        let harmless = [("batch", "3"), ("emptydir", "refuse"), ("turn_off", "[]"), ("way_back", "7d")];
+        let harmless =
+            [("batch", "3"), ("emptydir", "refuse"), ("turn_off", "[]"), ("rollback_window", "7d")];
         assert_eq!(describe(harmless, &[]), None);
         assert_eq!(
-            describe([("lost", "allow"), ("bypass_pdbs", "a/b")], &["swap@w1".into(), "clock@w2".into()])
-                .unwrap(),
-            "accept swap@w1, clock@w2 and overwrite manual edits (lost=allow) and bypass PDBs (bypass_pdbs=a/b)"
+            describe(
+                [("overwrite_edits", "allow"), ("bypass_pdbs", "a/b")],
+                &["swap@w1".into(), "clock@w2".into()]
+            )
+            .unwrap(),
+            "accept swap@w1, clock@w2 and overwrite manual edits (overwrite_edits=allow) and bypass PDBs (bypass_pdbs=a/b)"
         );
     }
 
@@ -89,7 +91,7 @@ mod tests {
         let refusing: Vec<_> = shared.filter(|param| param.ty.to_string().starts_with("refuse |")).collect();
         assert!(refusing.len() > 5);
         for param in refusing {
-            assert!(SETTINGS.iter().any(|(name, ..)| *name == param.shown_name()), "{}", param.name);
+            assert!(SETTINGS.iter().any(|(name, ..)| *name == param.name), "{}", param.name);
         }
     }
 }

@@ -2,12 +2,11 @@
 //! from another machine, so the hash itself also shows what has changed since.
 //!
 //! Its 64 digits are those of the plan's SHA-256, except for the 20 after the first 12: a [`Locator`] for the settings, one for the
-//! files, two digits for the changed nodes, and two that tell this form from the plain SHA-256 of kup 0.8.0.
+//! files, two digits for the changed nodes, and two that show whether the others were copied correctly.
 
 use std::collections::BTreeSet;
 
 use engine::plan::{self, Plan, WrittenPaths};
-use stdlib::playbook_id::PlaybookId;
 
 use crate::digest::digest;
 
@@ -64,10 +63,10 @@ struct Parts {
 
 impl Parts {
     fn of(plan: &Plan, paths: &WrittenPaths) -> Parts {
-        let params = plan.hashed_params();
-        let settings = params.iter().map(|(name, value)| {
-            (plan.shown_name(name).to_string(), paths.restore(&value.to_string()).into_owned())
-        });
+        let settings = plan
+            .params
+            .iter()
+            .map(|(name, value)| (name.clone(), paths.restore(&value.to_string()).into_owned()));
         let files =
             plan.files.hashes.iter().map(|(path, hash)| (paths.restore(path).into_owned(), hash.clone()));
         let changes = plan.steps.iter().filter(|step| step.changes());
@@ -92,23 +91,7 @@ pub fn of(plan: &Plan, paths: &WrittenPaths) -> String {
     format!("{hash}{:.2}{}", digest(&hash), &whole[SHOWN_DIGITS..])
 }
 
-/// Returns the hashes that kup 0.8.0 may have printed for a plan.
-pub(super) fn of_older_kup(plan: &Plan) -> Vec<String> {
-    let mut hashes = vec![plan::digest(plan)];
-    // That playbook lacked the setting.
-    if PlaybookId::of(&plan.title) == PlaybookId::BuiltIn("etcd-backup") {
-        let mut old = plan.clone();
-        old.params.shift_remove("snapshots");
-        hashes.push(plan::digest(&old));
-    }
-    // That playbook wrote out the undo of its `uncordon`.
-    if PlaybookId::of(&plan.title) == PlaybookId::BuiltIn("kubeadm-minor") {
-        hashes.push(plan::digest(&plan::with_drains_as_undos(plan)));
-    }
-    hashes
-}
-
-/// Names what has changed since a review, unless its hash is too short or too old for this. `reviewed` has only hex digits.
+/// Names what has changed since a review, unless its hash is too short or damaged. `reviewed` has only hex digits.
 pub(super) fn changes(reviewed: &str, plan: &Plan, paths: &WrittenPaths) -> Option<String> {
     let (start, check) = reviewed.get(..SHOWN_DIGITS)?.split_at(SHOWN_DIGITS - 2);
     if !digest(start).starts_with(check) {

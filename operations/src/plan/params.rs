@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
-use dsl::aliases::{self, ALIASES};
 use dsl::eval::Data;
-use dsl::program::{Param, Program};
+use dsl::former_names::FORMER_NAMES;
+use dsl::program::Program;
 use dsl::value::{Secret, Value};
 use engine::params::{self, GivenValue, Origin, RawValue};
 use indexmap::IndexMap;
@@ -16,7 +16,6 @@ use runtime::credentials;
 
 use crate::files::loader;
 use crate::files::paths::{absolute, folder_of};
-use crate::library::settings;
 use crate::options::{RunOptions, connection, split_setting, variable};
 use crate::{Error, Result};
 
@@ -42,25 +41,14 @@ pub(crate) fn read(args: &RunOptions) -> Result<Given> {
     Ok(given)
 }
 
-/// Gives each renamed setting its stored name, unless the playbook has a parameter with the current one.
-pub(crate) fn use_stored_names(program: &Program, given: &mut Given) -> Result<()> {
-    for (current, stored) in ALIASES {
-        let is_declared = |params: &[Param], name: &str| params.iter().any(|param| param.name == name);
-        let is_setting =
-            || is_declared(&program.params, stored) || is_declared(&settings::shared().params, stored);
-        if !given.contains_key(current) || is_declared(&program.params, current) || !is_setting() {
-            continue;
-        }
-        let Some(value) = given.shift_remove(current) else { continue };
-
-        let is_from_file = |value: &GivenValue| matches!(value.origin, Origin::Values(_));
-        match given.get(stored) {
-            Some(other) if is_from_file(other) == is_from_file(&value) => {
-                let message = format!("`{current}` is set twice: `{stored}` is its old name");
-                return Err(Error::usage(message).hint("remove one of them"));
-            }
-            Some(_) if is_from_file(&value) => {}
-            _ => _ = given.insert(stored.to_string(), value),
+/// Fails if the environment has a setting under its former name. Other unknown variables are ignored, so the value would be lost.
+fn refuse_former_variables(program: &Program) -> Result<()> {
+    let is_declared = |name: &str| program.params.iter().any(|param| param.name == name);
+    for (former, current) in FORMER_NAMES {
+        let name = variable_of(program, former);
+        if std::env::var_os(&name).is_some() && is_declared(current) && !is_declared(former) {
+            let error = Error::usage(format!("${name}: unknown parameter `{former}`"));
+            return Err(error.hint(format!("did you mean `{}`?", variable(current))));
         }
     }
     Ok(())
@@ -68,7 +56,7 @@ pub(crate) fn use_stored_names(program: &Program, given: &mut Given) -> Result<(
 
 /// Adds the values from the environment for the parameters of a playbook, and removes the values file's connection.
 pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()> {
-    use_stored_names(program, given)?;
+    refuse_former_variables(program)?;
     given.retain(|name, value| {
         let is_key = matches!(value.origin, Origin::Values(_)) && connection::KEYS.contains(&name.as_str());
         !is_key || program.params.iter().any(|param| param.name == *name)
@@ -91,11 +79,7 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
             continue;
         }
 
-        let current = aliases::current(&param.name);
-        let mut variable = variable_of(program, current);
-        if std::env::var_os(&variable).is_none() || program.params.iter().any(|other| other.name == current) {
-            variable = variable_of(program, &param.name);
-        }
+        let variable = variable_of(program, &param.name);
         let text = match std::env::var(&variable) {
             Ok(text) => text,
             Err(std::env::VarError::NotPresent) => continue,

@@ -142,7 +142,8 @@ fn expand(
 /// Makes a plan. The ports need write access only for the run.
 pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
     let planned = Box::pin(plan_as_given(ports, request.clone())).await?;
-    let Some(first) = canary::first_workers(&planned.plan, &planned.session.inventory) else {
+    let Some(first) = canary::first_workers(request.program, &planned.plan, &planned.session.inventory)
+    else {
         return Ok(planned);
     };
 

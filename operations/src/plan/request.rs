@@ -94,7 +94,6 @@ impl RunRequest {
         let is_param = program.params.iter().any(|param| param.name == ACCEPT);
         let values = args.values.as_deref().filter(|_| !is_param);
         let accepted_in_file = values.map(accept::read_file).transpose()?.unwrap_or_default();
-        params::use_stored_names(&program, &mut params)?;
         let unused = UnusedSettings::take(cx, &program, &extensions, &mut params)?;
         let playbook_dir = playbook_dir(file)?;
         let sources = checked.sources;

@@ -60,24 +60,19 @@ impl PlanReview {
     pub fn must_have_hash(&self, wanted: &str) -> Result<()> {
         // It is often copied from a ticket.
         let wanted = &wanted.trim().trim_end_matches('.').to_ascii_lowercase();
-        let is_wanted = |hash: &String| hash.starts_with(wanted.as_str());
-        let own = Some(hash::of(&self.plan, &self.paths)).filter(is_wanted);
-        let message =
-            if let Some(hash) = own.or_else(|| hash::of_older_kup(&self.plan).into_iter().find(is_wanted)) {
-                if wanted.len() >= 8 {
-                    // The run stores this form, so that the same command continues it.
-                    self.hash.get_or_init(|| hash);
-                    return Ok(());
-                }
-                format!("`--plan {wanted}` is too short to identify a plan; use at least 8 digits")
-            } else if wanted.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-                match hash::changes(wanted, &self.plan, &self.paths) {
-                    Some(changes) => format!("the plan has changed in {changes}"),
-                    None => format!("the plan has changed: its hash is {}, not `{wanted}`", self.hash()),
-                }
-            } else {
-                format!("`--plan {wanted}` is not a plan hash (expected hexadecimal digits)")
-            };
+        let message = if self.hash().starts_with(wanted.as_str()) {
+            if wanted.len() >= 8 {
+                return Ok(());
+            }
+            format!("`--plan {wanted}` is too short to identify a plan; use at least 8 digits")
+        } else if wanted.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            match hash::changes(wanted, &self.plan, &self.paths) {
+                Some(changes) => format!("the plan has changed in {changes}"),
+                None => format!("the plan has changed: its hash is {}, not `{wanted}`", self.hash()),
+            }
+        } else {
+            format!("`--plan {wanted}` is not a plan hash (expected hexadecimal digits)")
+        };
         Err(Error::new(Exit::Blocked, message).hint("review it again with `kup plan`"))
     }
 }

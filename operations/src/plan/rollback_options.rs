@@ -33,7 +33,7 @@ use crate::plan::review::PlanReview;
 use crate::playbook::compile;
 use crate::record::root_causes::{Blame, blames, is_caused_by_upgrade};
 use crate::record::run_record::RunRecord;
-use crate::wording::{count, setting_name};
+use crate::wording::count;
 
 /// Stands for the ID of the run, which does not exist yet.
 pub const RUN: &str = "RUN";
@@ -46,7 +46,7 @@ pub(crate) const LATER: &str = "later, ";
 
 /// The settings that would delay a way back, or that belong to the upgrade.
 const NOT_PASSED_ON: [&str; 7] =
-    ["window", "early", "soak", "canary_pods", "canary_question", "failures", "target"];
+    ["window", "first_workers", "soak", "canary_pods", "canary_question", "failures", "target"];
 
 /// A phase of a run with its own way back.
 pub struct RollbackPhase {
@@ -388,10 +388,7 @@ impl LaterRuns<'_> {
         let passed_on = self.plan.params.iter().filter(is_passed_on);
         set.iter()
             .cloned()
-            .chain(
-                passed_on
-                    .map(|(name, value)| format!("{}={}", setting_name(self.plan, name), written(value))),
-            )
+            .chain(passed_on.map(|(name, value)| format!("{name}={}", written(value))))
             .collect()
     }
 

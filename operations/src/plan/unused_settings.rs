@@ -1,7 +1,6 @@
 //! The shared settings that a playbook does not use. A values file describes a cluster for all playbooks, so most of them only
 //! get a note. A restriction is never dropped: a plan that would violate it is refused.
 
-use dsl::aliases;
 use dsl::eval::Data;
 use dsl::maintenance_window::Window;
 use dsl::program::{Effect, Kind, Param, Program, Property, WINDOW};
@@ -20,7 +19,7 @@ use crate::library::{settings, shipped};
 use crate::options::connection;
 use crate::{Context, Error, Exit, Notice, Result};
 
-const ROLLBACK_WINDOW: &str = "way_back";
+const ROLLBACK_WINDOW: &str = "rollback_window";
 
 /// The unused settings by name, each with its value and its source.
 #[derive(Clone, Default)]
@@ -78,19 +77,8 @@ impl UnusedSettings {
         let plan = &review.plan;
         let mut notes = Vec::new();
         if !self.0.is_empty() {
-            let names = Vec::from_iter(self.0.keys().map(|name| aliases::current(name))).join(", ");
+            let names = Vec::from_iter(self.0.keys().map(String::as_str)).join(", ");
             notes.push(format!("settings that this playbook does not use: {names}"));
-        }
-
-        for (current, stored) in aliases::ALIASES {
-            if plan.params.contains_key(current)
-                && plan.params.contains_key(stored)
-                && plan.shown_name(stored) == current
-            {
-                notes.push(format!(
-                    "`{current}` is your own parameter here; set kup's setting of that name as `{stored}`"
-                ));
-            }
         }
 
         let mut loops = plan.scope_ids().filter_map(|id| plan.lanes(id));
@@ -130,8 +118,7 @@ impl UnusedSettings {
         let mut errors = Vec::new();
         for (name, (value, origin)) in &self.0 {
             if let Some((why, fix)) = violation(name, value, plan, inventory) {
-                let shown = aliases::current(name);
-                let lift = format!("`--set {shown}={}`", off(name));
+                let lift = format!("`--set {name}={}`", off(name));
                 let hint = match (PlaybookId::of(&plan.title), name.as_str()) {
                     (PlaybookId::BuiltIn(_), "api_leave") => format!(
                         "remove the node from the load balancer by hand, run with {lift}, then add the node back"
@@ -139,7 +126,7 @@ impl UnusedSettings {
                     _ => format!("use {lift} to run without it, or {fix}"),
                 };
                 errors.push(ParamError {
-                    message: format!("this playbook cannot obey `{shown}` ({origin}): {why}"),
+                    message: format!("this playbook cannot obey `{name}` ({origin}): {why}"),
                     hint,
                     missing: None,
                 });
@@ -215,8 +202,8 @@ fn misplaced(name: &str, value: &GivenValue) -> Option<ParamError> {
 /// Returns the error for a name that is closest to an unused setting or a connection key, which the plan cannot suggest.
 fn typo(program: &Program, name: &str, origin: &Origin) -> Option<ParamError> {
     let known = program.params.iter().chain(&settings::shared().params);
-    let near = dsl::nearest(name, known.map(Param::shown_name).chain(connection::KEYS))?;
-    aliases::find(near, |near| find(program, near)).is_none().then(|| ParamError {
+    let near = dsl::nearest(name, known.map(|param| param.name.as_str()).chain(connection::KEYS))?;
+    find(program, near).is_none().then(|| ParamError {
         message: format!("{origin}: unknown parameter `{name}`"),
         hint: format!("did you mean `{near}`?"),
         missing: None,

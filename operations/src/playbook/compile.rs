@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use dsl::source::{BadScript, LoadError, Loader, Sources};
-use dsl::{CheckedProgram, aliases, check_any};
+use dsl::{CheckedProgram, check_any};
 use runtime::script;
 
 use super::shell;
@@ -202,5 +202,5 @@ pub fn own_digest(sources: &Sources) -> String {
 /// Returns whether a shipped playbook has a parameter or a setting.
 pub fn has_param(playbook: &Shipped, name: &str) -> bool {
     let program = check(Path::new(&playbook.path()), playbook.text, &[]).program;
-    program.is_some_and(|program| program.params.iter().any(|param| param.name == aliases::stored(name)))
+    program.is_some_and(|program| program.params.iter().any(|param| param.name == name))
 }

@@ -7,6 +7,7 @@ use engine::params::{self, GivenValue, Origin, ParamError, RawValue};
 use engine::plan::{self, Edits, NewSettings, Plan, PlanPair};
 use indexmap::IndexMap;
 use runtime::credentials::{MASK, in_value};
+use runtime::migration;
 use stdlib::inventory;
 
 use crate::identity::whoami;
@@ -17,7 +18,7 @@ use crate::record::stored_playbook::CheckedPlaybook;
 /// The settings whose effect the steps of a plan do not show, each with the reason why it stays.
 const FIXED: [(&str, &str); 2] = [
     ("gates", "it changes the gates file"),
-    ("smooth", "it changes flags that the first control plane node sets for all API servers"),
+    ("graceful_shutdown", "it changes flags that the first control plane node sets for all API servers"),
 ];
 
 /// Why a run cannot take new values.
@@ -64,7 +65,8 @@ pub(crate) fn change(
     let is_of_kup = |param: &Param| shipped::text(playbook.sources.path(param.span.file)).is_some();
     let only_own_settings = changed.iter().all(|param| param.is_setting && is_of_kup(param));
     let plans = PlanPair { old: &old, new: &new, only_own_settings };
-    let edits = Edits::find(&plans, stored).map_err(SettingsRefusal::OtherPlan)?;
+    let edits = Edits::find(&plans, &migration::with_current_keys(stored, &old))
+        .map_err(SettingsRefusal::OtherPlan)?;
     if !edits.have_effect(|id| saved.state().goes_back() || saved.scheduler().may_still_start(id)) {
         return Err(SettingsRefusal::NoEffect);
     }

@@ -34,7 +34,7 @@ use crate::record::summary::{Attempt, FailedAttempt, RunSummary};
 use crate::record::superseded::ChangingRun;
 use crate::record::time_spent::TimeSpent;
 use crate::record::{key, node_progress, selection};
-use crate::wording::{said_by, setting_name};
+use crate::wording::said_by;
 use crate::{Context, Error, Exit, Result, one_line};
 
 /// The record of a run.
@@ -317,7 +317,7 @@ impl RunRecord {
         let mut args = load_run_options(&self.folder)?;
         for (_, event) in &self.recorded.events {
             if let Event::SettingsChanged(new) = event {
-                new.settings.iter().for_each(|(name, value)| args.set_stored(self.plan(), name, value));
+                new.settings.iter().for_each(|(name, value)| args.set_value(name, value));
             }
         }
 
@@ -341,8 +341,7 @@ impl RunRecord {
         let default = Origin::Default.to_string();
         let is_given = |name: &String| plan.origins.get(name).is_some_and(|origin| *origin != default);
         let given = plan.params.iter().filter(|(name, _)| is_given(name));
-        let given: Vec<String> =
-            given.map(|(name, value)| format!("{}={}", setting_name(plan, name), value.brief())).collect();
+        let given: Vec<String> = given.map(|(name, value)| format!("{name}={}", value.brief())).collect();
         let given = if given.is_empty() { String::new() } else { format!(": {}", given.join(", ")) };
         one_line(&format!("{}{given}", plan.title))
     }

@@ -5,6 +5,7 @@ use dsl::check_any;
 use dsl::program::Program;
 use dsl::source::{LoadError, Loader, Sources};
 use runtime::journal::StoredPlaybook;
+use runtime::migration;
 
 use crate::library::{self, shipped};
 use crate::options::RunOptions;
@@ -32,7 +33,10 @@ pub(crate) fn to_store(sources: &Sources, args: &RunOptions) -> Option<StoredPla
 /// Returns the playbook of a run. For a run of kup 0.4.0 or older, its files must be on this machine and unchanged.
 pub(crate) fn read(saved: &RunRecord) -> Option<CheckedPlaybook> {
     let checked = match &saved.stored.playbook {
-        Some(stored) => check_any(&stored.root, &StoredFiles(stored), stdlib::PRELUDE),
+        Some(stored) => migration::check_playbook(stored.texts.clone(), |texts| {
+            let converted = StoredPlaybook { texts: texts.clone(), ..stored.clone() };
+            check_any(&stored.root, &StoredFiles(&converted), stdlib::PRELUDE)
+        }),
         None => {
             let args = load_run_options(&saved.folder)?;
             // A pipe cannot be read again.

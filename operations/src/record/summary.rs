@@ -351,11 +351,11 @@ impl RunSummary {
                     step.version = Some(version.clone());
                 }
                 // With a warning, the step may have done less than its check has announced.
-                let has_warnings = warnings.as_ref().is_some_and(|warnings| !warnings.is_empty());
+                let has_warnings = !warnings.is_empty();
                 step.outcome = if *changed && !step.change.is_empty() && !has_warnings {
                     step.change.as_str().into()
                 } else {
-                    Note::of_step(value, warnings.as_deref()).map(one_line)
+                    Note::of_step(value, warnings).map(one_line)
                 };
             }
             Event::StepFailed { step, attempt, failure } => {

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::aliases;
 use dsl::playbook_test::{
     Expectation, ExpectedMessage, Predicate, RunOutcome, SelectedArgument, StepOutcome, StepSelector, Test,
     TestAnswer, TestJoin, TestLeave, is_http_request,
@@ -249,10 +248,6 @@ impl TestRun {
         let is_unasked = |question: &&String| !asked.iter().any(|asked| asked.contains(question.as_str()));
         // The question is probably mistyped. Without a run, no expected outcome is met, not even `paused`.
         if let Some(question) = test.approved.iter().find(is_unasked) {
-            if !test.is_playbook {
-                // In a test of single steps, kup 0.1.0 took this line for a question about these steps.
-                self.outcome = Some(RunOutcome::Paused);
-            }
             let others = if asked.is_empty() { "nothing".to_string() } else { asked.join("; ") };
             return self.messages.push(format!("no step asks `{question}`; the plan asks: {others}"));
         }
@@ -572,8 +567,7 @@ fn has_argument(step: &Step, wanted: &SelectedArgument) -> bool {
         }
         (given, wanted) => wanted.is_some() && given == wanted.as_ref(),
     };
-    let renamed = wanted.text.replacen(&wanted.param, aliases::current(&wanted.param), 1);
-    is_given || is_shown(&wanted.text) || is_shown(&renamed)
+    is_given || is_shown(&wanted.text)
 }
 
 fn list(plan: &Plan, ids: &[StepId]) -> String {

@@ -3,7 +3,6 @@
 
 use std::path::Path;
 
-use dsl::aliases;
 use dsl::eval::Data;
 use engine::params::RawValue;
 use engine::problem::Accepted;
@@ -19,7 +18,6 @@ use crate::plan::unused_settings::is_for_playbook;
 use crate::record::run_record::RunRecord;
 use crate::record::stored_playbook;
 use crate::run::new_settings;
-use crate::wording::setting_name;
 use crate::{Context, Error, Exit, Result, one_line, shell_word};
 
 /// Fails if the command's `--values` contradicts the run. Otherwise returns warnings about the values that have no effect.
@@ -56,7 +54,7 @@ pub fn check(cx: &Context, saved: &RunRecord, verb: &str, set: &[String]) -> Res
 
     let overridden = params::pairs("--set", "VALUE", set)?;
     let mut changed = differences(saved, &first, &given);
-    changed.retain(|(key, _)| !overridden.keys().any(|name| aliases::stored(name) == aliases::stored(key)));
+    changed.retain(|(key, _)| !overridden.contains_key(key));
 
     let mut keys = Vec::new();
     let mut pairs = set.to_vec();
@@ -115,9 +113,6 @@ pub fn new_acceptances(saved: &RunRecord, file: &Path) -> Result<Vec<Accepted>> 
 /// Returns the parameters that differ, each with the file's value if it has a valid one.
 fn differences(saved: &RunRecord, first: &RunOptions, given: &Given) -> Vec<(String, Option<String>)> {
     let Some(playbook) = stored_playbook::read(saved) else { return Vec::new() };
-    let mut given = given.clone();
-    // A file with both names of a setting is compared by the old one.
-    _ = params::use_stored_names(&playbook.program, &mut given);
     let first_file = first.values.as_deref().and_then(Path::file_name);
 
     let mut found = Vec::new();
@@ -137,11 +132,9 @@ fn differences(saved: &RunRecord, first: &RunOptions, given: &Given) -> Vec<(Str
         let known = [saved.plan().params.get(name), saved.scheduler().plan().params.get(name)];
         match given.get(name).map(|given| given.value(&param.ty)) {
             Some(Ok(value)) if known.contains(&Some(&value)) => {}
-            Some(value) => {
-                found.push((setting_name(saved.plan(), name).to_string(), value.ok().as_ref().map(written)))
-            }
+            Some(value) => found.push((name.clone(), value.ok().as_ref().map(written))),
             None if first_file.is_some() && Path::new(origin).file_name() == first_file => {
-                found.push((setting_name(saved.plan(), name).to_string(), None));
+                found.push((name.clone(), None));
             }
             None => {}
         }

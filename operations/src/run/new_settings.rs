@@ -1,6 +1,5 @@
 //! Reads the values of `kup resume --set`, and explains why a run cannot take them.
 
-use dsl::aliases;
 use engine::params::GivenValue;
 use engine::plan::NewSettings;
 
@@ -29,14 +28,9 @@ pub fn read(saved: &RunRecord, pairs: &[String], why: &str) -> Result<Option<New
         let reason = "it was planned by an older kup, and its playbook has changed or is not on this machine";
         return Err(with_new_run(refuse(reason), saved, pairs));
     };
-    let mut given = texts.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect();
-    params::use_stored_names(&playbook.program, &mut given)?;
+    let given = texts.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect();
     url_credentials::refuse(&playbook.program, &playbook.sources, &given)?;
 
-    let stored_name = |name: &str| {
-        if given.contains_key(name) { name.to_string() } else { aliases::stored(name).to_string() }
-    };
-    let texts = texts.into_iter().map(|(name, text)| (stored_name(&name), text)).collect();
     match change(saved, &playbook, &texts) {
         Ok(None) => Ok(None),
         Ok(Some(SettingsChange { settings, plan })) => {
@@ -60,8 +54,7 @@ fn with_new_run(error: Error, saved: &RunRecord, pairs: &[String]) -> Error {
         return error.hint("then rerun the playbook with the new values; it does only the remaining work");
     };
     for (name, value) in pairs.iter().filter_map(|pair| split_setting(pair)) {
-        let name = if saved.plan().params.contains_key(name) { name } else { aliases::stored(name) };
-        args.set_stored(saved.plan(), name, value);
+        args.set_value(name, value);
     }
     error.hint(format!(
         "then start a new run for the remaining work: `{}`",

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use dsl::aliases;
 use dsl::program::TARGET;
 use dsl::value::{Minor, Version};
 use dsl::written::Desired;
@@ -123,7 +122,7 @@ impl Target {
     pub fn options(&self, upgrade: &UpgradeRequest) -> Result<RunOptions> {
         let Target { playbook: playbook @ Shipped { name, .. }, version, .. } = self;
         if let Some(param) = upgrade.own_options.iter().find(|param| !compile::has_param(playbook, param)) {
-            let option = aliases::current(param).replace('_', "-");
+            let option = param.replace('_', "-");
             let path = playbook.path();
             let message = format!("`--{option}` is not supported by std/{name}, the playbook for {version}");
             let hint = format!("remove it; see `kup doc {path}` for the parameters and rollback options");

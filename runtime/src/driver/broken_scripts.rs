@@ -58,7 +58,7 @@ pub fn broken_scripts(plan: &Plan, session: &Session) -> Vec<BrokenScript> {
         let events = steps.iter().filter_map(|id| Some((*id, event_of(plan, hook, *id)?)));
         let events = events.filter(|(_, context)| seen.insert((context.scope, context.step)));
         for (id, context) in events.take(MAX_EVENTS) {
-            let step_text = plan.step(id).stored_text();
+            let step_text = plan.step(id).text.clone();
             let known = [
                 ("node", context.node.unwrap_or("-")),
                 ("stage", context.scope.and_then(|scope| stage(plan, scope)).unwrap_or_default()),

@@ -70,8 +70,7 @@ impl Executor {
         };
 
         // The arguments of the steps can contain these variables, which the plan could not know.
-        let step_text = step.map(|step| step.stored_text()).unwrap_or_default();
-        let step_text = credentials::mask(&step_text);
+        let step_text = credentials::mask(step.map_or("", |step| &step.text));
         let variables = [
             ("node", node.unwrap_or("-")),
             ("reason", reason),

@@ -163,7 +163,7 @@ async fn end_work(
         | Event::UndoRetried { step, failure, .. }
         | Event::UndoFailed { step, failure } => {
             // More time could finish the work that a timeout has stopped.
-            let slack = if failure.is_timeout() { 0 } else { SLACK };
+            let slack = if failure.timed_out { 0 } else { SLACK };
             under_way.stop(*step, slack).await;
         }
         // The earlier work of the step is over. A change gets the time that it had, and other work only a moment.

@@ -50,7 +50,7 @@ impl ScriptContext<'_> {
         let of_step = step.map(|step| {
             record([
                 ("key", text(&step.key)),
-                ("text", text(&credentials::mask(&step.stored_text()))),
+                ("text", text(&credentials::mask(&step.text))),
                 ("verb", text(&step.action)),
             ])
         });

@@ -191,7 +191,6 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
     let origins = IndexMap::new();
     Plan {
         brackets: Vec::new(),
-        own_names: Vec::new(),
         implies_first_workers: false,
         workloads: None,
         attachments: Vec::new(),

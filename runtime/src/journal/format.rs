@@ -1,17 +1,14 @@
-//! The format of the journal's lines, version 1. [`Event`] defines the fields of the events.
+//! The format of the journal's lines, version 1. [`engine::event::Event`] defines the fields of the events.
 //!
 //! ```text
 //! {"kup":"journal","v":1,"run":..,"plan":..,"seed":..,"check":"<sha256 of the line without this>"}
-//! {"seq":1,"at":0,"event":{"type":"run_started"},"chain":"<sha256 of chain 0 + the line without this>"}
-//! {"seq":2,"at":0,"event":{..},"chain":"<sha256 of chain 1 + ..>"}       chain 0 = "kup journal 1 " + plan
+//! {"seq":1,"at":0,"event":{"type":"run_started"},"v":2,"chain":"<sha256 of chain 0 + the line without this>"}
+//! {"seq":2,"at":0,"event":{..},"v":2,"chain":"<sha256 of chain 1 + ..>"}  chain 0 = "kup journal 1 " + plan
 //! ```
 //!
 //! "The line without this" is the line up to the last `,"chain":`, followed by the closing brace. So
 //! `printf %s%s CHAIN LINE | sha256sum` verifies a line by hand.
 
-use std::borrow::Cow;
-
-use engine::event::Event;
 use engine::hash::Sha256;
 use serde::{Deserialize, Serialize};
 
@@ -19,6 +16,9 @@ use super::JournalError;
 
 /// The version of the format that this version of kup writes.
 pub const VERSION: u32 = 1;
+
+/// The version of the events that this version of kup writes.
+pub(super) const EVENT_VERSION: u32 = 2;
 
 /// The first line of a journal, which identifies the run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,13 +55,16 @@ pub struct JournalHeader {
 /// A line after the header, without its chain hash. Its event uses the keys of [`engine::keys::Keys::in_journal`].
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Record<'e> {
+pub(super) struct Record<E> {
     pub(super) seq: u64,
     pub(super) at: u64,
     /// Replaces [`JournalHeader::clock`] from this record on, because `at` stops during a pause and while the machine sleeps.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) clock: Option<u64>,
-    pub(super) event: Cow<'e, Event>,
+    pub(super) event: E,
+    /// The version of the event. Each record has its own, because kup appends to the journals of earlier versions.
+    #[serde(default)]
+    pub(super) v: u32,
 }
 
 impl JournalHeader {

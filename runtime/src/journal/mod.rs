@@ -14,10 +14,9 @@
 //! Invariant: an event is appended and synced before its effect starts, and a failed write is never retried.
 //! After a failed write or sync, the content of the disk is unknown, so the run ends there.
 //!
-//! Events, plans and inventories define the format, and kup must read every older journal and write it back
-//! unchanged. Never change the meaning of a field. Give a new one `#[serde(default)]` and
-//! `skip_serializing_if`. If it changes what a plan does, add it to `engine/src/plan/digest.rs` only when it
-//! is set, so that older plans keep their hash. Then run `tests/run.sh released`.
+//! Events, plans and inventories define the format, and kup must open every older run. Give a new field
+//! `#[serde(default)]`. For any other change, raise the version and add a conversion to [`crate::migration`].
+//! Then run `tests/run.sh released`.
 
 mod format;
 mod masked;
@@ -139,7 +138,7 @@ impl JournalError {
                  or check the nodes and start a new run"
             ),
             Self::Version(found) => format!(
-                "the journal has format version {found}, but this kup reads version {VERSION}; use the kup version that wrote it"
+                "the run has format version {found}, which this kup cannot read; use the kup version that wrote it"
             ),
             Self::OtherRun { found, wanted } => format!(
                 "the journal belongs to another run: it was written for plan {found}, not {wanted}; \

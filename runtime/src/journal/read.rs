@@ -3,9 +3,12 @@
 
 use engine::event::Event;
 use engine::keys::Keys;
+use engine::plan::Plan;
+use serde_json::value::RawValue;
 
 use super::JournalError;
-use super::format::{JournalHeader, Record, digest, unseal};
+use super::format::{EVENT_VERSION, JournalHeader, Record, digest, unseal};
+use crate::migration;
 
 /// The content of a journal.
 #[derive(Clone, Debug, PartialEq)]
@@ -50,9 +53,10 @@ impl Records {
         last.map(|(time, (at, _))| time.saturating_sub(*at)).or(self.header.clock)
     }
 
-    /// Parses a journal. `plan` is the digest of the plan that the journal must belong to.
-    pub fn read(bytes: &[u8], keys: &Keys, plan: &str) -> Result<Records, JournalError> {
-        let (header, mut offset) = read_header(bytes, plan)?;
+    /// Parses a journal, which must belong to the plan with this digest.
+    pub fn read(bytes: &[u8], plan: &Plan, plan_digest: &str) -> Result<Records, JournalError> {
+        let (header, mut offset) = read_header(bytes, plan_digest)?;
+        let keys = Keys::new(plan);
         let mut events = Vec::new();
         let mut chain = header.chain();
         let mut clock = header.clock;
@@ -72,9 +76,12 @@ impl Records {
             };
 
             // The hash is right, so the line was written to its end, and a crash cannot be the reason for an error.
-            let record: Record<'_> = keys
-                .in_journal(|| serde_json::from_str(&body))
-                .map_err(|e| damaged(offset, format!("cannot parse the line: {e}")))?;
+            let unreadable = |error| damaged(offset, format!("cannot parse the line: {error}"));
+            let record: Record<&RawValue> = serde_json::from_str(&body).map_err(unreadable)?;
+            if record.v > EVENT_VERSION {
+                return Err(JournalError::Version(record.v.into()));
+            }
+            let event = keys.in_journal(|| read_event(&record, plan)).map_err(unreadable)?;
             let expected = events.len() as u64 + 1;
             if record.seq != expected {
                 return Err(damaged(offset, format!("found record {} instead of {expected}", record.seq)));
@@ -84,7 +91,7 @@ impl Records {
             if let Some(clock) = clock {
                 times.push(clock.saturating_add(record.at));
             }
-            events.push((record.at, record.event.into_owned()));
+            events.push((record.at, event));
             chain = hash;
             offset += length.map_or(rest.len(), |n| n + 1);
         }
@@ -95,6 +102,16 @@ impl Records {
         let incomplete = if bytes > 0 { Some(IncompleteRecord { offset: end, bytes }) } else { None };
         Ok(Records { header, events, times, incomplete, chain, end })
     }
+}
+
+fn read_event(record: &Record<&RawValue>, plan: &Plan) -> serde_json::Result<Event> {
+    if record.v == EVENT_VERSION {
+        return serde_json::from_str(record.event.get());
+    }
+    let mut event = serde_json::from_str(record.event.get())?;
+    migration::convert_event(&mut event, plan);
+    // `from_value` would compile a second parser for all events.
+    serde_json::from_str(&event.to_string())
 }
 
 /// Parses the first line. Also returns the offset of the first record.

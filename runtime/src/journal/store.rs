@@ -205,7 +205,9 @@ impl RunDir {
 
     /// Reads another file of the run.
     pub fn read_json<T: DeserializeOwned>(&self, file: &str) -> io::Result<T> {
-        Ok(serde_json::from_slice(&fs::read(self.path.join(file))?)?)
+        let mut json = serde_json::from_slice(&fs::read(self.path.join(file))?)?;
+        crate::migration::convert_options(file, &mut json, || Some(self.load().ok()?.plan));
+        Ok(serde_json::from_value(json)?)
     }
 
     /// Writes another file of the run, without a sync.
@@ -237,7 +239,7 @@ impl RunDir {
         let path = self.journal();
         let keys = Keys::new(plan);
         let line = header.write()?;
-        let recorded = Records::read(line.as_bytes(), &keys, &header.plan)?;
+        let recorded = Records::read(line.as_bytes(), plan, &header.plan)?;
         let begun = OpenOptions::new().append(true).create_new(true).mode(0o600).open(&path);
         let mut file = begun.map_err(JournalError::not_started(&path))?;
         self.lock(&file)?;
@@ -266,7 +268,7 @@ impl RunDir {
         let path = self.journal();
         tracing::debug!("reading the journal of run {}", self.run);
         let bytes = fs::read(&path).map_err(JournalError::read(&path))?;
-        let records = Records::read(&bytes, &Keys::new(&stored.plan), &stored.digest)?;
+        let records = Records::read(&bytes, &stored.plan, &stored.digest)?;
         records.events.iter().for_each(|(_, event)| credentials::learn_event(event));
         Ok(records)
     }

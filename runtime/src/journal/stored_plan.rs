@@ -1,4 +1,4 @@
-//! The file `plan.json`, version 1: the plan of a run and the inventory that it was made from. With it, a
+//! The file `plan.json`, version 2: the plan of a run and the inventory that it was made from. With it, a
 //! later version of kup can finish a run that an older one started.
 
 use std::collections::BTreeMap;
@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 
 use super::JournalError;
 use super::format::{checked, digest, unseal};
+use crate::migration;
 
 /// The version of `plan.json` that this version of kup writes.
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 
 /// Everything that a run needs besides its journal.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -56,18 +57,21 @@ impl StoredPlan {
 
     /// Reads the content of `plan.json`.
     pub fn from_json(text: &str) -> Result<StoredPlan, JournalError> {
-        let any: serde_json::Value = serde_json::from_str(text).map_err(JournalError::content)?;
+        let mut any: serde_json::Value = serde_json::from_str(text).map_err(JournalError::content)?;
         if any["kup"] != "plan" {
             return Err(JournalError::content("it is not a kup plan"));
         }
         let version = any["v"].as_u64().unwrap_or_default();
-        if version != u64::from(VERSION) {
+        if !(1..=u64::from(VERSION)).contains(&version) {
             return Err(JournalError::Version(version));
         }
         let sealed = unseal(text.trim_end(), "check").filter(|(body, check)| digest("", body) == *check);
         if sealed.is_none() {
             let reason = "it does not match its checksum; restore it from a copy, or start a new run";
             return Err(JournalError::content(reason));
+        }
+        if version == 1 {
+            migration::convert_plan(&mut any);
         }
         let stored: StoredPlan = serde_json::from_value(any).map_err(JournalError::content)?;
         if !stored.plan.is_consistent() {

@@ -1,6 +1,5 @@
 //! Writes a journal: one write and one sync for all events of a round.
 
-use std::borrow::Cow;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::PathBuf;
@@ -11,7 +10,7 @@ use engine::event::Event;
 use engine::keys::Keys;
 
 use super::JournalError;
-use super::format::{Record, digest, seal};
+use super::format::{EVENT_VERSION, Record, digest, seal};
 use super::read::Records;
 
 /// The destination of a journal: a file, or a replacement that simulates disk errors in tests.
@@ -191,7 +190,7 @@ impl Journal {
         for (at, event) in events {
             self.seq += 1;
             self.at = *at;
-            let record = Record { seq: self.seq, at: *at, clock: clock.take(), event: Cow::Borrowed(event) };
+            let record = Record { seq: self.seq, at: *at, clock: clock.take(), event, v: EVENT_VERSION };
             let begin = self.lines.len();
             let written = self.keys.in_journal(|| serde_json::to_writer(&mut self.lines, &record));
             written.map_err(JournalError::content)?;

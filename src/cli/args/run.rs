@@ -40,7 +40,7 @@ pub(crate) struct RunArgs {
     #[arg(value_parser = whole_number::<u32>, allow_negative_numbers = true)]
     failures: Option<u32>,
     /// Rollback window: how long `kup rollback` can restore the old version, e.g. 7d.
-    #[arg(long, alias = "way-back", value_name = "DURATION")]
+    #[arg(long, value_name = "DURATION")]
     rollback_window: Option<String>,
     /// Add an extension, e.g. `std/ceph` or your own file. Can be repeated.
     #[arg(long, value_name = "FILE")]
@@ -173,13 +173,12 @@ impl RunArgs {
         RunArgs { file: self.options().file, sim: Some(shape), ..self.clone() }
     }
 
-    /// Returns the settings that were given by their own option, such as `way_back` by `--rollback-window`, with their values.
+    /// Returns the settings that were given by their own option, such as `rollback_window` by `--rollback-window`, with their values.
     fn named_settings(&self) -> Vec<(&'static str, String)> {
         let settings = [
             ("window", self.window.clone()),
             ("failures", self.failures.map(|number| number.to_string())),
-            // A playbook can have its own `rollback_window`.
-            ("way_back", self.rollback_window.clone()),
+            ("rollback_window", self.rollback_window.clone()),
         ];
         settings.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
     }

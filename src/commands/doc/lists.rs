@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use dsl::{aliases, vocabulary};
+use dsl::vocabulary;
 use operations::library::shipped;
 use operations::options::RunOptions;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster};
@@ -115,7 +115,7 @@ fn kind_of_cluster(cli: &Cli) -> Option<ClusterKind> {
 pub(super) fn verbs<'v>(answer: &mut Answer, verbs: impl IntoIterator<Item = &'v VerbDoc>) {
     for verb @ VerbDoc { name, module, .. } in verbs {
         answer.object(verb, |layout| {
-            row(layout, aliases::current(name), &format!("{}  {DIM}{module}{RESET}", verb.first_sentence()))
+            row(layout, name, &format!("{}  {DIM}{module}{RESET}", verb.first_sentence()))
         });
     }
 }

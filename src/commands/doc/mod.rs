@@ -7,7 +7,6 @@ mod lists;
 use std::fs;
 use std::path::Path;
 
-use dsl::aliases;
 use dsl::explanation::explanations;
 use dsl::vocabulary::{self, Word};
 use operations::library::shipped;
@@ -178,7 +177,7 @@ fn add_settings(answer: &mut Answer, file: &str) -> Result<()> {
 
 /// Adds the verb with a name, or else lists those that begin with it. Returns false if there are none.
 fn add_verbs(answer: &mut Answer, reference: &FullReference, name: &str, source: bool) -> bool {
-    if let Some(verb) = reference.verbs().find(|verb| verb.name == aliases::stored(name)) {
+    if let Some(verb) = reference.verbs().find(|verb| verb.name == name) {
         match reference.modules.iter().find(|module| source && module.name == verb.module) {
             Some(module) => answer.text(module.text),
             None => answer.object(verb, |layout| verb_text(verb, layout)),
@@ -187,14 +186,12 @@ fn add_verbs(answer: &mut Answer, reference: &FullReference, name: &str, source:
     }
 
     let start = format!("{name} ");
-    let longer: Vec<&VerbDoc> =
-        reference.verbs().filter(|verb| aliases::current(&verb.name).starts_with(&start)).collect();
+    let longer: Vec<&VerbDoc> = reference.verbs().filter(|verb| verb.name.starts_with(&start)).collect();
     lists::verbs(answer, longer.iter().copied());
     !longer.is_empty()
 }
 
 fn verb_text(VerbDoc { name, module, doc, header, .. }: &VerbDoc, layout: Layout) -> String {
-    let name = aliases::current(name);
     let indented = |text: &str| text.lines().map(|line| format!("\n  {line}")).collect::<String>();
     let mut about = doc.clone();
     if layout != Layout::UNLIMITED {
@@ -251,7 +248,7 @@ fn add_words(answer: &mut Answer, topic: &str, source: bool) -> bool {
 /// Adds the playbook or the error with this name, and the pages that mention it. Returns false if there are none.
 fn add_search(answer: &mut Answer, reference: &FullReference, topic: &str, has_entry: bool) -> bool {
     let namesake = namesake(reference, topic);
-    let hits = search(pages::all(), aliases::current(topic));
+    let hits = search(pages::all(), topic);
     if namesake.is_none() && hits.is_empty() {
         return false;
     }
@@ -311,7 +308,7 @@ fn not_found(reference: &FullReference, topic: &str) -> Error {
     let names = reference.verbs().map(|verb| verb.name.as_str());
     let names = names.chain(reference.modules.iter().map(|module| module.name));
     let names = names.chain(pages::all().map(|page| page.name));
-    let names = names.chain(pages::other_names().map(|(other, _)| other.trim_start_matches("guides/")));
+    let names = names.chain(pages::other_names().map(|(other, _)| other));
     match dsl::nearest(topic, names) {
         Some(name) => error.hint(format!("did you mean `{name}`?")),
         None => error.hint("no page mentions it; `kup doc` lists the topics"),

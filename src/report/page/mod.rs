@@ -19,7 +19,7 @@ use operations::plan::laws;
 use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::{Activity, Attempt, Period, RecordedDecision, StepResult, StepSummary};
-use operations::wording::{clock, count, setting_name, took};
+use operations::wording::{clock, count, took};
 use operations::{one_line, printable};
 use stdlib::host::log_cause::chain;
 
@@ -253,7 +253,6 @@ fn parameters(plan: &Plan, are_defaults: bool) -> String {
             continue;
         }
 
-        let name = setting_name(plan, name);
         params.push(match origin {
             Some(origin) if !is_default => format!("{name} = {} ({origin})", value.brief()),
             Some(_) | None => format!("{name} = {}", value.brief()),

@@ -283,7 +283,7 @@ impl PlanView<'_> {
             text +=
                 &format!(" In addition to the upstream procedure, kup {extras}. See `kup doc how-it-works`.");
         }
-        if self.review.plan.params.get("smooth") == Some(&Value::Bool(true)) {
+        if self.review.plan.params.get("graceful_shutdown") == Some(&Value::Bool(true)) {
             text += " `graceful_shutdown` adds API server flags that remain after the run.";
         }
         let args = &self.args.clone().with_exact_version();

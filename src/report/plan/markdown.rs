@@ -152,7 +152,7 @@ mod tests {
             assert_eq!(in_each_place(&literal(text)), [text; 3]);
         }
         assert_eq!(literal("https://a.example/?b=1&c=2#d"), "<https://a.example/?b=1&c=2#d>");
-        assert_eq!(literal("way_back=1.5h"), "way_back=1.5h");
+        assert_eq!(literal("rollback_window=1.5h"), "rollback_window=1.5h");
     }
 
     #[test]

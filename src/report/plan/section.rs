@@ -8,8 +8,8 @@ use crate::style::{BOLD, RESET};
 /// The width of the column with the labels.
 pub(super) const LABEL_WIDTH: usize = 10;
 
-/// The labels that released versions gave these sections in a pipe. Scripts match them, so they follow the heading.
-const RELEASED_LABELS: [(&str, &str); 2] = [("Checks", "verdict"), ("Rollback", "way back")];
+/// The labels that the manual promises to scripts. In a pipe, they follow the heading.
+const SCRIPT_LABELS: [(&str, &str); 2] = [("Checks", "verdict"), ("Rollback", "way back")];
 
 /// One section.
 #[derive(Default)]
@@ -76,7 +76,7 @@ impl Section {
             LABEL_WIDTH
         } else {
             let mut row = format!("{BOLD}{}{RESET}:", self.label.to_lowercase());
-            if let Some((_, released)) = RELEASED_LABELS.iter().find(|(label, _)| *label == self.label) {
+            if let Some((_, released)) = SCRIPT_LABELS.iter().find(|(label, _)| *label == self.label) {
                 row += &format!("\n{released}:");
             }
             rows.push(format!("{row} {}", self.head).trim_end().to_string());

@@ -10,7 +10,6 @@ use operations::plan::checks::drains::order_line;
 use operations::plan::rollback_options::{RUN, end_of_rollback};
 use operations::record::cluster_name::ClusterName;
 use operations::record::cluster_summary::ClusterSummary;
-use operations::wording::setting_name;
 use stdlib::tables::Tables;
 
 use super::impact::{self, Headline};
@@ -130,7 +129,7 @@ impl PlanView<'_> {
         let mut values = Vec::new();
         for (name, value) in plan.params.iter().filter(|(name, _)| plan.is_set(name)) {
             if name != "target" || self.upgrade().is_none() {
-                values.push(format!("{}={}", setting_name(plan, name), value.brief()));
+                values.push(format!("{name}={}", value.brief()));
             }
         }
 
@@ -281,9 +280,8 @@ impl PlanView<'_> {
         let params = &self.review.plan.params;
         let now = self.review.session.inventory.version.as_ref();
         let is_patch = self.review.plan.target().zip(now).is_some_and(|(to, now)| to.minor() == now.minor());
-        if !later.is_empty() && !is_patch && params.get("way_back") == Some(&Value::Duration(0)) {
-            let name = setting_name(&self.review.plan, "way_back");
-            section.lines.push(Line::of(&format!("with `--set {name}=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`")));
+        if !later.is_empty() && !is_patch && params.get("rollback_window") == Some(&Value::Duration(0)) {
+            section.lines.push(Line::of("with `--set rollback_window=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`"));
         }
         section
     }

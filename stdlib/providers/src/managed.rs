@@ -243,7 +243,7 @@ fn note_silence(cx: &Context, handle: &Value, failure: Failure) -> Result<Value>
 
 /// Returns how long the playbook keeps a way back open. Plans that an older version of kup saved do not have this argument.
 pub(crate) fn rollback_window(cx: &Context) -> Duration {
-    args::duration(cx, "way_back").unwrap_or_default()
+    args::duration(cx, "rollback_window").unwrap_or_default()
 }
 
 /// Refuses a way back that is longer than the provider keeps it open.

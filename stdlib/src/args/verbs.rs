@@ -400,10 +400,10 @@ impl VerbArgs for KubeadmApplyArgs {
     const VERBS: &'static [&'static str] = &["kubeadm upgrade apply"];
 }
 
-/// The argument `overwrite_edits`, by the name that plans store.
+/// The argument `overwrite_edits`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct OverwriteEditsArgs {
-    lost: Option<String>,
+    overwrite_edits: Option<String>,
 }
 
 impl VerbArgs for OverwriteEditsArgs {
@@ -414,12 +414,12 @@ impl VerbArgs for OverwriteEditsArgs {
 impl OverwriteEditsArgs {
     /// Returns whether the step may lose the edits that kup cannot keep.
     pub fn allows(&self) -> bool {
-        self.lost.as_deref() == Some("allow")
+        self.overwrite_edits.as_deref() == Some("allow")
     }
 
     /// Returns the same for the steps of a plan that have no such argument.
     pub fn allowed_by(plan: &Plan) -> bool {
-        plan.params.get("lost").and_then(Value::as_text) == Some("allow")
+        plan.params.get("overwrite_edits").and_then(Value::as_text) == Some("allow")
             || plan.steps.iter().filter_map(Self::of_step).any(|args| args.allows())
     }
 }

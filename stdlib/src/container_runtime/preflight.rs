@@ -110,19 +110,11 @@ async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option
 
     let release = match &installed.source {
         Source::Package(_) => check_package(cx, &host, &mut installed, &mut findings).await?,
-        Source::Files(folder) => match Store::of_goal(cx, &host, &installed, folder).await {
-            Ok(store) => Some(store.release),
-            // A playbook of kup 0.5.0 names its mirror only to the download.
-            Err(failure) if !is_strict && args::optional_text(cx, "from").is_none() => {
-                findings.warn(RUNTIME.at(&node.name, failure.message).with_hint(failure.hint));
-                Some(installed.goal.to_string())
-            }
-            Err(failure) => return Err(failure),
-        },
+        Source::Files(folder) => Some(Store::of_goal(cx, &host, &installed, folder).await?.release),
     };
     // Without an offered release, `auto` has no step to judge.
     if (release.is_some() || setting != AUTO)
-        && let Some(finding) = upgrade_path::judge(cx, &host, &installed).await?
+        && let Some(finding) = upgrade_path::judge(&host, &installed).await?
     {
         findings.put(is_strict, finding);
     }

@@ -18,7 +18,7 @@ use crate::host::runtimes::{self, AgeSeverity};
 use crate::verb::Result;
 
 /// Returns the finding for a step that the makers of a runtime do not support. Its name is the same on all nodes with this step.
-pub(super) async fn judge(cx: &Context, host: &Host, installed: &Installed) -> Result<Option<Finding>> {
+pub(super) async fn judge(host: &Host, installed: &Installed) -> Result<Option<Finding>> {
     let Installed { release: now, goal, .. } = installed;
     let runtime = runtime_of(host)?;
     let name = &runtime.name;
@@ -35,12 +35,6 @@ pub(super) async fn judge(cx: &Context, host: &Host, installed: &Installed) -> R
         return Ok(None);
     };
 
-    // Up to kup 0.5.0, the place of this finding was the node.
-    let of_node = RUNTIME.on(&host.name, &text);
-    if cx.accepted.contains(&of_node.name()) {
-        return Ok(Some(of_node));
-    }
-
     let minor = |release: &str| line(release).iter().map(u32::to_string).collect::<Vec<_>>().join(".");
     let no_other = "the repositories have no version with a supported upgrade path; if you accept this one, kup tests each node and can roll back";
     let finding = RUNTIME.at(&format!("{}-to-{}", minor(now), minor(&goal.0)), text);
@@ -49,7 +43,7 @@ pub(super) async fn judge(cx: &Context, host: &Host, installed: &Installed) -> R
 
 /// Fails if the step is not supported, and nobody has accepted this.
 pub(super) async fn expect_decided(cx: &Context, host: &Host, installed: &Installed) -> Result<()> {
-    match judge(cx, host, installed).await? {
+    match judge(host, installed).await? {
         Some(finding) if !cx.accepted.contains(&finding.name()) => Err(Failure::of(vec![finding])),
         _ => Ok(()),
     }

@@ -344,7 +344,7 @@ impl Cluster {
         let Workload { namespace, kind, stable_name, .. } = workload;
         let entry = self.apps.entry(format!("{namespace}/{kind}/{stable_name}"));
         let index = AppId(entry.index());
-        let app = entry.or_insert_with(|| App {
+        entry.or_insert_with(|| App {
             name: workload.name_in_plan(),
             workload: workload.to_string(),
             is_job: kind == "Job",
@@ -353,21 +353,10 @@ impl Cluster {
             ..App::default()
         });
 
-        // An older kup has named the workload after the owner or the pod.
-        let own_name = owner.map_or(&pod.target.name, |owner| &owner.name);
-        if kind != "Deployment" && own_name != stable_name {
-            app.former_names.push(format!("{namespace}/{own_name}"));
-        }
         if let Some(owner) = owner {
             self.owners.insert(owner.uid.clone(), index);
         }
         index
-    }
-
-    /// Returns the names that kup 0.4.0 had for the pods of a workload: those of their Jobs, or their own.
-    pub fn former_names(&self, workload: &str) -> Vec<&str> {
-        let own = self.apps.values().filter(|app| app.name == workload);
-        own.flat_map(|app| &app.former_names).map(String::as_str).collect()
     }
 
     /// Connects the pods with their nodes, budgets and webhooks. All pods must have been added.

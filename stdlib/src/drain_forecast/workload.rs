@@ -16,8 +16,6 @@ pub(super) struct App {
     pub(super) name: String,
     /// The name that a run has for the workload of its first pod: `NAMESPACE/KIND/NAME`.
     pub(super) workload: String,
-    /// The names that kup 0.4.0 had for its pods, if they were different.
-    pub(super) former_names: Vec<String>,
     /// Its Deployment or StatefulSet, as far as kup could read it.
     pub(super) controller: Controller,
     /// Whether a person has accepted that a drain evicts its last ready pod.

@@ -38,7 +38,7 @@ impl KnownFailure {
     /// Returns the suggestion with its remedies. The table of a user can have them only in its sentences.
     pub(crate) fn advice(&self) -> Advice {
         if self.set.is_none() && !TABLE.is_built_in() {
-            return Advice::parse(&self.hint);
+            return Advice::with_remedies(&self.hint, runtime::migration::remedies_in(&self.hint));
         }
         let remedies = self.set.iter().flatten().map(|(name, value)| Remedy::set(name, value));
         Advice::with_remedies(&self.hint, remedies.collect())

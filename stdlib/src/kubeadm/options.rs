@@ -81,7 +81,7 @@ impl Options {
         let mut options = Options {
             patches: patches(cx)?.map(str::to_string),
             emulate: args::is_true(cx, "emulate"),
-            graceful_shutdown: args::is_true(cx, "smooth"),
+            graceful_shutdown: args::is_true(cx, "graceful_shutdown"),
             skipped: list("skip_phases")?,
             spared: Installer::of(&cx.inventory).map(|tool| tool.own_phases.clone()).unwrap_or_default(),
             ignored: list("ignore_preflight_errors")?,

@@ -46,7 +46,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("try node", TryNode),
         verb("try new node", TryNewNode),
         verb("wait gpus", wait_gpus::WaitGpus),
-        verb("note pods", wait_pods::NotePods),
+        verb("record pods", wait_pods::NotePods),
         verb("wait pods", wait_pods::WaitPods),
         verb("leave service", service::LeaveService),
         verb("return to service", service::ReturnToService),

@@ -97,11 +97,7 @@ impl Tool for Apt {
         let expected = &["Unable to locate package", "No matching"];
 
         // apt silently leaves out a source that only root can read.
-        let output = match query(packages.host, command.clone().as_root(), expected).await {
-            // A sudoers file that lists the programs of an older kup lacks apt-cache.
-            Err(failure) if failure.class == Class::Final => query(packages.host, command, expected).await?,
-            result => result?,
-        };
+        let output = query(packages.host, command.as_root(), expected).await?;
         Ok(madison(&output.stdout))
     }
 

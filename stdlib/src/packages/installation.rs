@@ -8,7 +8,7 @@ use dsl::value::Value;
 use engine::problem::Failure;
 use indexmap::IndexMap;
 use runtime::action::{Context, Progress};
-use runtime::failed_read::{OrLog, if_available};
+use runtime::failed_read::OrLog;
 use runtime::port::Output;
 use serde::{Deserialize, Serialize};
 
@@ -60,7 +60,7 @@ pub(crate) struct Before {
 impl Before {
     pub(crate) async fn read(cx: &Context, packages: &Packages<'_>, names: &[String]) -> Result<Before> {
         let installed = packages.installed(names).await?;
-        let notes = notes_of(cx, packages.host, names).await?;
+        let notes = notes_of(packages.host, names).await?;
         Before::with_holds(cx, packages, names, installed, &notes).await
     }
 
@@ -72,7 +72,7 @@ impl Before {
         fits: impl Fn(&Package) -> bool,
     ) -> Result<Option<Before>> {
         let installed = packages.installed(names).await?;
-        let notes = notes_of(cx, packages.host, names).await?;
+        let notes = notes_of(packages.host, names).await?;
         if installed.len() == names.len() && installed.iter().all(fits) && notes.is_empty() {
             return Ok(None);
         }
@@ -296,10 +296,8 @@ async fn are_installed(packages: &Packages<'_>, exact: &[Package]) -> Result<boo
 }
 
 /// Returns the files of all runs that name one of these packages.
-async fn notes_of(cx: &Context, host: &Host, names: &[String]) -> Result<Vec<HoldNote>> {
-    // The sudo rules of an older kup may not allow `ls`.
-    let own = || vec![background::step_file(cx, holds::ENDING)];
-    let files = if_available(host.files("-A", FOLDER).await)?.unwrap_or_else(own);
+async fn notes_of(host: &Host, names: &[String]) -> Result<Vec<HoldNote>> {
+    let files = host.files("-A", FOLDER).await?;
     let mut notes = holds::read(host, &files).await?;
     notes.retain(|note| note.packages.iter().any(|name| names.contains(name)));
     Ok(notes)
@@ -307,7 +305,7 @@ async fn notes_of(cx: &Context, host: &Host, names: &[String]) -> Result<Vec<Hol
 
 /// Removes packages from the files of other steps. The file of this step must have them already.
 async fn take_over(cx: &Context, host: &Host, held: &[String]) -> Result<()> {
-    for mut note in notes_of(cx, host, held).await? {
+    for mut note in notes_of(host, held).await? {
         if note.path != held_file(cx) {
             note.packages.retain(|name| !held.contains(name));
             holds::write(host, &note.path, &note.packages).await?;

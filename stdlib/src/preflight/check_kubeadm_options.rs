@@ -58,7 +58,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         findings.named.extend(returns(cx, &kube, &to, addon).await?);
     }
     if let Some(node) = upgraded {
-        let refuse = !args::is(cx, "lost", "allow");
+        let refuse = !args::is(cx, "overwrite_edits", "allow");
         for addon in edited_addons::find(cx, &Host::named(cx, node), &to, &options).await? {
             // An installer such as Kubespray edits the add-ons itself, and the plan names it elsewhere.
             findings.warnings.extend(addon.announcement().filter(|_| Installer::of(&cx.inventory).is_none()));
@@ -227,7 +227,7 @@ mod tests {
         );
         let failure = on("v2", "v1.31.9", &[]).await.unwrap_err();
         assert_eq!(failure.findings[0].name(), "changed-addon@coredns");
-        assert!(on("v2", "v1.31.9", &[("lost", Value::Text("allow".into()))]).await.is_ok());
+        assert!(on("v2", "v1.31.9", &[("overwrite_edits", Value::Text("allow".into()))]).await.is_ok());
         for keeps in [("skip_phases", list("addon/coredns")), ("patches", Value::Text("/p".into()))] {
             assert_eq!(on("v2", "v1.34.2", &[keeps]).await.unwrap(), "kubeadm v1.34.2 supports the options");
         }

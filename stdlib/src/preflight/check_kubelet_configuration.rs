@@ -16,7 +16,7 @@ use crate::{api, args};
 
 /// Implements `check kubelet configuration`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
-    let refuse = !args::is(cx, "lost", "allow");
+    let refuse = !args::is(cx, "overwrite_edits", "allow");
     let folder = options::patches(cx).map_err(Failure::for_certain)?;
     let kube = api::client(&cx.ports)?;
     let Some(kept) = KUBELET.find(&kube).await? else {
@@ -82,7 +82,7 @@ mod tests {
         next: Option<&str>,
     ) -> Result<String, String> {
         let mut fixture = fixture.file("/var/lib/kubelet/config.yaml", there);
-        let mut args = vec![("lost", Value::Text(lost.into()))];
+        let mut args = vec![("overwrite_edits", Value::Text(lost.into()))];
         if let Some(patch) = patch {
             args.push(("patches", Value::Text("/p".into())));
             fixture = fixture.says("grep -Ra  /p", &format!("/p/kubeletconfiguration.yaml:{patch}\n"));

@@ -46,7 +46,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 }
 
 async fn check_static_pods(cx: &Context) -> Result<Note> {
-    let refuse = !args::is(cx, "lost", "allow");
+    let refuse = !args::is(cx, "overwrite_edits", "allow");
     let folder = options::patches(cx).map_err(Failure::for_certain)?;
     let only = args::node(cx, "node");
     let is_meant = |node: &&Node| only.is_none_or(|name| node.name == name);
@@ -411,7 +411,7 @@ mod tests {
     }
 
     async fn check(apiserver: &str, lost: &str) -> Result<String, String> {
-        judge(Fixture::default(), apiserver, &[("lost", Value::Text(lost.into()))]).await
+        judge(Fixture::default(), apiserver, &[("overwrite_edits", Value::Text(lost.into()))]).await
     }
 
     /// Checks files in the folder of manifests with `overwrite_edits=allow`.
@@ -420,8 +420,12 @@ mod tests {
             fixture.file(&format!("/etc/kubernetes/manifests/{name}"), text)
         };
         let config = format!("kind: ClusterConfiguration\n{config}");
-        with_configuration(files.iter().fold(fixture, put), &config, &[("lost", Value::Text("allow".into()))])
-            .await
+        with_configuration(
+            files.iter().fold(fixture, put),
+            &config,
+            &[("overwrite_edits", Value::Text("allow".into()))],
+        )
+        .await
     }
 
     /// Returns a manifest with flags, and with mounts: the name, the path in the container and the path on the node.

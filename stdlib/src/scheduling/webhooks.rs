@@ -301,10 +301,10 @@ pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>> {
     Ok(webhooks)
 }
 
-/// Returns the webhooks that new pods need. A role that an older version generated may list only the mutating ones.
+/// Returns the webhooks that new pods need.
 pub(crate) async fn injectors(kube: &kube::Client) -> Result<Vec<Webhook>> {
     let mut webhooks = mutating(kube).await?;
-    webhooks.extend(if_available(validating(kube).await)?.unwrap_or_default());
+    webhooks.extend(validating(kube).await?);
     webhooks.retain(Webhook::is_injector);
     name_namespaces(kube, &mut webhooks).await?;
     Ok(webhooks)

@@ -55,7 +55,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let sick: Vec<Reason> = sick.filter_map(not_ready_anywhere).collect();
     findings.against.extend(sick.iter().map(Reason::to_string));
     // The message ends with the causes of the last pod.
-    let causes = Some(sick.last().map(|why| why.causes().into()).unwrap_or_default());
+    let causes = sick.last().map(|why| why.causes().into()).unwrap_or_default();
     let hint = "check the device plugin or GPU operator, and `nvidia-smi` on that node";
     // After a kubelet restarts, the device plugin must register again. This takes a moment.
     let concluded = findings.conclude(format!("nodes advertise {}", count(offered, "GPU")), hint);

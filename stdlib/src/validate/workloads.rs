@@ -262,14 +262,14 @@ impl Action for WaitWorkloads {
 
 /// Returns the baseline of `record workloads`. Up to kup 0.4.0, a run had it only in the file, which may be on another machine.
 async fn baseline_of_run(cx: &Context) -> Result<Option<WorkloadBaseline>> {
-    let folder = folder_as_written(cx, "noted");
+    let folder = folder_as_written(cx, "recorded");
     if let Some(baseline) = Watch::of(cx).and_then(|watch| watch.baseline(&folder)) {
         return Ok(Some(baseline));
     }
-    if !has_folder(cx, "noted") {
+    if !has_folder(cx, "recorded") {
         return Ok(None);
     }
-    let saved = find(cx, &file_of_run(cx, "noted")?).await?;
+    let saved = find(cx, &file_of_run(cx, "recorded")?).await?;
     Ok(saved.map(|saved| saved.baseline(folder)))
 }
 
@@ -525,7 +525,7 @@ mod tests {
     #[tokio::test]
     async fn reports_new_events_after_the_wait() {
         let fixture = saved().await;
-        let cx = step(&fixture, "noted");
+        let cx = step(&fixture, "recorded");
         let event = json!({ "metadata": named("shop", "e"), "type": "Warning", "reason": "BackOff", "message": "it fails",
             "firstTimestamp": timestamp(cx.ports.clock.wall()).to_string(), "involvedObject": { "kind": "Pod", "name": "web-1" } });
         fixture.cluster.answer("GET /api/v1/events", 200, json!({ "metadata": {}, "items": [event] }));
@@ -536,7 +536,7 @@ mod tests {
     #[tokio::test]
     async fn waits_until_as_many_pods_are_ready_again() {
         let fixture = saved().await;
-        let cx = step(&fixture, "noted");
+        let cx = step(&fixture, "recorded");
         daemon(&fixture, 5, 3);
         let Progress::Pending { handle, reason, .. } =
             WaitWorkloads.poll(&cx, &Value::Number(1)).await.unwrap()
@@ -545,7 +545,7 @@ mod tests {
         };
         assert_eq!(reason, "DaemonSet kube-system/cni: 3 of 5 pods are ready (was 5 of 5)");
         assert_eq!(handle, Value::Number(0));
-        let mut with_cordon = step(&fixture, "noted");
+        let mut with_cordon = step(&fixture, "recorded");
         let mut inventory = Inventory::clone(&cx.inventory);
         inventory.nodes["n1"].unschedulable = true;
         with_cordon.inventory = Arc::new(inventory);
@@ -567,7 +567,7 @@ mod tests {
     #[tokio::test]
     async fn without_its_file_an_old_run_waits_for_all_pods() {
         let fixture = Fixture::default();
-        let cx = step(&fixture, "noted");
+        let cx = step(&fixture, "recorded");
         web(&fixture, 3, 2);
         let progress = WaitWorkloads.poll(&cx, &Value::Number(1)).await;
         assert!(matches!(progress, Ok(Progress::Pending { .. })), "{progress:?}");
@@ -580,7 +580,7 @@ mod tests {
     #[tokio::test]
     async fn names_a_pod_that_is_not_ready() {
         let fixture = saved().await;
-        let cx = step(&fixture, "noted");
+        let cx = step(&fixture, "recorded");
         daemon(&fixture, 5, 4);
         fixture.cluster.pod("kube-system", "cni-1", "w1", |_| {});
         fixture.cluster.pod("kube-system", "cni-2", "w2", |pod| {
@@ -607,7 +607,7 @@ mod tests {
         let fixture = saved().await;
         let status = json!({ "kind": "Status", "status": "Failure", "code": 403, "reason": "Forbidden", "message": "daemonsets.apps is forbidden" });
         fixture.cluster.answer("GET /apis/apps/v1/daemonsets", 403, status);
-        let failure = WaitWorkloads.poll(&step(&fixture, "noted"), &Value::Number(0)).await.unwrap_err();
+        let failure = WaitWorkloads.poll(&step(&fixture, "recorded"), &Value::Number(0)).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
         assert!(failure.message.contains("is forbidden"), "{}", failure.message);
     }

@@ -113,7 +113,7 @@ pub(super) enum Found {
     UnknownKind,
 }
 
-/// Reads the controller with the name `NAMESPACE/KIND/NAME`. The request is a list, because roles of older versions allow only that.
+/// Reads the controller with the name `NAMESPACE/KIND/NAME`. The request is a list, so that `kup rbac` needs no `get` permission.
 pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str) -> Result<Found> {
     let (namespace, kind, name) = parts(workload);
     let root = if api_version.contains('/') {

@@ -32,22 +32,6 @@ fn an_approved_plan_runs_in_another_checkout_and_names_what_has_changed() {
 }
 
 #[test]
-fn a_hash_with_absolute_paths_still_works_in_its_directory() {
-    let kup = checkout();
-    let backup = format!("run std/etcd-backup {SIM} --set into=vault --yes");
-    kup.run(&backup).exits(0);
-    let run = std::fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap().file_name();
-    let store = runtime::journal::Store::new(kup.state());
-    let mut plan = store.get(run.to_str().unwrap()).unwrap().load().unwrap().plan;
-
-    // kup 0.8.0 hashed the plan as it is stored, and this playbook lacked a setting.
-    plan.params.shift_remove("snapshots");
-    let old = format!("{backup} --plan {}", engine::plan::digest(&plan));
-    kup.run(&old).exits(0);
-    checkout().run(&old).exits(4).says("its hash is");
-}
-
-#[test]
 fn a_backup_goes_to_the_snapshot_directory_unless_into_is_given() {
     for (options, directory) in [("", "etc/vault"), ("--set into=other", "other")] {
         let plan = checkout()

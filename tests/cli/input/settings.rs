@@ -57,7 +57,10 @@ fn all_upgrades_accept_the_same_settings() {
         &format!("{kubeadm} k3s rke2 binaries"),
         "batch canary soak canary_question drain_timeout grace window failures",
     );
-    accepts(kubeadm, "move_once early patches mirror key lost skip_phases unsaved candidates");
+    accepts(
+        kubeadm,
+        "move_once first_workers patches mirror key overwrite_edits skip_phases unsaved candidates",
+    );
     accepts("kubeadm-minor kubeadm-and-os", "addons charts conflicts");
     accepts("preflight", "windows_from");
 

@@ -86,7 +86,8 @@ fn an_unused_setting_is_still_validated() {
         ("target = 'w1'", "unknown parameter `target`"),
         ("soak = true", "`soak` (prod.toml): expected"),
         ("failures = -1", "must not be negative"),
-        ("windows = \"Thu 22:00-02:00 UTC\"", "is not the maintenance window"),
+        ("windows = \"Thu 22:00-02:00 UTC\"", "did you mean `window`?"),
+        ("windows_from = \"Thu 22:00-02:00 UTC\"", "is not the maintenance window"),
     ] {
         own("plan", OWN, values).exits(2).says(error);
     }
@@ -101,7 +102,7 @@ fn a_playbook_obeys_limits_that_it_never_declared() {
     assert_eq!(waits(&own("run --yes --window none", playbook, WINDOW).exits(0)), 0);
 
     let single = Job { shape: "1+1@v1.33.4", ..job("certs-renew") };
-    built_in("run --yes", &single, "api_harm = \"1s\"").prints("`max_api_downtime`");
+    built_in("run --yes", &single, "max_api_downtime = \"1s\"").prints("`max_api_downtime`");
 }
 
 #[test]
@@ -138,8 +139,8 @@ fn a_restriction_is_refused_only_if_the_plan_violates_it() {
     }
 
     built_in("plan", &job("eks"), "job_wait = \"2h\"").exits(2).says("the provider drains the nodes");
-    built_in("plan", &job("k3s"), "way_back = \"7d\"").exits(2).says("without a rollback window");
-    built_in("plan", &job("rollback-control-plane"), "way_back = \"7d\"").exits(0);
+    built_in("plan", &job("k3s"), "rollback_window = \"7d\"").exits(2).says("without a rollback window");
+    built_in("plan", &job("rollback-control-plane"), "rollback_window = \"7d\"").exits(0);
     own("plan", &format!("{OWN}param window: string?\n"), WINDOW)
         .exits(0)
         .prints("shadows the maintenance window");
@@ -166,11 +167,11 @@ fn only_a_running_machine_must_leave_the_load_balancer_before_its_replacement() 
 
 #[test]
 fn the_rollback_window_in_a_file_applies_only_to_minor_upgrades() {
-    let kup = Kup::new().with("prod.toml", "way_back = '7d'\ncanary_question = 'Go?'");
+    let kup = Kup::new().with("prod.toml", "rollback_window = '7d'\ncanary_question = 'Go?'");
     let enter = |words: &str| kup.run(&format!("{words} --values prod.toml --sim 1+2@v1.33.4"));
     enter("plan std/kubeadm-and-os v1.34.2").exits(2).says("`--set rollback_window=0s`");
-    enter("plan std/kubeadm-and-os v1.34.2 --set way_back=0s").exits(0);
-    enter("plan v1.33.5 --way-back 7d").exits(4).says("rollback_window=0s");
+    enter("plan std/kubeadm-and-os v1.34.2 --set rollback_window=0s").exits(0);
+    enter("plan v1.33.5 --rollback-window 7d").exits(4).says("rollback_window=0s");
 
     enter("upgrade v1.33.5 --yes").exits(3).says(&format!("{NOTE}: rollback_window\n"));
     kup.run(&format!("approve {} --values prod.toml", run_id(&kup))).exits(0);

@@ -225,7 +225,7 @@ fn a_playbook_that_needs_several_nights_keeps_its_exit_code_and_its_verdict_for_
 
 #[test]
 fn the_end_of_a_rollback_window_waits_for_the_window_with_its_snapshot_and_still_fits() {
-    let line = format!("plan {UPGRADE} --set way_back=3d --sim 1+2@v1.33.4 --json");
+    let line = format!("plan {UPGRADE} --set rollback_window=3d --sim 1+2@v1.33.4 --json");
     let plan = in_window(&Kup::new(), &line, NIGHT).exits(0).json().remove(0);
     assert!(plan["windows"].to_string().contains("\"control_plane/finish-control-planes\""), "{plan}");
     assert_ne!(plan["verdict"], "does_not_fit");
@@ -237,10 +237,10 @@ fn wrong_values_of_the_window_and_its_neighbors_are_taught() {
     let line = format!("plan {UPGRADE} --sim 1+1@v1.33.4");
     in_window(&kup, &line, "Thu 22:00-02:00").exits(2).says("has no time zone").says("--set 'window=Sat");
     in_window(&kup, &line, "Thu 22:00-02:00 Europe/Berln").exits(2).says("did you mean `Europe/Berlin`?");
-    let windows = format!("windows={NIGHT}");
+    let windows = format!("windows_from={NIGHT}");
     let ran = kup.run_args(&line.split(' ').chain(["--set", &windows]).collect::<Vec<&str>>());
     ran.exits(2)
-        .says("is not the maintenance window (the old name of `windows_from`")
+        .says("is not the maintenance window (the base URL")
         .says(&format!("use `--set 'window={NIGHT}'`"));
     kup.run(&format!("{line} --set failures=-1"))
         .exits(2)

@@ -116,7 +116,7 @@ fn an_aborted_run_cannot_be_resumed_but_rolled_back() {
 #[test]
 fn after_the_abort_of_a_run_with_a_rollback_window_the_next_command_finishes_the_upgrade() {
     let kup = Kup::new();
-    let run = "run std/kubeadm-minor --set way_back=1h --set target=v1.34.2 --sim 1+1@v1.33.4";
+    let run = "run std/kubeadm-minor --set rollback_window=1h --set target=v1.34.2 --sim 1+1@v1.33.4";
     kup.run(&format!("{run} --yes")).exits(3);
     let new = "next: kup run std/kubeadm-minor --set target=v1.34.2 --set rollback_window=0s --sim run:";
     let next = format!("{new}{0}\nnext: kup rollback {0}\n", run_id(&kup));
@@ -245,7 +245,7 @@ fn a_run_can_continue_without_a_broken_worker() {
     let ran =
         ran.prints("w2 was excluded by tester@").prints("its disk is broken").says(" done, except w2: ");
     ran.says(&format!("next: kup run std/kubeadm-minor --set target=v1.34.2 --only w2 --sim run:{name}\n"));
-    kup.run("status").exits(0).prints("\nleft out: w2; once repaired, ").prints(" failed, excluded: ");
+    kup.run("status").exits(0).prints("\nexcluded: w2; once repaired, ").prints(" failed, excluded: ");
     kup.run("status").exits(0).prints("  ! wait healthy cluster: DaemonSet kube-system/kube-proxy: ");
     kup.run("why w3").exits(0).prints("w3 is done");
 }

@@ -244,7 +244,7 @@ fn an_excluded_worker_still_shows_its_rollback() {
 
 #[test]
 fn a_log_reports_each_outage_once() {
-    let ran = Kup::new().run(&SMALL[4..]).exits(0).says("\nharm:\n  API ");
+    let ran = Kup::new().run(&SMALL[4..]).exits(0).says("\navailability:\n  API ");
     assert_eq!(ran.stderr.matches("longest outage").count(), 1, "{}", ran.stderr);
     assert!(!ran.stderr.contains("was down for"), "{}", ran.stderr);
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The same as kubeadm.sh, but the API servers already have the flags that `smooth=true` adds.
+# The same as kubeadm.sh, but the API servers already have the flags that `graceful_shutdown=true` adds.
 # shellcheck source=/dev/null
 . "$HERE/layouts/common.sh"
 

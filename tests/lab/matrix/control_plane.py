@@ -81,8 +81,8 @@ def by_hand(trial) -> None:
 
 
 def then_by_hand(trial) -> None:
-    """kup adds the flags of `smooth` at the old version, and plain kubeadm then upgrades the cluster"""
-    trial.run("std/kubeadm-minor", **trial.upgrade_parameters() | {"target": trial.old, "smooth": "true"})
+    """kup adds the flags of `graceful_shutdown` at the old version, and plain kubeadm then upgrades the cluster"""
+    trial.run("std/kubeadm-minor", **trial.upgrade_parameters() | {"target": trial.old, "graceful_shutdown": "true"})
     by_hand(trial)
     for node in trial.cluster.planes:
         manifest = trial.cluster.on(node, "cat /etc/kubernetes/manifests/kube-apiserver.yaml")
@@ -137,7 +137,7 @@ def way_back(trial) -> None:
         return [*manifests, cluster.kubectl("-n", "kube-system", "get", "configmap", "kubeadm-config", "-o", "jsonpath={.data}")]
 
     before = state()
-    code = trial.start("std/kubeadm-minor", **trial.upgrade_parameters(), way_back="7d")
+    code = trial.start("std/kubeadm-minor", **trial.upgrade_parameters(), rollback_window="7d")
     assert code == PAUSED, f"the run ends with {code}, and does not keep the way back open"
     assert state() != before, "the run has changed nothing"
     expect_in_service(trial)

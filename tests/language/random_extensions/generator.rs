@@ -91,7 +91,7 @@ const LINES: [&str; 18] = [
     "set canary=2",
     "set canary_question=\"well #?\"",
     "set move_once=true",
-    "set harm=#m",
+    "set max_downtime=#m",
     "set window=\"Mon 0#:00-09:00 UTC\"",
 ];
 

@@ -89,7 +89,7 @@ const HARMLESS: [(&str, &str); 31] = [
     ("install kubeadm", "kubeadm only runs when another step calls it"),
     ("join node", "a new node has no pods"),
     ("mark old workers", "the scheduler may ignore a soft taint"),
-    ("note workloads", "it writes a file on this machine"),
+    ("record workloads", "it writes a file on this machine"),
     ("package repository", "a repository changes nothing that runs"),
     ("release leftovers", "it only starts programs, and uncordons healthy nodes"),
     ("replace kube-proxy pods", "it only finishes a rollout that a dead node has stopped"),
@@ -133,7 +133,7 @@ const SAFE: &[(&str, &str, &str)] = &[
     ("", "without patch etcd", UNPATCHED),
     ("", "patch etcd | upgrade control planes: swapped", UNPATCHED),
     ("", "patch etcd | upgrade static pods: swapped", UNPATCHED),
-    ("", "patch etcd | upgrade with way back: swapped", UNPATCHED),
+    ("", "patch etcd | upgrade with rollback window: swapped", UNPATCHED),
     ("", "without install listed etcd patches", UNPATCHED),
     ("", "install listed etcd patches | upgrade control plane variant: swapped", UNPATCHED),
     // Configuration and certificates.

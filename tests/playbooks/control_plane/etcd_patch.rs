@@ -42,7 +42,7 @@ async fn finish(job: &Job) -> (SimulatedRun, Vec<String>, String) {
     let mut all_warnings = Vec::new();
     for event in events {
         let Event::StepDone { step, changed, warnings, .. } = event else { continue };
-        all_warnings.extend(warnings.unwrap_or_default());
+        all_warnings.extend(warnings);
         let step = run.stored.plan.step(step);
         if changed {
             changes.push(format!("{} {}", step.action, step.node.as_deref().unwrap_or_default()));

@@ -1,4 +1,4 @@
-//! Upgrades of a control plane that its clients do not notice: `leave service`, the setting `smooth`, and the list of etcd
+//! Upgrades of a control plane that its clients do not notice: `leave service`, the setting `graceful_shutdown`, and the list of etcd
 //! members that the API servers get.
 
 mod etcd_patch;
@@ -19,7 +19,7 @@ use sim::{Cluster, Observer, Shape};
 use crate::support::simulation::{Given, JOIN, Job, LEAVE, SimulatedRun, planned, shipped};
 
 const TARGET: (&str, &str) = ("target", "v1.34.2");
-const GRACEFUL_SHUTDOWN: (&str, &str) = ("smooth", "true");
+const GRACEFUL_SHUTDOWN: (&str, &str) = ("graceful_shutdown", "true");
 const MINOR: &str = "kubeadm-minor";
 const NODES: [&str; 3] = ["cp1", "cp2", "cp3"];
 const OWN_MEMBER: &str = "https://127.0.0.1:2379";
@@ -126,7 +126,7 @@ fn disturbed_clients(world: &World) -> Vec<String> {
 fn no_server_stops_while_it_has_clients() {
     let jobs: [(&str, Given); 5] = [
         (MINOR, &[TARGET, LEAVE, JOIN]),
-        (MINOR, &[TARGET, GRACEFUL_SHUTDOWN, ("way_back", "1m"), LEAVE, JOIN]),
+        (MINOR, &[TARGET, GRACEFUL_SHUTDOWN, ("rollback_window", "1m"), LEAVE, JOIN]),
         ("kubeadm-patch", &[("target", "v1.33.5"), GRACEFUL_SHUTDOWN, LEAVE, JOIN]),
         ("node-reboot", &[("always", "true"), LEAVE, JOIN]),
         ("certs-renew", &[("left", "320d"), LEAVE, JOIN]),

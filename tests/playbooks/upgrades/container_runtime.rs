@@ -285,9 +285,7 @@ fn one_decision_takes_an_unsupported_step_and_nothing_else() {
         "plan std/kubeadm-minor --set target=v1.36.8 --set container_runtime=2.2 --sim shape.toml";
     let kup = Kup::new().with("shape.toml", APT);
     kup.run(PLAN).exits(4).says("runtime@1.7-to-2.2").says("use 2.3.9 instead");
-    for name in ["runtime@1.7-to-2.2", "runtime@cp1,w1,w2"] {
-        kup.run(&format!("{PLAN} --accept {name} --why tested")).exits(0);
-    }
+    kup.run(&format!("{PLAN} --accept runtime@1.7-to-2.2 --why tested")).exits(0);
 }
 
 #[test]

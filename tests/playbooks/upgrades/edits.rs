@@ -101,7 +101,9 @@ async fn a_variable_in_the_flags_file_blocks_the_plan_or_stops_the_step() {
 
     let program = shipped(JOB.playbook, "");
     let ports = cluster.ports();
-    for (given, is_blocked) in [(JOB.given, true), (&[("target", "v1.34.2"), ("lost", "allow")], false)] {
+    for (given, is_blocked) in
+        [(JOB.given, true), (&[("target", "v1.34.2"), ("overwrite_edits", "allow")], false)]
+    {
         let plan =
             crate::support::simulation::planned(&cluster, &ports, &program, given, &[], "/job".as_ref())
                 .await;

@@ -46,7 +46,7 @@ async fn upgrade_only(node: &str, first: &SimulatedRun, program: &Program, store
     assert_eq!(second.begin(store, None).await, Some(Outcome::Done));
     let mut changed = second.changed(store);
     assert!(changed.contains(&format!("workers/{node}/restart-kubelet")), "{changed:?}");
-    changed.retain(|step| !step.contains(&format!("/{node}/")) && step != "backup/note-workloads");
+    changed.retain(|step| !step.contains(&format!("/{node}/")) && step != "backup/record-workloads");
     assert!(changed.is_empty(), "the other nodes are done: {changed:?}");
     assert!(joined(&second, store).is_empty());
     second.store_command(store, &UPGRADE);
@@ -99,11 +99,11 @@ fn another_run_upgrades_only_the_worker_that_was_excluded_of_the_first_one() {
         exclude("w2", &first, &store);
         assert_eq!(first.resume(&store, &ann(), resumed()).await, Outcome::Done);
         first.store_command(&store, &job);
-        let status = kup.run("status").exits(0).prints("left out: w2; once repaired, ");
+        let status = kup.run("status").exits(0).prints("excluded: w2; once repaired, ");
         status.prints("\nnext: kup run std/kubeadm-minor --set target=v1.34.2 --only w2\n");
 
         upgrade_only("w2", &first, &program, &store).await;
-        let status = kup.run(&format!("status {}", first.run)).exits(0).prints("left out: w2");
+        let status = kup.run(&format!("status {}", first.run)).exits(0).prints("excluded: w2");
         assert!(!status.stdout.contains("next: "), "the second run has included w2:\n{}", status.stdout);
     });
 }

@@ -43,7 +43,9 @@ fn mixed_versions_have_a_way_forward() {
 #[test]
 fn a_setting_that_cannot_apply_is_refused() {
     let kup = Kup::new();
-    assert!(follow(&kup, "v1.36.8 --sim 1+0@v1.36.2 --set way_back=2d", 4).contains("rollback_window=0s"));
+    assert!(
+        follow(&kup, "v1.36.8 --sim 1+0@v1.36.2 --set rollback_window=2d", 4).contains("rollback_window=0s")
+    );
     assert!(follow(&kup, "v1.37.4 --sim 1+0@v1.36.2 --set in_place=true", 4).contains("in_place=false"));
 }
 

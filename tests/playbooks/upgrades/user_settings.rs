@@ -31,7 +31,7 @@ async fn run(cluster: &Cluster, playbook: &'static str, given: Given) -> String 
 
     let mut all = Vec::new();
     for event in events {
-        if let Event::StepDone { warnings: Some(warnings), .. } = event {
+        if let Event::StepDone { warnings, .. } = event {
             all.extend(warnings);
         }
     }
@@ -180,7 +180,7 @@ async fn another_image_of_an_addon_blocks_and_another_server_stays() {
     let said = blockers(&cluster, TARGET).await;
     assert!(said.contains("would replace the image own.example/coredns:v1.12.0"), "{said}");
 
-    let warnings = run(&cluster, MINOR, &[("target", "v1.34.2"), ("lost", "allow")]).await;
+    let warnings = run(&cluster, MINOR, &[("target", "v1.34.2"), ("overwrite_edits", "allow")]).await;
     assert!(warnings.contains("ConfigMap kube-proxy (server https://[::1]:6443)"), "{warnings}");
     let world = lock(&cluster.world);
     let map = world.store.get("configmaps", "kube-system", "kube-proxy").unwrap();

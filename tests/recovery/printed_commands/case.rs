@@ -157,7 +157,7 @@ impl Case {
             [(1, 0), (1, 0), (1, 1), (1, 1), (1, 2), (1, 2), (1, 2), (3, 1)][dice.usize(..8)];
         let (version, playbook, setting, of_shape) = match dice.u8(..8) {
             0 => ("v1.35.12", "kubeadm-hops", "", ""),
-            1 => (OLD, "kubeadm-minor", " --set way_back=10m", ""),
+            1 => (OLD, "kubeadm-minor", " --set rollback_window=10m", ""),
             2 => (OLD, "kubeadm-minor", " --set container_runtime=auto", "containerd = \"2.1.4\"\n"),
             3 => (OLD, "kubeadm-minor", " --set etcd_patch=3.6.11", ""),
             _ => (OLD, "kubeadm-minor", "", ""),
@@ -181,7 +181,7 @@ impl Case {
         let upgrade = format!("kubeadm-minor --set target={NEW}");
         let (playbook, approval, code) = match dice.u8(..4) {
             0 => ("node-reboot --set always=true".to_string(), None, 69),
-            1 => (upgrade, Some("--set way_back=10m"), 23),
+            1 => (upgrade, Some("--set rollback_window=10m"), 23),
             2 => (upgrade, Some("--set canary_question=Healthy"), 23),
             _ => (upgrade, None, 23),
         };

@@ -49,7 +49,7 @@ impl Decisions {
                 }
                 ("--set", "job_wait") => self.job_wait = Some(value.clone()),
                 ("--set", "canary_question") => self.unapproved_workers = Some(1),
-                ("--set", "way_back" | "rollback_window") if !value.ends_with("=0s") => {
+                ("--set", "rollback_window" | "rollback_window") if !value.ends_with("=0s") => {
                     self.unapproved_workers = Some(0)
                 }
                 _ => {}

@@ -71,7 +71,7 @@ impl Operator {
         }
         self.enter(&abort)?;
         // The abort has given up the rollback window.
-        self.options.retain(|option| !option.contains("way_back"));
+        self.options.retain(|option| !option.contains("rollback_window"));
         Ok(start)
     }
 }

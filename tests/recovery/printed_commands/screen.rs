@@ -85,7 +85,7 @@ impl Screen {
         let mut lines = Vec::new();
         let mut is_disruptive = false;
         for line in self.text[start.unwrap_or(0)..].lines() {
-            is_disruptive = line == "harm:" || (is_disruptive && line.starts_with(' '));
+            is_disruptive = line == "availability:" || (is_disruptive && line.starts_with(' '));
             let is_command = line.starts_with("next: ") || line.starts_with("to accept ");
             let has_name = line.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| word == node);
             if has_name && !is_disruptive && !is_command {

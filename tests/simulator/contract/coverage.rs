@@ -98,7 +98,7 @@ fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {
             }
         }
         // These checks send the same requests as others, or none. The lab's `edits.sh` covers those for kube-proxy's role.
-        let text = "use std/kubeadm, std/os, std/preflight, std/validate\nplaybook \"p\"\nstage s {\n  check way back to=v1.34.4\n  \
+        let text = "use std/kubeadm, std/os, std/preflight, std/validate\nplaybook \"p\"\nstage s {\n  check rollback window to=v1.34.4\n  \
                     check os script file=\"patch.sh\"\n  \
                     each node in workers { crio repository minor=v1.34 }\n  \
                     begin attachment \"a\"\n  end attachment \"a\"\n  \

@@ -37,7 +37,8 @@ fn a_node_is_out_of_service_from_its_drain_until_its_uncordon() {
         let then = String::new();
         Event::WorkFound { step, attempt: 1, now, then, before: Value::None }
     };
-    let done = |step| Event::StepDone { step, attempt: 1, changed: true, value: Value::None, warnings: None };
+    let done =
+        |step| Event::StepDone { step, attempt: 1, changed: true, value: Value::None, warnings: Vec::new() };
     let failed = |step| Event::StepFailed { step, attempt: 1, failure: Failure::last("no") };
     let mut out = OutOfService::default();
     let mut after = |at, event: Event| add(&mut out, &plan, at, &event);

@@ -56,23 +56,6 @@ pub(super) fn pass(plan: &mut Plan) {
     }
 }
 
-/// Returns a plan in which each step that ends a drain has that drain as its undo, unless it has another one.
-pub fn with_drains_as_undos(plan: &Plan) -> Plan {
-    let mut changed = plan.clone();
-    let mut drains = HashMap::new();
-    for (step, changed) in plan.steps.iter().zip(&mut changed.steps) {
-        if step.drains() {
-            drains.insert(&step.node, step);
-        } else if Name::Drained.is_in(&step.ends)
-            && step.undo == Undo::Nothing
-            && let Some(drain) = drains.get(&step.node)
-        {
-            changed.undo = Undo::Steps(vec![copy(drain)]);
-        }
-    }
-    changed
-}
-
 fn is_own_undo(step: &Step) -> bool {
     matches!(step.undo.steps(), [undo] if does_the_same(undo, step))
 }

@@ -524,7 +524,7 @@ impl<'p> Draft<'p> {
     pub(super) fn text(&self, task: &Task, args: &Args, here: Option<&str>) -> String {
         // Most texts fit into this space, and are not copied while they grow.
         let mut text = String::with_capacity(64);
-        text.push_str(task.shown(&task.name));
+        text.push_str(&task.name);
         for (slot, (param, value)) in (0..).zip(task.params.iter().zip(&args.known)) {
             let later = args.later.iter().find(|(at, _)| *at == slot);
             let is_here = matches!(value, Value::Node(name) if Some(name.as_str()) == here);
@@ -536,7 +536,7 @@ impl<'p> Draft<'p> {
 
             text.push(' ');
             if !param.positional {
-                text.push_str(task.shown(&param.name));
+                text.push_str(&param.name);
                 text.push('=');
             }
             match later {

@@ -58,7 +58,6 @@ use crate::inventory::Inventory;
 use crate::shell_template::{LinePart, command_line};
 use crate::workloads::{NodeSettings, WorkloadSettings};
 
-pub use self::effective_undo::with_drains_as_undos;
 pub(crate) use self::missing_values::refuse_missing_facts;
 pub use self::node_state::reads_selected_state;
 pub use self::unmatched::unmatched_attachments;
@@ -110,7 +109,6 @@ fn expand_all(
 
     let partial_sets = draft.effects.partial_sets(program);
     draft.plan.brackets.clone_from(&program.brackets);
-    draft.plan.own_names = program.own_names();
     draft.plan.implies_first_workers = program.implies_first_workers;
     draft.plan.reads_host_facts = draft.cluster.has_read_host_facts.get();
     let of_nodes = std::mem::take(&mut draft.node_settings);

@@ -516,22 +516,6 @@ fn a_new_verb_restarts_after_a_change_of_settings_if_its_header_has_the_kind() {
 }
 
 #[test]
-fn a_stored_plan_without_kinds_gets_those_of_its_verbs() {
-    let plan =
-        planned("drain\nrun command \"a\" { undo { run command \"b\" } }\nrestart kubelet\nuncordon", |_| {
-            false
-        });
-    let text = serde_json::to_string(&plan).unwrap();
-    for kind in ["drain", "command", "restart"] {
-        let field = format!("\"kind\":\"{kind}\",");
-        assert!(!text.contains(&field), "{field}");
-    }
-    let old: Plan = serde_json::from_str(&text).unwrap();
-    assert_eq!(old.steps, plan.steps);
-    assert_eq!(old.step(id(&old, "s/w1/drain")).kind, dsl::program::Kind::Drain);
-}
-
-#[test]
 fn a_plan_has_the_durations_of_all_verbs_of_its_modules() {
     let takes = planned("uncordon", |_| false).takes;
     assert_eq!((takes["drain"].usually, takes["drain"].on_control_plane), (23_000, 7_000));

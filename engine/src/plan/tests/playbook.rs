@@ -54,7 +54,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
     let inventory = inventory(2, 3);
     expect![[r#"
         Upgrade a kubeadm cluster by one minor version, control plane first
-          target=v1.34.2  emptydir=refuse  unmanaged=refuse  grace=none  drain_timeout=15m  gpu_drain_timeout=3h  job_wait=none  job_selector=none  bypass_pdbs=  health=wait  recovery_timeout=10m  surge=false  balancer_wait=15s  gates=none  canary_pods=false  early=  url=  harm=none  api_harm=none  api_leave=none  api_join=none  turn_off=  mirror=none  key=keep  window=none  container_runtime=none  runtime_mirror=none  batch=10%  canary=1  soak=0s  canary_question=none  failures=0  windows=https://dl.k8s.io/release  windows_from=https://dl.k8s.io/release  candidates=refuse  unsaved=refuse  patches=none  skip_phases=  ignore_preflight_errors=  lost=refuse  smooth=false  snapshots=./snapshots  encrypt_to=  way_back=0s  move_once=false  in_place=false  etcd_patch=  addons=  conflicts=refuse  charts=
+          target=v1.34.2  emptydir=refuse  unmanaged=refuse  grace=none  drain_timeout=15m  gpu_drain_timeout=3h  job_wait=none  job_selector=none  bypass_pdbs=  health=wait  recovery_timeout=10m  surge=false  balancer_wait=15s  gates=none  canary_pods=false  first_workers=  url=  max_downtime=none  max_api_downtime=none  api_leave=none  api_join=none  turn_off=  mirror=none  key=keep  window=none  container_runtime=none  runtime_mirror=none  batch=10%  canary=1  soak=0s  canary_question=none  failures=0  windows_from=https://dl.k8s.io/release  candidates=refuse  unsaved=refuse  patches=none  skip_phases=  ignore_preflight_errors=  overwrite_edits=refuse  graceful_shutdown=false  snapshots=./snapshots  encrypt_to=  rollback_window=0s  move_once=false  in_place=false  etcd_patch=  addons=  conflicts=refuse  charts=
 
         node  role           now -> target       steps
         cp1   control plane  v1.33.4 -> v1.34.2  12 of 17
@@ -104,7 +104,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
 
         backup
           ? etcd snapshot into=./snapshots
-          ? note workloads into=./snapshots
+          ? record workloads into=./snapshots
 
         control_plane
           2 lanes, one at a time
@@ -164,7 +164,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
                 ? install kubeadm version=v1.34.2
                 ? kubeadm upgrade node
                 replace kubelet
-                  ? note pods
+                  ? record pods
                   ? drain
                   ? install kubelet, kubectl version=v1.34.2
                   ? restart kubelet
@@ -178,7 +178,7 @@ fn the_shipped_playbook_becomes_the_official_order() {
           validate cluster
             ? wait healthy cluster
             ? check versions are=v1.34.2
-          ? wait workloads noted=./snapshots
+          ? wait workloads recorded=./snapshots
 
         no rollback after control_plane/cp1/kubeadm-upgrade-apply: kubeadm cannot downgrade a control plane; std/rollback-control-plane downgrades by one minor version
         51 changes, 40 to check, 0 already done, 0 not needed

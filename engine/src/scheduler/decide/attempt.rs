@@ -162,7 +162,7 @@ impl Scheduler {
             attempt,
             changed,
             value: returned.value,
-            warnings: Some(returned.warnings),
+            warnings: returned.warnings,
         });
         self.note_drain(step);
     }

@@ -238,7 +238,6 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
     let mut builder = Builder {
         plan: Plan {
             brackets: Vec::new(),
-            own_names: Vec::new(),
             implies_first_workers: false,
             spare: Vec::new(),
             triggers: Vec::new(),

@@ -37,7 +37,7 @@ fn a_step_whose_work_is_done_already_changes_nothing() {
     let mut driver = TestDriver::started(&plan);
     driver.answer("a", |s, a| Input::Probed(s, a, Check::Done("kubelet is v1.34.2".into())));
     let done = Event::StepDone {
-        warnings: Some(Vec::new()),
+        warnings: Vec::new(),
         step: StepId(0),
         attempt: 1,
         changed: false,

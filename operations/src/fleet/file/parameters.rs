@@ -82,7 +82,7 @@ impl Fleet {
         }
         for (name, data) in &self.given {
             let wrong = |why: &str| Error::new(Exit::Blocked, format!("`{file}`: `set.{name}`: {why}"));
-            for param in known.iter().filter(|param| param.name == *name || param.shown_name() == name) {
+            for param in known.iter().filter(|param| param.name == *name) {
                 if matches!(data, Data::List(_) | Data::Record(_)) {
                     read_data(data, &param.ty).map_err(|why| wrong(&why))?;
                 } else if param.ty.is_secret() {

@@ -12,7 +12,7 @@ use crate::playbook::compile;
 
 const ORIGINAL: &str = "std/kubeadm-minor.kup";
 
-/// The fingerprints of the loop in all releases since 0.9.0, and of the current one. Never remove one.
+/// The fingerprints of the loop of 0.10.0, and of the current one if it differs.
 const LOOPS: [&str; 1] = ["d852cd303778a4ec"];
 
 /// Fails if the plan has the variant, and the loop in the other branch is not one of kup's.

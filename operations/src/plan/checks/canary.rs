@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::FIRST_WORKERS;
+use dsl::program::{FIRST_WORKERS, Program};
 use engine::inventory::Inventory;
 use engine::params::{GivenValue, Origin};
 use engine::plan::{Lanes, Plan, ScopeId};
@@ -29,10 +29,13 @@ pub fn expected(plan: &Plan, each: &Lanes) -> Vec<ScopeId> {
 }
 
 /// Returns a value for `first_workers` if the canaries miss the riskiest update, and the user has not chosen them.
-pub(in crate::plan) fn first_workers(plan: &Plan, inventory: &Inventory) -> Option<GivenValue> {
-    // A playbook's own parameter can have the stored name of the setting.
-    let has_setting =
-        plan.params.contains_key(FIRST_WORKERS) && plan.shown_name(FIRST_WORKERS) != FIRST_WORKERS;
+pub(in crate::plan) fn first_workers(
+    program: &Program,
+    plan: &Plan,
+    inventory: &Inventory,
+) -> Option<GivenValue> {
+    // A parameter of the user can have the name of the setting.
+    let has_setting = program.params.iter().any(|param| param.name == FIRST_WORKERS && param.is_shipped);
     if !has_setting || plan.is_set(FIRST_WORKERS) {
         return None;
     }

@@ -12,7 +12,7 @@ use crate::wording::count;
 
 const WAIT: &str = "`--set job_wait=1h` makes each drain wait for these pods to finish; `job_selector` selects them by label";
 
-/// Returns the warnings that released versions had for the losses which the user has chosen.
+/// Returns the warnings that JSON lists for the losses which the user has chosen.
 pub(crate) fn chosen(losses: &Losses, plan: &Plan) -> Vec<Concern> {
     let chosen = losses.with(LossDecision::Allowed).into_iter().filter(|loss| loss.is_chosen_in(plan));
     let (data, work): (Vec<&Loss>, Vec<&Loss>) = chosen.partition(|loss| loss.kind == LossKind::EmptyDirs);

@@ -116,7 +116,10 @@ fn steps_are_as_long_as_those_of_other_nodes_with_the_same_role() {
     let step = plan.ids().find(|id| plan.step(*id) == of("w1")).unwrap();
     let events = [
         (0, Event::AttemptStarted { step, attempt: 1 }),
-        (MINUTE, Event::StepDone { step, attempt: 1, changed: true, value: Value::None, warnings: None }),
+        (
+            MINUTE,
+            Event::StepDone { step, attempt: 1, changed: true, value: Value::None, warnings: Vec::new() },
+        ),
     ];
     durations.measure(&plan, &inventory, &RunSummary::of(&plan, &events));
     let known = ["w1", "w2", "cp1"].map(|node| durations.of(&plan, &inventory, of(node), false));

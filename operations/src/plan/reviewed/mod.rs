@@ -23,7 +23,7 @@ use crate::{Error, Exit, Result};
 
 const MINUTE: u64 = 60_000;
 
-/// The beginning of a value. Those of kup 0.4.0 have none.
+/// The beginning of a value.
 const FORMAT: &str = "v2.";
 
 /// Up to this number of risks, a value names each one.
@@ -35,8 +35,6 @@ const MOST_DESCRIBED: usize = 10;
 /// A forecast that a person has reviewed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reviewed {
-    /// Whether kup 0.4.0 has made it.
-    is_old: bool,
     minutes: u64,
     /// The size of each risk, by its name.
     sizes: BTreeMap<String, u64>,
@@ -91,17 +89,7 @@ impl Reviewed {
 
     /// Fails if the forecast of a plan is worse than this one. `plan_command` shows the plan.
     pub fn must_cover(&self, review: &PlanReview, plan_command: &str) -> Result<()> {
-        let mut all = risks(&review.forecast.drains);
-        // A review of kup 0.4.0 can have other names for the same risks.
-        if self.is_old
-            && let Some(cluster) = &review.forecast.drains.cluster
-        {
-            for risk in &mut all {
-                risk.add_former_names(cluster);
-            }
-        }
-
-        let mut worse = self.worse(&all);
+        let mut worse = self.worse(&risks(&review.forecast.drains));
         if worse.len() > MOST_DESCRIBED {
             let more = worse.split_off(MOST_DESCRIBED).len();
             worse.push(format!("and {more} more"));
@@ -134,13 +122,10 @@ impl Reviewed {
 
         // Compare each risk with the size that was reviewed under its name, or else with that of the unnamed ones of its kind.
         for risk in all {
-            // kup 0.4.0 did not know this kind.
-            let was_not_reviewed = self.is_old && risk.kind == Kind::Work;
-            let is_covered_by_worse = || risk.part_of().is_some_and(|name| self.sizes.contains_key(&name));
-            if was_not_reviewed || is_covered_by_worse() {
+            if risk.part_of().is_some_and(|name| self.sizes.contains_key(&name)) {
                 continue;
             }
-            let by_name = risk.names().iter().filter_map(|name| self.sizes.get(name)).max().copied();
+            let by_name = self.sizes.get(&risk.name()).copied();
             let allowed = by_name.or_else(|| self.allowed_for_others(risk.kind));
             if risk.size > allowed.unwrap_or(0) {
                 worse.push(risk.text.clone());
@@ -181,7 +166,7 @@ fn texts(risks: &[&Risk]) -> String {
 
 impl fmt::Display for Reviewed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}m", if self.is_old { "" } else { FORMAT }, self.minutes)?;
+        write!(f, "{FORMAT}{}m", self.minutes)?;
         for (name, size) in &self.sizes {
             write!(f, ".{name}{size}")?;
         }
@@ -201,9 +186,9 @@ impl FromStr for Reviewed {
 }
 
 fn parse(text: &str) -> Option<Reviewed> {
-    let mut parts = text.strip_prefix(FORMAT).unwrap_or(text).split('.');
+    let mut parts = text.strip_prefix(FORMAT)?.split('.');
     let minutes = parts.next()?.strip_suffix('m')?.parse().ok()?;
-    let mut reviewed = Reviewed { is_old: !text.starts_with(FORMAT), minutes, ..Reviewed::default() };
+    let mut reviewed = Reviewed { minutes, ..Reviewed::default() };
 
     for part in parts {
         let (name, size) = part.split_at_checked(NAME_DIGITS)?;

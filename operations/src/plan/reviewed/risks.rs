@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use stdlib::drain_forecast::{
-    Cluster, DangerKind, DrainVerdict, Impact, Loss, LossDecision, LossKind, PlanForecast,
-};
+use stdlib::drain_forecast::{DangerKind, DrainVerdict, Impact, Loss, LossDecision, LossKind, PlanForecast};
 
 use super::MINUTE;
 use crate::digest::digest;
@@ -58,8 +56,6 @@ impl Kind {
 pub(super) struct Risk {
     pub(super) kind: Kind,
     subject: String,
-    /// The subjects that kup 0.4.0 had for the same risk.
-    former: Vec<String>,
     /// The size that kup expects.
     pub(super) size: u64,
     /// The size up to which a later forecast is no worse.
@@ -69,7 +65,7 @@ pub(super) struct Risk {
 
 impl Risk {
     fn new(kind: Kind, subject: &str, size: u64, text: String) -> Risk {
-        Risk { kind, subject: subject.to_string(), former: Vec::new(), size, allowed: size, text }
+        Risk { kind, subject: subject.to_string(), size, allowed: size, text }
     }
 
     /// Returns the risk for a workload, unless it loses no more pods than in a rolling update.
@@ -107,19 +103,8 @@ impl Risk {
         })
     }
 
-    /// Adds the names that kup 0.4.0 had for its workload.
-    pub(super) fn add_former_names(&mut self, cluster: &Cluster) {
-        self.former.extend(cluster.former_names(&self.subject).into_iter().map(str::to_string));
-    }
-
     pub(super) fn name(&self) -> String {
         name(self.kind.word(), &self.subject)
-    }
-
-    /// Returns its name, and those that an older value has for it.
-    pub(super) fn names(&self) -> Vec<String> {
-        let former = self.former.iter().map(|subject| name(self.kind.word(), subject));
-        former.chain([self.name()]).collect()
     }
 
     /// Returns the name of a worse risk, whose review also covers this one.
@@ -166,8 +151,7 @@ pub(super) fn risks(forecast: &PlanForecast) -> Vec<Risk> {
     let blocked = forecast.drains.iter().filter(|drain| drain.verdict == DrainVerdict::Blocked);
     for cause in blocked.flat_map(|drain| &drain.causes) {
         let text = format!("a drain cannot finish: {}", cause.text);
-        let risk = Risk::new(Kind::Blocked, &without_numbers(&cause.text), 1, text);
-        all.push(Risk { former: vec![cause.text.clone()], ..risk });
+        all.push(Risk::new(Kind::Blocked, &without_numbers(&cause.text), 1, text));
     }
 
     for why in &forecast.unknown {

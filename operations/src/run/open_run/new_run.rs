@@ -1,6 +1,5 @@
 //! A new run beside an open one keeps its options, and must not override the decisions of its users.
 
-use dsl::aliases;
 use dsl::value::Type;
 use engine::plan::Plan;
 use runtime::failed_read::OrLog;
@@ -73,7 +72,7 @@ pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOption
     let params = &program.as_ref().unwrap_or(&request.program).params;
     let is_omitted = |pair: &String| {
         let find = |name: &str| params.iter().find(|param| param.name == name);
-        let param = split_setting(pair).and_then(|(name, _)| aliases::find(name, find));
+        let param = split_setting(pair).and_then(|(name, _)| find(name));
         param.is_some_and(|param| !given.contains_key(&param.name))
     };
     args.set.extend(first.set.into_iter().filter(is_omitted));
@@ -182,9 +181,9 @@ fn must_not_override(
     let mut again = args.clone();
     again.without.extend(excluded);
     let mut cost = "";
-    if has_rollback_window(saved) && plan.params.contains_key("way_back") {
+    if has_rollback_window(saved) && plan.params.contains_key("rollback_window") {
         // Only the open run can restore the old version, so a new plan with a window would be blocked.
-        again.set_stored(plan, "way_back", "0s");
+        again.set_value("rollback_window", "0s");
         cost = "; this gives up the rollback window";
     }
     Err(error

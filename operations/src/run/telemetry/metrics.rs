@@ -307,7 +307,7 @@ mod tests {
             attempt: 1,
             changed: true,
             value: Value::None,
-            warnings: None,
+            warnings: Vec::new(),
         };
         let by = String::new();
         let why = String::new();
@@ -340,7 +340,7 @@ mod tests {
             attempt: 1,
             changed: true,
             value: Value::None,
-            warnings: None,
+            warnings: Vec::new(),
         };
         let metrics = Metrics::new(&plan, &[(5, done)], 0, true).json();
         let metrics = metrics.as_array().unwrap();

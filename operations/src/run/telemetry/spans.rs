@@ -261,8 +261,7 @@ impl Spans {
         if !self.steps.contains_key(&id) {
             let step = plan.step(id);
             let parent = self.around(plan, at, Some(step.scope));
-            let span =
-                self.of_step(step, parent, &step.action, at).with("kup.step", step.stored_text().as_str());
+            let span = self.of_step(step, parent, &step.action, at).with("kup.step", step.text.as_str());
             self.steps.insert(id, span);
         }
     }

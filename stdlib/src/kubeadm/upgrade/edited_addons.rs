@@ -246,14 +246,18 @@ mod tests {
             ),
         ] {
             assert!(is_skipped(edited(image), to, &[]).await.unwrap_err().contains(loss), "{image}");
-            assert_eq!(is_skipped(edited(image), to, &[("lost", "allow")]).await, Ok(is_kept), "{image}");
+            assert_eq!(
+                is_skipped(edited(image), to, &[("overwrite_edits", "allow")]).await,
+                Ok(is_kept),
+                "{image}"
+            );
         }
     }
 
     #[tokio::test]
     async fn another_address_cannot_be_accepted() {
         let moved = cluster(USUAL_IMAGE, json!({}), "10.96.0.3");
-        let text = is_skipped(moved, "v1.31.9", &[("lost", "allow")]).await.unwrap_err();
+        let text = is_skipped(moved, "v1.31.9", &[("overwrite_edits", "allow")]).await.unwrap_err();
         assert!(text.contains("Service kube-dns has another clusterIP"), "{text}");
     }
 

@@ -55,7 +55,7 @@ const PROXY_PHASE: &str = "addon/kube-proxy";
 /// Returns the actions of the native verbs.
 pub(super) fn verbs() -> Vec<Verb> {
     vec![
-        check("check way back", |cx| Box::pin(check_rollback_window::check(cx))),
+        check("check rollback window", |cx| Box::pin(check_rollback_window::check(cx))),
         verb(
             "download packages",
             ask_binaries::ThenAskBinaries(BySource {

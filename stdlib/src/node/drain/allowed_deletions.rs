@@ -118,7 +118,7 @@ impl Permissions {
             return None;
         }
         let kind = DATA_LOSS.here("").kind;
-        let places = [pod.contents.workload.as_str(), pod.contents.former_name.as_str(), ""];
+        let places = [pod.contents.workload.as_str(), ""];
         places.into_iter().map(|place| named(&kind, place)).find(|name| self.accepted.contains(name))
     }
 

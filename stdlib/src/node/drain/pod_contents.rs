@@ -17,8 +17,6 @@ const TEMPORARY: &str = "bin cache caches cert certs conf config credentials etc
 pub(crate) struct Contents {
     /// The name of its workload in a plan.
     pub(crate) workload: String,
-    /// The name that kup 0.4.0 had for this workload.
-    pub(super) former_name: String,
     /// When it was created, since the Unix epoch.
     pub(super) created: Option<Duration>,
     /// Whether it runs to an end, as the pod of a Job does.
@@ -68,7 +66,6 @@ impl Contents {
         let can_be_awaited = runs_once || pod.controller.is_none();
         Contents {
             workload: workload.name_in_plan(),
-            former_name: format!("{}/{}", workload.namespace, workload.name),
             created: created.and_then(|time| u64::try_from(time.0.as_second()).ok()).map(Duration::from_secs),
             ends_by_itself,
             is_periodic: workload.kind == "Job" && workload.stable_name != workload.name,
