@@ -14,7 +14,7 @@ use crate::problem::Failure;
 pub struct Report {
     /// The `each`.
     pub scope: ScopeId,
-    /// What has happened.
+    /// The phase that the soak has reached.
     pub phase: SoakPhase,
     /// The same for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]

@@ -118,10 +118,10 @@ impl WorkloadSettings {
     }
 }
 
-/// What the forecast of a plan knew about the room on the nodes. A workload has the name `NAMESPACE/KIND/NAME`.
+/// The room on the nodes, according to the forecast of a plan. A workload has the name `NAMESPACE/KIND/NAME`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedRoom {
-    /// What the pods of each workload requested together.
+    /// The total resource requests of each workload's pods.
     pub usage: BTreeMap<String, Usage>,
     /// The lowest number of ready pods that the plan announced for each workload while its new pods find no node.
     pub lowest: BTreeMap<String, u32>,

@@ -102,3 +102,30 @@ stage change {
     let line = "run own.kup --sim 1+2@v1.36.8 --set max_api_downtime=1h --yes --json";
     Kup::new().with("own.kup", text).run(line).exits(0).prints("the budget is 1h");
 }
+
+#[test]
+fn a_hook_gets_the_current_name_of_its_step() {
+    let text = r#"use std/validate
+playbook "Baseline"
+task announce () script """ say(`after ${step.verb}: ${step.text}`) """
+stage work {
+  record workloads
+  each node in workers {
+    drain
+    reboot always=true
+    uncordon
+  }
+  wait workloads
+}
+on step done { announce }
+"#;
+    let ran = Kup::new().with("own.kup", text).run("run own.kup --sim 1+2@v1.36.8 --yes --json");
+    ran.exits(0).prints("after record workloads: record workloads");
+}
+
+#[test]
+fn a_stored_run_takes_only_the_current_name_of_a_setting() {
+    let kup = Kup::new();
+    kup.run(&format!("run {JOB} --set canary_question=Healthy? --yes")).exits(3);
+    kup.run("resume --set api_harm=2h --yes").exits(2).says("did you mean `max_api_downtime`?");
+}

@@ -148,6 +148,34 @@ async fn dry_runs_and_checkpoints_do_not_grow_with_the_nodes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_eks_upgrade_warns_of_each_list_that_it_may_not_read() {
+    let shape =
+        "version = \"v1.33.4\"\ncontrol_plane = 0\nmanaged = \"eks\"\npool = [{ name = \"w\", count = 2 }]\n";
+    let given = &[("cluster", "sim"), ("target", "v1.34")];
+    let mut trial = Trial::of(include_str!("../../playbooks/eks.kup"), shape, given, |_| ()).await;
+    refuse(
+        &mut trial,
+        &[
+            "/v1/deployments",
+            "/statefulsets",
+            "/replicasets",
+            "/customresourcedefinitions",
+            "/certificatesigningrequests",
+        ],
+    );
+
+    assert_eq!(trial.begin().await, Outcome::Done);
+    for warning in [
+        "CRDs",
+        "CertificateSigningRequests",
+        "StatefulSets, so this check",
+        "Deployments, so it does not wait",
+    ] {
+        assert!(trial.journal().contains(&format!("kup is not allowed to list the {warning}")), "{warning}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_strict_check_fails_without_its_permission() {
     let playbook = "use std/preflight\nplaybook \"Check\"\nstage all { check certificate requests }\n";
     let mut trial = Trial::of(playbook, &shape(1, &[]), &[], |_| ()).await;

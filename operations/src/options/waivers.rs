@@ -1,4 +1,4 @@
-//! Names the protections that a command gives up, so that nobody copies a proposed command without knowing them.
+//! Names the protections that a command gives up, so that users see them before they copy a proposed command.
 
 use super::{RunOptions, split_setting};
 use crate::one_line;

@@ -36,7 +36,7 @@ pub struct PlanReview {
     pub failed: FailedChecks,
     /// The laws that the plan or its rehearsal breaks.
     pub violations: Vec<Violation>,
-    /// What the run does on this cluster beyond the Kubernetes documentation.
+    /// The steps that the run adds to the documented Kubernetes procedure on this cluster.
     pub own_steps: Vec<String>,
     pub(crate) lost: Vec<UnreachableNode>,
     /// The warnings whose checks read the cluster, or the request.
@@ -107,7 +107,7 @@ pub struct CommandsByStep {
     pub others: Vec<Sent>,
 }
 
-/// What one step has sent.
+/// The commands and requests that one step has sent.
 #[derive(Debug, Default)]
 pub struct StepCommands {
     /// The commands, in their order.

@@ -40,7 +40,7 @@ pub(crate) fn convert_plan(stored: &mut Json) {
 
     for step in items(plan.get_mut("steps")) {
         verb_headers::add_to_step(step);
-        if let Some(note) = step.pointer_mut("/work/done") {
+        if let Some(note) = step.get_mut("work").and_then(|work| work.get_mut("done")) {
             convert_note(note);
             sentences::add_parts(note, &current);
         }

@@ -76,8 +76,8 @@ impl Section {
             LABEL_WIDTH
         } else {
             let mut row = format!("{BOLD}{}{RESET}:", self.label.to_lowercase());
-            if let Some((_, released)) = SCRIPT_LABELS.iter().find(|(label, _)| *label == self.label) {
-                row += &format!("\n{released}:");
+            if let Some((_, for_scripts)) = SCRIPT_LABELS.iter().find(|(label, _)| *label == self.label) {
+                row += &format!("\n{for_scripts}:");
             }
             rows.push(format!("{row} {}", self.head).trim_end().to_string());
             // The steps bring their own indentation.

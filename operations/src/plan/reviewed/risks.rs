@@ -58,7 +58,7 @@ pub(super) struct Risk {
     subject: String,
     /// The size that kup expects.
     pub(super) size: u64,
-    /// The size up to which a later forecast is no worse.
+    /// The largest size that the review allows in a later forecast.
     pub(super) allowed: u64,
     pub(super) text: String,
 }

@@ -71,8 +71,7 @@ pub fn kept_options(saved: &RunRecord, request: &RunRequest) -> Option<RunOption
     }
     let params = &program.as_ref().unwrap_or(&request.program).params;
     let is_omitted = |pair: &String| {
-        let find = |name: &str| params.iter().find(|param| param.name == name);
-        let param = split_setting(pair).and_then(|(name, _)| find(name));
+        let param = split_setting(pair).and_then(|(name, _)| params.iter().find(|param| param.name == name));
         param.is_some_and(|param| !given.contains_key(&param.name))
     };
     args.set.extend(first.set.into_iter().filter(is_omitted));
