@@ -77,7 +77,7 @@ impl UnfinishedChange {
 
 const ADOPTED: &str = "adopted_changes";
 
-/// The `undo` block of each adopted change. kup 0.8.0 did not store them.
+/// The `undo` block of each adopted change.
 const UNDOS: &str = "adopted_undos";
 
 /// Adds the changes that a step adopts to its undo state, so that the journal keeps them.

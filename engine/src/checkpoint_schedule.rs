@@ -25,10 +25,9 @@ pub struct Schedule {
 impl Schedule {
     /// Returns `None` if the run of a plan has no checkpoints.
     pub fn of(plan: &Plan, inventory: &Inventory) -> Option<Schedule> {
-        let is_on = plan.workloads.as_ref().is_some_and(|settings| settings.checkpoints);
         // A restore replaces all objects on purpose.
         let restores = plan.steps.iter().any(|step| step.kind == Kind::Restore);
-        if !is_on || restores || inventory.cluster.is_empty() {
+        if !plan.workloads.checkpoints || restores || inventory.cluster.is_empty() {
             return None;
         }
 

@@ -39,7 +39,7 @@ pub struct Measured {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum Reading {
-    /// It works. A workload has all its ready pods. In a journal of kup 0.4.0, it has more than its lowest number so far.
+    /// It works. A workload has all its ready pods.
     Ok,
     /// A request has failed.
     Failed,

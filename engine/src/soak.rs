@@ -202,6 +202,6 @@ impl SoakNotes {
 impl Plan {
     /// Returns whether the run moves pods back to its canaries.
     pub fn moves_canary_pods(&self) -> bool {
-        self.workloads.as_ref().is_some_and(|settings| settings.canary_pods)
+        self.workloads.canary_pods
     }
 }

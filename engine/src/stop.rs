@@ -62,7 +62,7 @@ pub struct Stop {
     pub why: String,
 }
 
-/// The requests to stop that are still valid. Journals of older versions have none.
+/// The requests to stop that are still valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stops {
     /// The pause, until the run is resumed.

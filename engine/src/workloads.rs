@@ -35,15 +35,9 @@ pub struct WorkloadSettings {
     pub max_downtime: Option<u64>,
     /// The same for the API.
     pub max_api_downtime: Option<u64>,
-    /// Whether the next node is prepared while workloads recover. A run of kup 0.4.0 keeps the order of its steps.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub prepares_ahead: bool,
-    /// Whether the run compares the cluster with its baseline. The plan of an older version has not announced this.
+    /// Whether the run compares the cluster with its baseline.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub checkpoints: bool,
-    /// Whether the run tests its canaries during their soak. In the plan of an older version, a soak is only a timer.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub watches_soak: bool,
     /// Whether the run moves pods back to its canaries.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub canary_pods: bool,
@@ -109,9 +103,7 @@ impl WorkloadSettings {
             urls: urls.iter().map(Value::to_string).collect(),
             max_downtime: duration("max_downtime"),
             max_api_downtime: duration("max_api_downtime"),
-            prepares_ahead: true,
             checkpoints: true,
-            watches_soak: true,
             canary_pods: value("canary_pods") == Some(&Value::Bool(true)),
             of_nodes: BTreeMap::new(),
         }
@@ -349,7 +341,7 @@ impl WorkloadNotes {
                 }
 
                 let before = noted.before.as_ref()?;
-                let own = plan.workloads.as_ref().and_then(|settings| settings.of_nodes.get(&noted.node));
+                let own = plan.workloads.of_nodes.get(&noted.node);
                 if own.is_some_and(|own| own.only_warns == Some(true)) {
                     self.unawaited.extend(before.takes.keys().map(|name| (name.clone(), noted.node.clone())));
                 }

@@ -13,11 +13,6 @@ pub const SIGTERM: &str = "SIGTERM";
 /// The name of SIGHUP in a journal.
 pub const HANG_UP: &str = "the terminal's hang-up";
 
-/// Returns whether this is how a run names a signal. Journals of older versions have only this name, and no cause.
-pub(crate) fn is_signal(by: &str) -> bool {
-    matches!(by, CTRL_C | SIGTERM | HANG_UP)
-}
-
 /// The signals that ask kup to end.
 pub struct Signals {
     interrupt: unix::Signal,

@@ -36,17 +36,6 @@ pub fn snapshot_place(step: &Step, playbook_dir: &Path) -> Option<String> {
     Some(if is_right { written } else { Path::new(".").join(short(real)).display().to_string() })
 }
 
-/// Returns the name of a pool for screens. Plans and JSON have names such as `gpu with GPUs`.
-pub fn pool_label(pool: &str) -> String {
-    match pool.split_once(" with ") {
-        Some(("workers", "GPUs")) => "GPU workers".to_string(),
-        Some(("workers", "Windows")) => "Windows workers".to_string(),
-        Some((name, "GPUs")) if name.to_lowercase().contains("gpu") => name.to_string(),
-        Some((name, traits)) => format!("{name} ({})", traits.replace(" with ", ", ")),
-        None => pool.to_string(),
-    }
-}
-
 /// Replaces the name of a node with `*`, where it is a separate word.
 pub fn without_node(text: &str, node: &str) -> String {
     with_node_as(text, node, "*")

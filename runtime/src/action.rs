@@ -293,18 +293,10 @@ pub trait PendingChanges: Send + Sync {
     async fn restore(&self, cx: &Context, undo_state: &Value) -> Result<(), Failure>;
 }
 
-/// Parses the record of a pending change. For one of kup 0.7.0, it assumes that the step has kept its key.
+/// Parses the record of a pending change of a step.
 pub fn parse_record(text: &str, id: StepId, key: &str) -> Vec<UnfinishedChange> {
-    let old = || UnfinishedChange {
-        run: text.into(),
-        position: id.0,
-        key: key.into(),
-        undo_state: None,
-        restarts: Vec::new(),
-        paths: Vec::new(),
-        undo: Vec::new(),
-    };
-    let mut entries: Vec<UnfinishedChange> = serde_json::from_str(text).unwrap_or_else(|_| vec![old()]);
+    let mut entries: Vec<UnfinishedChange> =
+        serde_json::from_str(text).unwrap_or_else(|_| vec![crate::migration::pending_change(text, id, key)]);
     for entry in &mut entries {
         // The ID becomes part of a path.
         entry.run.retain(|c| c.is_ascii_alphanumeric() || c == '-');

@@ -8,7 +8,7 @@ use operations::advice::next_command;
 use operations::environment::simulation;
 use operations::record::cluster_name::ClusterName;
 use operations::record::run_record::RunRecord;
-use operations::record::selection::narrow_to_values;
+use operations::record::selection::narrow_to_cluster;
 use operations::record::superseded::LaterRuns;
 use operations::record::{key, remote_runs};
 use operations::run::pack_and_prune;
@@ -47,16 +47,14 @@ fn list(cli: &Cli) -> Result<Exit> {
         remote_runs::mention(&cli.context);
     }
 
-    // Released versions list all runs despite `--context`, and scripts may rely on that.
     let global = &cli.context.global;
     let total = runs.len();
-    narrow_to_values(&cli.context, &mut runs)?;
+    narrow_to_cluster(&cli.context, &mut runs)?;
     if runs.len() < total {
         let hidden = count(total - runs.len(), "run");
+        let option = if global.values.is_some() { "--values" } else { "--context" };
         console
-            .note(&format!("`--values` hides {hidden}; to list all, run `{}`", global.complete("kup runs")));
-    } else if total > 0 && global.values.is_none() && global.context.is_some() {
-        console.note("`--context` does not filter this list; `--values` does");
+            .note(&format!("`{option}` hides {hidden}; to list all, run `{}`", global.complete("kup runs")));
     }
 
     let mut rows = Vec::new();

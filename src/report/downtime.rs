@@ -94,7 +94,7 @@ impl DowntimeLine {
     /// Returns the downtime of a run, with at most so many workloads. Returns `None` if the run has measured nothing.
     pub(crate) fn of(plan: &Plan, run: &RunSummary, most_workloads: usize) -> Option<DowntimeLine> {
         let downtime = &run.downtime;
-        let settings = plan.workloads.as_ref()?;
+        let settings = &plan.workloads;
         if downtime.periods.is_empty() {
             return None;
         }

@@ -210,6 +210,7 @@ mod tests {
                 scope("workers/w3", json!({"lane": {"of": "w3", "is_node": true}})),
                 scope("workers/w1/when", json!({"when": {"cond": when, "text": "todo.wanted", "is": true}})),
             ],
+            "applications": {},
             "vertices": [],
             "edges": [],
             "on_failure": "rollback",

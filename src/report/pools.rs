@@ -4,7 +4,7 @@ use indexmap::IndexMap;
 use operations::one_line;
 use operations::record::node_progress::{self, NodeProgress, NodeState};
 use operations::record::run_record::RunRecord;
-use operations::wording::{first_of, pool_label};
+use operations::wording::first_of;
 
 use super::table::table;
 use crate::layout::Layout;
@@ -54,7 +54,7 @@ impl NodesByPool {
         for node in &self.0 {
             pools.entry(&node.pool).or_default().push(node);
         }
-        pools.iter().map(|(pool, nodes)| row(&pool_label(pool), nodes).map(|cell| one_line(&cell))).collect()
+        pools.iter().map(|(pool, nodes)| row(pool, nodes).map(|cell| one_line(&cell))).collect()
     }
 
     /// Returns a row for each node that needs attention.
@@ -66,8 +66,7 @@ impl NodesByPool {
                 version += &format!(" ({installed} installed)");
             }
             rows.push(
-                [node.node.as_str(), &pool_label(&node.pool), node.state.words(), &version, &node.problem]
-                    .map(one_line),
+                [node.node.as_str(), &node.pool, node.state.words(), &version, &node.problem].map(one_line),
             );
         }
         rows

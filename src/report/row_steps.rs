@@ -10,7 +10,6 @@ use engine::scheduler::RunState;
 use indexmap::IndexMap;
 use operations::one_line;
 use operations::plan::names;
-use operations::wording::pool_label;
 
 use crate::layout::width_of;
 
@@ -162,11 +161,7 @@ fn pools_of_lanes(plan: &Plan, inventory: &Inventory, lanes: &HashSet<ScopeId>) 
             && !node.control_plane
             && !node.etcd
         {
-            let pool = if inventory.cluster.is_empty() {
-                "hosts".to_string()
-            } else {
-                pool_label(&node.batch_pool())
-            };
+            let pool = if inventory.cluster.is_empty() { "hosts".to_string() } else { node.batch_pool() };
             of_stages.entry(plan.stage_of(*lane)).or_default().push((*lane, pool));
         }
     }

@@ -87,7 +87,7 @@ pub(super) struct StatusLine {
     /// The leftovers of other runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     leftovers: Vec<String>,
-    /// The measurements of the run. Runs of older versions have none.
+    /// The measurements of the run.
     #[serde(rename = "harm", default, skip_serializing_if = "Option::is_none")]
     downtime: Option<DowntimeLine>,
     /// The root causes that a person must repair before the run can continue.

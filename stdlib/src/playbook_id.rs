@@ -2,7 +2,7 @@
 //!
 //! Stored plans, cluster records and users' copies contain only the title, so the ID is looked up instead of stored.
 
-/// The name of each built-in playbook, with every title it has had. To reword a title, add a row and keep the old one.
+/// The name of each built-in playbook, with its title. To reword one, add it to `runtime/src/migration/records.rs`.
 const TITLES: &[(&str, &str)] = &[
     ("aks", "Upgrade an AKS cluster, control plane first"),
     ("binaries", "Upgrade a self-built cluster, apiservers first"),
@@ -26,18 +26,13 @@ const TITLES: &[(&str, &str)] = &[
     ("kubeadm-patch", "Bring a kubeadm cluster to a newer patch, control plane first"),
     ("node-reboot", "Reboot the nodes"),
     ("node-replace", "Replace a node with a new one of the same name"),
-    ("node-replace", "Replace a node by a fresh one of the same name"),
     ("os-patch", "Patch the operating system"),
-    ("os-patch", "Patch the operating system of the workers"),
     ("preflight", "Check whether the cluster can be upgraded"),
-    ("preflight", "Look whether the cluster could be upgraded"),
     ("release", "Return what kup has taken from the cluster"),
     ("rke2", "Upgrade an RKE2 cluster, servers first"),
-    ("rke2", "Upgrade a RKE2 cluster, servers first"),
     ("rollback-control-plane", "Take a kubeadm cluster back by one minor"),
     ("rollback-worker", "Take workers back to an older version"),
     ("validate", "Check that the cluster is healthy and runs one version"),
-    ("validate", "Look whether the cluster is healthy and of one version"),
     ("windows-workers", "Bring the Windows workers to the version of the control plane"),
     ("workers-only", "Bring the workers to the version of the control plane"),
 ];
@@ -54,7 +49,7 @@ pub enum PlaybookId<'a> {
 impl<'a> PlaybookId<'a> {
     /// Returns the ID of the playbook with this title.
     pub fn of(title: &'a str) -> PlaybookId<'a> {
-        match TITLES.iter().find(|(_, known)| *known == title) {
+        match TITLES.iter().find(|(_, known)| *known == runtime::migration::current_title(title)) {
             Some((name, _)) => PlaybookId::BuiltIn(name),
             None => PlaybookId::Custom(title),
         }

@@ -283,7 +283,7 @@ fn runs_a_command_and_a_script_once() {
     simulate("1+1@v1.33.13", &[], |mut scenario| async move {
         let here = scenario.ports.shells.here();
         here.write("/scenario/mark.sh", b"#!/bin/sh\nmkdir -p /var/lib/mark\n", 0o644).await.unwrap();
-        let file = [("file", Value::Path("mark.sh".into()))];
+        let file = [("file", Value::Path("mark.sh".into())), ("args", Value::List(Vec::new()))];
         scenario.run("run script", "w1", &file).await.unwrap().unwrap();
         let line = [("line", Value::Text("exit 3".into()))];
         let failure = scenario.run("run command", "w1", &line).await.unwrap_err();

@@ -11,11 +11,7 @@ const SEARCHES: [&str; 7] =
     ["contains(", "starts_with(", "ends_with(", "strip_", "split(", "split_once(", "rsplit_once("];
 
 /// These files read what an older kup has stored without its values.
-const OLD_JOURNALS: &[&str] = &[
-    "operations/src/record/root_causes.rs",
-    "runtime/src/migration/events.rs",
-    "runtime/src/migration/sentences.rs",
-];
+const OLD_JOURNALS: &[&str] = &["runtime/src/migration/events.rs", "runtime/src/migration/sentences.rs"];
 
 /// These files only shorten, label or complete a sentence, or keep it from appearing twice.
 const DISPLAY: &[&str] = &[

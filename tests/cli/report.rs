@@ -89,7 +89,7 @@ fn the_report_of_a_finished_run_has_its_times_changes_and_hashes() {
         "@media print",
         "<h2>Timeline</h2>",
         "<b>cp1</b>",
-        "<td>w1</td><td>install kubelet, kubectl version=v1.34.2</td><td><span class=\"how h-changed\">done</span></td><td>v1.33.4 -&gt; v1.34.2</td>",
+        "<td>w1</td><td>install kubelet, kubectl version=v1.34.2</td><td><span class=\"how h-changed\">done</span></td><td>v1.33.13 -&gt; v1.34.2</td>",
         "<h2>Failures</h2>",
         "<td>w1</td><td>download packages version=v1.34.2</td><td>attempt 1</td><td>lost the connection to w1",
         "<h2>Log</h2>",

@@ -83,9 +83,9 @@ stage renew {
 #[test]
 fn a_plan_as_markdown_fits_into_a_change_request() {
     let kup = Kup::new();
-    let plan = kup.run(&format!("plan {MINOR} --markdown --steps")).exits(0);
+    let plan = kup.run(&format!("plan {MINOR} 3+5@v1.33.4 --markdown --steps")).exits(0);
     assert!(plan.stdout.starts_with("# 3+5@v1.33.4 (simulated): Kubernetes v1.33.4 to"), "{}", plan.stdout);
-    let json = kup.run(&format!("plan {MINOR} --json")).json().remove(0);
+    let json = kup.run(&format!("plan {MINOR} 3+5@v1.33.4 --json")).json().remove(0);
     let hash = json["hash"].as_str().unwrap();
     let forecast = json["forecast"].as_str().unwrap();
     plan.prints("| preflight | ready with warnings |\n")
@@ -97,8 +97,8 @@ fn a_plan_as_markdown_fits_into_a_change_request() {
         .prints("| stages | preflight ")
         .prints("\n- check etcd to=v1.34.2: etcd 3.5.21 ")
         .prints("\n    preflight\n      check kubeadm upgrade\n");
-    kup.run(&format!("plan {MINOR} --markdown --json")).exits(2);
-    let blocked = kup.run(&format!("plan {MINOR} --markdown --fault F14@w3")).exits(4);
+    kup.run(&format!("plan {MINOR} 3+5@v1.33.4 --markdown --json")).exits(2);
+    let blocked = kup.run(&format!("plan {MINOR} 3+5@v1.33.4 --markdown --fault F14@w3")).exits(4);
     blocked
         .prints("| preflight | not ready |\n")
         .prints("\n- **blocks the run** check machines to=v1.34.2: ");

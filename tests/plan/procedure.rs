@@ -106,10 +106,3 @@ fn an_os_patch_plan_names_the_packages() {
             .prints(" w2: 3 outdated packages (linux-image-");
     }
 }
-
-#[test]
-fn a_pool_label_mentions_gpus_once() {
-    let labels =
-        ["gpu with GPUs", "ml with GPUs", "workers with GPUs", "app"].map(operations::wording::pool_label);
-    assert_eq!(labels, ["gpu", "ml (GPUs)", "GPU workers", "app"]);
-}

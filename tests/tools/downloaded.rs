@@ -136,7 +136,9 @@ impl Machine {
         inventory.nodes[0].packages = Some(self.manager);
         let ports = Ports { shells: Arc::new(self.clone()), ..self.cluster.ports() };
         let version = Value::Version(format!("v{VERSION}").parse().unwrap());
-        let mut cx = context(ports, Path::new("/"), verb, &[("version", version)]);
+        // The machine has not joined a cluster, so kubeadm's preflight would fail.
+        let skipped = ("skip_phases", Value::List(vec![Value::Text("preflight".into())]));
+        let mut cx = context(ports, Path::new("/"), verb, &[("version", version), skipped]);
         cx.node = Some(Arc::new(inventory.nodes[0].clone()));
         cx.inventory = Arc::new(inventory);
         match begin(&cx, verb).await? {

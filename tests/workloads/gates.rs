@@ -125,7 +125,7 @@ async fn the_gates_of_a_user_are_in_the_plan() {
     let own = format!(
         "[[gate]]\nname = \"lag\"\ncrd = \"{CRD}\"\nhealthy = [{{ field = \"status.lag\", is_not = [\"high\"] }}]\n"
     );
-    trial.run.stored.plan.workloads.as_mut().unwrap().gates = own;
+    trial.run.stored.plan.workloads.gates = own;
     trial.at_cordon("w1", |world| patch(world, CRD, "shop/pg", json!({ "status": { "lag": "high" } })));
     assert_eq!(trial.begin().await, Outcome::Paused);
     trial.status_has(&["status.lag is `high`"]);
@@ -136,7 +136,7 @@ async fn a_gate_in_the_spelling_of_kubectl_holds_a_run() {
     let mut trial = trial(HEALTHY, &[]).await;
     let own = "[[gate]]\nname = \"lag\"\ncrd = \"Cluster.v1.postgresql.cnpg.io\"\npods = \"cnpg.io/cluster = {{ name }}\"\n\
                healthy = [{ field = \"{.status.lag}\", is_not = \"High\" }]\n";
-    trial.run.stored.plan.workloads.as_mut().unwrap().gates = own.to_string();
+    trial.run.stored.plan.workloads.gates = own.to_string();
     trial.at_cordon("w1", |world| patch(world, CRD, "shop/pg", json!({ "status": { "lag": "high" } })));
     assert_eq!(trial.begin().await, Outcome::Paused);
     trial.status_has(&["status.lag is `high`"]);
@@ -195,7 +195,7 @@ async fn a_plan_says_what_each_gate_finds() {
         )
     };
     let mut trial = trial(HEALTHY, &[]).await;
-    trial.run.stored.plan.workloads.as_mut().unwrap().gates = [
+    trial.run.stored.plan.workloads.gates = [
         gate("right", CRD, "cnpg.io/cluster", "status.phase"),
         gate("group", "clusters.cnpg.example", "cnpg.io/cluster", "status.phase"),
         gate("kind", "clustres.postgresql.cnpg.io", "cnpg.io/cluster", "status.phase"),

@@ -182,14 +182,6 @@ async fn a_resumed_run_keeps_the_promise_after_a_kill_at_any_change() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_run_of_an_older_version_continues_as_it_began() {
-    let mut trial = Trial::prepared(&shape(4, &[DOOMED]), &[("batch", "1")], |_| ()).await;
-    trial.run.stored.plan.workloads = None;
-    assert_eq!(trial.begin().await, Outcome::Done);
-    assert!(!trial.journal().contains("applications_noted"));
-}
-
-#[tokio::test(start_paused = true)]
 async fn nodes_whose_workloads_do_not_overlap_go_on_in_parallel() {
     let pools = "version = \"v1.33.4\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 4 }]\nworkload = [\
         { name = \"a\", kind = \"StatefulSet\", replicas = 0, startup = \"90s\", one_per_node = true }, \

@@ -21,7 +21,7 @@ pub struct PlanAttachment {
     pub matches: usize,
     /// Why it may match nothing.
     pub may_miss: Option<String>,
-    /// The values that steps have taken from it. Empty in plans of kup 0.4.0.
+    /// The values that steps have taken from it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<OwnValue>,
     /// A sentence for each of its lines that another attachment replaces everywhere.

@@ -172,10 +172,10 @@ fn describe_inputs(plan: &Plan, text: &mut Text) -> fmt::Result {
     for (name, table) in &plan.files.tables {
         writeln!(text, "table {name:?} {table:?}")?;
     }
-    if let Some(settings) = plan.workloads.as_ref().filter(|settings| !settings.gates.is_empty()) {
-        writeln!(text, "gates {:?}", settings.gates)?;
+    if !plan.workloads.gates.is_empty() {
+        writeln!(text, "gates {:?}", plan.workloads.gates)?;
     }
-    for (node, own) in plan.workloads.iter().flat_map(|settings| &settings.of_nodes) {
+    for (node, own) in &plan.workloads.of_nodes {
         writeln!(text, "applications {node:?} {:?} {:?}", own.only_warns, own.recovery_timeout)?;
     }
     if !plan.hosts.is_empty() {

@@ -120,10 +120,10 @@ pub struct Plan {
     /// The source text of the scripts, by the name of their action.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     pub scripts: IndexMap<String, String>,
-    /// The file and first line of each script. They do not change the plan's digest. Empty in plans of kup 0.10.0 and older.
+    /// The file and first line of each script. They do not change the plan's digest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub script_places: BTreeMap<String, String>,
-    /// The usual durations of verbs, by name. They do not change the plan's digest. Empty in plans of kup 0.1.0 and 0.2.0.
+    /// The usual durations of verbs, by name. They do not change the plan's digest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub takes: BTreeMap<String, Takes>,
     /// The hosts that scripts may connect to, for example `hooks.slack.com` or `prometheus:9090`.
@@ -141,8 +141,7 @@ pub struct Plan {
     /// The facts that a preparation ensures and that hold before the run, for example `drained(w1)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holds: Vec<Claim>,
-    /// The facts that the calls of tasks ensure or end, by the key of their scope. One step of each task has them too. Empty in
-    /// plans of kup 0.3.0 and older.
+    /// The facts that the calls of tasks ensure or end, by the key of their scope. One step of each task has them too.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub task_claims: BTreeMap<String, Vec<Claim>>,
     /// The attachments of the playbook and of its extensions.
@@ -151,25 +150,25 @@ pub struct Plan {
     /// The blocks that they have added, in the order of their scopes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attached: Vec<AttachedBlock>,
-    /// The settings for the workloads of the cluster. `None` in plans of kup 0.3.0 and older, whose runs do not watch them.
-    #[serde(rename = "applications", default, skip_serializing_if = "Option::is_none")]
-    pub workloads: Option<WorkloadSettings>,
+    /// The settings for the workloads of the cluster.
+    #[serde(rename = "applications")]
+    pub workloads: WorkloadSettings,
     /// The forecast at the start of the run. It does not change the plan's digest.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub room: Option<crate::workloads::PlannedRoom>,
     /// The number of failed lanes that take no place in the batch of an `each`, where it is not 0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub spare: Vec<(ScopeId, usize)>,
-    /// The changes on which other changes depend, in the order of their steps. Empty in plans of kup 0.6.0 and older.
+    /// The changes on which other changes depend, in the order of their steps.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub triggers: Vec<Trigger>,
-    /// The steps under `when X.changed` that are undone after X, except for restarts. Empty in plans of kup 0.7.0 and older.
+    /// The steps under `when X.changed` that are undone after X, except for restarts.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub handlers: BTreeSet<StepId>,
     /// The waits that are their own undo, so that a rollback always repeats them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub repeated_waits: BTreeSet<StepId>,
-    /// The places of each `before` block and its `after` block, outside of attachments. Empty in plans of kup 0.8.0 and older.
+    /// The places of each `before` block and its `after` block, outside of attachments.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub brackets: Vec<(Span, Span)>,
     /// Whether the playbook accepts `first_workers` only because it has canaries.

@@ -98,9 +98,10 @@ impl Edits {
 
         // An older kup can have made the stored plan, so its steps can have other places.
         let mut edits = Edits::between(plans, stored)?;
-        if let (Some(settings), Some(known)) = (&mut edits.workloads, &stored.workloads) {
+        if let Some(settings) = &mut edits.workloads {
+            let known = &stored.workloads;
             // An earlier change can have removed the values of some nodes.
-            if old.workloads.as_ref().is_some_and(|old| old.of_nodes == settings.of_nodes) {
+            if old.workloads.of_nodes == settings.of_nodes {
                 settings.of_nodes.clone_from(&known.of_nodes);
             }
             settings.relax_nodes(known);
@@ -130,13 +131,8 @@ impl Edits {
         // Add the parameters and the settings for workloads that differ.
         let mut params = new.params.clone();
         params.retain(|name, value| old.params.get(name) != Some(value));
-        let mut workloads = None;
-        // A run of kup 0.3.0 or older does not watch the workloads.
-        if let (Some(settings), Some(known)) = (&new.workloads, &target.workloads)
-            && new.workloads != old.workloads
-        {
-            workloads = Some(WorkloadSettings { gates: known.gates.clone(), ..settings.clone() });
-        }
+        let workloads = (new.workloads != old.workloads)
+            .then(|| WorkloadSettings { gates: target.workloads.gates.clone(), ..new.workloads.clone() });
         Ok(Edits { params, steps: shared.into_values().collect(), workloads })
     }
 
@@ -152,7 +148,7 @@ impl Edits {
             plan.origins.insert(name.clone(), Origin::Set.to_string());
         }
         if let Some(settings) = &self.workloads {
-            plan.workloads = Some(settings.clone());
+            plan.workloads = settings.clone();
         }
         for edit in &self.steps {
             for id in &edit.steps {

@@ -78,7 +78,7 @@ pub struct Lanes {
     /// decides the order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub questions: Vec<Question>,
-    /// The limits for the pools of the nodes. Empty in plans of kup 0.1.0 and 0.2.0.
+    /// The limits for the pools of the nodes.
     #[serde(default, skip_serializing_if = "PoolLimits::is_empty")]
     pub pools: PoolLimits,
 }

@@ -52,7 +52,7 @@ pub struct Step {
     /// Whether the playbook sets the retry policy, and not the header of the verb.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub own_retry: bool,
-    /// For a Rhai script that can make the run wait or stop: whether a rollback may repeat it. `None` in plans of kup 0.8.0 and older.
+    /// For a Rhai script that can make the run wait or stop: whether a rollback may repeat it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub script_gate: Option<ScriptGate>,
     /// How to undo the step.
@@ -263,7 +263,7 @@ pub struct UndoStep {
     pub timeout: u64,
     /// The retry policy.
     pub retry: Retry,
-    /// The claims of the step, for the laws. Older plans do not have them.
+    /// The claims of the step, for the laws.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub claims: Option<UndoClaims>,
 }

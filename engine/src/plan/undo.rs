@@ -29,7 +29,7 @@ pub struct UndoClaims {
 }
 
 /// The `timeout` and `retry` that are written inside an `undo` block or a hook. They leave out the verb's defaults, because a
-/// `read command` there often sends a message. Empty in plans of kup 0.9.0 and older, and not part of the plan's hash.
+/// `read command` there often sends a message. It is not part of the plan's hash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct WrittenLimits {
     /// The timeout of one attempt, in milliseconds.

@@ -55,7 +55,7 @@ pub struct Failure {
     /// Whether the verb has verified that the work of this attempt has changed nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub changed_nothing: bool,
-    /// The object that needs repair. The scheduler names it if the verb has not. `None` in the journals of older versions.
+    /// The object that needs repair. The scheduler names it if the verb has not.
     #[serde(rename = "culprit", default, skip_serializing_if = "Option::is_none")]
     pub cause: Option<Box<RootCause>>,
 }

@@ -76,7 +76,7 @@ use petgraph::stable_graph::NodeIndex;
 use super::state::{
     LateStep, Mode, OpenHook, POSTPONER, Phase, RunState, ScopeRecord, StepRecord, StepState,
 };
-use crate::event::{Event, Fired, HookEnd, Outcome};
+use crate::event::{Event, Fired, HookEnd};
 use crate::excluded_nodes::KUP;
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
 use crate::problem::{Failure, Reason};
@@ -133,10 +133,6 @@ impl RunState {
             Event::RunAborted { .. } => {
                 self.aborted = true;
                 self.close_gates();
-            }
-            // Journals of kup 0.1.0 can have a pause here, if a run was interrupted after a user had ended it for good.
-            Event::RunFinished { outcome: Outcome::Paused } if self.aborted && !self.rollback_started => {
-                self.mode = Mode::Finished(Outcome::Failed);
             }
             Event::RunFinished { outcome } => {
                 self.mode = Mode::Finished(*outcome);

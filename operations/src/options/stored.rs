@@ -34,7 +34,7 @@ const AUTHORITIES_FILE: &str = "ca-hashes.json";
 pub(crate) struct StoredOptions {
     #[serde(flatten)]
     pub(crate) global: GlobalOptions,
-    /// The machine on which the paths are valid. Empty in runs of older versions.
+    /// The machine on which the paths are valid.
     pub(crate) machine: String,
     /// Whether `$KUBECONFIG` has named the kubeconfig, and not an option.
     pub(crate) is_kubeconfig_of_environment: bool,
@@ -113,7 +113,7 @@ fn hosts_hash(args: &RunOptions) -> Option<String> {
 }
 
 /// Returns the options that started a run, with paths relative to the current folder. They do not include `--key`, because
-/// the key belongs to that run: kup refuses it for another request. Runs of kup 0.1.0 have no such file.
+/// the key belongs to that run: kup refuses it for another request.
 pub fn load_run_options(folder: &RunDir) -> Option<RunOptions> {
     let args =
         folder.read_json::<RunOptions>(COMMAND_FILE).ok()?.corrected().with_paths(short).with_exact_version();

@@ -17,12 +17,6 @@ use crate::plan::params::{self, Given};
 use crate::playbook::compile;
 use crate::record::key;
 
-/// The version that kup 0.3.0 simulated for each command. Targets before [`FIRST_FOLLOWED`] keep it.
-const OLD_VERSION: &str = "v1.33.4";
-
-/// The oldest target that gets a cluster with the minor version before it.
-const FIRST_FOLLOWED: Minor = Minor { major: 1, minor: 36 };
-
 /// Lower versions belong to other programs, such as containerd or Cilium.
 const OLDEST_KUBERNETES: u32 = 27;
 
@@ -44,10 +38,10 @@ fn version(args: &RunOptions) -> String {
     let wanted = args.file.as_ref().and_then(|word| Desired::read(word.to_str()?).ok());
     match wanted {
         Some(wanted) => version_before(wanted.minor()),
-        // A pipe can be read only once, so the target is unknown, and can be an old one.
-        None if reads_a_pipe(args) => OLD_VERSION.to_string(),
+        // A pipe can be read only once, so the target is unknown.
+        None if reads_a_pipe(args) => EXAMPLE_VERSION.to_string(),
         None => match target(args) {
-            Some(target) if target >= FIRST_FOLLOWED && is_for_patches(args) => format!("{target}.0"),
+            Some(target) if is_for_patches(args) => format!("{target}.0"),
             Some(target) => version_before(target),
             None => EXAMPLE_VERSION.to_string(),
         },
@@ -60,9 +54,6 @@ fn is_for_patches(args: &RunOptions) -> bool {
 }
 
 fn version_before(target: Minor) -> String {
-    if target < FIRST_FOLLOWED {
-        return OLD_VERSION.to_string();
-    }
     let before = Minor { minor: target.minor.saturating_sub(1), ..target };
     let patches = Patches::known().released.into_keys().rev();
     let mut versions = EXAMPLE_VERSION.parse::<Version>().into_iter().chain(patches);

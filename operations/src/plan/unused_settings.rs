@@ -106,7 +106,7 @@ impl UnusedSettings {
             ));
         }
 
-        let monitors = plan.workloads.as_ref().is_some_and(|settings| !settings.urls.is_empty());
+        let monitors = !plan.workloads.urls.is_empty();
         if monitors && review.session.ports.kube.is_none() {
             notes.push("`url` is not monitored, because the run has no cluster".to_string());
         }

@@ -28,7 +28,7 @@ pub(crate) fn check(plan: &Plan) -> Result<(), ParamError> {
         }
     }
 
-    let Some(settings) = &plan.workloads else { return Ok(()) };
+    let settings = &plan.workloads;
     // A check of the playbook reports it with its step.
     let is_checked = plan.steps.iter().any(|step| step.action == "check addresses");
     if let Some(message) = settings.urls.iter().filter(|_| !is_checked).find_map(|url| mistake(url)) {
@@ -47,7 +47,7 @@ pub(crate) fn check(plan: &Plan) -> Result<(), ParamError> {
 /// Checks and completes the settings of a plan. Relative paths start at `folder`.
 pub(super) fn complete(plan: &mut Plan, program: &Program, folder: &Path) -> Result<(), ParamError> {
     check(plan)?;
-    let Some(settings) = &mut plan.workloads else { return Ok(()) };
+    let settings = &mut plan.workloads;
     // A file of the user can have its own parameter with this name.
     let is_setting =
         program.params.iter().any(|param| param.name == "gates" && program.run_settings.contains(&param.id));

@@ -15,7 +15,7 @@ use crate::wording::count;
 /// The name of a cluster. It is displayed as `prod-eu1 (https://10.0.0.10:6443)` or `3+5@v1.33.4 (simulated)`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClusterName {
-    /// The context of the kubeconfig, the value of `--sim`, or the file of plain hosts. Empty in runs of older versions.
+    /// The context of the kubeconfig, the value of `--sim`, or the file of plain hosts.
     pub name: String,
     /// The address of the API. Empty for plain hosts and simulated clusters.
     pub(crate) server: String,

@@ -46,7 +46,7 @@ pub fn blames(saved: &RunRecord) -> Vec<Blame> {
     for (step, failed) in saved.unsolved_failures() {
         let is_undo = failed.attempt == Attempt::LastUndo;
         let is_open = state.step(step).state != StepState::Skipped;
-        for cause in of_failure(saved, step, &failed.failure) {
+        for cause in of_failure(saved, &failed.failure) {
             all.push(Blame { step, cause, is_undo, is_open });
         }
     }
@@ -79,8 +79,8 @@ pub fn of_run(saved: &RunRecord) -> Vec<RootCause> {
 }
 
 /// Returns the root cause of a failure, and the other nodes on which a check has found something.
-fn of_failure(saved: &RunRecord, step: StepId, failure: &Failure) -> Vec<RootCause> {
-    let Some(first) = failure.cause.as_deref() else { return of_old_failure(saved, step, failure) };
+fn of_failure(saved: &RunRecord, failure: &Failure) -> Vec<RootCause> {
+    let Some(first) = failure.cause.as_deref() else { return Vec::new() };
 
     let mut all = vec![first.clone()];
     // The place of this finding is what has not recovered, and not the cause.
@@ -90,18 +90,6 @@ fn of_failure(saved: &RunRecord, step: StepId, failure: &Failure) -> Vec<RootCau
         }
     }
     all
-}
-
-/// The journals of kup 0.4.0 and older have no root causes. There the node of the step counts, or else the nodes in the message.
-fn of_old_failure(saved: &RunRecord, step: StepId, failure: &Failure) -> Vec<RootCause> {
-    if let Some(node) = &saved.plan().step(step).node {
-        return vec![RootCause::node(node)];
-    }
-
-    let words = failure.message.split(|c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c));
-    let nodes: Vec<RootCause> =
-        words.filter(|word| saved.stored.inventory.nodes.contains_key(*word)).map(RootCause::node).collect();
-    if nodes.is_empty() { vec![RootCause::cluster()] } else { nodes }
 }
 
 /// Returns the workers that hold up a run, if it can continue without them.

@@ -419,13 +419,17 @@ fn machines_of_file(cx: &Context, file: &Path) -> Vec<Machines> {
     found
 }
 
-/// Keeps only the runs on the cluster that `--values` describes.
-pub fn narrow_to_values(cx: &Context, runs: &mut Vec<String>) -> Result<()> {
-    let Some(file) = cx.global.values.as_deref().filter(|_| !runs.is_empty()) else { return Ok(()) };
+/// Keeps only the runs on the cluster that `--context` or `--values` describes.
+pub fn narrow_to_cluster(cx: &Context, runs: &mut Vec<String>) -> Result<()> {
+    if runs.is_empty() || (cx.global.values.is_none() && cx.global.context.is_none()) {
+        return Ok(());
+    }
     let store = cx.store()?;
     if !names_cluster(cx) {
-        let known = machines_of_file(cx, file);
-        runs.retain(|run| store.get(run).is_some_and(|folder| is_of_file(file, &known, &folder)));
+        if let Some(file) = &cx.global.values {
+            let known = machines_of_file(cx, file);
+            runs.retain(|run| store.get(run).is_some_and(|folder| is_of_file(file, &known, &folder)));
+        }
         return Ok(());
     }
 

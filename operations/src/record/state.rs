@@ -1,12 +1,11 @@
 //! Reads from the state of a run what its steps do, and whether it needs a person.
 
-use engine::event::{Event, Outcome};
+use engine::event::Outcome;
 use engine::plan::StepId;
 use engine::scheduler::{Mode, Scheduler, StepState};
 
 use crate::Exit;
 use crate::record::run_record::RunRecord;
-use crate::signals::is_signal;
 
 /// Returns the state of a step for people. A step counts as not started if the run has only probed it and then stopped: nothing
 /// has changed, and a resumed run probes it again. `alive` is true if a process executes the run.
@@ -32,14 +31,9 @@ pub fn waits_for_a_person(saved: &RunRecord) -> bool {
     if let Some(pause) = &saved.state().stops.pause {
         return pause.cause.needs_a_person();
     }
-    // The run has paused because nothing could start, or an older version has written the journal.
+    // The run has paused because nothing could start.
     let is_running = |id| matches!(step_state(saved.scheduler(), id, false), StepState::Running { .. });
-    let events = saved.recorded.events.iter().rev().map(|(_, event)| event);
-    let mut since_start =
-        events.take_while(|event| !matches!(event, Event::RunStarted | Event::RunResumed { .. }));
-    let is_interrupted =
-        since_start.any(|event| matches!(event, Event::Stopping { by, .. } if is_signal(by)));
-    !is_interrupted && !saved.plan().ids().any(is_running)
+    !saved.plan().ids().any(is_running)
 }
 
 /// Returns the exit code of a run that has ended, or `None` if it can continue.

@@ -318,7 +318,7 @@ impl TestRun {
             .iter()
             .find(|failure| !is_expected(test, failure) && !failure.contains(runtime::driver::NOT_SENT))
             .cloned();
-        // Tests without HTTP answers passed with a failed hook up to 0.6.0.
+        // As the manual says, a failed hook fails only a test with HTTP answers.
         if test.answers.iter().any(|answer| is_http_request(&answer.line)) {
             self.error = unexpected;
         } else {

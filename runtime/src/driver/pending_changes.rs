@@ -1,7 +1,7 @@
 //! A run can end between an edit and its restart or check, and the next run would find nothing to edit. So the cluster records
 //! such a change before it starts, and until its lane has succeeded. A later run adopts it, together with its undo.
 //!
-//! A record is a JSON list with one entry for each unfinished run. kup 0.7.0 wrote only the ID of the first run. Each step writes
+//! A record is a JSON list with one entry for each unfinished run. Each step writes
 //! a separate record, so parallel steps cannot collide. If a playbook no longer has that step, another one for the same path adopts it.
 
 use std::sync::Arc;

@@ -192,7 +192,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
     Plan {
         brackets: Vec::new(),
         implies_first_workers: false,
-        workloads: None,
+        workloads: Default::default(),
         attachments: Vec::new(),
         attached: Vec::new(),
         idle_lines: Vec::new(),

@@ -17,7 +17,7 @@ pub struct Records {
     pub header: JournalHeader,
     /// The events, each with its time in milliseconds since the start of the run.
     pub events: Vec<(u64, Event)>,
-    /// The clock time of each event, in milliseconds since the Unix epoch. Empty in runs of older versions.
+    /// The clock time of each event, in milliseconds since the Unix epoch.
     pub times: Vec<u64>,
     /// An incomplete record at the end, which was being written when kup was killed. It is ignored.
     pub incomplete: Option<IncompleteRecord>,
@@ -81,7 +81,7 @@ impl Records {
             if record.v > EVENT_VERSION {
                 return Err(JournalError::Version(record.v.into()));
             }
-            let event = keys.in_journal(|| read_event(&record, plan)).map_err(unreadable)?;
+            let event = keys.in_journal(|| read_event(&record, plan, &events)).map_err(unreadable)?;
             let expected = events.len() as u64 + 1;
             if record.seq != expected {
                 return Err(damaged(offset, format!("found record {} instead of {expected}", record.seq)));
@@ -104,12 +104,16 @@ impl Records {
     }
 }
 
-fn read_event(record: &Record<&RawValue>, plan: &Plan) -> serde_json::Result<Event> {
+fn read_event(
+    record: &Record<&RawValue>,
+    plan: &Plan,
+    earlier: &[(u64, Event)],
+) -> serde_json::Result<Event> {
     if record.v == EVENT_VERSION {
         return serde_json::from_str(record.event.get());
     }
     let mut event = serde_json::from_str(record.event.get())?;
-    migration::convert_event(&mut event, plan);
+    migration::convert_event(&mut event, plan, earlier);
     // `from_value` would compile a second parser for all events.
     serde_json::from_str(&event.to_string())
 }

@@ -23,7 +23,7 @@ pub struct StoredPlan {
     /// The digest of the user's own playbook and modules. Empty if kup ships them, and in runs of older versions.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub playbook_digest: String,
-    /// The playbook, for a change of settings during the run. `None` in runs of kup 0.4.0 and older.
+    /// The playbook, for a change of settings during the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub playbook: Option<StoredPlaybook>,
     /// The directory that relative paths in the playbook refer to.

@@ -94,7 +94,7 @@ pub(crate) fn plan() -> Plan {
     Plan {
         brackets: Vec::new(),
         implies_first_workers: false,
-        workloads: None,
+        workloads: Default::default(),
         attachments: Vec::new(),
         attached: Vec::new(),
         idle_lines: Vec::new(),

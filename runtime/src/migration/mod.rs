@@ -3,19 +3,24 @@
 //!
 //! | Stored | Written by | Converted by |
 //! | --- | --- | --- |
-//! | a `plan.json` of version 1 | 0.1.0 to 0.10.0 | `plan.rs` and `verb_headers.rs` |
+//! | a `plan.json` of version 1 | 0.1.0 to 0.10.0 | `plan.rs`, `arguments.rs` and `verb_headers.rs` |
 //! | a journal record without `v` | 0.1.0 to 0.10.0 | `events.rs` |
 //! | a sentence without its parts, in either | 0.1.0 to 0.5.0 | `sentences.rs` |
 //! | former names in `command.json` and `key.json` | 0.2.0 to 0.10.0 | `options.rs` |
 //! | former names in the stored playbook | 0.5.0 to 0.10.0 | `playbook.rs` |
+//! | a pending change without its step; a former title | 0.1.0 to 0.10.0 | `records.rs` |
+//! | copies of files without a note on the node | 0.6.0 | `stdlib/src/commands/migration.rs` |
+//! | rows of a user's table that have moved | 0.3.0 to 0.9.0 | `stdlib/src/tables/migration.rs` |
 //!
 //! A user's parameter can have a former name of a setting. It keeps its name in the converted plan, and the other conversions
 //! look it up there.
 
+mod arguments;
 mod events;
 mod options;
 mod plan;
 mod playbook;
+mod records;
 mod sentences;
 mod verb_headers;
 
@@ -31,6 +36,8 @@ pub(crate) use self::options::convert_options;
 pub(crate) use self::plan::convert_plan;
 pub use self::plan::with_current_keys;
 pub use self::playbook::check_playbook;
+pub use self::records::current_title;
+pub(crate) use self::records::pending_change;
 pub use self::sentences::remedies_in;
 
 /// Returns the current name of a setting, unless the name belongs to a parameter of the converted plan.

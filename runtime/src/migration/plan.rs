@@ -4,7 +4,7 @@ use dsl::former_names::{self, FORMER_NAMES};
 use engine::plan::Plan;
 use serde_json::{Value as Json, json};
 
-use super::{current_argument, items, rename_fields, rename_text, sentences, verb_headers};
+use super::{arguments, current_argument, items, rename_fields, rename_text, sentences, verb_headers};
 
 /// Converts the content of `plan.json`.
 pub(crate) fn convert_plan(stored: &mut Json) {
@@ -16,6 +16,9 @@ pub(crate) fn convert_plan(stored: &mut Json) {
         rename_fields(plan.get_mut(field), current);
     }
     rename_fields(plan.get_mut("applications"), former_names::current);
+    if plan["applications"].is_null() {
+        plan["applications"] = json!({ "recovery_timeout": 10 * 60_000 });
+    }
     for scope in items(plan.get_mut("scopes")) {
         rename_text(scope.pointer_mut("/kind/task"), current);
     }
@@ -103,6 +106,7 @@ fn convert_call(call: &mut Json) {
     for field in ["args", "later"] {
         rename_fields(call.get_mut(field), current_argument);
     }
+    arguments::add_missing(call);
 }
 
 /// Gives a note its warnings and findings, which were left out if its sentence implied them.

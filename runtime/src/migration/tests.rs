@@ -10,7 +10,7 @@ use super::*;
 use crate::journal::{RunDir, Store, StoredPlan};
 
 fn converted(mut event: Json, plan: &Plan) -> Event {
-    convert_event(&mut event, plan);
+    convert_event(&mut event, plan, &[]);
     serde_json::from_value(event).unwrap()
 }
 
@@ -137,4 +137,39 @@ fn a_hint_has_its_commands() {
     assert_eq!(remedies("see `kup doc`, then `kup retry a r1`; or `kup skip"), [Remedy::RETRY]);
     let back = Remedy::run("std/rollback-worker", &[("which", "w2")]);
     assert!(remedies("take it back: `kup run std/rollback-worker --set which=w2`").contains(&back));
+}
+
+#[test]
+fn an_aborted_run_that_was_interrupted_has_failed() {
+    let aborted = json!({ "type": "run_aborted", "by": "ann", "why": "" });
+    let earlier = [(0, converted(aborted, &Plan::default()))];
+
+    for (earlier, outcome) in [(&earlier[..], "failed"), (&[], "paused")] {
+        let mut event = json!({ "type": "run_finished", "outcome": "paused" });
+        convert_event(&mut event, &Plan::default(), earlier);
+        assert_eq!(event["outcome"], outcome);
+    }
+}
+
+#[test]
+fn a_signal_gets_its_cause_and_a_user_gets_none() {
+    for (by, cause) in [("SIGTERM", json!("signal")), ("ann@laptop", Json::Null)] {
+        let mut event = json!({ "type": "stopping", "by": by });
+        convert_event(&mut event, &Plan::default(), &[]);
+        assert_eq!(event["cause"], cause);
+    }
+}
+
+#[test]
+fn an_added_argument_replaces_neither_a_stored_value_nor_a_result() {
+    let mut call = json!({
+        "action": "drain",
+        "args": { "surge": { "bool": true } },
+        "later": { "pulls_images": {} },
+    });
+    arguments::add_missing(&mut call);
+
+    let value = |name: &str| call["args"][name]["bool"].as_bool();
+    let values = ["surge", "pulls_images", "marks_for_balancers", "tests_admission"].map(value);
+    assert_eq!(values, [Some(true), None, Some(true), Some(false)]);
 }

@@ -50,7 +50,7 @@ pub const NAMES: [&str; 9] =
 pub struct Source {
     /// The text between the quotes.
     pub text: String,
-    /// The file and the first line, such as `gates.kup:4`. Plans of kup 0.10.0 and older have none.
+    /// The file and the first line, such as `gates.kup:4`.
     pub place: Option<String>,
 }
 

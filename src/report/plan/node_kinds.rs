@@ -6,7 +6,7 @@ use engine::inventory::Node;
 use engine::plan::{self, Gate, Lanes, Plan, ScopeId, Step, Work, at_a_time};
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::review::PlanReview;
-use operations::wording::{count, first_of, pool_label, step_label, with_node_as};
+use operations::wording::{count, first_of, step_label, with_node_as};
 use stdlib::args::{InstallRuntimeArgs, OsUpgradeArgs, VerbArgs};
 
 use super::with_later_values;
@@ -169,7 +169,7 @@ impl NodeSet<'_> {
             }
             pools.push(pool);
             if pool.limits(each) {
-                limited.entry(at_a_time(&pool.batches)).or_default().push(pool_label(&pool.name));
+                limited.entry(at_a_time(&pool.batches)).or_default().push(pool.name.clone());
             }
         }
 

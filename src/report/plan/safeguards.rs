@@ -22,7 +22,7 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
         all.push(text + ".");
     }
 
-    let Some(settings) = &plan.workloads else { return all };
+    let settings = &plan.workloads;
     let has_drains = !timeouts.is_empty();
     if has_drains && settings.only_warns {
         all.push("kup does not pause for degraded workloads, because `health` is `warn`.".to_string());
@@ -87,19 +87,16 @@ pub(super) fn verifications(plan: &Plan) -> Vec<String> {
         };
         all.push(text.to_string());
     }
-    if let Some(settings) = &plan.workloads {
-        let waits_for_recovery = plan
-            .steps
-            .iter()
-            .any(|step| is_check(step) && step.kind == Kind::Recovery && step.node.is_some());
-        if waits_for_recovery && !settings.only_warns {
-            let text = "After each node, kup waits until its workloads have as many ready pods as before.";
-            all.push(text.to_string());
-        }
-        all.extend(canary_load(plan).map(|text| format!("Before the other nodes start, {text}.")));
-        if !settings.urls.is_empty() {
-            all.push(format!("During the run, kup probes {} once a second.", settings.urls.join(", ")));
-        }
+    let settings = &plan.workloads;
+    let waits_for_recovery =
+        plan.steps.iter().any(|step| is_check(step) && step.kind == Kind::Recovery && step.node.is_some());
+    if waits_for_recovery && !settings.only_warns {
+        let text = "After each node, kup waits until its workloads have as many ready pods as before.";
+        all.push(text.to_string());
+    }
+    all.extend(canary_load(plan).map(|text| format!("Before the other nodes start, {text}.")));
+    if !settings.urls.is_empty() {
+        all.push(format!("During the run, kup probes {} once a second.", settings.urls.join(", ")));
     }
 
     // Only the checks after the last change verify the result of the whole run.

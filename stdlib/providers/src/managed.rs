@@ -241,7 +241,7 @@ fn note_silence(cx: &Context, handle: &Value, failure: Failure) -> Result<Value>
     Ok(handle::write(&Handle { unanswered: Some(since), ..known }))
 }
 
-/// Returns how long the playbook keeps a way back open. Plans that an older version of kup saved do not have this argument.
+/// Returns the rollback window, which is zero for a verb without one.
 pub(crate) fn rollback_window(cx: &Context) -> Duration {
     args::duration(cx, "rollback_window").unwrap_or_default()
 }

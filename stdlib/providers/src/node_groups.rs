@@ -41,7 +41,7 @@ pub(crate) trait NodeGroups: Managed + Copy {
     }
 }
 
-/// Returns the names in the argument `leave`. Plans that an older version of kup saved do not have it.
+/// Returns the names in the argument `leave`, if the step has it.
 pub(crate) fn named_in_leave(cx: &Context) -> Result<Vec<String>> {
     if cx.args.contains_key("leave") { args::words(cx, "leave") } else { Ok(Vec::new()) }
 }

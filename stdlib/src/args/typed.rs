@@ -190,20 +190,8 @@ mod tests {
     }
 
     #[test]
-    fn a_step_of_an_old_plan_does_only_what_its_version_did() {
-        let drain: DrainArgs = read(&[
-            ("grace", Value::Duration(1_500)),
-            ("emptydir", Value::Word("delete".into())),
-            ("unmanaged", Value::Word("refuse".into())),
-        ])
-        .unwrap();
-        assert_eq!((drain.emptydir, drain.unmanaged), (Permission::Delete, Permission::Refuse));
+    fn a_grace_period_is_rounded_up() {
+        let drain: DrainArgs = read(&[("grace", Value::Duration(1_500))]).unwrap();
         assert_eq!(drain.grace_seconds(), Some(2));
-        assert!(drain.marks_for_balancers && drain.marks_for_autoscalers);
-        assert!(!(drain.surge || drain.tests_admission || drain.pulls_images || drain.orders_injectors));
-
-        let test: TryNodeArgs = read(&[("tests", Value::Bool(true))]).unwrap();
-        assert!(!test.tries_node_ports);
-        assert!(read::<NodeGroupArgs>(&[]).unwrap().drain().is_none());
     }
 }

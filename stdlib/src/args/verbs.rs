@@ -1,6 +1,6 @@
 //! The arguments of the verbs whose steps other code inspects. The verb, its checks and the forecast all read the same struct.
 //!
-//! A field has a default if older plans lack the argument. The default is what these plans did, and can differ from the header's.
+//! A field has a default for the verbs in `SHARED_WITH`, and for a plan in which its value is a step's result.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub const ARGS_STRUCTS: &[ArgsStruct] = &[
     ArgsStruct::of::<VersionSkewArgs>(),
 ];
 
-/// The default of a step that kup already did before `turn_off` could disable it.
+/// The default of a switch that only `turn_off` disables.
 fn on() -> bool {
     true
 }
@@ -134,7 +134,7 @@ impl DrainArgs {
     }
 }
 
-/// The permissions for a provider's upgrade of a node group. Plans before kup 0.6.0 have none, and do not check the pods.
+/// The permissions for a provider's upgrade of a node group. A group without nodes has none.
 #[derive(Clone, Debug, Deserialize)]
 pub struct NodeGroupArgs {
     /// See [`DrainArgs::emptydir`].
@@ -187,7 +187,7 @@ pub struct TryNodeArgs {
     /// Whether the node is tested at all.
     #[serde(default = "on")]
     pub tests: bool,
-    /// Whether the test connects to NodePorts. An older plan has not announced this.
+    /// Whether the test connects to NodePorts.
     #[serde(default)]
     pub tries_node_ports: bool,
 }
@@ -282,8 +282,7 @@ impl VerbArgs for EtcdSnapshotArgs {
 pub struct RancherSnapshotArgs {
     /// The local directory.
     pub into: String,
-    /// The public age keys. Plans of kup 0.10.0 lack this argument.
-    #[serde(default)]
+    /// The public age keys.
     pub encrypt_to: Vec<String>,
 }
 
@@ -370,8 +369,9 @@ impl VerbArgs for LeaveServiceArgs {
 /// The switches of `kubeadm upgrade apply` and `kubeadm upgrade node`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct KubeadmUpgradeArgs {
-    /// Whether the API server uses all etcd members during the step. An older plan keeps the order that its user has reviewed.
-    pub lists_members: Option<bool>,
+    /// Whether the API server uses all etcd members during the step.
+    #[serde(default)]
+    pub lists_members: bool,
     /// Whether kup kills an old API server that no longer listens.
     #[serde(default = "on")]
     pub ends_old_server: bool,

@@ -23,7 +23,7 @@ pub(super) struct Backup {
     id: String,
     /// The files, directories and patterns.
     pub(super) paths: Vec<String>,
-    /// The directory with the copies. Up to kup 0.7.0, they were beside the originals.
+    /// The directory with the copies. `None` if they are beside the originals.
     directory: Option<String>,
     #[serde(default)]
     pub(super) is_restored: bool,
@@ -34,12 +34,15 @@ pub(super) struct Backup {
 }
 
 impl Backup {
+    pub(super) fn new(id: String, paths: Vec<String>, directory: Option<String>, before: States) -> Backup {
+        Backup { id, paths, directory, is_restored: false, before, after: None, has_failed: false }
+    }
+
     /// Copies the files of a step that is about to start.
     pub(super) async fn create(cx: &Context, host: &Host, id: String, paths: Vec<String>) -> Result<Backup> {
         let before = file_states::read(host, &paths).await?;
         let directory = Some(format!("{}/original/{}", backup_directory::path(cx, host), step_of(&id)));
-        let backup =
-            Backup { id, paths, directory, is_restored: false, before, after: None, has_failed: false };
+        let backup = Backup::new(id, paths, directory, before);
 
         if !backup.before.is_empty() {
             backup_directory::prune(cx, host).await.or_log();
@@ -67,25 +70,6 @@ impl Backup {
     /// Reads the note of a step. There is none before its start.
     pub(super) async fn read(host: &Host, id: &str) -> Result<Option<Backup>> {
         host_notes::read(host, &format!("{id}.backup")).await
-    }
-
-    /// Returns a backup that has copies but no note, as kup 0.6.0 made them. `created` are the paths that did not exist.
-    pub(super) async fn from_copies(
-        host: &Host,
-        id: String,
-        paths: Vec<String>,
-        created: &[&str],
-    ) -> Result<Backup> {
-        let mut before = States::new();
-        for path in &paths {
-            if created.contains(&path.as_str()) {
-                continue;
-            }
-            let copy = beside(path, &id);
-            let state = file_states::read(host, std::slice::from_ref(&copy)).await?.remove(&copy);
-            before.insert(path.clone(), state.ok_or_else(|| lost(host, path, &copy))?);
-        }
-        Ok(Backup { id, paths, directory: None, is_restored: false, before, after: None, has_failed: false })
     }
 
     /// Writes the note. The step must not change a file before this.
@@ -194,7 +178,7 @@ impl Backup {
             return Ok(());
         }
 
-        // Programs such as logrotate would read the copies that older versions left beside the files.
+        // Programs such as logrotate would read copies that stay beside the files.
         let list = host_notes::path(host, &format!("{}.kept", self.id));
         let mut remove = vec!["rm", "-rf", list.as_str()];
         remove.extend(copies.iter().map(String::as_str));
@@ -392,7 +376,7 @@ fn step_of(id: &str) -> &str {
     id.rsplit('-').next().unwrap_or(id)
 }
 
-fn lost(host: &Host, path: &str, copy: &str) -> Failure {
+pub(super) fn lost(host: &Host, path: &str, copy: &str) -> Failure {
     Failure::last(format!("the backup {copy} is missing on {}", host.name))
         .with_hint(format!("it held the original {path}: restore that file manually"))
 }

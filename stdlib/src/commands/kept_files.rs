@@ -6,8 +6,8 @@ use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 
 use crate::commands::backup::Backup;
+use crate::commands::file;
 use crate::commands::file_states::{self, GLOB};
-use crate::commands::{file, host_notes};
 use crate::host::{Host, hash};
 use crate::verb::{Result, done, needs, read_texts};
 
@@ -92,13 +92,7 @@ async fn find(cx: &Context, host: &Host, id: String, argument: &str) -> Result<O
     if let Some(backup) = Backup::read(host, &id).await? {
         return Ok(if backup.is_restored { None } else { Some(backup) });
     }
-
-    // kup 0.6.0 listed only the files that did not exist, and expanded no pattern.
-    let Some(list) = host.read(&host_notes::path(host, &format!("{id}.kept"))).await? else {
-        return Ok(None);
-    };
-    let created: Vec<&str> = list.lines().collect();
-    Backup::from_copies(host, id, read_texts(cx.args.get(argument)), &created).await.map(Some)
+    super::migration::of_command(host, id, read_texts(cx.args.get(argument))).await
 }
 
 /// Returns the paths and patterns in `keeps`.

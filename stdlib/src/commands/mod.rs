@@ -15,6 +15,7 @@ mod file;
 mod file_states;
 mod host_notes;
 mod kept_files;
+mod migration;
 mod own_edits;
 pub(crate) mod pending_changes;
 mod read_command;

@@ -18,7 +18,7 @@ use crate::verb::Result;
 /// The prefix of a record's file name.
 pub(crate) const PREFIX: &str = "pending-";
 
-/// The driver parses the record, because kup 0.7.0 stored a bare run ID.
+/// The driver parses the record.
 type OnLease<'k> = lease::Record<'k, str>;
 
 pub(crate) struct PendingRecords;

@@ -107,11 +107,11 @@ pub(super) async fn undo(verb: &dyn Action, cx: &Context, before: &Value) -> Res
     let file = File::at(cx, args::text(cx, "path")?)?;
     let host = &file.host;
     let backup = match Backup::read(host, &backup_id(cx)).await? {
-        // For a change that kup 0.7.0 left pending, the step's key is a guess.
+        // The key of an adopted step can be a guess.
         Some(backup) if backup.paths == [file.path] => Some(backup),
         Some(_) | None => {
             let is_written = matches!(if_available(verb.check(cx).await)?, Some(Check::Done(_)));
-            without_note(cx, &file, before, is_written).await?
+            super::migration::of_file(cx, &file, before, is_written).await?
         }
     };
     if let Some(backup) = backup {
@@ -128,27 +128,6 @@ pub(super) async fn remove_new_folders(host: &Host, before: &Value) -> Result<()
         file::remove_if_empty(host, folder).await?;
     }
     Ok(())
-}
-
-/// Finds the backup of a step that kup 0.6.0 has run. There is none if the step failed early, or is already undone.
-async fn without_note(
-    cx: &Context,
-    file: &File<'_>,
-    before: &Value,
-    is_written: bool,
-) -> Result<Option<Backup>> {
-    let is_new = before.get("new") == Some(&Value::Bool(true));
-    if !is_new && !is_written && !file.is("-e", &beside(file.path, &backup_id(cx))).await? {
-        return Ok(None);
-    }
-
-    let created = if is_new { vec![file.path] } else { Vec::new() };
-    let mut backup =
-        Backup::from_copies(&file.host, backup_id(cx), vec![file.path.to_string()], &created).await?;
-    if is_written {
-        backup.after = Some(backup.states(&file.host).await?);
-    }
-    Ok(Some(backup))
 }
 
 fn part_of(cx: &Context, file: &File<'_>) -> String {

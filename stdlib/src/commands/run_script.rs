@@ -35,10 +35,7 @@ impl Action for RunScript {
         let mut argv = bring(cx, &host, "file").await?;
         let file = args::path(cx, "file")?.display().to_string();
         let path = argv.last().cloned();
-        // A run of an older version of kup has no such argument.
-        if cx.args.contains_key("args") {
-            argv.extend(args::words(cx, "args")?);
-        }
+        argv.extend(args::words(cx, "args")?);
         let progress = run_once::start(cx, &host, argv).await;
         // A local script has ended by now. If its copy stays, this does no harm.
         if let Some(copy) = path.filter(|path| host.is_local() && *path != file) {
@@ -132,7 +129,7 @@ mod tests {
         let fixture = Fixture::default()
             .file("/playbooks/fix.py", "#!/usr/bin/env python3\nprint(1)\n")
             .says("/usr/bin/env python3 /run/kup/r1-a2906e1d50.script", "1\n");
-        let cx = fixture.step(&[("file", Value::Path("fix.py".into()))]);
+        let cx = fixture.step(&[("file", Value::Path("fix.py".into())), ("args", Value::List(Vec::new()))]);
         assert_eq!(perform(&RunScript, &cx).await, Ok(Value::Text("1".into())));
         expect_test::expect![[r#"
             mkdir -p -m 0700 /run/kup

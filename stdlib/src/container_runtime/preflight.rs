@@ -25,7 +25,7 @@ pub(super) async fn check_runtime(cx: &Context) -> Result<Note> {
     check(cx, nodes(cx).collect(), true).await
 }
 
-/// Implements `check containerd`. Older versions of kup allowed each step, so it only warns of them.
+/// Implements `check containerd`. It only warns of an unsupported step between two releases.
 pub(super) async fn check_containerd(cx: &Context) -> Result<Note> {
     let wanted = format!("{CONTAINERD}://{}", args::text(cx, "release")?);
     let old: Vec<&Node> = nodes(cx).filter(|node| node.runtime != wanted).collect();

@@ -73,7 +73,7 @@ impl ReplacedNodes {
             all.groups.push((step.clone(), nodes.iter().map(|node| node.name.clone()).collect()));
         }
 
-        let only_warns = plan.workloads.as_ref().is_some_and(|settings| settings.only_warns);
+        let only_warns = plan.workloads.only_warns;
         let is_wait = |step: &Step| step.work.is_wanted() && Name::Workloads.is_in(&step.needs);
         all.waits_between_groups = !only_warns && plan.steps.iter().any(is_wait);
         if all.groups.is_empty() { None } else { Some(all) }

@@ -401,7 +401,7 @@ pub async fn of_plan(
 
     // Tell the cluster for which workloads and at which nodes the run waits.
     let Some(kube) = &ports.kube else { return PlanForecast::default() };
-    let waits_at = |node: &str| plan.workloads.as_ref().is_some_and(|own| !own.only_warns_at(node));
+    let waits_at = |node: &str| !plan.workloads.only_warns_at(node);
     let controllers = or_unknown(retried(ports, || controllers(kube)).await, &mut unknown);
     let mut of_controllers = warnings::of_annotations(&controllers);
     let idle = retried(ports, || later_pods::of_emptydirs(kube, plan, &cluster, &turns, &controllers)).await;

@@ -213,8 +213,7 @@ impl Played<'_> {
         }
 
         let timeout = self.timeout(index)?;
-        let limit =
-            self.plan.workloads.as_ref()?.recovery_timeout_at(self.cluster.placement.name(timeout.node));
+        let limit = self.plan.workloads.recovery_timeout_at(self.cluster.placement.name(timeout.node));
         let slowest = Pace::Slow.of_start(app.start_ms());
         // Kubernetes restarts a pod that needs longer than its startup probe allows, and kup waits that long.
         if slowest <= limit || app.start_ms() <= app.start_allowed || self.has_gpus(timeout.node) {

@@ -46,7 +46,7 @@ pub(super) async fn all(
 
 /// Returns what the gates of a plan find.
 pub(super) async fn of_gates(kube: &kube::Client, plan: &Plan) -> GateMatches {
-    let own = plan.workloads.as_ref().map_or("", |settings| &settings.gates);
+    let own = &plan.workloads.gates;
     let found = Operators::for_plan(kube, own).await;
     found.unwrap_or_else(|failure| GateMatches {
         lines: Vec::new(),

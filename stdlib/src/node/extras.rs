@@ -102,8 +102,7 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
     let has_checkpoints = plan.has_work() && Schedule::of(plan, inventory).is_some();
 
     let moves_leader = has(plan, |leave: LeaveServiceArgs| leave.moves_leader);
-    let lists_members =
-        has_on_server(plan, inventory, |upgrade: KubeadmUpgradeArgs| upgrade.lists_members == Some(true));
+    let lists_members = has_on_server(plan, inventory, |upgrade: KubeadmUpgradeArgs| upgrade.lists_members);
     let stops_gracefully =
         has_on_server(plan, inventory, |restart: KubeletRestartArgs| restart.stops_gracefully);
     let closes_port = has_on_server(plan, inventory, |restart: RestartComponentArgs| restart.closes_port);

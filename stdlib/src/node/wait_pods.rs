@@ -100,7 +100,7 @@ impl Action for WaitPods {
     }
 }
 
-/// Returns what the step waits for. A run that began before kup 0.4.0 has no watch, and only lists the pods.
+/// Returns what the step waits for. It lists the pods if the watch does not know them.
 async fn missing_pods(cx: &Context, owners: &BTreeSet<Owner>) -> Result<Trouble> {
     if let Some(watch) = Watch::of(cx) {
         match judge_owners(watch, cx, &args::words(cx, "owners")?).await? {

@@ -69,8 +69,6 @@ struct LaterEtcd {
 pub(crate) struct Table {
     /// The day on which the table was last compared with its sources.
     pub(crate) known_until: Date,
-    /// The kubelet's skew in a user's table from kup 0.9.0 or earlier.
-    kubelets_behind: Option<u32>,
     release: Vec<MinorRelease>,
 }
 
@@ -124,7 +122,7 @@ impl Table {
         };
         ReleaseTable {
             releases: self.release.iter().filter(|release| release.is_out()).map(stop).collect(),
-            kubelet_skew: self.kubelets_behind.unwrap_or(KUBELET_SKEW),
+            kubelet_skew: KUBELET_SKEW,
             kubelet_stops: removed_flags::kubelet_stops(),
         }
     }

@@ -3,7 +3,7 @@
 //!
 //! A new table needs `known_until`, a `table!`, and an entry in `ALL`.
 
-mod moved_rows;
+mod migration;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,12 +79,10 @@ impl TableFile {
         let Head { known_until } = toml::from_str(&text).map_err(mistake)?;
         table.check(&text).map_err(mistake)?;
         let mut all: toml::Table = toml::from_str(&text).map_err(mistake)?;
-        moved_rows::take(name, &mut all);
-        if let Some(runtimes) = moved_rows::add(host::runtimes::TABLE.built_in().1, name, &text) {
+        migration::take(name, &mut all);
+        if let Some(runtimes) = migration::add(host::runtimes::TABLE.built_in().1, name, &text) {
             host::runtimes::TABLE.check(&runtimes).map_err(|error| broken(error.message().to_string()))?;
         }
-        // Earlier versions of kup exported this key.
-        all.remove("kubelets_behind");
         let given = keys(&all);
         let known = keys(&table.built_in().1.parse().unwrap_or_default());
         // The parser would skip a key with a typo, or one that only a newer kup understands.
@@ -187,9 +185,9 @@ impl Tables {
         let (name, built_in) = table.built_in();
         let mut text = self.newer.get(name).map(|file| file.text.clone());
 
-        if name == moved_rows::RUNTIMES {
+        if name == migration::RUNTIMES {
             for file in self.newer.values() {
-                text = moved_rows::add(text.as_deref().unwrap_or(built_in), &file.name, &file.text).or(text);
+                text = migration::add(text.as_deref().unwrap_or(built_in), &file.name, &file.text).or(text);
             }
         }
         text

@@ -260,7 +260,7 @@ impl Action for WaitWorkloads {
     }
 }
 
-/// Returns the baseline of `record workloads`. Up to kup 0.4.0, a run had it only in the file, which may be on another machine.
+/// Returns the baseline of `record workloads`, from the journal or else from its file.
 async fn baseline_of_run(cx: &Context) -> Result<Option<WorkloadBaseline>> {
     let folder = folder_as_written(cx, "recorded");
     if let Some(baseline) = Watch::of(cx).and_then(|watch| watch.baseline(&folder)) {
@@ -282,7 +282,7 @@ fn complete(cx: &Context, now: &Statuses) -> WorkloadBaseline {
     WorkloadBaseline { folder: String::new(), at: timestamp(cx.ports.clock.wall()).to_string(), workloads }
 }
 
-/// Decides whether the step waits. A run that began before kup 0.4.0 has no watch, and only compares the numbers.
+/// Decides whether the step waits. A plan has no watch, and only compares the numbers.
 async fn judge(cx: &Context, before: &WorkloadBaseline, now: &Statuses) -> Result<Polled> {
     let remark = cordoned(&cx.inventory);
     if let Some(watch) = Watch::of(cx) {
@@ -386,7 +386,7 @@ async fn find(cx: &Context, path: &Path) -> Result<Option<Saved>> {
     Ok(Some(saved))
 }
 
-/// Returns the kinds that a run can do without: older RBAC roles for managed clusters and k3s cannot list them. A kind that is
+/// Returns the kinds that a run can do without: the roles of managed clusters and k3s may not list them. A kind that is
 /// in the baseline is never optional.
 fn optional_kinds(cx: &Context, noted: &BTreeMap<String, Count>) -> Vec<&'static str> {
     if is_kubeadm(&cx.inventory) {

@@ -7,7 +7,7 @@ use crate::support::Kup;
 fn a_plan_proposes_commands_for_its_own_cluster() {
     let kup = Kup::new();
     let renew = "`kup run std/certs-renew --sim 3+5@v1.33.4 --context prod-eu`";
-    let check = "std/preflight --set target=v1.34.2 --sim --fault F38@cp1 --context prod-eu";
+    let check = "std/preflight --set target=v1.34.2 --sim 3+5@v1.33.4 --fault F38@cp1 --context prod-eu";
     let plan = kup.run(&format!("plan {check} --json")).exits(4).says(renew);
     let plan = plan.json().remove(0);
     let blockers = plan["blockers"].as_array().unwrap();

@@ -188,5 +188,6 @@ fn the_file_filters_the_list_of_runs() {
         let list = kup.run(&format!("runs --values {file}")).exits(0).prints(run).says("hides 1 run");
         assert_eq!(list.stdout.lines().count(), 1);
     }
-    kup.run("runs --context staging").exits(0).prints(&prod).prints(&staging).says("does not filter");
+    let list = kup.run("runs --context staging").exits(0).prints(&staging).says("`--context` hides 1 run");
+    assert!(!list.stdout.contains(&prod));
 }

@@ -6,7 +6,7 @@ use crate::support::Kup;
 fn refused(target: &str, code: i32, piece: &str) {
     let kup = Kup::new().with_main_job();
     for verb in ["plan", "run --yes"] {
-        let ran = kup.run(&format!("{verb} up.kup --sim --set target={target}"));
+        let ran = kup.run(&format!("{verb} up.kup --sim 3+5@v1.33.4 --set target={target}"));
         ran.exits(code).says(piece);
         assert!(!kup.state().join("runs").exists(), "a refused run must not create a directory");
     }

@@ -272,7 +272,7 @@ fn changed_nodes(a: &Plan, b: &Plan) -> BTreeSet<String> {
     let mut changed = BTreeSet::new();
     for id in a.ids() {
         let Some(node) = a.subject(id) else { continue };
-        let settings = [a, b].map(|plan| plan.workloads.as_ref().unwrap().of_nodes.get(node));
+        let settings = [a, b].map(|plan| plan.workloads.of_nodes.get(node));
         if a.steps.len() != b.steps.len()
             || a.step(id) != b.step(id)
             || gates(a, id) != gates(b, id)

@@ -2,6 +2,7 @@
 //! kup reports.
 
 pub(crate) mod commands;
+mod released;
 
 use std::path::Path;
 use std::time::Duration;

@@ -115,8 +115,7 @@ fn expand_all(
     let mut plan = draft.end()?;
     let setting = |name: &str| program.run_settings.iter().find(|id| program.param(**id).name == name);
     let settings = WorkloadSettings::new(|name| setting(name).map(|id| &values[*id as usize]));
-    plan.workloads =
-        Some(WorkloadSettings { of_nodes, checkpoints: !plan.turns_off("checkpoints"), ..settings });
+    plan.workloads = WorkloadSettings { of_nodes, checkpoints: !plan.turns_off("checkpoints"), ..settings };
     Ok((plan, partial_sets))
 }
 

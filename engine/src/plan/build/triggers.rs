@@ -40,7 +40,7 @@ pub(super) fn pass(plan: &mut Plan) {
         triggers.push(Trigger { source, name, dependents, checks, later_restarts });
     }
 
-    // kup 0.7.0 numbered only the changes with dependents, and its records must still match.
+    // The names identify records on nodes, and number the changes with dependents first.
     triggers.sort_by_key(|trigger| trigger.dependents.is_empty());
     let mut occurrences: HashMap<String, usize> = HashMap::new();
     for trigger in &mut triggers {

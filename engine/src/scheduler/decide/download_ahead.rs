@@ -27,8 +27,7 @@ pub(in crate::scheduler) struct LaneSteps {
 /// lane. And a node that has begun is always completed, even if its window has closed meanwhile.
 pub(in crate::scheduler) fn lane_steps(plan: &Plan) -> HashMap<ScopeId, LaneSteps> {
     let mut all = HashMap::new();
-    let is_allowed = plan.workloads.as_ref().is_some_and(|settings| settings.prepares_ahead);
-    if !is_allowed || !plan.hooks.is_empty() || !plan.windows.is_empty() {
+    if !plan.hooks.is_empty() || !plan.windows.is_empty() {
         return all;
     }
 

@@ -41,8 +41,7 @@ impl Scheduler {
         let is_over = (soak.has_passed && !must_choose) || self.state.approved.contains(&gate);
         let follows_canaries =
             record.lanes_counted == lanes.canary && record.lanes_opened == record.lanes_closed;
-        let is_watched = self.has_checkpoints && plan.workloads.as_ref()?.watches_soak;
-        if !is_watched || !record.can_change || !follows_canaries || !is_wanted || is_over {
+        if !self.has_checkpoints || !record.can_change || !follows_canaries || !is_wanted || is_over {
             return None;
         }
 

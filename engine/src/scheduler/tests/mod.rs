@@ -251,7 +251,7 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
             wrapped_lanes: Vec::new(),
             eaches_with_batch_setting: Vec::new(),
             reads_host_facts: false,
-            workloads: None,
+            workloads: Default::default(),
             takes: Default::default(),
             attachments: Vec::new(),
             attached: Vec::new(),

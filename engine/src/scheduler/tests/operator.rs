@@ -219,12 +219,6 @@ fn an_aborted_run_that_is_interrupted_does_not_pause() {
     }
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Failed });
     assert!(!driver.journal.iter().any(|(_, e)| matches!(e, Event::RunPaused { .. })));
-    // kup 0.1.0 recorded a pause instead.
-    driver.journal.pop();
-    driver.journal.push((driver.now, Event::RunPaused { reason: "interrupted".into() }));
-    driver.journal.push((driver.now, Event::RunFinished { outcome: Outcome::Paused }));
-    let old = Scheduler::replay(plan, 7, driver.journal);
-    assert_eq!(old.state().mode, Mode::Finished(Outcome::Failed));
 }
 
 #[test]

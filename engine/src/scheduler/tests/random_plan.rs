@@ -98,7 +98,6 @@ pub(super) fn random_plan(dice: &mut Dice) -> Arc<Plan> {
 
 /// Turns the last step of some lanes into a wait for workloads.
 fn add_recoveries(plan: &mut Plan) {
-    plan.workloads = Some(crate::workloads::WorkloadSettings::default());
     for (lane, steps) in plan.scope_ids().zip(plan.step_ranges()).collect::<Vec<_>>() {
         let (Some(node), Some(last)) = (plan.node_of(lane).map(str::to_string), steps.last()) else {
             continue;

@@ -2,14 +2,14 @@
 
 mod estimator;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::path::Path;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use dsl::program::{Effect, Kind};
 use engine::inventory::Inventory;
-use engine::plan::{self, Plan, Step, Takes};
+use engine::plan::{Plan, Step, Takes};
 use engine::scheduler::Scheduler;
 use runtime::journal::RunDir;
 use stdlib::args::{SoakArgs, VerbArgs};
@@ -17,10 +17,9 @@ use stdlib::drain_forecast::{Pace, Timeline};
 
 use self::estimator::Estimator;
 use crate::Context;
-use crate::library::{self, shipped};
+use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::options::stored::{is_run_of, load_run_options};
-use crate::playbook::compile;
 use crate::record::run_record::RunRecord;
 use crate::record::summary::{Activity, RunSummary, StepResult};
 use crate::wording::without_node;
@@ -39,14 +38,6 @@ const DRAIN_REQUESTS: u64 = 2_000;
 
 /// How long a command of a built-in playbook takes, in milliseconds. Those of users can take any time.
 const BUILT_IN_COMMAND: u64 = 5_000;
-
-/// The durations in the headers of all verbs, for the stored plans of older versions. Other plans contain them, because it
-/// takes time to check all modules.
-static SHIPPED: LazyLock<BTreeMap<String, Takes>> = LazyLock::new(|| {
-    let uses: String = library::modules().iter().map(|(name, _)| format!("use {name}\n")).collect();
-    let text = uses + "playbook \"all\"\nstage all { soak 1s }\n";
-    compile::check(Path::new("all.kup"), &text, &[]).program.as_ref().map(plan::durations).unwrap_or_default()
-});
 
 /// The typical durations of steps. Those that a run has measured come first, and then those in the headers of the verbs.
 #[derive(Clone, Debug, Default)]
@@ -155,11 +146,10 @@ impl Durations {
         if has_delay && step.kind == Kind::Drain {
             return Some(DRAIN_REQUESTS);
         }
-        let verbs = if plan.takes.is_empty() { &SHIPPED } else { &plan.takes };
         let of_role = |takes: &Takes| {
             if is_on_control_plane(inventory, step) { takes.on_control_plane } else { takes.usually }
         };
-        if let Some(takes) = verbs.get(&step.action) {
+        if let Some(takes) = plan.takes.get(&step.action) {
             return Some(of_role(takes) * repetitions(inventory, step));
         }
         let is_command = matches!(step.kind, Kind::Command | Kind::Query);

@@ -7,7 +7,10 @@ use engine::params;
 use engine::scheduler::Input;
 use indexmap::IndexMap;
 
+use engine::plan;
+
 use super::*;
+use crate::playbook::compile;
 
 const MINUTE: u64 = 60_000;
 
@@ -124,16 +127,6 @@ fn steps_are_as_long_as_those_of_other_nodes_with_the_same_role() {
     durations.measure(&plan, &inventory, &RunSummary::of(&plan, &events));
     let known = ["w1", "w2", "cp1"].map(|node| durations.of(&plan, &inventory, of(node), false));
     assert_eq!(known, [Some(MINUTE), Some(MINUTE), Some(7_000)]);
-}
-
-#[test]
-fn a_plan_of_an_older_version_has_the_durations_of_the_headers() {
-    let (plan, inventory, _) = planned("playbook \"p\"\nstage s { each node in nodes { drain } }\n", 1);
-    let old = Plan { takes: BTreeMap::new(), ..Plan::clone(&plan) };
-    let times: Vec<_> =
-        old.steps.iter().map(|step| Durations::default().of(&old, &inventory, step, false)).collect();
-    assert_eq!(times, [Some(7_000), Some(23_000)]);
-    assert_eq!(SHIPPED["kubeadm upgrade node"].on_control_plane, 130_000);
 }
 
 #[test]

@@ -88,7 +88,7 @@ impl SshShell {
 #[async_trait]
 impl Shell for SshShell {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
-        // Released versions did not send these queries for a plan. They take no time, so that old runs repeat exactly.
+        // These queries of a plan take no time, so that a stored run without them repeats exactly.
         if command.argv.iter().take(4).any(|word| word == "kup-kubelet" || word == "check-expiration")
             && let Some(process) = Process::begin(&self.shared, &self.node)
         {

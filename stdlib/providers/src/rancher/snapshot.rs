@@ -130,7 +130,8 @@ mod tests {
             .says(&format!("sha256sum {}", copy.replace(".db", ".token")), &format!("{HASH}  x\n"))
             .file(&file, "snapshot")
             .file("/var/lib/rancher/rke2/server/token", "K10::server:x\n");
-        let cx = fixture.step(&[("into", Value::Path("./snapshots".into()))]);
+        let cx = fixture
+            .step(&[("into", Value::Path("./snapshots".into())), ("encrypt_to", Value::List(Vec::new()))]);
         let snapshot = RancherSnapshot(&RKE2);
         let said = perform(&snapshot, &cx).await.unwrap();
         assert_eq!(said.get("sha256").and_then(Value::as_text), Some(HASH));

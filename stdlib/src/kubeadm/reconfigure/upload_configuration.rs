@@ -125,7 +125,7 @@ async fn wanted(cx: &Context, kind: &ConfigurationKind, kept: &StoredConfigurati
     refuse_fields(kind, &paths)?;
     change_file::check_flags(&path, &kept.value, &changes)?;
     if !omitted.is_empty() && !keep && !args::is(cx, "omitted", "remove") {
-        return Err(undecided(cx, kind, &path, &omitted));
+        return Err(undecided(kind, &path, &omitted));
     }
 
     Ok(Some(wanted))
@@ -146,21 +146,10 @@ async fn validated(
 }
 
 /// Returns the failure for entries that the file leaves out, if no setting says what happens to them.
-fn undecided(cx: &Context, kind: &ConfigurationKind, path: &str, omitted: &[String]) -> Failure {
+fn undecided(kind: &ConfigurationKind, path: &str, omitted: &[String]) -> Failure {
     let text = format!("{path} omits entries of the current {}: {}", kind.name, omitted.join(", "));
-
-    // A plan of kup 0.4.0 or older has no such argument. It has not shown these entries, so nobody has agreed to their loss.
-    let hint = match cx.args.get("omitted") {
-        Some(_) => Advice::new(
-            "keep them with ",
-            Remedy::set("omitted", "keep"),
-            ", or remove them with `--set omitted=remove`",
-        ),
-        None => {
-            "add them to the file. An older kup version planned this run; a new run can also keep or remove them"
-                .into()
-        }
-    };
+    let keep = Remedy::set("omitted", "keep");
+    let hint = Advice::new("keep them with ", keep, ", or remove them with `--set omitted=remove`");
     Failure::last(text).with_hint(hint).for_certain()
 }
 
@@ -237,19 +226,6 @@ mod tests {
         let mut cx = fixture.step(&[from()]);
         std::sync::Arc::make_mut(&mut cx.inventory).nodes[0].control_plane = true;
         (fixture, cx)
-    }
-
-    #[tokio::test]
-    async fn a_plan_of_an_older_version_removes_no_entry() {
-        let fixture = cluster("kind: ClusterConfiguration\nscheduler: { extraArgs: [] }\n");
-        let text = format!("{NOW}scheduler: {{ extraArgs: [{{ name: v, value: x }}] }}\n");
-        let map =
-            json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": text } });
-        fixture.cluster.put(MAP, map);
-
-        let failure = UPLOAD.check(&fixture.step(&[from()])).await.unwrap_err();
-        assert!(failure.message.ends_with("ClusterConfiguration: scheduler.extraArgs[v]"), "{failure:?}");
-        assert!(failure.hint.starts_with("add them to the file"), "{failure:?}");
     }
 
     #[tokio::test]

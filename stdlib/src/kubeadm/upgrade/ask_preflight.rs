@@ -29,12 +29,10 @@ pub(super) async fn ask(cx: &Context) -> Result<Vec<String>> {
     let host = Host::of(cx)?;
     let version = args::version(cx, "version")?;
     let options = Options::of(cx)?;
-    // The plan of an older kup does not say which errors the upgrade ignores.
-    let knows_options = cx.args.contains_key("ignore_preflight_errors");
     let Some(node) = host.node.as_deref().filter(|node| needs_preflight(node, &version)) else {
         return Ok(Vec::new());
     };
-    if !knows_options || options.skips("preflight") {
+    if options.skips("preflight") {
         return Ok(Vec::new());
     }
 
@@ -219,10 +217,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_skipped_phase_and_the_plan_of_an_older_kup_run_no_preflight() {
+    async fn a_skipped_phase_runs_no_preflight() {
         let skipped = [("ignore_preflight_errors", list(&[])), ("skip_phases", list(&["preflight"]))];
         assert_eq!(ask_with(WORKER, &skipped).await, Ok(Vec::new()));
-        assert_eq!(ask_with(WORKER, &[]).await, Ok(Vec::new()));
     }
 
     #[tokio::test]

@@ -134,7 +134,6 @@ impl Action for CertsRenew {
     }
 }
 
-/// Plans from older versions lack the argument, and always restart.
 fn restarts(cx: &Context) -> bool {
     cx.args.get("restart") != Some(&Value::Bool(false))
 }

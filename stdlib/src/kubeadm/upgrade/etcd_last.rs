@@ -43,15 +43,14 @@ fn is_configured(cluster: &Json) -> bool {
 }
 
 /// Returns whether an upgrade of a host has ended before its etcd.
-pub(crate) async fn is_unfinished(cx: &Context, host: &Host, cluster: &Json) -> Result<bool> {
-    let can_be_last = KubeadmUpgradeArgs::of(cx)?.lists_members.is_some() || is_configured(cluster);
-    Ok(can_be_last && is_stacked(host) && host.read(MARK).await?.is_some())
+pub(crate) async fn is_unfinished(host: &Host) -> Result<bool> {
+    Ok(is_stacked(host) && host.read(MARK).await?.is_some())
 }
 
 /// Returns whether the list saves time on a host, and replaces no choice of the user.
 async fn wants_list(cx: &Context, host: &Host, options: &Options, cluster: &Json) -> Result<bool> {
     let is_local = is_stacked(host) && !cluster["etcd"]["external"].is_object();
-    if KubeadmUpgradeArgs::of(cx)?.lists_members != Some(true) || !is_local || is_configured(cluster) {
+    if !KubeadmUpgradeArgs::of(cx)?.lists_members || !is_local || is_configured(cluster) {
         return Ok(false);
     }
 
@@ -84,7 +83,7 @@ pub(crate) async fn command(
         list = member_list::begin(cx, host).await?;
     }
     let is_last = list.is_some()
-        || is_unfinished(cx, host, cluster).await?
+        || is_unfinished(host).await?
         || (is_stacked(host)
             && is_configured(cluster)
             && ServerChange::of(host, options, cluster).await?.gains_members());
@@ -132,7 +131,7 @@ fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_string()).collect()
 }
 
-/// Records that kubeadm has upgraded all static pods of a host. A command that kup 0.4.0 has started does not do this itself.
+/// Records that kubeadm has upgraded all static pods of a host.
 pub(crate) async fn finish(host: &Host) -> Result<()> {
     if host.read(MARK).await?.is_none() {
         return Ok(());

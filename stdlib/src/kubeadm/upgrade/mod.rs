@@ -142,7 +142,7 @@ pub(super) async fn node_lacks(
         return Ok(Some(lacks));
     }
     let cluster = CLUSTER.read(&kube).await?.value;
-    if !options.emulate && etcd_last::is_unfinished(cx, host, &cluster).await? {
+    if !options.emulate && etcd_last::is_unfinished(host).await? {
         return Ok(Some("etcd is not upgraded yet".to_string()));
     }
     let lacks_flags =

@@ -18,7 +18,7 @@ const AT_ONCE: usize = 32;
 /// Fails if the upgrade of a node group would delete something that the step does not allow.
 #[runtime::boxed]
 pub async fn refuse_losses_in_group(cx: &Context, group: &str) -> Result<()> {
-    // The plans of older versions do not have this argument, and neither do steps for groups without nodes.
+    // The step for a group without nodes has no permissions.
     if NodeGroupArgs::of(cx)?.drain().is_none() {
         return Ok(());
     }

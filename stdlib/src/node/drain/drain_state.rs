@@ -136,7 +136,7 @@ fn read(value: &Value) -> Option<DrainState> {
             }
             Some(PodToEvict { why, ..pod_of_text(items.first()?.as_text()?)? })
         }
-        record => pod_of_record(record),
+        _ => None,
     };
     let Value::List(pods) = value.get("pods")? else {
         return None;
@@ -149,7 +149,6 @@ fn read(value: &Value) -> Option<DrainState> {
         pods: pods.iter().map(pod).collect::<Option<_>>()?,
         volumes: read_texts(Some(value.get("volumes")?)),
         gone: read_time(value.get("gone")?),
-        // Older journals do not have these fields.
         away: value.get("away").and_then(read_time),
         awaits_jobs: value.get("jobs").and_then(read_time),
         leaves_balancers: value.get("balancers").and_then(read_time),
@@ -172,17 +171,6 @@ fn pod_of_text(text: &str) -> Option<PodToEvict> {
         evicted: evicted == "true",
         retry: Duration::from_millis(retry.parse().ok()?),
         why: why.into(),
-    })
-}
-
-/// Reads a pod from the record that kup 0.1.0 wrote.
-fn pod_of_record(pod: &Value) -> Option<PodToEvict> {
-    let text = |field: &str| pod.get(field)?.as_text().map(str::to_string);
-    Some(PodToEvict {
-        target: Evictee { uid: text("uid")?, namespace: text("ns")?, name: text("name")? },
-        evicted: pod.get("evicted")? == &Value::Bool(true),
-        retry: read_time(pod.get("retry")?)?,
-        why: text("why")?.into(),
     })
 }
 
@@ -211,28 +199,6 @@ mod tests {
         assert_eq!(DrainState::from_value(&handle), Ok(state));
         let damaged = with_fields(&handle, [("pods", texts(&["shop/db-0".into()]))]);
         assert!(DrainState::from_value(&damaged).is_err());
-    }
-
-    #[test]
-    fn reads_the_handles_of_kup_0_1_0() {
-        let pod = |name: &str, evicted: bool, retry: i64, why: &str| {
-            record([
-                ("ns", Value::Text("shop".into())),
-                ("name", Value::Text(name.into())),
-                ("uid", Value::Text("u-1".into())),
-                ("evicted", Value::Bool(evicted)),
-                ("retry", Value::Number(retry)),
-                ("why", Value::Text(why.into())),
-            ])
-        };
-        let waiting = pod("db-1", true, 1_795_262_585_123, "PDB shop/db needs 2 healthy pods, has 1");
-        let handle = record([
-            ("total", number(2)),
-            ("pods", Value::List(vec![pod("db-0", false, 0, ""), waiting])),
-            ("volumes", texts(&["pv-7".into()])),
-            ("gone", Value::None),
-        ]);
-        assert_eq!(DrainState::from_value(&handle), Ok(state()));
     }
 
     #[test]

@@ -129,11 +129,6 @@ impl Action for LeaveService {
         Ok(Progress::Noted(Note::from(results.join("; ")).with_warnings(warnings)))
     }
 
-    /// Continues the step of a run of kup 0.4.0, which has waited for the address between its calls.
-    async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        self.start(cx, &Value::None).await
-    }
-
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         let host = Host::of(cx)?;
         let since = cx.ports.clock.now();

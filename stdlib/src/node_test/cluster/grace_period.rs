@@ -167,9 +167,9 @@ pub(super) async fn compare(
 
 /// While a workload restarts, the API or the webhook that it serves gets the same time.
 fn grace_time(tester: &Tester, suspects: &Suspects, missing_pods: u32) -> Duration {
-    let of_workloads = match tester.plan.workloads.as_ref().map(|settings| settings.recovery_timeout) {
-        None | Some(0) => WORKLOAD_GRACE,
-        Some(timeout) => Duration::from_millis(timeout),
+    let of_workloads = match tester.plan.workloads.recovery_timeout {
+        0 => WORKLOAD_GRACE,
+        timeout => Duration::from_millis(timeout),
     };
     // No workload recovers while an add-on keeps the network down, or if it wants no pods.
     let is_outage = (suspects.has_group(TEST) || missing_pods == 0) && tester.follows_addon();

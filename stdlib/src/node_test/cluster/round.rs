@@ -92,7 +92,7 @@ impl Round {
         let all = [of_pod.regressions, std::mem::take(&mut round.regressions)].concat();
         round.warnings.extend(of_pod.warnings);
 
-        let only_warns = tester.plan.workloads.as_ref().is_some_and(|settings| settings.only_warns);
+        let only_warns = tester.plan.workloads.only_warns;
         for regression in all {
             let finding = &regression.finding;
             if cx.accepted.contains(&finding.name()) {

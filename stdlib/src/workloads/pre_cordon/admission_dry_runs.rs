@@ -97,8 +97,7 @@ fn only_warns(plan: &Plan, inventory: &Inventory, node: &str) -> bool {
             && Name::KubeletInstalled.is_in(&step.ensures)
             && step.args.values().any(is_older)
     };
-    plan.workloads.as_ref().is_some_and(|settings| settings.only_warns_at(node))
-        || plan.steps.iter().any(downgrades)
+    plan.workloads.only_warns_at(node) || plan.steps.iter().any(downgrades)
 }
 
 /// The dry runs of a plan.

@@ -75,7 +75,7 @@ impl Watch {
         let WatchedRun { plan, session, notes, measures, send } = run;
         let state = State::new(notes, session.inventory.clone(), HEAD_START + session.ports.clock.now());
         Some(Watch {
-            settings: plan.workloads.clone()?,
+            settings: plan.workloads.clone(),
             kube: session.ports.kube.clone()?,
             measures: measures && plan.steps.iter().any(|step| step.changes() && step.touches_cluster()),
             drains: plan.drain_starts(),

@@ -10,6 +10,9 @@ const SETTINGS: &str = "settings.toml";
 
 /// Removes the moved rows from a table, and returns them.
 pub(super) fn take(name: &str, table: &mut Table) -> Table {
+    // Exports had this constant up to 0.9.0.
+    table.remove("kubelets_behind");
+
     let keys: &[&str] = match name {
         MACHINES => &["runtime"],
         SETTINGS => &["runtime", "broken_setting"],
