@@ -449,13 +449,15 @@ pub(crate) struct TestLines {
     pub approved: Vec<Expr>,
     /// `accept "disk-space@w2" why="known"`
     pub accepted: Vec<(Expr, Expr)>,
+    /// `values "./prod.toml"`
+    pub values: Option<Expr>,
     /// `join w6 after=10m`, `leave w2 after=10m`
     pub nodes: Vec<NodeEvent>,
     /// `set target=v1.34.2 batch=10%`
     pub set: Vec<Named>,
     /// `expect ...`, each with its line.
     pub expected: Vec<(Expect, Span)>,
-    /// Each `playbook` and `on` after the first one.
+    /// Each `playbook`, `values` and `on` after the first one.
     pub repeated: Vec<Span>,
 }
 

@@ -44,6 +44,8 @@ pub struct Test {
     pub joins: Vec<TestJoin>,
     /// The nodes that leave the cluster during the run.
     pub leaves: Vec<TestLeave>,
+    /// The values file, relative to the file with the test.
+    pub values: Option<String>,
     /// The parameters and their values, as in `--set`.
     pub set: Vec<(String, String)>,
     /// The expectations in source order.

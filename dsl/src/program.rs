@@ -402,6 +402,14 @@ pub struct Step {
     pub span: Span,
 }
 
+impl Step {
+    /// Returns the stage whose attachments the step gets, because it has the name `stage NAME` and no result.
+    pub fn stage_name(&self) -> Option<&str> {
+        let ExprKind::Literal(name) = &self.policy.name.as_ref()?.kind else { return None };
+        name.as_text()?.strip_prefix("stage ").filter(|_| self.result.is_none())
+    }
+}
+
 /// The variable that `let name =` declares.
 #[derive(Clone, Debug)]
 pub struct Binding {
@@ -581,11 +589,6 @@ impl Task {
     /// steps, so a scope would lengthen each step's key and say nothing.
     pub fn is_inline(&self) -> bool {
         self.module.trim_end_matches(".kup") == "std/optional"
-    }
-
-    /// Returns whether this task replaces the control plane loop of std/kubeadm-minor.
-    pub fn is_variant(&self) -> bool {
-        self.is_inline() && self.name == "upgrade control plane variant"
     }
 
     /// Returns whether the first argument is a command line of the user.

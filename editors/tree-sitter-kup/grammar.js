@@ -111,7 +111,7 @@ module.exports = grammar({
     on: ($) => seq("on", field("event", $.event), $.block),
 
     // ---- tests ----
-    // `accept`, `answer`, `join` and `leave` are steps here, because a verb can begin with these words, too.
+    // `accept`, `answer`, `join`, `leave` and `values` are steps here, because a verb can begin with these words, too.
     test: ($) => seq("test", field("name", $.string), $.test_block),
     test_block: ($) =>
       seq("{", repeat($._line_end), optional(seq($._test_line, repeat(seq(repeat1($._line_end), $._test_line)), repeat($._line_end))), "}"),

@@ -17,6 +17,8 @@ pub enum Notice<'a> {
     Error(&'a Error),
     /// The mistakes and warnings of a playbook. There can be none.
     Diagnostics { sources: &'a Sources, found: &'a [Diagnostic] },
+    /// An accepted finding of the values file has passed its last day.
+    AcceptanceExpired(&'a str),
     /// The dated tables that this process uses from now on.
     Tables(&'a Tables),
     /// This kup cannot read a table in the plan of a run, and uses its own.

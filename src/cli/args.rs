@@ -84,6 +84,9 @@ pub(crate) struct GlobalArgs {
     /// Store the run in Secrets in this namespace, so any machine can access it; see `kup doc automation`.
     #[arg(long, global = true, value_name = "NAMESPACE")]
     pub(crate) journal: Option<String>,
+    /// The options that the values file has given.
+    #[arg(skip)]
+    pub(crate) named: Option<operations::options::connection::NamedOptions>,
 }
 
 impl GlobalArgs {
@@ -99,6 +102,7 @@ impl GlobalArgs {
             state_dir: self.state_dir.clone(),
             journal: self.journal.clone(),
             values: self.values.clone(),
+            named: self.named.clone(),
             cluster: command.cluster(),
         }
     }
@@ -683,12 +687,18 @@ pub(crate) enum FleetAction {
         /// Fleet file.
         #[arg(value_name = "FILE", default_value = FLEET)]
         file: PathBuf,
+        /// Override a setting for all clusters. Can be repeated.
+        #[arg(long, value_name = "NAME=VALUE", value_parser = operations::options::run::read_setting)]
+        set: Vec<String>,
     },
     /// Start or continue the waves from this machine.
     Run {
         /// Fleet file.
         #[arg(value_name = "FILE", default_value = FLEET)]
         file: PathBuf,
+        /// Override a setting for all clusters. Can be repeated.
+        #[arg(long, value_name = "NAME=VALUE", value_parser = operations::options::run::read_setting)]
+        set: Vec<String>,
         /// Retry a cluster whose run was rolled back. Can be repeated.
         #[arg(long, value_name = "CLUSTER")]
         again: Vec<String>,
@@ -701,6 +711,9 @@ pub(crate) enum FleetAction {
         /// Fleet file.
         #[arg(value_name = "FILE", default_value = FLEET)]
         file: PathBuf,
+        /// Override a setting for all clusters. Can be repeated.
+        #[arg(long, value_name = "NAME=VALUE", value_parser = operations::options::run::read_setting)]
+        set: Vec<String>,
         /// Retry a cluster whose run was rolled back. Can be repeated.
         #[arg(long, value_name = "CLUSTER")]
         again: Vec<String>,

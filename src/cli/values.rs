@@ -32,7 +32,7 @@ pub(crate) fn apply(cli: &Cli, global: &mut GlobalArgs, command: &mut Command) -
         // A rehearsal copies the cluster through its API.
         Command::Rehearse(RehearseArgs { run, .. }) => for_new_run(cli, &file, global, run).map(drop),
         Command::Fleet { .. } => Err(Error::usage("`--values` cannot be used with a fleet")
-            .hint("use `set` and `[cluster.NAME]` in the fleet file; see `kup doc fleets`")),
+            .hint("name the file under `[cluster.NAME]` in the fleet file: `values = \"prod.toml\"`; see `kup doc fleets`")),
         Command::Runs { action: Some(RunsAction::Prune { .. }) }
         | Command::Check(_)
         | Command::CheckApis { .. }
@@ -46,6 +46,7 @@ pub(crate) fn apply(cli: &Cli, global: &mut GlobalArgs, command: &mut Command) -
         }
         _ => {
             let (connection, _) = values_connection::read(&cli.context, &file, &Receiver::StoredRun)?;
+            global.named = connection.named(&file);
             fill(global, connection);
             Ok(())
         }
@@ -83,7 +84,7 @@ fn for_new_run(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunAr
 
     let (connection, warnings) =
         values_connection::read(&cli.context, file, &Receiver::NewRun(Box::new(options)))?;
-    // A suggested command names the file, and also its extensions.
+    global.named = connection.named(file);
     let mut with = connection.with.clone();
     with.retain(|extension| !args.with.iter().any(|other| is_same_extension(extension, other)));
     args.with.splice(..0, with);

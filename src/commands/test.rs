@@ -99,9 +99,10 @@ impl Tally {
             return Ok(());
         }
 
+        let given = RunOptions { path: path.to_vec(), with: with.to_vec(), ..RunOptions::default() };
         let mut plans: Vec<(Span, String)> = Vec::new();
         for test in &checked.tests {
-            let Tested { misses, warnings, new_plans } = run_one(cli, file, sources, test, update);
+            let Tested { misses, warnings, new_plans } = run_one(cli, file, &given, sources, test, update);
             plans.extend(new_plans);
 
             let line = place(sources, test.span).line;
@@ -135,7 +136,14 @@ struct Tested {
 }
 
 /// Runs a test, and compares its run with what it expects.
-fn run_one(cli: &Cli, file: &Path, sources: &Sources, test: &Test, update: bool) -> Tested {
+fn run_one(
+    cli: &Cli,
+    file: &Path,
+    given: &RunOptions,
+    sources: &Sources,
+    test: &Test,
+    update: bool,
+) -> Tested {
     let args = RunOptions { sim: Some(shape(file, test)), ..RunOptions::default() };
     let options = GlobalOptions { cluster: args.cluster(), ..GlobalOptions::default() };
     let miss = |span: Span, expected: &str, came: String| {
@@ -147,7 +155,7 @@ fn run_one(cli: &Cli, file: &Path, sources: &Sources, test: &Test, update: bool)
     let mut misses = Vec::new();
     let mut warnings = Vec::new();
     let mut new_plans = Vec::new();
-    match run_test(&cli.context, file, sources, test) {
+    match run_test(&cli.context, file, given, sources, test) {
         Err(error) => {
             let message = error.message.lines().next().unwrap_or_default().to_string();
             let came = [&[message], error.hints.as_slice()].concat().join("; ");

@@ -39,7 +39,7 @@ macro_rules! docs {
 static PAGES: &[ManualPage] = docs![
     "air-gap" "automation" "commands" "customize" "drains" "findings" "gates" "getting-started" "how-it-works"
     "json" "maintain" "managed" "measurements" "monitoring" "production" "requirements" "roll-back" "runtime"
-    "security" "settings" "simulator" "troubleshooting" "write-a-playbook"
+    "security" "settings" "simulator" "team" "troubleshooting" "write-a-playbook"
 ];
 
 /// The reference of the language. `language.md` is a link to it, because a package of kup has only files of its own folder.

@@ -152,7 +152,7 @@ impl Listener for Console {
                 let names = Vec::from_iter(paths.iter().map(|path| path.display().to_string())).join(", ");
                 self.note(&format!("the values file's extensions do not fit this playbook, so it runs without them: {names}"))
             }
-            Notice::PatchMayBeOld { why } => self.warn_always(why),
+            Notice::PatchMayBeOld { why } | Notice::AcceptanceExpired(why) => self.warn_always(why),
             Notice::ReleasesUnreadable { file, why } => {
                 self.warn_always(&format!("cannot read `{file}` from `releases`: {why}"))
             }

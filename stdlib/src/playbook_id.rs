@@ -24,6 +24,7 @@ const TITLES: &[(&str, &str)] = &[
     ("kubeadm-hops", "Upgrade a kubeadm cluster over several minor versions"),
     ("kubeadm-minor", "Upgrade a kubeadm cluster by one minor version, control plane first"),
     ("kubeadm-patch", "Bring a kubeadm cluster to a newer patch, control plane first"),
+    ("node-maintenance", "Take nodes out of service for maintenance"),
     ("node-reboot", "Reboot the nodes"),
     ("node-replace", "Replace a node with a new one of the same name"),
     ("os-patch", "Patch the operating system"),

@@ -58,6 +58,7 @@ const SHORT: &[&str] = &[
     "stdlib/src/kubeadm/upgrade/upgrade_plan.rs",
     "stdlib/src/kubeadm/reconfigure/upload_configuration.rs",
     "stdlib/src/leftovers/attachments.rs",
+    "stdlib/src/node/begin_maintenance.rs",
     "stdlib/src/node/cordon.rs",
     "stdlib/src/node/old_workers.rs",
     "stdlib/src/node/service/vip_holders.rs",

@@ -23,6 +23,7 @@ mod packages;
 mod rbac;
 mod rehearse;
 mod report;
+mod reuse;
 pub(crate) mod run;
 mod status;
 mod storage;

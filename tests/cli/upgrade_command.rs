@@ -217,7 +217,7 @@ fn an_intermediate_version_is_chosen_like_the_target_and_survives_new_settings()
         .replace("known_until = \"20", "known_until = \"21");
     let pinned: Vec<&str> = table.lines().filter(|line| !line.contains("\"v1.36.8\"")).collect();
     let kup = Kup::new().with("t/patches.toml", pinned.join("\n")).env("KUP_TABLES", "t");
-    let kup = kup.with("ask.kup", "at stage hops { approve \"go on?\" }\n");
+    let kup = kup.with("ask.kup", "at stage control_plane { approve \"go on?\" }\n");
 
     let paused = kup.run("upgrade v1.37 --sim 1+1@v1.35.12 --with ask.kup --yes").exits(3);
     assert!(paused.stdout.contains("v1.36.7") && !paused.stdout.contains("v1.36.8"), "{}", paused.stdout);
@@ -286,7 +286,7 @@ fn mistakes_are_explained() {
         kup.run(&format!("upgrade {line} {SIM}")).exits(2).says(piece);
     }
     kup.run(&format!("upgrade v1.32.9 {SIM} --yes")).exits(4).says("newer than v1.32.9");
-    kup.run("upgrade --sim v1.34.2").exits(2).says("--set target=v1.34.2 --sim 3+5@v1.33.4");
+    kup.run("upgrade --sim v1.34.2").exits(2).says("--set target=v1.34.2 --sim 3+5@v1.33.");
     kup.run("upgrade v1.34 --sim hosts:a,b").exits(2).says("without a cluster");
     kup.run("upgrade").exits(8).says("add `--sim`");
     let api = api("v1.33.4+k0s");

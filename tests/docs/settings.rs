@@ -27,7 +27,7 @@ kup upgrade v1.37 --set batch=3 --set soak=10m
 
 ## Shared settings
 
-A values file can contain these for any playbook, and each plan lists those that it does not use. If a playbook \
+A values file can contain these for any playbook. If a playbook \
 would ignore a protection that you set, such as `window` or `batch`, kup refuses the plan.
 ";
 

@@ -23,14 +23,13 @@ const PLACES: [&str; 8] = [
 ];
 
 /// The files whose versions are measured, generated, or defined there.
-const EXEMPT: [&str; 8] = [
+const EXEMPT: [&str; 7] = [
     "docs/commands.md",
     "docs/json.md",
     "docs/measurements.md",
     "docs/run.svg",
     "docs/settings.md",
     "operations/src/options/sim.rs",
-    "operations/src/plan/checks/bypassed_steps.rs",
     "operations/src/plan/default_cluster.rs",
 ];
 

@@ -13,39 +13,16 @@ fn copy(from: &str, to: &str) -> Kup {
 }
 
 #[test]
-fn a_step_that_is_added_to_the_loop_runs_or_the_plan_is_refused() {
-    let variants = [
-        format!("{MINOR} --set rollback_window=1h"),
-        "--sim 1+1@v1.36.4 --set target=v1.36.8 --set in_place=true".to_string(),
-        "--sim 3+1@v1.30.14 --set target=v1.31.14".to_string(),
-    ];
-    let edited = copy("      restart kubelet\n", "      restart kubelet\n      read command \"hostname\"\n");
-    // A step outside the loop runs in every variant.
-    let twin =
-        copy("stage control_plane {\n", "stage control_plane {\n  read command \"hostname\" on=local\n");
-
-    edited.run(&format!("plan my.kup {MINOR} --verbose")).exits(0).prints("hostname");
-    for variant in variants {
-        let plan = format!("plan my.kup {variant} --verbose");
-        edited.run(&plan).exits(2).says("your edit at `read command \"hostname\"` would have no effect");
-        twin.run(&plan).exits(0).prints("hostname");
-    }
-}
-
-#[test]
-fn a_variant_drops_no_policy_of_the_loop() {
-    let plan = format!("plan my.kup {MINOR} --set rollback_window=1h");
+fn a_rollback_window_drops_no_policy_of_the_loop() {
+    let plan = format!("plan my.kup {MINOR} --set rollback_window=1h --steps --json");
     let each = "each node in control_plane {";
-    for (from, to, place) in [
-        ("      drain\n", "      drain { timeout 2h }\n", "drain"),
-        (each, "each node in control_plane { window \"Sun 01:00-05:00 UTC\"", "each node"),
-        (each, "each node in control_plane { approve \"Go on?\"", "each node"),
-        (each, "each node in control_plane canary=1 soak=2h {", "each node"),
-        (each, "each node in control_plane where name != \"cp2\" {", "each node"),
+    for (from, to, shown) in [
+        ("else { drain }", "else { drain { timeout 2h } }", "\"timeout_ms\":7200000"),
+        (each, "each node in control_plane { window \"Sun 01:00-05:00 UTC\"", "Sun 01:00-05:00 UTC"),
+        (each, "each node in control_plane { approve \"Go on?\"", "Go on?"),
     ] {
-        copy(from, to).run(&plan).exits(2).says(&format!("your edit at `{place}`"));
+        copy(from, to).run(&plan).exits(0).prints(shown);
     }
-    copy("      drain\n", "\n      drain   # slow on Mondays\n").run(&plan).exits(0);
 }
 
 #[test]
@@ -79,15 +56,6 @@ fn only_a_step_that_could_have_an_undo_is_reported_for_lacking_one() {
 
     let command = "stage last { run command \"app-limit 200\" on=local }\non failure { rollback }";
     copy(handler, command).run("check my.kup").says("K0808");
-}
-
-#[test]
-fn an_unedited_copy_is_accepted_also_with_other_spacing() {
-    let shipped = include_str!("../../playbooks/kubeadm-minor.kup");
-    let respaced = format!("# Our copy.\n{}", shipped.replace("kubelet, kubectl", "kubelet,kubectl"));
-    for text in [shipped, &respaced] {
-        Kup::new().with("my.kup", text).run(&format!("plan my.kup {MINOR} --rollback-window 1h")).exits(0);
-    }
 }
 
 #[test]

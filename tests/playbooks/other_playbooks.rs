@@ -301,7 +301,12 @@ fn way(ran: &Ran) -> Vec<String> {
         let action = event["action"].as_str();
         let step = event["step"].as_str().unwrap_or_default();
         if event["type"] == "step_done" && event["changed"] == true && action == Some("restart kubelet") {
-            let hop = step.split('/').nth(1).unwrap_or_default();
+            // The workers reach the target in their own stage.
+            let hop = if step.starts_with("workers/") {
+                "target"
+            } else {
+                step.split('/').nth(1).unwrap_or_default()
+            };
             let kind = if event["node"].as_str().is_some_and(|n| n.starts_with("cp")) {
                 "control plane"
             } else {
@@ -329,12 +334,12 @@ fn kubeadm_hops_upgrades_the_control_plane_through_every_minor_version() {
     let ran = kup.run(three).exits(0);
     assert_eq!(
         way(&ran),
-        ["v1.32.13: control plane", "v1.33.13: control plane", "v1.34.2: control plane", "v1.34.2: workers"]
+        ["v1.32.13: control plane", "v1.33.13: control plane", "v1.34.2: control plane", "target: workers"]
     );
     assert_eq!(nodes_of(&changes(&ran), "etcd snapshot").len(), 3, "one for each minor version");
     let two = "run std/kubeadm-hops --sim 3+3@v1.32.4 --yes --json --set target=v1.34.2";
     let ran = kup.run(two).exits(0);
-    assert_eq!(way(&ran), ["v1.33.13: control plane", "v1.34.2: control plane", "v1.34.2: workers"]);
+    assert_eq!(way(&ran), ["v1.33.13: control plane", "v1.34.2: control plane", "target: workers"]);
 }
 
 #[test]
@@ -349,7 +354,7 @@ fn kubeadm_hops_upgrades_the_workers_when_the_version_skew_policy_requires_it() 
             "v1.34.13: control plane",
             "v1.34.13: workers",
             "v1.35.1: control plane",
-            "v1.35.1: workers"
+            "target: workers"
         ]
     );
     let ran = kup.run("run std/kubeadm-hops --sim 1+1@v1.28.9 --yes --json --set target=v1.32.4").exits(0);
@@ -361,7 +366,7 @@ fn kubeadm_hops_upgrades_the_workers_when_the_version_skew_policy_requires_it() 
             "v1.31.14: control plane",
             "v1.31.14: workers",
             "v1.32.4: control plane",
-            "v1.32.4: workers"
+            "target: workers"
         ]
     );
     // A node that is left out keeps its version, and the version skew policy takes it into account.
@@ -387,7 +392,7 @@ fn a_control_plane_node_that_an_upgrade_has_excluded_is_upgraded_first() {
     let ran = kup.run(&format!("run std/kubeadm-minor {cluster} --yes --json --set target=v1.33.4")).exits(0);
     assert_eq!(nodes_of(&changes(&ran), "restart kubelet"), ["cp2"]);
     let ran = kup.run(&format!("run std/kubeadm-hops {cluster} --yes --json --set target=v1.34.2")).exits(0);
-    assert_eq!(way(&ran), ["v1.33.13: control plane", "v1.34.2: control plane", "v1.34.2: workers"]);
+    assert_eq!(way(&ran), ["v1.33.13: control plane", "v1.34.2: control plane", "target: workers"]);
 }
 
 const POOLS: &str = r#"playbook "Pools"

@@ -34,8 +34,16 @@ const VARIANTS: [Job; 3] = [
 ];
 
 /// Playbooks that change something in every run.
-const ANEW: [&str; 7] =
-    ["cilium", "encryption-key", "etcd-backup", "etcd-restore", "node-reboot", "node-replace", "validate"];
+const ANEW: [&str; 8] = [
+    "cilium",
+    "encryption-key",
+    "etcd-backup",
+    "etcd-restore",
+    "node-maintenance",
+    "node-reboot",
+    "node-replace",
+    "validate",
+];
 
 /// A cluster with a helm release. The parameters below upgrade add-ons between its control plane and its worker.
 const CILIUM: &str = "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 1\n\

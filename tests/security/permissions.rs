@@ -28,6 +28,7 @@ use crate::support::{playbooks, service_hosts, snapshot};
 
 /// The playbooks that need other parameters than in their table, for `SHAPE` or to use all their rights.
 const PARAMETERS: &[(&str, Given)] = &[
+    ("node-maintenance", &[("which", "cp1,web1")]),
     ("binaries", &[("target", "v1.34.2"), ("hash", "sha512")]),
     ("certs-renew", &[("left", "400d")]),
     ("cilium", NETWORK),

@@ -33,6 +33,7 @@ const PLAYBOOKS: &[Job] = &[
     Job { playbook: "kubeadm-hops", given: &[("target", "v1.34.2")], shape: "1+1@v1.32.4" },
     Job { playbook: "kubeadm-minor", given: &[("target", "v1.34.2")], shape: "3+3@v1.33.4" },
     Job { playbook: "kubeadm-patch", given: &[("target", "v1.33.5")], shape: "1+1@v1.33.4" },
+    Job { playbook: "node-maintenance", given: &[("which", "cp1,w1,w2")], shape: "1+2@v1.33.4" },
     Job { playbook: "node-reboot", given: &[("always", "true")], shape: "1+1@v1.33.4" },
     Job { playbook: "node-replace", given: &[("old", "cp2")], shape: "3+2@v1.33.4" },
     Job { playbook: "os-patch", given: &[], shape: "1+2@v1.33.4" },

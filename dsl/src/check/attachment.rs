@@ -203,8 +203,8 @@ impl<'a> Checker<'a> {
 
     fn attached_steps(&mut self, frame: &mut Frame<'a>, block: Option<&'a ast::Block>) -> Block {
         let Some(block) = block else { return Block::default() };
-        self.no_policy(block);
-        self.statements(frame, block, true)
+        self.no_policy(block, true);
+        self.statements(frame, block, 0, true)
     }
 
     /// Returns the type of the result of a point, if it is a verb that has one.

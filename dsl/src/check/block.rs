@@ -2,7 +2,9 @@
 
 use crate::ast::{self, PolicyKind, Stmt as Written};
 use crate::messages::Problem;
-use crate::program::{Block, Effect, ExprKind, If, OnFailure, ParamRole, Policy, Step, Stmt};
+use crate::program::{
+    Block, Effect, ExprKind, If, OnFailure, ParamRole, Policy, Property, Step, Stmt, Task, TaskId,
+};
 use crate::span::Span;
 use crate::value::Value;
 
@@ -58,6 +60,7 @@ impl<'a> Checker<'a> {
         let mut has_step = false;
         for stmt in &block.stmts {
             match stmt {
+                Written::Policy(policy) if has_step && is_approval(policy) => {}
                 Written::Policy(policy) if has_step => self.report(Problem::PolicyNotFirst, policy.span),
                 Written::Policy(policy) if matches!(policy.kind, PolicyKind::After(_)) => after.push(policy),
                 Written::Policy(policy) => policies.push(policy),
@@ -69,8 +72,9 @@ impl<'a> Checker<'a> {
 
         let was_in_lane = std::mem::replace(&mut frame.in_lane, in_lane);
         let outer_locals = frame.locals.len();
+        let first_step = block.stmts.iter().take_while(|stmt| stmt.policy().is_some()).count();
         let in_order = true;
-        let body = self.statements(frame, block, in_order);
+        let body = self.statements(frame, block, first_step, in_order);
 
         // The `after` block can use the results of the steps before it.
         let (_, closing) = self.policies(frame, &after);
@@ -110,26 +114,30 @@ impl<'a> Checker<'a> {
     /// Checks the statements of a block. Its policy is already checked.
     fn block(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block, in_order: bool) -> Block {
         let known = frame.locals.len();
-        let block = self.statements(frame, block, in_order);
+        let block = self.statements(frame, block, 0, in_order);
         frame.locals.truncate(known);
         block
     }
 
-    /// Checks statements and keeps their results in scope. If the statements can run in any order, none of
+    /// Checks the statements from the index `first` on, and keeps their results in scope. If the statements can run in any order, none of
     /// them can use the result of another.
     pub(super) fn statements(
         &mut self,
         frame: &mut Frame<'a>,
         block: &'a ast::Block,
+        first: usize,
         in_order: bool,
     ) -> Block {
         let mut stmts = Vec::with_capacity(block.stmts.len());
         let outer_locals = frame.locals.len();
-        for (at, stmt) in block.stmts.iter().enumerate() {
+        for (at, stmt) in block.stmts.iter().enumerate().skip(first) {
             if !in_order {
                 frame.locals.truncate(outer_locals);
             }
             match stmt {
+                Written::Policy(line) if is_approval(line) && in_order => {
+                    stmts.extend(self.approval(frame, line));
+                }
                 // The caller checks the policy lines.
                 Written::Policy(_) => {}
                 Written::Step(step) => {
@@ -142,7 +150,7 @@ impl<'a> Checker<'a> {
                 Written::If(choice) => stmts.extend(self.choice(frame, choice, false)),
                 Written::When(choice) => stmts.extend(self.choice(frame, choice, true)),
                 Written::Parallel(block) => {
-                    self.no_policy(block);
+                    self.no_policy(block, false);
                     stmts.push(Stmt::Parallel(self.block(frame, block, false)));
                 }
                 Written::Gives(value) => {
@@ -156,14 +164,27 @@ impl<'a> Checker<'a> {
 
     /// Checks a block that is not a scope and therefore cannot have policy.
     pub(super) fn inner(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> Block {
-        self.no_policy(block);
+        self.no_policy(block, true);
         self.block(frame, block, true)
     }
 
-    pub(super) fn no_policy(&mut self, block: &ast::Block) {
+    /// Reports the policies in a block. Between steps that run in order, `approve` is a step itself.
+    pub(super) fn no_policy(&mut self, block: &ast::Block, in_order: bool) {
         for policy in block.stmts.iter().filter_map(Written::policy) {
-            self.report(Problem::PolicyNotAllowed, policy.span);
+            if !(in_order && is_approval(policy)) {
+                self.report(Problem::PolicyNotAllowed, policy.span);
+            }
         }
+    }
+
+    /// Turns an `approve` between steps into a step that only has this policy.
+    fn approval(&mut self, frame: &mut Frame<'a>, line: &'a ast::Policy) -> Option<Stmt> {
+        let (policy, _) = self.policies(frame, &[line]);
+        let waits = |task: &Task| task.header.traits.properties.contains(&Property::AwaitsApproval);
+        let task = TaskId(self.tasks.iter().position(waits)? as u32);
+
+        let text = one_line(self.text(line.span));
+        Some(Stmt::Step(Step { result: None, task, args: Vec::new(), policy, text, span: line.span }))
     }
 
     pub(super) fn whole_step(
@@ -280,6 +301,10 @@ impl<'a> Checker<'a> {
 fn lenient<'a>(frame: &Frame<'a>, block: &ast::Block) -> Frame<'a> {
     let here = if frame.here == Here::Nowhere { Here::Task } else { frame.here };
     Frame { here, body: Some(block.span), ..frame.clone() }
+}
+
+fn is_approval(line: &ast::Policy) -> bool {
+    matches!(line.kind, PolicyKind::Approve(_))
 }
 
 fn has_only_policy(block: &ast::Block) -> bool {

@@ -16,7 +16,10 @@ impl<'a> Checker<'a> {
     /// Checks an `each`. If its set is wrong, the block is still checked, and the result is `None`.
     pub(super) fn each(&mut self, frame: &mut Frame<'a>, each: &'a ast::Each) -> Option<Each> {
         let over = self.expr(frame, &each.over, None);
-        let over = self.keep(over);
+        let over = self.keep(over).map(|over| match over.ty {
+            Type::Node => Expr { ty: Type::Nodes, ..over },
+            _ => over,
+        });
         self.must_be_in_time(frame, over.as_ref(), "the set of an `each`");
         let element = over.as_ref().and_then(|over| self.element_type(each, &over.ty));
 

@@ -130,7 +130,8 @@ impl<'a> Checker<'a> {
                 .collect(),
             joins,
             leaves,
-            set: self.set(&lines.set, &subject, span),
+            values: lines.values.as_ref().and_then(|path| self.plain(path, "the path of a values file")),
+            set: self.set(lines, &subject, span),
             expected: lines.expected.iter().filter_map(|(e, at)| self.expected(e, *at, &subject)).collect(),
         };
         Some(Incomplete { subject, test })
@@ -248,7 +249,8 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the parameter values of a test, and that no required parameter is missing. Returns each name with its value as text.
-    fn set(&mut self, values: &[ast::Named], subject: &Subject, test: Span) -> Vec<(String, String)> {
+    fn set(&mut self, lines: &ast::TestLines, subject: &Subject, test: Span) -> Vec<(String, String)> {
+        let values = &lines.set;
         let (is_in_this_file, params) = match subject {
             Subject::File | Subject::Steps(_) => (true, self.params.clone()),
             Subject::Other(program) => (false, program.params.clone()),
@@ -286,8 +288,8 @@ impl<'a> Checker<'a> {
             set.push((text.to_string(), given));
         }
 
-        // A test with steps needs only the parameters that these steps use, so nothing is reported here.
-        if matches!(subject, Subject::File | Subject::Other(_)) {
+        // A test with steps needs only the parameters that these steps use, and a values file can have the others.
+        if matches!(subject, Subject::File | Subject::Other(_)) && lines.values.is_none() {
             for param in &params {
                 let is_required = param.default.is_none() && !matches!(param.ty, Type::Optional(_));
                 if is_required && !values.iter().any(|(name, _)| self.text(*name) == param.name) {

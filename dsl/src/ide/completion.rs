@@ -55,8 +55,8 @@ pub enum CompletionKind {
     Example,
 }
 
-const TEST: [&str; 10] =
-    ["expect", "on", "answer", "approve", "accept", "join", "leave", "fault", "set", "playbook"];
+const TEST: [&str; 11] =
+    ["expect", "on", "answer", "approve", "accept", "join", "leave", "fault", "set", "values", "playbook"];
 const EXPECTED: [&str; 8] = ["done", "paused", "undone", "failed", "refused", "failure", "plan", "no"];
 const STEPS: [&str; 5] = ["each", "if", "when", "let", "parallel"];
 

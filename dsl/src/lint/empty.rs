@@ -12,6 +12,11 @@ use super::{Lints, Subject};
 pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Lints) {
     blocks(subject.tree, &mut |owner, block| {
         let has_step = block.stmts.iter().any(|stmt| !matches!(stmt, Stmt::Policy(_)));
+        let asks = block
+            .stmts
+            .iter()
+            .filter_map(Stmt::policy)
+            .any(|line| matches!(line.kind, PolicyKind::Approve(_)));
         let (span, what) = match owner {
             // These blocks contain policy. A handler or an undo without a step is an error, not a warning.
             // A policy can be a comment, until the user needs it.
@@ -22,6 +27,7 @@ pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Lints) {
             }
             Owner::Playbook | Owner::Step | Owner::Undo | Owner::Handler => return,
             _ if has_step => return,
+            Owner::If(_) | Owner::When(_) | Owner::Else if asks => return,
             Owner::Stage(name) => (name, format!("the stage `{}`", subject.text(name))),
             Owner::Task(name) => (name, format!("the task `{}`", subject.text(name))),
             Owner::Each(each) => (each.span, "this `each`".to_string()),

@@ -45,6 +45,11 @@ impl Builder<'_> {
             Rule::test_accept => {
                 lines.accepted.push((self.atom(next(&mut inner)), self.atom(next(&mut inner))))
             }
+            Rule::test_values => {
+                if lines.values.replace(self.atom(next(&mut inner))).is_some() {
+                    lines.repeated.push(at);
+                }
+            }
             Rule::test_node => {
                 let word = self.next_span(&mut inner);
                 let node = self.next_span(&mut inner);

@@ -149,6 +149,8 @@ pub enum Property {
     AwaitsPods,
     /// It waits for the rollout of one workload.
     AwaitsRollout,
+    /// It stands for an `approve` between steps.
+    AwaitsApproval,
     /// Its check already accounts for the plan's earlier upgrades, so they create no work for it.
     LooksAhead,
 }

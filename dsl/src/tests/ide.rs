@@ -110,7 +110,7 @@ fn completion_continues_the_first_words_of_a_verb() {
     completes(
         "wait ¦",
         expect![
-            "wait applications for `wait `, wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `, wait renewal for `wait `, wait manifest for `wait `, wait rollout for `wait `, wait release for `wait `, wait workloads for `wait `"
+            "wait applications for `wait `, wait approval for `wait `, wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `, wait renewal for `wait `, wait manifest for `wait `, wait rollout for `wait `, wait release for `wait `, wait workloads for `wait `"
         ],
     );
     completes("package re¦", expect!["package repository for `package re`"]);
@@ -143,7 +143,7 @@ fn completion_in_a_test_proposes_test_lines_and_steps() {
     for wanted in ["done", "refused", "plan", "drain", "wait healthy"] {
         assert!(test("expect ¦").split(", ").any(|p| p == wanted), "{wanted}");
     }
-    expect!["wait applications for `wait `, wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `, wait renewal for `wait `, wait manifest for `wait `, wait rollout for `wait `, wait release for `wait `, wait workloads for `wait `"]
+    expect!["wait applications for `wait `, wait approval for `wait `, wait gpus for `wait `, wait healthy for `wait `, wait pods for `wait `, wait until for `wait `, wait renewal for `wait `, wait manifest for `wait `, wait rollout for `wait `, wait release for `wait `, wait workloads for `wait `"]
         .assert_eq(&test("expect wait ¦"));
     expect!["ran, skipped, failed, undone, before"].assert_eq(&test("expect drain on w1 ¦"));
     let text = "playbook \"p\"\nstage s { each n in workers { drain } }\ntest \"t\" {\n  expect dr|ain on w1 ran\n}\n";

@@ -34,7 +34,7 @@ fn the_first_words_of_a_verb_suggest_the_whole_verb() {
             3:24 `kubeadm` K0201 unknown verb `kubeadm`
                 did you mean `kubeadm upgrade plan`?
             4:2 `wait` K0201 unknown verb `wait`
-                verbs that start with `wait`: `wait applications`, `wait gpus`, `wait healthy`, `wait pods` and `wait until`
+                verbs that start with `wait`: `wait applications`, `wait approval`, `wait gpus`, `wait healthy`, `wait pods` and `wait until`
             5:2 `check nodes` K0201 unknown verb `check nodes`
                 did you mean `check nodes ready`?
         "#]],

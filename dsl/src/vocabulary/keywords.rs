@@ -91,6 +91,7 @@ pub(crate) static KEYWORDS: Table = Table(&[
     ("answer", "mocks a command's output in a test: `answer \"cat /version\" on w1 with \"2.3.0\"`"),
     ("with", "the mocked output in an `answer`"),
     ("accept", "accepts a finding in a test, like `--accept`: `accept \"disk-space@w2\" why=\"known\"`"),
+    ("values", "a test's values file, like `--values`: `values \"./prod.toml\"`"),
     ("join", "a node that joins the cluster during a test: `join w6 after=10m`"),
     ("leave", "a node that leaves the cluster during a test: `leave w2 after=10m`"),
     (
@@ -174,7 +175,8 @@ pub(crate) static KEYWORDS: Table = Table(&[
     (
         "property",
         "a trait used by checks and forecasts: restarts_runtime, changes_packages, configures_kubelet, \
-         writes_static_pods, installs_addon, awaits_workloads, awaits_pods, awaits_rollout or looks_ahead",
+         writes_static_pods, installs_addon, awaits_workloads, awaits_pods, awaits_rollout, awaits_approval or \
+         looks_ahead",
     ),
     ("takes", "the verb's typical duration: `takes 23s`, `takes 7s on control_plane`"),
     ("rights", "the RBAC permissions that the verb needs: `rights \"get patch nodes\"`, or `rights none`"),
@@ -218,6 +220,7 @@ pub(crate) static POLICIES: Table = Table(&[
 pub(crate) static TEST_LINES: Table = Table(&[
     ("answer", "answer \"cat /version\" on w1 with \"2.3.0\""),
     ("accept", "accept \"disk-space@w2\" why=\"known\""),
+    ("values", "values \"./prod.toml\""),
     ("join", "join w6 after=10m"),
     ("leave", "leave w2 after=10m"),
 ]);

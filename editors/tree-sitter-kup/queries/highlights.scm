@@ -18,7 +18,7 @@
 (native_task name: (verb) @function)
 (step verb: (word) @function)
 (steps verb: (word) @function)
-(test_block (step verb: (word) @keyword (#any-of? @keyword "accept" "answer" "join" "leave")))
+(test_block (step verb: (word) @keyword (#any-of? @keyword "accept" "answer" "join" "leave" "values")))
 (declaration name: (word) @variable.parameter)
 (param name: (word) @variable.parameter)
 (each name: (word) @variable)

@@ -89,7 +89,9 @@ impl Evidence {
         }
 
         let now = read_cluster(cx, fleet, cluster, Snapshot::read).await?;
-        let accepted = fleet.run_args(cluster).accept;
+        let mut accepted = fleet.run_args(cluster).accept;
+        let in_file = cluster.values.accepted.iter().filter(|one| one.expiry().is_none());
+        accepted.extend(in_file.flat_map(|one| one.findings().unwrap_or_default()));
         let run = key::open(cx, &self.key).ok().flatten();
         let mut regressions = Vec::new();
         for finding in now.regressions(self.baseline.as_ref()) {

@@ -147,9 +147,12 @@ struct WaveGoal<'f> {
 impl WaveGoal<'_> {
     /// Returns the goal of a cluster without an unfinished run.
     fn goal(&self, cluster: &FleetCluster, facts: &Facts) -> Goal {
-        let mut set = self.fleet.set.clone();
+        let mut set = self.fleet.set_of(cluster);
         set.push(format!("target={}", self.version));
-        let window = cluster.window.as_ref().filter(|_| self.today.takes_window);
+        let window = cluster
+            .window
+            .as_ref()
+            .filter(|_| self.today.takes_window && !set.iter().any(|pair| pair.starts_with("window=")));
         set.extend(window.map(|window| format!("window={}", window.0)));
         Goal { version: self.version.clone(), set, settled: self.settled(cluster, facts) }
     }

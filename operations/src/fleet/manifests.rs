@@ -99,10 +99,15 @@ fn script(fleet: &Fleet, jobs: &Jobs, cluster: &FleetCluster) -> Vec<String> {
     let args = RunOptions { hosts, ..fleet.args_of(cluster, Path::new("")) };
     // The pod can start long after these manifests were made, so it checks the date.
     let accepted = cluster.accepted.iter().map(|one| {
-        let until = one.until.strftime("%Y%m%d");
-        let finding = shell_word(&one.finding());
-        let why = shell_word(&one.reason());
-        format!("[ \"$(date +%Y%m%d)\" -gt {until} ] || set -- \"$@\" --accept {finding} --why {why}")
+        let accept = format!(
+            "set -- \"$@\" --accept {} --why {}",
+            shell_word(&one.option()),
+            shell_word(&one.reason())
+        );
+        match one.until {
+            Some(until) => format!("[ \"$(date +%Y%m%d)\" -gt {} ] || {accept}", until.strftime("%Y%m%d")),
+            None => accept,
+        }
     });
     let access = match &cluster.access.sim {
         Some(_) => String::new(),

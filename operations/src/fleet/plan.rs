@@ -73,12 +73,19 @@ impl PlanLine {
     }
 }
 
+/// The extensions and the values file of a cluster.
+type OwnFiles<'f> = (&'f [PathBuf], Option<&'f PathBuf>);
+
+fn own_files(cluster: &FleetCluster) -> OwnFiles<'_> {
+    (&cluster.with, cluster.values.file.as_ref())
+}
+
 /// The data that all plans share.
 struct Planner<'f> {
     cx: &'f Context,
     fleet: &'f Fleet,
-    /// The playbook for each list of extensions that a cluster adds.
-    requests: IndexMap<&'f [PathBuf], RunRequest>,
+    /// The playbook for each set of own files that a cluster has.
+    requests: IndexMap<OwnFiles<'f>, RunRequest>,
     /// The runtime for real clusters. Each simulated one has its own.
     runtime: Runtime,
 }
@@ -87,12 +94,13 @@ struct Planner<'f> {
 pub fn plan(cx: &Context, fleet: &Fleet) -> Result<Vec<PlanLine>> {
     let mut requests = IndexMap::new();
     for cluster in fleet.clusters() {
-        if !requests.contains_key(cluster.with.as_slice()) {
-            let args = RunOptions { sim: None, ..fleet.args_of(cluster, &fleet.folder) };
+        if !requests.contains_key(&own_files(cluster)) {
+            let with = fleet.run_args(cluster).with;
+            let args = RunOptions { sim: None, with, ..fleet.args_of(cluster, &fleet.folder) };
             let request = RunRequest::read(cx, &args)?;
             // A mistake in the parameters is the same for all these clusters.
             request.given()?;
-            requests.insert(cluster.with.as_slice(), request);
+            requests.insert(own_files(cluster), request);
         }
     }
     let runtime = Runtime::new().map_err(|error| Error::cannot("start threads", &error))?;
@@ -136,8 +144,7 @@ impl Planner<'_> {
 
     fn plan(&self, cluster: &FleetCluster) -> Result<PlanLine> {
         let cx = self.cx.with_options(self.fleet.global(cluster, &self.cx.global));
-        let request =
-            self.requests[cluster.with.as_slice()].for_cluster(&cx, self.fleet.run_args(cluster))?;
+        let request = self.requests[&own_files(cluster)].for_cluster(&cx, self.fleet.run_args(cluster))?;
         let environment = &request.environment;
         let row = async {
             let (ports, _) = environment.connect_or(&cx, |error| with_context(cluster, error)).await?;

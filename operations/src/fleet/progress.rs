@@ -17,6 +17,7 @@ use super::goals::Drift;
 use super::jobs;
 use super::record::Record;
 use crate::advice::next_command;
+use crate::options::run::shown_setting;
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::record::state::waits_for_a_person;
@@ -306,7 +307,10 @@ pub fn command(cx: &Context, fleet: &Fleet, action: &str) -> String {
         Some("fleet.toml") => String::new(),
         _ => format!(" {}", shell_word(&fleet.file.to_string_lossy())),
     };
-    cx.global.complete(&format!("kup fleet {action}{file}"))
+    let starts_runs = ["plan", "run", "apply"].iter().any(|verb| action.starts_with(verb));
+    let overrides = fleet.overrides.iter().filter(|_| starts_runs);
+    let set: String = overrides.map(|pair| format!(" --set {}", shell_word(&shown_setting(pair)))).collect();
+    cx.global.complete(&format!("kup fleet {action}{file}{set}"))
 }
 
 /// Reads how far a cluster is on this machine. `alive` is true if a process runs the fleet.

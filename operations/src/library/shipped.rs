@@ -31,6 +31,7 @@ const PLAYBOOKS: &[(&str, &str)] = &[
     ("kubeadm-hops", include_str!("../../playbooks/kubeadm-hops.kup")),
     ("kubeadm-minor", include_str!("../../playbooks/kubeadm-minor.kup")),
     ("kubeadm-patch", include_str!("../../playbooks/kubeadm-patch.kup")),
+    ("node-maintenance", include_str!("../../playbooks/node-maintenance.kup")),
     ("node-reboot", include_str!("../../playbooks/node-reboot.kup")),
     ("node-replace", include_str!("../../playbooks/node-replace.kup")),
     ("os-patch", include_str!("../../playbooks/os-patch.kup")),

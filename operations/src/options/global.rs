@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use stdlib::hosts::ssh_list;
 
 use crate::files::paths::{absolute, short};
+use crate::options::connection::NamedOptions;
 use crate::options::run::RunOptions;
 use crate::options::sim::{has_simulation, on_same_cluster};
 use crate::options::stored::{StoredOptions, load_run_options};
@@ -54,6 +55,9 @@ pub struct GlobalOptions {
     /// The values file of a command for stored runs. Its connection is already in the other fields.
     #[serde(skip)]
     pub values: Option<PathBuf>,
+    /// The values file of any command, which printed commands name instead of its options.
+    #[serde(skip)]
+    pub named: Option<NamedOptions>,
     /// The options of this command that choose the cluster of a new run, for the commands in hints.
     #[serde(skip)]
     pub cluster: String,
@@ -132,7 +136,14 @@ impl GlobalOptions {
                 text.push_str(&format!(" {name}{value}"));
             }
         }
-        one_line(&text)
+        // The file would also give its settings to a new run, so only a command for a stored run gains it.
+        self.shortened(&text, WITH_JOURNAL.contains(&verb))
+    }
+
+    fn shortened(&self, command: &str, may_add_file: bool) -> String {
+        one_line(
+            &self.named.as_ref().map_or(command.to_string(), |named| named.shorten(command, may_add_file)),
+        )
     }
 
     /// Completes a command for a run that has no ID yet, so the options must select it.
@@ -155,7 +166,7 @@ impl GlobalOptions {
                 text += &format!(" {name} {}", shell_word(&value));
             }
         }
-        one_line(&text)
+        self.shortened(&text, true)
     }
 
     /// Adds the necessary options to the commands that a hint quotes: `` `kup run std/certs-renew` ``.

@@ -12,6 +12,7 @@ use crate::digest::digest;
 use crate::files::paths::{absolute, short};
 use crate::identity::who;
 use crate::library::shipped;
+use crate::options::connection::HOST;
 use crate::options::global::GlobalOptions;
 use crate::options::run::RunOptions;
 use crate::options::sim::on_same_cluster;
@@ -109,7 +110,11 @@ pub(crate) fn has_other_hosts(folder: &RunDir, first: &RunOptions, args: &RunOpt
 fn hosts_hash(args: &RunOptions) -> Option<String> {
     // A pipe cannot be read again.
     let path = args.hosts.as_ref().filter(|path| path.is_file())?;
-    Some(digest(&std::fs::read_to_string(path).ok()?))
+    let text = std::fs::read_to_string(path).ok()?;
+
+    // In a values file, the other keys may change.
+    let values = text.parse::<toml::Table>().ok().filter(|table| table.len() > 1);
+    Some(digest(&values.and_then(|table| table.get(HOST).map(toml::Value::to_string)).unwrap_or(text)))
 }
 
 /// Returns the options that started a run, with paths relative to the current folder. They do not include `--key`, because

@@ -4,8 +4,11 @@ use std::path::Path;
 
 use engine::inventory::Inventory;
 use engine::problem::{Accepted, named};
-use serde::Deserialize;
+use jiff::civil::Date;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 use stdlib::finding::{About, Kind};
+use toml::Spanned;
 
 use crate::files::loader;
 use crate::identity::whoami;
@@ -43,19 +46,80 @@ pub fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
     Ok(all)
 }
 
-/// Reads the `[[accept]]` tables of a values file. Such a file outlives the situation that its author has seen, so each finding
-/// must name its subject.
-pub(crate) fn read_file(path: &Path) -> Result<Vec<Accepted>> {
+/// An `[[accept]]` table of a values file or a fleet file.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table")]
+pub(crate) struct Acceptance {
+    /// The name of the finding, such as `disk-space@w3`.
+    pub(crate) finding: String,
+    #[serde(deserialize_with = "joined_lines")]
+    why: String,
+    by: Option<String>,
+    /// The last day on which it is accepted.
+    #[serde(default, deserialize_with = "date")]
+    pub(crate) until: Option<Date>,
+    /// In a fleet file, the clusters for which it is accepted; all if there is none.
+    #[serde(default)]
+    pub(crate) clusters: Vec<Spanned<String>>,
+}
+
+impl Acceptance {
+    /// Returns the reason for the journal. kup adds the user or the file.
+    pub(crate) fn reason(&self) -> String {
+        let by = self.by.as_ref().map_or("accepted".to_string(), |by| format!("{by} accepts it"));
+        match (self.until, &self.by) {
+            (Some(until), _) => format!("{by} until {until}: {}", self.why),
+            (None, Some(_)) => format!("{by}: {}", self.why),
+            (None, None) => self.why.clone(),
+        }
+    }
+
+    /// Returns the warning for an acceptance whose last day has passed.
+    pub(crate) fn expiry(&self) -> Option<String> {
+        let until = self.until.filter(|until| *until < jiff::ZonedDateTime::now().date())?;
+        Some(format!("the acceptance of `{}` expired on {until}", self.finding))
+    }
+
+    /// Returns its findings. A file outlives the situation that its author has seen, so each needs a subject or an expiry.
+    pub(crate) fn findings(&self) -> Result<Vec<String>> {
+        let finding = self.finding.trim();
+        if check_reason(&self.why).is_err() {
+            return Err(Error::usage(format!("`{finding}` needs a reason in `why`")));
+        }
+
+        let kinds = library::finding_kinds();
+        let bare = finding.trim_end_matches(IF_IT_EXISTS);
+        if self.until.is_none() && kinds.iter().any(|kind| kind.name == bare && kind.never.is_empty()) {
+            return Err(Error::usage(format!("`{finding}` names no node, workload or object"))
+                .hint("write it as `KIND@NAME`, or add its last day: `until = 2027-12-31`"));
+        }
+        names(&kinds, finding)
+    }
+}
+
+/// Reads a text that can have several lines, as one line.
+fn joined_lines<'d, D: Deserializer<'d>>(source: D) -> Result<String, D::Error> {
+    let text = String::deserialize(source)?;
+    Ok(text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" "))
+}
+
+/// Reads a date, with or without quotes.
+fn date<'d, D: Deserializer<'d>>(source: D) -> Result<Option<Date>, D::Error> {
+    let date = match toml::Value::deserialize(source)? {
+        toml::Value::String(text) => text,
+        toml::Value::Datetime(date) => date.to_string(),
+        other => other.to_string(),
+    };
+    let wrong = |_| D::Error::custom(format!("`{date}` is not a date such as 2026-12-31"));
+    date.trim().parse().map(Some).map_err(wrong)
+}
+
+/// Returns the `[[accept]]` tables of a values file.
+pub(crate) fn tables(path: &Path) -> Result<Vec<Acceptance>> {
     #[derive(Deserialize)]
     struct File {
         #[serde(default)]
-        accept: Vec<Entry>,
-    }
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields, expecting = "a table")]
-    struct Entry {
-        finding: String,
-        why: String,
+        accept: Vec<Acceptance>,
     }
 
     let file: File = loader::toml(path, &loader::read(path, "values file")?).map_err(|error| {
@@ -63,24 +127,24 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<Accepted>> {
             "end the file with one `[[accept]]` table for each finding, with the keys `finding` and `why`",
         )
     })?;
+    if file.accept.iter().any(|table| !table.clusters.is_empty()) {
+        return Err(Error::usage(format!("`{}`: only a fleet file has `clusters`", path.display()))
+            .hint("a values file describes one cluster, so remove the key"));
+    }
+    Ok(file.accept)
+}
+
+/// Returns the findings that a values file accepts today.
+pub(crate) fn read_file(path: &Path) -> Result<Vec<Accepted>> {
     let name = path.display();
-    let kinds = library::finding_kinds();
+    let in_file = |error: Error| Error { message: format!("`{name}`: {}", error.message), ..error };
+
     let mut all: Vec<Accepted> = Vec::new();
-    for Entry { finding, why } in file.accept {
-        if check_reason(&why).is_err() {
-            return Err(Error::usage(format!("`{name}`: `{finding}` needs a reason in `why`")));
-        }
-        let bare = finding.trim().trim_end_matches(IF_IT_EXISTS);
-        if kinds.iter().any(|kind| kind.name == bare && kind.never.is_empty()) {
-            return Err(Error::usage(format!("`{name}`: `{finding}` names no node, workload or object"))
-                .hint("a values file accepts only findings of the form `KIND@NAME`; pass others with `--accept`"));
-        }
-        let in_file = |error: Error| Error { message: format!("`{name}`: {}", error.message), ..error };
-        for finding in names(&kinds, finding.trim()).map_err(in_file)? {
-            let accepted =
-                Accepted { finding, by: name.to_string(), why: why.trim().to_string(), found: false };
-            add_new(&mut all, [accepted]);
-        }
+    for table in tables(path)? {
+        let findings = table.findings().map_err(in_file)?.into_iter().filter(|_| table.expiry().is_none());
+        let accepted =
+            |finding| Accepted { finding, by: name.to_string(), why: table.reason(), found: false };
+        add_new(&mut all, findings.map(accepted));
     }
     Ok(all)
 }

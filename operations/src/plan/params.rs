@@ -57,10 +57,7 @@ fn refuse_former_variables(program: &Program) -> Result<()> {
 /// Adds the values from the environment for the parameters of a playbook, and removes the values file's connection.
 pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()> {
     refuse_former_variables(program)?;
-    given.retain(|name, value| {
-        let is_key = matches!(value.origin, Origin::Values(_)) && connection::KEYS.contains(&name.as_str());
-        !is_key || program.params.iter().any(|param| param.name == *name)
-    });
+    remove_connection(program, given);
 
     for param in &program.params {
         // The file contains the secret itself. Store its path instead of its content.
@@ -100,6 +97,14 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
     Ok(())
 }
 
+/// Removes the keys of a values file that are not parameters.
+pub(super) fn remove_connection(program: &Program, given: &mut Given) {
+    given.retain(|name, value| {
+        let is_key = matches!(value.origin, Origin::Values(_)) && connection::KEYS.contains(&name.as_str());
+        !is_key || program.params.iter().any(|param| param.name == *name)
+    });
+}
+
 /// Returns the environment variable for a parameter: its exact name if that is set, or else the uppercase form.
 fn variable_of(program: &Program, name: &str) -> String {
     let exact = variable(name);
@@ -132,7 +137,7 @@ pub fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<Stri
 }
 
 /// Parses a values file.
-pub(super) fn values_table(path: &Path) -> Result<toml::Table> {
+pub(crate) fn values_table(path: &Path) -> Result<toml::Table> {
     let text = loader::read(path, "values file")?;
     loader::toml(path, &text).map_err(|error| {
         error.hint("a values file is TOML: `target = \"v1.37.4\"`, `batch = \"10%\"`, `limit = 3`")
@@ -144,7 +149,13 @@ pub(crate) fn values_file(path: &Path) -> Result<Given> {
     let name = path.display().to_string();
     let table = values_table(path)?;
     let folder = folder_of(path)?;
-    let given = |(key, value): (String, toml::Value)| {
+    let given = |(key, mut value): (String, toml::Value)| {
+        // `accept.rs` reads the dates.
+        if let (connection::ACCEPT, Some(tables)) = (key.as_str(), value.as_array_mut()) {
+            for table in tables.iter_mut().filter_map(toml::Value::as_table_mut) {
+                table.retain(|_, value| !value.is_datetime());
+            }
+        }
         let data = data(value).map_err(|why| Error::usage(format!("`{name}`: `{key}` {why}")))?;
         credentials::learn(&key, &untyped(&data));
         let origin = Origin::Values(name.clone());

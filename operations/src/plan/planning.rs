@@ -32,9 +32,7 @@ use stdlib::tables::Tables;
 
 use crate::environment::{secrets, sudo};
 use crate::library::rbac::needs_root;
-use crate::plan::checks::{
-    bypassed_steps, canary, expired_kubelet, in_place, node_replace, selected_nodes, urls,
-};
+use crate::plan::checks::{canary, expired_kubelet, in_place, node_replace, selected_nodes, urls};
 use crate::plan::failed_checks::{Failed, FailedChecks};
 use crate::plan::names::step_name;
 use crate::plan::reasons::Concern;
@@ -121,7 +119,6 @@ fn expand(
             .to_string();
         Refusal::Params(vec![ParamError { message: failure.message, hint, missing: None }])
     })?;
-    bypassed_steps::check(program, &plan).map_err(|error| Refusal::Params(vec![error]))?;
     let unmatched = plan::unmatched_attachments(program, inventory, &values, &plan);
     if unmatched.is_empty() {
         plan.origins = origins.into_iter().map(|(name, origin)| (name, origin.to_string())).collect();

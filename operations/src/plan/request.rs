@@ -22,8 +22,10 @@ use crate::files::paths::{absolute, folder_of};
 use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::options::connection::ACCEPT;
+use crate::options::run::is_same_extension;
 use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
-use crate::plan::{accept, params, url_credentials};
+use crate::plan::{accept, params, url_credentials, values_connection};
+use crate::playbook::compile;
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// A request to plan or run a playbook.
@@ -49,7 +51,11 @@ pub struct RunRequest {
 
 /// Returns where the relative paths of a playbook start. A shipped one has no folder, so it uses the working directory.
 pub(crate) fn playbook_dir(file: &Path) -> Result<PathBuf> {
-    if shipped::is_named(file) { absolute(Path::new(".")) } else { folder_of(file) }
+    if shipped::is_named(file) || compile::is_of_package(file) {
+        absolute(Path::new("."))
+    } else {
+        folder_of(file)
+    }
 }
 
 impl RunRequest {
@@ -94,6 +100,10 @@ impl RunRequest {
         let is_param = program.params.iter().any(|param| param.name == ACCEPT);
         let values = args.values.as_deref().filter(|_| !is_param);
         let accepted_in_file = values.map(accept::read_file).transpose()?.unwrap_or_default();
+        let tables = values.map(accept::tables).transpose()?.unwrap_or_default();
+        for expiry in tables.iter().filter_map(accept::Acceptance::expiry) {
+            cx.report(Notice::AcceptanceExpired(&expiry));
+        }
         let unused = UnusedSettings::take(cx, &program, &extensions, &mut params)?;
         let playbook_dir = playbook_dir(file)?;
         let sources = checked.sources;
@@ -120,10 +130,38 @@ impl RunRequest {
         }
     }
 
-    /// Returns the request for another cluster of a fleet, without checking the playbook again.
+    /// Adds the settings, the extensions and the accepted findings of a test's values file. `args` has that file, the playbook,
+    /// and its other extensions. The test's own lines win.
+    pub(crate) fn with_values(mut self, cx: &Context, mut args: RunOptions) -> Result<RunRequest> {
+        let Some(values) = args.values.clone() else { return Ok(self) };
+        let mut params = params::values_file(&values)?;
+        let extensions = SharedExtensions::of(&args);
+
+        let shared = values_connection::extensions(&values)?;
+        if let Some(file) = args.file.clone().filter(|_| !shared.is_empty()) {
+            args.with.retain(|own| !shared.iter().any(|other| is_same_extension(own, other)));
+            args.with.splice(..0, shared);
+            let checked = extensions.compile(cx, &file, &args)?;
+            let Some(program) = checked.program else {
+                cx.report(Notice::Diagnostics { sources: &checked.sources, found: &checked.diagnostics });
+                return Err(Error::usage(format!("the extensions of `{}` do not fit", values.display())));
+            };
+            (self.program, self.sources) = (program, checked.sources);
+        }
+
+        params.extend(self.params);
+        self.unused = UnusedSettings::take(cx, &self.program, &extensions, &mut params)
+            .map_err(|_| Error::usage(format!("`{}` has invalid settings", values.display())))?;
+        params::remove_connection(&self.program, &mut params);
+        Ok(RunRequest { params, accepted_in_file: accept::read_file(&values)?, ..self })
+    }
+
+    /// Returns the request for another cluster of a fleet with the same values file, without checking the playbook again.
     pub(crate) fn for_cluster(&self, cx: &Context, args: RunOptions) -> Result<RunRequest> {
-        let (environment, params) = (Environment::new(cx, &args)?, params::read(&args)?);
-        Ok(RunRequest { environment, params, args, unused: UnusedSettings::default(), ..self.clone() })
+        let (environment, mut params) = (Environment::new(cx, &args)?, params::read(&args)?);
+        params.retain(|name, value| value.origin == Origin::Set || self.params.contains_key(name));
+        let unused = if args.values.is_some() { self.unused.clone() } else { UnusedSettings::default() };
+        Ok(RunRequest { environment, params, args, unused, ..self.clone() })
     }
 
     /// Returns the values of the parameters that were given.

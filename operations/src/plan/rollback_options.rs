@@ -30,6 +30,7 @@ use crate::plan::estimate::about;
 use crate::plan::forecast::Forecast;
 use crate::plan::params;
 use crate::plan::review::PlanReview;
+use crate::plan::{accept, values_connection};
 use crate::playbook::compile;
 use crate::record::root_causes::{Blame, blames, is_caused_by_upgrade};
 use crate::record::run_record::RunRecord;
@@ -44,9 +45,18 @@ const WORKERS_BACK: &str = "std/rollback-worker";
 /// The beginning of each phase after the point of no return.
 pub(crate) const LATER: &str = "later, ";
 
-/// The settings that would delay a way back, or that belong to the upgrade.
-const NOT_PASSED_ON: [&str; 7] =
-    ["window", "first_workers", "soak", "canary_pods", "canary_question", "failures", "target"];
+const VALIDATE: &str = "std/validate";
+
+/// The settings that would delay a rollback, or that belong to the upgrade. Each has the value that overrides a values file.
+const NOT_PASSED_ON: [(&str, Option<&str>); 7] = [
+    ("window", Some("none")),
+    ("first_workers", Some("[]")),
+    ("soak", Some("0s")),
+    ("canary_pods", Some("false")),
+    ("canary_question", Some("none")),
+    ("failures", Some("0")),
+    ("target", None),
+];
 
 /// A phase of a run with its own way back.
 pub struct RollbackPhase {
@@ -184,11 +194,12 @@ impl Afterwards<'_> {
         let PlanReview { plan, session, .. } = self.review;
         let set = Vec::from_iter(plan.target().map(|target| format!("target={target}")));
         let has_control_plane = session.inventory.nodes.values().any(|node| node.apiserver.is_some());
-        has_control_plane.then(|| self.command("std/validate", &set))
+        has_control_plane.then(|| self.command(VALIDATE, &set))
     }
 
     fn command(&self, playbook: &str, set: &[String]) -> String {
-        self.later_runs().options(playbook, set, Vec::new()).command("run", self.global)
+        let later = self.later_runs();
+        later.command(&later.options(playbook, set, Vec::new()))
     }
 
     fn later_runs(&self) -> LaterRuns<'_> {
@@ -262,7 +273,7 @@ impl LaterRuns<'_> {
             let (options, remark) = self.downgrade_command(WORKERS_BACK, old);
             phases.push(RollbackPhase {
                 when: format!("{LATER}workers only{remark}"),
-                command: Some(options.command("run", self.global)),
+                command: Some(self.command(&options)),
                 permissions: options.permissions(),
                 is_new_run: true,
                 takes: "about as long as upgrading these workers".to_string(),
@@ -276,7 +287,7 @@ impl LaterRuns<'_> {
             let (options, remark) = self.downgrade_command(CLUSTER_BACK, old);
             phases.push(RollbackPhase {
                 when: format!("{LATER}whole cluster{from}{remark}"),
-                command: Some(options.command("run", self.global)),
+                command: Some(self.command(&options)),
                 permissions: options.permissions(),
                 is_new_run: true,
                 takes: format!("at most as long as the upgrade ({whole})"),
@@ -333,7 +344,9 @@ impl LaterRuns<'_> {
                 continue;
             }
             let with_this = [with.clone(), vec![extension]].concat();
-            if let Some(plan) = self.plan_of(playbook, &set, &with_this) {
+            if let Some(plan) =
+                self.program(playbook, &with_this).and_then(|program| self.plan_of(&program, &set))
+            {
                 attached = files_with_attachments(&plan);
                 with = with_this;
             }
@@ -359,13 +372,12 @@ impl LaterRuns<'_> {
     }
 
     /// Returns the plan of a shipped playbook with extensions, or `None` if kup would refuse them.
-    fn plan_of(&self, playbook: &str, set: &[String], with: &[PathBuf]) -> Option<Plan> {
-        let program = self.program(playbook, with)?;
-        let options = RunOptions { set: self.settings(&program, set), ..RunOptions::default() };
-        let values = engine::params::resolve(&program, &params::read(&options).ok()?, self.inventory).ok()?;
+    fn plan_of(&self, program: &Program, set: &[String]) -> Option<Plan> {
+        let options = RunOptions { set: self.settings(program, set), ..RunOptions::default() };
+        let values = engine::params::resolve(program, &params::read(&options).ok()?, self.inventory).ok()?;
         let inventory = Inventory { only: Vec::new(), ..self.inventory.clone() };
-        let plan = plan::build(&program, &inventory, &values).ok()?;
-        plan::unmatched_attachments(&program, &inventory, &values, &plan).is_empty().then_some(plan)
+        let plan = plan::build(program, &inventory, &values).ok()?;
+        plan::unmatched_attachments(program, &inventory, &values, &plan).is_empty().then_some(plan)
     }
 
     fn program(&self, playbook: &str, with: &[PathBuf]) -> Option<Program> {
@@ -381,7 +393,7 @@ impl LaterRuns<'_> {
         let default = Origin::Default.to_string();
         let is_passed_on = |(name, _): &(&String, &Value)| {
             self.plan.origins.get(*name) != Some(&default)
-                && !NOT_PASSED_ON.contains(&name.as_str())
+                && !NOT_PASSED_ON.iter().any(|(other, _)| other == name)
                 && !set.iter().any(|pair| sets(pair, name))
                 && program.params.iter().any(|param| param.name == **name)
         };
@@ -405,6 +417,54 @@ impl LaterRuns<'_> {
             sim: self.args.sim.clone(),
             ..RunOptions::default()
         }
+    }
+
+    /// Returns the command with these options, which names the run's values file if that is possible.
+    fn command(&self, options: &RunOptions) -> String {
+        self.with_values_file(options).as_ref().unwrap_or(options).command("run", self.global)
+    }
+
+    /// Replaces the content of the values file with its name. Returns `None` if it is gone, or its extensions do not fit.
+    fn with_values_file(&self, spelled_out: &RunOptions) -> Option<RunOptions> {
+        let file = self.args.values.clone().filter(|file| file.is_file())?;
+        let playbook = spelled_out.file.as_ref()?.to_str()?;
+        let with = values_connection::extensions(&file).ok()?;
+        let mut program = self.program(playbook, &with);
+        for attachment in program.iter_mut().flat_map(|program| &mut program.attachments) {
+            attachment.is_optional = true;
+        }
+        // A playbook that only reads runs without the extensions that do not fit.
+        if !with.is_empty() && playbook != VALIDATE {
+            self.plan_of(program.as_ref()?, &spelled_out.set)?;
+        }
+
+        let is_file = |origin: &String| Path::new(origin).file_name() == file.file_name();
+        let mut options = RunOptions {
+            accept: Vec::new(),
+            why: Vec::new(),
+            path: self.args.path.clone(),
+            ..spelled_out.clone()
+        };
+        for (name, value) in self.plan.params.iter().filter(|(name, _)| *name != "target") {
+            if self.plan.origins.get(name).is_some_and(is_file) {
+                options.set.retain(|pair| *pair != format!("{name}={}", written(value)));
+            }
+        }
+        for Accepted { finding, why, .. } in accept::read(&spelled_out.accept, &spelled_out.why).ok()? {
+            if !self.plan.accepted.iter().any(|own| own.finding == finding && is_file(&own.by)) {
+                options.add_accepted(&finding, &why);
+            }
+        }
+
+        let in_file = params::values_table(&file).ok()?;
+        let params = program.or_else(|| self.program(playbook, &[]))?.params;
+        for (name, lifted) in NOT_PASSED_ON {
+            let applies = in_file.contains_key(name) && params.iter().any(|param| param.name == name);
+            if let Some(lifted) = lifted.filter(|_| applies) {
+                options.set_value(name, lifted);
+            }
+        }
+        Some(RunOptions { values: Some(file), ..options })
     }
 }
 

@@ -1,11 +1,9 @@
-//! The shared settings that a playbook does not use. A values file describes a cluster for all playbooks, so most of them only
-//! get a note. A restriction is never dropped: a plan that would violate it is refused.
+//! The shared settings that a playbook does not use. A values file describes a cluster for all playbooks, so most of them are
+//! ignored. A restriction is never dropped: a plan that would violate it is refused.
 
-use dsl::eval::Data;
 use dsl::maintenance_window::Window;
 use dsl::program::{Effect, Kind, Param, Program, Property, WINDOW};
 use dsl::value::{Batch, Value};
-use dsl::written::Desired;
 use engine::inventory::Inventory;
 use engine::params::{self, GivenValue, Origin, ParamError, RawValue};
 use engine::plan::{Gate, Plan, Step, service};
@@ -45,10 +43,10 @@ impl UnusedSettings {
                 continue;
             }
             let Some(setting) = find(settings::shared(), &name) else {
-                let is_of_extension = matches!(value.origin, Origin::Values(_)) && extensions.declare(&name);
-                if let Some(valid) = cluster_wide(&name, &value).or(is_of_extension.then_some(Value::None)) {
+                if matches!(value.origin, Origin::Values(_))
+                    && (extensions.declare(&name) || is_of_shipped(&name))
+                {
                     given.shift_remove(&name);
-                    unused.0.insert(name, (valid, value.origin));
                 } else {
                     errors.extend(misplaced(&name, &value).or_else(|| typo(program, &name, &value.origin)));
                 }
@@ -76,9 +74,8 @@ impl UnusedSettings {
     pub fn notes(&self, review: &PlanReview) -> Vec<String> {
         let plan = &review.plan;
         let mut notes = Vec::new();
-        if !self.0.is_empty() {
-            let names = Vec::from_iter(self.0.keys().map(String::as_str)).join(", ");
-            notes.push(format!("settings that this playbook does not use: {names}"));
+        for (name, _) in self.0.iter().filter(|(_, (_, origin))| !matches!(origin, Origin::Values(_))) {
+            notes.push(format!("this playbook does not use `{name}`"));
         }
 
         let mut loops = plan.scope_ids().filter_map(|id| plan.lanes(id));
@@ -98,7 +95,7 @@ impl UnusedSettings {
         // Only an extension from a values file gets this far without its point.
         let releases = plan.steps.iter().any(|step| step.kind == Kind::Release);
         for attachment in
-            plan.attachments.iter().filter(|one| one.points == 0 && one.may_miss.is_none() && !releases)
+            plan.attachments.iter().filter(|one| one.matches == 0 && one.may_miss.is_none() && !releases)
         {
             notes.push(format!(
                 "`{}` ({}) matches nothing in this playbook",
@@ -169,34 +166,20 @@ pub(crate) fn is_for_playbook(program: &Program, name: &str, value: &GivenValue)
     !is_namesake
 }
 
-/// Returns the value of a playbook parameter that describes the cluster, and is safe for other playbooks to ignore.
-fn cluster_wide(name: &str, value: &GivenValue) -> Option<Value> {
-    let RawValue::Data(data) = &value.written else { return None };
-    match (name, data) {
-        ("target", Data::Text(text)) if Desired::read(text).is_ok() => Some(Value::Text(text.clone())),
-        ("patch_control_plane", Data::Bool(patches)) => Some(Value::Bool(*patches)),
-        _ => None,
-    }
+/// Returns whether another built-in playbook has this parameter.
+fn is_of_shipped(name: &str) -> bool {
+    let declaration = format!("\nparam {name}:");
+    shipped::all().any(|playbook| playbook.text.contains(&declaration))
 }
 
-/// Returns the error for a key in a values file that belongs in a fleet file, or to another built-in playbook.
+/// Returns the error for a key in a values file that belongs in a fleet file.
 fn misplaced(name: &str, value: &GivenValue) -> Option<ParamError> {
     let Origin::Values(file) = &value.origin else { return None };
-    let declaration = format!("\nparam {name}:");
-    let owners = shipped::all().filter(|playbook| playbook.text.contains(&declaration));
-    let owners: Vec<String> = owners.map(|playbook| format!("std/{}", playbook.name)).collect();
-
-    let hint = if name == "set" || name.starts_with("set.") {
-        "remove the `set.` prefix or the `[set]` header, which only fleet files use".to_string()
-    } else if owners.is_empty() {
-        return None;
-    } else {
-        format!(
-            "it belongs to {}; remove it from the file, and pass it with `--set` where needed",
-            owners.join(", ")
-        )
-    };
-    Some(ParamError { message: format!("{file}: unknown parameter `{name}`"), hint, missing: None })
+    (name == "set" || name.starts_with("set.")).then(|| ParamError {
+        message: format!("{file}: unknown parameter `{name}`"),
+        hint: "remove the `set.` prefix or the `[set]` header, which only fleet files use".to_string(),
+        missing: None,
+    })
 }
 
 /// Returns the error for a name that is closest to an unused setting or a connection key, which the plan cannot suggest.

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use crate::files::loader;
 use crate::files::paths::path_from;
 use crate::library::shipped;
-use crate::options::RunOptions;
-use crate::options::connection::{ACCEPT, AccessFlags, KEYS, WITH};
+use crate::options::connection::{ACCEPT, AccessFlags, HOST, KEYS, WITH};
 use crate::options::run::is_extension_file;
 use crate::options::stored::has_values_file;
+use crate::options::{GlobalOptions, RunOptions};
 use crate::plan::params::values_table;
 use crate::playbook::compile;
 use crate::{Context, Error, Result, one_line};
@@ -27,6 +27,16 @@ pub enum Receiver {
 
 /// Returns the connection in a file, and a warning for each key that looks as if it selected the cluster, but does not.
 pub fn read(cx: &Context, file: &Path, receiver: &Receiver) -> Result<(AccessFlags, Vec<String>)> {
+    read_for(file, &cx.global, receiver.is_simulated(), || receiver.params(cx, file))
+}
+
+/// Does the same for a playbook whose parameters `params` names.
+pub(crate) fn read_for(
+    file: &Path,
+    global: &GlobalOptions,
+    is_simulated: bool,
+    params: impl FnOnce() -> Option<Vec<String>>,
+) -> Result<(AccessFlags, Vec<String>)> {
     let name = file.display();
     let mut table = values_table(file)?;
     table.retain(|key, _| KEYS.contains(&key) || dsl::nearest(key, SELECTING).is_some());
@@ -34,11 +44,17 @@ pub fn read(cx: &Context, file: &Path, receiver: &Receiver) -> Result<(AccessFla
         return Ok(Default::default());
     }
 
-    let params = receiver.params(cx, file).unwrap_or_default();
+    let params = params().unwrap_or_default();
     let (taken, mut own): (toml::Table, toml::Table) =
         table.into_iter().partition(|(key, _)| params.contains(key));
     let with = if own.remove(WITH).is_some() { extensions(file)? } else { Vec::new() };
     own.remove(ACCEPT);
+    let lists_hosts = own.remove(HOST).is_some();
+    if lists_hosts && own.contains_key("hosts") {
+        return Err(
+            Error::usage(format!("`{name}` has both `hosts` and `[[host]]`")).hint("remove one of them")
+        );
+    }
     for (key, value) in &own {
         // A typo or an empty template variable must not lead to the current context.
         if !KEYS.contains(&key.as_str()) {
@@ -53,25 +69,27 @@ pub fn read(cx: &Context, file: &Path, receiver: &Receiver) -> Result<(AccessFla
     }
 
     let mut warnings = Vec::new();
-    let options = [("kubeconfig", cx.global.kubeconfig.is_some()), ("context", cx.global.context.is_some())];
+    let options = [("kubeconfig", global.kubeconfig.is_some()), ("context", global.context.is_some())];
     for (key, is_given) in options {
         if is_given || !taken.contains_key(key) {
             continue;
         }
         let text = format!("`{key}` in `{name}` sets a playbook parameter, and does not select the cluster");
         // Half a connection could combine one cluster's API with another one's nodes.
-        if !own.is_empty() && !receiver.is_simulated() {
+        if !own.is_empty() && !is_simulated {
             return Err(Error::usage(text).hint(format!("pass `--{key}`, or rename the parameter")));
         }
         warnings.push(text);
     }
 
     let connection: AccessFlags = loader::toml(file, &own.to_string())?;
-    Ok((AccessFlags { with, ..connection.resolved(directory(file)) }, warnings))
+    let connection = connection.resolved(directory(file));
+    let hosts = if lists_hosts { Some(file.to_path_buf()) } else { connection.hosts };
+    Ok((AccessFlags { with, hosts, ..connection }, warnings))
 }
 
 /// Returns the extensions in a file, as values of `--with`.
-pub(super) fn extensions(file: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn extensions(file: &Path) -> Result<Vec<PathBuf>> {
     let names = match values_table(file)?.remove(WITH) {
         None => Vec::new(),
         Some(toml::Value::Array(names)) => names,

@@ -137,14 +137,25 @@ pub fn open_project(playbook: &Path) -> Result<Project> {
 
 /// Reads and checks a playbook with the extensions of `--with`, and all modules that they use, after [`open_project`].
 pub fn read(path: &Path, libraries: &[PathBuf], with: &[PathBuf]) -> Result<CheckedProgram> {
-    let project = open_project(path)?;
+    let is_of_package = is_of_package(path);
+    let project = open_project(if is_of_package { Path::new("playbook.kup") } else { path })?;
     let extensions = extensions(with)?;
     let (path, text) = match shipped::find(path).transpose()? {
         // A module can have the same name. The path ends with `.kup` to distinguish them.
         Some(playbook) => (playbook.path().into(), playbook.text.to_string()),
+        // As if a file in the working directory extended it, so that no run writes into the package.
+        None if is_of_package => {
+            let name = path.to_string_lossy();
+            (format!("{}.kup", name.replace('/', "-")).into(), format!("playbook {name}\n"))
+        }
         None => (path.to_path_buf(), loader::read(path, loader::PLAYBOOK)?),
     };
     Ok(check_in(project, &path, &text, libraries, &extensions))
+}
+
+/// Returns whether a playbook has a name such as `lib/platform/upgrade`, instead of a path.
+pub fn is_of_package(path: &Path) -> bool {
+    path.starts_with("lib") && path.extension().is_none() && !path.exists()
 }
 
 /// Returns the paths of the extensions of `--with`, in the form that `use` gives to the same files.

@@ -25,6 +25,10 @@ use sim::{Answer, Cluster, Join, Leave};
 use crate::diff::diff;
 use crate::environment::Environment;
 use crate::environment::simulation::Simulation;
+use crate::files::paths::path_from;
+use crate::library::shipped;
+use crate::options::RunOptions;
+use crate::options::run::is_same_extension;
 use crate::options::sim::with_path;
 use crate::plan::estimate::Durations;
 use crate::plan::failed_checks::FailedChecks;
@@ -70,8 +74,15 @@ pub(crate) fn simulation(file: &Path, test: &Test) -> Result<Simulation> {
     simulation.with(answers(test), joins(test), leaves(test))
 }
 
-/// Runs a test of a file. An error means that its cluster or its faults are invalid.
-pub fn run_test(cx: &Context, file: &Path, sources: &Sources, test: &Test) -> Result<TestRun> {
+/// Runs a test of a file. `given` has the options `--path` and `--with`. An error means that its cluster, its faults or its
+/// values are invalid.
+pub fn run_test(
+    cx: &Context,
+    file: &Path,
+    given: &RunOptions,
+    sources: &Sources,
+    test: &Test,
+) -> Result<TestRun> {
     let simulation = simulation(file, test)?;
     let is_refusal = |e: &Expectation| matches!(e.condition, Predicate::RunOutcome(RunOutcome::Refused, _));
     let mut result = TestRun {
@@ -81,7 +92,8 @@ pub fn run_test(cx: &Context, file: &Path, sources: &Sources, test: &Test) -> Re
     };
 
     let environment = Environment::Simulated(Box::new(simulation.clone()));
-    let request = RunRequest::of_test(test, sources, environment, playbook_dir(&test.path));
+    let request = RunRequest::of_test(test, sources, environment, playbook_dir(&test.path))
+        .with_values(cx, options(file, given, test))?;
 
     // The review reads its own cluster, so that it takes none of the test's time. Single steps need no review.
     let review = sim::runtime_without_io().block_on(async {
@@ -103,6 +115,21 @@ pub fn run_test(cx: &Context, file: &Path, sources: &Sources, test: &Test) -> Re
         }
     });
     Ok(result)
+}
+
+/// Returns the options with which `kup run` would get the playbook and the values of a test.
+fn options(file: &Path, given: &RunOptions, test: &Test) -> RunOptions {
+    let folder = file.parent().unwrap_or(Path::new(""));
+    let values = test.values.as_ref().map(|path| path_from(folder, Path::new(path)));
+
+    // An extension is part of the playbooks that its tests name.
+    let is_file = |sources: &Sources, id| is_same_extension(Path::new(sources.path(id)), file);
+    let extends =
+        test.sources.as_deref().is_some_and(|sources| sources.files().skip(1).any(|id| is_file(sources, id)));
+    let with = extends.then(|| file.to_path_buf()).into_iter().chain(given.with.clone()).collect();
+    let is_shipped = shipped::text(&test.path).is_some();
+    let playbook = if is_shipped { test.path.trim_end_matches(".kup") } else { &test.path };
+    RunOptions { file: test.is_playbook.then(|| playbook.into()), values, with, ..given.clone() }
 }
 
 /// Returns whether the plan is enough to judge a condition.

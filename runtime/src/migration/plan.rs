@@ -1,5 +1,7 @@
 //! Converts version 1 of `plan.json`.
 
+use std::collections::HashSet;
+
 use dsl::former_names::{self, FORMER_NAMES};
 use engine::plan::Plan;
 use serde_json::{Value as Json, json};
@@ -131,6 +133,20 @@ pub fn with_current_keys(stored: &Plan, planned: &Plan) -> Plan {
         // A task of the user can still have the former name.
         if !planned.steps.iter().any(|step| step.key.contains(&former)) {
             plan.steps.iter_mut().for_each(|step| step.key = step.key.replace(&former, &current));
+        }
+    }
+
+    // The stage `hops` has become the stages `control_plane`, `addons` and `workers`.
+    let keys: HashSet<&str> = planned.steps.iter().map(|step| step.key.as_str()).collect();
+    for step in plan.steps.iter_mut().filter(|step| !keys.contains(step.key.as_str())) {
+        let Some(in_hop) = step.key.strip_prefix("hops/") else { continue };
+        let rest = in_hop.split_once('/').map_or(in_hop, |(_, rest)| rest);
+        // The downloads had the worker's first lane in the hop.
+        let of_worker = rest.replacen("#2/", "/", 1);
+        let moved =
+            [format!("control_plane/{in_hop}"), format!("workers/{of_worker}"), format!("addons/{rest}")];
+        if let Some(key) = moved.into_iter().find(|key| keys.contains(key.as_str())) {
+            step.key = key;
         }
     }
     plan

@@ -9,9 +9,24 @@ use dsl::{CheckedProgram, former_names};
 /// The texts of the user's files, by their paths.
 type Texts = BTreeMap<String, String>;
 
+/// A task that copies of std/kubeadm-minor 0.10.0 call. It now refuses a new plan.
+const LOOP_VARIANT: &str = "upgrade control plane variant";
+
+/// What that task has done.
+const VARIANT_BODY: &str = "(; to: version) {
+  if rollback_window > 0s { upgrade with rollback window to=to } else { upgrade control planes to=to }
+}
+";
+
 /// Checks a stored playbook with `check`. It replaces only the former names that the checker refuses, so the user's own
 /// parameters, variables and texts stay.
 pub fn check_playbook(mut texts: Texts, check: impl Fn(&Texts) -> CheckedProgram) -> CheckedProgram {
+    for text in texts.values_mut() {
+        if text.contains(&format!("{LOOP_VARIANT} to=")) && !text.contains(&format!("task {LOOP_VARIANT}")) {
+            text.push_str(&format!("\ntask {LOOP_VARIANT} {VARIANT_BODY}"));
+        }
+    }
+
     loop {
         let checked = check(&texts);
         let errors = checked.diagnostics.iter().filter(|found| found.severity == Severity::Error);

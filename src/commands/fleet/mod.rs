@@ -18,15 +18,16 @@ use crate::report::fleet_metrics;
 
 /// Performs an action on a fleet.
 pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit> {
-    let read = |file: &Path| Fleet::read(file)?.with_checked_parameters();
+    let read =
+        |file: &Path, set: &[String]| Fleet::read(file)?.with_checked_parameters()?.with_overrides(set);
     match action {
-        FleetAction::Plan { file } => {
-            let fleet = read(file)?;
+        FleetAction::Plan { file, set } => {
+            let fleet = read(file, set)?;
             check_options(cli)?;
             plan::plan(cli, &fleet::with_goals(&cli.context, fleet)?)
         }
-        FleetAction::Run { file, again, yes } => run(cli, read(file)?, again, *yes),
-        FleetAction::Apply { file, again, .. } => apply(cli, read(file)?, again),
+        FleetAction::Run { file, set, again, yes } => run(cli, read(file, set)?, again, *yes),
+        FleetAction::Apply { file, set, again, .. } => apply(cli, read(file, set)?, again),
         FleetAction::Status { file, metrics } => {
             let fleet = read_with_goals(cli, file)?;
             let progress = Rollout::read(&cli.context, &fleet)?;
@@ -41,7 +42,7 @@ pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit> {
         FleetAction::Manifests { file } => {
             check_options_of_jobs(cli)?;
             // The manifests are a file for kubectl, so a login in `jobs.env` must stay.
-            cli.console.text(&format!("{}\n", fleet::manifests(&cli.context, &read(file)?)?));
+            cli.console.text(&format!("{}\n", fleet::manifests(&cli.context, &read(file, &[])?)?));
             Ok(Exit::Done)
         }
     }

@@ -370,7 +370,7 @@ impl PlanView<'_> {
             let extensions = if self.review.plan.attachments.is_empty() {
                 ""
             } else {
-                " They do not include the steps from your extensions."
+                " They include your extensions only through `--with` or `--values`."
             };
             page.paragraph(&format!(
                 "The `kup run` commands start a new run.{extensions} Nodes to be downgraded may be \

@@ -49,6 +49,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("run command", run_command::RunCommand),
         verb("run script", run_script::RunScript),
         verb("soak", soak::Soak),
+        api_check("wait approval", |_| Box::pin(async { Ok(String::new()) })),
         verb("wait until", wait_until::WaitUntil),
         verb("write file", write_file::WriteFile),
     ]

@@ -41,7 +41,6 @@ pub enum HostRole {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
 struct File {
     #[serde(default)]
     host: Vec<Entry>,
@@ -72,6 +71,14 @@ pub fn parse(text: &str) -> Result<Vec<HostEntry>, Hinted> {
     }
     let file: File =
         toml::from_str(text).map_err(|e| Hinted::new(toml_mistake(text, e.span(), e.message()), FORMAT))?;
+    // A values file has further keys. One that belongs to a host has lost its header, or is a typo.
+    let is_misplaced = |(key, value): &(&String, &toml::Value)| {
+        ["name", "roles", "labels", "units", "sudo_password"].contains(&key.as_str())
+            || (*key != "host" && value.is_array() && dsl::nearest(key, ["host"]).is_some())
+    };
+    if let Some((key, _)) = text.parse::<toml::Table>().unwrap_or_default().iter().find(is_misplaced) {
+        return Err(Hinted::new(format!("unknown field `{key}` outside of `[[host]]`"), FORMAT));
+    }
     if file.host.is_empty() {
         return Err(Hinted::new("the hosts file lists no hosts", FORMAT));
     }

@@ -8,6 +8,7 @@ use crate::node_test::step::TryNode;
 use crate::packages::Product;
 use crate::packages::files::{self, BySource};
 
+mod begin_maintenance;
 pub(crate) mod cordon;
 pub(crate) mod drain;
 pub mod extras;
@@ -29,6 +30,7 @@ pub use self::drain::by_provider::refuse_losses_in_group;
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
+        verb("begin maintenance", begin_maintenance::BeginMaintenance),
         verb("cordon", cordon::Cordon),
         verb("uncordon", uncordon::Uncordon),
         verb("drain", drain::Drain),

@@ -53,7 +53,7 @@ fn each_command_acts_on_the_cluster_in_the_file() {
 fn a_run_keeps_its_cluster_after_the_file_changes() {
     let (kup, _apis) = two_clusters();
     let ran = kup.run("run x.kup --yes --values etc/prod.toml").exits(3);
-    ran.says("--kubeconfig etc/both --context prod");
+    assert!(!ran.says(" --values etc/prod.toml").stderr.contains("--context"));
     assert_on(&kup.with("etc/prod.toml", "context = 'staging'"), "resume --yes", "prod");
 }
 
@@ -168,7 +168,8 @@ fn the_commands_of_a_change_request_select_its_cluster() {
     for (request, name) in requests {
         assert!(request.contains("    kup pause"), "{request}");
         for command in request.lines().filter_map(|line| line.strip_prefix("    kup ")) {
-            assert!(command.contains(&format!("--context {name}")), "{command}");
+            let option = if name == "prod" { "--values etc/prod.toml" } else { "--context staging" };
+            assert!(command.contains(option), "{command}");
             if ["status", "pause", "report"].iter().any(|verb| command.starts_with(verb)) {
                 assert_on(&kup, command.trim_end_matches(" > report.html"), name);
             }

@@ -7,7 +7,7 @@ use crate::support::{Kup, Ran, repository, side_by_side, snapshot};
 
 const WINDOW: &str = "window = \"Thu 22:00-02:00 UTC\"";
 const BALANCER: &str = "api_leave = \"touch\"\napi_join = \"rm -f\"";
-const NOTE: &str = "settings that this playbook does not use";
+const NOTE: &str = "this playbook does not use";
 
 const OWN: &str = "playbook \"Reboot\"
 stage one {
@@ -64,16 +64,17 @@ fn every_kubeadm_playbook_plans_with_the_file_from_the_manual() {
 }
 
 #[test]
-fn unused_settings_get_one_note_and_keep_the_verdict_and_the_hash() {
+fn the_unused_settings_of_a_file_get_no_note_and_keep_the_verdict_and_the_hash() {
     let ran = own("plan", OWN, "etcd_patch = [\"3.6.11\"]\nsoak = \"30m\"").exits(0);
-    let plan = ran.says(&format!("note: {NOTE}: etcd_patch, soak\n")).json().remove(0);
+    assert!(!ran.stderr.contains(NOTE), "{}", ran.stderr);
+    let plan = ran.json().remove(0);
     let twin = own("plan", OWN, "surge = false").exits(0).json().remove(0);
     assert_eq!((&plan["verdict"], &plan["hash"]), (&twin["verdict"], &twin["hash"]));
 
-    built_in("plan", &job("etcd-restore"), "key = \"fetch\"").exits(0).says(&format!("{NOTE}: key\n"));
+    built_in("plan", &job("etcd-restore"), "key = \"fetch\"").exits(0);
     built_in("plan --window 'daily 02:00-03:00 UTC'", &job("etcd-backup"), "snapshots = \"/backup\"")
         .exits(0)
-        .says(&format!("{NOTE}: window\n"));
+        .says(&format!("{NOTE} `window`\n"));
 }
 
 #[test]
@@ -81,9 +82,7 @@ fn an_unused_setting_is_still_validated() {
     for (values, error) in [
         ("etcd_pach = []", "did you mean `etcd_patch`?"),
         ("frobnicate = 1", "prod.toml: unknown parameter `frobnicate`"),
-        ("which = ['w1']", "it belongs to std/cilium, std/node-reboot"),
         ("set.batch = 3", "remove the `set.` prefix"),
-        ("target = 'w1'", "unknown parameter `target`"),
         ("soak = true", "`soak` (prod.toml): expected"),
         ("failures = -1", "must not be negative"),
         ("windows = \"Thu 22:00-02:00 UTC\"", "did you mean `window`?"),
@@ -91,6 +90,7 @@ fn an_unused_setting_is_still_validated() {
     ] {
         own("plan", OWN, values).exits(2).says(error);
     }
+    own("plan", OWN, "which = ['w1']").exits(0);
     own("plan --set soak=1m", OWN, WINDOW).exits(2).says("unknown parameter `soak`");
 }
 
@@ -160,7 +160,7 @@ fn maintenance_playbooks_ask_the_canary_question_and_use_the_load_balancer() {
 fn only_a_running_machine_must_leave_the_load_balancer_before_its_replacement() {
     let kup = Kup::new().with("prod.toml", BALANCER);
     let plan = "plan std/node-replace --set old=cp2 --values prod.toml --sim 3+1@v1.36.8";
-    kup.run(&format!("{plan} --set gone=true")).exits(0).says(NOTE);
+    kup.run(&format!("{plan} --set gone=true")).exits(0);
     kup.run(plan).exits(2).says("by hand, run with `--set api_leave=none`");
     kup.run(&format!("{plan} --set api_leave=none")).exits(0);
 }
@@ -173,13 +173,13 @@ fn the_rollback_window_in_a_file_applies_only_to_minor_upgrades() {
     enter("plan std/kubeadm-and-os v1.34.2 --set rollback_window=0s").exits(0);
     enter("plan v1.33.5 --rollback-window 7d").exits(4).says("rollback_window=0s");
 
-    enter("upgrade v1.33.5 --yes").exits(3).says(&format!("{NOTE}: rollback_window\n"));
+    enter("upgrade v1.33.5 --yes").exits(3);
     kup.run(&format!("approve {} --values prod.toml", run_id(&kup))).exits(0);
 }
 
 #[test]
 fn an_upgrade_and_an_os_patch_share_a_file() {
     let values = "target = 'v1.34'\npatch_control_plane = false";
-    built_in("plan", &job("os-patch"), values).exits(0).says(&format!("{NOTE}: target\n"));
-    built_in("plan", &job("kubeadm-minor"), values).exits(0).says(&format!("{NOTE}: patch_control_plane\n"));
+    built_in("plan", &job("os-patch"), values).exits(0);
+    built_in("plan", &job("kubeadm-minor"), values).exits(0);
 }

@@ -227,7 +227,7 @@ fn a_playbook_that_needs_several_nights_keeps_its_exit_code_and_its_verdict_for_
 fn the_end_of_a_rollback_window_waits_for_the_window_with_its_snapshot_and_still_fits() {
     let line = format!("plan {UPGRADE} --set rollback_window=3d --sim 1+2@v1.33.4 --json");
     let plan = in_window(&Kup::new(), &line, NIGHT).exits(0).json().remove(0);
-    assert!(plan["windows"].to_string().contains("\"control_plane/finish-control-planes\""), "{plan}");
+    assert!(plan["windows"].to_string().contains("\"control_plane/etcd-snapshot\""), "{plan}");
     assert_ne!(plan["verdict"], "does_not_fit");
 }
 

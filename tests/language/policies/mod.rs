@@ -283,28 +283,28 @@ fn in_a_when() {
         place,
         place,
         expect![[r#"
-                      timeout retry   undo    name    long    allow   approve window  hosts   before  after
-        verb    step  ok      ok      ok      ok      K1029   ok      ok      ok      K0703   ok      ok
-        verb    block K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416
-        verb    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        verb    call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok
-        command step  ok      ok      ok      ok      ok      ok      ok      ok      K0703   ok      ok
-        command block K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416
-        command task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        command call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok
-        query   step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        query   block K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416
-        query   task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        query   call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        GET     step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        GET     block K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416
-        GET     task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        GET     call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        POST    step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        POST    block K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416   K0416
-        POST    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        POST    call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-    "#]],
+                          timeout retry   undo    name    long    allow   approve window  hosts   before  after
+            verb    step  ok      ok      ok      ok      K1029   ok      ok      ok      K0703   ok      ok
+            verb    block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416
+            verb    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
+            verb    call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok
+            command step  ok      ok      ok      ok      ok      ok      ok      ok      K0703   ok      ok
+            command block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416
+            command task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
+            command call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok
+            query   step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
+            query   block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416
+            query   task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
+            query   call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
+            GET     step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
+            GET     block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416
+            GET     task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
+            GET     call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
+            POST    step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
+            POST    block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416
+            POST    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
+            POST    call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
+        "#]],
     );
 }
 

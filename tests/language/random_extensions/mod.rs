@@ -124,8 +124,15 @@ impl<'u> Trial<'u> {
                 let Some(without) = self.build(&blocks, &upgrade.inventory) else { continue };
                 let changed = changed_nodes(plan, &without);
                 let is_rival = |other: &String| name_of(other) == name_of(line) && name_of(line) != "approve";
-                let nodes =
+                let mut nodes =
                     BTreeSet::from_iter(points(plan, block).into_iter().filter_map(|point| point.node));
+                // Control plane nodes go one at a time, so they meet every limit already.
+                if name_of(line) == "batch" && !nodes.is_empty() {
+                    nodes.retain(|node| !upgrade.inventory.nodes[node].control_plane);
+                    if nodes.is_empty() {
+                        continue;
+                    }
+                }
                 // For a single node, one batch size is as good as another.
                 let is_equivalent = name_of(line) == "batch" && nodes.len() == 1 && others().any(is_rival);
                 if changed.is_empty() && plan::digest(plan) == plan::digest(&without) && !is_equivalent {

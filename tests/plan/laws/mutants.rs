@@ -17,6 +17,7 @@ const PARAMETERS: &[(&str, Given)] = &[
     // Without its check, this playbook also upgrades to another minor version.
     ("kubeadm-patch", WITH_EVERYTHING),
     ("os-patch", &[("patch_control_plane", "true")]),
+    ("node-maintenance", &[("which", "cp1,cp2,cp3,w1,w2")]),
     ("workers-only", &[("container_runtime", "auto")]),
 ];
 
@@ -37,6 +38,7 @@ const SHAPES: &[(&str, &str)] = &[
     ("kubeadm-hops", "3+3@v1.32.4"),
     ("kubeadm-minor", MIXED),
     ("kubeadm-patch", MIXED),
+    ("node-maintenance", "3+2@v1.33.4"),
     ("node-reboot", MIXED),
     ("node-replace", "3+1@v1.33.4"),
     ("os-patch", MIXED),
@@ -129,13 +131,28 @@ const SAFE: &[(&str, &str, &str)] = &[
         "kubeadm upgrade apply | drain",
         "the control plane of a node can be upgraded before or after its drain",
     ),
+    (
+        "",
+        "kubeadm upgrade apply | cordon",
+        "the control plane of a node can be upgraded before or after its cordon",
+    ),
+    ("", "without switch kubelet", OLD_KUBELET),
+    // Loops that have no steps on these clusters.
+    ("", "without upgrade api servers first", NO_FIRST_PASS),
+    ("", "upgrade api servers first | ", NO_FIRST_PASS),
+    ("", "install listed etcd patches | upgrade api servers first", NO_FIRST_PASS),
+    (
+        "kubeadm-hops",
+        "upgrade control plane | upgrade workers",
+        "the workers of this cluster skip the first hop",
+    ),
     // The patch of etcd.
+    ("", "install listed etcd patches | upgrade control planes: swapped", UNPATCHED),
     ("", "without patch etcd", UNPATCHED),
     ("", "patch etcd | upgrade control planes: swapped", UNPATCHED),
     ("", "patch etcd | upgrade static pods: swapped", UNPATCHED),
     ("", "patch etcd | upgrade with rollback window: swapped", UNPATCHED),
     ("", "without install listed etcd patches", UNPATCHED),
-    ("", "install listed etcd patches | upgrade control plane variant: swapped", UNPATCHED),
     // Configuration and certificates.
     ("certs-renew", "without certs renew", "the laws are not about certificates"),
     ("kubeadm-config", "without write static pods", "the old configuration still works"),
@@ -170,6 +187,9 @@ const SAFE: &[(&str, &str, &str)] = &[
     // Reboots and patches.
     ("", "without reboot", "a node can run without a reboot"),
     ("node-reboot", "control_plane | workers", CONTROL_PLANE_AND_WORKER),
+    ("node-maintenance", "without maintain drained", "a node can run without maintenance"),
+    ("maintain drained", "without begin maintenance", "the node is still drained, and only misses its test"),
+    ("node-maintenance", "control_plane | workers", CONTROL_PLANE_AND_WORKER),
     ("cgroups-v2", "without move to cgroups", OLD_CGROUPS),
     ("cgroups-v2", "workers | control_plane", CONTROL_PLANE_AND_WORKER),
     ("move to cgroups", "without write file", OLD_CGROUPS),
@@ -235,6 +255,7 @@ const SAFE: &[(&str, &str, &str)] = &[
 ];
 
 const STALE_LIST: &str = "an API server with a stale list of members uses those that answer";
+const NO_FIRST_PASS: &str = "the first pass has steps only with a rollback window, and for v1.31";
 const UNPATCHED: &str = "the laws are not about the releases of etcd";
 const OLD_KUBELET: &str = "a kubelet can be older than the API servers";
 const OLD_CONTROLLERS: &str = "controllers can be one minor version older than the API servers";

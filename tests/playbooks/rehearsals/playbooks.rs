@@ -39,7 +39,7 @@ pub(super) enum FaultResult {
     Pauses(&'static str),
 }
 
-pub(super) const REHEARSALS: [Rehearsal; 33] = [
+pub(super) const REHEARSALS: [Rehearsal; 34] = [
     Rehearsal {
         playbook: "kubeadm-minor",
         own_given: None,
@@ -71,7 +71,10 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         own_given: None,
         shapes: [(BEHIND, 20), (DNF, 79), (EXTERNAL, 42)],
         again: [0; 3],
-        rollback: [Rollback::Nodes("w"), Rollback::Refused("hops/v1.33.13/cp1#2/kubeadm-upgrade-apply")],
+        rollback: [
+            Rollback::Nodes("w"),
+            Rollback::Refused("control_plane/v1.33.13/cp1#2/kubeadm-upgrade-apply"),
+        ],
         faults: &[
             ("F41@w1", 0, FaultResult::Succeeds),
             ("F11@cp2", 1, FaultResult::Succeeds),
@@ -360,6 +363,17 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         faults: &[
             ("F56@w1", 0, FaultResult::Pauses("cannot reach w1")),
             ("F69@w1", 0, FaultResult::Pauses("failed its node test")),
+        ],
+    },
+    Rehearsal {
+        playbook: "node-maintenance",
+        own_given: Some(&[("which", "w1")]),
+        shapes: [(REBOOT, 3), (REBOOT_DNF, 3), (REBOOT_EXTERNAL, 3)],
+        again: [3; 3],
+        rollback: [Rollback::Nothing, Rollback::Nothing],
+        faults: &[
+            ("F26@w1", 0, FaultResult::Pauses("allows 0 pods to be unavailable")),
+            ("F64@w1", 1, FaultResult::Succeeds),
         ],
     },
     Rehearsal {

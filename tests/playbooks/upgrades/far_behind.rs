@@ -23,12 +23,16 @@ fn only_the_hop_to_v1_31_upgrades_all_api_servers_first() {
     let usual = vec![server, kubelet, server, kubelet];
     let split = vec![server, server, kubelet, kubelet];
     for (line, from, order) in [
-        ("v1.32.13", "v1.29.14", [&usual[..], &split[..], &usual[..]].concat()),
-        ("std/kubeadm-and-os --set target=v1.31.14", "v1.30.4", split),
-        ("v1.31.14", "v1.31.4", usual),
+        ("upgrade v1.32.13", "v1.29.14", [&usual[..], &split[..], &usual[..]].concat()),
+        ("run std/kubeadm-and-os --set target=v1.31.14", "v1.30.4", split),
+        ("upgrade v1.31.14", "v1.31.4", usual),
     ] {
-        let plan = plan(&Kup::new(), &format!("{line} --sim 2+0@{from}"));
-        assert_eq!(changes(&plan, &[server, kubelet]), order, "{line}");
+        let events = Kup::new().run(&format!("{line} --sim 2+0@{from} --yes --json")).exits(0).json();
+        let changes = events.iter().filter(|event| event["type"] == "step_done" && event["changed"] == true);
+        let actions = changes.map(|event| event["action"].as_str().unwrap());
+        let found =
+            actions.filter_map(|action| [server, kubelet].into_iter().find(|word| action.contains(word)));
+        assert_eq!(Vec::from_iter(found), order, "{line}");
     }
 
     Kup::new().run("upgrade v1.32.13 --sim 3+0@v1.30.4 --fault F22@cp1 --fault F22@cp2 --yes").exits(0);

@@ -56,7 +56,10 @@ const ELSEWHERE: [&str; 8] =
 /// `try node` needs them too, and has the row `node-faults`.
 /// The verbs for a user's own files, secrets, services, packages and objects have the row `runbook`.
 /// `wait renewal` has the row `neglected`. The lab's `key-rotation.sh` covers the verbs of std/encryption.
-const ALONE: [&str; 20] = [
+/// `begin maintenance` and `wait approval` send nothing.
+const ALONE: [&str; 22] = [
+    "begin maintenance",
+    "wait approval",
     "check encryption keys",
     "rewrite encrypted objects",
     "wait renewal",

@@ -185,15 +185,20 @@ impl<'p> Draft<'p> {
         matches
     }
 
-    /// Returns the last attachment of a lane with `set batch=1`, and records that these lines have their effect.
-    pub(super) fn apply_batch_of_one(&self, matches: &Matches<'p>) -> Option<usize> {
-        let mut last = None;
-        for found in matches.all.iter().filter(|found| found.attachment.is_one_at_a_time) {
-            let is_batch = |source: &&Source| self.program.param(source.setting).name == Attachment::BATCH;
-            found.sources.iter().filter(is_batch).for_each(|source| self.effects.apply(source));
-            last = Some(found.index);
+    /// Returns the last attachment of a lane with `set batch=1`. These lines have their effect, and so has each batch that a
+    /// loop with `at_once` lanes cannot exceed.
+    pub(super) fn apply_batch_limits(&self, matches: &Matches<'p>, at_once: usize) -> Option<usize> {
+        for found in &matches.all {
+            for (source, (setting, value)) in found.sources.iter().zip(&found.values) {
+                let is_met =
+                    matches!(value, Value::Batch(sizes) if sizes.0.iter().all(|size| size.of(1) >= at_once));
+                let is_batch = self.program.param(*setting).name == Attachment::BATCH;
+                if is_batch && (is_met || found.attachment.is_one_at_a_time) {
+                    self.effects.apply(source);
+                }
+            }
         }
-        last
+        matches.all.iter().rfind(|found| found.attachment.is_one_at_a_time).map(|found| found.index)
     }
 
     /// Evaluates the values of a match, and begins to follow its lines if it `counts`.
@@ -252,6 +257,14 @@ impl<'p> Draft<'p> {
             (Some(_), None) => self.eval(filter, frame),
         };
         matches!(nodes, Some(Value::Nodes(nodes)) if !nodes.is_empty())
+    }
+
+    /// Returns whether the condition of an attachment holds for any node of the cluster.
+    pub(super) fn holds_somewhere(&mut self, attachment: &Attachment) -> bool {
+        self.cluster.inventory.nodes.keys().any(|node| {
+            let frame = self.frame_of(attachment, Some(node), None, &Frame::default());
+            self.holds_for_node(attachment, &frame, None)
+        })
     }
 
     /// Returns the frame inside a point, with the values of its attachments.

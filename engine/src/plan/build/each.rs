@@ -58,6 +58,7 @@ impl<'p> Draft<'p> {
         let first_step = self.plan.steps.len();
         let canaries = if each.canary.is_some() { Some(lanes.canary) } else { None };
         let has_canaries = lanes.canary > 0;
+        let at_once = lanes.batches.iter().copied().fold(1, usize::max);
         let scope = self.scope(ScopeKind::Each(lanes), key, Some(place.scope));
         if elements.is_empty() && each.canary.is_some() {
             self.empty_canary_loops.push(scope);
@@ -92,7 +93,7 @@ impl<'p> Draft<'p> {
                 && let Some(sizes) = self.batch(each, &lane_frame, false)
             {
                 own_pace.add_batch(lane, attachment, sizes);
-            } else if let Some(attachment) = self.apply_batch_of_one(&lane_matches)
+            } else if let Some(attachment) = self.apply_batch_limits(&lane_matches, at_once)
                 && !one_by_one
             {
                 own_pace.add_batch(lane, attachment, vec![BatchSize::Count(1)]);

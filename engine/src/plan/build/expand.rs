@@ -5,7 +5,9 @@ use std::rc::Rc;
 use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::partial_eval::display;
-use dsl::program::{self, Block, Expr, ExprKind, If, Kind, Point, Policy, Stmt, Task, TaskBody, TaskParam};
+use dsl::program::{
+    self, Block, Expr, ExprKind, If, Kind, Point, Policy, Property, Stmt, Task, TaskBody, TaskParam,
+};
 use dsl::span::Span;
 use dsl::value::{LOCAL, Value};
 
@@ -183,7 +185,10 @@ impl<'p> Draft<'p> {
 
     fn stmt(&mut self, stmt: &'p Stmt, place: &Place<'p>, frame: &mut Frame) {
         match stmt {
-            Stmt::Step(step) => self.call(step, place, frame),
+            Stmt::Step(step) => match step.stage_name() {
+                Some(stage) => self.call_as_stage(stage, step, place, frame),
+                None => self.call(step, place, frame),
+            },
             Stmt::Each(each) => self.each(each, place, frame),
             Stmt::If(choice) => {
                 let Some(holds) = self.decide(&choice.cond, frame, place.stage) else { return };
@@ -249,6 +254,23 @@ impl<'p> Draft<'p> {
         } else {
             place.clone()
         }
+    }
+
+    /// Expands a call that stands for a stage, with the attachments of that stage.
+    fn call_as_stage(&mut self, stage: &str, step: &'p program::Step, place: &Place<'p>, frame: &mut Frame) {
+        let is_point =
+            |_: &Outages, point: &Point| matches!(point, Point::Stage(Some(name)) if name == stage);
+        let mut matches = self.matches(&is_point, None, Some(place.stage), frame);
+        if matches.is_empty() {
+            return self.call(step, place, frame);
+        }
+
+        let inner =
+            self.inner(ScopeKind::Task("attached".to_string()), "attached", place).with_attached(&matches);
+        self.attach_gates(&matches, Gate::Scope(inner.scope), &inner, place.scope);
+        self.attach_before(&mut matches, &inner);
+        self.call(step, &inner, &mut self.frame_at(&matches, frame));
+        self.attach_after(matches, &inner, None);
     }
 
     /// Expands a call with its attachments.
@@ -455,6 +477,13 @@ impl<'p> Draft<'p> {
         self.read_node_settings(frame);
         self.hold_own(gate, &call.policy, &place.policies, place.scope, call.span);
         self.attach_gates(matches, gate, place, place.scope);
+
+        // The answer can come days later, so each later change waits for the window again. Lanes do that anyway.
+        if self.plan.step(id).has(Property::AwaitsApproval) {
+            self.stage_with_approval = Some(place.stage);
+        } else if self.stage_with_approval == Some(place.stage) && !self.has_begun(place.scope) {
+            self.hold(gate, &place.policies);
+        }
         result
     }
 

@@ -195,6 +195,8 @@ struct Draft<'p> {
     empty_canary_loops: Vec<ScopeId>,
     /// The loops over `hops()`.
     hop_loops: Vec<ScopeId>,
+    /// The last stage with an `approve` between its steps.
+    stage_with_approval: Option<ScopeId>,
     /// How many times each key was wanted. The hash of the key stands for it, so no key is copied.
     keys: HashMap<u64, u32>,
     /// The results of tasks that were made from a missing value.
@@ -323,6 +325,7 @@ impl<'p> Draft<'p> {
             node_settings: BTreeMap::new(),
             empty_canary_loops: Vec::new(),
             hop_loops: Vec::new(),
+            stage_with_approval: None,
             cluster: Cluster::new(program, inventory),
             plan: Plan {
                 title: program.title.clone(),

@@ -152,9 +152,10 @@ fn the_shipped_playbook_becomes_the_official_order() {
                 ? kubeadm upgrade node
                 replace kubelet
                   ? drain
-                  ? install kubelet, kubectl version=v1.34.2
-                  ? restart kubelet
-                  ? wait healthy
+                  switch kubelet
+                    ? install kubelet, kubectl version=v1.34.2
+                    ? restart kubelet
+                    ? wait healthy
                   ? uncordon
               ? wait applications
             w3: same as w1
@@ -166,10 +167,11 @@ fn the_shipped_playbook_becomes_the_official_order() {
                 replace kubelet
                   ? record pods
                   ? drain
-                  ? install kubelet, kubectl version=v1.34.2
-                  ? restart kubelet
-                  ? wait healthy
-                  ? wait gpus
+                  switch kubelet
+                    ? install kubelet, kubectl version=v1.34.2
+                    ? restart kubelet
+                    ? wait healthy
+                    ? wait gpus
                   ? uncordon
                   ? wait pods ‹was.owners›
               ? wait applications

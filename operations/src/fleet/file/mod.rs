@@ -2,6 +2,7 @@
 
 mod parameters;
 mod target_fields;
+mod values;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::num::NonZeroUsize;
@@ -12,11 +13,11 @@ use dsl::CheckedProgram;
 use dsl::eval::Data;
 use dsl::value::Version;
 use dsl::written::{Desired, Written};
-use jiff::civil::Date;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use toml::Spanned;
 
+use self::values::ClusterValues;
 use super::goals::{Drift, Goal};
 use super::progress::ClusterLine;
 use super::target::{Chosen, FleetTarget, Open, WindowText};
@@ -25,10 +26,10 @@ use crate::files::loader;
 use crate::files::paths::{absolute, path_from, short};
 use crate::library::shipped;
 use crate::options::connection::AccessFlags;
-use crate::options::run::is_extension_file;
+use crate::options::run::{is_extension_file, is_same_extension};
 use crate::options::sim::with_path;
-use crate::options::{GlobalOptions, RunOptions};
-use crate::plan::accept::{self, IF_IT_EXISTS};
+use crate::options::{GlobalOptions, RunOptions, sets, split_setting};
+use crate::plan::accept::{Acceptance, IF_IT_EXISTS};
 use crate::playbook::compile;
 use crate::{Error, Result};
 
@@ -63,6 +64,8 @@ pub struct Fleet {
     /// The extensions of all clusters.
     with: Vec<PathBuf>,
     pub(super) set: Vec<String>,
+    /// The `--set` options of the command, which win over the files.
+    pub(super) overrides: Vec<String>,
     /// The same parameters with the types that they have in the file.
     given: Vec<(String, Data)>,
     libraries: Vec<PathBuf>,
@@ -105,6 +108,8 @@ pub struct FleetCluster {
     pub(super) window: Option<WindowText>,
     /// Its own extensions. They come after those of the fleet.
     pub(super) with: Vec<PathBuf>,
+    /// What its own files say.
+    pub(super) values: ClusterValues,
     /// Its next action, if the fleet has a `target`.
     pub(super) goal: Option<Goal>,
     /// How it differs from the `target`.
@@ -131,23 +136,9 @@ pub(crate) struct ClusterAccess {
     /// It moves to [`FleetCluster::with`] in the same way.
     #[serde(default, skip_serializing)]
     with: Vec<PathBuf>,
-}
-
-/// An accepted finding of a check.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Acceptance {
-    /// The name of the finding, such as `disk-space@w3`.
-    finding: String,
-    by: String,
-    #[serde(deserialize_with = "joined_lines")]
-    why: String,
-    /// The last day on which it is accepted.
-    #[serde(deserialize_with = "date")]
-    pub(crate) until: Date,
-    /// The clusters for which it is accepted; all if there is none.
-    #[serde(default)]
-    clusters: Vec<Spanned<String>>,
+    /// It moves to [`FleetCluster::values`].
+    #[serde(skip_serializing)]
+    values: Option<PathBuf>,
 }
 
 /// How a fleet runs on a management cluster.
@@ -219,22 +210,6 @@ fn namespace<'d, D: Deserializer<'d>>(source: D) -> Result<String, D::Error> {
     Some(text).filter(|text| is_name(text) && text.len() <= MAX_CLUSTER_NAME).ok_or_else(wrong)
 }
 
-/// Reads a text that can have several lines, as one line.
-fn joined_lines<'d, D: Deserializer<'d>>(source: D) -> Result<String, D::Error> {
-    let text = String::deserialize(source)?;
-    Ok(text.lines().map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join(" "))
-}
-
-/// Reads a date, with or without quotes.
-fn date<'d, D: Deserializer<'d>>(source: D) -> Result<Date, D::Error> {
-    let date = match toml::Value::deserialize(source)? {
-        toml::Value::String(text) => text,
-        toml::Value::Datetime(date) => date.to_string(),
-        other => other.to_string(),
-    };
-    date.trim().parse().map_err(|_| D::Error::custom(format!("`{date}` is not a date such as 2026-12-31")))
-}
-
 /// A mistake in the file: its position, the message and the hint.
 struct Mistake(usize, String, String);
 
@@ -297,10 +272,30 @@ impl Fleet {
         let text = loader::read(file, "fleet file").map_err(|error| error.hint(FORMAT_HINT))?;
         let path = absolute(file)?;
         let written: File = loader::toml(file, &text).map_err(|error| error.hint(FORMAT_HINT))?;
-        written.fleet(file, path).map_err(|Mistake(at, message, hint)| {
+        let fleet = written.fleet(file, path).map_err(|Mistake(at, message, hint)| {
             let line = text[..at].matches('\n').count() + 1;
             Error::usage(format!("`{}`, line {line}: {message}", file.display())).hint(hint)
-        })
+        })?;
+        fleet.with_cluster_values()
+    }
+
+    /// Adds the `--set` options of the command.
+    pub fn with_overrides(self, set: &[String]) -> Result<Fleet> {
+        let names = crate::plan::params::pairs("--set", "VALUE", set)?;
+        if self.target.is_some() && names.contains_key("target") {
+            return Err(
+                Error::usage("`--set` cannot change the `target` of a fleet").hint("edit the fleet file")
+            );
+        }
+        Ok(Fleet { overrides: set.to_vec(), ..self })
+    }
+
+    /// Returns the `--set` options for a cluster: the fleet's defaults for which it has no value, and those of the command.
+    pub(super) fn set_of(&self, cluster: &FleetCluster) -> Vec<String> {
+        let overridden = self.overrides.iter().filter_map(|pair| Some(split_setting(pair)?.0));
+        let taken = Vec::from_iter(overridden.chain(cluster.values.names.iter().map(String::as_str)));
+        let defaults = self.set.iter().filter(|pair| !taken.iter().any(|name| sets(pair, name)));
+        defaults.chain(&self.overrides).cloned().collect()
     }
 
     /// Reads and checks the playbook.
@@ -342,9 +337,8 @@ impl Fleet {
 
     /// Describes the findings that are no longer accepted.
     pub fn ended_acceptances(&self) -> BTreeSet<String> {
-        let today = jiff::ZonedDateTime::now().date();
-        let ended = self.clusters().flat_map(|cluster| &cluster.accepted).filter(|one| one.until < today);
-        ended.map(|one| format!("the acceptance of `{}` expired on {}", one.finding, one.until)).collect()
+        let all = self.clusters().flat_map(|cluster| cluster.accepted.iter().chain(&cluster.values.accepted));
+        all.filter_map(Acceptance::expiry).collect()
     }
 
     /// Says how to start another upgrade with this file.
@@ -377,32 +371,55 @@ impl Fleet {
 
     /// Returns the playbook and its parameters. Relative paths start at this folder.
     pub(crate) fn shared_args(&self, folder: &Path) -> RunOptions {
-        let is_shipped = shipped::is_named(&self.playbook);
-        let file = if is_shipped { self.playbook.clone() } else { path_from(folder, &self.playbook) };
+        let is_name = shipped::is_named(&self.playbook) || compile::is_of_package(&self.playbook);
+        let file = if is_name { self.playbook.clone() } else { path_from(folder, &self.playbook) };
         let path = self.libraries.iter().map(|library| path_from(folder, library)).collect();
         let with = extensions(&self.with, folder).collect();
         RunOptions { file: Some(file), with, set: self.set.clone(), path, ..RunOptions::default() }
     }
 
-    /// Returns the same as [`Fleet::shared_args`], with the extensions and the simulated shape of a cluster.
+    /// Returns the same as [`Fleet::shared_args`], with the files and the simulated shape of a cluster.
     pub(super) fn args_of(&self, cluster: &FleetCluster, folder: &Path) -> RunOptions {
         let mut args = self.shared_args(folder);
         args.with.extend(extensions(&cluster.with, folder));
-        RunOptions { sim: cluster.access.sim(folder), ssh: cluster.access.ssh.clone(), ..args }
+        RunOptions {
+            sim: cluster.access.sim(folder),
+            ssh: cluster.access.ssh.clone(),
+            set: self.set_of(cluster),
+            values: cluster.values.file.as_ref().map(|file| path_from(folder, file)),
+            ..args
+        }
     }
 
     /// Returns the options of `kup run` for a cluster on this machine, without those of [`Fleet::global`].
     pub(crate) fn run_args(&self, cluster: &FleetCluster) -> RunOptions {
-        let today = jiff::ZonedDateTime::now().date();
-        let valid = cluster.accepted.iter().filter(|acceptance| acceptance.until >= today);
-        let (accept, why) = valid.map(|one| (one.finding(), one.reason())).unzip();
-        let hosts = cluster.access.connection(&self.folder).hosts;
-        RunOptions {
-            hosts,
-            accept,
-            why,
-            set: cluster.goal.as_ref().map_or(&self.set, |goal| &goal.set).clone(),
-            ..self.args_of(cluster, &self.folder)
+        let valid = cluster.accepted.iter().filter(|acceptance| acceptance.expiry().is_none());
+        let (accept, why) = valid.map(|one| (one.option(), one.reason())).unzip();
+        let AccessFlags { hosts, ssh, .. } = self.connection(cluster);
+        let mut args = RunOptions { hosts, ssh, accept, why, ..self.args_of(cluster, &self.folder) };
+        if let Some(goal) = &cluster.goal {
+            args.set.clone_from(&goal.set);
+        }
+
+        // The extensions of the values file follow those of the fleet, so that their values win.
+        let mut own = cluster.values.connection.with.clone();
+        own.retain(|extension| !args.with.iter().any(|other| is_same_extension(extension, other)));
+        args.with.splice(self.with.len()..self.with.len(), own);
+        args
+    }
+
+    /// Returns how kup reaches a cluster. Its table in the fleet file overrides its values file.
+    fn connection(&self, cluster: &FleetCluster) -> AccessFlags {
+        let ClusterAccess { kubeconfig, context, ssh, hosts, ssh_config, .. } = cluster.access.clone();
+        let table = AccessFlags { kubeconfig, context, ssh, ssh_config, hosts, ..AccessFlags::default() };
+        let (table, file) = (table.resolved(&self.folder), cluster.values.connection.clone());
+        AccessFlags {
+            kubeconfig: table.kubeconfig.or(file.kubeconfig),
+            context: table.context.or(file.context),
+            ssh: table.ssh.or(file.ssh),
+            ssh_config: table.ssh_config.or(file.ssh_config),
+            hosts: table.hosts.or(file.hosts),
+            ..AccessFlags::default()
         }
     }
 
@@ -411,12 +428,15 @@ impl Fleet {
         if cluster.access.sim.is_some() {
             return GlobalOptions { state_dir: global.state_dir.clone(), ..GlobalOptions::default() };
         }
-        let AccessFlags { kubeconfig, context, ssh_config, .. } = cluster.access.connection(&self.folder);
+        let AccessFlags { kubeconfig, context, ssh_config, .. } = self.connection(cluster);
+        let file = cluster.values.file.as_ref().map(|file| path_from(&self.folder, file));
+        let in_file = AccessFlags { with: Vec::new(), ..cluster.values.connection.clone() };
         let is_by_name = kubeconfig.is_none() && context.is_none();
         GlobalOptions {
             context: context.or_else(|| is_by_name.then(|| cluster.name.clone())),
             kubeconfig: kubeconfig.or_else(|| global.kubeconfig.clone()),
             ssh_config: ssh_config.or_else(|| global.ssh_config.clone()),
+            named: file.and_then(|file| in_file.named(&file)),
             ..global.clone()
         }
     }
@@ -466,13 +486,6 @@ impl FleetCluster {
 }
 
 impl ClusterAccess {
-    /// Returns the keys that a values file also has. With `serde(flatten)`, errors would lose their line numbers.
-    fn connection(&self, folder: &Path) -> AccessFlags {
-        let ClusterAccess { kubeconfig, context, ssh, hosts, ssh_config, sim: _, window: _, with: _ } =
-            self.clone();
-        AccessFlags { kubeconfig, context, ssh, ssh_config, hosts, ..AccessFlags::default() }.resolved(folder)
-    }
-
     /// Returns the value of `--sim`. The path of a shape file starts at this folder.
     pub(crate) fn sim(&self, folder: &Path) -> Option<String> {
         self.sim.as_deref().map(|shape| with_path(shape, |path| path_from(folder, &path)))
@@ -481,14 +494,9 @@ impl ClusterAccess {
 
 impl Acceptance {
     /// Returns the finding for `--accept`. If it is accepted for all clusters, some of them may not have its node.
-    pub(crate) fn finding(&self) -> String {
+    pub(crate) fn option(&self) -> String {
         let end = if self.clusters.is_empty() && self.finding.contains('@') { IF_IT_EXISTS } else { "" };
         format!("{}{end}", self.finding)
-    }
-
-    /// Returns the reason for the journal. kup adds the user who runs the fleet.
-    pub(crate) fn reason(&self) -> String {
-        format!("{} accepts it until {}: {}", self.by, self.until, self.why)
     }
 }
 
@@ -518,6 +526,7 @@ impl File {
             playbook,
             with: self.with,
             set: given.iter().map(|(name, data)| parameters::pair(name, data)).collect(),
+            overrides: Vec::new(),
             given,
             libraries: self.path,
         })
@@ -536,8 +545,10 @@ impl File {
         };
         for (cluster, access) in &self.cluster {
             must_exist(cluster)?;
-            let ClusterAccess { sim, window, with, .. } = access.clone();
-            if sim.is_some() && *access != (ClusterAccess { sim, window, with, ..ClusterAccess::default() }) {
+            let ClusterAccess { sim, window, with, values, .. } = access.clone();
+            if sim.is_some()
+                && *access != (ClusterAccess { sim, window, with, values, ..ClusterAccess::default() })
+            {
                 let why = "combines `sim` with connection settings; a simulated cluster needs only `sim`";
                 return mistake(cluster.span().start, format!("`{cluster}` {why}"), "");
             }
@@ -550,7 +561,7 @@ impl File {
             let reason = acceptance.reason();
             check_text(at, &finding, &finding)?;
             check_text(at, &reason, &reason)?;
-            accept::read(&[finding], &[reason]).or_else(|e| mistake(at, e.message, e.hints.concat()))?;
+            acceptance.findings().or_else(|e| mistake(at, e.message, e.hints.concat()))?;
         }
         Ok(())
     }
@@ -578,7 +589,8 @@ impl File {
         let name = name.to_string();
         let wave = wave.name.to_string();
         let with = std::mem::take(&mut access.with);
-        FleetCluster { name, wave, access, accepted, window, with, ..FleetCluster::default() }
+        let values = ClusterValues { file: access.values.take(), ..ClusterValues::default() };
+        FleetCluster { name, wave, access, accepted, window, with, values, ..FleetCluster::default() }
     }
 }
 

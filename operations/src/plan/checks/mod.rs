@@ -6,7 +6,6 @@
 
 mod batch_size;
 mod bypass_pdbs;
-pub(super) mod bypassed_steps;
 pub mod canary;
 mod commands;
 pub(crate) mod data_loss;
@@ -38,6 +37,7 @@ const WARNINGS: &[fn(&PlanReview) -> Vec<Concern>] = &[
     steps::warnings_of_checks,
     upgrade::old_kubelets,
     upgrade::no_preflight,
+    upgrade::steps_after_first_pass,
     steps::risks,
     steps::broken_laws,
     drains::blocked_drains,

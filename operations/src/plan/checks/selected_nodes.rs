@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeSet, HashSet};
 
-use dsl::program::Program;
-use dsl::value::Value;
+use dsl::program::{FIRST_WORKERS, Program};
+use dsl::value::{Type, Value};
 use engine::inventory::Inventory;
-use engine::params::{GivenValue, Origin};
+use engine::params::{GivenValue, Origin, RawValue};
 use engine::plan::{self, Plan, Step};
 use engine::selection::WORKERS;
 
@@ -17,7 +17,8 @@ use crate::wording::first_of;
 /// The parameter that extends `std/os-patch` to the control plane.
 pub(crate) const PATCH_CONTROL_PLANE: &str = "patch_control_plane";
 
-/// Adds the value that selecting a control plane node implies. An explicit value wins.
+/// Adds the value that selecting a control plane node implies, unless it is explicit. Also removes the excluded
+/// nodes from `first_workers`, which a values file sets for every run.
 pub(in crate::plan) fn with_implied(program: &Program, given: &Given, inventory: &Inventory) -> Given {
     let mut given = given.clone();
     let is_control_plane = |name: &String| inventory.nodes.get(name).is_some_and(|node| node.control_plane);
@@ -26,6 +27,13 @@ pub(in crate::plan) fn with_implied(program: &Program, given: &Given, inventory:
     {
         let value = GivenValue { origin: Origin::Playbook("--only".to_string()), ..GivenValue::set("true") };
         given.entry(PATCH_CONTROL_PLANE.to_string()).or_insert(value);
+    }
+
+    if let Some(first) = given.get_mut(FIRST_WORKERS).filter(|_| !inventory.excluded.is_empty())
+        && let Ok(Value::Nodes(mut names)) = first.value(&Type::Nodes)
+    {
+        names.retain(|name| !inventory.excluded.contains(name));
+        first.written = RawValue::Known(Value::Nodes(names));
     }
     given
 }

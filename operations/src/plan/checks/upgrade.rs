@@ -1,10 +1,10 @@
 //! Warns of an upgrade that lacks a part, but would not fail.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use engine::claim::Name;
 use engine::plan::effects::{Certainty, Change};
-use engine::plan::{self, Step};
+use engine::plan::{self, Step, StepId};
 use engine::version_skew::versioned;
 use indexmap::IndexSet;
 use runtime::local_files::effects;
@@ -13,6 +13,35 @@ use stdlib::preflight::of_plan::rehearsal::restarts_kubelet;
 
 use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
+
+/// Warns of a user's step that is written before kubeadm, if an earlier loop has already run kubeadm on its node.
+pub(super) fn steps_after_first_pass(review: &PlanReview) -> Vec<Concern> {
+    let plan = &review.plan;
+    let mut first_lanes = HashMap::new();
+    let mut late = IndexSet::new();
+    for (index, upgrade) in plan.steps.iter().enumerate().filter(|(_, step)| KubeadmUpgradeArgs::is_of(step))
+    {
+        let Some(lane) = plan.lane_of(upgrade.scope) else { continue };
+        let hop = plan.each_of(lane).and_then(|each| plan.lane_of(each));
+        if *first_lanes.entry((hop, &upgrade.node)).or_insert(lane) == lane {
+            continue;
+        }
+
+        let before = (0..index).rev().map(|index| StepId(index as u32));
+        for id in before.take_while(|id| plan.around(plan.step(*id).scope).any(|scope| scope == lane)) {
+            if plan.step(id).is_custom() && !plan.is_attached(id) {
+                late.insert(plan.step(id).span);
+            }
+        }
+    }
+
+    let concern = |step: &Step| {
+        let text = "this step runs after a first pass has already upgraded the static pods of its node";
+        Concern::new(Topic::Check, step.text.clone(), text)
+            .with_fix("to run it earlier, move it above `upgrade api servers first`")
+    };
+    late.iter().filter_map(|span| plan.steps.iter().find(|step| step.span == *span)).map(concern).collect()
+}
 
 /// Warns of the nodes that kubeadm upgrades, but whose kubelet stays old. The packages do not restart it.
 pub(super) fn old_kubelets(review: &PlanReview) -> Vec<Concern> {

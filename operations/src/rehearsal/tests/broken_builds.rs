@@ -80,13 +80,13 @@ static BUILDS: [Broken; 22] = [
         name: "does not check whether the control plane has its quorum",
         mistakes: &[
             (
-                "      wait healthy control_plane { timeout 10m }  # the previous node may still be starting\n",
+                "    wait healthy control_plane { timeout 10m }  # the previous node may still be starting\n",
                 "",
             ),
-            ("      wait healthy\n", ""),
-            ("      return to service { undo { leave service } }", ""),
+            ("    wait healthy\n", ""),
+            ("    return to service { undo { leave service } }", ""),
             // After a graceful stop, the static pods return too soon.
-            ("      restart kubelet\n", "      run command \"systemctl restart kubelet\"\n"),
+            ("    restart kubelet\n", "    run command \"systemctl restart kubelet\"\n"),
         ],
         finding: "one-control-plane-at-a-time: cp1 and cp2 are down",
         ..NONE
@@ -112,7 +112,7 @@ static BUILDS: [Broken; 22] = [
     },
     Broken {
         name: "forgets that the control plane is cordoned",
-        mistakes: &[("      uncordon\n", "")],
+        mistakes: &[("    uncordon\n", "")],
         finding: "left-cordoned: cp1",
         ..NONE
     },
@@ -173,10 +173,10 @@ static BUILDS: [Broken; 22] = [
         name: "upgrades a kubelet before the API server of its node",
         mistakes: &[
             (
-                "      wait healthy control_plane { timeout 10m }  # the previous node may still be starting\n",
+                "    wait healthy control_plane { timeout 10m }  # the previous node may still be starting\n",
                 KUBELET,
             ),
-            ("      drain\n      upgrade runtime", "      upgrade runtime"),
+            ("    if in_place { cordon } else { drain }\n", ""),
         ],
         finding: "no-skew: kubelet v1.34 on cp1",
         ..NONE
