@@ -139,7 +139,7 @@ impl Downtime {
     pub fn add(&mut self, at: u64, event: &Event) {
         self.end = at;
         match event {
-            // The time of a run stands still while kup is suspended.
+            // The clock of a run stops while kup is suspended.
             Event::Measured(Measured { of, .. }) if of == KUP => self.gaps += 1,
             Event::Measured(Measured { of, state, ago }) => {
                 let state = self.with_baseline(of, *state);

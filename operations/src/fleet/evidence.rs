@@ -12,7 +12,7 @@ use crate::record::key;
 use crate::wording::first_of;
 use crate::{Context, Result};
 
-/// What the fleet knows about the health of a cluster after one run.
+/// The fleet's record of a cluster's health after one run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Evidence {

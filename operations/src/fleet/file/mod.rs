@@ -108,7 +108,7 @@ pub struct FleetCluster {
     pub(super) window: Option<WindowText>,
     /// Its own extensions. They come after those of the fleet.
     pub(super) with: Vec<PathBuf>,
-    /// What its own files say.
+    /// The values from its own files.
     pub(super) values: ClusterValues,
     /// Its next action, if the fleet has a `target`.
     pub(super) goal: Option<Goal>,

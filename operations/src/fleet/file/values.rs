@@ -1,4 +1,4 @@
-//! The values file of a fleet's cluster. What a cluster says about itself wins over the defaults of its fleet.
+//! The values file of a fleet's cluster. A cluster's values override the fleet's defaults.
 
 use std::path::{Path, PathBuf};
 
