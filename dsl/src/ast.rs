@@ -69,6 +69,8 @@ pub(crate) enum Item {
     Hosts(Policy),
     /// `param name: type = default`
     Param(Param),
+    /// `let name: type = value`
+    Let(Box<Let>),
     /// `stage name after a, b { }`
     Stage {
         name: Span,
@@ -94,6 +96,25 @@ pub(crate) enum Item {
     },
     /// `test "name" { }`
     Test(Box<Test>),
+}
+
+/// A `let` at the top level of a file.
+#[derive(Clone, Debug)]
+pub(crate) struct Let {
+    pub name: Span,
+    pub ty: Option<Type>,
+    pub value: LetValue,
+    /// The whole item.
+    pub span: Span,
+}
+
+/// The right side of a top-level `let`.
+#[derive(Clone, Debug)]
+pub(crate) enum LetValue {
+    /// An expression. If it is a single word, it can also be a verb.
+    Constant(Expr),
+    /// A step that runs for the plan.
+    Reading(Step),
 }
 
 /// An attachment.
@@ -221,8 +242,8 @@ pub(crate) struct Block {
 pub(crate) enum Stmt {
     /// A step: words, arguments and an optional block.
     Step(Step),
-    /// `let name = `, followed by a step.
-    Let(Span, Step),
+    /// `let name: type = `, followed by a step. The type is optional.
+    Let(Span, Option<Box<Type>>, Step),
     /// `each x in set { }`
     Each(Box<Each>),
     /// `if cond { } else { }`
@@ -242,7 +263,7 @@ impl Stmt {
     pub(crate) fn span(&self) -> Span {
         match self {
             Stmt::Step(step) => step.span,
-            Stmt::Let(name, _) => *name,
+            Stmt::Let(name, ..) => *name,
             Stmt::Each(each) => each.span,
             Stmt::If(choice) | Stmt::When(choice) => choice.arms[0].0.span,
             Stmt::Gives(value) => value.span,
@@ -265,7 +286,7 @@ impl Stmt {
 
     /// Returns the called step, if the statement is a step or a `let`.
     pub(crate) fn step(&self) -> Option<&Step> {
-        if let Stmt::Step(step) | Stmt::Let(_, step) = self { Some(step) } else { None }
+        if let Stmt::Step(step) | Stmt::Let(.., step) = self { Some(step) } else { None }
     }
 
     /// Returns the policy, if the statement is a line of policy.
@@ -370,6 +391,10 @@ pub(crate) enum PolicyKind {
     Before(Block),
     /// `after { }`
     After(Block),
+    /// `during { }`
+    During(Block),
+    /// `on failure { }`
+    Handler(Block),
     /// `hosts "prometheus:9090", "hooks.slack.com"`
     Hosts(Vec<Expr>),
 }

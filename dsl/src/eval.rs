@@ -54,7 +54,7 @@ pub struct Env<'a> {
     pub params: &'a [Value],
     /// The frame of the task or stage: parameters, loop variables and results.
     pub locals: &'a [Value],
-    /// Slots of the frame that have no value yet, because they wait for the results of steps. Sorted by slot.
+    /// Slots of the frame that hold an expression, because they wait for the results of steps or contain a reading. Sorted by slot.
     /// Settings are among them: see [`FIRST_SETTING`].
     pub later: &'a [(u32, Expr)],
     /// The node of the innermost `each`.
@@ -82,7 +82,13 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
     let existing = |value: &'e Value| convert(Cow::Borrowed(value), &expr.ty, expr);
     let value = match &expr.kind {
         ExprKind::Literal(value) => return existing(value),
-        ExprKind::Param(_) | ExprKind::Local(_) if env.later(expr).is_some() => return Err(not_yet(expr)),
+        ExprKind::Reading(of) => return convert(eval_ref(of, env)?, &expr.ty, expr),
+        ExprKind::Param(_) | ExprKind::Local(_) if let Some(later) = env.later(expr) => {
+            if waits(later) {
+                return Err(not_yet(expr));
+            }
+            return convert(eval_ref(later, env)?, &expr.ty, expr);
+        }
         ExprKind::Param(id) => return existing(slot(env.params, *id, expr)?),
         ExprKind::Local(id) => return existing(slot(env.locals, *id, expr)?),
         ExprKind::Result(step, _) => env.facts.result(*step).ok_or_else(|| not_yet(expr))?,
@@ -151,6 +157,11 @@ impl<'a> Env<'a> {
         };
         self.later.binary_search_by_key(&slot, |(waits, _)| *waits).ok().map(|at| &self.later[at].1)
     }
+}
+
+/// Returns whether an entry of [`Env::later`] has no value before the run.
+pub(crate) fn waits(later: &Expr) -> bool {
+    later.has_result() || !later.has_reading()
 }
 
 fn slot<'v>(values: &'v [Value], id: u32, expr: &Expr) -> Result<&'v Value, Diagnostic> {

@@ -18,6 +18,7 @@ mod lint;
 pub mod maintenance_window;
 mod messages;
 pub mod node_command;
+pub mod output;
 mod parse;
 pub mod partial_eval;
 pub mod playbook_test;

@@ -117,6 +117,12 @@ pub(crate) enum Problem<'t> {
     InvalidWindow { why: &'t str, hint: &'t str },
     WindowInLane,
     WindowNotAllowed,
+    MisplacedHandler,
+    FieldOfString { name: &'t str, field: &'t str },
+    NotParsable { why: &'t str, hint: &'t str },
+    NotReversible { why: &'t str, hint: &'t str },
+    ChangeInReading(&'t str),
+    ReadTooLate { name: &'t str, user: &'t str },
     // K05: tests
     NothingToTest,
     NothingExpected,

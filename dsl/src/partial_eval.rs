@@ -3,17 +3,43 @@
 //! run.
 
 use crate::diagnostic::Diagnostic;
-use crate::eval::{Env, eval};
+use crate::eval::{Env, eval, waits};
 use crate::program::{Expr, ExprKind, Op};
-use crate::value::{Value, joined};
+use crate::span::Span;
+use crate::value::{Type, Value, joined};
 
-/// Simplifies an expression: to a literal, or to an expression that depends only on the results of steps.
+/// Simplifies an expression: to a literal, or to an expression that depends only on the results of steps. Text from a reading
+/// stays apart from the text around it, so that a command can quote it.
 pub fn simplify(expr: &Expr, env: &Env<'_>) -> Result<Expr, Diagnostic> {
+    let literal = |value| Expr { kind: ExprKind::Literal(value), ty: expr.ty.clone(), span: expr.span };
     if !needs_result(expr, env) {
-        let kind = ExprKind::Literal(eval(expr, env)?);
-        return Ok(Expr { kind, ty: expr.ty.clone(), span: expr.span });
+        if !uses_reading(expr, env) {
+            return Ok(literal(eval(expr, env)?));
+        }
+        if matches!(
+            expr.kind,
+            ExprKind::Call(..) | ExprKind::Binary(..) | ExprKind::Not(_) | ExprKind::List(_)
+        ) {
+            return Ok(reading(eval(expr, env)?, &expr.ty, expr.span));
+        }
     }
 
+    let simple = simplify_parts(expr, env)?;
+    let has_parts = matches!(simple.kind, ExprKind::Text(_) | ExprKind::Record(_) | ExprKind::Literal(_));
+    if has_parts || simple.has_result() || !uses_reading(&simple, env) {
+        return Ok(simple);
+    }
+    Ok(reading(eval(&simple, env)?, &expr.ty, expr.span))
+}
+
+/// Returns a value that comes from a reading. Only a value with free text needs the mark.
+pub fn reading(value: Value, ty: &Type, span: Span) -> Expr {
+    let has_text = matches!(value, Value::Text(_) | Value::Path(_) | Value::List(_) | Value::Record(_));
+    let literal = Expr { kind: ExprKind::Literal(value), ty: ty.clone(), span };
+    if has_text { Expr { kind: ExprKind::Reading(Box::new(literal)), ty: ty.clone(), span } } else { literal }
+}
+
+fn simplify_parts(expr: &Expr, env: &Env<'_>) -> Result<Expr, Diagnostic> {
     let part = |expr: &Expr| simplify(expr, env).map(Box::new);
     let parts = |exprs: &[Expr]| exprs.iter().map(|expr| simplify(expr, env)).collect::<Result<Vec<_>, _>>();
     let kind = match &expr.kind {
@@ -45,6 +71,7 @@ pub fn simplify(expr: &Expr, env: &Env<'_>) -> Result<Expr, Diagnostic> {
         ExprKind::Fact(..)
         | ExprKind::Where(..)
         | ExprKind::Literal(_)
+        | ExprKind::Reading(_)
         | ExprKind::Result(..)
         | ExprKind::Here
         | ExprKind::Set(_)
@@ -72,7 +99,14 @@ fn remaining<'e>(op: Op, left: &'e Expr, right: &'e Expr) -> Option<&'e Expr> {
 
 /// Returns whether an expression depends on the result of a step.
 pub fn needs_result(expr: &Expr, env: &Env<'_>) -> bool {
-    expr.any(&mut |part| matches!(part.kind, ExprKind::Result(..)) || env.later(part).is_some())
+    expr.any(&mut |part| matches!(part.kind, ExprKind::Result(..)) || env.later(part).is_some_and(waits))
+}
+
+/// Returns whether an expression depends on a value that a top-level `let` has read.
+pub fn uses_reading(expr: &Expr, env: &Env<'_>) -> bool {
+    expr.any(&mut |part| {
+        matches!(part.kind, ExprKind::Reading(_)) || env.later(part).is_some_and(Expr::has_reading)
+    })
 }
 
 /// Collects the steps whose results an expression needs.
@@ -89,6 +123,7 @@ pub fn needed_results(expr: &Expr, into: &mut Vec<u32>) {
 pub fn display(expr: &Expr) -> String {
     match &expr.kind {
         ExprKind::Literal(value) => value.to_string(),
+        ExprKind::Reading(of) => display(of),
         ExprKind::Text(parts) => parts.iter().map(display).collect(),
         ExprKind::List(items) => joined(items, display),
         ExprKind::Record(fields) => {
@@ -103,6 +138,7 @@ fn source(expr: &Expr) -> String {
     match &expr.kind {
         ExprKind::Literal(Value::Text(text)) => format!("{text:?}"),
         ExprKind::Literal(value) => value.to_string(),
+        ExprKind::Reading(of) => source(of),
         ExprKind::Result(_, name) => name.clone(),
         ExprKind::Field(of, field) => format!("{}.{field}", source(of)),
         ExprKind::Not(of) => format!("not {}", operand(of)),
@@ -146,8 +182,7 @@ mod tests {
     use super::*;
     use crate::eval::ClusterFacts;
     use crate::program::Set;
-    use crate::span::{FileId, Span};
-    use crate::value::Type;
+    use crate::span::FileId;
 
     struct NoFacts;
     impl ClusterFacts for NoFacts {

@@ -27,7 +27,7 @@ pub struct Program {
     pub title: String,
     /// The parameters of the playbook, and then the settings of its modules that accept a value.
     pub params: Vec<Param>,
-    /// The other settings. They keep their defaults.
+    /// The other settings, which keep their defaults, and each top-level `let`.
     pub fixed: Vec<Param>,
     /// All tasks that a step can call, native or written in kup. [`TaskId`] is the index.
     pub tasks: Vec<Task>,
@@ -87,7 +87,7 @@ pub struct TaskId(pub u32);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct StageId(pub u32);
 
-/// A parameter of the playbook, or a setting of a module.
+/// A parameter of the playbook, a setting of a module, or a top-level `let`.
 #[derive(Clone, Debug)]
 pub struct Param {
     /// The number by which expressions refer to it.
@@ -110,6 +110,25 @@ pub struct Param {
     pub span: Span,
     /// The meaning of the value for kup itself, if it has one.
     pub role: Option<ParamRole>,
+    /// For a `let`: where its value comes from.
+    pub definition: Option<Definition>,
+}
+
+impl Param {
+    /// Returns whether the value is a reading, or is made from one.
+    pub fn needs_reading(&self) -> bool {
+        matches!(self.definition, Some(Definition::Reading(_)))
+            || self.default.as_ref().is_some_and(Expr::has_reading)
+    }
+}
+
+/// The source of a top-level `let`.
+#[derive(Clone, Debug)]
+pub enum Definition {
+    /// The value is [`Param::default`].
+    Constant,
+    /// This read-only step runs once for the plan. It is `None` only until the checker knows the verbs.
+    Reading(Option<Box<Step>>),
 }
 
 /// The meaning of a parameter that a policy or a handler uses. It limits the values more than the type does.
@@ -358,8 +377,28 @@ pub struct Stage {
     pub body: Block,
     /// The number of slots for loop variables and results.
     pub slots: u32,
+    /// The results of earlier stages that it uses: each slot, with the [`Binding::span`] of its `let`.
+    pub inherited: Vec<(u32, Span)>,
+    /// The stage's own failure handler, which replaces that of the playbook.
+    pub on_failure: Option<OnFailure>,
     /// The position of the name in the source.
     pub span: Span,
+}
+
+impl Stage {
+    /// Returns an empty stage that waits for nothing.
+    pub fn new(name: &str, span: Span) -> Stage {
+        Stage {
+            name: name.to_string(),
+            after: Vec::new(),
+            policy: Policy::default(),
+            body: Block::default(),
+            slots: 0,
+            inherited: Vec::new(),
+            on_failure: None,
+            span,
+        }
+    }
 }
 
 /// A sequence of statements.
@@ -394,6 +433,8 @@ pub struct Step {
     pub task: TaskId,
     /// One value for each parameter, in the order of the parameters. Defaults are filled in.
     pub args: Vec<Expr>,
+    /// If the step has a template: the variables and top-level values that are in scope.
+    pub template_variables: Vec<(String, Expr)>,
     /// The policy in the block after the step.
     pub policy: Policy,
     /// The step as written, on one line and without its block.
@@ -403,6 +444,19 @@ pub struct Step {
 }
 
 impl Step {
+    /// Returns a call without a result and without a policy.
+    pub fn new(task: TaskId, args: Vec<Expr>, text: String, span: Span) -> Step {
+        Step {
+            result: None,
+            task,
+            args,
+            template_variables: Vec::new(),
+            policy: Policy::default(),
+            text,
+            span,
+        }
+    }
+
     /// Returns the stage whose attachments the step gets, because it has the name `stage NAME` and no result.
     pub fn stage_name(&self) -> Option<&str> {
         let ExprKind::Literal(name) = &self.policy.name.as_ref()?.kind else { return None };
@@ -417,6 +471,8 @@ pub struct Binding {
     pub name: String,
     /// The slot that holds the value.
     pub slot: u32,
+    /// The type that the step's output is parsed as, unless it stays a string.
+    pub parsed_as: Option<Type>,
     /// The position of the name in the source.
     pub span: Span,
 }
@@ -581,7 +637,7 @@ impl Task {
     }
 
     /// Returns the position of the parameter with this name, which is also its slot.
-    pub(crate) fn slot_of(&self, name: &str) -> Option<usize> {
+    pub fn slot_of(&self, name: &str) -> Option<usize> {
         self.params.iter().position(|param| param.name == name)
     }
 
@@ -636,6 +692,7 @@ impl Block {
             match stmt {
                 Stmt::Step(step) => {
                     into.extend(&step.args);
+                    into.extend(step.template_variables.iter().map(|(_, value)| value));
                     policies.push(&step.policy);
                 }
                 Stmt::Each(each) => {
@@ -653,6 +710,13 @@ impl Block {
             into.extend([&policy.name, &policy.approve].into_iter().filter_map(Option::as_deref));
             policy.undo.iter().for_each(|undo| undo.add_expressions(None, into));
         }
+    }
+
+    /// Returns the slots that the block reads.
+    pub(crate) fn used_slots(&self) -> BTreeSet<u32> {
+        let mut parts = Vec::new();
+        self.add_expressions(None, &mut parts);
+        parts.into_iter().flat_map(Expr::slots).map(|(slot, _)| slot).collect()
     }
 
     /// Returns all steps, including those in inner blocks.
@@ -689,6 +753,19 @@ impl Program {
         ordered
     }
 
+    /// Returns each top-level `let` that is read for the plan, with its step. Each comes after those that it uses.
+    pub fn readings(&self) -> impl Iterator<Item = (&Param, &Step)> {
+        self.fixed.iter().filter_map(|param| match &param.definition {
+            Some(Definition::Reading(step)) => Some((param, step.as_deref()?)),
+            Some(Definition::Constant) | None => None,
+        })
+    }
+
+    /// Returns the failure handlers of the playbook and of its stages.
+    pub fn handlers(&self) -> impl Iterator<Item = &OnFailure> {
+        self.stages.iter().filter_map(|stage| stage.on_failure.as_ref()).chain([&self.on_failure])
+    }
+
     /// Returns the blocks with the steps of the stages and of the attachments.
     pub fn bodies(&self) -> impl Iterator<Item = &Block> {
         let attached = self.attachments.iter().flat_map(|attachment| [&attachment.before, &attachment.after]);
@@ -706,6 +783,7 @@ impl Program {
         let policies = self.stages.iter().map(|s| &s.policy).chain([&self.policy]);
         let undos = policies.filter_map(|policy| policy.undo.as_ref());
         let mut next: Vec<TaskId> = bodies.chain(undos).flat_map(called_by).collect();
+        next.extend(self.readings().map(|(_, step)| step.task));
         next.extend(self.recovery.iter().chain(&self.node_test).map(|step| step.task));
         next.extend(self.records.iter().flat_map(|records| [records.begin.task, records.end.task]));
         self.called_from(next)

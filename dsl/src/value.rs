@@ -199,7 +199,7 @@ impl Type {
     }
 
     /// Returns the type without its `?`.
-    pub(crate) fn bare(&self) -> &Type {
+    pub fn bare(&self) -> &Type {
         if let Type::Optional(of) = self { of.bare() } else { self }
     }
 

@@ -24,7 +24,7 @@ module.exports = grammar({
 
     // ---- items ----
     _item: ($) =>
-      choice($.use, $.playbook, $.param, $.stage, $.task, $.native_task, $.handler, $.test, $.at, $.set, $.hosts),
+      choice($.use, $.playbook, $.param, $.stage, $.task, $.native_task, $.handler, $.test, $.at, $.set, $.hosts, alias($.top_level_let, $.let)),
 
     use: ($) => seq("use", commas($.path)),
     path: (_) => /[A-Za-z0-9_\-.\/]+/,
@@ -83,7 +83,11 @@ module.exports = grammar({
       prec.right(
         seq(choice(seq(field("name", $.word), "="), field("name", alias("on=", $.word))), field("value", commas($._expression))),
       ),
-    let: ($) => seq("let", field("name", $.word), "=", $.step),
+    let: ($) => seq($._let_head, $.step),
+    _let_head: ($) => seq("let", field("name", $.word), optional(seq(":", field("type", $.type))), "="),
+    // A single term is a value here, and more of them are a step.
+    top_level_let: ($) => seq($._let_head, choice($._expression, alias($.reading, $.step))),
+    reading: ($) => seq(field("verb", $.word), repeat1(choice($._piece, $.argument)), optional($.block)),
 
     each: ($) =>
       seq("each", field("name", $.word), "in", field("set", $._expression), optional($.order), repeat($.argument), $.block),
@@ -96,7 +100,7 @@ module.exports = grammar({
     result: ($) => seq("gives", $._expression),
 
     _policy: ($) =>
-      choice($.timeout, $.retry, $.undo, $.name, $.long, $.allow, $.hosts, $.approve, $.window, $.before, $.after_block, $.on),
+      choice($.timeout, $.retry, $.undo, $.name, $.long, $.allow, $.hosts, $.approve, $.window, $.before, $.after_block, $.during, $.on),
     timeout: ($) => seq("timeout", choice($.quantity, $.word)),
     retry: ($) => seq("retry", $.quantity, optional(seq("backoff", $.quantity, optional(seq("..", $.quantity))))),
     undo: ($) => seq("undo", $.block),
@@ -108,6 +112,7 @@ module.exports = grammar({
     window: ($) => seq("window", choice($.string, $.word)),
     before: ($) => seq("before", $.block),
     after_block: ($) => seq("after", $.block),
+    during: ($) => seq("during", $.block),
     on: ($) => seq("on", field("event", $.event), $.block),
 
     // ---- tests ----

@@ -505,6 +505,20 @@ pub enum Event {
         /// False if an undo failed, for example because the node is not healthy and stays cordoned.
         complete: bool,
     },
+    /// A stage's own `on failure` started to undo that stage. The run then pauses.
+    /// `{"type":"stage_rollback_started","scope":"workers/each","by":"on failure"}`
+    StageRollbackStarted {
+        /// The stage.
+        scope: ScopeId,
+        /// The cause.
+        by: String,
+    },
+    /// A stage was undone completely. If the run is resumed, it repeats the stage.
+    /// `{"type":"stage_rolled_back","scope":"workers/each"}`
+    StageRolledBack {
+        /// The stage.
+        scope: ScopeId,
+    },
     /// A user asked to undo one manifest or chart. The run then pauses, and applies it again when resumed.
     /// `{"type":"step_rollback_started","step":"workers/w1/drain","by":"ann@laptop"}`
     StepRollbackStarted {

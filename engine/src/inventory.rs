@@ -51,6 +51,24 @@ pub struct Inventory {
     /// The nodes that have a Machine of Cluster API.
     #[serde(skip)]
     pub of_cluster_api: BTreeSet<String>,
+    /// What the playbook has read for its plan.
+    #[serde(default, skip_serializing_if = "Inputs::is_empty")]
+    pub inputs: Inputs,
+}
+
+/// The data that a playbook reads once. They stay with the nodes, so that each later expansion of the playbook sees the same.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Inputs {
+    /// The value of each top-level `let` with a step, by its name.
+    pub readings: IndexMap<String, Value>,
+    /// The text of each template, by its path as the arguments have it.
+    pub templates: BTreeMap<String, String>,
+}
+
+impl Inputs {
+    fn is_empty(&self) -> bool {
+        self.readings.is_empty() && self.templates.is_empty()
+    }
 }
 
 /// A node of the cluster, or a plain host.

@@ -175,6 +175,8 @@ pub fn resolve(
         let own = if is_fixed { None } else { given.get(&param.name) };
         let value = match (own, &param.default) {
             (Some(given), _) => given_value(param, given, facts),
+            // No parameter depends on a reading, so only the plan needs these.
+            (None, _) if param.needs_reading() => Ok(Value::None),
             (None, Some(_)) if !is_known => Ok(Value::None),
             (None, Some(default)) => default_value(param, default, &values, facts),
             (None, None) if matches!(param.ty, Type::Optional(_)) => Ok(Value::None),
@@ -277,6 +279,9 @@ fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamErro
         Some((of, _)) if names.contains(&of) => {
             format!("set the whole record: `--set '{of}={{ ... }}'`, or `[{of}]` in a `--values` file")
         }
+        _ if program.fixed.iter().any(|value| value.name == name && value.definition.is_some()) => {
+            format!("`{name}` is a `let`; declare it with `param` to make it settable")
+        }
         None if name == "failures" => {
             "it applies only with `on failure { continue failures=failures }`".to_string()
         }
@@ -342,7 +347,7 @@ fn set(param: &Param) -> String {
 }
 
 /// Rejects the names of nodes that do not exist in the cluster. A set has each node only once.
-fn existing(mut value: Value, facts: &dyn ClusterFacts) -> Result<Value, String> {
+pub fn existing(mut value: Value, facts: &dyn ClusterFacts) -> Result<Value, String> {
     if let Value::Nodes(names) = &mut value {
         let mut seen = HashSet::new();
         names.retain(|name| seen.insert(name.clone()));
@@ -416,6 +421,7 @@ mod tests {
             doc: format!("what {name} is for"),
             span: SPAN,
             role: None,
+            definition: None,
         };
         Program {
             brackets: Vec::new(),

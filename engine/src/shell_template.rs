@@ -2,12 +2,13 @@
 //! these values becomes one word, quoted as its place in the line requires. So does each item of a list. Text from
 //! the playbook itself stays unchanged.
 
+use dsl::program::{Expr, ExprKind};
 use dsl::value::Value;
 
 /// A piece of a string that is a command line.
 pub(crate) struct LinePart {
     pub(crate) value: Value,
-    /// Whether it comes from the result of a step.
+    /// Whether it comes from the result of a step, in the run or for the plan.
     pub(crate) is_result: bool,
 }
 
@@ -16,6 +17,24 @@ pub(crate) struct LinePart {
 pub(crate) struct BadLine {
     pub(crate) text: String,
     pub(crate) hint: &'static str,
+}
+
+/// Splits a simplified expression into its parts. `value` evaluates each of them.
+pub(crate) fn line_parts<E>(
+    expr: &Expr,
+    value: &dyn Fn(&Expr) -> Result<Value, E>,
+) -> Result<Vec<LinePart>, E> {
+    let ExprKind::Text(inner) = &expr.kind else {
+        return Ok(vec![LinePart {
+            value: value(expr)?,
+            is_result: expr.has_result() || expr.has_reading(),
+        }]);
+    };
+    let mut parts = Vec::new();
+    for part in inner {
+        parts.extend(line_parts(part, value)?);
+    }
+    Ok(parts)
 }
 
 /// Joins the parts of a command line. `has_real_results` is false in a simulation, where an unknown command prints nothing.

@@ -114,6 +114,12 @@ impl Stops {
                     self.add_pause(stop);
                 }
             }
+            // The request was only about this stage.
+            Event::StageRollbackStarted { .. } => {
+                if let Some(stop) = self.rollback.take() {
+                    self.add_pause(stop);
+                }
+            }
             // No user has asked for this pause, so the rollback was refused: a step without an undo has ended since.
             Event::RunPaused { .. } if self.pause.is_none() => self.pause = self.rollback.take(),
             Event::RunResumed { .. } => *self = Stops { rollback: self.rollback.take(), ..Stops::default() },

@@ -214,7 +214,9 @@ impl RunChanges {
                 self.changing.remove(node);
                 self.is_undoing = true;
             }
-            Event::RollbackStarted { .. } | Event::StepRollbackStarted { .. } => self.is_undoing = true,
+            Event::RollbackStarted { .. }
+            | Event::StageRollbackStarted { .. }
+            | Event::StepRollbackStarted { .. } => self.is_undoing = true,
             _ => {}
         }
     }

@@ -304,7 +304,9 @@ impl WorkloadNotes {
         self.changes.add(plan, event);
         match event {
             // A drain that has not begun has no undo, so its pods would stay reserved, and hold up the drains of the rollback.
-            Event::RollbackStarted { .. } | Event::NodeRollbackStarted { .. } => {
+            Event::RollbackStarted { .. }
+            | Event::StageRollbackStarted { .. }
+            | Event::NodeRollbackStarted { .. } => {
                 self.goes_back |= matches!(event, Event::RollbackStarted { .. });
                 let unused = std::mem::take(&mut self.unused_turns);
                 self.nodes.retain(|node, _| !unused.contains(node));

@@ -325,12 +325,11 @@ fn task(name: &str, params: &[&str], header: Header) -> Task {
 }
 
 fn call(task: u32, args: Vec<Expr>) -> Stmt {
-    let policy = Policy::default();
-    Stmt::Step(Step { result: None, task: TaskId(task), args, policy, text: String::new(), span: SPAN })
+    Stmt::Step(Step::new(TaskId(task), args, String::new(), SPAN))
 }
 
 fn stage(name: String, after: Vec<StageId>, body: Vec<Stmt>) -> Stage {
-    Stage { name, after, policy: Policy::default(), body: Block(body), slots: 1, span: SPAN }
+    Stage { after, body: Block(body), slots: 1, ..Stage::new(&name, SPAN) }
 }
 
 fn program(tasks: Vec<Task>, stages: Vec<Stage>) -> Program {

@@ -7,7 +7,7 @@ use dsl::CheckedProgram;
 use operations::files::atomic_write;
 use operations::files::loader::{self, PLAYBOOK};
 use operations::package::Project;
-use operations::plan::example_clusters;
+use operations::plan::{example_clusters, inputs};
 use operations::playbook::compile;
 use operations::playbook::fix::{AppliedFix, fix};
 use operations::wording::count;
@@ -40,6 +40,7 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
 
         if let Some(program) = program.or(tried) {
             diagnostics.extend(example_clusters::judge(&program));
+            diagnostics.extend(inputs::broken_templates(&program, file.parent().unwrap_or(Path::new("."))));
             diagnostics.sort_by_key(|d| d.span.map(|span| (span.file, span.start)));
             // Do not drop the last program, because this takes time and the process ends anyway.
             if args.files.last() == Some(file) {

@@ -129,7 +129,7 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
     let (mut saved, id) = open_step(&cli.context, "skip", step, run, &why)?;
     let key = saved.plan().step(id).key.clone();
 
-    let is_undo = saved.state().rollback_started;
+    let is_undo = saved.state().rollback_started || saved.scheduler().awaits_decision_on_undo(id);
     if !is_undo {
         warn_dependents(console, &saved, id);
     }

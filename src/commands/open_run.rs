@@ -74,7 +74,7 @@ fn compare(
         "it has a different plan"
     } else if saved.has_other_process() || !matches!(saved.place, Place::Here) {
         "it has a key"
-    } else if state.goes_back() || state.node_rollback.is_some() || state.step_rollback.is_some() {
+    } else if state.has_open_rollback() {
         "its rollback has not finished"
     } else if !request.args.fault.is_empty() || !request.args.answer.is_empty() {
         "`--fault` and `--answer` apply only to a new run"

@@ -1,11 +1,13 @@
 //! `kup plan FILE`: shows what a run would do, and what blocks it. It changes nothing.
 
+use engine::plan::flowchart;
 use operations::options::RunOptions;
 use operations::plan::other_upgrades::first_stop;
 use operations::plan::review::PlanReview;
 use operations::plan::untrusted::refuse_own_commands;
 use operations::prepare::Connector;
 use operations::{Exit, Result};
+use runtime::credentials;
 
 use super::upgrade::version;
 use super::{downloads, open_run};
@@ -29,7 +31,8 @@ pub(crate) fn plan(
     let console = cli.console;
     let mut request = version::request(cli, args, None, &mut connector)?;
     let open = open_run::choose(cli, &mut request, None)?;
-    let shows_open_run = console.style != Style::Json && !form.markdown && !form.diff && !form.downloads;
+    let shows_open_run =
+        console.style != Style::Json && !form.markdown && !form.diff && !form.graph && !form.downloads;
     if let Some((saved, changes)) = &open {
         if shows_open_run {
             open_run::preview(cli, saved, changes)?;
@@ -65,7 +68,7 @@ pub(crate) fn plan(
             open_run::check_new_plan(cli, args, "", &review).await?;
         }
 
-        let has_summary = shows_summary(console) && !form.markdown && !form.steps;
+        let has_summary = shows_summary(console) && !form.markdown && !form.steps && !form.graph;
         let findings = Printer { cli, request: &request, review: &review };
         let entered = Entered { name: "plan", ..Entered::default() };
         if shows_open_run && let Some((saved, _)) = &open {
@@ -81,6 +84,9 @@ pub(crate) fn plan(
                 ));
             }
             console.result(&findings.view().change_request(&form.people(), form.steps));
+        } else if form.graph {
+            findings.print(&entered);
+            console.result(&flowchart(&review.plan, &|text| credentials::mask(text).into_owned()));
         } else if console.style == Style::Json {
             findings.print(&entered);
             console.result(&plan_line(&review, &request.sources, continues));

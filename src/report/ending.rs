@@ -179,7 +179,9 @@ pub(crate) fn reason_of_pause(saved: &RunRecord) -> Option<String> {
         return Some(format!("reason: {}", one_line(reason)));
     }
 
-    match &saved.plan().on_failure {
+    let plan = saved.plan();
+    let (failed, _) = *saved.unsolved_failures().first()?;
+    match plan.on_failure_in(plan.step(failed).scope) {
         OnFailure::Pause(advice) if !advice.is_empty() && advice != USUAL_ADVICE => Some(one_line(advice)),
         _ => None,
     }

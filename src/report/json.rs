@@ -58,6 +58,9 @@ struct PlanLine {
     params: IndexMap<String, serde_json::Value>,
     /// The source of each parameter value.
     origins: IndexMap<String, String>,
+    /// What each top-level `let` has read for the plan.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    readings: IndexMap<String, serde_json::Value>,
     wanted: usize,
     /// How many steps depend on values that are known only during the run.
     maybe: usize,
@@ -275,6 +278,7 @@ pub(crate) fn plan_line(review: &PlanReview, sources: &Sources, continues: Optio
         hash: review.hash().to_string(),
         params: plan.params.iter().map(|(k, v)| (k.clone(), plain(v))).collect(),
         origins: plan.origins.clone(),
+        readings: plan.readings.iter().map(|(name, value)| (name.clone(), plain(value))).collect(),
         wanted: plan.steps.iter().filter(|s| s.work.is_wanted()).count(),
         maybe: plan.steps.iter().filter(|s| s.maybe).count(),
         blockers: failed.blockers.iter().map(|(id, failure)| blocker(plan.step(*id), failure)).collect(),

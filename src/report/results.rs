@@ -119,6 +119,12 @@ impl Results {
         Rows::new(self.layout, self.parts.longest_name)
     }
 
+    /// Returns a row for the finished nodes of each pool that the run has not completed.
+    fn rows_of_open_pools(&mut self, plan: &Plan) -> Vec<String> {
+        let open = std::mem::take(&mut self.open_pools);
+        open.iter().filter_map(|index| self.result(plan, &self.parts.all[*index])).collect()
+    }
+
     /// Returns the rows that an event adds. Most events add none.
     fn rows_for(&mut self, plan: &Plan, at: u64, event: &Event) -> Vec<String> {
         let row = match event {
@@ -127,11 +133,7 @@ impl Results {
             Event::NodeRollbackEnded { node, complete: true } => {
                 Some(self.rows().short((GREEN, "↩"), &one_line(node), "rolled back", ""))
             }
-            Event::RunFinished { .. } => {
-                // A pool that the run has not completed gets a row for the nodes that are done.
-                let open = std::mem::take(&mut self.open_pools);
-                return open.iter().filter_map(|index| self.result(plan, &self.parts.all[*index])).collect();
-            }
+            Event::RunFinished { .. } => return self.rows_of_open_pools(plan),
 
             Event::StepDone { step, .. } if self.shows_steps => {
                 let is_test = plan.step(*step).kind == Kind::NodeTest;
@@ -223,6 +225,8 @@ impl Results {
             | Event::HookEnded { .. }
             | Event::RunPaused { .. }
             | Event::StepRollbackStarted { .. }
+            | Event::StageRollbackStarted { .. }
+            | Event::StageRolledBack { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::NodeRollbackEnded { .. }
             | Event::Stopping { .. } => None,

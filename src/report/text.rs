@@ -358,8 +358,12 @@ impl Text {
                     &format!("of {said}"),
                 )
             }
+            Event::StageRollbackStarted { scope, by } => {
+                let said = one_line(&format!("stage {}, requested by {by}", plan.scope(*scope).key));
+                out.new_part(YELLOW, &format!("rolling back {said}"), "rollback", &format!("of {said}"))
+            }
             // The pause that follows has the result.
-            Event::NodeRollbackEnded { .. } => String::new(),
+            Event::NodeRollbackEnded { .. } | Event::StageRolledBack { .. } => String::new(),
             Event::Stopping { by, why, .. } => {
                 let said = format!("requested by {}", said_by(by, why));
                 let title = format!("stopping once the running steps finish ({})", one_line(&said));

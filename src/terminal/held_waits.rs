@@ -90,6 +90,7 @@ impl HeldWaits {
             Event::RollbackStarted { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::StepRollbackStarted { .. }
+            | Event::StageRollbackStarted { .. }
             | Event::Stopping { .. } => waits.lines.retain(|gate, _| matches!(gate, Gate::Step(_))),
             Event::RunPaused { .. } | Event::RunFinished { .. } => waits.print_all(&print),
             _ => {}

@@ -5,9 +5,10 @@ use std::fs;
 use crate::support::{Kup, Ran, repository};
 
 /// What the examples of the reference need in a test, by their title. All other examples need nothing.
-const NEEDS: [(&str, &str); 4] = [
+const NEEDS: [(&str, &str); 5] = [
     ("Upgrade a kubeadm cluster by one minor version", "set target=v1.34.2"),
     ("Results", "answer \"cat /etc/app/version\" with \"2.3.0\""),
+    ("Top-level values", "answer \"tenantctl list\" with \"shop\""),
     ("Tasks", "answer \"cat /etc/app/version\" with \"2.3.0\""),
     ("Approvals", "approve \"Are the canaries healthy?\""),
 ];

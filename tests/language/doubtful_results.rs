@@ -26,7 +26,9 @@ fn run(source: &str, steps: &str) -> Option<Ran> {
 
 #[test]
 fn neither_reaches_a_file() {
-    for (source, cause) in [(EMPTY, "would write the empty result"), (MASKED, "contains a secret")] {
+    for (source, cause) in
+        [(EMPTY, "the empty result would count as an answer"), (MASKED, "contains a secret")]
+    {
         for steps in [
             WRITE,
             r#"when x != "old" { ensure line "HERE/file" "a ${x}" }"#,

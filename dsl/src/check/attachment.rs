@@ -1,5 +1,6 @@
 //! Checks `at POINT where CONDITION { }`: the point, the policies, and the steps before and after it.
 
+use super::block::Around;
 use super::expr::{Frame, Here};
 use super::settings::{Ids, Reader};
 use super::step::{one_line, word};
@@ -29,6 +30,7 @@ struct Lines<'a> {
     assignments: Vec<ast::Named>,
     before: Option<&'a ast::Block>,
     after: Option<&'a ast::Block>,
+    during: Vec<&'a ast::Block>,
     may_miss: Option<String>,
 }
 
@@ -56,6 +58,10 @@ impl<'a> Checker<'a> {
 
         // The results of `before` stay in scope for `after`.
         let before = self.attached_steps(&mut frame, lines.before);
+        let mut temporary = Around::default();
+        for block in lines.during {
+            temporary.enclose(self.during(&mut frame, block));
+        }
         // A `let result` in `before` hides the result of the verb.
         if let Some(ty) = self.result_of(&point)
             && frame.locals.get("result").is_none()
@@ -63,7 +69,9 @@ impl<'a> Checker<'a> {
             declare(self, &mut frame, "result", ty, Attachment::RESULT);
             frame.results.insert(Attachment::RESULT);
         }
-        let after = self.attached_steps(&mut frame, lines.after);
+        let mut around =
+            Around { before: Some(before), after: Some(self.attached_steps(&mut frame, lines.after)) };
+        around.enclose(temporary);
 
         // Messages name the attachment by its head and its file.
         let span = written.filter.as_ref().map_or(written.point, |filter| written.point.to(filter.span));
@@ -74,8 +82,8 @@ impl<'a> Checker<'a> {
             policy,
             settings,
             is_one_at_a_time,
-            before,
-            after,
+            before: around.before.unwrap_or_default(),
+            after: around.after.unwrap_or_default(),
             record: None,
             slots: frame.slots,
             may_miss: lines.may_miss,
@@ -140,6 +148,10 @@ impl<'a> Checker<'a> {
             let is_repeated = match &policy.kind {
                 PolicyKind::Before(block) => lines.before.replace(block).is_some(),
                 PolicyKind::After(block) => lines.after.replace(block).is_some(),
+                PolicyKind::During(block) => {
+                    lines.during.push(block);
+                    false
+                }
                 PolicyKind::Allow(what, why) if self.text(*what) == NO_MATCH => {
                     self.references.add(*what, Meaning::Law);
                     let reason = self.plain(why, "the reason").unwrap_or_default();
@@ -157,6 +169,7 @@ impl<'a> Checker<'a> {
                 | PolicyKind::Undo(_)
                 | PolicyKind::Name(_)
                 | PolicyKind::Long
+                | PolicyKind::Handler(_)
                 | PolicyKind::Hosts(_) => {
                     self.report(Problem::NotInAnAttachment(first_word), stmt.span());
                     false
@@ -224,7 +237,7 @@ impl<'a> Checker<'a> {
         }
 
         // A script sees the values of the whole run, so it does not count for a `set` in an attachment.
-        let of_scripts = program.params.iter().filter(|param| self.is_read_by_script(&param.name));
+        let of_scripts = program.params.iter().filter(|param| self.is_read_by_name(&param.name));
         let mut read_anywhere = self.read_by(program, of_scripts.map(|param| param.id).collect());
         read_anywhere.extend(self.canary_setting(program));
         for (_, name) in assigned.iter().filter(|(id, _)| !read_anywhere.contains(id)) {

@@ -1,7 +1,7 @@
 //! Gives a playbook the steps that record on the cluster which `after` of an attachment is unfinished.
 
 use super::Checker;
-use crate::program::{Attachment, Expr, ExprKind, Kind, Policy, Program, RecordingSteps, Step, TaskId};
+use crate::program::{Attachment, Expr, ExprKind, Kind, Program, RecordingSteps, Step, TaskId};
 
 impl Checker<'_> {
     /// Adds them to a program that has its tasks, and names the attachments that need them.
@@ -40,13 +40,6 @@ impl Checker<'_> {
         for (slot, param) in (0..).zip(&task.params) {
             args.push(Expr { kind: ExprKind::Local(slot), ty: param.ty.clone(), span: task.span });
         }
-        Some(Step {
-            result: None,
-            task: TaskId(id),
-            args,
-            policy: Policy::default(),
-            text: task.name.clone(),
-            span: task.span,
-        })
+        Some(Step::new(TaskId(id), args, task.name.clone(), task.span))
     }
 }

@@ -12,7 +12,7 @@ use super::Checker;
 use super::expr::{Frame, Here};
 use super::step::one_line;
 
-/// The steps of the `before` and `after` blocks of a scope or a step.
+/// The steps of the `before` and `after` blocks of a scope or a step, including those that `during` stands for.
 #[derive(Default)]
 pub(super) struct Around {
     pub(super) before: Option<Block>,
@@ -22,6 +22,16 @@ pub(super) struct Around {
 impl Around {
     fn is_empty(&self) -> bool {
         self.before.is_none() && self.after.is_none()
+    }
+
+    /// Puts other steps between these and their scope.
+    pub(super) fn enclose(&mut self, inner: Around) {
+        if let Some(before) = inner.before {
+            self.before.get_or_insert_default().0.extend(before.0);
+        }
+        if let Some(after) = inner.after {
+            self.after.get_or_insert_default().0.splice(..0, after.0);
+        }
     }
 
     /// Puts these steps around a step, if there are any.
@@ -48,6 +58,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the block of a scope, and keeps its `before` and `after` apart. `in_lane` is true inside the lane of a node.
+    /// The results of a stage stay in its frame, for later stages.
     pub(super) fn scope_of(
         &mut self,
         frame: &mut Frame<'a>,
@@ -61,6 +72,9 @@ impl<'a> Checker<'a> {
         for stmt in &block.stmts {
             match stmt {
                 Written::Policy(policy) if has_step && is_approval(policy) => {}
+                // `stage` checks it.
+                Written::Policy(ast::Policy { kind: PolicyKind::Handler(_), .. })
+                    if frame.stage == Some(block.span) => {}
                 Written::Policy(policy) if has_step => self.report(Problem::PolicyNotFirst, policy.span),
                 Written::Policy(policy) if matches!(policy.kind, PolicyKind::After(_)) => after.push(policy),
                 Written::Policy(policy) => policies.push(policy),
@@ -78,10 +92,14 @@ impl<'a> Checker<'a> {
 
         // The `after` block can use the results of the steps before it.
         let (_, closing) = self.policies(frame, &after);
-        around.after = closing.after;
+        if let Some(after) = closing.after {
+            around.after.get_or_insert_default().0.extend(after.0);
+        }
         self.note_bracket(&[policies, after].concat());
 
-        frame.locals.truncate(outer_locals);
+        if frame.stage != Some(block.span) {
+            frame.locals.truncate(outer_locals);
+        }
         frame.in_lane = was_in_lane;
         (policy, around, body)
     }
@@ -143,7 +161,9 @@ impl<'a> Checker<'a> {
                 Written::Step(step) => {
                     stmts.extend(self.whole_step(frame, step).map(|(step, around)| around.around_step(step)));
                 }
-                Written::Let(name, step) => stmts.extend(self.binding(frame, *name, step, block.span)),
+                Written::Let(name, ty, step) => {
+                    stmts.extend(self.binding(frame, *name, ty.as_deref(), step, block.span))
+                }
                 Written::Each(each) => {
                     stmts.extend(self.each(frame, each).map(|e| Stmt::Each(Box::new(e))));
                 }
@@ -184,7 +204,7 @@ impl<'a> Checker<'a> {
         let task = TaskId(self.tasks.iter().position(waits)? as u32);
 
         let text = one_line(self.text(line.span));
-        Some(Stmt::Step(Step { result: None, task, args: Vec::new(), policy, text, span: line.span }))
+        Some(Stmt::Step(Step { policy, ..Step::new(task, Vec::new(), text, line.span) }))
     }
 
     pub(super) fn whole_step(
@@ -194,6 +214,16 @@ impl<'a> Checker<'a> {
     ) -> Option<(Step, Around)> {
         let step = self.step(frame, written);
         let step = self.keep(step);
+        self.with_block(frame, step, written)
+    }
+
+    /// Checks the block of a step, also if the step itself has an error.
+    pub(super) fn with_block(
+        &mut self,
+        frame: &mut Frame<'a>,
+        step: Option<Step>,
+        written: &'a ast::Step,
+    ) -> Option<(Step, Around)> {
         let (policy, around) = match &written.block {
             Some(block) if step.is_some() || has_only_policy(block) => self.only_policy(frame, block),
             Some(block) => {
@@ -257,7 +287,13 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks `on failure { }`, which must contain exactly one step that decides how the run continues.
-    pub(super) fn handler(&mut self, module: usize, event: Span, block: &'a ast::Block) -> Option<OnFailure> {
+    pub(super) fn handler(
+        &mut self,
+        module: usize,
+        event: Span,
+        block: &'a ast::Block,
+        is_of_stage: bool,
+    ) -> Option<OnFailure> {
         let mut frame = Frame { handler: true, ..Frame::of(module) };
         let [Written::Step(written)] = block.stmts.as_slice() else {
             self.report(Problem::HandlerNeedsDecision, event);
@@ -281,7 +317,7 @@ impl<'a> Checker<'a> {
                 Some(OnFailure::Continue(u32::try_from(*n).unwrap_or(u32::MAX)))
             }
             // The plan gets the number from the parameter.
-            ("continue", Some((ExprKind::Param(id), _))) => {
+            ("continue", Some((ExprKind::Param(id), _))) if !is_of_stage => {
                 self.params[*id as usize].role = Some(ParamRole::Failures);
                 Some(OnFailure::Continue(0))
             }

@@ -84,6 +84,7 @@ impl<'a> Checker<'a> {
         match over {
             Type::Nodes => Some(Type::Node),
             Type::List(of) => Some((**of).clone()),
+            Type::Optional(list) if matches!(**list, Type::List(_)) => self.element_type(each, list),
             other => {
                 let mut problem = Problem::NotIterable(&other.describe()).at(each.over.span);
                 if matches!(other, Type::Record(fields) if fields.iter().any(|(name, _)| name == "nodes")) {

@@ -36,6 +36,12 @@ pub(super) struct Frame<'a> {
     pub(super) results: BTreeSet<u32>,
     /// Those of them that have `.changed` in addition to their value.
     pub(super) changes: BTreeSet<u32>,
+    /// Those of them that earlier stages give, each with the name in its `let`.
+    pub(super) inherited: Vec<(u32, Span)>,
+    /// The result of the step whose block is being checked. Only its `undo` can use it.
+    pub(super) own_result: Option<(&'a str, Type, u32)>,
+    /// The block of the stage that contains the expression.
+    pub(super) stage: Option<Span>,
     /// The meaning of `here`.
     pub(super) here: Here,
     /// Whether the expression is in the condition of a `where`.
@@ -59,6 +65,11 @@ impl Frame<'_> {
     /// Returns the frame of an item with which a module changes the playbook.
     pub(super) fn of_extension(module: usize) -> Self {
         Frame { sees_playbook: true, ..Frame::of(module) }
+    }
+
+    /// Returns whether a slot has the result of an earlier stage.
+    pub(super) fn inherits(&self, slot: u32) -> bool {
+        self.inherited.iter().any(|(own, _)| *own == slot)
     }
 }
 
@@ -177,6 +188,10 @@ impl<'a> Checker<'a> {
             let ty = self.field(fields, name)?;
             return Ok(Expr { kind: ExprKind::Field(Box::new(of), text.to_string()), ty, span });
         }
+        let is_result = matches!(of.kind, ExprKind::Local(slot) if frame.results.contains(&slot));
+        if of.ty == Type::Text && (is_result || matches!(of.kind, ExprKind::Reading(_))) {
+            return Err(Problem::FieldOfString { name: self.text(of.span), field: text }.at(of.span));
+        }
         self.in_time(frame, &of, "the node of a fact")?;
         let ty = fact(text).ok_or_else(|| Problem::UnknownFact(text).at(name).suggest(text, fact_names()))?;
         self.references.add(name, Meaning::Fact);
@@ -257,6 +272,7 @@ impl<'a> Checker<'a> {
             ExprKind::Param(id) => {
                 self.note_use(id, variable.span);
                 self.references.add(variable.span, Meaning::Param(id));
+                return self.with_reading_marked(id, variable);
             }
             ExprKind::Local(slot) => self.references.add_local(variable.span, slot),
             _ => {}
@@ -542,7 +558,19 @@ impl<'a> Checker<'a> {
 
     /// Checks `set where cond`.
     fn filter(&mut self, frame: &Frame<'a>, set: &ast::Expr, cond: &ast::Expr, span: Span) -> Checked {
-        let set = self.expr(frame, set, Some(&Type::Nodes));
+        let written = self.text(set.span);
+        let variable = self.variable(frame, written.split('.').next().unwrap_or(written), set.span);
+        let is_data =
+            variable.is_some_and(|found| matches!(found.ty.bare(), Type::List(_) | Type::Record(_)));
+        let set = match self.expr(frame, set, Some(&Type::Nodes)) {
+            Err(problem) if is_data => {
+                let hint = format!(
+                    "`where` selects only nodes; write `each item in {written} {{ if CONDITION {{ ... }} }}`"
+                );
+                return Err(problem.only_hint(&hint));
+            }
+            set => set,
+        };
         let cond = self.boolean(&Frame { it: true, ..frame.clone() }, cond);
         let (set, cond) = self.both(set, cond)?;
         self.in_time(frame, &set, "the set of a `where`")?;

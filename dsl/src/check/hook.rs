@@ -130,7 +130,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the verb through which a step changes something.
-    fn changes(&self, step: &Step, depth: usize) -> Option<String> {
+    pub(super) fn changes(&self, step: &Step, depth: usize) -> Option<String> {
         let task = &self.tasks[step.task.0 as usize];
         match &task.body {
             TaskBody::Native => (task.header.effect != Effect::Reads).then(|| task.name.clone()),

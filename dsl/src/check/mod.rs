@@ -6,6 +6,7 @@ mod attachment_records;
 mod block;
 mod command_line;
 mod cycle;
+mod during;
 mod each;
 mod expr;
 mod hidden_by_fact;
@@ -19,10 +20,12 @@ mod recovery;
 mod references;
 mod semantic_model;
 mod settings;
+mod stage;
 mod step;
 mod step_result;
 mod task;
 mod template;
+mod top_level_let;
 mod types;
 mod unknown_name;
 mod unknown_verb;
@@ -47,6 +50,7 @@ use load::{Loaded, Module};
 use playbook_test::{Incomplete, Tested};
 use references::References;
 use settings::{Author, ParamIds};
+use stage::StageResult;
 
 pub(crate) use expr::batch_size;
 pub(crate) use references::{Meaning, Reference};
@@ -140,6 +144,10 @@ struct Checker<'a> {
     longest: usize,
     /// The names of all `let`s, with their first place in each file: the step's block, if it has one. Computed on demand.
     lets: OnceCell<HashMap<(FileId, &'a str), Span>>,
+    /// The results in the stages so far that later stages can use, by name.
+    stage_results: FxHashMap<&'a str, Vec<StageResult>>,
+    /// Whether a step has a template, which can read any parameter.
+    has_template: bool,
     /// The number of names of large sets that can still be compared with mistyped ones.
     comparisons: Cell<usize>,
     /// Names whose declaration has an error. References to them are not reported as further errors.
@@ -192,6 +200,8 @@ impl<'a> Checker<'a> {
             scopes: Vec::new(),
             longest: 0,
             lets: OnceCell::new(),
+            stage_results: FxHashMap::default(),
+            has_template: false,
             comparisons: Cell::new(MAX_COMPARISONS),
             broken_names: broken_names.map(|s| loaded.sources.slice(*s)).collect(),
             broken_tasks: HashSet::new(),
@@ -218,6 +228,7 @@ impl<'a> Checker<'a> {
         self.declare(false);
         let assigned = self.set_defaults();
         self.bodies();
+        self.readings();
         let mut program = self.playbook();
         if !self.finish(true) {
             return None;
@@ -243,6 +254,7 @@ impl<'a> Checker<'a> {
         self.declare_settings();
         self.declare(true);
         self.bodies();
+        self.readings();
         if self.finish(false) {
             let program = Program { tasks: std::mem::take(&mut self.tasks), ..Program::default() };
             self.lint(&program);

@@ -23,6 +23,7 @@ impl<'a> Checker<'a> {
         let mut policy = Policy::default();
         let mut stages: Vec<Stage> = Vec::with_capacity(loaded.modules[loaded.playbook].ast.items.len());
         let mut after_names: Vec<Option<&'a [Span]>> = Vec::with_capacity(stages.capacity());
+        let mut blocks = Vec::with_capacity(stages.capacity());
         let mut on_failure = None;
         let mut hooks = Vec::new();
         let mut attachments = Vec::new();
@@ -56,7 +57,7 @@ impl<'a> Checker<'a> {
                 // Only `on failure` is left.
                 ast::Item::On { event, block } => {
                     if Some(module) == with_handler {
-                        let handler = self.handler(module, *event, block);
+                        let handler = self.handler(module, *event, block, false);
                         if on_failure.is_some() {
                             self.duplicate("handler for", *event);
                         }
@@ -81,22 +82,25 @@ impl<'a> Checker<'a> {
                     }
                 }
                 ast::Item::Stage { name, after, block } => {
-                    stages.push(self.stage(module, self.text(*name), *name, block));
+                    stages.push(Stage::new(self.text(*name), *name));
+                    blocks.push(block);
                     after_names.push(after.as_deref());
                 }
                 ast::Item::Use(_)
                 | ast::Item::Base(_)
                 | ast::Item::Set(_)
                 | ast::Item::Param(_)
+                | ast::Item::Let(_)
                 | ast::Item::Task(_)
                 | ast::Item::Broken { .. }
                 | ast::Item::Test(_) => {}
             }
         }
 
-        // Names of stages can be resolved only now, when all stages are known.
-        self.require_title_and_stage(title.as_deref(), &stages);
+        // The order of the stages decides which results each of them can use.
         self.order(&mut stages, &after_names);
+        self.stage_bodies(&mut stages, &blocks);
+        self.require_title_and_stage(title.as_deref(), &stages);
         let mut hooks = self.hooks_with_stages(hooks, &stages);
         let stages = stages_around(stages, &mut hooks, around, around_slots);
 
@@ -200,25 +204,15 @@ impl<'a> Checker<'a> {
             self.found.push(Problem::StageCycle(&names.join(" -> ")).at(stages[cycle[0]].span));
         }
     }
-
-    pub(super) fn stage(&mut self, module: usize, name: &str, span: Span, block: &'a ast::Block) -> Stage {
-        let mut frame = Frame::of(module);
-        let (policy, body) = self.scope(&mut frame, block);
-        Stage { name: name.to_string(), after: Vec::new(), policy, body, slots: frame.slots, span }
-    }
 }
 
 /// Turns the `before` and `after` blocks of the playbook into separate stages.
 fn stages_around(mut stages: Vec<Stage>, hooks: &mut [Hook], around: Around, slots: u32) -> Vec<Stage> {
     let Some(span) = stages.first().map(|stage| stage.span) else { return stages };
-    let stage = |name: &str, body: Block, after: Vec<StageId>| Stage {
-        name: name.to_string(),
-        after,
-        policy: Policy::default(),
-        body,
-        slots,
-        span,
-    };
+    let stage =
+        |name: &str, body: Block, after: Vec<StageId>| Stage { after, body, slots, ..Stage::new(name, span) };
+    let results = around.before.iter().flat_map(Block::steps).filter_map(|step| step.result.as_ref());
+    let inherited = results.map(|result| (result.slot, result.span)).collect();
 
     // The new first stage moves each ID by one, and precedes the stages that followed no other.
     if let Some(before) = around.before {
@@ -240,7 +234,7 @@ fn stages_around(mut stages: Vec<Stage>, hooks: &mut [Hook], around: Around, slo
     if let Some(after) = around.after {
         let is_last = |id: &StageId| stages.iter().all(|stage| !stage.after.contains(id));
         let last: Vec<StageId> = (0..stages.len() as u32).map(StageId).filter(is_last).collect();
-        stages.push(stage("after", after, last));
+        stages.push(Stage { inherited, ..stage("after", after, last) });
     }
     stages
 }
@@ -268,10 +262,10 @@ fn join_branches(stages: &mut [Stage], after_names: &[Option<&[Span]>]) {
 }
 
 /// Returns whether a stage waits for another one, directly or not.
-fn waits_for(stages: &[Stage], stage: StageId, other: StageId) -> bool {
+pub(super) fn waits_for(stages: &[Stage], stage: StageId, other: StageId) -> bool {
     let mut seen = FxHashSet::default();
     let mut next = vec![stage];
-    while let Some(id) = next.pop() {
+    while let Some(id) = next.pop().filter(|_| !seen.contains(&other.0)) {
         next.extend(stages[id.0 as usize].after.iter().filter(|earlier| seen.insert(earlier.0)));
     }
     seen.contains(&other.0)

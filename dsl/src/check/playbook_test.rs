@@ -255,6 +255,7 @@ impl<'a> Checker<'a> {
             Subject::File | Subject::Steps(_) => (true, self.params.clone()),
             Subject::Other(program) => (false, program.params.clone()),
         };
+        let params = Vec::from_iter(params.into_iter().filter(|param| param.definition.is_none()));
         let names = || params.iter().map(|p| p.name.as_str());
 
         let mut set: Vec<(String, String)> = Vec::with_capacity(values.len());
@@ -266,7 +267,7 @@ impl<'a> Checker<'a> {
                 continue;
             };
             if is_in_this_file {
-                self.references.add(*name, Meaning::Param(index as u32));
+                self.references.add(*name, Meaning::Param(params[index].id));
             }
             let text = params[index].name.as_str();
             if set.iter().any(|(known, _)| known == text) {

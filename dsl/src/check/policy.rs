@@ -23,6 +23,8 @@ impl<'a> Checker<'a> {
     pub(super) fn policies(&mut self, frame: &mut Frame<'a>, lines: &[&'a ast::Policy]) -> (Policy, Around) {
         let mut policy = Policy::default();
         let mut around = Around::default();
+        let mut temporary = Around::default();
+        let own_result = frame.own_result.take();
         for line in lines {
             // Store the value of the line, and find out whether an earlier line has set it.
             let is_repeated = match &line.kind {
@@ -30,9 +32,19 @@ impl<'a> Checker<'a> {
                 PolicyKind::Retry(times, backoff) => {
                     policy.retry.replace(self.retry(*times, *backoff)).is_some()
                 }
-                PolicyKind::Undo(block) => policy.undo.replace(self.undo(frame, block)).is_some(),
+                PolicyKind::Undo(block) => {
+                    policy.undo.replace(self.undo(frame, block, own_result.clone())).is_some()
+                }
                 PolicyKind::Before(block) => around.before.replace(self.inner(frame, block)).is_some(),
                 PolicyKind::After(block) => around.after.replace(self.inner(frame, block)).is_some(),
+                PolicyKind::During(block) => {
+                    temporary.enclose(self.during(frame, block));
+                    false
+                }
+                PolicyKind::Handler(_) => {
+                    self.report(Problem::MisplacedHandler, line.span);
+                    false
+                }
                 PolicyKind::Name(text) => {
                     let text = self.expr(frame, text, Some(&Type::Text));
                     let text = self.keep(text);
@@ -66,6 +78,7 @@ impl<'a> Checker<'a> {
                 self.duplicate_line("policy", line.span);
             }
         }
+        around.enclose(temporary);
         (policy, around)
     }
 
@@ -138,7 +151,12 @@ impl<'a> Checker<'a> {
         None
     }
 
-    fn undo(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> Block {
+    fn undo(
+        &mut self,
+        frame: &mut Frame<'a>,
+        block: &'a ast::Block,
+        own_result: Option<(&'a str, Type, u32)>,
+    ) -> Block {
         if block.stmts.is_empty() {
             self.report(Problem::EmptyUndo, block.span);
         }
@@ -146,7 +164,12 @@ impl<'a> Checker<'a> {
         self.only_planned_steps(block);
         // `no_interruption` has already reported each window in this block, so do not report it again.
         let in_lane = std::mem::replace(&mut frame.in_lane, false);
+        let outer_locals = frame.locals.len();
+        if let Some((name, ty, slot)) = own_result {
+            frame.locals.push(name, (ty, slot));
+        }
         let block = self.inner(frame, block);
+        frame.locals.truncate(outer_locals);
         frame.in_lane = in_lane;
         block
     }

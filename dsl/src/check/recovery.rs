@@ -4,8 +4,7 @@
 use super::Checker;
 use super::whole_run::changes_cluster;
 use crate::program::{
-    Claim, Effect, FIRST_WORKERS, Kind, Policy, Program, RUN_SETTINGS, Step, Stmt, TURN_OFF, Task, TaskBody,
-    TaskId,
+    Claim, Effect, FIRST_WORKERS, Kind, Program, RUN_SETTINGS, Step, Stmt, TURN_OFF, Task, TaskBody, TaskId,
 };
 
 impl Checker<'_> {
@@ -53,14 +52,8 @@ impl Checker<'_> {
         let is_shipped = |task: &Task| self.loaded.is_shipped(task.span.file.0 as usize);
         let mut tasks = (0..).zip(&program.tasks);
         let (id, task) = tasks.find(|(_, task)| task.header.kind == kind && is_shipped(task))?;
-        Some(Step {
-            result: None,
-            task: TaskId(id),
-            args: task.params.iter().filter_map(|param| param.default.clone()).collect(),
-            policy: Policy::default(),
-            text: task.name.clone(),
-            span: task.span,
-        })
+        let args = task.params.iter().filter_map(|param| param.default.clone()).collect();
+        Some(Step::new(TaskId(id), args, task.name.clone(), task.span))
     }
 }
 

@@ -88,12 +88,24 @@ impl References {
         if !self.is_active {
             return;
         }
+        self.assign(slot, Some(self.locals.len() as u32));
+        self.add(span, Meaning::Local(self.locals.len() as u32));
+        self.locals.push(LocalVariable { name: name.to_string(), ty: ty.clone(), span, within });
+    }
+
+    /// Records which variable a slot holds.
+    pub(super) fn assign(&mut self, slot: u32, local: Option<u32>) {
         let slot = slot as usize;
         if self.slots.len() <= slot {
             self.slots.resize(slot + 1, None);
         }
-        self.slots[slot] = Some(self.locals.len() as u32);
-        self.add(span, Meaning::Local(self.locals.len() as u32));
-        self.locals.push(LocalVariable { name: name.to_string(), ty: ty.clone(), span, within });
+        self.slots[slot] = local;
+    }
+
+    /// Keeps the variable in a slot in scope up to an offset, and returns it.
+    pub(super) fn extend_scope(&mut self, slot: u32, end: u32) -> Option<u32> {
+        let local = (*self.slots.get(slot as usize)?)?;
+        self.locals[local as usize].within.end = end;
+        Some(local)
     }
 }

@@ -11,8 +11,8 @@ use crate::ast;
 use crate::diagnostic::Diagnostic;
 use crate::messages::{Problem, name_list};
 use crate::program::{
-    Block, Expr, ExprKind, Param, ParamRole, Policy, Program, Step, Stmt, Task, TaskBody, Timeout,
-    WindowPolicy,
+    Block, Definition, Expr, ExprKind, Param, ParamRole, Policy, Program, Step, Stmt, Task, TaskBody,
+    Timeout, WindowPolicy,
 };
 use crate::span::Span;
 use crate::value::Type;
@@ -68,8 +68,10 @@ impl<'a> Checker<'a> {
                 }
             }
             for item in &loaded.modules[module].ast.items {
-                if let ast::Item::Param(param) = item {
-                    self.declare_param(module, param);
+                match item {
+                    ast::Item::Param(param) => self.declare_param(module, param),
+                    ast::Item::Let(value) => self.declare_let(module, value),
+                    _ => {}
                 }
             }
         }
@@ -83,10 +85,8 @@ impl<'a> Checker<'a> {
             return;
         };
 
-        // The name can be in scope already. That is an error only if this file has declared it.
-        let same_name = self.param_scopes[module].get(name);
-        if same_name.is_some_and(|id| file_of(&self.params[*id as usize]) == module) {
-            return self.duplicate("parameter", param.name);
+        if self.is_declared_twice(module, "parameter", param.name) {
+            return;
         }
         // `param soak: duration = soak` only shows a setting to the readers of a playbook.
         let names_itself = param.default.as_ref().is_some_and(|default| self.text(default.span) == name);
@@ -103,29 +103,49 @@ impl<'a> Checker<'a> {
         let default = match &param.default {
             Some(default) => {
                 let expr = self.default_value(&Frame::of_extension(module), default, &ty);
-                self.keep(expr)
+                self.keep(expr).inspect(|default| self.refuse_reading(default, "the default of a parameter"))
             }
             None if matches!(ty, Type::Optional(_)) => Some(none(&ty, param.span)),
             None => None,
         };
+        self.add_param(module, param.name, param.span, ty).default = default;
+    }
 
+    /// Reports a name that the same file has declared before. That of another file is only hidden.
+    pub(super) fn is_declared_twice(&mut self, module: usize, what: &'static str, name: Span) -> bool {
+        let same_name = self.param_scopes[module].get(self.text(name));
+        let is_twice = same_name.is_some_and(|id| file_of(&self.params[*id as usize]) == module);
+        if is_twice {
+            self.duplicate(what, name);
+        }
+        is_twice
+    }
+
+    /// Adds a name without a value to the scope of its module. `item` is its whole declaration.
+    pub(super) fn add_param(&mut self, module: usize, name: Span, item: Span, ty: Type) -> &mut Param {
         let id = self.params.len() as u32;
-        let doc = task::param_doc(self.loaded.sources.text(param.name.file), param.span);
-        self.param_scopes[module].insert(name, id);
-        self.references.add(param.name, Meaning::Param(id));
-        let name = name.to_string();
-        self.params.push(Param {
+        let text = self.name(name, Meaning::Param(id));
+        self.param_scopes[module].insert(text, id);
+
+        let param = Param {
             id,
-            name,
+            name: text.to_string(),
             ty,
-            default,
-            doc,
-            span: param.name,
+            default: None,
+            doc: task::param_doc(self.loaded.sources.text(name.file), item),
+            span: name,
             role: None,
+            definition: None,
             set_at: None,
             is_setting: module != self.loaded.playbook,
             is_shipped: self.author(module) != Author::User,
-        });
+        };
+        self.params.push_mut(param)
+    }
+
+    /// Returns the parameters and settings, without the top-level `let` items.
+    pub(super) fn settable(&self) -> impl Iterator<Item = &Param> {
+        self.params.iter().filter(|param| param.definition.is_none())
     }
 
     /// Returns the parameter or setting that a name means in a frame.
@@ -153,7 +173,7 @@ impl<'a> Checker<'a> {
 
     /// Returns the parameter or setting to which `set` gives a value. As in `--set`, it can belong to any file.
     pub(super) fn assigned_id(&self, name: &str) -> Option<u32> {
-        let named = self.params.iter().filter(|param| param.name == name);
+        let named = self.settable().filter(|param| param.name == name);
         named.min_by_key(|param| self.author(file_of(param))).map(|param| param.id)
     }
 
@@ -166,10 +186,11 @@ impl<'a> Checker<'a> {
         let text = self.text(*name);
         let Some(id) = self.assigned_id(text) else {
             if !self.broken_names.contains(text) {
-                let known: Vec<&str> = self.params.iter().map(|param| param.name.as_str()).collect();
+                let known: Vec<&str> = self.settable().map(|param| param.name.as_str()).collect();
                 let problem =
                     Problem::UnknownSetting { name: text, known: &name_list(known.iter().copied()) };
-                self.found.push(problem.at(*name).suggest(text, known));
+                let problem = problem.at(*name).suggest(text, known);
+                self.found.push(problem);
             }
             return None;
         };
@@ -179,7 +200,9 @@ impl<'a> Checker<'a> {
             [value] => self.default_value(frame, value, &ty),
             values => self.joined(frame, values, &ty),
         };
-        Some((id, self.keep(value)?))
+        let value = self.keep(value)?;
+        self.refuse_reading(&value, "the value of a `set`");
+        Some((id, value))
     }
 
     /// Replaces defaults by the values of each `set` at the top level of a file. The last one wins. Returns what they set.
@@ -230,10 +253,10 @@ impl<'a> Checker<'a> {
 
         let mut found = Vec::new();
         for param in &self.params {
-            let is_needed = !is_shipped(param) || read.contains(&param.id);
+            let is_needed = param.definition.is_none() && (!is_shipped(param) || read.contains(&param.id));
             let may_be_hidden = is_needed && self.author(file_of(param)) != Author::User;
             let hider =
-                if may_be_hidden { self.params.iter().find(|other| self.hides(other, param)) } else { None };
+                if may_be_hidden { self.settable().find(|other| self.hides(other, param)) } else { None };
             if is_needed && hider.is_none() {
                 program.params.push(param.clone());
                 continue;
@@ -250,7 +273,8 @@ impl<'a> Checker<'a> {
 
         // The parameters of the playbook come first, and the shipped settings last.
         program.params.sort_by_key(|param| (!is_of_playbook(param), is_shipped(param)));
-        found.extend(self.name_conflicts(&program.params));
+        found.extend(self.name_conflicts(program.params.iter()));
+        found.extend(self.name_conflicts(program.readings().map(|(param, _)| param)));
         found
     }
 
@@ -263,6 +287,11 @@ impl<'a> Checker<'a> {
             reader.scope(&stage.policy, &stage.body, &mut read);
         }
         program.hooks.iter().for_each(|hook| reader.block(&hook.body, &mut read));
+        for param in &self.params {
+            if let Some(Definition::Reading(Some(step))) = &param.definition {
+                reader.step(step, &mut read);
+            }
+        }
         for attachment in &program.attachments {
             reader.scope(&attachment.policy, &attachment.before, &mut read);
             reader.block(&attachment.after, &mut read);
@@ -274,6 +303,11 @@ impl<'a> Checker<'a> {
         add_reads(program.node_test.iter().flat_map(|step| &step.args), &mut read);
         let is_budget = |param: &&Param| param.role == Some(ParamRole::Failures);
         read.extend(self.params.iter().filter(is_budget).map(|param| param.id));
+        self.with_defaults(read)
+    }
+
+    /// Adds the parameters and settings that the defaults of these read.
+    pub(super) fn with_defaults(&self, mut read: Ids) -> Ids {
         let mut next: Vec<u32> = read.iter().copied().collect();
         while let Some(id) = next.pop() {
             let others = self.params[id as usize].default.iter().flat_map(Expr::params);
@@ -282,8 +316,8 @@ impl<'a> Checker<'a> {
         read
     }
 
-    /// Returns an error for each name that two files declare, because `--set` could not tell them apart.
-    fn name_conflicts(&self, params: &[Param]) -> Vec<Diagnostic> {
+    /// Returns an error for each name that two files declare, because `--set` and the plan could not tell them apart.
+    fn name_conflicts<'p>(&self, params: impl Iterator<Item = &'p Param>) -> Vec<Diagnostic> {
         let mut first: FxHashMap<&str, &Param> = FxHashMap::default();
         let mut found = Vec::new();
         for param in params {
@@ -354,7 +388,7 @@ impl<'p> Reader<'p> {
     }
 
     pub(super) fn step(&mut self, step: &Step, read: &mut Ids) {
-        add_reads(&step.args, read);
+        add_reads(step.args.iter().chain(step.template_variables.iter().map(|(_, value)| value)), read);
         self.policy(&step.policy, read);
         let task = &self.tasks[step.task.0 as usize];
         let TaskBody::Steps { policy, body, gives, .. } = &task.body else {

@@ -8,7 +8,7 @@ use crate::diagnostic::Diagnostic;
 use crate::lexer::{Kind, plain_line_ends, tokens};
 use crate::messages::{Problem, name_list};
 use crate::parse::{EQUALS, SEPARATE_UNIT};
-use crate::program::{Effect, Expr, ExprKind, Policy, Step, Task, TaskId, TaskParam};
+use crate::program::{Effect, Expr, ExprKind, Step, Task, TaskId, TaskParam};
 use crate::span::Span;
 use crate::synonyms;
 use crate::value::Type;
@@ -48,7 +48,8 @@ impl<'a> Checker<'a> {
         }
         self.pass_on(frame, id, &args);
         let text = one_line(self.text(step.span));
-        Ok(Step { result: None, task: TaskId(id), args, policy: Policy::default(), text, span: step.span })
+        let template_variables = self.template_variables(frame, id, &args, step.span);
+        Ok(Step { template_variables, ..Step::new(TaskId(id), args, text, step.span) })
     }
 
     /// Finds the only task whose name and parameters fit a step. Returns its ID with its arguments.

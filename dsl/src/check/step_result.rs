@@ -6,60 +6,117 @@ use std::collections::HashMap;
 
 use crate::ast::{self, Item, Stmt, TaskBody};
 use crate::messages::Problem;
-use crate::program::{self, Binding, Expr, Step, UndoClass};
+use crate::program::{self, Binding, Expr, ExprKind, Role, Step, UndoClass};
 use crate::span::{FileId, Span};
-use crate::value::Type;
+use crate::value::{CHANGED, Type};
 use crate::vocabulary::is_taken;
 
 use super::expr::Frame;
 use super::{Checker, Fallible};
 
 impl<'a> Checker<'a> {
-    /// Checks `let name = STEP`. The name is in scope from here to the end of the block.
+    /// Checks `let name: type = STEP`. The name is in scope in the step's `undo`, and from here to the end of the block.
     pub(super) fn binding(
         &mut self,
         frame: &mut Frame<'a>,
         name: Span,
+        declared: Option<&ast::Type>,
         written: &'a ast::Step,
         block: Span,
     ) -> Option<program::Stmt> {
         let text = self.text(name);
-        let Some((step, around)) = self.whole_step(frame, written) else {
+        let step = self.step(frame, written);
+        let step = self.keep(step);
+        let Some((ty, parsed_as)) = step.as_ref().and_then(|step| self.result_type(step, name, declared))
+        else {
             self.broken_names.insert(text);
-            return None;
+            return self.with_block(frame, step, written).map(|(step, around)| around.around_step(step));
         };
 
-        // The body of the task determines the type of the result.
-        if !self.body(step.task.0 as usize) {
-            // The task calls itself, which is reported separately.
-            self.broken_names.insert(text);
-            return Some(around.around_step(step));
-        }
-        let task = &self.tasks[step.task.0 as usize];
-        let Some(ty) = task.result() else {
-            self.found.push(Problem::NoResult(&task.name).at(written.span));
-            self.broken_names.insert(text);
-            return Some(around.around_step(step));
-        };
-
+        let slot = frame.slots;
+        let task = &self.tasks[step.as_ref()?.task.0 as usize];
         if task.reports_change() && ty != Type::change_report() {
-            frame.changes.insert(frame.slots);
+            frame.changes.insert(slot);
         }
-
         if is_taken(text) {
             self.report(Problem::ReservedName(text), name);
         }
-        if frame.locals.named(text).any(|(_, slot)| frame.results.contains(slot)) {
+        if frame.locals.named(text).any(|(_, slot)| frame.results.contains(slot) && !frame.inherits(*slot)) {
             self.duplicate("result", name);
         }
 
-        let slot = frame.slots;
         frame.slots += 1;
         frame.results.insert(slot);
         self.references.declare(slot, text, &ty, name, Span { start: written.span.end, ..block });
+
+        // In the `undo`, a parameter or a variable with the same name keeps its meaning.
+        let other = self.variable(frame, text, name);
+        let is_free =
+            other.is_none_or(|other| matches!(other.kind, ExprKind::Local(slot) if frame.inherits(slot)));
+        frame.own_result = is_free.then(|| (text, ty.clone(), slot));
+        let checked = self.with_block(frame, step, written);
+        frame.own_result = None;
         frame.locals.push(text, (ty, slot));
-        let result = Some(Binding { name: text.to_string(), slot, span: name });
+
+        let (step, around) = checked?;
+        let result = Some(Binding { name: text.to_string(), slot, parsed_as, span: name });
         Some(around.around_step(Step { result, ..step }))
+    }
+
+    /// Returns the type of a `let` in a block, and its [`Binding::parsed_as`].
+    fn result_type(
+        &mut self,
+        step: &Step,
+        name: Span,
+        declared: Option<&ast::Type>,
+    ) -> Option<(Type, Option<Type>)> {
+        // The body of the task determines the type of the result. A task that calls itself is reported separately.
+        if !self.body(step.task.0 as usize) {
+            return None;
+        }
+        let ty = match declared {
+            Some(declared) => self.ty(declared)?,
+            None => self.tasks[step.task.0 as usize].result().unwrap_or(Type::Text),
+        };
+        let parsed_as = self.parsed_type(step, &ty, name, false);
+        Some((ty, self.keep(parsed_as)?))
+    }
+
+    /// Returns the type as which the output of a step must be parsed, or `None` if its result has the declared type already.
+    pub(super) fn parsed_type(
+        &self,
+        step: &Step,
+        declared: &Type,
+        name: Span,
+        is_top_level: bool,
+    ) -> Fallible<Option<Type>> {
+        let task = &self.tasks[step.task.0 as usize];
+        let given = task.result().ok_or_else(|| Problem::NoResult(&task.name).at(step.span))?;
+        let is_secret_in_plan = is_top_level && given.is_secret();
+        if given == *declared && !is_secret_in_plan {
+            return Ok(None);
+        }
+
+        let refuse = |why: &str, hint: &str| Err(Problem::NotParsable { why, hint }.at(name));
+        let has_nodes = declared.contains(&Type::Node) || declared.contains(&Type::Nodes);
+        if is_secret_in_plan || declared.is_secret() {
+            refuse("a result is stored, so it cannot be a secret", "use `read secret` in a stage")
+        } else if given != Type::Text || matches!(task.body, program::TaskBody::Steps { .. }) {
+            let hint = format!(
+                "write `let {}: {given} = ...`; only the output of a command or a script is parsed",
+                self.text(name)
+            );
+            refuse(&format!("`{}` returns {}", task.name, given.describe()), &hint)
+        } else if declared.contains(&Type::Path) || declared.contains(&Type::Batch) {
+            refuse("output cannot be parsed as a `path` or a `batch`", "use `string` or `number`")
+        } else if has_nodes && !is_top_level {
+            refuse("nodes must be known at plan time", "move the `let` to the top level of the file")
+        } else if matches!(declared.bare(), Type::Record(fields) if fields.iter().any(|(field, _)| field == CHANGED))
+        {
+            refuse("`.changed` says whether the step has made a change", "remove this field from the type")
+        } else {
+            Ok(Some(declared.clone()))
+        }
     }
 
     /// Checks `gives EXPR`, which must be the last statement of a task.
@@ -115,7 +172,7 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Records the parameters that a verb with a header needs when the plan is built: its nodes, and the
+    /// Records the parameters that a verb with a header needs when the plan is built: its nodes, its template, and the
     /// parameters in its claims and in its undo.
     pub(super) fn early_params(&mut self, id: usize) {
         let task = &self.tasks[id];
@@ -129,7 +186,9 @@ impl<'a> Checker<'a> {
         let nodes =
             (0..).zip(&task.params).filter(|(_, param)| matches!(param.ty.bare(), Type::Node | Type::Nodes));
         let nodes = nodes.map(|(slot, _)| slot);
-        let early = parts.into_iter().flat_map(Expr::slots).map(|(slot, _)| slot).chain(nodes);
+        let template = task.header.traits.param(Role::Template).and_then(|name| task.slot_of(name));
+        let early = parts.into_iter().flat_map(Expr::slots).map(|(slot, _)| slot);
+        let early = early.chain(nodes).chain(template.map(|slot| slot as u32));
         self.early.extend(early.map(|slot| (id as u32, slot)));
     }
 
@@ -164,7 +223,11 @@ impl<'a> Checker<'a> {
         if at.end <= first.end {
             return Some(Problem::ResultInOwnBlock(name));
         }
-        let why = "its `let` is in another block, lane or stage, or in a `when` that may be skipped";
+        let why = if self.stage_results.contains_key(name) {
+            "this is not a stage that waits for exactly one such `let`"
+        } else {
+            "its `let` is in another block or lane, or in a `when` that may be skipped"
+        };
         Some(Problem::ResultOutOfScope { name, why })
     }
 
@@ -173,6 +236,7 @@ impl<'a> Checker<'a> {
         for item in self.loaded.modules.iter().flat_map(|module| &module.ast.items) {
             match item {
                 Item::Stage { block, .. } => bindings(block, &mut lets),
+                Item::Let(value) => lets.push((value.name, None)),
                 Item::At(at) => bindings(&at.block, &mut lets),
                 Item::Task(ast::Task { body: TaskBody::Block(block), .. }) => bindings(block, &mut lets),
                 _ => {}
@@ -189,7 +253,7 @@ impl<'a> Checker<'a> {
     pub(super) fn only_planned_steps(&mut self, block: &ast::Block) {
         for stmt in &block.stmts {
             match stmt {
-                Stmt::Let(name, _) => self.report(Problem::NotInAnUndo("`let`"), *name),
+                Stmt::Let(name, ..) => self.report(Problem::NotInAnUndo("`let`"), *name),
                 Stmt::When(_) => self.report(Problem::NotInAnUndo("`when`"), stmt.span()),
                 Stmt::Gives(value) => self.report(Problem::MisplacedGives, value.span),
                 Stmt::Step(_) | Stmt::Each(_) | Stmt::If(_) | Stmt::Parallel(_) | Stmt::Policy(_) => {
@@ -203,7 +267,7 @@ impl<'a> Checker<'a> {
 /// Collects the names that `let` declares in a block, each with the block of its step.
 fn bindings(block: &ast::Block, into: &mut Vec<(Span, Option<Span>)>) {
     for stmt in &block.stmts {
-        if let Stmt::Let(name, step) = stmt {
+        if let Stmt::Let(name, _, step) = stmt {
             into.push((*name, step.block.as_ref().map(|block| block.span)));
         }
         stmt.blocks().into_iter().for_each(|block| bindings(block, into));

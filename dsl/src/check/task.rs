@@ -51,6 +51,7 @@ impl<'a> Checker<'a> {
                 }
                 ast::Item::Use(_)
                 | ast::Item::Param(_)
+                | ast::Item::Let(_)
                 | ast::Item::At(_)
                 | ast::Item::Set(_)
                 | ast::Item::Hosts(_)

@@ -1,8 +1,8 @@
-//! Reports placeholders that kup would pass on as they are: `{{ name }}` in a string, and `${name}` in the content of a file.
+//! Finds the variables of a Jinja template, and reports placeholders that kup would pass on as they are: `{{ name }}` in a string, and `${name}` in the content of a file.
 
 use crate::messages::Problem;
 use crate::node_command::{declares, shell_variables};
-use crate::program::{Expr, ExprKind};
+use crate::program::{Expr, ExprKind, Role};
 use crate::span::Span;
 use crate::value::Value;
 
@@ -14,6 +14,28 @@ use super::settings::{Author, file_of};
 const GO_WORDS: [&str; 4] = ["end", "else", "break", "continue"];
 
 impl<'a> Checker<'a> {
+    /// Returns the variables and top-level values that the template of a step can use, if it has one.
+    pub(super) fn template_variables(
+        &mut self,
+        frame: &Frame<'a>,
+        verb: u32,
+        args: &[Expr],
+        step: Span,
+    ) -> Vec<(String, Expr)> {
+        let task = &self.tasks[verb as usize];
+        let template =
+            task.header.traits.param(Role::Template).and_then(|name| args.get(task.slot_of(name)?));
+        if template.is_none_or(|path| path.kind == ExprKind::Literal(Value::None)) {
+            return Vec::new();
+        }
+        self.has_template = true;
+
+        let values =
+            self.params.iter().filter(|param| param.definition.is_some()).map(|param| param.name.as_str());
+        let names = values.chain(frame.locals.iter().map(|(name, _)| *name));
+        names.filter_map(|name| Some((name.to_string(), self.variable(frame, name, step)?))).collect()
+    }
+
     /// Checks the strings that are written in a step of the playbook. `args` also has the default values of the verb.
     pub(super) fn templates(&mut self, frame: &Frame<'a>, step: Span, args: &[Expr]) {
         for arg in args {

@@ -15,9 +15,11 @@ impl Checker<'_> {
             let used = if file_of(param) == 0 { &self.used_params } else { &self.read_params };
             if !used.contains(&param.id)
                 && self.is_linted(file_of(param))
-                && !self.is_read_by_script(&param.name)
+                && !self.is_read_by_name(&param.name)
             {
-                self.found.push(Problem::UnusedParam(&param.name).at(param.span));
+                let problem =
+                    if param.definition.is_some() { Problem::UnusedResult } else { Problem::UnusedParam };
+                self.found.push(problem(&param.name).at(param.span));
             }
         }
 
@@ -45,8 +47,11 @@ impl Checker<'_> {
         }
     }
 
-    /// Returns whether a script may read a parameter of the playbook, as `params.NAME` or `params["NAME"]`.
-    pub(super) fn is_read_by_script(&self, name: &str) -> bool {
+    /// Returns whether a template or a script may read a parameter of the playbook, as `params.NAME` or `params["NAME"]`.
+    pub(super) fn is_read_by_name(&self, name: &str) -> bool {
+        if self.has_template {
+            return true;
+        }
         self.loaded.modules.iter().flat_map(|module| module.ast.tasks()).any(|task| {
             let TaskBody::Script(span) = &task.body else { return false };
             let script = self.text(*span);

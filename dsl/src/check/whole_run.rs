@@ -51,7 +51,7 @@ impl Checker<'_> {
 
     /// Returns whether a file outside the standard library declares a name.
     pub(super) fn is_shadowed(&self, name: &str) -> bool {
-        self.params.iter().any(|param| param.name == name && !self.loaded.is_shipped(file_of(param)))
+        self.settable().any(|param| param.name == name && !self.loaded.is_shipped(file_of(param)))
     }
 }
 

@@ -168,10 +168,10 @@ impl<'t> Reader<'_, 't> {
                 break;
             }
             let mut piece = self.piece(token, token.text == "{" && is_value(line.pieces.last()));
-            if let [Piece::Token(word), Piece::Token(_)] = line.pieces.as_slice()
-                && word.is("let")
+            if first.is("let")
                 && let Piece::Token(mark) = &mut piece
                 && mark.is("=")
+                && !line.pieces.iter().any(|piece| piece.is("="))
             {
                 // This `=` assigns a result and does not name an argument.
                 mark.kind = Kind::Infix;

@@ -98,8 +98,8 @@ impl Analysis {
                 self.verbs(&mut list, "", may_be_step);
             }
             Context::Setting => {
-                for (at, param) in self.model.params.iter().enumerate() {
-                    let doc = self.describe(Meaning::Param(at as u32), &param.name).unwrap_or_default();
+                for param in self.model.params.iter().filter(|param| param.definition.is_none()) {
+                    let doc = self.describe(Meaning::Param(param.id), &param.name).unwrap_or_default();
                     let label = format!("{}=", param.name);
                     list.add(&label, CompletionKind::Argument, &param.ty.to_string(), &doc);
                 }

@@ -7,19 +7,33 @@ use crate::value::Type;
 use crate::vocabulary::{CLAIMS, CLAUSES, LAWS, options_of};
 
 /// The first words of the top-level items.
-const ITEMS: [&str; 11] =
-    ["use", "playbook", "param", "stage", "task", "native task", "on failure", "test", "at", "set", "hosts"];
+const ITEMS: [&str; 12] = [
+    "use",
+    "playbook",
+    "param",
+    "let",
+    "stage",
+    "task",
+    "native task",
+    "on failure",
+    "test",
+    "at",
+    "set",
+    "hosts",
+];
 
 /// The first words of the lines of an `at`.
-const ATTACHED: [&str; 8] =
-    ["before", "after", "timeout", "retry", "approve", "window", "set", "allow no-match"];
+const ATTACHED: [&str; 9] =
+    ["before", "after", "during", "timeout", "retry", "approve", "window", "set", "allow no-match"];
 
 /// The words that can follow the set of an `each`.
 const AFTER_SET: [&str; 5] = ["where", "order by", "batch=", "canary=", "soak="];
 
 /// The first words of the lines of policy.
-pub(super) const POLICY: [&str; 11] =
-    ["timeout", "retry", "undo", "name", "long", "allow", "approve", "window", "hosts", "before", "after"];
+pub(super) const POLICY: [&str; 12] = [
+    "timeout", "retry", "undo", "name", "long", "allow", "approve", "window", "hosts", "before", "after",
+    "during",
+];
 
 /// The kind of text that is expected at a position.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,7 +141,9 @@ pub(super) fn context(text: &str, byte: usize) -> (Context<'_>, usize) {
 pub(super) fn item_start(text: &str, byte: usize) -> usize {
     let mut end = text[..byte].rfind('\n').map_or(0, |at| at + 1);
     loop {
-        if parse::starts_item(&text[end..]) || parse::starts_outer_item(&text[end..]) {
+        // A `let` is more often a statement. The brackets before it show which it is.
+        let line = &text[end..];
+        if parse::starts_item(line) || (parse::starts_outer_item(line) && !line.starts_with("let")) {
             return end;
         }
         match text[..end].strip_suffix('\n') {
@@ -185,7 +201,8 @@ fn context_after<'t>(
         }
     }
     if let Some(record) = records.last() {
-        return field(&all[*record..]);
+        let is_type = all[from].is("let") && !all[from..].iter().any(|token| token.is("="));
+        return if is_type { binding(&all[from..]) } else { field(&all[*record..]) };
     }
     let line: &[Token<'t>] = if is_new_line && brackets == 0 { &[] } else { &all[from..] };
     match heads.last() {
@@ -227,7 +244,7 @@ fn block_kind(head: &str, depth: usize) -> BlockKind {
         "on" => BlockKind::Handler,
         "test" if depth == 1 => BlockKind::Test,
         "on event" => BlockKind::Hook,
-        "if" | "when" | "else" | "parallel" | "undo" | "before" | "after" => BlockKind::Steps,
+        "if" | "when" | "else" | "parallel" | "undo" | "before" | "after" | "during" => BlockKind::Steps,
         _ => BlockKind::Policy,
     }
 }
@@ -248,6 +265,7 @@ fn item<'t>(text: &'t str, begin: usize, line: &[Token<'t>], start: usize) -> Co
     };
     match (*first, rest) {
         ("use", _) => Context::Module,
+        ("let", _) => binding(line),
         ("set", []) => Context::Setting,
         ("at", []) => Context::Point,
         ("at", ["stage"]) => Context::Stage,
@@ -297,9 +315,8 @@ fn statement<'t>(line: &[Token<'t>], block: BlockKind) -> Context<'t> {
         ["on" | "set" | "fault" | "playbook", ..] if block == BlockKind::Test => Context::Nothing,
         ["answer" | "join" | "leave", ..] if block == BlockKind::Test => test_line(&words),
         ["each", ..] => each(line, &words),
-        ["let", _, "="] => Context::Statement(BlockKind::Result),
-        ["let", _, "=", ..] => step(&line[3..]),
-        ["let", ..] => Context::Nothing,
+        ["let", ..] => binding(line),
+        ["on"] => Context::Keywords(&["failure"]),
         ["else"] => Context::Keywords(&["if", "when"]),
         ["else", "if" | "when", ..] => expression(&line[2..], Purpose::Any),
         ["if" | "when" | "gives", ..] => expression(&line[1..], Purpose::Any),
@@ -307,6 +324,16 @@ fn statement<'t>(line: &[Token<'t>], block: BlockKind) -> Context<'t> {
         ["retry", _] => Context::Keywords(&["backoff"]),
         [first, ..] if POLICY.contains(first) || *first == "parallel" => Context::Nothing,
         _ => step(line),
+    }
+}
+
+/// Returns what can be typed in a `let`.
+fn binding<'t>(line: &[Token<'t>]) -> Context<'t> {
+    match line.iter().position(|token| token.is("=")).map(|equals| &line[equals + 1..]) {
+        Some([]) => Context::Statement(BlockKind::Result),
+        Some(value) => step(value),
+        None if line.last().is_some_and(|last| last.is(":") || last.is("[")) => Context::Type,
+        None => Context::Nothing,
     }
 }
 

@@ -49,7 +49,8 @@ impl Analysis {
                     .unwrap_or_default();
                 let rest = line.split('#').next().unwrap_or_default().trim_end();
                 let doc = if param.doc.is_empty() { String::new() } else { format!("\n{}", param.doc) };
-                format!("{}{doc}", code(&format!("param {}{rest}", param.name)))
+                let keyword = if param.definition.is_some() { "let" } else { "param" };
+                format!("{}{doc}", code(&format!("{keyword} {}{rest}", param.name)))
             }
             Meaning::Local(id) => {
                 let local = model.locals.get(id as usize)?;

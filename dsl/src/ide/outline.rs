@@ -48,6 +48,7 @@ impl Analysis {
         let (kind, name_span, end, block) = match item {
             Item::Playbook { title, span, .. } => (OutlineKind::Playbook, title.span, *span, None),
             Item::Param(param) => (OutlineKind::Param, param.name, param.span, None),
+            Item::Let(value) => (OutlineKind::Param, value.name, value.span, None),
             Item::Stage { name, block, .. } => (OutlineKind::Stage, *name, block.span, Some(block)),
             Item::Task(task) => {
                 let (end, block) = match &task.body {

@@ -65,6 +65,7 @@ fn depends(expr: &Expr) -> bool {
         | ExprKind::Fact(..)
         | ExprKind::Field(..)
         | ExprKind::Not(_)
+        | ExprKind::Reading(_)
         | ExprKind::Text(_)
         | ExprKind::List(_)
         | ExprKind::Record(_)
@@ -78,7 +79,7 @@ fn depends(expr: &Expr) -> bool {
 pub(super) fn when_without_result(subject: &Subject<'_>, found: &mut Lints) {
     // In a task, a parameter can hold a result, so only stages are checked.
     for stage in &subject.program.stages {
-        let mut results = HashSet::new();
+        let mut results: HashSet<u32> = stage.inherited.iter().map(|(slot, _)| *slot).collect();
         for stmt in stage.body.all() {
             match stmt {
                 Stmt::Step(step) => results.extend(step.result.as_ref().map(|result| result.slot)),

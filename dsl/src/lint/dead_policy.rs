@@ -23,6 +23,7 @@ pub(super) fn in_block(subject: &Subject<'_>, found: &mut Lints) {
     }
 
     let (mut place, mut end) = ("", 0);
+    let mut temporary_changes = Vec::new();
     blocks(subject.tree, &mut |owner, block| {
         if block.span.start >= end {
             (place, end) = places.get(&block.span).map_or(("", 0), |place| (*place, block.span.end));
@@ -31,7 +32,17 @@ pub(super) fn in_block(subject: &Subject<'_>, found: &mut Lints) {
             if let PolicyKind::Undo(undo) = &line.kind {
                 places.insert(undo.span, UNDO);
             }
+            if let PolicyKind::Handler(handler) = &line.kind {
+                places.insert(handler.span, HANDLER);
+            }
+            if let PolicyKind::During(block) = &line.kind {
+                temporary_changes.push(block.span.start..block.span.end);
+            }
+
+            // The `undo` of a temporary change also runs without a rollback.
+            let is_temporary = || temporary_changes.iter().any(|range| range.contains(&line.span.start));
             let place = match (&line.kind, place) {
+                (PolicyKind::Undo(_), UNDO) if is_temporary() => continue,
                 (_, HANDLER)
                 | (PolicyKind::Undo(_) | PolicyKind::Name(_), HOOK | UNDO)
                 | (PolicyKind::Long, HOOK) => place,

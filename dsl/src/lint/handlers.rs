@@ -22,7 +22,9 @@ pub(super) fn handler_before_stage(subject: &Subject<'_>, found: &mut Lints) {
 /// K1018: a hook that never does anything, because its event never occurs or because it has no steps. Also a hook for
 /// the end of a run that misses a failure, because `on failure` ends the run in the other way.
 pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut Lints) {
-    let pauses = matches!(subject.program.on_failure, OnFailure::Pause(_) | OnFailure::Continue(_));
+    let program = subject.program;
+    let pauses = matches!(program.on_failure, OnFailure::Pause(_) | OnFailure::Continue(_));
+    let stage_handlers = || program.stages.iter().filter_map(|stage| stage.on_failure.as_ref());
     for item in &subject.tree.items {
         let Item::On { event, block } = item else { continue };
         let words: Vec<&str> = subject.text(*event).split_whitespace().collect();
@@ -33,6 +35,8 @@ pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut Lints) {
             ["node", ..] if !has_loop(subject) => Problem::NodeHookWithoutLoop(&text),
             // An author who reacts to the other failures in another hook may want this one only for its own event.
             ["run", "failed"] if has_hook_for_failures(subject, "waiting") => continue,
+            ["run", "failed"] if stage_handlers().any(|handler| *handler == OnFailure::Abort) => continue,
+            ["run", "waiting"] if stage_handlers().any(|handler| *handler != OnFailure::Abort) => continue,
             ["run", "failed"] if pauses => Problem::FailedHookOfPausedRun,
             ["run", "failed"] if subject.program.on_failure == OnFailure::Rollback => {
                 let Some(verb) = point_of_no_return(subject) else { continue };

@@ -2,6 +2,7 @@
 
 use crate::messages::Problem;
 use crate::program::{Block, Expr, ExprKind, Kind, Read, Step, Task};
+use crate::span::Span;
 use crate::value::Value;
 
 use super::visit::bodies;
@@ -13,12 +14,18 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
         for step in body.steps() {
             if let Some(result) = &step.result
                 && has_unless(step, &program.tasks[step.task.0 as usize])
-                && reads_value(body, gives, result.slot)
+                && (reads_value(body, gives, result.slot) || is_read_by_later_stage(subject, result.span))
             {
                 found.push(Problem::MissingResult(&result.name).at(result.span));
             }
         }
     }
+}
+
+fn is_read_by_later_stage(subject: &Subject<'_>, result: Span) -> bool {
+    subject.program.stages.iter().any(|stage| {
+        stage.inherited.iter().any(|(slot, name)| *name == result && reads_value(&stage.body, None, *slot))
+    })
 }
 
 /// `.changed` does not count, because it is never missing.

@@ -22,6 +22,8 @@ mod visit;
 
 pub use unattended_approval::unattended;
 
+use std::collections::HashSet;
+
 use crate::ast;
 use crate::diagnostic::Diagnostic;
 use crate::program::Program;
@@ -87,6 +89,9 @@ pub(crate) fn lint(subject: &Subject<'_>) -> Vec<Diagnostic> {
         lint(subject, &mut found);
     }
     found.retain(|warning| warning.span.is_none_or(|span| span.file == subject.file));
+    // `during` copies its steps.
+    let mut seen = HashSet::new();
+    found.retain(|warning| seen.insert((warning.span, warning.message.clone())));
     found
 }
 

@@ -19,7 +19,8 @@ const SWITCHES: &str = "disable enable start stop";
 
 pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
     steps(subject, &mut |step, task, _| {
-        let Some(block) = &step.policy.undo else { return };
+        // `during` gives an empty block to the steps that need no undo.
+        let Some(block) = step.policy.undo.as_ref().filter(|block| !block.0.is_empty()) else { return };
         if !matches!(task.header.undo.last(), Some((UndoClass::Itself | UndoClass::By(_), _))) {
             return;
         }

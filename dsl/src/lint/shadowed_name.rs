@@ -14,9 +14,9 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
         scope.push(set.name(), "the set");
     }
     let sets = scope.clone();
-    for param in &subject.program.params {
+    for param in subject.program.params.iter().chain(&subject.program.fixed) {
         if param.span.file == subject.file {
-            scope.push(&param.name, "the parameter");
+            scope.push(&param.name, if param.definition.is_some() { "the value" } else { "the parameter" });
         }
     }
 
@@ -45,7 +45,7 @@ fn within<'s>(subject: &'s Subject<'_>, block: &ast::Block, scope: &mut Names<'s
     for stmt in &block.stmts {
         let known = scope.len();
         let declared = match stmt {
-            ast::Stmt::Let(name, _) => Some((*name, "the result")),
+            ast::Stmt::Let(name, ..) => Some((*name, "the result")),
             ast::Stmt::Each(each) => Some((each.name, "the loop variable")),
             _ => None,
         };

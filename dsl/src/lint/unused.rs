@@ -1,6 +1,6 @@
 //! Lints about modules, variables and parameters that have no use.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use crate::messages::Problem;
 use crate::program::{ExprKind, Policy, Task, TaskBody};
@@ -65,6 +65,8 @@ pub(super) fn unused_task_param(subject: &Subject<'_>, found: &mut Lints) {
 
 /// K1019: a result that is never used.
 pub(super) fn unused_result(subject: &Subject<'_>, found: &mut Lints) {
+    let inherited = subject.program.stages.iter().flat_map(|stage| &stage.inherited);
+    let inherited: HashSet<Span> = inherited.map(|(_, name)| *name).collect();
     for (body, gives) in bodies(subject) {
         let results: Vec<_> = body.steps().filter_map(|step| step.result.as_ref()).collect();
         if results.is_empty() {
@@ -72,7 +74,9 @@ pub(super) fn unused_result(subject: &Subject<'_>, found: &mut Lints) {
         }
         let used = used_slots(&Policy::default(), body, gives);
         for result in results {
-            if !used.contains(&result.slot) {
+            // A declared type checks the output, also if nothing uses it.
+            if !used.contains(&result.slot) && !inherited.contains(&result.span) && result.parsed_as.is_none()
+            {
                 found.push(Problem::UnusedResult(&result.name).at(result.span));
             }
         }

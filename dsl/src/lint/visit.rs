@@ -30,7 +30,7 @@ pub(super) enum Owner<'t> {
     Parallel,
     /// The block after a step, or that of an `at`.
     Step,
-    /// An `undo`, `before` or `after` block.
+    /// An `undo`, `before`, `after` or `during` block.
     Undo,
     /// `on EVENT`
     Handler,
@@ -54,6 +54,7 @@ pub(super) fn blocks<'t>(tree: &'t ast::File, visit: &mut dyn FnMut(Owner<'t>, &
             | ast::Item::Set(_)
             | ast::Item::Hosts(_)
             | ast::Item::Param(_)
+            | ast::Item::Let(_)
             | ast::Item::Broken { .. }
             | ast::Item::Test(_) => {}
         }
@@ -88,9 +89,12 @@ fn within<'t>(owner: Owner<'t>, block: &'t ast::Block, visit: &mut dyn FnMut(Own
             ast::Stmt::Policy(policy) => {
                 if let ast::PolicyKind::Undo(block)
                 | ast::PolicyKind::Before(block)
+                | ast::PolicyKind::During(block)
                 | ast::PolicyKind::After(block) = &policy.kind
                 {
                     within(Owner::Undo, block, visit);
+                } else if let ast::PolicyKind::Handler(block) = &policy.kind {
+                    within(Owner::Handler, block, visit);
                 }
             }
         }

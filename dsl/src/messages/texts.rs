@@ -39,7 +39,7 @@ impl Problem<'_> {
             }
             Problem::UnknownItem(word) => {
                 error(code::K0105, format!("unknown item `{word}`")).label("not a top-level keyword").hint(
-                    "a file can contain `use`, `playbook`, `param`, `stage`, `task`, `on`, `at`, `set`, \
+                    "a file can contain `use`, `playbook`, `param`, `let`, `stage`, `task`, `on`, `at`, `set`, \
                      `hosts` and `test`",
                 )
             }
@@ -93,7 +93,9 @@ impl Problem<'_> {
             Problem::NotReplaced { written, name, is_raw, is_empty } => {
                 let place = if is_raw { " in a `\"` string; `\"\"\"` strings are raw" } else { "" };
                 let text = format!("`{written}` is not interpolated in this command");
-                let hint = format!("write `${{{name}}}`{place}");
+                let is_field = written.starts_with(&format!("${{{name}."));
+                let whole = if is_field { written.to_string() } else { format!("${{{name}}}") };
+                let hint = format!("write `{whole}`{place}");
                 if is_empty {
                     return error(code::K0112, text)
                         .label("the shell replaces this with nothing")
@@ -269,6 +271,8 @@ impl Problem<'_> {
                     .label("incompatible types");
                 if matches!(op, "==" | "!=") && lacks_conversion(left, right) {
                     problem.hint("convert the other side to a string: `\"${name}\"`")
+                } else if matches!(op, "<" | "<=" | ">" | ">=" | "+" | "-") && [left, right].contains(&"a string") {
+                    problem.hint("if the string is a result, declare its type: `let NAME: number = ...`")
                 } else {
                     problem
                 }
@@ -278,6 +282,8 @@ impl Problem<'_> {
                     error(code::K0308, format!("expected a condition, found {found}")).label("not a bool");
                 if found.starts_with("a record") {
                     problem.hint("use one of its fields: `result.field`")
+                } else if found == "a string" {
+                    problem.hint("add a comparison, or declare a result's type: `let NAME: bool = ...`")
                 } else {
                     problem.hint("add a comparison: `==`, `!=`, `<`, `in`")
                 }
@@ -390,6 +396,8 @@ impl Problem<'_> {
                 .label("run-time value");
                 if what.ends_with("`if`") {
                     problem.hint("use `when`, which is evaluated at run time")
+                } else if what.ends_with("`each`") {
+                    problem.hint("read the whole list for the plan with a top-level `let`, and select its items with `if`")
                 } else {
                     problem.hint("results can only be used in arguments, strings and `when`")
                 }
@@ -397,12 +405,32 @@ impl Problem<'_> {
             Problem::ResultOutOfScope { name, why } => {
                 error(code::K0418, format!("result `{name}` is not in scope: {why}"))
                     .label("not in scope")
-                    .hint("a result is in scope from the line after its `let` to the end of that block")
+                    .hint("a result is in scope to the end of its block, and a stage's result also in the stages that wait for it")
             }
             Problem::ResultInOwnBlock(name) => {
-                error(code::K0418, format!("result `{name}` is not available in its own step's block"))
-                    .label("the step can fail before it returns a result")
-                    .hint("have the command save the value to a file, and read that file in the `undo`")
+                error(code::K0418, format!("in its own step's block, result `{name}` is available only in `undo`"))
+                    .label("not in scope")
+                    .hint("use it in the step's `undo`, or in a later step")
+            }
+            Problem::MisplacedHandler => error(code::K0416, "`on failure` is not allowed in this block")
+                .label("not directly in a stage")
+                .hint("move it into the stage's own block, or to the top level of the file"),
+            Problem::FieldOfString { name, field } => {
+                error(code::K0426, format!("`{name}` is a string, so it has no field `{field}`"))
+                    .label("a string")
+                    .hint(format!("to parse JSON, declare its fields: `let {name}: {{ {field}: string }} = ...`"))
+            }
+            Problem::NotParsable { why, hint } => error(code::K0426, why).label("this result").hint(hint),
+            Problem::NotReversible { why, hint } => error(code::K0427, why).label("in `during`").hint(hint),
+            Problem::ChangeInReading(verb) => {
+                error(code::K0428, format!("a top-level `let` runs for the plan, but `{verb}` makes changes"))
+                    .label("not read-only")
+                    .hint("use `read command`, or move the `let` into a stage")
+            }
+            Problem::ReadTooLate { name, user } => {
+                error(code::K0428, format!("{user} is needed before `{name}` is read"))
+                    .label("not read yet")
+                    .hint("only steps and later `let` items can use a value that is read")
             }
             Problem::NoResult(verb) => error(code::K0419, format!("`{verb}` does not return a result"))
                 .label("nothing to bind")
@@ -497,7 +525,7 @@ impl Problem<'_> {
             }
             Problem::NotInAnAttachment(word) => {
                 error(code::K0904, format!("`{word}` is not allowed in `at`")).label("not allowed here").hint(
-                    "an `at` block can contain `before`, `after`, `timeout`, `retry`, `approve`, `window`, \
+                    "an `at` block can contain `before`, `after`, `during`, `timeout`, `retry`, `approve`, `window`, \
                      `set` and `allow no-match`",
                 )
             }

@@ -12,8 +12,8 @@ use pest::pratt_parser::{Assoc, Op as PrattOp, PrattParser};
 use super::foreign_syntax::{NO_TEMPLATES, in_interpolation, is_name};
 use super::{Grammar, Rule, part_starts, syntax_error};
 use crate::ast::{
-    Arg, At, Block, Claim, Clause, Each, Expr, ExprKind, File, If, Item, Named, Op, Param, Policy,
-    PolicyKind, Step, Stmt, Task, TaskBody, Type, TypeKind, Undo,
+    Arg, At, Block, Claim, Clause, Each, Expr, ExprKind, File, If, Item, Let, LetValue, Named, Op, Param,
+    Policy, PolicyKind, Step, Stmt, Task, TaskBody, Type, TypeKind, Undo,
 };
 use crate::diagnostic::Diagnostic;
 use crate::lexer::{is_version, plain_line_ends, unindented_lines};
@@ -161,6 +161,15 @@ impl<'t> Builder<'t> {
                 Item::At(Box::new(At { point, filter, block: self.block(next(&mut inner)) }))
             }
             Rule::param_item => Item::Param(self.param(next(&mut inner))),
+            Rule::let_item => {
+                let (name, ty) = self.let_head(&mut inner);
+                let value = next(&mut inner);
+                let value = match value.as_rule() {
+                    Rule::step => LetValue::Reading(self.step(value)),
+                    _ => LetValue::Constant(self.expr(value)),
+                };
+                Item::Let(Box::new(Let { name, ty, value, span }))
+            }
             Rule::stage_item => {
                 let name = self.next_span(&mut inner);
                 let has_after = inner.len() > 1;
@@ -304,7 +313,8 @@ impl<'t> Builder<'t> {
             Rule::each_stmt => Stmt::Each(Box::new(self.each(pair))),
             Rule::let_stmt => {
                 let mut inner = pair.into_inner();
-                Stmt::Let(self.next_span(&mut inner), self.step(next(&mut inner)))
+                let (name, ty) = self.let_head(&mut inner);
+                Stmt::Let(name, ty.map(Box::new), self.step(next(&mut inner)))
             }
             Rule::if_stmt => Stmt::If(self.choice(pair.into_inner())),
             Rule::when_stmt => Stmt::When(self.choice(pair.into_inner())),
@@ -312,6 +322,13 @@ impl<'t> Builder<'t> {
             Rule::parallel_stmt => Stmt::Parallel(self.block(next(&mut pair.into_inner()))),
             _ => Stmt::Policy(self.policy(pair)),
         }
+    }
+
+    /// Builds the name and the type of a `let`, and leaves its value in `inner`.
+    fn let_head(&mut self, inner: &mut Pairs<'_, Rule>) -> (Span, Option<Type>) {
+        let name = self.next_span(inner);
+        let has_type = inner.len() > 1;
+        (name, has_type.then(|| self.ty(next(inner))))
     }
 
     /// Builds an `if` or a `when`. A block follows each condition, and the block of `else` has none.
@@ -372,6 +389,8 @@ impl<'t> Builder<'t> {
             Rule::undo_policy => PolicyKind::Undo(self.block(next(&mut inner))),
             Rule::before => PolicyKind::Before(self.block(next(&mut inner))),
             Rule::after_policy => PolicyKind::After(self.block(next(&mut inner))),
+            Rule::during => PolicyKind::During(self.block(next(&mut inner))),
+            Rule::handler => PolicyKind::Handler(self.block(next(&mut inner))),
             Rule::name_policy => PolicyKind::Name(self.atom(next(&mut inner))),
             Rule::approve => PolicyKind::Approve(self.atom(next(&mut inner))),
             Rule::window => PolicyKind::Window(self.atom(next(&mut inner))),

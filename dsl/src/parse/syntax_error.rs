@@ -116,6 +116,9 @@ pub(super) fn stmt(text: &str, span: Span) -> Diagnostic {
     let word = first_word(text);
     let found = match word {
         "else" => "an `else` without an `if` or `when`".to_string(),
+        "on" if text[word.len()..].trim_start().starts_with("failure") => {
+            return explain(Rule::stmt, text, span);
+        }
         _ if ITEMS.contains(&word) => format!("`{word}`, which is allowed only at the top level of a file"),
         _ => return explain(Rule::stmt, text, span),
     };

@@ -67,6 +67,16 @@ impl Expr {
         ids
     }
 
+    /// Returns whether the expression contains a value that a top-level `let` reads.
+    pub fn has_reading(&self) -> bool {
+        self.any(&mut |part| matches!(part.kind, ExprKind::Reading(_)))
+    }
+
+    /// Returns whether the expression contains the result of a planned step.
+    pub fn has_result(&self) -> bool {
+        self.any(&mut |part| matches!(part.kind, ExprKind::Result(..)))
+    }
+
     /// Returns whether `is` returns true for this expression or any part of it. Stops at the first match.
     pub fn any<'a>(&'a self, is: &mut dyn FnMut(&'a Expr) -> bool) -> bool {
         if is(self) {
@@ -80,7 +90,9 @@ impl Expr {
             | ExprKind::Here
             | ExprKind::Set(_)
             | ExprKind::It => false,
-            ExprKind::Fact(of, _) | ExprKind::Field(of, _) | ExprKind::Not(of) => of.any(is),
+            ExprKind::Fact(of, _) | ExprKind::Field(of, _) | ExprKind::Not(of) | ExprKind::Reading(of) => {
+                of.any(is)
+            }
             ExprKind::Call(_, of) | ExprKind::Text(of) | ExprKind::List(of) => of.iter().any(|of| of.any(is)),
             ExprKind::Record(of) => of.iter().any(|(_, of)| of.any(is)),
             ExprKind::Binary(_, left, right) | ExprKind::Where(left, right) => left.any(is) || right.any(is),
@@ -103,6 +115,8 @@ pub enum ExprKind {
     /// The result of a planned step: the index of the step and the name of the variable. This exists only in
     /// plans; a program has a local instead.
     Result(u32, String),
+    /// A value that a top-level `let` has read. The plan knows it, but commands quote it like a result.
+    Reading(Box<Expr>),
     /// A field of a record: `todo.count`.
     Field(Box<Expr>, String),
     /// The node of the innermost `each`.

@@ -48,6 +48,8 @@ pub enum Role {
     Script,
     /// Data that the step writes, or passes to its script.
     Content,
+    /// A local Jinja file. The plan renders it into the first `content` argument.
+    Template,
     /// The pattern of the lines that the step replaces in its file.
     Replaced,
     /// A command line that succeeds if the work is already done.
@@ -113,7 +115,7 @@ impl Role {
             | Role::Key
             | Role::RuntimePackage
             | Role::Patches => *ty == Type::Text,
-            Role::Script | Role::KubeletConfiguration => *ty == Type::Path,
+            Role::Script | Role::Template | Role::KubeletConfiguration => *ty == Type::Path,
             Role::Content => *ty.element() == Type::Text,
             Role::KeptFiles => matches!(ty, Type::List(of) if **of == Type::Text),
             Role::Sensitive | Role::Running | Role::Force | Role::Tests => *ty == Type::Bool,

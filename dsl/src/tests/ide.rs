@@ -99,7 +99,7 @@ fn completion_in_a_record_proposes_values_but_no_field_names() {
     completes(
         "calm note={ a: 1 } { time¦",
         expect![
-            "timeout for `time`, retry for `time`, undo for `time`, name for `time`, long for `time`, allow for `time`, approve for `time`, window for `time`, hosts for `time`, before for `time`, after for `time`"
+            "timeout for `time`, retry for `time`, undo for `time`, name for `time`, long for `time`, allow for `time`, approve for `time`, window for `time`, hosts for `time`, before for `time`, after for `time`, during for `time`"
         ],
     );
     completes("calm note={ a: [1, 2], ¦", expect![[r#""#]]);
@@ -120,7 +120,7 @@ fn completion_continues_the_first_words_of_a_verb() {
     }
     assert!(!begin.contains("pause"), "only a handler can pause: {begin}");
     expect!["abort, continue, pause, rollback"].assert_eq(&completions("playbook \"p\"\non failure { ¦ }"));
-    expect!["timeout, retry, undo, name, long, allow, approve, window, hosts, before, after"]
+    expect!["timeout, retry, undo, name, long, allow, approve, window, hosts, before, after, during"]
         .assert_eq(&completions(&lane("drain { ¦ }")));
 }
 
@@ -204,7 +204,7 @@ fn completion_proposes_the_names_in_scope() {
 
 #[test]
 fn completion_at_the_top_level_proposes_items_and_their_parts() {
-    expect!["use, playbook, param, stage, task, native task, on failure, test, at, set, hosts"]
+    expect!["use, playbook, param, let, stage, task, native task, on failure, test, at, set, hosts"]
         .assert_eq(&completions("playbook \"p\"\n¦"));
     expect!["std/preflight for `std/ku`, std/optional for `std/ku`, std/schedule for `std/ku`, std/kubeadm for `std/ku`, std/windows for `std/ku`, std/addon for `std/ku`, std/os for `std/ku`, std/validate for `std/ku`, std/gate for `std/ku`, std/notify for `std/ku`, std/runtime for `std/ku`"]
         .assert_eq(&completions("playbook \"p\"\nuse std/etcd, std/ku¦"));

@@ -19,7 +19,7 @@ impl Table {
 pub(crate) const ITEMS: [&str; 8] = ["use", "playbook", "param", "stage", "task", "native", "on", "test"];
 
 /// The keywords that start an item only at the top level of a file. In a block, they start a step or a policy.
-pub(crate) const OUTER_ITEMS: [&str; 3] = ["at", "set", "hosts"];
+pub(crate) const OUTER_ITEMS: [&str; 4] = ["at", "set", "hosts", "let"];
 
 /// The keywords that start a clause of a native task.
 pub(crate) const CLAUSES: &[&str] = &[
@@ -81,9 +81,16 @@ pub(crate) static KEYWORDS: Table = Table(&[
     ),
     ("start", "the start of the run: `stage NAME after start` waits for no other stage"),
     ("before", "steps that run before the enclosing block or step"),
+    (
+        "during",
+        "a temporary change: its steps run before the enclosing block or step, and their `undo` blocks after it",
+    ),
     ("task", "defines a verb from other verbs"),
     ("native", "declares a verb implemented in Rust"),
-    ("on", "handles an event: `on failure { pause \"...\" }`, `on stage workers done { ... }`"),
+    (
+        "on",
+        "handles an event: `on failure { pause \"...\" }`, `on stage workers done { ... }`. A stage can have its own `on failure`",
+    ),
     ("test", "expectations that `kup test` checks on a simulated cluster"),
     ("sim", "the test's simulated cluster: `on sim(3+5@v1.33.4)`"),
     ("seed", "the simulator's random seed"),
@@ -122,7 +129,10 @@ pub(crate) static KEYWORDS: Table = Table(&[
     ("last", "nodes with this fact come last, or those for which the task gives `true`"),
     ("if", "a condition evaluated at plan time"),
     ("else", "the steps to plan if the condition is false"),
-    ("let", "binds a step's result to a name: `let todo = os updates`"),
+    (
+        "let",
+        "names a step's result: `let free: number = read command \"...\"`. At the top level, a constant, or a value that is read for the plan",
+    ),
     ("when", "a condition evaluated at run time; its steps are skipped if it is false"),
     ("parallel", "steps that can run in any order"),
     ("timeout", "the time limit for each attempt"),
@@ -168,7 +178,7 @@ pub(crate) static KEYWORDS: Table = Table(&[
     (
         "argument",
         "assigns roles to parameters: `argument command(line), guard(unless)`. The roles are command, \
-         script, content, replaced, guard, kept_files, sensitive, interval, file, service, running, if_stopped, \
+         script, content, template, replaced, guard, kept_files, sensitive, interval, file, service, running, if_stopped, \
         object, namespace, key, health_scope, force, tests, static_pods, packages, runtime_package, \
         patches, kubelet_configuration, downgrade and emptydir",
     ),
@@ -214,6 +224,7 @@ pub(crate) static POLICIES: Table = Table(&[
     ("window", "window \"Sat 02:00-05:00\""),
     ("before", "before { ... }"),
     ("after", "after { ... }"),
+    ("during", "during { ... }"),
 ]);
 
 /// The lines of a test that can also begin a step, each with an example for hints.

@@ -12,7 +12,7 @@ impl Set {
     }
 
     /// Returns the name, as in a playbook.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Set::Nodes => "nodes",
             Set::ControlPlane => "control_plane",

@@ -33,7 +33,7 @@
 [
   "use" "playbook" "param" "stage" "after" "task" "native" "script" "on" "test" "at"
   "each" "in" "order" "by" "last" "if" "else" "when" "parallel" "let"
-  "timeout" "retry" "backoff" "undo" "name" "allow" "hosts" "approve" "window" "before"
+  "timeout" "retry" "backoff" "undo" "name" "allow" "hosts" "approve" "window" "before" "during"
   "reads" "changes" "disrupts" "decides" "needs" "ensures" "follows" "ends" "gives" "prepares" "preflight" "itself" "none"
   "kind" "argument" "property" "takes" "rights" "root" "note" "source"
   "sim" "seed" "fault" "set" "expect" "plan" "failure" "no"

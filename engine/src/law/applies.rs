@@ -48,7 +48,10 @@ fn reads(law: Law, program: &Program, task: &Task, call: &Step) -> bool {
                 || header.effect == Effect::DisruptsNode
                 || (is_command && !is_local(task, call))
         }
-        Law::UndoOrSaySo => program.on_failure == OnFailure::Rollback || !program.attachments.is_empty(),
+        Law::UndoOrSaySo => {
+            program.handlers().any(|handler| *handler == OnFailure::Rollback)
+                || !program.attachments.is_empty()
+        }
     }
 }
 

@@ -16,6 +16,22 @@ pub fn expected_rollback(plan: &Plan, inventory: &Inventory) -> Vec<RollbackStep
     rollback_after(plan, inventory, &undoable(plan), None)
 }
 
+/// Returns the rollback of each stage that has its own.
+pub fn expected_stage_rollbacks(plan: &Plan, inventory: &Inventory) -> Vec<(ScopeId, Vec<RollbackStep>)> {
+    let rollback = |stage| (stage, rollback_after(plan, inventory, &undoable_in(plan, stage), Some(stage)));
+    stages_with_rollback(plan).map(rollback).collect()
+}
+
+pub(super) fn stages_with_rollback(plan: &Plan) -> impl Iterator<Item = ScopeId> {
+    plan.stage_handlers.iter().filter_map(|(stage, _)| plan.stage_with_rollback(*stage))
+}
+
+/// Returns the changes that the rollback of a stage can undo, whatever the earlier stages have done.
+pub(super) fn undoable_in(plan: &Plan, stage: ScopeId) -> Vec<StepId> {
+    let changes = plan.steps_in(stage).filter(|id| plan.step(*id).changes()).collect();
+    until_no_return(plan, stage, changes, &mut HashSet::new())
+}
+
 /// Returns the rollback of one worker past the point of no return. It is empty unless a worker's whole lane can be undone there.
 pub fn expected_worker_rollback(plan: &Plan, inventory: &Inventory) -> Vec<RollbackStep> {
     let is_final = |id: &StepId| plan.step(*id).changes() && matches!(plan.step(*id).undo, Undo::OneWay(_));
@@ -67,7 +83,7 @@ fn rollback_after(
     plan: &Plan,
     inventory: &Inventory,
     changes: &[StepId],
-    lane: Option<ScopeId>,
+    part: Option<ScopeId>,
 ) -> Vec<RollbackStep> {
     let mut run =
         ExpectedRun { plan, places: changes.iter().copied().zip(1..).collect(), cordoned: HashSet::new() };
@@ -87,7 +103,7 @@ fn rollback_after(
     }
 
     let (analysis, servers) = (RollbackAnalysis::of(plan), server_names(inventory));
-    Planner { plan, analysis: &analysis, progress: &run, servers: &servers, lane }
+    Planner { plan, analysis: &analysis, progress: &run, servers: &servers, part }
         .steps(&undos, Replays::default())
 }
 
@@ -152,23 +168,36 @@ pub(super) fn undoable(plan: &Plan) -> Vec<StepId> {
             closed.insert(stage);
         }
 
-        for id in changes_by_stage.remove(&stage).unwrap_or_default() {
-            let step = plan.step(id);
-            if plan.around(step.scope).any(|scope| closed.contains(&scope)) {
-                continue;
-            }
-            if !matches!(step.undo, Undo::OneWay(_)) {
-                undoable.push(id);
-                continue;
-            }
+        let changes = changes_by_stage.remove(&stage).unwrap_or_default();
+        undoable.extend(until_no_return(plan, stage, changes, &mut closed));
+    }
+    undoable
+}
 
-            // A change without an undo ends the way back only where it is certain to run.
-            let undecided = plan.whens(step.scope).find(|(_, branch)| branch.known().is_none());
-            if let Some((branch, _)) = undecided {
-                closed.insert(branch);
-            } else if !step.maybe {
-                closed.insert(stage);
-            }
+/// Returns the changes of a stage up to the first one without an undo. Adds the scopes in which that one ends the way back.
+fn until_no_return(
+    plan: &Plan,
+    stage: ScopeId,
+    changes: Vec<StepId>,
+    closed: &mut HashSet<ScopeId>,
+) -> Vec<StepId> {
+    let mut undoable = Vec::new();
+    for id in changes {
+        let step = plan.step(id);
+        if plan.around(step.scope).any(|scope| closed.contains(&scope)) {
+            continue;
+        }
+        if !matches!(step.undo, Undo::OneWay(_)) {
+            undoable.push(id);
+            continue;
+        }
+
+        // A change without an undo ends the way back only where it is certain to run.
+        let undecided = plan.whens(step.scope).find(|(_, branch)| branch.known().is_none());
+        if let Some((branch, _)) = undecided {
+            closed.insert(branch);
+        } else if !step.maybe {
+            closed.insert(stage);
         }
     }
     undoable

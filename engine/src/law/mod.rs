@@ -35,7 +35,7 @@ pub use self::applies::applies_to;
 pub use self::departures::{all_workers_leave, has_only_tainted_workers};
 pub(crate) use self::etcd_quorum::unanswered;
 pub use self::etcd_quorum::{ServerProblem, ServerSeverity, is_server, takes_server_away};
-pub use self::expected_rollback::{expected_rollback, expected_worker_rollback};
+pub use self::expected_rollback::{expected_rollback, expected_stage_rollbacks, expected_worker_rollback};
 use self::facts::Facts;
 pub(crate) use self::live::{
     Conflict, Guard, Places, conflict, drains, full_batch, is_repeatable, minor, own_undo_conflict,
@@ -202,9 +202,8 @@ impl Judge<'_> {
         (!matches!(kind, ScopeKind::Each(lanes) if lanes.is_sequence())).then_some(kind)
     }
 
-    /// Reports steps that a rollback cannot undo, if the playbook has `on failure { rollback }`.
+    /// Reports steps that a rollback cannot undo, if the playbook or their stage has `on failure { rollback }`.
     fn judge_undo(&mut self) {
-        let rolls_back = self.plan.on_failure == OnFailure::Rollback;
         for id in self.plan.ids() {
             let step = self.plan.step(id);
             let Undo::OneWay(why) = &step.undo else { continue };
@@ -212,6 +211,8 @@ impl Judge<'_> {
             // A control plane upgrade cannot have an undo, and the plan shows this point of no return.
             let upgrades_server =
                 Name::Applied.is_in(&step.ensures) || service::upgraded_server(step).is_some();
+            let rolls_back = self.plan.on_failure == OnFailure::Rollback
+                || self.plan.stage_with_rollback(step.scope).is_some();
             let counts = (rolls_back && !upgrades_server) || self.plan.is_attached(id);
             if counts && step.changes() && self.is_new(id, Law::UndoOrSaySo) {
                 let text = format!("the run cannot be rolled back after `{}`: {why}", step.action);

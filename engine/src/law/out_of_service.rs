@@ -118,6 +118,8 @@ impl OutOfService {
             | Event::RunPaused { .. }
             | Event::RollbackStarted { .. }
             | Event::StepRollbackStarted { .. }
+            | Event::StageRollbackStarted { .. }
+            | Event::StageRolledBack { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::NodeRollbackEnded { .. }
             | Event::Stopping { .. }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use dsl::program::{self, Effect};
 
 use super::departures::{room, servers};
-use super::expected_rollback::{in_rollback_order, undoable};
+use super::expected_rollback::{in_rollback_order, stages_with_rollback, undoable, undoable_in};
 use super::needs::{History, RESTORE_FIX, breach, is_in_place, law_of};
 use super::versions::{Versions, own_version};
 use super::{
@@ -24,13 +24,27 @@ pub(super) fn judge<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>) {
     if !plan.steps.iter().any(|step| step.changes() && needs_judging(step, inventory)) {
         return;
     }
-    let steps = undoable(plan);
-    judge_needs(judge, versions, &steps);
+    judge_rollback(judge, versions, &[], &undoable(plan));
 
-    let undos = in_rollback_order(plan, inventory, &steps);
-    judge_outages(judge, &steps, &undos);
+    for stage in stages_with_rollback(plan) {
+        let earlier = plan.stages_before(stage);
+        let stays = |step: &Step| {
+            step.changes() && plan.stage_of(step.scope).is_some_and(|own| earlier.contains(&own))
+        };
+        let kept: Vec<StepId> = plan.ids().filter(|id| stays(plan.step(*id))).collect();
+        judge_rollback(judge, versions, &kept, &undoable_in(plan, stage));
+    }
+}
+
+/// Judges the rollback of some changes. The `kept` ones have come before them, and stay.
+fn judge_rollback<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, kept: &[StepId], steps: &[StepId]) {
+    judge_needs(judge, versions, steps);
+
+    let undos = in_rollback_order(judge.plan, judge.inventory, steps);
+    let run = [kept, steps].concat();
+    judge_outages(judge, &run, &undos);
     judge_departures(judge, &undos);
-    judge_versions(judge, versions, &steps, &undos);
+    judge_versions(judge, versions, &run, &undos);
 }
 
 /// Returns whether the undo of a step can do something else than restore the state before it.

@@ -139,6 +139,12 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
         }
         writeln!(text)?;
     }
+    for (stage, handler) in &plan.stage_handlers {
+        writeln!(text, "handler {} {handler:?}", stage.0)?;
+    }
+    for id in &plan.parsed_results {
+        writeln!(text, "parses {} {:?}", id.0, plan.step(*id).gives)?;
+    }
     for wait in &plan.repeated_waits {
         writeln!(text, "repeats {}", wait.0)?;
     }
@@ -161,6 +167,11 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
 
 /// Describes the scripts, files, tables, gates and hosts that the steps use.
 fn describe_inputs(plan: &Plan, text: &mut Text) -> fmt::Result {
+    for (name, value) in &plan.readings {
+        write!(text, "read {name:?} ")?;
+        describe_value(value, text)?;
+        writeln!(text)?;
+    }
     for (name, script) in &plan.scripts {
         writeln!(text, "script {name:?} {script:?}")?;
     }

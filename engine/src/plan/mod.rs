@@ -17,6 +17,7 @@ mod drains;
 pub mod effects;
 mod expected_work;
 mod explicit_refusal;
+mod flowchart;
 mod lanes;
 mod new_settings;
 mod placeholders;
@@ -59,17 +60,21 @@ pub use self::attachments::{AttachedBlock, IdleLine, OwnValue, PlanAttachment, o
 pub use self::batches::batches;
 pub use self::branch::Branch;
 pub(crate) use self::build::refuse_missing_facts;
-pub use self::build::{USUAL_ADVICE, build, durations, reads_selected_state, unmatched_attachments};
+pub use self::build::{
+    USUAL_ADVICE, build, build_reading, durations, reads_selected_state, template_syntax_error,
+    unmatched_attachments,
+};
 pub use self::digest::{LocalFiles, WrittenPaths, digest, portable_digest};
 pub(crate) use self::expected_work::unplanned_steps;
 pub use self::expected_work::{ProbeResult, WrappedLane, expect_work};
 pub use self::explicit_refusal::KEEPS_EMPTYDIRS;
+pub use self::flowchart::flowchart;
 pub use self::new_settings::{Edits, NewSettings, PlanPair};
 pub use self::placeholders::{fill, fill_line};
 pub(crate) use self::pool_limits::Limits;
 pub use self::pool_limits::{LaneGroup, LanePool, PoolLimits};
-pub use self::question::Question;
 pub(crate) use self::question::eval_with_results;
+pub use self::question::{Question, parse_result};
 pub use self::result_uses::ResultUse;
 pub use self::scope::{Lanes, Scope, ScopeKind};
 pub use self::show::{at_a_time, legend, names, one_way_reasons, params, show, show_steps, stage_orders};
@@ -93,6 +98,9 @@ pub struct Plan {
     pub title: String,
     /// The parameters of the playbook and the settings of its modules, with their values.
     pub params: IndexMap<String, Value>,
+    /// The values that the playbook's top-level `let` items have read.
+    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
+    pub readings: IndexMap<String, Value>,
     /// Where the value of each parameter comes from, for display. This does not change the plan's digest.
     #[serde(default)]
     pub origins: IndexMap<String, String>,
@@ -105,6 +113,9 @@ pub struct Plan {
     pub graph: StableDiGraph<Vertex, ()>,
     /// The reaction to a step that failed for good.
     pub on_failure: OnFailure,
+    /// The stages that have their own reaction.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stage_handlers: Vec<(ScopeId, OnFailure)>,
     /// The approvals that the run needs, by the gate that waits for them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[serde(serialize_with = "serialize::write_approvals", deserialize_with = "serialize::read_gates")]
@@ -180,6 +191,12 @@ pub struct Plan {
     /// The scripts whose `retry` is written on their step or on the task that calls them. Only these repeat a POST request.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub retried_scripts: BTreeSet<StepId>,
+    /// The steps whose output is parsed as the type in [`Step::gives`].
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub parsed_results: BTreeSet<StepId>,
+    /// Whether a sample replaces output that does not fit its type. A rehearsal has no real output.
+    #[serde(skip)]
+    pub has_sample_results: bool,
     /// The `before` and `after` steps of lanes whose work is done. They run, but do not count as a change of their node.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub around_finished_lanes: BTreeSet<StepId>,
@@ -232,6 +249,8 @@ pub enum PlanNote {
     OnlyCanaries,
     /// These nodes have no value for the fact by which the set is grouped.
     Ungrouped(Vec<String>),
+    /// A list that was read for the plan has no items.
+    NothingRead,
 }
 
 /// A hook: steps that run when something happens during the run.
@@ -309,6 +328,22 @@ impl Plan {
     pub fn turns_off(&self, word: &str) -> bool {
         let Some(Value::List(words)) = self.params.get(program::TURN_OFF) else { return false };
         words.iter().any(|other| other.as_text() == Some(word))
+    }
+
+    /// Returns the reaction to a failure in a scope: that of its stage, or else that of the playbook.
+    pub fn on_failure_in(&self, scope: ScopeId) -> &OnFailure {
+        self.stage_handler(scope).map_or(&self.on_failure, |(_, handler)| handler)
+    }
+
+    /// Returns the stage around a scope, if a failure there rolls back only this stage.
+    pub fn stage_with_rollback(&self, scope: ScopeId) -> Option<ScopeId> {
+        self.stage_handler(scope)
+            .filter(|(_, handler)| *handler == OnFailure::Rollback)
+            .map(|(stage, _)| *stage)
+    }
+
+    fn stage_handler(&self, scope: ScopeId) -> Option<&(ScopeId, OnFailure)> {
+        self.stage_handlers.iter().find(|(stage, _)| self.is_in(scope, *stage))
     }
 
     /// Returns who accepted a finding and why, or `None` if it was not accepted.
@@ -403,6 +438,11 @@ impl Plan {
     /// Returns a scope and the scopes that it contains, in order.
     pub fn within(&self, scope: ScopeId) -> impl Iterator<Item = ScopeId> + '_ {
         self.scope_ids().filter(move |id| self.is_in(*id, scope))
+    }
+
+    /// Returns the steps within a scope, in order.
+    pub(crate) fn steps_in(&self, scope: ScopeId) -> impl Iterator<Item = StepId> + '_ {
+        self.ids().filter(move |id| self.is_in(self.step(*id).scope, scope))
     }
 
     /// Returns all stages, in the order of the text.

@@ -1,15 +1,16 @@
 //! The questions of the run before it opens a lane of `each node in nodes order by leads(node) last`. The steps of a question
-//! are not part of the graph, because the run repeats them.
+//! are not part of the graph, because the run repeats them. A top-level `let` asks its question once, for the plan.
 
 use dsl::eval::{ClusterFacts, Env, eval};
+use dsl::output::parse_output;
 use dsl::program::{Expr, Set};
-use dsl::value::{Value, Version};
+use dsl::value::{Type, Value, Version};
 use serde::{Deserialize, Serialize};
 
 use super::UndoStep;
 use crate::problem::Failure;
 
-/// A question about a lane. If the answer is true, the lane comes last.
+/// Read-only steps, and the value that follows from their results. If it is true for a lane, the lane comes last.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Question {
     /// The name of the task, for display.
@@ -18,14 +19,33 @@ pub struct Question {
     pub steps: Vec<UndoStep>,
     /// The answer. `Result(0, ..)` in it is the result of the first step.
     pub answer: Expr,
+    /// The types as which the output of some steps is parsed, by their index.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parsed_as: Vec<(usize, Type)>,
 }
 
 impl Question {
     /// Returns the answer for the results of the steps.
-    pub fn answer(&self, results: &[Value]) -> Result<bool, Failure> {
-        let answer = eval_with_results(&self.answer, |step| results.get(step as usize).cloned(), |_| None)?;
-        Ok(answer == Value::Bool(true))
+    pub fn answer(&self, mut results: Vec<Value>) -> Result<Value, Failure> {
+        for (index, ty) in &self.parsed_as {
+            if let Some(result) = results.get_mut(*index) {
+                *result = parse_result(result, ty)?;
+            }
+        }
+        eval_with_results(&self.answer, |step| results.get(step as usize).cloned(), |_| None)
     }
+}
+
+/// Parses the output of a step as the type of its `let`.
+pub fn parse_result(output: &Value, ty: &Type) -> Result<Value, Failure> {
+    /// How many characters of the output a failure shows.
+    const SHOWN: usize = 2000;
+
+    let output = output.as_text().unwrap_or_default();
+    parse_output(output, ty).map_err(|why| {
+        Failure::last(format!("the output does not fit its `let`: {why}"))
+            .with_output(output.chars().take(SHOWN).collect::<String>())
+    })
 }
 
 /// Evaluates an expression during a run. `result` returns the result of a step, and `changed` whether it has changed something.

@@ -15,7 +15,7 @@ pub enum ResultUse {
     Condition,
     /// It becomes part of an argument, such as a command line.
     Argument,
-    /// It is written to a file or a field, even if it is empty.
+    /// It is parsed, or written to a file or a field, even if it is empty.
     Content,
 }
 
@@ -41,6 +41,11 @@ impl Plan {
                     *known = found.max(*known);
                 }
             }
+        }
+
+        // An empty list would look like an answer.
+        for id in &self.parsed_results {
+            uses[id.0 as usize] = ResultUse::Content;
         }
         uses
     }

@@ -57,7 +57,7 @@ impl Step {
 
 impl UndoStep {
     /// See [`Step::text_arg`].
-    pub(crate) fn text_arg(&self, role: Role) -> Option<&str> {
+    pub fn text_arg(&self, role: Role) -> Option<&str> {
         text(&self.args, &self.traits, role)
     }
 }

@@ -133,6 +133,12 @@ impl Plan {
                     .chain(&trigger.later_restarts)
                     .all(has_step)
         });
-        are_vertices_valid && are_steps_valid && are_scopes_valid && are_hooks_valid && are_triggers_valid
+        let are_handlers_valid = self.stage_handlers.iter().all(|(stage, _)| has_scope(stage));
+        are_vertices_valid
+            && are_handlers_valid
+            && are_steps_valid
+            && are_scopes_valid
+            && are_hooks_valid
+            && are_triggers_valid
     }
 }

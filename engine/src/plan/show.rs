@@ -103,7 +103,7 @@ fn waits(plan: &Plan, stage: ScopeId, last: &mut BTreeSet<ScopeId>) -> String {
     }
 }
 
-/// Returns the parameters that were given on one line, each with its value and the origin of the value.
+/// Returns the parameters that were given and the values that were read on one line, each with its value and the origin of the value.
 pub fn params(plan: &Plan) -> String {
     let of = |(name, value): (&String, &Value)| match plan.origins.get(name) {
         Some(origin) => format!("{name}={} ({origin})", value.brief()),
@@ -111,7 +111,8 @@ pub fn params(plan: &Plan) -> String {
     };
     let default = Origin::Default.to_string();
     let given = plan.params.iter().filter(|(name, _)| plan.origins.get(*name) != Some(&default));
-    given.map(of).collect::<Vec<_>>().join("  ")
+    let read = plan.readings.iter().map(|(name, value)| format!("{name}={} (read)", value.brief()));
+    given.map(of).chain(read).collect::<Vec<_>>().join("  ")
 }
 
 /// Writes a line with its indentation, and without spaces at its end.
@@ -435,7 +436,7 @@ pub fn at_a_time(batches: &[usize]) -> String {
 }
 
 /// Returns how many lanes run at once, and how many of them are canaries.
-fn order(lanes: &Lanes) -> String {
+pub(super) fn order(lanes: &Lanes) -> String {
     let mut text = at_a_time(&lanes.batches);
     match lanes.canary {
         0 => return text,

@@ -8,14 +8,14 @@ use crate::params::Origin;
 impl Plan {
     /// Gives spare places to each `each` that takes the default of `batch`. Needs [`Plan::origins`].
     pub fn add_spare_places(&mut self, workers: usize) {
-        let OnFailure::Continue(allowed) = self.on_failure else { return };
-        let places = allowed as usize + 1;
-        // Only a user may take more than half of the workers out of service.
-        if self.is_set("batch") || places > workers.div_ceil(2) {
-            return;
-        }
-
         for each in std::mem::take(&mut self.eaches_with_batch_setting) {
+            let OnFailure::Continue(allowed) = *self.on_failure_in(each) else { continue };
+            let places = allowed as usize + 1;
+            // Only a user may take more than half of the workers out of service.
+            if self.is_set("batch") || places > workers.div_ceil(2) {
+                continue;
+            }
+
             let batch = self.lanes(each).map_or(places, |lanes| lanes.largest_batch());
             if places > batch {
                 self.spare.push((each, places - batch));

@@ -1,9 +1,10 @@
 //! The undo of a step: its claims, and what a rollback repeats around it.
 
-use dsl::program::{Effect, Kind, Retry, Role};
+use dsl::program::{Effect, Kind, Read, Retry, Role};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
+use super::triggers::results;
 use super::{Pairs, Plan, Step, StepId, Undo, UndoStep, Work};
 use crate::claim::{Claim, Name};
 
@@ -90,6 +91,12 @@ impl Plan {
         !self.step(id).undo_after.is_empty() && !self.handlers.contains(&id)
     }
 
+    /// Returns whether the `undo` block of a step uses the step's own result.
+    pub(crate) fn undo_needs_own_result(&self, id: StepId) -> bool {
+        let inputs = self.step(id).undo.steps().iter().flat_map(|undo| undo.later.values());
+        inputs.flat_map(results).any(|used| used == (id, Read::Value))
+    }
+
     /// Returns whether the undo of a step needs the drain and the waits of its lane. kup's other verbs verify their own undos.
     pub fn needs_replay(&self, id: StepId) -> bool {
         let step = self.step(id);
@@ -99,6 +106,11 @@ impl Plan {
 }
 
 impl Step {
+    /// Returns the number of steps at the start of the undo that only restore the files that a command keeps.
+    pub(crate) fn restoring_steps(&self) -> usize {
+        usize::from(self.kind == Kind::Command && !saved_paths(self).is_empty())
+    }
+
     /// Returns whether the step waits for a node or the cluster to be healthy. Old plans have no kind for it.
     pub(crate) fn is_health_wait(&self) -> bool {
         self.effect == Effect::Reads && self.text_arg(Role::HealthScope).is_some()

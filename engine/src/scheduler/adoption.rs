@@ -83,8 +83,7 @@ impl Scheduler {
         let mut undos = AdoptedUndos::default();
 
         // No restart follows the undo of a failed attempt, so it leaves earlier changes pending.
-        let rolls_back =
-            state.rollback_started || state.node_rollback.is_some() || state.step_rollback.is_some();
+        let rolls_back = state.is_in_rollback() || state.step_rollback.is_some();
         let has_adopted =
             self.plan.triggers.iter().any(|trigger| !state.step(trigger.source).adopted.is_empty());
         if !has_adopted || (!rolls_back && self.has_own_change(id)) {

@@ -41,6 +41,7 @@
 //! Undoing      UndoFailed       UndoFailed
 //! UndoFailed   UndoDone         Undone               (a user has undone it by hand)
 //! Done         WorkUndone       Waiting              (a person has undone it: see `redo.rs`)
+//! any          RunResumed       Waiting              (its stage was rolled back: see `stage_reset.rs`)
 //! Done         UndoStarted      Waiting              (of an earlier step, if only its node goes back: see `redo.rs`)
 //!
 //! gate         event            becomes
@@ -64,6 +65,7 @@
 //! RollingBack  Stopping         Stopping
 //! any          NodeRollbackStarted  Stopping
 //! any          StepRollbackStarted  Stopping
+//! any          StageRollbackStarted Stopping
 //! any          RunPaused        Paused
 //! any          RunFinished      Finished
 //! any          RunResumed       Going, or RollingBack once a rollback has started
@@ -108,6 +110,7 @@ impl RunState {
                 self.replays.start(plan);
                 self.mode = Mode::RollingBack;
                 self.node_rollback = None;
+                self.stage_rollback = None;
                 self.step_rollback = None;
                 self.redo.clear();
                 self.close_gates();
@@ -122,6 +125,13 @@ impl RunState {
                 self.mode = Mode::Stopping;
                 self.close_gates();
             }
+            Event::StageRollbackStarted { scope, .. } => {
+                self.stage_rollback = Some(*scope);
+                self.replays.start(plan);
+                self.mode = Mode::Stopping;
+                self.close_gates();
+            }
+            Event::StageRolledBack { scope } => self.note_stage_rolled_back(plan, *scope),
             Event::NodeRollbackEnded { complete, .. } => {
                 if let Some(lane) = self.node_rollback.take()
                     && *complete
@@ -132,6 +142,7 @@ impl RunState {
             }
             Event::RunAborted { .. } => {
                 self.aborted = true;
+                self.stage_rollback = None;
                 self.close_gates();
             }
             Event::RunFinished { outcome } => {
@@ -271,6 +282,9 @@ impl RunState {
         self.mode = if self.rollback_started { Mode::RollingBack } else { Mode::Going };
         self.failed_in_a_row = 0;
         self.close_gates();
+        if let Some(stage) = self.rolled_back_stage.take() {
+            self.reset_stage(plan, stage);
+        }
 
         // The run starts `on run done` anew when it reaches its end.
         self.drop_hooks(plan, |fired| {
@@ -325,6 +339,7 @@ impl RunState {
         if was == StepState::Undone {
             // Nothing of the earlier attempt is left, so the next probe records the state that an undo needs.
             record.undo_state = None;
+            record.value = None;
             record.round = record.undo_attempt;
         }
         // Only an attempt after a backoff continues the count of the retries.
@@ -563,7 +578,7 @@ impl RunState {
     }
 
     /// Forgets the open hooks about progress that has become void.
-    fn drop_hooks(&mut self, plan: &Plan, is_void: impl Fn(Fired) -> bool) {
+    pub(super) fn drop_hooks(&mut self, plan: &Plan, is_void: impl Fn(Fired) -> bool) {
         self.hooks.retain(|_, open| {
             !plan.hooks[open.fired.hook as usize].is_about_progress() || !is_void(open.fired)
         });
@@ -707,7 +722,7 @@ impl RunState {
         &mut self.steps[id.0 as usize]
     }
 
-    fn scope_mut(&mut self, id: ScopeId) -> &mut ScopeRecord {
+    pub(super) fn scope_mut(&mut self, id: ScopeId) -> &mut ScopeRecord {
         &mut self.scopes[id.0 as usize]
     }
 }

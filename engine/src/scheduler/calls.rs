@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use dsl::program::{Expr, ExprKind, Kind, Role, Traits};
+use dsl::program::{Expr, Kind, Role, Traits};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
@@ -12,7 +12,7 @@ use super::{AdoptedUndos, Operation, Scheduler, StepState};
 use crate::check;
 use crate::plan::{Branch, StepId, Undo, eval_with_results, roles};
 use crate::problem::Failure;
-use crate::shell_template::{LinePart, command_line};
+use crate::shell_template::{command_line, line_parts};
 
 /// The arguments of an action by parameter.
 type Arguments = Arc<IndexMap<String, Value>>;
@@ -72,7 +72,8 @@ impl Scheduler {
         let key = with_round(step.key.clone(), record.round);
         let mut actions = vec![(key, &step.action, &step.traits, &step.args, &step.later)];
         if let Undo::Steps(steps) = &step.undo {
-            let undo = steps.iter().enumerate().map(|(i, undo)| {
+            let count = if self.lacks_own_result(id) { step.restoring_steps() } else { steps.len() };
+            let undo = steps.iter().take(count).enumerate().map(|(i, undo)| {
                 let key = with_round(format!("{}/undo/{}", step.key, i + 1), record.undo_round);
                 (key, &undo.action, &undo.traits, &undo.args, &undo.later)
             });
@@ -151,22 +152,11 @@ impl Scheduler {
             return Ok(Value::None);
         }
 
-        let mut parts = Vec::new();
-        self.add_parts(&mut parts, expr)?;
+        let parts = line_parts(expr, &|part| self.value(part))?;
         let line = command_line(&parts, self.has_real_results).map_err(|why| {
             Failure::last(format!("cannot build `{name}`: {}", why.text)).with_hint(why.hint)
         })?;
         Ok(Value::Text(line))
-    }
-
-    fn add_parts(&self, parts: &mut Vec<LinePart>, expr: &Expr) -> Result<(), Failure> {
-        if let ExprKind::Text(inner) = &expr.kind {
-            return inner.iter().try_for_each(|part| self.add_parts(parts, part));
-        }
-
-        let is_result = expr.any(&mut |part| matches!(part.kind, ExprKind::Result(..)));
-        parts.push(LinePart { value: self.value(expr)?, is_result });
-        Ok(())
     }
 
     /// Returns whether the steps of a `when` branch run.
@@ -193,6 +183,14 @@ impl Scheduler {
         })
     }
 
+    /// Returns whether a step has started its work, but has not given the result that its `undo` block needs.
+    pub(super) fn lacks_own_result(&self, id: StepId) -> bool {
+        self.plan.step(id).gives.is_some()
+            && self.has_found_work(id)
+            && self.plan.undo_needs_own_result(id)
+            && self.result(id.0).is_none()
+    }
+
     /// Returns whether a step has read a secret, and returned its source.
     pub fn has_secret_result(&self, id: StepId) -> bool {
         matches!(self.state.step(id).value, Some(Value::Secret(_))) && !self.plan.step(id).can_change()
@@ -212,6 +210,10 @@ impl Scheduler {
         let source = self.plan.steps.get(step as usize)?;
         let gives = source.gives.as_ref()?;
         let record = self.state.step(StepId(step));
+        // Nothing is implied about what a command prints.
+        if self.plan.parsed_results.contains(&StepId(step)) && record.value.is_none() {
+            return None;
+        }
         if record.undo_state.as_ref().is_some_and(check::is_pending) {
             return gives.implied_result(true);
         }

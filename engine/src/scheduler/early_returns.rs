@@ -19,7 +19,7 @@ pub(super) enum EarlyReturn {
 impl RunState {
     /// Adds an event of the run.
     pub(super) fn note_early_return(&mut self, plan: &Plan, event: &Event) {
-        let rolls_back = self.rollback_started || self.node_rollback.is_some();
+        let rolls_back = self.is_in_rollback();
         match event {
             Event::UndoDone { step } if !rolls_back => {
                 let is_drain = service::kept_out(plan.step(*step)).is_some();

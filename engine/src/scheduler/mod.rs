@@ -16,6 +16,7 @@ mod early_returns;
 mod input;
 mod operation;
 mod redo;
+mod stage_reset;
 mod state;
 mod suspect_nodes;
 mod timers;

@@ -9,9 +9,13 @@ use crate::plan::{Plan, StepId, Undo, rollback, service};
 use crate::version_skew::versioned;
 
 impl RunState {
-    /// Records that the undo of a step starts. Does nothing for a step that has not succeeded, or in a rollback of the whole run.
+    /// Records that the undo of a step starts. Does nothing for a step that has not succeeded, or in a rollback of the whole run
+    /// or of a stage.
     pub(super) fn note_undo(&mut self, plan: &Plan, undone: StepId) {
-        if self.rollback_started || !matches!(self.step(undone).state, StepState::Done | StepState::Skipped) {
+        if self.rollback_started
+            || self.stage_rollback.is_some()
+            || !matches!(self.step(undone).state, StepState::Done | StepState::Skipped)
+        {
             return;
         }
         self.add_redo(plan, undone);

@@ -39,6 +39,10 @@ pub struct RunState {
     pub rollback_started: bool,
     /// The lane of the node whose rollback has started and has not ended.
     pub node_rollback: Option<ScopeId>,
+    /// The stage whose rollback has started and is not complete.
+    pub stage_rollback: Option<ScopeId>,
+    /// The stage whose rollback is complete, until the run is resumed and repeats it.
+    pub rolled_back_stage: Option<ScopeId>,
     /// The add-on whose rollback has started and has not ended.
     pub step_rollback: Option<StepId>,
     /// The requests to pause, roll back or abort the run.
@@ -399,6 +403,16 @@ impl RunState {
         self.rollback_started || self.stops.rollback.is_some()
     }
 
+    /// Returns whether the run, a stage or a node is being rolled back.
+    pub fn is_in_rollback(&self) -> bool {
+        self.rollback_started || self.stage_rollback.is_some() || self.node_rollback.is_some()
+    }
+
+    /// Returns whether any rollback is requested or unfinished, also that of an add-on.
+    pub fn has_open_rollback(&self) -> bool {
+        self.goes_back() || self.is_in_rollback() || self.step_rollback.is_some()
+    }
+
     /// Returns whether a user has left out a node.
     pub(super) fn is_excluded(&self, node: &str) -> bool {
         self.excluded_nodes.iter().any(|excluded| excluded == node)
@@ -434,13 +448,13 @@ impl RunState {
         let step = plan.step(failed);
         let is_own_check =
             step.effect == Effect::Reads && step.kind != Kind::Recovery && !failure.is_regression;
-        let ends_run = matches!(plan.on_failure, OnFailure::Rollback | OnFailure::Abort);
+        let ends_run = matches!(plan.on_failure_in(step.scope), OnFailure::Rollback | OnFailure::Abort);
         failure.pauses && !(is_own_check && ends_run)
     }
 
     /// Returns whether `on failure` pauses the run, now that a step has failed.
     pub(super) fn pauses_after(&self, plan: &Plan, failed: StepId) -> bool {
-        match plan.on_failure {
+        match *plan.on_failure_in(plan.step(failed).scope) {
             OnFailure::Pause(_) => true,
             OnFailure::Continue(budget) => {
                 let lane = plan.lane_of(plan.step(failed).scope);

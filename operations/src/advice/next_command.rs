@@ -123,6 +123,9 @@ pub fn approval() -> Proposal {
 /// Returns the next commands that follow from the journal of a run.
 fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     let state = saved.state();
+    if saved.scheduler().awaits_stage_rollback() {
+        return vec![Proposal::new(Remedy::resume(), "roll back the failed stage")];
+    }
     if state.stops.rollback.is_some() {
         // If a step without an undo has started since, `kup rollback` refuses. The run then finishes this step, and pauses.
         let is_possible = saved.scheduler().point_of_no_return().is_none();
@@ -184,6 +187,9 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
         Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
             commands.extend(root_causes::worker_downgrade(saved));
             commands.extend(ways_forward(saved));
+            if state.stage_rollback.is_some() && !needs_decision {
+                commands.extend(skip_of_failed_undo(saved));
+            }
             commands.extend(node_rollbacks(saved));
             commands.extend(root_causes::renewal_of_others(saved));
             let undoes_nothing = saved.kept_certificates().is_some()
@@ -221,7 +227,7 @@ fn resume(saved: &RunRecord) -> Proposal {
     let named = all.iter().filter(|cause| cause.kind != RootCauseKind::Cluster);
     let broken: Vec<String> = named.map(|cause| cause.name.clone()).collect();
 
-    let purpose = if saved.state().goes_back() {
+    let purpose = if saved.state().goes_back() || saved.state().stage_rollback.is_some() {
         "continue the rollback".to_string()
     } else if !addons::skips(saved).is_empty() {
         "after fixing the add-on".to_string()

@@ -131,7 +131,7 @@ impl Simulation {
         Ok(self)
     }
 
-    /// Warns of each answer that fits no command of a plan. An answer can be for a line of a script file, which the plan
+    /// Warns of each answer that fits no command of a plan. An answer can be for a line of a script file or a reading, which the plan
     /// does not have.
     pub fn warn_of_unused_answers(&self, cx: &Context, plan: &Plan) {
         let undos = plan.steps.iter().flat_map(|step| step.undo.steps());
@@ -139,7 +139,8 @@ impl Simulation {
             undos.chain(plan.hooks.iter().flat_map(|hook| &hook.steps)).flat_map(|step| step.args.values());
         let args = plan.steps.iter().flat_map(|step| step.args.values()).chain(others);
         let lines = args.filter_map(Value::as_text).flat_map(|text| text.lines().chain([text]));
-        for answer in self.shape.answers.iter().filter(|_| plan.files.hashes.is_empty()) {
+        let has_all_lines = plan.files.hashes.is_empty() && plan.readings.is_empty();
+        for answer in self.shape.answers.iter().filter(|_| has_all_lines) {
             if !answer.is_http() && !lines.clone().any(|line| answer.fits(line)) {
                 cx.report(Notice::UnusedAnswer { line: &answer.line });
             }

@@ -66,6 +66,7 @@ impl Parts {
         let settings = plan
             .params
             .iter()
+            .chain(&plan.readings)
             .map(|(name, value)| (name.clone(), paths.restore(&value.to_string()).into_owned()));
         let files =
             plan.files.hashes.iter().map(|(path, hash)| (paths.restore(path).into_owned(), hash.clone()));
@@ -101,7 +102,8 @@ pub(super) fn changes(reviewed: &str, plan: &Plan, paths: &WrittenPaths) -> Opti
     let (files, nodes) = rest.split_at(8);
 
     let now = Parts::of(plan, paths);
-    let mut changed = Vec::from_iter(Locator::parse(settings)?.change(&now.settings, "setting"));
+    let kind = if plan.readings.is_empty() { "setting" } else { "value" };
+    let mut changed = Vec::from_iter(Locator::parse(settings)?.change(&now.settings, kind));
     changed.extend(Locator::parse(files)?.change(&now.files, "file"));
     if nodes != now.nodes {
         changed.push("the nodes that it changes".to_string());

@@ -9,6 +9,7 @@ pub mod example_clusters;
 pub mod failed_checks;
 pub mod forecast;
 pub mod hash;
+pub mod inputs;
 pub(crate) mod intermediate_versions;
 pub mod laws;
 pub mod maintenance_windows;

@@ -1,5 +1,6 @@
 //! The notes of a plan: what a person should know, but need not act on.
 
+use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::plan::{Plan, PlanNote};
@@ -54,6 +55,17 @@ fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
     all.extend(relaxed_tests(plan, &review.session.playbook_dir));
     all.extend(newer_patch(plan, &review.session.inventory));
 
+    for (name, value) in &plan.readings {
+        if let Value::List(items) = value
+            && let [Value::Text(only)] = &items[..]
+            && only.contains(' ')
+        {
+            all.push(format!(
+                "`{name}` has a single item, which contains spaces; a list needs one item per line"
+            ));
+        }
+    }
+
     // The other notes quote a set of nodes from the playbook.
     let set = |span| one_line(request.sources.slice(span));
     for span in &plan.unmatched {
@@ -70,6 +82,7 @@ fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
                  write a separate `each` for the workers, or `allow {} \"reason\"` if the steps are harmless",
                 Law::OneControlPlaneAtATime.name()
             ),
+            PlanNote::NothingRead => format!("`{set}` was read and is empty, so its loop does nothing"),
             PlanNote::OnlyCanaries => {
                 format!("`canary` covers all of `{set}`, so no nodes remain after the canaries")
             }

@@ -1,15 +1,15 @@
-//! The definition of a plan: inventory, parameters, steps, probes, expected work and laws, in this order. `kup plan`,
+//! The definition of a plan: readings, inventory, parameters, steps, probes, expected work and laws, in this order. `kup plan`,
 //! `kup run`, `kup test` and the integration tests all make their plans here. Planning changes nothing.
 
 use std::collections::{HashMap, HashSet};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use dsl::diagnostic::Diagnostic;
 use dsl::program::{Effect, Expr, ExprKind, FIRST_WORKERS, Kind, Program, Role};
 use dsl::value::Minor;
 use engine::claim::Name;
-use engine::inventory::Inventory;
+use engine::inventory::{Inputs, Inventory};
 use engine::law::{self, Violation};
 use engine::params::{self, GivenValue, Origin, ParamError};
 use engine::plan::effects::{Certainty, Change, HostEffects};
@@ -36,7 +36,7 @@ use crate::plan::checks::{canary, expired_kubelet, in_place, node_replace, selec
 use crate::plan::failed_checks::{Failed, FailedChecks};
 use crate::plan::names::step_name;
 use crate::plan::reasons::Concern;
-use crate::plan::{accept, intermediate_versions, workload_settings};
+use crate::plan::{accept, inputs, intermediate_versions, workload_settings};
 use crate::{Result, library};
 
 /// The request for a plan.
@@ -106,13 +106,14 @@ pub enum Refusal {
 fn expand(
     program: &Program,
     given: &IndexMap<String, GivenValue>,
-    inventory: &Inventory,
+    inventory: &mut Inventory,
+    playbook_dir: &Path,
 ) -> Result<Plan, Refusal> {
     let values = params::resolve(program, given, inventory).map_err(Refusal::Params)?;
     // An error of the plan can quote a value.
     program.params.iter().zip(&values).for_each(|(param, value)| credentials::learn(&param.name, value));
     let origins = params::origins(program, given);
-    let mut plan = plan::build(program, inventory, &values).map_err(Refusal::Playbook)?;
+    let mut plan = inputs::build(program, inventory, &values, playbook_dir).map_err(Refusal::Playbook)?;
     credentials::learn_plan(&plan);
     args::verify(&plan).map_err(|failure| {
         let hint = "this is a bug in kup, unless one of your modules declares this verb as a `native task`"
@@ -131,14 +132,16 @@ fn expand(
         let origin = Origin::Playbook("an extension needs the drain".to_string());
         let mut given = given.clone();
         given.insert("in_place".to_string(), GivenValue { origin, ..GivenValue::set("false") });
-        return expand(program, &given, inventory);
+        return expand(program, &given, inventory, playbook_dir);
     }
     Err(Refusal::Playbook(unmatched))
 }
 
 /// Makes a plan. The ports need write access only for the run.
 pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
-    let planned = Box::pin(plan_as_given(ports, request.clone())).await?;
+    let readings = Box::pin(inputs::readings(ports, &request)).await?;
+    let inputs = Inputs { readings, ..Inputs::default() };
+    let planned = Box::pin(plan_as_given(ports, request.clone(), &inputs)).await?;
     let Some(first) = canary::first_workers(request.program, &planned.plan, &planned.session.inventory)
     else {
         return Ok(planned);
@@ -147,19 +150,23 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     // Only the probes show the updates of each node. As a setting, the choice also holds when a resume expands the plan again.
     let mut given = request.given.clone();
     given.insert(FIRST_WORKERS.to_string(), first);
-    Box::pin(plan_as_given(ports, PlanRequest { given: &given, ..request })).await
+    Box::pin(plan_as_given(ports, PlanRequest { given: &given, ..request }, &inputs)).await
 }
 
-async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
+async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>, inputs: &Inputs) -> Result<Planned, Refusal> {
     let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
 
     // Read the nodes, and expand the playbook for them.
     let view = View::new(ports);
-    let needs_login = |shown: &Inventory| needs_login(program, given, only, shown);
+    let needs_login = |shown: &Inventory| {
+        let shown = Inventory { only: shown.select(only), inputs: inputs.clone(), ..shown.clone() };
+        needs_login(program, given, shown, &playbook_dir)
+    };
     let (mut inventory, lost) =
         inventory::read_for(&read_only(view.ports().clone()), hosts, without, &needs_login)
             .await
             .map_err(Refusal::Inventory)?;
+    inventory.inputs = inputs.clone();
     inventory::limit(&mut inventory, only).map_err(Refusal::Inventory)?;
     let accepted = accept::in_cluster(accepted, &inventory)
         .map_err(|e| Refusal::Usage { message: e.message, hint: e.hints.concat() })?;
@@ -171,12 +178,13 @@ async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>) -> Result<Planne
     }
     let given = &selected_nodes::with_implied(program, given, &inventory);
     // A node that does not answer lacks some facts, which is then the likely cause of an error in the playbook.
-    let mut plan = expand(program, given, &inventory).map_err(|refusal| {
-        match inventory::check_silent(&inventory, &lost) {
-            Err(error) if matches!(refusal, Refusal::Playbook(_)) => Refusal::Inventory(error),
-            _ => refusal,
-        }
-    })?;
+    let mut plan =
+        expand(program, given, &mut inventory, &playbook_dir).map_err(
+            |refusal| match inventory::check_silent(&inventory, &lost) {
+                Err(error) if matches!(refusal, Refusal::Playbook(_)) => Refusal::Inventory(error),
+                _ => refusal,
+            },
+        )?;
     let selection_warnings = selected_nodes::check(program, &inventory, &plan, only)?;
 
     // A lost node must not keep the others from getting back what kup has taken. Its own step fails if it has work.
@@ -197,7 +205,7 @@ async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>) -> Result<Planne
     }
     inventory.stops = intermediate_versions::choose(&read_only(ports.clone()), &plan, &inventory).await?;
     if !inventory.stops.is_empty() {
-        plan = expand(program, given, &inventory)?;
+        plan = expand(program, given, &mut inventory, &playbook_dir)?;
     }
 
     // Add what a later process needs to continue the run.
@@ -241,19 +249,19 @@ async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>) -> Result<Planne
 fn needs_login(
     program: &Program,
     given: &IndexMap<String, GivenValue>,
-    only: &[String],
-    shown: &Inventory,
+    mut shown: Inventory,
+    playbook_dir: &Path,
 ) -> bool {
     let mut is_host_fact = |part: &Expr| matches!(&part.kind, ExprKind::Fact(_, fact) if shown.host_facts().contains(&fact.as_str()));
-    let mut defaults = program.params.iter().filter_map(|param| param.default.as_ref());
+    let constants = program.fixed.iter().filter(|param| param.definition.is_some());
+    let mut defaults = program.params.iter().chain(constants).filter_map(|param| param.default.as_ref());
     if defaults.any(|default| default.any(&mut is_host_fact)) {
         return true;
     }
 
-    let shown = Inventory { only: shown.select(only), ..shown.clone() };
     let given = &selected_nodes::with_implied(program, given, &shown);
     let Ok(values) = params::resolve(program, given, &shown) else { return true };
-    let Ok(plan) = plan::build(program, &shown, &values) else { return true };
+    let Ok(plan) = inputs::build(program, &mut shown, &values, playbook_dir) else { return true };
     plan.steps.is_empty() || inventory::needs_login(&plan, &shown, &library::actions())
 }
 

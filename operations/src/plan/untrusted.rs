@@ -31,8 +31,14 @@ fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
         }
     }
 
+    if let Some((param, step)) = program.readings().next() {
+        return Some((format!("planning would run the step of `let {}`", param.name), step.span));
+    }
+
     // Collect each value that can be a secret. On the way, look for `unless` in the steps.
-    let mut values: Vec<&Expr> = program.params.iter().filter_map(|param| param.default.as_ref()).collect();
+    let constants = program.fixed.iter().filter(|param| param.definition.is_some());
+    let mut values: Vec<&Expr> =
+        program.params.iter().chain(constants).filter_map(|param| param.default.as_ref()).collect();
     values.extend(
         program.attachments.iter().flat_map(|attachment| &attachment.settings).map(|(_, value)| value),
     );

@@ -168,6 +168,10 @@ fn state_of(saved: &RunRecord, steps: &[StepId]) -> NodeState {
         return if was_undone { NodeState::RolledBack } else { NodeState::ToDo };
     }
 
+    if run.rolled_back_stage.is_some() && steps.iter().any(|id| run.was_rolled_back(plan, *id)) {
+        return NodeState::RolledBack;
+    }
+
     // Only the stages that change the node count. Otherwise each node would be in progress from its download to its last check.
     let mut changing_stages = HashSet::new();
     for id in steps {
@@ -205,7 +209,7 @@ fn versions(saved: &RunRecord, node: &Node, steps: &[StepId]) -> (Option<Version
         let step = saved.plan().step(*id);
         let record = saved.state().step(*id);
         // A restart has no undo of its own. The undo of the installation before it starts the old kubelet.
-        if record.state == StepState::Undone && saved.state().rollback_started {
+        if saved.state().was_rolled_back(saved.plan(), *id) {
             break;
         }
         // A planned change finds no work if a person has made it during a pause.

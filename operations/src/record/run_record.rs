@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use dsl::program::Kind;
+use dsl::program::Role;
 use dsl::value::Version;
 use engine::event::{Event, Outcome};
 use engine::excluded_nodes::Exceptions;
@@ -403,17 +404,30 @@ impl RunRecord {
         self
     }
 
-    /// Fails if the run was started with `--plan`, and a step that has not started would read a changed file.
+    /// Fails if a step that has not started has a changed template. In a run with `--plan`, this goes for any local file.
     pub fn must_have_same_files(&self) -> Result<()> {
         let plan = &self.stored.plan;
         let run = self.id();
-        if !plan.files.are_fixed {
+        if !plan.files.are_fixed && self.stored.inventory.inputs.templates.is_empty() {
             return Ok(());
         }
         let changed = self.changed_files();
+        let open = || plan.ids().filter(|id| self.scheduler.may_still_start(*id)).map(|id| plan.step(id));
+
+        let mut templates = open().filter_map(|step| step.text_arg(Role::Template));
+        if let Some(path) = templates.find(|path| changed.contains(path)) {
+            let message =
+                format!("`{path}` has changed, but run {run} would write what its plan has rendered");
+            return Err(Error::new(Exit::Blocked, message).hint(
+                "restore the template, or use the new one in a new run: repeat your `kup run` command",
+            ));
+        }
+        if !plan.files.are_fixed {
+            return Ok(());
+        }
+
         let repaired = self.files_of_failed_steps();
-        let open = plan.ids().filter(|id| self.scheduler.may_still_start(*id));
-        let mut needed = open.flat_map(|id| local_files::of_step(&plan.files, plan.step(id)));
+        let mut needed = open().flat_map(|step| local_files::of_step(&plan.files, step));
         let Some(path) = needed.find(|path| changed.contains(path) && !repaired.contains(path)) else {
             return Ok(());
         };

@@ -207,6 +207,9 @@ impl RecordedDecision {
             Event::RunAborted { by, why } => decision("aborted", "", by, why),
             Event::RollbackStarted { by, why } => decision("rolled back", "", by, why),
             Event::NodeRollbackStarted { node, by, why, .. } => decision("rolled back", node, by, why),
+            Event::StageRollbackStarted { scope, by } => {
+                decision("rolled back", &plan.scope(*scope).key, by, "")
+            }
             Event::StepRollbackStarted { step, by, why } => {
                 decision("rolled back", &plan.step(*step).key, by, why)
             }
@@ -300,6 +303,8 @@ impl RunSummary {
                 self.waived.shift_remove(step);
             }
             Event::RollbackStarted { .. }
+            | Event::StageRollbackStarted { .. }
+            | Event::StageRolledBack { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::NodeRollbackEnded { .. } => {
                 self.steps.values_mut().for_each(|step| step.first_start = None);

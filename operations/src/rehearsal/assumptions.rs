@@ -129,6 +129,8 @@ impl Assumptions {
 
     /// Changes the plan of a rehearsal, and returns the actions for it.
     pub(super) fn apply(&self, plan: &mut Plan, cluster: &Cluster) -> Actions {
+        plan.has_sample_results = true;
+
         // Remove the hooks and the questions about the order of lanes that have stopped an earlier pass.
         plan.hooks.retain(|hook| !self.hooks.contains(&hook.text));
         if self.ignores_order {

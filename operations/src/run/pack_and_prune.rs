@@ -83,6 +83,10 @@ pub fn unmasked_credentials(saved: &RunRecord) -> IndexSet<String> {
             places.insert(format!("the setting `{name}`"));
         }
     }
+    let inputs = &saved.stored.inventory.inputs;
+    for (name, _) in inputs.readings.iter().filter(|(name, value)| has_credential(name, value)) {
+        places.insert(format!("the value `{name}`"));
+    }
     for step in &plan.steps {
         let mut args = step.args.iter().chain(step.undo.steps().iter().flat_map(|undo| undo.args.iter()));
         if args.any(|(_, value)| has_credential("", value)) || contains_credential(&step.text) {

@@ -74,7 +74,7 @@ pub fn learn_text(name: &str, text: &str) {
 
 /// Learns the credentials in a plan's parameters and steps.
 pub fn learn_plan(plan: &Plan) {
-    plan.params.iter().for_each(|(name, value)| learn(name, value));
+    plan.params.iter().chain(&plan.readings).for_each(|(name, value)| learn(name, value));
 
     // Most steps repeat for each node.
     let mut texts = BTreeSet::from_iter(plan.values().filter_map(Value::as_text).map(|text| ("", text)));

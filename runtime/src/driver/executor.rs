@@ -20,9 +20,9 @@ use engine::check::{Returned, is_pending, split_adopted};
 use engine::event::{Event, HookEnd};
 use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, is_server};
-use engine::plan::{Plan, ResultUse, Step, StepId};
+use engine::plan::{Plan, ResultUse, Step, StepId, parse_result};
 use engine::problem::root_cause::LastingProblem;
-use engine::problem::{Awaited, Failure, Reason};
+use engine::problem::{Advice, Awaited, Class, Failure, Reason, Remedy};
 use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -538,6 +538,19 @@ impl Executor {
         let what = self.plan.step(step);
         let value = &returned.value;
         match &what.gives {
+            Some(ty) if self.plan.parsed_results.contains(&step) => match parse_result(value, ty) {
+                Ok(value) => Input::Done(step, attempt, Returned { value, ..returned }),
+                Err(_) if self.plan.has_sample_results => {
+                    Input::Done(step, attempt, Returned { value: dsl::output::sample(ty), ..returned })
+                }
+                // A service that is still starting may answer properly next time. A change is not repeated for its output.
+                Err(failure) if what.can_change() => {
+                    let hint = "the command has run, so check what it did: `kup retry` runs it again";
+                    let hint = Advice::with_remedies(hint, vec![Remedy::RETRY]);
+                    Input::Failed(step, attempt, failure.with_hint(hint))
+                }
+                Err(failure) => Input::Failed(step, attempt, Failure { class: Class::Transient, ..failure }),
+            },
             Some(ty) if *ty == Type::change_report() => {
                 returned.value = ty.implied_result(true).unwrap_or(Value::None);
                 Input::Done(step, attempt, returned)

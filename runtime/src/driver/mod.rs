@@ -65,6 +65,7 @@ pub use self::maintenance_windows::Windows;
 use self::pending_changes::Unsettled;
 pub use self::previews::previews;
 pub use self::probe::{done_by_hand, expect_work, probe, probe_again};
+pub use self::question::read;
 pub use self::rebuild::rebuild;
 pub use self::script_action::{NOT_SENT, unsendable};
 

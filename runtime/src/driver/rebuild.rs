@@ -79,9 +79,7 @@ pub async fn rebuild(
         }
         if let Some(workloads) = &executor.workloads {
             workloads.note(event);
-            let state = scheduler.state();
-            let goes_back = state.rollback_started || state.node_rollback.is_some();
-            workloads.set_at_work(scheduler.is_at_work() || goes_back);
+            workloads.set_at_work(scheduler.is_at_work() || scheduler.state().is_in_rollback());
         }
 
         // Follow the changes that the original run has made to its plan and its nodes.
@@ -219,6 +217,8 @@ async fn end_work(
         | Event::RunPaused { .. }
         | Event::RollbackStarted { .. }
         | Event::StepRollbackStarted { .. }
+        | Event::StageRollbackStarted { .. }
+        | Event::StageRolledBack { .. }
         | Event::NodeRollbackStarted { .. }
         | Event::NodeRollbackEnded { .. }
         | Event::Stopping { .. } => {}

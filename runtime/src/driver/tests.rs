@@ -191,6 +191,10 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
     let origins = IndexMap::new();
     Plan {
         brackets: Vec::new(),
+        readings: Default::default(),
+        stage_handlers: Vec::new(),
+        parsed_results: Default::default(),
+        has_sample_results: false,
         implies_first_workers: false,
         workloads: Default::default(),
         attachments: Vec::new(),

@@ -93,6 +93,10 @@ pub(crate) fn plan() -> Plan {
     };
     Plan {
         brackets: Vec::new(),
+        readings: Default::default(),
+        stage_handlers: Vec::new(),
+        parsed_results: Default::default(),
+        has_sample_results: false,
         implies_first_workers: false,
         workloads: Default::default(),
         attachments: Vec::new(),
@@ -291,6 +295,8 @@ fn events() -> Vec<(u64, Event)> {
             why: String::new(),
         },
         Event::NodeRollbackEnded { node: "w2".into(), complete: true },
+        Event::StageRollbackStarted { scope: ScopeId(0), by: "ann".into() },
+        Event::StageRolledBack { scope: ScopeId(0) },
         Event::StepRollbackStarted { step: StepId(0), by: "ann".into(), why: String::new() },
         Event::Stopping { by: "ann".into(), why: "lunch".into(), then: None, cause: None },
         Event::Stopping {

@@ -16,6 +16,9 @@ pub(crate) struct PlanForm {
     /// Only show the plan, as a Markdown change request.
     #[arg(long, conflicts_with = "json")]
     pub(crate) markdown: bool,
+    /// Only show the plan, as a Mermaid flowchart.
+    #[arg(long, conflicts_with_all = ["steps", "diff", "markdown", "downloads", "json"])]
+    pub(crate) graph: bool,
     /// Only list the packages, files and images to download; see `kup doc air-gap`.
     #[arg(long, conflicts_with_all = ["steps", "markdown"])]
     pub(crate) downloads: bool,
@@ -39,7 +42,7 @@ pub(crate) struct PlanForm {
 impl PlanForm {
     /// Returns whether an option asks for the plan in some form, and so for no run.
     pub(crate) fn is_set(&self) -> bool {
-        self.steps || self.diff || self.markdown || self.downloads
+        self.steps || self.diff || self.markdown || self.graph || self.downloads
     }
 
     /// Returns the people of the change request.
@@ -50,9 +53,15 @@ impl PlanForm {
 
     /// Returns the options, each after a space.
     pub(crate) fn words(&self) -> String {
-        let PlanForm { steps, diff, markdown, downloads, ticket, owner, approver, on_call, reason } = self;
-        let flags =
-            [(steps, " --steps"), (diff, " --diff"), (markdown, " --markdown"), (downloads, " --downloads")];
+        let PlanForm { steps, diff, markdown, graph, downloads, ticket, owner, approver, on_call, reason } =
+            self;
+        let flags = [
+            (steps, " --steps"),
+            (diff, " --diff"),
+            (markdown, " --markdown"),
+            (graph, " --graph"),
+            (downloads, " --downloads"),
+        ];
         let mut words: String =
             flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
         let texts = [

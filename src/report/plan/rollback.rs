@@ -1,7 +1,7 @@
 //! Prints the plan of a rollback: its steps in order, and the steps that it omits.
 
 use dsl::program::{Kind, OnFailure};
-use engine::law::{expected_rollback, expected_worker_rollback};
+use engine::law::{expected_rollback, expected_stage_rollbacks, expected_worker_rollback};
 use engine::plan::rollback::RollbackStep;
 use engine::plan::{Plan, StepId, Undo, names, service};
 use indexmap::IndexSet;
@@ -57,6 +57,15 @@ impl PlanView<'_> {
             if !worker.is_empty() {
                 lines.push(Line::of("past that point, `on failure` rolls back only the failed workers and pauses, for example:"));
                 lines.extend(worker.iter().map(|row| Line::below(row)));
+            }
+        }
+        for (stage, steps) in expected_stage_rollbacks(plan, inventory) {
+            let name = &plan.scope(stage).key;
+            lines.push(Line::of(&format!(
+                "a failure in stage `{name}` rolls back only that stage, and pauses"
+            )));
+            if depth > Depth::Summary {
+                lines.extend(rows(plan, &steps).iter().map(|row| Line::below(row)));
             }
         }
         lines

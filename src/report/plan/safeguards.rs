@@ -51,6 +51,20 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
 
 /// Describes what the run does if a step fails.
 fn after_a_failure(plan: &Plan) -> String {
+    let mut text = usual_handler(plan);
+    for (stage, handler) in &plan.stage_handlers {
+        let action = match handler {
+            OnFailure::Pause(_) | OnFailure::Continue(0) => "pauses".to_string(),
+            OnFailure::Continue(most) => format!("continues with up to {}", count(*most as usize, "failure")),
+            OnFailure::Rollback => "rolls back only that stage, and pauses".to_string(),
+            OnFailure::Abort => "aborts the run".to_string(),
+        };
+        text += &format!(" In stage {}, kup {action}.", plan.scope(*stage).key);
+    }
+    text
+}
+
+fn usual_handler(plan: &Plan) -> String {
     match plan.on_failure {
         OnFailure::Pause(_) | OnFailure::Continue(0) => {
             "If a step still fails after its retries, kup finishes the nodes in progress and pauses."

@@ -10,6 +10,7 @@ use operations::plan::checks::drains::order_line;
 use operations::plan::rollback_options::{RUN, end_of_rollback};
 use operations::record::cluster_name::ClusterName;
 use operations::record::cluster_summary::ClusterSummary;
+use operations::wording::first_of;
 use stdlib::tables::Tables;
 
 use super::impact::{self, Headline};
@@ -132,6 +133,9 @@ impl PlanView<'_> {
                 values.push(format!("{name}={}", value.brief()));
             }
         }
+        values.extend(
+            plan.readings.iter().map(|(name, value)| format!("{name}={} (read)", brief_reading(value))),
+        );
 
         // The details also say where each value comes from.
         if depth >= Depth::Details {
@@ -350,4 +354,12 @@ pub(super) fn with_names(layout: Layout, taken: usize, text: &str, names: &[Stri
         }
     }
     line
+}
+
+/// Formats a value that was read. Of a list, the summary has only the first items.
+fn brief_reading(value: &Value) -> String {
+    match value {
+        Value::List(items) => format!("[{}]", first_of(&Vec::from_iter(items.iter().map(Value::brief)))),
+        other => other.argument(),
+    }
 }

@@ -52,7 +52,7 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
         let text = "the command printed nothing to stdout, but wrote to stderr";
         let errors = failure::tail(&cx.secrets.mask(stderr));
         if cx.result_use == ResultUse::Content {
-            let hint = "a later step would write the empty result: fix the error, or add `2>/dev/null` to the command if this is valid";
+            let hint = "the empty result would count as an answer: fix the error, or add `2>/dev/null` to the command if this is valid";
             return Err(Failure::last(text).with_output(errors).with_hint(hint));
         }
         warn_in_step(format!("{text}: {}", errors.trim().lines().last().unwrap_or_default()));

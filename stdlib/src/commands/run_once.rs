@@ -5,6 +5,7 @@
 //! does not run it again, and the user decides: `kup retry` starts it again.
 
 use dsl::value::Value;
+use engine::plan::ResultUse;
 use engine::problem::{Advice, Failure, Remedy};
 use runtime::action::{Check, Context, Progress};
 use runtime::failed_read::{OrLog, retried};
@@ -190,7 +191,9 @@ impl Marker {
     /// Returns whether only a user can decide if the command must run again.
     fn is_unclear(&self, cx: &Context) -> bool {
         match self {
-            Marker::None | Marker::Ended(Some(_)) => false,
+            Marker::None => false,
+            // The stored output may be what has failed the step, because it does not fit its type.
+            Marker::Ended(Some(_)) => cx.result_use == ResultUse::Content,
             Marker::Started => true,
             Marker::Ended(None) => cx.gives,
         }

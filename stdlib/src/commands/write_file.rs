@@ -112,6 +112,14 @@ async fn content(cx: &Context, secrets: Secrets) -> Result<Content> {
     let values = values(cx, secrets).await?;
     match (from, text, matches!(secret, Some(Value::Secret(_)))) {
         (Some(_), None, false) => {}
+        // The plan has rendered the template into `text`.
+        (None, Some(text), false) if let Some(template) = args::optional_text(cx, "template") => {
+            return if values.is_empty() {
+                Ok(Content::Bytes(text.into()))
+            } else {
+                fill(template, text, &values, "$")
+            };
+        }
         // Without values, `${NAME}` is meant for the program that reads the file.
         (None, Some(text), false) if values.is_empty() => {
             return Ok(Content::Bytes(text.replace("$${", "${").into_bytes()));
@@ -126,7 +134,7 @@ async fn content(cx: &Context, secrets: Secrets) -> Result<Content> {
             ));
         }
         _ => {
-            let hint = "use one of `from`, `text` and `secret`; for secrets in a template, use `secrets={ name: \"TOKEN\", value: token }`";
+            let hint = "use one of `from`, `template`, `text` and `secret`; for secrets inside a file, use `secrets={ name: \"TOKEN\", value: token }`";
             return Err(Failure::last("the content needs exactly one source").with_hint(hint).for_certain());
         }
     }

@@ -81,6 +81,12 @@ fn column(policy: &str) -> Column {
         "after" => {
             ("after { read command \"echo mark\" on=first(nodes) }", Mode::Works, |ran| order(ran) == "pm")
         }
+        "during" => (
+            "during { run command \"echo mark\" on=first(nodes) { undo { run command \"echo mark\" on=first(nodes) } } }",
+            Mode::Works,
+            |ran| order(ran) == "mpm",
+        ),
+        "handler" => (" on failure { abort }", Mode::Works, |ran| !ran.plan.stage_handlers.is_empty()),
         _ => panic!("the policy `{policy}` needs a column"),
     };
     Column { line, mode, works }
@@ -218,28 +224,28 @@ fn in_a_stage() {
         place,
         place,
         expect![[r#"
-                      timeout retry   undo    name    long    allow   approve window  hosts   before  after
-        verb    step  ok      ok      ok      ok      K1029   ok      ok      ok      K0703   ok      ok
-        verb    block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        verb    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        verb    call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok
-        command step  ok      ok      ok      ok      ok      ok      ok      ok      K0703   ok      ok
-        command block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        command task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        command call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok
-        query   step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        query   block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        query   task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        query   call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        GET     step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        GET     block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        GET     task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        GET     call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        POST    step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        POST    block ok      K1029   K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        POST    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        POST    call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-    "#]],
+                          timeout retry   undo    name    long    allow   approve window  hosts   before  after   during  handler
+            verb    step  ok      ok      ok      ok      K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            verb    block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      ok
+            verb    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            verb    call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            command step  ok      ok      ok      ok      ok      ok      ok      ok      K0703   ok      ok      ok      K0416
+            command block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      ok
+            command task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            command call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            query   step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            query   block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      ok
+            query   task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            query   call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            GET     step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            GET     block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      ok
+            GET     task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            GET     call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            POST    step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            POST    block ok      K1029   K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      ok
+            POST    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            POST    call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+        "#]],
     );
 }
 
@@ -250,28 +256,28 @@ fn in_a_loop() {
         place,
         place,
         expect![[r#"
-                      timeout retry   undo    name    long    allow   approve window  hosts   before  after
-        verb    step  ok      ok      ok      ok      K1029   ok      ok      K0423   K0703   ok      ok
-        verb    block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        verb    task  ok      ok      K1029   K1029   K1029   ok      ok      K0607*  K0703   ok      ok
-        verb    call  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok
-        command step  ok      ok      ok      ok      ok      ok      ok      K0423   K0703   ok      ok
-        command block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        command task  ok      ok      K1029   K1029   K1029   ok      ok      K0607*  K0703   ok      ok
-        command call  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok
-        query   step  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok
-        query   block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        query   task  ok      ok      K1029   K1029   K1029   ok      ok      K0607*  K0703   ok      ok
-        query   call  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok
-        GET     step  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok
-        GET     block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        GET     task  ok      ok      K1029   K1029   K1029   ok      ok      K0607*  K0703   ok      ok
-        GET     call  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok
-        POST    step  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok
-        POST    block ok      K1029   K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        POST    task  ok      ok      K1029   K1029   K1029   ok      ok      K0607*  K0703   ok      ok
-        POST    call  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok
-    "#]],
+                          timeout retry   undo    name    long    allow   approve window  hosts   before  after   during  handler
+            verb    step  ok      ok      ok      ok      K1029   ok      ok      K0423   K0703   ok      ok      ok      K0416
+            verb    block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            verb    task  ok      ok      K1029   K1029   K1029   ok      ok      K0607*  K0703   ok      ok      ok      K0416
+            verb    call  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok      ok      K0416
+            command step  ok      ok      ok      ok      ok      ok      ok      K0423   K0703   ok      ok      ok      K0416
+            command block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            command task  ok      ok      K1029   K1029   K1029   ok      ok      K0607*  K0703   ok      ok      ok      K0416
+            command call  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok      ok      K0416
+            query   step  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok      ok      K0416
+            query   block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            query   task  ok      ok      K1029   K1029   K1029   ok      ok      K0607*  K0703   ok      ok      ok      K0416
+            query   call  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok      ok      K0416
+            GET     step  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok      ok      K0416
+            GET     block ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            GET     task  ok      ok      K1029   K1029   K1029   ok      ok      K0607*  K0703   ok      ok      ok      K0416
+            GET     call  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok      ok      K0416
+            POST    step  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok      ok      K0416
+            POST    block ok      K1029   K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            POST    task  ok      ok      K1029   K1029   K1029   ok      ok      K0607*  K0703   ok      ok      ok      K0416
+            POST    call  ok      ok      K1012   ok      K1029   ok      ok      K0423   K0703   ok      ok      ok      K0416
+        "#]],
     );
 }
 
@@ -283,27 +289,27 @@ fn in_a_when() {
         place,
         place,
         expect![[r#"
-                          timeout retry   undo    name    long    allow   approve window  hosts   before  after
-            verb    step  ok      ok      ok      ok      K1029   ok      ok      ok      K0703   ok      ok
-            verb    block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416
-            verb    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-            verb    call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok
-            command step  ok      ok      ok      ok      ok      ok      ok      ok      K0703   ok      ok
-            command block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416
-            command task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-            command call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok
-            query   step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-            query   block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416
-            query   task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-            query   call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-            GET     step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-            GET     block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416
-            GET     task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-            GET     call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-            POST    step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-            POST    block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416
-            POST    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-            POST    call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
+                          timeout retry   undo    name    long    allow   approve window  hosts   before  after   during  handler
+            verb    step  ok      ok      ok      ok      K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            verb    block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416   K0416   K0416
+            verb    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            verb    call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            command step  ok      ok      ok      ok      ok      ok      ok      ok      K0703   ok      ok      ok      K0416
+            command block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416   K0416   K0416
+            command task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            command call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            query   step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            query   block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416   K0416   K0416
+            query   task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            query   call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            GET     step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            GET     block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416   K0416   K0416
+            GET     task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            GET     call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            POST    step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            POST    block K0416   K0416   K0416   K0416   K0416   K0416   ok      K0416   K0416   K0416   K0416   K0416   K0416
+            POST    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            POST    call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
         "#]],
     );
 }
@@ -315,28 +321,28 @@ fn in_a_hook() {
         place,
         place,
         expect![[r#"
-                      timeout retry   undo    name    long    allow   approve window  hosts   before  after
-        verb    step  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704
-        verb    block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416
-        verb    task  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0703   K0704   K0704
-        verb    call  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704
-        command step  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704
-        command block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416
-        command task  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0703   K0704   K0704
-        command call  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704
-        query   step  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        query   block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416
-        query   task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok
-        query   call  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        GET     step  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        GET     block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416
-        GET     task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok
-        GET     call  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        POST    step  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        POST    block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416
-        POST    task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok
-        POST    call  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-    "#]],
+                          timeout retry   undo    name    long    allow   approve window  hosts   before  after   during  handler
+            verb    step  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704
+            verb    block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416   K0416   K0416
+            verb    task  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0703   K0704   K0704   K0704   K0416
+            verb    call  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704
+            command step  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704
+            command block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416   K0416   K0416
+            command task  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0703   K0704   K0704   K0704   K0416
+            command call  K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704   K0704
+            query   step  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      K0704   K0416
+            query   block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416   K0416   K0416
+            query   task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok      K0704   K0416
+            query   call  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      K0704   K0416
+            GET     step  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      K0704   K0416
+            GET     block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416   K0416   K0416
+            GET     task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok      K0704   K0416
+            GET     call  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      K0704   K0416
+            POST    step  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      K0704   K0416
+            POST    block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416   K0416   K0416
+            POST    task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok      K0704   K0416
+            POST    call  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      K0704   K0416
+        "#]],
     );
 }
 
@@ -347,28 +353,28 @@ fn in_an_undo() {
         place,
         place,
         expect![[r#"
-                      timeout retry   undo    name    long    allow   approve window  hosts   before  after
-        verb    step  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        verb    block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416
-        verb    task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok
-        verb    call  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        command step  ok      ok      K1029   K1029   ok      ok      K0421   K0424   K0703   ok      ok
-        command block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416
-        command task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok
-        command call  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        query   step  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        query   block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416
-        query   task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok
-        query   call  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        GET     step  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        GET     block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416
-        GET     task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok
-        GET     call  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        POST    step  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-        POST    block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416
-        POST    task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok
-        POST    call  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok
-    "#]],
+                          timeout retry   undo    name    long    allow   approve window  hosts   before  after   during  handler
+            verb    step  ok      ok      K1029   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      ok      K0416
+            verb    block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416   K0416   K0416
+            verb    task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok      ok      K0416
+            verb    call  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      ok      K0416
+            command step  ok      ok      K1029   K1029   ok      ok      K0421   K0424   K0703   ok      ok      ok      K0416
+            command block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416   K0416   K0416
+            command task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok      ok      K0416
+            command call  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      ok      K0416
+            query   step  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      ok      K0416
+            query   block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416   K0416   K0416
+            query   task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok      ok      K0416
+            query   call  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      ok      K0416
+            GET     step  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      ok      K0416
+            GET     block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416   K0416   K0416
+            GET     task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok      ok      K0416
+            GET     call  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      ok      K0416
+            POST    step  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      ok      K0416
+            POST    block K0416   K0416   K0416   K0416   K0416   K0416   K0421   K0424   K0416   K0416   K0416   K0416   K0416
+            POST    task  ok      ok      K1029   K1029   K1029   ok      K1029   K1029   K0703   ok      ok      ok      K0416
+            POST    call  ok      ok      K1012   K1029   K1029   ok      K0421   K0424   K0703   ok      ok      ok      K0416
+        "#]],
     );
 }
 
@@ -379,28 +385,28 @@ fn in_an_extension() {
         attached,
         "stage s {\nSTEP\n}\nat VERB {\nPOLICY\n}",
         expect![[r#"
-                      timeout retry   undo    name    long    allow   approve window  hosts   before  after
-        verb    step  ok      ok      ok      ok      K1029   ok      ok      ok      K0703   ok      ok
-        verb    block ok      ok      K0904   K0904   K0904   K0904   ok      ok      K0904   ok      ok
-        verb    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        verb    call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok
-        command step  ok      ok      ok      ok      ok      ok      ok      ok      K0703   ok      ok
-        command block ok      ok      K0904   K0904   K0904   K0904   ok      ok      K0904   ok      ok
-        command task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        command call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok
-        query   step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        query   block ok      ok      K0904   K0904   K0904   K0904   ok      K0905*  K0904   ok      ok
-        query   task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        query   call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        GET     step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        GET     block ok      ok      K0904   K0904   K0904   K0904   ok      K0905*  K0904   ok      ok
-        GET     task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        GET     call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        POST    step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-        POST    block ok      ok      K0904   K0904   K0904   K0904   ok      K0905*  K0904   ok      ok
-        POST    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok
-        POST    call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok
-    "#]],
+                          timeout retry   undo    name    long    allow   approve window  hosts   before  after   during  handler
+            verb    step  ok      ok      ok      ok      K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            verb    block ok      ok      K0904   K0904   K0904   K0904   ok      ok      K0904   ok      ok      ok      K0904
+            verb    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            verb    call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            command step  ok      ok      ok      ok      ok      ok      ok      ok      K0703   ok      ok      ok      K0416
+            command block ok      ok      K0904   K0904   K0904   K0904   ok      ok      K0904   ok      ok      ok      K0904
+            command task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            command call  ok      ok      K1012   ok      K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            query   step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            query   block ok      ok      K0904   K0904   K0904   K0904   ok      K0905*  K0904   ok      ok      ok      K0904
+            query   task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            query   call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            GET     step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            GET     block ok      ok      K0904   K0904   K0904   K0904   ok      K0905*  K0904   ok      ok      ok      K0904
+            GET     task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            GET     call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            POST    step  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+            POST    block ok      ok      K0904   K0904   K0904   K0904   ok      K0905*  K0904   ok      ok      ok      K0904
+            POST    task  ok      ok      K1029   K1029   K1029   ok      ok      ok      K0703   ok      ok      ok      K0416
+            POST    call  ok      ok      K1012   ok      K1029   ok      ok      K1029   K0703   ok      ok      ok      K0416
+        "#]],
     );
 }
 
@@ -422,5 +428,6 @@ fn in_a_handler() {
         // Only a decision is left.
         codes.push(cell(&playbook(place, "pause", "", On::Step, column.line), &column, &[]));
     }
-    expect!["K1029 K1029 K1029 K1029 K1029 K1029 K0421 K0424 K0703 K1029 K1029"].assert_eq(&codes.join(" "));
+    expect!["K1029 K1029 K1029 K1029 K1029 K1029 K0421 K0424 K0703 K1029 K1029 K1029 K0416"]
+        .assert_eq(&codes.join(" "));
 }

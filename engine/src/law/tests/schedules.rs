@@ -101,7 +101,7 @@ impl Writer<'_> {
 fn random_program(dice: &mut Dice, nodes: Vec<(String, bool)>) -> Program {
     let mut writer = Writer { dice, nodes, lines: 0 };
     let stages = (0..1 + writer.dice.roll(3) as u32).map(|i| {
-        let result = Some(Binding { name: "todo".into(), slot: 1, span: span(0) });
+        let result = Some(Binding { name: "todo".into(), slot: 1, parsed_as: None, span: span(0) });
         let todo = program::Step { result, ..said(UPDATES, vec![lit(Value::Node("cp1".into()))]) };
         let body = [vec![Stmt::Step(todo)], writer.block(0)].concat();
         let after: Vec<u32> = (0..i).filter(|_| writer.dice.chance(60)).collect();

@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use dsl::code;
 use dsl::eval::ClusterFacts;
 use dsl::law::Law;
 use dsl::program::{Each, Expr, ExprKind, FIRST_WORKERS, Func, OrderKey, Param, ParamRole, Point, Set};
@@ -12,7 +13,7 @@ use super::attach::{Matches, Outages};
 use super::expand::Place;
 use super::policies::Policies;
 use super::pool_limits::OwnPace;
-use super::{Draft, Frame};
+use super::{Draft, Frame, plan_error};
 use crate::inventory::Node;
 use crate::plan::{Gate, Lanes, PlanNote, ScopeId, ScopeKind, WrappedLane, service};
 
@@ -103,7 +104,7 @@ impl<'p> Draft<'p> {
             }
 
             // Add the approval, the question and the steps of the lane.
-            lane_frame.set_element(each.slot, element);
+            self.enter_lane(each, element, &mut lane_frame);
             lane_frame.set_missing(each.slot, self.missing_value(&each.over, frame));
             match canaries {
                 None => self.ask(&each.policy, &lane_frame, Gate::Scope(lane)),
@@ -142,7 +143,18 @@ impl<'p> Draft<'p> {
 
     /// Evaluates the set or list of an `each`. Notes an empty set, and nodes without a group.
     fn elements_of(&mut self, each: &'p Each, stage: ScopeId, frame: &Frame) -> Option<Vec<Value>> {
-        let elements = elements(self.decide(&each.over, frame, stage)?);
+        let over = self.decide(&each.over, frame, stage)?;
+        if over == Value::None {
+            let hint = "put the loop inside `if LIST != none { ... }`";
+            let message = "the list of this `each` has no value".to_string();
+            self.find(plan_error(code::K0610, Some(each.over.span), message, "is `none`", &[hint]));
+            return None;
+        }
+
+        let elements = elements(over);
+        if elements.is_empty() && each.over.has_reading() {
+            self.note(each.over.span, PlanNote::NothingRead);
+        }
         if elements.is_empty() {
             // The default of a parameter can also contain a condition.
             let default = match &each.over.kind {
@@ -466,8 +478,8 @@ mod tests {
         let lane = scopes.find(|id| plan.scope(*id).key == "s/w2").expect("the lane of w2");
         let question = plan.question(lane).expect("a question");
         assert_eq!((question.steps.len(), question.steps[0].node.as_deref()), (1, Some("w2")));
-        let answer = |role: &str| question.answer(&[Value::Text(role.to_string())]);
-        assert_eq!((answer("leader"), answer("replica")), (Ok(true), Ok(false)));
+        let answer = |role: &str| question.answer(vec![Value::Text(role.to_string())]);
+        assert_eq!((answer("leader"), answer("replica")), (Ok(Value::Bool(true)), Ok(Value::Bool(false))));
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! Expands stages, choices and tasks into scopes and steps, in the order of the text and of the lanes.
 
+use std::borrow::Cow;
 use std::rc::Rc;
 
 use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::partial_eval::display;
 use dsl::program::{
-    self, Block, Expr, ExprKind, If, Kind, Point, Policy, Property, Stmt, Task, TaskBody, TaskParam,
+    self, Block, Expr, ExprKind, If, Kind, Point, Policy, Property, Stage, Stmt, Task, TaskBody, TaskParam,
 };
 use dsl::span::Span;
 use dsl::value::{LOCAL, Value};
@@ -77,9 +78,10 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         let scope = draft.scope(ScopeKind::Stage(stage.name.clone()), key, Some(root));
         draft.stages.push(scope);
         draft.effects.stage.clone_from(&stage.name);
+        draft.plan.stage_handlers.extend(stage.on_failure.clone().map(|handler| (scope, handler)));
 
         // Attachments can change the settings and the policies of the stage.
-        let frame = Frame::default().inner(Args::default(), stage.slots);
+        let frame = draft.frame_of_stage(stage);
         let is_point = |_: &Outages, point: &Point| matches!(point, Point::Stage(name) if name.iter().all(|name| *name == stage.name));
         let mut matches = draft.matches(&is_point, None, Some(scope), &frame);
         let mut frame = draft.frame_at(&matches, &frame);
@@ -107,6 +109,18 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
 }
 
 impl<'p> Draft<'p> {
+    /// Returns the frame at the start of a stage, with the results of earlier stages.
+    fn frame_of_stage(&self, stage: &Stage) -> Frame {
+        let mut frame = Frame::default().inner(Args::default(), stage.slots);
+        for (slot, name) in &stage.inherited {
+            if let Some((result, missing)) = self.stage_results.get(name).cloned() {
+                frame.set_missing(*slot, missing);
+                frame.bind(*slot, result);
+            }
+        }
+        frame
+    }
+
     pub(super) fn scope(&mut self, kind: ScopeKind, key: String, parent: Option<ScopeId>) -> ScopeId {
         let id = ScopeId(self.plan.scopes.len() as u32);
         let open = self.plan.graph.add_node(Vertex::Open(id));
@@ -302,7 +316,11 @@ impl<'p> Draft<'p> {
         self.note_refusal(step, first);
         if let Some((binding, result)) = step.result.as_ref().zip(result) {
             let missing = self.missing_results.iter().rfind(|(given, _)| *given == result);
-            frame.set_missing(binding.slot, missing.map(|(_, missing)| missing.clone()));
+            let missing = missing.map(|(_, missing)| missing.clone());
+            if place.depth == 0 {
+                self.stage_results.insert(binding.span, (result.clone(), missing.clone()));
+            }
+            frame.set_missing(binding.slot, missing);
             frame.bind(binding.slot, result);
         }
         if self.task(step).header.kind == Kind::Release
@@ -425,11 +443,7 @@ impl<'p> Draft<'p> {
         let subject = node.as_deref().or(frame.here.as_deref());
         let claims = self.claims(header, &args.known, subject, frame.here.as_deref());
         let result = self.used_result(call, id, matches);
-        let undo = self.undo(call, &args, frame);
-        let mut undo = self.keep(undo).unwrap_or(Undo::Nothing);
-        if let (Some(block), Undo::Steps(steps)) = (&call.policy.undo, &mut undo) {
-            self.add_limits(block, frame, &Policies::default(), &mut steps.iter_mut());
-        }
+        let undo = self.undo_with_limits(call, &args, result.as_ref(), frame);
         if matches!(task.body, TaskBody::Script(_)) && (place.is_task_retried || sets_retry(call, matches)) {
             self.plan.retried_scripts.insert(id);
         }
@@ -437,7 +451,9 @@ impl<'p> Draft<'p> {
 
         let key = self.key_in(place, &task.name);
         let vertex = self.plan.graph.add_node(Vertex::Step(id));
-        let (args, later) = args.by_name(task);
+        let (mut args, later) = args.by_name(task);
+        let rendered = self.render_template(call, &mut args, node.as_deref(), frame);
+        self.keep(rendered);
         // A drain on a host outside the cluster has no work, and neither has a step that follows it.
         let work = self.work_before_probes(if header.prepares { &claims.ensures } else { &claims.follows });
         self.plan.steps.push(Step {
@@ -487,6 +503,27 @@ impl<'p> Draft<'p> {
         result
     }
 
+    /// Returns the undo of a step, which can use the step's own result.
+    fn undo_with_limits(
+        &mut self,
+        call: &'p program::Step,
+        args: &Args,
+        result: Option<&Expr>,
+        frame: &Frame,
+    ) -> Undo {
+        let mut frame = Cow::Borrowed(frame);
+        if let (Some(binding), Some(result), Some(_)) = (&call.result, result, &call.policy.undo) {
+            frame.to_mut().bind(binding.slot, result.clone());
+        }
+
+        let undo = self.undo(call, args, &frame);
+        let mut undo = self.keep(undo).unwrap_or(Undo::Nothing);
+        if let (Some(block), Undo::Steps(steps)) = (&call.policy.undo, &mut undo) {
+            self.add_limits(block, &frame, &Policies::default(), &mut steps.iter_mut());
+        }
+        undo
+    }
+
     /// Returns the node on which a call works. Reports a node that is not in the inventory.
     fn node_of_call(&mut self, call: &program::Step, args: &Args, frame: &Frame) -> Option<String> {
         let task = self.task(call);
@@ -515,7 +552,9 @@ impl<'p> Draft<'p> {
             }
             None => return None,
         };
-        let ty = self.task(call).result()?;
+        let parsed_as = call.result.as_ref().and_then(|binding| binding.parsed_as.clone());
+        self.plan.parsed_results.extend(parsed_as.is_some().then_some(id));
+        let ty = parsed_as.or_else(|| self.task(call).result())?;
         Some(Expr { kind: ExprKind::Result(id.0, name.to_string()), ty, span: call.span })
     }
 

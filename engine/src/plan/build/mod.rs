@@ -11,6 +11,7 @@ mod expand;
 mod explicit_refusal;
 mod handlers;
 mod hooks;
+mod jinja;
 mod limits;
 mod missing_values;
 mod node_settings;
@@ -22,6 +23,7 @@ mod question;
 mod recovery;
 mod server_canary;
 mod stale_facts;
+mod templates;
 mod triggers;
 mod undo;
 mod unmatched;
@@ -36,12 +38,13 @@ use std::sync::Arc;
 use dsl::code;
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::eval::{ClusterFacts, Env, FIRST_SETTING, eval, eval_ref};
-use dsl::partial_eval::{needs_result, simplify};
+use dsl::partial_eval::{needs_result, reading, simplify, uses_reading};
 use dsl::program::{
-    self, Effect, Expr, ExprKind, OnFailure, ParamRole, Policy, Program, Set, Step as Call, Task, TaskParam,
+    self, Definition, Each, Effect, Expr, ExprKind, OnFailure, Param, ParamRole, Policy, Program, Set,
+    Step as Call, Task, TaskBody, TaskParam,
 };
 use dsl::span::Span;
-use dsl::value::{Value, Version};
+use dsl::value::{Type, Value, Version};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
@@ -51,11 +54,13 @@ use self::expand::Place;
 use self::missing_values::{MissingValue, acts_on_arguments};
 use self::node_tests::Untested;
 use self::policies::Policies;
+use self::templates::Templates;
+pub use self::templates::template_syntax_error;
 use super::batches::{pool_sizes, takes_pods};
-use super::{Gate, Plan, PlanAttachment, ScopeId, Step, Takes, Work, scope};
+use super::{Gate, Plan, PlanAttachment, Question, ScopeId, Step, Takes, Work, scope};
 use crate::claim::Name;
 use crate::inventory::Inventory;
-use crate::shell_template::{LinePart, command_line};
+use crate::shell_template::{BadLine, LinePart, command_line, line_parts};
 use crate::workloads::{NodeSettings, WorkloadSettings};
 
 pub(crate) use self::missing_values::refuse_missing_facts;
@@ -67,7 +72,7 @@ type Result<T, E = Diagnostic> = std::result::Result<T, E>;
 
 /// Expands a program over an inventory. `params` are the values of [`Program::params`]. On failure, it returns all errors at once.
 pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Result<Plan, Vec<Diagnostic>> {
-    let values = values_by_id(program, params, inventory).map_err(|error| vec![error])?;
+    let values = values_by_id(program, params, inventory, None).map_err(|error| vec![error])?;
     let (mut plan, partial_sets) = expand_all(program, inventory, &values)?;
 
     let mut old_args = HashMap::new();
@@ -82,6 +87,22 @@ pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Resu
         exclude_snapshots_for_others(&mut plan, program, inventory, params);
     }
     Ok(plan)
+}
+
+/// Expands the step of a top-level `let`. The inventory must have the earlier readings. The plan has no steps, only what the
+/// question's steps need to run, such as their scripts.
+pub fn build_reading(
+    program: &Program,
+    inventory: &Inventory,
+    params: &[Value],
+    (value, call): (&Param, &Call),
+) -> Result<(Plan, Question), Vec<Diagnostic>> {
+    let values = values_by_id(program, params, inventory, Some(value.id)).map_err(|error| vec![error])?;
+    let mut draft = Draft::new(program, inventory, &values);
+    let question = draft.question(call, &Frame { has_no_points: true, ..Frame::default() });
+
+    draft.plan.reads_host_facts = draft.cluster.has_read_host_facts.get();
+    question.map(|question| (draft.plan, question)).ok_or(draft.findings)
 }
 
 /// Runs all passes. `values` are those of all parameters and settings.
@@ -119,13 +140,25 @@ fn expand_all(
     Ok((plan, partial_sets))
 }
 
-/// Returns the values of all parameters and settings. Those that are not in `params` have their defaults.
-fn values_by_id(program: &Program, params: &[Value], facts: &dyn ClusterFacts) -> Result<Vec<Value>> {
+/// Returns the values of all parameters and settings. Those that are not in `params` have their defaults. The readings from the ID
+/// `first_unread` on, and the constants that may use them, are left out.
+fn values_by_id(
+    program: &Program,
+    params: &[Value],
+    facts: &Inventory,
+    first_unread: Option<u32>,
+) -> Result<Vec<Value>> {
     let mut values = vec![Value::None; program.params.len() + program.fixed.len()];
     let given: HashMap<u32, &Value> = program.params.iter().map(|param| param.id).zip(params).collect();
     for param in program.params_in_order() {
         values[param.id as usize] = match (given.get(&param.id), &param.default) {
             (Some(value), _) => Value::clone(value),
+            _ if first_unread.is_some_and(|first| param.id >= first) && param.needs_reading() => Value::None,
+            _ if matches!(param.definition, Some(Definition::Reading(_))) => {
+                let text = format!("`{}` has not been read", param.name);
+                let value = facts.inputs.readings.get(&param.name).cloned();
+                value.ok_or_else(|| plan_error(code::K0610, Some(param.span), text, "has no value", &[]))?
+            }
             (None, Some(default)) => {
                 eval(default, &Env { params: &values, locals: &[], later: &[], here: None, it: None, facts })?
             }
@@ -167,7 +200,8 @@ pub const USUAL_ADVICE: &str = "Look at the failed step, fix its cause, then: ku
 
 /// Returns the reaction to a failure, with the number of failures that a parameter allows.
 fn on_failure(program: &Program, params: &[Value]) -> OnFailure {
-    let budget = program.params.iter().find(|param| param.role == Some(ParamRole::Failures));
+    let budget =
+        program.params.iter().chain(&program.fixed).find(|param| param.role == Some(ParamRole::Failures));
     match budget.map(|param| &params[param.id as usize]) {
         Some(Value::Number(n @ 1..)) => OnFailure::Continue(u32::try_from(*n).unwrap_or(u32::MAX)),
         Some(_) => OnFailure::Pause(USUAL_ADVICE.to_string()),
@@ -201,6 +235,9 @@ struct Draft<'p> {
     keys: HashMap<u64, u32>,
     /// The results of tasks that were made from a missing value.
     missing_results: Vec<(Expr, MissingValue)>,
+    /// The results outside of tasks, by the name in their `let`. A later stage can use some of them.
+    stage_results: HashMap<Span, (Expr, Option<MissingValue>)>,
+    templates: Templates<'p>,
     findings: Vec<Diagnostic>,
 }
 
@@ -208,7 +245,7 @@ struct Draft<'p> {
 #[derive(Clone, Debug, Default)]
 struct Frame {
     locals: Vec<Value>,
-    /// The slots that depend on earlier results and have no value yet.
+    /// The slots that depend on earlier results and have no value yet, and those whose value contains a reading.
     later: Vec<(u32, Expr)>,
     /// The slots whose text was made from a missing value.
     missing: BTreeMap<u32, MissingValue>,
@@ -272,7 +309,7 @@ impl Frame {
 struct Args {
     /// The values, in the order of the parameters. Arguments that depend on earlier results are `none`.
     known: Vec<Value>,
-    /// The arguments that depend on earlier results, each with the index of its parameter.
+    /// The arguments that depend on earlier results, each with the index of its parameter. For a task of steps, also those with a reading.
     later: Vec<(u32, Expr)>,
     /// The arguments that were made from a missing value, by the index of their parameter.
     missing: BTreeMap<u32, MissingValue>,
@@ -330,6 +367,7 @@ impl<'p> Draft<'p> {
             plan: Plan {
                 title: program.title.clone(),
                 params: named.collect(),
+                readings: inventory.inputs.readings.clone(),
                 steps: Vec::with_capacity(stages),
                 scopes: Vec::with_capacity(stages + 1),
                 graph: StableDiGraph::with_capacity(3 * stages + 2, 4 * stages),
@@ -343,6 +381,8 @@ impl<'p> Draft<'p> {
             facts_read: Vec::new(),
             keys: HashMap::with_capacity(2 * stages),
             missing_results: Vec::new(),
+            stage_results: HashMap::new(),
+            templates: Templates::default(),
             findings: Vec::new(),
         }
     }
@@ -415,27 +455,53 @@ impl<'p> Draft<'p> {
             args.missing.insert(slot, missing);
         }
 
-        let value = if needs_result(arg, &env) {
+        let is_line = task.header.traits.is_command_line(&param.name);
+        let line = |parts: Vec<LinePart>| {
+            let refuse = |why: BadLine| {
+                plan_error(code::K0610, Some(arg.span), why.text, "in this command", &[why.hint])
+            };
+            command_line(&parts, true).map(Value::Text).map_err(refuse)
+        };
+
+        let value = if needs_result(arg, &env) || uses_reading(arg, &env) {
             match simplify(arg, &env)? {
                 Expr { kind: ExprKind::Literal(value), .. } => value,
-                later => {
+                later if later.has_result() || !later.has_reading() => {
                     args.later.push((slot, later));
                     Value::None
                 }
+                read if is_line => line(line_parts(&read, &|part| eval(part, &env))?)?,
+                read => {
+                    let value = eval(&read, &env)?;
+                    // The commands inside the task must still know which parts to quote.
+                    if matches!(task.body, TaskBody::Steps { .. }) {
+                        args.later.push((slot, read));
+                    }
+                    value
+                }
             }
-        } else if let ExprKind::Text(parts) = &arg.kind
-            && task.header.traits.is_command_line(&param.name)
-        {
+        } else if is_line && let ExprKind::Text(parts) = &arg.kind {
             let parts = parts.iter().map(|part| Ok(LinePart { value: eval(part, &env)?, is_result: false }));
-            let line = command_line(&parts.collect::<Result<Vec<_>>>()?, false);
-            Value::Text(line.map_err(|why| {
-                plan_error(code::K0610, Some(arg.span), why.text, "in this command", &[why.hint])
-            })?)
+            line(parts.collect::<Result<_>>()?)?
         } else {
             eval(arg, &env)?
         };
         args.known.push(value);
         Ok(())
+    }
+
+    /// Puts the element of a lane into the frame of that lane. The items of a reading stay readings.
+    fn enter_lane(&self, each: &Each, element: Value, frame: &mut Frame) {
+        if uses_reading(&each.over, &self.env(frame))
+            && let Type::List(of) = each.over.ty.bare()
+        {
+            let item = reading(element.clone(), of, each.span);
+            frame.later.retain(|(slot, _)| *slot != each.slot);
+            if item.has_reading() {
+                frame.bind(each.slot, item);
+            }
+        }
+        frame.set_element(each.slot, element);
     }
 
     fn env<'e>(&'e self, frame: &'e Frame) -> Env<'e> {

@@ -12,7 +12,7 @@ const PERMANENT: [&str; 9] =
 
 /// Returns whether a plan depends on a version, a label or other changeable state of the nodes that `--only` selects.
 pub fn reads_selected_state(program: &Program, inventory: &Inventory, params: &[Value]) -> bool {
-    let Ok(values) = values_by_id(program, params, inventory) else { return true };
+    let Ok(values) = values_by_id(program, params, inventory, None) else { return true };
     let mut draft = Draft::new(program, inventory, &values);
 
     for param in program.params_in_order() {

@@ -1,4 +1,4 @@
-//! Expands the question of an `order by` into its steps and its answer.
+//! Expands the question of an `order by` or of a top-level `let` into its steps and its answer.
 
 use dsl::code;
 use dsl::diagnostic::Diagnostic;
@@ -7,20 +7,21 @@ use dsl::value::{Type, Value};
 
 use super::expand::{DEEPEST, too_deep};
 use super::{Draft, Frame, Result, plan_error};
-use crate::plan::{Question, UndoStep};
+use crate::plan::Question;
 
 impl Draft<'_> {
-    /// Returns the question for the lane with this frame.
+    /// Returns the question that a call asks in this frame.
     pub(super) fn question(&mut self, call: &Call, frame: &Frame) -> Option<Question> {
-        let mut steps = Vec::new();
-        let answer = self.answer(call, frame, 0, &mut steps);
-        let answer = self.keep(answer)?;
-        Some(Question { task: self.task(call).name.clone(), steps, answer })
+        let task = self.task(call).name.clone();
+        let mut question =
+            Question { task, steps: Vec::new(), answer: no_answer(call), parsed_as: Vec::new() };
+        let answer = self.answer(call, frame, 0, &mut question);
+        Some(Question { answer: self.keep(answer)?, ..question })
     }
 
     /// Expands a call of a question into steps, which it appends to `into`. Returns the result as an expression over
     /// the results of these steps.
-    fn answer(&mut self, call: &Call, frame: &Frame, depth: usize, into: &mut Vec<UndoStep>) -> Result<Expr> {
+    fn answer(&mut self, call: &Call, frame: &Frame, depth: usize, into: &mut Question) -> Result<Expr> {
         let task = self.task(call);
         let args = self.args(call, frame)?;
         // A verb or a script is a single step, and its result is known by its index in `into`.
@@ -29,9 +30,13 @@ impl Draft<'_> {
             if !step.later.is_empty() {
                 return Err(needs_result(call, task));
             }
-            let kind = ExprKind::Result(into.len() as u32, task.name.clone());
-            into.push(step);
-            let ty = task.header.gives.clone().unwrap_or(Type::Text);
+            let index = into.steps.len();
+            into.steps.push(step);
+
+            let parsed_as = call.result.as_ref().and_then(|result| result.parsed_as.clone());
+            into.parsed_as.extend(parsed_as.clone().map(|ty| (index, ty)));
+            let ty = parsed_as.or_else(|| task.header.gives.clone()).unwrap_or(Type::Text);
+            let kind = ExprKind::Result(index as u32, task.name.clone());
             return Ok(Expr { kind, ty, span: call.span });
         };
 
@@ -39,7 +44,7 @@ impl Draft<'_> {
             return Err(too_deep(task, call.span));
         }
         // No argument may use a result of the plan: its index would be mistaken for that of a step in `into`.
-        if depth == 0 && !args.later.is_empty() {
+        if depth == 0 && args.later.iter().any(|(_, value)| value.has_result()) {
             return Err(needs_result(call, task));
         }
 
@@ -56,9 +61,13 @@ impl Draft<'_> {
 
         match gives {
             Some(gives) => self.simplify(gives, &inner),
-            None => Ok(Expr { kind: ExprKind::Literal(Value::None), ty: Type::Text, span: call.span }),
+            None => Ok(no_answer(call)),
         }
     }
+}
+
+fn no_answer(call: &Call) -> Expr {
+    Expr { kind: ExprKind::Literal(Value::None), ty: Type::Text, span: call.span }
 }
 
 fn needs_result(call: &Call, task: &Task) -> Diagnostic {
@@ -66,6 +75,8 @@ fn needs_result(call: &Call, task: &Task) -> Diagnostic {
 }
 
 fn too_complex(call: &Call, text: String) -> Diagnostic {
-    let hints = ["kup evaluates this before each lane, so use only commands or a script, and `gives`"];
-    plan_error(code::K0606, Some(call.span), text, "used to order the lanes", &hints)
+    let hints = [
+        "kup evaluates this for an `order by` or a top-level `let`, so use only independent commands or a script, and `gives`",
+    ];
+    plan_error(code::K0606, Some(call.span), text, "evaluated outside the run's steps", &hints)
 }

@@ -51,7 +51,8 @@ pub(super) fn pass(plan: &mut Plan) {
         // The limits of a result must not fail a command whose output is unused.
         let step = &mut plan.steps[trigger.source.0 as usize];
         let is_read = !trigger.dependents.is_empty() || !trigger.checks.is_empty();
-        if step.kind == Kind::Command && is_read && !used_values.contains(&trigger.source) {
+        let is_used = used_values.contains(&trigger.source) || plan.parsed_results.contains(&trigger.source);
+        if step.kind == Kind::Command && is_read && !is_used {
             step.gives = None;
         }
     }

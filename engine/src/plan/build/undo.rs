@@ -77,7 +77,7 @@ impl Draft<'_> {
                     let mut inner = frame.clone();
                     let first = steps.len();
                     for element in elements(self.eval_in(&each.over, frame)?) {
-                        inner.set_element(each.slot, element);
+                        self.enter_lane(each, element, &mut inner);
                         steps.extend(self.flatten(&each.body, &inner, depth)?);
                     }
                     lift_laws(&mut steps[first..], &each.policy);
@@ -117,7 +117,8 @@ impl Draft<'_> {
         } else {
             let node = node_of(task, &args.known);
             let claims = Some(self.claims(&task.header, &args.known, node.as_deref(), frame.here.as_deref()));
-            let step = self.single_step(call, args, frame);
+            let mut step = self.single_step(call, args, frame);
+            self.render_template(call, &mut step.args, node.as_deref(), frame)?;
 
             // The last attachment that sets a limit wins.
             let timeout = matches

@@ -39,7 +39,7 @@ pub fn unmatched_attachments(
     for (planned, written) in plan.attachments.iter().zip(&program.attachments) {
         // A condition that holds for no node of the cluster is probably a typo.
         let fits_cluster = || {
-            let values = values_by_id(program, params, inventory);
+            let values = values_by_id(program, params, inventory, None);
             values.is_ok_and(|values| Draft::new(program, inventory, &values).holds_somewhere(written))
         };
         let is_for_other_playbooks = || written.is_optional && (planned.points == 0 || fits_cluster());

@@ -63,6 +63,8 @@ pub(crate) struct StepProgress {
     pub(crate) has_passed: bool,
     pub(crate) has_failed: bool,
     pub(crate) is_undone: bool,
+    /// Whether its undo needs a result that it has not given.
+    pub(crate) lacks_result: bool,
     /// Whether the run has skipped it, or has chosen another branch.
     pub(crate) is_skipped: bool,
     /// Whether a user has skipped it in the rollback.
@@ -105,8 +107,8 @@ pub(crate) struct Planner<'a> {
     pub(crate) progress: &'a dyn RunProgress,
     /// The control plane nodes and the etcd hosts.
     pub(crate) servers: &'a HashSet<String>,
-    /// The last lane of the node that is rolled back alone.
-    pub(crate) lane: Option<ScopeId>,
+    /// The part that is rolled back alone: a stage, or the last lane of a node.
+    pub(crate) part: Option<ScopeId>,
 }
 
 /// Caches why the waits of a playbook line are omitted on all nodes.
@@ -141,7 +143,7 @@ impl Planner<'_> {
         replays: &mut Replays,
         repeated: &mut HashSet<StepId>,
     ) -> Option<Vec<RollbackStep>> {
-        if self.lane.is_some() {
+        if self.part.is_some_and(|part| self.plan.node_of(part).is_some()) {
             return None;
         }
         let mut ids = self.in_order(self.outdated_restarts(replays, repeated));
@@ -172,7 +174,11 @@ impl Planner<'_> {
     }
 
     fn covers(&self, id: StepId) -> bool {
-        self.lane.is_none_or(|lane| self.plan.node_of(self.plan.lane_or_stage(id)) == self.plan.node_of(lane))
+        let plan = self.plan;
+        self.part.is_none_or(|part| match plan.node_of(part) {
+            Some(node) => plan.node_of(plan.lane_or_stage(id)) == Some(node),
+            None => plan.is_in(plan.step(id).scope, part),
+        })
     }
 
     fn pairs_around(&self, id: StepId) -> Vec<Pair> {

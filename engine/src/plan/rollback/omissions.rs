@@ -18,6 +18,8 @@ pub enum Omission {
     Allowed,
     /// The command has no undo, and follows a change that it may apply.
     MayApplyChange,
+    /// The undo needs the step's own result, but the step has ended without one.
+    NoResult,
     /// The wait may be unable to pass without the change.
     MayExpectChange,
     /// The script waits or stops, but also sends POST requests.
@@ -40,6 +42,7 @@ impl Omission {
         match self {
             Omission::Allowed => "it has `allow no-undo`",
             Omission::MayApplyChange => "kup cannot tell whether it is safe to run again",
+            Omission::NoResult => "it returned no result for its undo",
             Omission::MayExpectChange => "kup cannot tell whether it checks health or the change itself",
             Omission::MayNotify => "it sends a POST request, so it may be a notification",
             Omission::OutsideLanes => "it belongs to no node, so only its own `undo` would repeat it",
@@ -63,6 +66,13 @@ impl Omission {
     /// Returns the warning of a rollback, if kup could not decide.
     pub(crate) fn warning(self, step: &Step) -> Option<String> {
         let text = step.short_text();
+        if self == Omission::NoResult {
+            let undo = step.undo.steps().iter().skip(step.restoring_steps()).map(|undo| undo.text.as_str());
+            let undo = Vec::from_iter(undo).join("`, `");
+            return Some(format!(
+                "`{text}` returned no result, so kup omits `{undo}`; check whether it left a change"
+            ));
+        }
         if self == Omission::MayApplyChange {
             return Some(format!(
                 "`{text}` has no undo; if it loads a restored file, run it again after the rollback"
@@ -102,6 +112,9 @@ impl Planner<'_> {
         for id in plan.ids().filter(|id| self.covers(*id)) {
             let step = plan.step(id);
             let progress = self.progress.of_step(id);
+            if progress.lacks_result && !progress.is_undone {
+                omitted.push(RollbackStep::Omit(id, Omission::NoResult));
+            }
             if undos.open.contains(&id) || progress.is_undone {
                 earlier.entry(plan.owner(id)).or_default().push(id);
                 continue;

@@ -251,8 +251,7 @@ fn verbs() -> Vec<Task> {
 }
 
 pub(crate) fn said(task: u32, args: Vec<Expr>) -> Step {
-    let policy = Policy::default();
-    Step { result: None, task: TaskId(task), args, policy, text: String::new(), span: span(task) }
+    Step::new(TaskId(task), args, String::new(), span(task))
 }
 
 pub(crate) fn call(task: u32, args: Vec<Expr>) -> Stmt {
@@ -261,7 +260,7 @@ pub(crate) fn call(task: u32, args: Vec<Expr>) -> Stmt {
 
 /// Returns the statement `let todo = os updates`, with its result in slot 1.
 pub(crate) fn todo() -> Stmt {
-    let result = Some(Binding { name: "todo".into(), slot: 1, span: span(0) });
+    let result = Some(Binding { name: "todo".into(), slot: 1, parsed_as: None, span: span(0) });
     Stmt::Step(Step { result, ..said(UPDATES, vec![here()]) })
 }
 
@@ -296,12 +295,10 @@ pub(crate) fn each(over: Expr, body: Vec<Stmt>) -> Each {
 
 pub(crate) fn stage(name: &str, after: &[u32], body: Vec<Stmt>) -> Stage {
     Stage {
-        name: name.into(),
         after: after.iter().map(|id| StageId(*id)).collect(),
-        policy: Policy::default(),
         body: Block(body),
         slots: 2,
-        span: span(0),
+        ..Stage::new(name, span(0))
     }
 }
 
@@ -309,6 +306,7 @@ pub(crate) fn program(stages: Vec<Stage>) -> Program {
     let param = Param {
         id: 0,
         set_at: None,
+        definition: None,
         is_setting: false,
         is_shipped: false,
         name: "target".into(),

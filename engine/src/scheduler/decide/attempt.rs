@@ -250,7 +250,7 @@ impl Scheduler {
         let guards_all = lane.is_some_and(|lane| self.state.scope(lane).closed);
 
         // Decide what follows when the running steps have ended.
-        let then = match &plan.on_failure {
+        let then = match plan.on_failure_in(plan.step(step).scope) {
             _ if pauses => AfterStop::Pause(reason),
             OnFailure::Pause(text) if text.is_empty() => AfterStop::Pause(reason),
             OnFailure::Pause(text) => AfterStop::Pause(format!("{reason}; {text}")),

@@ -85,7 +85,9 @@ impl Scheduler {
     /// Returns the worker that makes a repeated check fail because it does not answer, if the playbook allows this failure. Such
     /// a check runs when the window opens, and one worker must not cost the others their window.
     pub(super) fn worker_to_postpone(&self, check: StepId, failure: &Failure) -> Option<String> {
-        let OnFailure::Continue(allowed) = self.plan.on_failure else { return None };
+        let OnFailure::Continue(allowed) = *self.plan.on_failure_in(self.plan.step(check).scope) else {
+            return None;
+        };
         let node = &failure.cause.as_ref().filter(|cause| cause.is_down)?.name;
         let is_worker = self.guard.as_ref().is_some_and(|guard| !guard.is_server(node));
         let is_allowed =

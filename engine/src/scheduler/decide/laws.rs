@@ -441,7 +441,11 @@ impl Scheduler {
         let failed = failed_workers.iter().map(String::as_str).filter(|node| !out.contains(node));
         let failed: Vec<&str> = failed.collect();
         // With `on failure { continue }`, the user accepts some failed workers.
-        let accepted = if let OnFailure::Continue(most) = self.plan.on_failure { most as usize } else { 0 };
+        let accepted = if let OnFailure::Continue(most) = *self.plan.on_failure_in(step.scope) {
+            most as usize
+        } else {
+            0
+        };
         if failed.len() <= accepted {
             return None;
         }

@@ -52,6 +52,9 @@ impl Scheduler {
             let then = AfterStop::rollback(&rollback);
             return self.stop_resumed_run(rollback, then);
         }
+        if let Some(stage) = self.state.stage_rollback {
+            return self.stop_for_stage_rollback(stage, by, why);
+        }
         if self.state.node_rollback.is_some() {
             return self.stop_for_node_rollback(by, why);
         }
@@ -178,6 +181,7 @@ impl Scheduler {
     pub(super) fn stopped(&mut self) {
         if self.continue_node_rollback()
             || self.continue_step_rollback()
+            || self.continue_stage_rollback()
             || self.restore_servers()
             || self.roll_back_failed_worker()
         {

@@ -27,6 +27,7 @@ mod rollback_uncordon;
 mod root_causes;
 mod skip_retry_abort;
 mod soak;
+mod stage_rollback;
 mod step_rollback;
 mod stopping;
 mod undo;
@@ -88,6 +89,8 @@ pub(super) struct ActiveRun {
     rollback: RollbackQueue,
     /// Whether this queue has the steps of the node that goes back.
     has_queued_node: bool,
+    /// Whether it has those of the stage that goes back.
+    has_queued_stage: bool,
     /// The nodes that this process has started to roll back alone.
     handled_workers: Vec<String>,
     /// Whether this process has started to undo the add-on that goes back alone.

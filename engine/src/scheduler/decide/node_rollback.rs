@@ -18,7 +18,7 @@ use crate::stop::{Stop, StopCause};
 impl Scheduler {
     /// Returns whether a rollback of this node can start or continue.
     pub fn can_roll_back_node(&self, node: &str) -> bool {
-        if self.state.goes_back() && !self.rolls_back_workers() {
+        if self.state.stage_rollback.is_some() || (self.state.goes_back() && !self.rolls_back_workers()) {
             return false;
         }
         if let Some(other) = self.node_in_rollback() {
@@ -326,15 +326,18 @@ impl Scheduler {
         false
     }
 
-    fn set_pause_reason(&mut self, text: String) {
+    pub(super) fn set_pause_reason(&mut self, text: String) {
         if let AfterStop::Pause(reason) = &mut self.run.after_stop {
             *reason = text;
         }
     }
 
-    /// Returns whether the undo of a step belongs to a rollback, of the run or of its node.
+    /// Returns whether the undo of a step belongs to a rollback, of the run, of its stage or of its node.
     pub(super) fn rolls_back(&self, id: StepId) -> bool {
         let is_its = |node: &str| self.plan.node_of(self.plan.lane_or_stage(id)) == Some(node);
-        self.state.rollback_started || self.node_in_rollback().is_some_and(is_its)
+        let has_it = |stage: ScopeId| self.plan.is_in(self.plan.step(id).scope, stage);
+        self.state.rollback_started
+            || self.state.stage_rollback.is_some_and(has_it)
+            || self.node_in_rollback().is_some_and(is_its)
     }
 }

@@ -113,7 +113,7 @@ impl Scheduler {
 
     /// Returns whether the run stands still, and goes forward when it continues.
     pub fn can_look_again(&self) -> bool {
-        let is_idle = !self.run.active && self.state.node_rollback.is_none() && !self.state.goes_back();
+        let is_idle = !self.run.active && !self.state.is_in_rollback() && !self.state.goes_back();
         is_idle && self.state.can_go_forward()
     }
 

@@ -6,7 +6,9 @@ use super::undo::RollbackQueue;
 use crate::event::Event;
 use crate::inventory::Inventory;
 use crate::law::{self, ServerSeverity};
-use crate::plan::rollback::{Planner, RollbackAnalysis, RollbackStep, RunProgress, StepProgress, Undos};
+use crate::plan::rollback::{
+    Omission, Planner, RollbackAnalysis, RollbackStep, RunProgress, StepProgress, Undos,
+};
 use crate::plan::{ScopeId, StepId};
 use crate::problem::{Advice, Failure, Remedy};
 use crate::scheduler::{Scheduler, StepState};
@@ -23,6 +25,7 @@ impl RunProgress for Scheduler {
             has_passed: record.passed,
             has_failed: record.failed,
             is_undone: record.state == StepState::Undone,
+            lacks_result: self.lacks_own_result(id),
             is_skipped: !is_chosen || record.state == StepState::Skipped || record.skipped_by.is_some(),
             is_waived: record.undo_attempt > 0
                 && record.skipped_by.is_some()
@@ -50,30 +53,40 @@ impl RunProgress for Scheduler {
 impl Scheduler {
     /// Returns what a rollback of the run, or of one node, would do now.
     pub fn rollback_plan(&self, inventory: &Inventory, node: Option<&str>) -> Vec<RollbackStep> {
-        self.rollback_steps(&law::server_names(inventory), node)
-    }
-
-    fn rollback_steps(&self, servers: &HashSet<String>, node: Option<&str>) -> Vec<RollbackStep> {
         let lane = node.and_then(|node| self.lane_to_roll_back(node));
         if node.is_some() && lane.is_none() {
             return Vec::new();
         }
+        self.rollback_steps(&law::server_names(inventory), lane)
+    }
 
+    /// Returns the stage or the node's lane that is being rolled back alone.
+    fn part_in_rollback(&self) -> Option<ScopeId> {
+        self.state.node_rollback.or(self.state.stage_rollback)
+    }
+
+    fn rollback_steps(&self, servers: &HashSet<String>, part: Option<ScopeId>) -> Vec<RollbackStep> {
         let mut replays = self.state.replays.clone();
         if !self.state.rollback_started {
             replays.start(&self.plan);
         }
-        Planner { servers, ..self.planner(lane) }.steps(&self.undos(node), replays)
+        Planner { servers, ..self.planner(part) }.steps(&self.undos(part), replays)
     }
 
-    fn planner(&self, lane: Option<ScopeId>) -> Planner<'_> {
+    fn planner(&self, part: Option<ScopeId>) -> Planner<'_> {
         let analysis = self.analysis.get_or_init(|| RollbackAnalysis::of(&self.plan));
-        Planner { plan: &self.plan, analysis, progress: self, servers: &self.servers, lane }
+        Planner { plan: &self.plan, analysis, progress: self, servers: &self.servers, part }
     }
 
-    fn undos(&self, node: Option<&str>) -> Undos {
+    fn undos(&self, part: Option<ScopeId>) -> Undos {
+        let steps = match part {
+            Some(lane) if let Some(node) = self.plan.node_of(lane) => self.undos_of_node(node),
+            Some(stage) => self.plan.steps_in(stage).collect(),
+            None => self.plan.ids().collect(),
+        };
+
         let mut undos = Undos::default();
-        for id in node.map_or_else(|| self.plan.ids().collect(), |node| self.undos_of_node(node)) {
+        for id in steps {
             if self.can_undo(id) {
                 undos.open.insert(id);
                 // This drain needs another undo, because the undo of the step repeats it.
@@ -87,9 +100,8 @@ impl Scheduler {
 
     /// Queues the first round of the rollback that has started.
     pub(super) fn queue_rollback(&mut self) {
-        let undos = self.undos(self.node_in_rollback());
-        let round =
-            self.planner(self.state.node_rollback).first_round(&undos, &mut self.state.replays.clone());
+        let part = self.part_in_rollback();
+        let round = self.planner(part).first_round(&self.undos(part), &mut self.state.replays.clone());
 
         self.run.undos.clear();
         self.run.rollback = RollbackQueue::default();
@@ -107,9 +119,11 @@ impl Scheduler {
     /// Warns once for each playbook line that the rollback omits although it may be needed.
     pub(super) fn warn_of_omissions(&mut self) {
         let mut lines = HashSet::new();
-        for step in self.rollback_steps(&self.servers, self.node_in_rollback()) {
+        for step in self.rollback_steps(&self.servers, self.part_in_rollback()) {
             if let RollbackStep::Omit(id, omission) = step
                 && let Some(text) = omission.warning(self.plan.step(id))
+                // The failure of a step has reported its missing result.
+                && !(omission == Omission::NoResult && self.state.step(id).failed)
                 && lines.insert(self.plan.step(id).span)
             {
                 self.emit(Event::Warned { node: None, text });

@@ -73,7 +73,7 @@ impl Scheduler {
 
     /// Returns whether a step is such a check.
     pub fn keeps_cordon(&self, check: StepId) -> bool {
-        self.state.rollback_started
+        (self.state.rollback_started || self.state.stage_rollback.is_some())
             && self.plan.ids().any(|drain| self.check_before_uncordon(drain) == Some(check))
     }
 

@@ -30,7 +30,7 @@ impl Scheduler {
     /// Returns whether the undo of the step has failed in a rollback that has stopped, so that a user can decide about it.
     pub fn awaits_decision_on_undo(&self, step: StepId) -> bool {
         let has_failed = self.state.step(step).state == StepState::UndoFailed;
-        has_failed && self.state.rollback_started && !self.run.active
+        has_failed && (self.state.rollback_started || self.state.stage_rollback.is_some()) && !self.run.active
     }
 
     /// Returns the changes that remain on other hosts for the nodes that the run has left out, each with its node. A node can

@@ -14,7 +14,7 @@ const ROLLOUT_TIMEOUT: u64 = 30 * 60 * 1000;
 impl Scheduler {
     /// Returns whether a rollback of this step alone can start or continue.
     pub fn can_roll_back_step(&self, step: StepId) -> bool {
-        if self.state.goes_back() || self.state.node_rollback.is_some() {
+        if self.state.goes_back() || self.state.is_in_rollback() {
             return false;
         }
         if let Some(begun) = self.state.step_rollback {

@@ -13,7 +13,7 @@ use super::rollback_uncordon::HEALTH_TIMEOUT;
 use crate::event::{Event, Outcome};
 use crate::excluded_nodes::KUP;
 use crate::law::{self, OutOfService};
-use crate::plan::rollback::RunProgress;
+use crate::plan::rollback::{Omission, RunProgress};
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, service};
 use crate::problem::{Class, Failure};
 use crate::retry::{self, Tries};
@@ -83,16 +83,8 @@ impl Scheduler {
 
     /// Starts the next undo of the rollback, or ends the rollback.
     pub(super) fn undo_next(&mut self) {
-        if !self.run.undos.is_empty() || self.start_next_undo() {
+        if !self.run.undos.is_empty() || self.start_next_undo_or_round() {
             return;
-        }
-
-        let is_excluded = |id: &StepId| self.state.excluded_node(&self.plan, *id).is_some();
-        if self.run.rollback.not_undone.iter().all(is_excluded) {
-            self.queue_next_round();
-            if self.start_next_undo() {
-                return;
-            }
         }
 
         let has_failed = |id: StepId| {
@@ -103,12 +95,26 @@ impl Scheduler {
         self.finish(outcome);
     }
 
+    /// Starts the next undo of this round or of a further one. Returns false if the rollback has none left.
+    pub(super) fn start_next_undo_or_round(&mut self) -> bool {
+        if self.start_next_undo() {
+            return true;
+        }
+
+        let is_excluded = |id: &StepId| self.state.excluded_node(&self.plan, *id).is_some();
+        if !self.run.rollback.not_undone.iter().all(is_excluded) {
+            return false;
+        }
+        self.queue_next_round();
+        self.start_next_undo()
+    }
+
     /// Lets the undos of a broken server go before one that a law holds because of it. Returns false if they cannot repair it.
     pub(super) fn give_way_to(&mut self, broken: &str, held: StepId) -> bool {
         let plan = &self.plan;
         let is_under_way =
             plan.steps_beside(held).any(|id| id != held && self.state.step(id).undo_attempt > 0);
-        if !self.state.rollback_started
+        if !(self.state.rollback_started || self.state.stage_rollback.is_some())
             || is_under_way
             || (self.is_unfinished(held) && plan.drain_around(held).is_some())
         {
@@ -217,6 +223,11 @@ impl Scheduler {
     pub(super) fn undo_failed_step(&mut self, step: StepId) {
         if self.pauses_before_undo(step) {
             return;
+        }
+
+        if self.lacks_own_result(step) {
+            let text = Omission::NoResult.warning(self.plan.step(step)).unwrap_or_default();
+            self.emit(Event::Warned { node: None, text });
         }
 
         // A restart has nothing to undo. If a rollback follows, it undoes a handler after its trigger.
@@ -379,9 +390,12 @@ impl Scheduler {
             if self.rolls_back(step) {
                 self.run.rollback.not_undone.push(step);
             }
-            if self.state.rollback_started {
+            if self.state.rollback_started || self.state.stage_rollback.is_some() {
                 self.drain_no_other_node(step);
-            } else if let AfterStop::Pause(reason) = &mut self.run.after_stop {
+            }
+            if !self.state.rollback_started
+                && let AfterStop::Pause(reason) = &mut self.run.after_stop
+            {
                 let key = &self.plan.step(step).key;
                 *reason = format!("{reason}; `{key}` could not be undone: {}", failure.message);
             }
@@ -415,7 +429,10 @@ impl Scheduler {
         if has_undo && self.state.is_adopted_restart(&self.plan, id) {
             return true;
         }
-        has_undo && self.has_changed(id) && !self.state.is_needless_restart(&self.plan, id)
+        has_undo
+            && self.has_changed(id)
+            && !self.state.is_needless_restart(&self.plan, id)
+            && (!self.lacks_own_result(id) || self.plan.step(id).restoring_steps() > 0)
     }
 
     /// Returns whether the step may have made a change that was not undone.
@@ -438,7 +455,7 @@ impl Scheduler {
     }
 
     /// Returns whether a probe has found work that changes something.
-    pub(super) fn has_found_work(&self, id: StepId) -> bool {
+    pub(in crate::scheduler) fn has_found_work(&self, id: StepId) -> bool {
         self.state.step(id).undo_state.is_some() && self.plan.step(id).effect != Effect::Reads
     }
 }

@@ -173,7 +173,7 @@ pub(super) fn ask_about_lanes(plan: &mut Plan, mut about: impl FnMut(&Lanes) -> 
     let kind = ExprKind::Literal(Value::Bool(true));
     let span = Span { file: FileId(0), start: 0, end: 0 };
     let answer = Expr { kind, ty: Type::Bool, span };
-    let question = Question { task: "leads".into(), steps: vec![], answer };
+    let question = Question { task: "leads".into(), steps: vec![], parsed_as: vec![], answer };
     for scope in &mut plan.scopes {
         if let ScopeKind::Each(lanes) = &mut scope.kind
             && about(lanes)
@@ -238,6 +238,10 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
     let mut builder = Builder {
         plan: Plan {
             brackets: Vec::new(),
+            readings: Default::default(),
+            stage_handlers: Vec::new(),
+            parsed_results: Default::default(),
+            has_sample_results: false,
             implies_first_workers: false,
             spare: Vec::new(),
             triggers: Vec::new(),

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use dsl::program::OnFailure;
-use engine::law::{expected_rollback, expected_worker_rollback};
+use engine::law::{expected_rollback, expected_stage_rollbacks, expected_worker_rollback};
 use engine::plan::rollback::{Omission, RollbackStep};
 use engine::plan::{Plan, StepId};
 
@@ -20,6 +20,9 @@ pub(super) fn omissions(review: &PlanReview) -> Vec<Concern> {
     if plan.on_failure == OnFailure::Rollback {
         steps.extend(expected_worker_rollback(plan, &review.session.inventory));
     }
+    steps.extend(
+        expected_stage_rollbacks(plan, &review.session.inventory).into_iter().flat_map(|(_, steps)| steps),
+    );
 
     let mut lines = HashSet::new();
     let mut warnings = Vec::new();

@@ -241,7 +241,14 @@ fn plan_without_probes(
         .map(|param| (param.name.clone(), GivenValue::set(value(param))))
         .collect();
     let values = params::resolve(program, &given, inventory).map_err(|_| Vec::new())?;
-    let mut plan = plan::build(program, inventory, &values)?;
+
+    // Nothing runs here, so each reading gets an example too.
+    let mut inventory = inventory.clone();
+    for (param, _) in program.readings() {
+        let example = GivenValue::set(value(param)).value(&param.ty).map_err(|_| Vec::new())?;
+        inventory.inputs.readings.insert(param.name.clone(), example);
+    }
+    let mut plan = plan::build(program, &inventory, &values)?;
     plan::expect_work(&mut plan, &HashMap::new());
     Ok(plan)
 }

@@ -122,7 +122,9 @@ fn is_server(name: &str) -> bool {
 
 /// Returns the expressions that can select nodes, in the playbook and in the tasks that it calls.
 fn expressions(program: &Program) -> Vec<&Expr> {
-    let mut found: Vec<&Expr> = program.params.iter().filter_map(|param| param.default.as_ref()).collect();
+    let constants = program.fixed.iter().filter(|param| param.definition.is_some());
+    let mut found: Vec<&Expr> =
+        program.params.iter().chain(constants).filter_map(|param| param.default.as_ref()).collect();
     found.extend(program.attachments.iter().filter_map(|attachment| attachment.filter.as_ref()));
 
     // Follow the calls of tasks, and read the body of each task once.

@@ -5,6 +5,7 @@ use engine::plan::Plan;
 use runtime::failed_read::OrLog;
 use stdlib::playbook_id::PlaybookId;
 
+use super::should_resume::has_saved_state;
 use super::{abort_command, changed_nodes, is_on_cluster, is_replaced, is_upgrade, unfinished};
 use crate::files::paths::absolute;
 use crate::options::stored::has_playbook_of;
@@ -136,11 +137,14 @@ fn must_not_override(
     if has_rollback_window(saved) {
         lost.push("its rollback window".to_string());
     }
+    if has_saved_state(saved) {
+        lost.push("the values with which it ends a temporary change".to_string());
+    }
     if !changed.is_disjoint(&changed_nodes(saved.plan())) {
         if !state.open_approvals.is_empty() {
             lost.push("its pending approval".to_string());
         }
-        if state.goes_back() || state.node_rollback.is_some() || state.step_rollback.is_some() {
+        if state.has_open_rollback() {
             lost.push("its pending rollback".to_string());
         }
         if saved.state().stops.is_paused_on_request() {

@@ -29,6 +29,12 @@ pub fn cost_of_starting_over(saved: &RunRecord) -> Option<&'static str> {
     if plan.ids().any(|id| disrupts(plan.step(id)) && has_changed(saved, id)) {
         return Some("repeat a disruption");
     }
+    if has_saved_state(saved) {
+        return Some("take a temporary change for the original state");
+    }
+    if state.stage_rollback.or(state.rolled_back_stage).is_some() {
+        return Some("repeat the stages before the one that was rolled back");
+    }
     // A new plan would take the lost room for granted, and announce the outage instead of waiting.
     if plan.ids().any(|id| is_held_drain(saved, id)) {
         return Some("abandon a drain");
@@ -48,6 +54,13 @@ pub fn cost_of_starting_over(saved: &RunRecord) -> Option<&'static str> {
         }
     }
     None
+}
+
+/// Returns whether a temporary change is in effect whose end may restore a value that the run has read before it.
+pub(super) fn has_saved_state(saved: &RunRecord) -> bool {
+    let plan = saved.plan();
+    let uses_data = |end: StepId| !plan.step(end).later.is_empty() || !plan.readings.is_empty();
+    saved.scheduler().switched_off().into_iter().any(|(_, end)| uses_data(end))
 }
 
 /// Returns whether a step is a drain that was killed, or that has paused to protect a workload.

@@ -135,6 +135,8 @@ impl Metrics {
             | Event::StepSlow { .. }
             | Event::DrainGaveWay { .. }
             | Event::StepRollbackStarted { .. }
+            | Event::StageRollbackStarted { .. }
+            | Event::StageRolledBack { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::NodeRollbackEnded { .. }
             | Event::UndoStarted { .. }

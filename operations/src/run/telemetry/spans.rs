@@ -216,6 +216,8 @@ impl Spans {
             | Event::RunPaused { .. }
             | Event::RollbackStarted { .. }
             | Event::StepRollbackStarted { .. }
+            | Event::StageRollbackStarted { .. }
+            | Event::StageRolledBack { .. }
             | Event::NodeRollbackStarted { .. }
             | Event::NodeRollbackEnded { .. }
             | Event::Stopping { .. } => {}
