@@ -76,6 +76,7 @@ fn bools_and_versions_mean_what_they_do_in_ansible() {
     let template = "{{ 'no' | bool }} {{ 'Yes' | bool }} {{ node.kubelet is version('1.9', '>') }} {{ [zone] | to_json }}\n";
     plan(template).exits(0).prints("+False True True [\"shop\"]\n");
     plan("{{ prot | bool }}").exits(4);
+    plan("{{ params.note is defined }} {{ params.port is defined }}\n").exits(0).prints("+False True\n");
 }
 
 #[test]

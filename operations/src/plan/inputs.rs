@@ -132,13 +132,13 @@ pub fn broken_templates(program: &Program, playbook_dir: &Path) -> Vec<Diagnosti
         TaskBody::Steps { body, .. } => Some(body),
         TaskBody::Native | TaskBody::Script(_) => None,
     });
-    let syntax_error = |step: &Step| {
-        let task = &program.tasks[step.task.0 as usize];
+    let syntax_error = |call: &Step| {
+        let task = &program.tasks[call.task.0 as usize];
         let slot = task.slot_of(task.header.traits.param(Role::Template)?)?;
-        let ExprKind::Literal(Value::Path(path) | Value::Text(path)) = &step.args.get(slot)?.kind else {
+        let ExprKind::Literal(Value::Path(path) | Value::Text(path)) = &call.args.get(slot)?.kind else {
             return None;
         };
-        plan::template_syntax_error(path, &template(playbook_dir, path).ok()?, step.span)
+        plan::template_syntax_error(path, &template(playbook_dir, path).ok()?, call.span)
     };
     program.bodies().chain(tasks).flat_map(Block::steps).filter_map(syntax_error).collect()
 }

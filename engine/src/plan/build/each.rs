@@ -326,7 +326,9 @@ impl<'p> Draft<'p> {
         }
 
         // Note if all lanes are canaries. A single one needs no note: many playbooks use one canary, even with one node.
-        if canary > 1 && canary >= total && total > 0 && self.cluster.inventory.only.is_empty() {
+        // A list that was read can be shorter than its author expects.
+        let is_notable = canary > 1 || each.over.has_reading();
+        if is_notable && canary >= total && total > 0 && self.cluster.inventory.only.is_empty() {
             self.note(each.over.span, PlanNote::OnlyCanaries);
         }
         Some(Lanes { batches, canary: canary.min(total), soak, ..Lanes::default() })

@@ -33,15 +33,21 @@ pub(super) fn environment<'p>() -> Environment<'p> {
     environment.add_filter("bool", boolean);
     environment.add_filter("join", join);
     environment.add_filter("to_json", minijinja::filters::tojson);
+    environment.add_test("defined", |value: &Jinja| !is_missing(value));
+    environment.add_test("undefined", is_missing);
     environment.add_test("version", compare_versions);
     environment
 }
 
+/// Returns whether a name is unknown, or is an unset parameter or field. Ansible has only the first case.
+fn is_missing(value: &Jinja) -> bool {
+    value.is_undefined() || value.is_none()
+}
+
 /// Jinja's filter, which here also replaces an unset parameter.
 fn default(value: &Jinja, fallback: Option<Jinja>, replaces_false: Option<bool>) -> Jinja {
-    let is_missing =
-        value.is_undefined() || value.is_none() || (replaces_false == Some(true) && !value.is_true());
-    if is_missing { fallback.unwrap_or_else(|| "".into()) } else { value.clone() }
+    let is_replaced = is_missing(value) || (replaces_false == Some(true) && !value.is_true());
+    if is_replaced { fallback.unwrap_or_else(|| "".into()) } else { value.clone() }
 }
 
 /// Jinja's filter, which here refuses a missing item instead of leaving a gap.
@@ -64,7 +70,7 @@ fn join(
             .into_iter()
             .flat_map(|path| path.split('.'))
             .try_fold(item, |of, name| of.get_attr(name))?;
-        if shown.is_undefined() || shown.is_none() {
+        if is_missing(&shown) {
             return Err(Error::new(ErrorKind::UndefinedError, "an item of this `join` has no value"));
         }
     }
