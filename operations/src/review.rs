@@ -11,15 +11,15 @@ use stdlib::preflight::of_plan::{Issue, certificates, rehearsal};
 
 use crate::Context;
 use crate::environment::simulation::Simulation;
-use crate::plan::checks::{data_loss, drains, local_node, stopped_runs};
+use crate::plan::checks::{self, data_loss, drains, local_node, steps, stopped_runs};
 use crate::plan::estimate::Durations;
 use crate::plan::forecast::Forecast;
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::names::step_name;
 use crate::plan::planning::Planned;
-use crate::plan::reasons::{Concern, Topic};
 use crate::plan::request::RunRequest;
 use crate::plan::review::{PlanReview, Rehearsed};
-use crate::plan::verdict::PlanVerdict;
+use crate::plan::verdict::PlanIssues;
 use crate::plan::{laws, other_upgrades};
 use crate::record::cluster_name::ClusterName;
 use crate::rehearsal::judge;
@@ -61,7 +61,11 @@ pub async fn review(
         early_warnings.extend(local_node::warning(&planned).await);
     }
     for (step, why) in driver::unsendable(plan, &session.secrets).await {
-        early_warnings.push(Concern::new(Topic::Risk, step, format!("its request will not be sent: {why}")));
+        early_warnings.push(PlanIssue::new(
+            Topic::Risk,
+            step,
+            format!("its request will not be sent: {why}"),
+        ));
     }
     let around = Surroundings {
         address_holder,
@@ -84,22 +88,24 @@ pub async fn review(
     }
     violations.extend(rehearsed.violations.iter().filter(|_| !is_shipped).cloned());
 
-    let review = PlanReview {
+    let [blockers, fails_now, warnings, risks] = steps::issues(&plan, &failed, &drains.losses);
+    let broken_laws = violations.into_iter().map(PlanIssue::of_violation).collect();
+    let issues = vec![blockers, early_warnings, fails_now, warnings, risks, broken_laws];
+
+    let mut review = PlanReview {
         own_steps: extras::describe(&plan, &session.inventory, &around),
         cluster: ClusterName { simulated: !request.environment.is_real(), ..ClusterName::default() },
-        verdict: PlanVerdict::default(),
+        issues: PlanIssues::default(),
         hash: OnceLock::new(),
         plan,
         session,
         forecast,
         rehearsed,
-        failed,
-        violations,
         lost,
-        early_warnings,
         paths,
     };
-    PlanReview { verdict: PlanVerdict::of_plan(request, &review, &cx.global), ..review }
+    checks::add_issues(&mut review, issues, request, &cx.global);
+    review
 }
 
 /// Returns the findings of a rehearsal. Those of a shipped playbook become its warnings.

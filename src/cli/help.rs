@@ -18,12 +18,12 @@ const COLUMNS: usize = 80;
 
 /// The groups of `kup help --all`, each with its commands. `kup --help` has only the first one.
 const GROUPS: [(&str, &str); 7] = [
-    ("Commands", "upgrade plan status why logs resume rollback doc"),
+    ("Commands", "upgrade plan run status why logs resume rollback doc"),
     ("Prepare and rehearse", "hosts rbac check-apis rehearse capture tables"),
     ("Control a run", "approve pause retry skip abort takeover"),
     ("Inspect runs", "watch report show runs"),
     ("Upgrade multiple clusters", "fleet"),
-    ("Run and write playbooks", "run new check fmt test add update remove explain"),
+    ("Write playbooks", "new check fmt test add update remove explain"),
     ("Shells, editors and agents", "completion man lsp mcp"),
 ];
 

@@ -5,9 +5,9 @@ use operations::environment::same_machines::check_cluster;
 use operations::identity::whoami;
 use operations::options::RunOptions;
 use operations::plan::accept;
+use operations::plan::issue::PlanIssue;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
-use operations::plan::verdict::Concern;
 use operations::record::run_location::Place;
 use operations::record::run_record::RunRecord;
 use operations::record::state::{final_exit, waits_for_a_person};
@@ -285,10 +285,10 @@ pub(super) fn preview(cli: &Cli, saved: &RunRecord, changes: &Changes) -> Result
 /// Returns whether the remaining work of an open run has a blocker. The versions of a half-upgraded cluster block a new run,
 /// but not the one that has installed them.
 pub(super) fn is_blocked(review: &PlanReview) -> bool {
-    let is_skew = |blocker: &Concern| {
+    let is_skew = |blocker: &PlanIssue| {
         !blocker.findings.is_empty() && blocker.findings.iter().all(|finding| VERSION_SKEW.is(finding))
     };
-    !review.verdict.blockers.iter().all(is_skew)
+    !review.issues.blockers().iter().all(is_skew)
 }
 
 /// Ends a preview with the verdict on the remaining work.

@@ -91,16 +91,13 @@ pub(crate) fn plan(
             findings.print(&entered);
             console.result(&plan_line(&review, &request.sources, continues));
         } else {
-            if console.style != Style::Human {
-                console.result(&review.cluster_line());
-            }
             findings.print_with_plan(&entered, if form.steps { Depth::Steps } else { Depth::Details });
         }
         if form.diff {
             print_diffs(cli, &review).await;
         }
 
-        if review.verdict.is_blocked() {
+        if review.issues.is_blocked() {
             let can_continue = open.is_some() && !open_run::is_blocked(&review);
             return Ok(if can_continue { Exit::Done } else { Exit::Blocked });
         }

@@ -8,9 +8,10 @@ use clap::ValueEnum;
 use operations::options::sim::is_of_run;
 use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::default_cluster;
+use operations::plan::issue::PlanIssue;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
-use operations::plan::verdict::{Concern, PlanVerdict};
+use operations::plan::verdict::PlanIssues;
 use operations::prepare::Connector;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::rehearsal::cluster_copy::{copy_cluster, no_kubeconfig, save_copy, shape_file};
@@ -118,7 +119,7 @@ impl Job<'_> {
             let review = rehearsals.review(&cli.context, &start, planned);
             Printer { cli, request: &request, review: &review }
                 .print(&Entered { name: "rehearse", ..Entered::default() });
-            self.print_preparations(&findings(&review.verdict));
+            self.print_preparations(&findings(&review.issues));
             return Ok(Exit::Blocked);
         }
 
@@ -175,7 +176,7 @@ impl Job<'_> {
         }
 
         // Say what to do before the real run.
-        summary.prepare.extend(findings(&review.verdict));
+        summary.prepare.extend(findings(&review.issues));
         if let Some(seed) = summary.usual_pause() {
             let command = self.run_command(rehearsals, seed);
             let drill = "see `kup doc rehearse` to practice a repair";
@@ -216,6 +217,11 @@ impl Job<'_> {
 }
 
 /// Returns the blockers and the warnings of the plan.
-fn findings(verdict: &PlanVerdict) -> Vec<String> {
-    verdict.blockers.iter().map(Concern::refusal).chain(verdict.warnings.iter().map(Concern::line)).collect()
+fn findings(issues: &PlanIssues) -> Vec<String> {
+    issues
+        .blockers()
+        .iter()
+        .map(PlanIssue::refusal)
+        .chain(issues.warnings().iter().map(PlanIssue::line))
+        .collect()
 }

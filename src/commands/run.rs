@@ -148,8 +148,7 @@ fn begin(
 /// Says how to fix a disruption budget of a simulated cluster. The command in its hint would reach the real cluster of the user.
 fn explain_simulated_fix(console: Console, findings: &Printer<'_>, entered: &Entered) {
     let view = findings.view();
-    let has_budget =
-        view.review.failed.blockers.iter().flat_map(|(_, failure)| &failure.findings).any(blocks_drains);
+    let has_budget = view.review.issues.blocking_findings().any(blocks_drains);
     let Some(sim) = view.args.sim.as_ref().filter(|_| has_budget) else { return };
 
     if !view.args.fault.is_empty() {
@@ -170,7 +169,7 @@ fn must_be_ready(
     findings: &Printer<'_>,
     entered: &Entered,
 ) -> Result<()> {
-    if findings.review.verdict.is_blocked() {
+    if findings.review.issues.is_blocked() {
         if shows_summary(console) {
             findings.print_summary(entered);
         } else {

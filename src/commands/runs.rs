@@ -88,8 +88,7 @@ fn list(cli: &Cli) -> Result<Exit> {
             }
             Style::Human | Style::Plain => {
                 let key = if key.is_empty() { key } else { format!(" (key {})", one_line(&key)) };
-                let name =
-                    if console.style == Style::Human { ClusterName::brief } else { ClusterName::to_string };
+                let name = if console.is_brief() { ClusterName::brief } else { ClusterName::to_string };
                 let cluster = cluster.as_ref().map(name).unwrap_or_default();
                 let state = if is_partial { one_line(&except.done()) } else { for_people(state).to_string() };
                 let description = description + &key;
@@ -98,7 +97,7 @@ fn list(cli: &Cli) -> Result<Exit> {
         }
     }
 
-    if console.style == Style::Human && !rows.is_empty() {
+    if console.is_brief() && !rows.is_empty() {
         print_table(cli, rows);
     } else {
         print_rows(cli, &rows);
@@ -132,7 +131,7 @@ fn print_table(cli: &Cli, rows: Vec<Row>) {
     cli.console.result(&layout.table("", &table, 3));
 }
 
-/// Prints one complete line for each run and no header, because scripts parse this form.
+/// Prints one complete line for each run and no header.
 fn print_rows(cli: &Cli, rows: &[Row]) {
     const STATE_WIDTH: usize = 11;
     let state_width = rows.iter().map(|row| row.state.chars().count()).fold(STATE_WIDTH, usize::max);

@@ -60,7 +60,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     if console.style == Style::Json {
         let next = next_command::for_run(&cli.context, &saved, run.alive);
         console.result(&status_line(&run, left, later.as_ref(), cluster, next));
-    } else if console.style == Style::Human && !console.verbose {
+    } else if console.is_brief() {
         print_for_person(cli, &run, left, later.as_ref(), &cluster);
     } else {
         print_details(console, &run, left);

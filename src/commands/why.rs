@@ -56,7 +56,7 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
     for line in remaining::lines(&cli.context, &saved) {
         console.wrapped(&line);
     }
-    if console.style != Style::Human {
+    if !console.is_brief() {
         for (label, command) in next_command::for_script(&cli.context, &saved, run.alive) {
             console.result(&format!("{label}: {command}"));
         }

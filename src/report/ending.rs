@@ -211,7 +211,11 @@ fn caveats(saved: &RunRecord) -> Vec<String> {
             "Check your workloads: a pod can be Ready and still fail because of a regression.".to_string(),
         );
     }
-    sentences.extend(untested(saved));
+
+    // A node without access to a registry is usual, so only `kup status --verbose` and the report name it.
+    let mut gaps = saved.summary().untested.clone();
+    gaps.retain(|gap, _| !gap.starts_with("the registry "));
+    sentences.extend(omissions(saved, &gaps));
     if saved.is_simulated() {
         sentences.push("All times are simulated.".to_string());
     }
@@ -220,7 +224,11 @@ fn caveats(saved: &RunRecord) -> Vec<String> {
 
 /// Says which tests and safeguards a run had to leave out. Without this, the end of a run would promise more than kup has seen.
 pub(crate) fn untested(saved: &RunRecord) -> Vec<String> {
-    let mut sentences = gap_sentences(&saved.summary().untested);
+    omissions(saved, &saved.summary().untested)
+}
+
+fn omissions(saved: &RunRecord, gaps: &IndexMap<String, IndexSet<String>>) -> Vec<String> {
+    let mut sentences = gap_sentences(gaps);
     for (warning, nodes) in &saved.summary().warnings {
         let mut label = "Warning".to_string();
         if !nodes.is_empty() {

@@ -8,15 +8,15 @@ use dsl::span::Span;
 use dsl::value::Value;
 use engine::law::{self, Violation};
 use engine::plan::{OwnValue, Plan, PlanAttachment, Step, StepId, Undo, Work};
-use engine::problem::{Failure, Remedy};
+use engine::problem::Remedy;
 use indexmap::IndexMap;
 use operations::escape;
 use operations::package::tables::TableLine;
+use operations::plan::issue::{Level, PlanIssue, Topic};
 use operations::plan::laws;
 use operations::plan::review::PlanReview;
 use operations::plan::reviewed::Reviewed;
 use operations::plan::timetable::Timetable;
-use operations::plan::verdict::Concern;
 use operations::playbook::fix::AppliedFix;
 use operations::playbook::position::{SourcePosition, place};
 use operations::record::cluster_name::ClusterName;
@@ -98,7 +98,7 @@ struct PlanLine {
     verdict: String,
     /// The warnings, the most urgent one first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<Concern>,
+    warnings: Vec<PlanIssue>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     notes: Vec<String>,
     /// How long the run will take, if it changes something.
@@ -256,7 +256,8 @@ struct StepLine {
 
 /// Returns the line for a plan with its failed preflight checks, its broken laws and its estimated times.
 pub(crate) fn plan_line(review: &PlanReview, sources: &Sources, continues: Option<&str>) -> String {
-    let PlanReview { plan, failed, violations, session, verdict, .. } = review;
+    let PlanReview { plan, session, issues, .. } = review;
+    let fails_now = issues.failures(Level::Warning).filter(|(_, issue)| issue.topic == Topic::FailsNow);
 
     let mut allowed = Vec::new();
     for (law, why) in laws::allowed(plan) {
@@ -281,10 +282,10 @@ pub(crate) fn plan_line(review: &PlanReview, sources: &Sources, continues: Optio
         readings: plan.readings.iter().map(|(name, value)| (name.clone(), plain(value))).collect(),
         wanted: plan.steps.iter().filter(|s| s.work.is_wanted()).count(),
         maybe: plan.steps.iter().filter(|s| s.maybe).count(),
-        blockers: failed.blockers.iter().map(|(id, failure)| blocker(plan.step(*id), failure)).collect(),
-        fails_now: failed.fails_now.iter().map(|(id, failure)| blocker(plan.step(*id), failure)).collect(),
+        blockers: issues.failures(Level::Blocker).map(|(id, issue)| blocker(plan.step(id), issue)).collect(),
+        fails_now: fails_now.map(|(id, issue)| blocker(plan.step(id), issue)).collect(),
         accepted: plan.accepted.iter().map(AcceptedLine::from).collect(),
-        violations: violations.iter().map(|broken| violation_line(plan, sources, broken)).collect(),
+        violations: issues.violations().map(|broken| violation_line(plan, sources, broken)).collect(),
         allowed,
         unjudged: law::unjudged(plan).iter().map(|id| unjudged_line(sources, plan.step(*id))).collect(),
         tables: Tables::in_use().newer.values().map(Into::into).collect(),
@@ -292,9 +293,9 @@ pub(crate) fn plan_line(review: &PlanReview, sources: &Sources, continues: Optio
         only: session.inventory.only.clone(),
         questions,
         windows,
-        verdict: verdict.word().to_string(),
-        warnings: verdict.with_chosen_losses(review),
-        notes: verdict.notes(|_| true),
+        verdict: issues.verdict_word().to_string(),
+        warnings: issues.with_chosen_losses(review),
+        notes: issues.notes(|_| true),
         estimate: review.forecast.times.as_ref().map(EstimateLine::from),
         forecast: Reviewed::of(review).map(|forecast| forecast.to_string()),
         workloads: review.forecast.drains.workloads.clone(),
@@ -338,14 +339,14 @@ impl From<&Timetable> for EstimateLine {
     }
 }
 
-fn blocker(step: &Step, failure: &Failure) -> Blocker {
+fn blocker(step: &Step, issue: &PlanIssue) -> Blocker {
     Blocker {
         step: step.key.clone(),
         text: step.text.clone(),
-        message: failure.message.clone(),
-        hint: failure.hint.to_string(),
-        remedies: failure.hint.remedies().to_vec(),
-        findings: failure.findings.iter().map(FindingLine::from).collect(),
+        message: issue.text.clone(),
+        hint: issue.fix.to_string(),
+        remedies: issue.fix.remedies().to_vec(),
+        findings: issue.findings.iter().map(FindingLine::from).collect(),
     }
 }
 

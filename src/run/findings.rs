@@ -1,20 +1,18 @@
-//! Prints what speaks against a run: what blocks it, its risks, its maintenance windows, and the verdict of its checks.
+//! Prints the issues of a plan, with or without the plan itself.
 
 use dsl::diagnostic::Diagnostic;
-use engine::plan::StepId;
 use operations::advice::before_run::{WayOut, way_out};
 use operations::options::RunOptions;
+use operations::plan::issue::{Level, NoteKind, PlanIssue, Topic};
 use operations::plan::laws;
-use operations::plan::names::step_name;
 use operations::plan::other_upgrades::around_skew;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
-use operations::plan::verdict::{Concern, NoteKind, Topic, only_checks};
+use operations::plan::verdict::only_checks;
 use operations::{one_line, printable};
 
 use crate::cli::Cli;
 use crate::report::plan::PlanView;
-use crate::report::plan::checks::has_own_line;
 use crate::report::plan::summary::Depth;
 use crate::report::plan::verdict::verdict_line;
 use crate::style::{CYAN, RED, RESET, Style, YELLOW};
@@ -34,7 +32,7 @@ pub(crate) struct Entered {
 
 /// Returns whether a plan is shown as its summary. Pipes and `--verbose` get its details, and `--quiet` needs none.
 pub(crate) fn shows_summary(console: Console) -> bool {
-    console.style == Style::Human && !console.verbose && !console.quiet
+    console.is_brief() && !console.quiet
 }
 
 /// Prints the review of a plan.
@@ -53,23 +51,26 @@ impl Printer<'_> {
             args: &request.args,
             request,
             review,
-            verdict: &review.verdict,
             layout: cli.console.layout(),
-            is_plain: cli.console.style != Style::Human,
         }
     }
 
     /// Prints the findings for a user who does not see the plan.
     pub(crate) fn print(&self, command: &Entered) {
-        let verdict = &self.review.verdict;
-        self.print_lines(command, &verdict.notes(|_| true), verdict.warnings.iter());
+        let console = self.cli.console;
+        for note in self.review.issues.notes(|_| true) {
+            console.note(&note);
+        }
+        print_warnings(console, &self.review.issues.warnings());
+        self.print_obstacles(command);
+        self.print_verdict(command);
     }
 
     /// Prints the summary of the plan, and then what blocks it.
     pub(crate) fn print_summary(&self, command: &Entered) {
         let console = self.cli.console;
-        let is_blocked = self.review.verdict.is_blocked();
-        let notes = self.review.verdict.notes(|kind| kind != NoteKind::Rehearsal);
+        let is_blocked = self.review.issues.is_blocked();
+        let notes = self.review.issues.notes(|kind| kind != NoteKind::Rehearsal);
         console.result(&self.view().text(Depth::Summary, &notes));
         // A run begins with its own empty row.
         if is_blocked || !command.yes {
@@ -83,16 +84,12 @@ impl Printer<'_> {
     /// Prints the details of the plan, and then what blocks it.
     pub(crate) fn print_with_plan(&self, command: &Entered, depth: Depth) {
         let console = self.cli.console;
-        let verdict = &self.review.verdict;
-        if console.style == Style::Human {
-            console.result(&self.view().text(depth, &verdict.notes(|_| true)));
-            return self.print_obstacles(command);
+        let view = self.view();
+        console.result(&view.text(depth, &self.review.issues.notes(|_| true)));
+        if console.style == Style::Plain {
+            console.result(&view.script_lines());
         }
-
-        // Scripts get the other notes on stderr, each with its own first word.
-        console.result(&self.view().text(depth, &verdict.notes(|kind| kind == NoteKind::SafetyRules)));
-        let notes = verdict.notes(|kind| matches!(kind, NoteKind::General | NoteKind::Rehearsal));
-        self.print_lines(command, &notes, verdict.warnings.iter().filter(|warning| has_own_line(warning)));
+        self.print_obstacles(command);
     }
 
     /// Prints what blocks the run, and the commands that help.
@@ -101,7 +98,7 @@ impl Printer<'_> {
         print_broken_laws(cli.console, request, review);
         print_budget_changes(cli, review);
         print_blockers(cli.console, review);
-        if !review.failed.blockers.is_empty() {
+        if review.issues.failures(Level::Blocker).next().is_some() {
             self.print_way_out(command);
         }
         for (why, args) in around_skew(review, &self.request.args) {
@@ -146,28 +143,12 @@ impl Printer<'_> {
         console.propose(&args.label(&self.request.args), &line);
     }
 
-    /// Prints some notes and warnings, the blockers and the verdict to stderr, each with its fixed first word.
-    fn print_lines<'w>(
-        &self,
-        command: &Entered,
-        notes: &[String],
-        warnings: impl Iterator<Item = &'w Concern>,
-    ) {
-        let console = self.cli.console;
-        for note in notes {
-            console.note(note);
-        }
-        print_warnings(console, warnings);
-        self.print_obstacles(command);
-        self.print_verdict(command);
-    }
-
     fn print_verdict(&self, command: &Entered) {
         let plan = &self.review.plan;
         let has_checks = plan.steps.iter().any(|step| step.preflight);
         let comes_later = command.name != "plan" && only_checks(plan);
-        if self.review.verdict.is_blocked() || (has_checks && !comes_later) {
-            self.cli.console.say(&wrapped(self.cli.console, verdict_line(&self.review.verdict)));
+        if self.review.issues.is_blocked() || (has_checks && !comes_later) {
+            self.cli.console.say(&wrapped(self.cli.console, verdict_line(&self.review.issues)));
         }
     }
 }
@@ -178,7 +159,7 @@ fn wrapped(console: Console, text: String) -> String {
 }
 
 fn print_broken_laws(console: Console, request: &RunRequest, review: &PlanReview) {
-    let broken = review.violations.iter().map(|violation| laws::diagnostic(&review.plan, violation));
+    let broken = review.issues.violations().map(|violation| laws::diagnostic(&review.plan, violation));
     console.diagnostics(&request.sources, &broken.collect::<Vec<Diagnostic>>());
 }
 
@@ -200,30 +181,30 @@ fn print_budget_changes(cli: &Cli, review: &PlanReview) {
 /// Prints the failed checks that block a run, each with its advice.
 fn print_blockers(console: Console, review: &PlanReview) {
     let mut last = "";
-    for (id, failure) in &review.failed.blockers {
-        for finding in &failure.findings {
+    for (_, blocker) in review.issues.failures(Level::Blocker) {
+        for finding in &blocker.findings {
             let name = match finding.never.as_str() {
                 "" => finding.name(),
                 why => format!("{}, which cannot be accepted: {why}", finding.name()),
             };
-            let sentence = sentence(review, *id, &finding.message());
+            let sentence = sentence(blocker, &finding.message());
             console
                 .alarm(&wrapped(console, format!("{RED}blocked{RESET}: {sentence} [{}]", one_line(&name))));
         }
-        if failure.findings.is_empty() {
-            let sentence = sentence(review, *id, &failure.message);
+        if blocker.findings.is_empty() {
+            let sentence = sentence(blocker, &blocker.text);
             console.alarm(&wrapped(console, format!("{RED}blocked{RESET}: {sentence}")));
         }
-        details(console, &failure.output, &failure.hint, last);
-        last = &failure.hint;
+        details(console, &blocker.output, &blocker.fix, last);
+        last = &blocker.fix;
     }
 }
 
-/// Prints each warning after the first word that scripts know for its topic.
-fn print_warnings<'w>(console: Console, warnings: impl Iterator<Item = &'w Concern>) {
+/// Prints each warning after a word for its topic.
+fn print_warnings(console: Console, warnings: &[PlanIssue]) {
     let mut last = "";
     for warning in warnings {
-        let sentence = format!("{}: {}", one_line(&warning.about), printable(&warning.text));
+        let sentence = sentence(warning, &warning.text);
         match warning.topic {
             Topic::Overrun => {
                 console.alarm(&wrapped(console, format!("{RED}does not fit{RESET}: {sentence}")))
@@ -243,8 +224,8 @@ fn print_warnings<'w>(console: Console, warnings: impl Iterator<Item = &'w Conce
     }
 }
 
-fn sentence(review: &PlanReview, id: StepId, what: &str) -> String {
-    format!("{}: {}", one_line(&step_name(&review.plan, id)), printable(what))
+fn sentence(issue: &PlanIssue, what: &str) -> String {
+    format!("{}: {}", one_line(&issue.about), printable(what))
 }
 
 /// Prints the output and the hint of a failure. The hint is omitted if it is the same as the previous one.

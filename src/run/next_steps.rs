@@ -15,7 +15,7 @@ use operations::environment::simulation;
 use operations::files::paths::short;
 use operations::options::RunOptions;
 use operations::options::stored::load_run_options;
-use operations::plan::verdict::{PlanVerdict, only_checks};
+use operations::plan::verdict::{PlanIssues, only_checks};
 use operations::playbook::compile::{self, own_digest};
 use operations::record::open_runs;
 use operations::record::root_causes;
@@ -29,7 +29,7 @@ use crate::report::plan::verdict::verdict_line;
 use crate::report::{
     RunSnapshot, ending, failure_rows, last_failures, node_lines, state_text, traffic_warnings, warning_lines,
 };
-use crate::style::{CYAN, RESET, Style, YELLOW};
+use crate::style::{CYAN, RESET, YELLOW};
 use crate::terminal::Console;
 
 /// How many lines or commands of one kind the last screen has.
@@ -46,7 +46,7 @@ pub(crate) fn how_to_accept(saved: &RunRecord) -> Option<String> {
 
 /// Prints the next commands for a run that no process works on.
 pub(crate) fn print_next_commands(cli: &Cli, saved: &RunRecord) {
-    if cli.console.style != Style::Human {
+    if !cli.console.is_brief() {
         for (label, command) in for_script(&cli.context, saved, false) {
             cli.console.propose(&label, &command);
         }
@@ -59,7 +59,7 @@ pub(crate) fn print_next_commands(cli: &Cli, saved: &RunRecord) {
 
 /// Proposes one command for a run, such as `resume`.
 pub(crate) fn propose(cli: &Cli, saved: &RunRecord, verb: &str, purpose: &str) {
-    if cli.console.style != Style::Human {
+    if !cli.console.is_brief() {
         return cli.console.next(&saved.command(verb));
     }
     let command = verb_for_person(&cli.context, saved, verb);
@@ -110,7 +110,7 @@ pub(crate) fn last_screen(
         facts.extend(ending::versions(saved));
     }
     if only_checks(saved.plan()) && saved.is_stopped() {
-        facts.push(verdict_line(&PlanVerdict::of_run(saved.plan(), saved.summary())));
+        facts.push(verdict_line(&PlanIssues::of_run(saved.plan(), saved.summary())));
     }
     facts.extend(without_repeats(node_lines(saved, run.alive)));
     let regressions = ending::regressions(saved, MOST_NODES);
@@ -174,13 +174,14 @@ pub(crate) fn print_exceptions(console: Console, saved: &RunRecord) {
 
 /// Prints the failures and the nodes that need attention after a run has stopped, and the next commands.
 pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
-    if cli.console.style == Style::Human {
+    if cli.console.is_brief() {
         return print_last_screen(cli, saved);
     }
 
+    let say = |text: &str| cli.console.say(&cli.console.layout().line(text));
     let failures = last_failures(saved);
     if !failures.is_empty() {
-        cli.console.say(&format!("\n{}", failures.join("\n")));
+        say(&format!("\n{}", failures.join("\n")));
     }
     if let Some(node) = node_for_logs(saved) {
         let command = saved.options.complete(&format!("kup logs {}{node}", saved.id()));
@@ -189,22 +190,22 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
     if saved.plan().steps.iter().any(|step| versioned(step).next().is_some())
         && let Some(line) = ending::versions(saved)
     {
-        cli.console.say(&line);
+        say(&line);
     }
     for line in node_lines(saved, false).into_iter().chain(ending::regressions(saved, usize::MAX)) {
-        cli.console.say(&line);
+        say(&line);
     }
     for line in ending::stopped_gates(saved).into_iter().chain(ending::failed_hooks(saved, false)) {
         cli.console.alarm(&format!("{YELLOW}{line}{RESET}"));
     }
     for line in remaining::lines(&cli.context, saved) {
-        cli.console.say(&format!("{YELLOW}{line}{RESET}"));
+        say(&format!("{YELLOW}{line}{RESET}"));
     }
     if let Some(text) = explanation(saved) {
-        cli.console.say(text);
+        say(text);
     }
     if let Some(text) = simulated_repair(saved) {
-        cli.console.say(&text);
+        say(&text);
     }
     print_next_commands(cli, saved);
 }
@@ -254,14 +255,14 @@ fn simulated_repair(saved: &RunRecord) -> Option<String> {
 
 fn print_last_screen(cli: &Cli, saved: &RunRecord) {
     let console = cli.console;
-    for row in failure_rows(saved, console.layout(), console.verbose) {
+    for row in failure_rows(saved, console.layout(), false) {
         console.say(&row);
     }
 
     // A run can be done although a part of its work is missing, for example because a node was left out.
     let mut notes = work_for_others(saved);
     let warnings = warning_lines(saved).len();
-    if warnings > 0 && !console.verbose {
+    if warnings > 0 {
         notes.push(format!("The run logged {}; see `kup status`.", count(warnings, "warning")));
     }
     console.say(&format!("\n{}", last_screen(cli, &RunSnapshot::stopped(saved), None, &notes, None)));

@@ -1,9 +1,9 @@
 //! Asks at a terminal for the decisions that a plan lacks, instead of refusing the run.
 
 use operations::one_line;
+use operations::plan::issue::Affected;
 use operations::plan::offers::{self, OpenOffer};
 use operations::plan::params::Given;
-use operations::plan::reasons::Affected;
 use operations::plan::review::PlanReview;
 use operations::wording::count;
 

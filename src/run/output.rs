@@ -9,7 +9,7 @@ use engine::inventory::Inventory;
 use engine::plan::Plan;
 use engine::stop::StopCause;
 use operations::plan::estimate::Durations;
-use operations::plan::verdict::{PlanVerdict, only_checks};
+use operations::plan::verdict::{PlanIssues, only_checks};
 use operations::record::run_record::RunRecord;
 use operations::wording::{count, took};
 use operations::{printable, shell_word};
@@ -142,35 +142,35 @@ impl RunOutput {
     /// rollback.
     pub(crate) fn summary(&self, cli: &Cli, saved: &RunRecord, outcome: Outcome, is_rollback: bool) {
         let console = self.console;
-        let is_watched = console.style == Style::Human && !console.quiet;
-        // At a terminal, the last screen begins with these.
-        if console.style != Style::Human {
+        let has_details = !console.is_brief() || console.quiet;
+        // The short last screen begins with these.
+        if !console.is_brief() {
             for line in traffic_warnings(saved) {
                 console.alarm(&line);
             }
         }
-        if !is_watched || console.verbose {
+        if has_details {
             self.print_details(saved, outcome, is_rollback);
         }
 
-        // No step has failed if a law or a hook pauses the run. At a terminal, the last screen has the reason.
+        // No step has failed if a law or a hook pauses the run. The short last screen has the reason itself.
         let is_held = saved.state().stops.pause.as_ref().is_some_and(|stop| stop.cause == StopCause::Guard);
         if is_held
-            && console.style != Style::Human
+            && !console.is_brief()
             && let Some(reason) = ending::reason_of_pause(saved)
         {
             console.say(&reason);
         }
         print_with_nodes(cli, saved);
 
-        if !is_watched
+        if has_details
             && (outcome == Outcome::Paused || saved.state().rollback_started)
             && let Some(line) = how_to_accept(saved)
         {
             console.alarm(&line);
         }
         print_unfinished_run(cli, saved);
-        if !is_watched || console.verbose {
+        if has_details {
             explain_backups(console, saved);
         }
     }
@@ -179,7 +179,7 @@ impl RunOutput {
     fn print_details(&self, saved: &RunRecord, outcome: Outcome, is_rollback: bool) {
         let console = self.console;
         let say = |text: &str| console.say(&console.layout().line(text));
-        if console.style == Style::Plain {
+        if console.style != Style::Json && !console.is_brief() {
             say(&format!("\n{}", ending::log_paragraph(saved)));
         }
 
@@ -218,8 +218,8 @@ impl RunOutput {
         if spent.has_waited() || self.start > 0 {
             say(&format!("total time: {}", spent.text()));
         }
-        if only_checks(saved.plan()) && console.style != Style::Human {
-            say(&verdict_line(&PlanVerdict::of_run(saved.plan(), summary)));
+        if only_checks(saved.plan()) && !console.is_brief() {
+            say(&verdict_line(&PlanIssues::of_run(saved.plan(), summary)));
         }
         for line in downtime_lines(saved.scheduler().plan(), summary) {
             say(&line);

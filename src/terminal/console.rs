@@ -71,6 +71,11 @@ impl Console {
         }
     }
 
+    /// Returns whether screens are short. A pipe gets the details of `--verbose`, because nobody can ask a log for more.
+    pub(crate) fn is_brief(&self) -> bool {
+        self.style == Style::Human && !self.verbose
+    }
+
     /// Returns what the output can show now. A person can resize a terminal at any time.
     pub(crate) fn layout(&self) -> Layout {
         if self.style != Style::Human {

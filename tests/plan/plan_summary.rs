@@ -52,31 +52,41 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
     }
 }
 
+/// Returns the words of a screen, without the lines for scripts and the events of a run.
+fn words(screen: &str) -> Vec<&str> {
+    let lines =
+        screen.lines().filter(|line| !line.starts_with("verdict: ") && !line.starts_with("way back: "));
+    lines.flat_map(str::split_whitespace).collect()
+}
+
 #[test]
-fn a_pipe_gets_the_headings_of_a_terminal() {
-    let kup = Kup::new();
-    let command = "plan v1.37.4 --sim 1+2@v1.36.8 --set batch=2";
-    let piped = kup.run(command).exits(0).prints("\nverdict: ready").prints("\nway back: `kup rollback`");
+fn a_pipe_gets_the_words_of_a_terminal() {
+    let kup = Kup::new().with("shape.toml", shape(1, 2, 3));
+    kup.run("upgrade v1.37.4 --sim 1+2@v1.36.8 --fault F23@w1 --yes").exits(3);
+    let plan = "plan v1.37.4 --sim 3+2@v1.36.8 --set batch=2 --without w2";
+    kup.run(plan).exits(0).prints("\nverdict: ready").prints("\nway back: `kup rollback`");
 
-    let Some(terminal) = Terminal::open(&kup, (120, 100), &format!("kup {command} --verbose")) else {
-        return;
-    };
-    let screen = terminal.shows("exit 0");
-    let first_words = screen.lines().filter_map(|row| row.split_once("  ")).map(|(word, _)| word);
-    let headings = Vec::from_iter(first_words.filter(|word| word.starts_with(char::is_uppercase)));
-    assert_eq!(
-        headings,
-        ["Settings", "Checks", "Impact", "Extras", "Duration", "Rollback", "Steps"],
-        "{screen}"
-    );
-
-    let mut lines = piped.stdout.lines();
-    for heading in headings {
-        assert!(
-            lines.any(|line| line.starts_with(&format!("{}:", heading.to_lowercase()))),
-            "{heading}: {piped:?}"
-        );
+    for command in [plan, "plan v1.37.4 --sim shape.toml", "status", "why", "runs"] {
+        let line = format!("kup {command} --verbose > piped 2>&1; kup {command} --verbose");
+        let Some(terminal) = Terminal::open(&kup, (200, 300), &line) else { return };
+        terminal.shows("\nexit ");
+        let screen = terminal.scrolled();
+        let piped = std::fs::read_to_string(kup.path("piped")).unwrap();
+        assert_eq!(words(screen.rsplit_once("\nexit ").unwrap().0), words(&piped), "{command}");
     }
+}
+
+#[test]
+fn a_plan_lists_the_worst_workloads_and_counts_the_others() {
+    let lengths = |workloads| {
+        let kup = Kup::new().with("shape.toml", shape(1, 12, workloads));
+        let plan = "plan v1.37.4 --sim shape.toml --set emptydir=delete";
+        let json = kup.run(&format!("{plan} --json")).json().remove(0);
+        assert!(json["workloads"].as_array().unwrap().len() >= workloads);
+        [plan.to_string(), format!("{plan} --markdown")]
+            .map(|line| kup.run(&line).prints("of them down; `--json` lists all").stdout.lines().count())
+    };
+    assert_eq!(lengths(150), lengths(300));
 }
 
 #[test]

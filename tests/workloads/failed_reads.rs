@@ -7,7 +7,6 @@ use engine::params::GivenValue;
 use engine::workloads::PlannedRoom;
 use operations::plan::hash;
 use operations::plan::planning::{self, PlanRequest};
-use operations::plan::verdict::{Concern, PlanVerdict, Topic};
 use sim::Observer;
 use sim::world::{ActiveFault, FaultKind};
 
@@ -176,7 +175,14 @@ fn no_failed_read_disturbs_the_upgrade_of_an_ha_control_plane() {
 }
 
 /// The hash and the verdict of a plan, or `None` if kup has refused to make one.
-type PlanEnd = Option<(String, PlanVerdict)>;
+type PlanEnd = Option<(String, Probed)>;
+
+/// What the probes of a plan have found.
+#[derive(Debug, PartialEq)]
+struct Probed {
+    is_blocked: bool,
+    warnings: Vec<String>,
+}
 
 /// Plans an upgrade, and fails the first occurrence of a read. Also returns all its reads.
 async fn plan_upgrade(
@@ -208,20 +214,13 @@ async fn plan_upgrade(
 }
 
 /// Returns what the probes have found.
-fn verdict(planned: &planning::Planned) -> PlanVerdict {
+fn verdict(planned: &planning::Planned) -> Probed {
     let failed = &planned.failed;
-    let reason = |text: String| Concern::new(Topic::Other, "", text);
     let failures = failed.blockers.iter().chain(&failed.fails_now).chain(&failed.risks);
     let findings = planned.plan.steps.iter().flat_map(|step| step.work.findings());
-    PlanVerdict {
-        blockers: failed.blockers.iter().map(|(_, failure)| reason(failure.message.clone())).collect(),
-        warnings: failures
-            .map(|(_, failure)| failure.message.clone())
-            .chain(findings.map(|one| one.message()))
-            .map(reason)
-            .collect(),
-        ..PlanVerdict::default()
-    }
+    let messages =
+        failures.map(|(_, failure)| failure.message.clone()).chain(findings.map(|one| one.message()));
+    Probed { is_blocked: !failed.blockers.is_empty(), warnings: messages.collect() }
 }
 
 #[test]
@@ -230,7 +229,7 @@ fn no_failed_read_silently_changes_a_plan() {
     let plan = |failed| sim::runtime_without_io().block_on(plan_upgrade(&program, failed));
     let (expected, reads) = plan(None);
     let (expected_hash, expected) = expected.unwrap();
-    assert!(!expected.is_blocked(), "{expected:?}");
+    assert!(!expected.is_blocked, "{expected:?}");
 
     let reads = tier::sweep(reads, 12);
     println!("failing {} reads", reads.len());
@@ -239,7 +238,7 @@ fn no_failed_read_silently_changes_a_plan() {
         let (Some((hash, verdict)), _) = plan(Some(read.clone())) else { continue };
         let is_same = hash == expected_hash && verdict == expected;
         let names_gap = verdict.warnings.iter().any(|warning| !expected.warnings.contains(warning));
-        if !is_same && !names_gap && !verdict.is_blocked() {
+        if !is_same && !names_gap && !verdict.is_blocked {
             wrong.push(read);
         }
     }

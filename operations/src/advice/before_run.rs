@@ -8,7 +8,7 @@ use stdlib::finding::fails_later;
 
 use crate::options::RunOptions;
 use crate::plan::checks::drains;
-use crate::plan::laws;
+use crate::plan::issue::Level;
 use crate::plan::offers::OpenOffer;
 use crate::plan::review::PlanReview;
 
@@ -43,7 +43,7 @@ impl WayOut {
 
 /// Returns what a plan with its forecast needs. That is nothing if it is ready, and `None` if a person must do something first.
 pub fn way_out(review: &PlanReview, args: &RunOptions) -> Option<WayOut> {
-    if review.violations.iter().any(|violation| laws::forbids_run(violation.law)) {
+    if review.issues.is_blocked_by_law() {
         return None;
     }
 
@@ -56,11 +56,11 @@ pub fn way_out(review: &PlanReview, args: &RunOptions) -> Option<WayOut> {
     };
 
     let mut accept = IndexSet::new();
-    for (_, failure) in &review.failed.blockers {
-        if failure.findings.is_empty() && !settles(&failure.hint) {
+    for (_, blocker) in review.issues.failures(Level::Blocker) {
+        if blocker.findings.is_empty() && !settles(&blocker.fix) {
             return None;
         }
-        for finding in failure.findings.iter().filter(|finding| !settles(&finding.hint)) {
+        for finding in blocker.findings.iter().filter(|finding| !settles(&finding.hint)) {
             if !finding.never.is_empty() || fails_later(finding, &review.plan, &review.session.inventory) {
                 return None;
             }

@@ -16,8 +16,8 @@ use super::record::Record;
 use super::side_by_side;
 use crate::options::RunOptions;
 use crate::plan::estimate::Durations;
+use crate::plan::issue::PlanIssue;
 use crate::plan::request::RunRequest;
-use crate::plan::verdict::Concern;
 use crate::record::cluster_summary::ClusterSummary;
 use crate::rehearsal::of_refusal;
 use crate::review::review;
@@ -151,25 +151,25 @@ impl Planner<'_> {
             let planned = request.plan_with(&ports, &request.given()?).await;
             let planned = planned.map_err(|refusal| Error::new(Exit::Blocked, of_refusal(refusal).text))?;
             let review = review(&cx, &request, planned, Durations::of_last_run(&cx, &request.args, "")).await;
-            let verdict = &review.verdict;
+            let issues = &review.issues;
             let takes = review.forecast.times.as_ref().map(|times| times.whole);
             let nodes = review.session.inventory.nodes.values();
             let versions = nodes.flat_map(|node| [&node.apiserver, &node.kubelet]).flatten();
             let versions: BTreeSet<&Version> = versions.collect();
-            let (reasons, warnings) = if verdict.is_blocked() {
-                (lines(&verdict.blockers), lines(&verdict.warnings))
+            let (reasons, warnings) = if issues.is_blocked() {
+                (lines(&issues.blockers()), lines(&issues.warnings()))
             } else {
-                (lines(&verdict.warnings), Vec::new())
+                (lines(&issues.warnings()), Vec::new())
             };
             Ok(PlanLine {
                 versions: versions.into_iter().map(Version::to_string).collect(),
                 mixed: ClusterSummary::of(&review.session.inventory).if_mixed(),
                 steps: review.plan.changes(),
                 ms: takes.map(|takes| takes.time),
-                verdict: verdict.word().to_string(),
+                verdict: issues.verdict_word().to_string(),
                 reasons,
                 warnings,
-                notes: verdict.notes(|_| true),
+                notes: issues.notes(|_| true),
                 time: takes.map_or(String::new(), |takes| takes.text()),
                 version_after: review.plan.params.get("target").map(Value::to_string),
                 ..PlanLine::default()
@@ -179,7 +179,7 @@ impl Planner<'_> {
     }
 }
 
-fn lines(reasons: &[Concern]) -> Vec<String> {
+fn lines(reasons: &[PlanIssue]) -> Vec<String> {
     reasons.iter().map(|why| format!("{}: {}", why.about, why.text)).collect()
 }
 

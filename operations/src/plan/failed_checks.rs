@@ -4,7 +4,7 @@ use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
 use stdlib::preflight::of_plan::Issue;
 
-use super::checks::duplicate_findings::Reported;
+use super::checks::duplicate_findings::ReportedFindings;
 
 /// Failures, each with its step.
 pub type Failed = Vec<(StepId, Failure)>;
@@ -34,7 +34,7 @@ impl FailedChecks {
                 Err(failure) if refuses => {
                     // A check of the playbook may report this already, and stop the run before the step.
                     let earlier = self.fails_now.iter().chain(&self.risks).filter(|(id, _)| *id < step);
-                    let mut known = Reported::default();
+                    let mut known = ReportedFindings::default();
                     known.add(self.blockers.iter().chain(earlier).flat_map(|(_, failure)| &failure.findings));
                     if !known.has_all(&failure.findings) {
                         self.blockers.push((step, failure));

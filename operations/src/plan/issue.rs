@@ -1,15 +1,48 @@
-//! The reasons for a verdict, as data: each has a topic that ranks it, and repeats of one kind are one reason with entries.
+//! One issue of a plan: a blocker, a warning or a note. Every check returns this type.
 
-use engine::problem::{Advice, Finding};
+use engine::law::Violation;
+use engine::plan::{Plan, StepId};
+use engine::problem::{Advice, Failure, Finding};
 use indexmap::{IndexMap, IndexSet};
 use serde::{Deserialize, Serialize};
 
+use super::laws::forbids_run;
+use super::names::step_name;
+pub use super::notes::NoteKind;
 use crate::wording::first_of;
 
-/// How many entries a reason names if none of them stands out, or if it has only one line.
+/// How many entries an issue names if none of them stands out, or if it has only one line.
 const FEW_ENTRIES: usize = 3;
 
-/// The kind of a reason, the most urgent one first.
+/// What an issue means for the run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Level {
+    /// It forbids the run.
+    Blocker,
+    /// A user should look at it before the run.
+    #[default]
+    Warning,
+    /// A user should know it, but need not act on it.
+    Note(NoteKind),
+}
+
+/// Where an issue comes from, for the formats that show more of it.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum IssueSource {
+    /// A check of the whole plan.
+    #[default]
+    Plan,
+    /// The failure that is predicted for a step.
+    Step(StepId),
+    /// A schedule that breaks a law.
+    Law(Violation),
+    /// A danger in the rehearsal that breaks no law.
+    Rehearsal,
+    /// The window that the user has passed as a setting.
+    WindowSetting,
+}
+
+/// The kind of an issue, the most urgent one first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Topic {
@@ -44,9 +77,15 @@ pub enum Topic {
     Other,
 }
 
-/// A reason for the verdict.
+/// Something that a review has found.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Concern {
+pub struct PlanIssue {
+    /// What it means for the run.
+    #[serde(skip)]
+    pub level: Level,
+    /// Where it comes from.
+    #[serde(skip)]
+    pub source: IssueSource,
     /// Its kind, which is also its rank.
     pub topic: Topic,
     /// The step, the law or the message that it is about.
@@ -67,7 +106,7 @@ pub struct Concern {
     pub entries: Vec<Affected>,
 }
 
-/// One of the workloads that share a reason.
+/// One of the workloads that share an issue.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Affected {
     /// The namespace and the name of the workload.
@@ -79,27 +118,52 @@ pub struct Affected {
     pub stands_out: bool,
 }
 
-impl Concern {
-    /// Creates a reason without advice.
-    pub fn new(topic: Topic, about: impl Into<String>, text: impl Into<String>) -> Concern {
-        Concern { topic, about: about.into(), text: text.into(), ..Concern::default() }
+impl PlanIssue {
+    /// Creates a warning without advice.
+    pub fn new(topic: Topic, about: impl Into<String>, text: impl Into<String>) -> PlanIssue {
+        PlanIssue { topic, about: about.into(), text: text.into(), ..PlanIssue::default() }
     }
 
-    /// Creates the reason that reports a finding.
-    pub(crate) fn of_finding(topic: Topic, about: impl Into<String>, finding: &Finding) -> Concern {
-        let reason = Concern::new(topic, about, finding.message()).with_fix(&finding.hint);
-        Concern { findings: vec![finding.clone()], ..reason }
+    /// Creates the issue that reports a finding.
+    pub(crate) fn of_finding(topic: Topic, about: impl Into<String>, finding: &Finding) -> PlanIssue {
+        let issue = PlanIssue::new(topic, about, finding.message()).with_fix(&finding.hint);
+        PlanIssue { findings: vec![finding.clone()], ..issue }
+    }
+
+    /// Creates the issue for the failure that is predicted for a step.
+    pub(crate) fn of_failure(
+        level: Level,
+        topic: Topic,
+        plan: &Plan,
+        id: StepId,
+        failure: &Failure,
+    ) -> PlanIssue {
+        PlanIssue {
+            level,
+            source: IssueSource::Step(id),
+            output: failure.output.clone(),
+            findings: failure.findings.clone(),
+            ..PlanIssue::new(topic, step_name(plan, id), &failure.message).with_fix(&failure.hint)
+        }
+    }
+
+    /// Creates the issue for a broken law.
+    pub(crate) fn of_violation(violation: Violation) -> PlanIssue {
+        let issue =
+            PlanIssue::new(Topic::Law, format!("safety rule {}", violation.law.name()), &violation.text);
+        let level = if forbids_run(violation.law) { Level::Blocker } else { Level::Warning };
+        PlanIssue { level, source: IssueSource::Law(violation), ..issue }
     }
 
     /// Adds what to do.
-    pub fn with_fix(self, fix: impl Into<Advice>) -> Concern {
-        Concern { fix: fix.into(), ..self }
+    pub fn with_fix(self, fix: impl Into<Advice>) -> PlanIssue {
+        PlanIssue { fix: fix.into(), ..self }
     }
 
-    /// Adds the workloads that share the reason.
-    pub fn with_entries(self, mut entries: Vec<Affected>) -> Concern {
+    /// Adds the workloads that share the issue.
+    pub fn with_entries(self, mut entries: Vec<Affected>) -> PlanIssue {
         entries.sort_by_key(|entry| !entry.stands_out);
-        Concern { entries, ..self }
+        PlanIssue { entries, ..self }
     }
 
     /// Returns what it is about, its text, its first entries, and what to do.
@@ -140,20 +204,23 @@ impl Affected {
     }
 }
 
-/// Sorts reasons by their rank, and joins those that differ only in what they are about.
-pub(super) fn ranked(reasons: Vec<Concern>) -> Vec<Concern> {
-    let mut alike: IndexMap<(String, String), (Concern, IndexSet<String>)> =
-        IndexMap::with_capacity(reasons.len());
-    for reason in reasons {
-        let about = reason.about.clone();
-        let key = (reason.text.clone(), reason.fix.to_string());
-        alike.entry(key).or_insert((reason, IndexSet::new())).1.insert(about);
+/// Sorts issues by their topic, and gives those that would read the same one line with all their subjects.
+pub(super) fn grouped<'i>(issues: impl Iterator<Item = &'i PlanIssue>) -> Vec<PlanIssue> {
+    let mut alike: IndexMap<(&str, &str), (&PlanIssue, IndexSet<String>)> = IndexMap::new();
+    for issue in issues {
+        alike
+            .entry((&issue.text, &issue.fix))
+            .or_insert((issue, IndexSet::new()))
+            .1
+            .insert(issue.about.clone());
     }
 
     let mut all = Vec::with_capacity(alike.len());
-    for (reason, subjects) in alike.into_values() {
-        all.push(Concern { about: first_of(&Vec::from_iter(subjects)), ..reason });
+    for (issue, subjects) in alike.into_values() {
+        let later = if issue.topic == Topic::FailsNow { "; checked again during the run" } else { "" };
+        let (about, text) = (first_of(&Vec::from_iter(subjects)), format!("{}{later}", issue.text));
+        all.push(PlanIssue { about, text, ..issue.clone() });
     }
-    all.sort_by_key(|reason| reason.topic);
+    all.sort_by_key(|issue| issue.topic);
     all
 }

@@ -9,6 +9,7 @@ use stdlib::preflight::of_plan::relaxed_tests;
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use super::checks::drains::order_line;
+use super::issue::{Level, PlanIssue};
 use super::params::today;
 use super::request::RunRequest;
 use super::review::PlanReview;
@@ -30,14 +31,19 @@ pub enum NoteKind {
 }
 
 /// Returns all notes, the most important one first.
-pub(super) fn all(request: &RunRequest, review: &PlanReview) -> Vec<(NoteKind, String)> {
+pub(super) fn all(request: &RunRequest, review: &PlanReview) -> Vec<PlanIssue> {
     let kinds = [
         (NoteKind::General, general(request, review)),
         (NoteKind::Rehearsal, review.rehearsed.notes.clone()),
         (NoteKind::Order, Vec::from_iter(review.forecast.drains.order.as_ref().map(order_line))),
         (NoteKind::SafetyRules, laws::notes(&review.plan, &request.sources)),
     ];
-    kinds.iter().flat_map(|(kind, texts)| texts.iter().map(|text| (*kind, one_line(text)))).collect()
+    let note = |kind, text: &String| PlanIssue {
+        level: Level::Note(kind),
+        text: one_line(text),
+        ..PlanIssue::default()
+    };
+    kinds.iter().flat_map(|(kind, texts)| texts.iter().map(|text| note(*kind, text))).collect()
 }
 
 /// Names the accepted findings that no check reports, and the sets and texts that do not mean what one may expect.

@@ -1,14 +1,13 @@
 //! The decisions that a person can make before a run. Each is a remedy that sets a parameter, and that has a question.
 
 use engine::params::GivenValue;
-use engine::problem::{Advice, Failure, Remedy, accepting};
+use engine::problem::{Advice, Remedy, accepting};
 use stdlib::drain_forecast::{self, LossDecision, LossKind, is_refusal};
 
 use crate::options::RunOptions;
 use crate::plan::checks::data_loss;
-use crate::plan::laws;
+use crate::plan::issue::{Affected, Level, PlanIssue};
 use crate::plan::params::Given;
-use crate::plan::reasons::Affected;
 use crate::plan::review::PlanReview;
 use crate::wording::count;
 
@@ -78,14 +77,14 @@ impl OpenOffer {
 /// Returns the open offers of a plan with its forecast, first those that it needs. There are none if the plan would still be
 /// blocked with all of them.
 pub fn open(review: &PlanReview, given: &Given) -> Vec<OpenOffer> {
-    if review.violations.iter().any(|violation| laws::forbids_run(violation.law)) {
+    if review.issues.is_blocked_by_law() {
         return Vec::new();
     }
 
     // Each blocker needs offers that settle it.
     let mut all = Vec::new();
-    for (_, failure) in &review.failed.blockers {
-        let Some(offers) = that_settle(review, failure) else { return Vec::new() };
+    for (_, blocker) in review.issues.failures(Level::Blocker) {
+        let Some(offers) = that_settle(review, blocker) else { return Vec::new() };
         for offer in offers {
             if !offer.is_open(review, given) {
                 return Vec::new();
@@ -103,17 +102,17 @@ pub fn open(review: &PlanReview, given: &Given) -> Vec<OpenOffer> {
     all
 }
 
-/// Returns the offers that settle a failure, or `None` if a part of it has no offer.
-fn that_settle(review: &PlanReview, failure: &Failure) -> Option<Vec<OpenOffer>> {
-    if is_refusal(&failure.hint) {
+/// Returns the offers that settle a blocker, or `None` if a part of it has no offer.
+fn that_settle(review: &PlanReview, blocker: &PlanIssue) -> Option<Vec<OpenOffer>> {
+    if is_refusal(&blocker.fix) {
         let refused = review.forecast.drains.losses.with(LossDecision::Refused);
         let has_other_loss = refused.iter().any(|loss| loss.kind == LossKind::BarePod);
         return if has_other_loss { None } else { Some(vec![of_emptydirs(review)?]) };
     }
-    if failure.findings.is_empty() {
+    if blocker.findings.is_empty() {
         return None;
     }
-    failure.findings.iter().map(|finding| OpenOffer::of(&finding.hint, finding.message())).collect()
+    blocker.findings.iter().map(|finding| OpenOffer::of(&finding.hint, finding.message())).collect()
 }
 
 /// Returns the offer to delete the emptyDirs, if a drain refuses some.
@@ -144,8 +143,7 @@ fn of_warnings(review: &PlanReview) -> Vec<OpenOffer> {
         offers.extend(OpenOffer::of(&cause.fix, cause.text.clone()));
     }
 
-    let failed =
-        review.failed.fails_now.iter().chain(&review.failed.risks).flat_map(|(_, failure)| &failure.findings);
+    let failed = review.issues.failures(Level::Warning).flat_map(|(_, issue)| &issue.findings);
     for finding in failed.chain(review.plan.steps.iter().flat_map(|step| step.work.findings())) {
         if !is_refusal(&finding.hint) {
             offers.extend(OpenOffer::of(&finding.hint, finding.message()));

@@ -15,8 +15,8 @@ use stdlib::finding;
 
 use crate::library::shipped;
 use crate::options::{RunOptions, split_setting};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
-use crate::plan::verdict::{Concern, Topic};
 use crate::playbook::compile::has_param;
 use crate::wording::first_of;
 
@@ -91,7 +91,8 @@ fn on_all_nodes(args: &RunOptions) -> RunOptions {
 
 /// Returns the upgrade to an intermediate version, if a warning advises one.
 pub fn first_stop(review: &PlanReview, args: &RunOptions) -> Option<RunOptions> {
-    let mut values = review.verdict.warnings.iter().flat_map(|warning| warning.fix.values());
+    let warnings = review.issues.warnings();
+    let mut values = warnings.iter().flat_map(|warning| warning.fix.values());
     let (_, version) = values.find(|(name, _)| *name == TARGET)?;
     review.plan.params.contains_key(TARGET).then(|| with_target(args, version))
 }
@@ -99,7 +100,7 @@ pub fn first_stop(review: &PlanReview, args: &RunOptions) -> Option<RunOptions> 
 /// Returns the ways around a version skew that blocks a plan, each with its explanation.
 pub fn around_skew(review: &PlanReview, args: &RunOptions) -> Vec<(String, RunOptions)> {
     let has_skew =
-        review.violations.iter().any(|broken| matches!(broken.law, Law::NoSkew | Law::ControlPlaneFirst));
+        review.issues.violations().any(|broken| matches!(broken.law, Law::NoSkew | Law::ControlPlaneFirst));
     if has_skew && !args.only.is_empty() && is_kubeadm_upgrade(args) {
         let why = "`--only` leaves the other nodes too far behind, so upgrade them in the same run";
         return vec![(why.to_string(), on_all_nodes(args))];
@@ -109,8 +110,7 @@ pub fn around_skew(review: &PlanReview, args: &RunOptions) -> Vec<(String, RunOp
 
 /// A successful upgrade promises that every included node runs the target, so only the user can exclude a newer one.
 fn around_newer_workers(review: &PlanReview, args: &RunOptions) -> Option<Vec<(String, RunOptions)>> {
-    let mut findings = review.failed.blockers.iter().flat_map(|(_, failure)| &failure.findings);
-    findings.find(|finding| finding::VERSION_SKEW.is(finding))?;
+    review.issues.blocking_findings().find(|finding| finding::VERSION_SKEW.is(finding))?;
     let Value::Version(target) = review.plan.params.get(TARGET)? else { return None };
     let inventory = &review.session.inventory;
     inventory
@@ -148,7 +148,7 @@ fn around_newer_workers(review: &PlanReview, args: &RunOptions) -> Option<Vec<(S
 
 /// Warns if `--only` lets a kubelet reach v1.31 before all API servers. This works if each kubelet uses its local API server.
 /// <https://github.com/kubernetes/kubernetes/issues/127316>
-pub(crate) fn early_kubelets(review: &PlanReview, args: &RunOptions) -> Option<Concern> {
+pub(crate) fn early_kubelets(review: &PlanReview, args: &RunOptions) -> Option<PlanIssue> {
     const AFFECTED: Minor = Minor { major: 1, minor: 31 };
 
     let inventory = &review.session.inventory;
@@ -177,5 +177,5 @@ pub(crate) fn early_kubelets(review: &PlanReview, args: &RunOptions) -> Option<C
     let mut together = args.clone();
     together.only.extend(old);
     let fix = format!("upgrade all control plane nodes in one run: `{}`", together.words("run"));
-    Some(Concern::new(Topic::Outage, "--only", text).with_fix(fix))
+    Some(PlanIssue::new(Topic::Outage, "--only", text).with_fix(fix))
 }

@@ -34,8 +34,8 @@ use crate::environment::{secrets, sudo};
 use crate::library::rbac::needs_root;
 use crate::plan::checks::{canary, expired_kubelet, in_place, node_replace, selected_nodes, urls};
 use crate::plan::failed_checks::{Failed, FailedChecks};
+use crate::plan::issue::PlanIssue;
 use crate::plan::names::step_name;
-use crate::plan::reasons::Concern;
 use crate::plan::{accept, inputs, intermediate_versions, workload_settings};
 use crate::{Result, library};
 
@@ -73,7 +73,7 @@ pub struct Planned {
     /// The nodes that do not answer, although the plan can run without them.
     pub(crate) lost: Vec<UnreachableNode>,
     /// The warnings about the nodes of `--only`.
-    pub(crate) selection_warnings: Vec<Concern>,
+    pub(crate) selection_warnings: Vec<PlanIssue>,
     /// The cluster as the probes have seen it, which the forecast reuses.
     pub(crate) view: View,
     /// The paths in the parameters, for the plan's hash.

@@ -10,15 +10,13 @@ use engine::sent_commands::Sent;
 use runtime::session::Session;
 use stdlib::inventory::UnreachableNode;
 
-use super::failed_checks::FailedChecks;
 use super::forecast::Forecast;
 use super::hash;
-use super::reasons::Concern;
-use super::verdict::PlanVerdict;
+use super::verdict::PlanIssues;
 use crate::record::cluster_name::ClusterName;
 use crate::{Error, Exit, Result};
 
-/// A plan with its rehearsal, its forecast and its verdict.
+/// A plan with its rehearsal, its forecast and its issues.
 pub struct PlanReview {
     /// The plan.
     pub plan: Arc<Plan>,
@@ -26,21 +24,15 @@ pub struct PlanReview {
     pub session: Session,
     /// The name of the cluster.
     pub cluster: ClusterName,
-    /// The blockers, the warnings and the notes. The other fields are their evidence.
-    pub verdict: PlanVerdict,
+    /// The blockers, the warnings and the notes.
+    pub issues: PlanIssues,
     /// The durations and the drains.
     pub forecast: Forecast,
     /// The results of the rehearsal.
     pub rehearsed: Rehearsed,
-    /// The findings of the probes, the rehearsal and the forecast.
-    pub failed: FailedChecks,
-    /// The laws that the plan or its rehearsal breaks.
-    pub violations: Vec<Violation>,
     /// The steps that the run adds to the documented Kubernetes procedure on this cluster.
     pub own_steps: Vec<String>,
     pub(crate) lost: Vec<UnreachableNode>,
-    /// The warnings whose checks read the cluster, or the request.
-    pub(crate) early_warnings: Vec<Concern>,
     pub(crate) paths: WrittenPaths,
     pub(crate) hash: OnceLock<String>,
 }
@@ -83,13 +75,13 @@ pub struct Rehearsed {
     /// Whether there was a rehearsal.
     pub has_run: bool,
     /// The laws that it has broken.
-    pub violations: Vec<Violation>,
+    pub(crate) violations: Vec<Violation>,
     /// The failures that have stopped it, in order. It has continued after each as if the step had succeeded.
     pub(crate) failures: Vec<(StepId, Failure)>,
     /// The parts of the plan that the rehearsal has left out or assumed.
     pub notes: Vec<String>,
     /// The dangers that break no law.
-    pub warnings: Vec<String>,
+    pub(crate) warnings: Vec<String>,
     /// The steps that the rehearsal could not judge, each with the reason. There is one for each line of the playbook.
     pub unjudged: Vec<(StepId, String)>,
     /// The commands that it has sent, in their order.

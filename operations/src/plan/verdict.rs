@@ -1,114 +1,126 @@
-//! The verdict of the checks before a run: ready, ready with warnings, does not fit, or not ready.
+//! The one list of a plan's issues, and the verdict that follows from it: ready, ready with warnings, does not fit, or not ready.
 
-use engine::plan::{Plan, Step};
+use engine::law::Violation;
+use engine::plan::{Plan, Step, StepId};
+use engine::problem::Finding;
 
-pub use super::notes::NoteKind;
-pub use super::reasons::{Concern, Topic};
-
-use super::checks::{self, data_loss};
-use super::maintenance_windows::{self, Overrun};
+use super::checks::data_loss;
+use super::issue::{IssueSource, Level, NoteKind, PlanIssue, Topic, grouped};
 use super::names::step_name;
-use super::request::RunRequest;
 use super::review::PlanReview;
-use super::unused_settings::shadows_window;
-use super::{notes, other_upgrades};
-use crate::options::GlobalOptions;
 use crate::record::summary::RunSummary;
 
-/// The findings of the checks before a run.
+/// All blockers, warnings and notes of a plan.
 #[derive(Debug, Default, PartialEq)]
-pub struct PlanVerdict {
-    /// The reasons that forbid the run.
-    pub blockers: Vec<Concern>,
-    /// The problems that a person should look at before the run, the most urgent one first.
-    pub warnings: Vec<Concern>,
-    /// What a person should know, but need not act on.
-    pub notes: Vec<(NoteKind, String)>,
-    /// The window that is too short for the changes. It does not forbid the run, because some runs use several nights on purpose.
-    pub overrun: Option<Overrun>,
-}
+pub struct PlanIssues(pub Vec<PlanIssue>);
 
-impl PlanVerdict {
-    /// Collects, merges and sorts all that a review has found. Proposed upgrades keep the user's options.
-    pub(crate) fn of_plan(request: &RunRequest, review: &PlanReview, global: &GlobalOptions) -> PlanVerdict {
-        let (mut blockers, mut warnings) = checks::all(review);
-        warnings.splice(..0, other_upgrades::early_kubelets(review, &request.args));
-        if shadows_window(&request.program, &review.plan) {
-            let text = "the playbook's `param window` shadows the maintenance window, so changes do not wait";
-            warnings.push(Concern::new(Topic::Other, "window", text).with_fix("remove or rename it"));
+impl PlanIssues {
+    /// Returns the issues of a run that only checks.
+    pub fn of_run(plan: &Plan, run: &RunSummary) -> PlanIssues {
+        let mut all = Vec::new();
+        for (id, failed) in run.failures() {
+            all.push(PlanIssue::of_failure(Level::Blocker, Topic::Other, plan, id, &failed.failure));
         }
-        let overrun = maintenance_windows::overrun(&request.program, review);
-        if let Some(Overrun { window, text, .. }) = &overrun {
-            warnings.push(Concern::new(Topic::Overrun, format!("window {window}"), text));
-        }
-        warnings.sort_by_key(|warning| warning.topic);
-
-        for Concern { fix, .. } in blockers.iter_mut().chain(&mut warnings) {
-            let with_options =
-                other_upgrades::with_settings(fix, &request.args, &review.plan, &review.session.inventory);
-            *fix = global.complete_advice(&with_options);
-        }
-        PlanVerdict { blockers, warnings, notes: notes::all(request, review), overrun }
-    }
-
-    /// Returns the verdict of a run that only checks.
-    pub fn of_run(plan: &Plan, run: &RunSummary) -> PlanVerdict {
-        let failures = run.failures().into_iter();
-        let blockers = failures
-            .map(|(id, failed)| Concern::new(Topic::Other, step_name(plan, id), &failed.failure.message));
-        let mut warnings = Vec::new();
         for (id, step) in &run.steps {
-            warnings.extend(
-                step.outcome
-                    .warnings()
-                    .iter()
-                    .map(|text| Concern::new(Topic::Check, step_name(plan, *id), text)),
-            );
+            for text in step.outcome.warnings() {
+                all.push(PlanIssue::new(Topic::Check, step_name(plan, *id), text));
+            }
         }
-        PlanVerdict { blockers: blockers.collect(), warnings, ..PlanVerdict::default() }
+        PlanIssues(all)
     }
 
-    /// Returns the notes of the given kinds.
-    pub fn notes(&self, is_shown: impl Fn(NoteKind) -> bool) -> Vec<String> {
-        self.notes.iter().filter(|(kind, _)| is_shown(*kind)).map(|(_, text)| text.clone()).collect()
+    /// Returns what forbids the run, for display.
+    pub fn blockers(&self) -> Vec<PlanIssue> {
+        grouped(self.at(Level::Blocker))
     }
 
-    /// Returns whether the plan cannot run.
-    pub fn is_blocked(&self) -> bool {
-        !self.blockers.is_empty()
-    }
-
-    /// Returns the warnings with a topic.
-    pub fn warnings_about(&self, topic: Topic) -> Vec<&Concern> {
-        self.warnings.iter().filter(|warning| warning.topic == topic).collect()
+    /// Returns the warnings for display, the most urgent one first.
+    pub fn warnings(&self) -> Vec<PlanIssue> {
+        grouped(self.at(Level::Warning))
     }
 
     /// Returns the warnings for programs. These have always found each loss of data here, also one that the user has chosen.
-    pub fn with_chosen_losses(&self, review: &PlanReview) -> Vec<Concern> {
-        let mut all = self.warnings.clone();
+    pub fn with_chosen_losses(&self, review: &PlanReview) -> Vec<PlanIssue> {
+        let mut all = self.warnings();
         all.extend(data_loss::chosen(&review.forecast.drains.losses, &review.plan));
         all.sort_by_key(|warning| warning.topic);
         all
     }
 
+    /// Returns the notes of the given kinds.
+    pub fn notes(&self, is_shown: impl Fn(NoteKind) -> bool) -> Vec<String> {
+        let notes = self.0.iter().filter(|issue| matches!(issue.level, Level::Note(kind) if is_shown(kind)));
+        notes.map(|note| note.text.clone()).collect()
+    }
+
+    /// Returns each predicted failure of a level, with its step.
+    pub fn failures(&self, level: Level) -> impl Iterator<Item = (StepId, &PlanIssue)> {
+        self.at(level).filter_map(|issue| {
+            if let IssueSource::Step(id) = issue.source { Some((id, issue)) } else { None }
+        })
+    }
+
+    /// Returns the findings that forbid the run.
+    pub fn blocking_findings(&self) -> impl Iterator<Item = &Finding> {
+        self.at(Level::Blocker).flat_map(|issue| &issue.findings)
+    }
+
+    /// Returns the broken laws.
+    pub fn violations(&self) -> impl Iterator<Item = &Violation> {
+        self.0.iter().filter_map(|issue| {
+            if let IssueSource::Law(violation) = &issue.source { Some(violation) } else { None }
+        })
+    }
+
+    /// Returns whether the plan cannot run.
+    pub fn is_blocked(&self) -> bool {
+        self.at(Level::Blocker).next().is_some()
+    }
+
+    /// Returns whether a law forbids the run. No setting or acceptance lifts that.
+    pub fn is_blocked_by_law(&self) -> bool {
+        self.at(Level::Blocker).any(|issue| issue.topic == Topic::Law)
+    }
+
+    /// Returns whether there is any warning.
+    pub fn has_warnings(&self) -> bool {
+        self.at(Level::Warning).next().is_some()
+    }
+
+    /// Returns whether there is a warning with a topic.
+    pub fn warns_of(&self, topic: Topic) -> bool {
+        self.at(Level::Warning).any(|warning| warning.topic == topic)
+    }
+
+    /// Returns whether an issue has a source.
+    pub fn has_source(&self, source: &IssueSource) -> bool {
+        self.0.iter().any(|issue| issue.source == *source)
+    }
+
     /// Returns the verdict for programs.
-    pub fn word(&self) -> &'static str {
-        match (self.blockers.is_empty(), self.warnings.is_empty()) {
-            (false, _) => "not_ready",
+    pub fn verdict_word(&self) -> &'static str {
+        match (self.is_blocked(), self.has_warnings()) {
+            (true, _) => "not_ready",
             // Programs that were written for released playbooks know only the other three words.
-            (true, _) if self.overrun.as_ref().is_some_and(|overrun| overrun.is_parameter) => "does_not_fit",
-            (true, false) => "ready_with_warnings",
-            (true, true) => "ready",
+            (false, _) if self.has_source(&IssueSource::WindowSetting) => "does_not_fit",
+            (false, true) => "ready_with_warnings",
+            (false, false) => "ready",
         }
     }
 
-    /// Returns the verdict for people.
-    pub fn text(&self) -> String {
-        match (self.is_blocked(), &self.overrun, self.warnings_about(Topic::FailsNow).len()) {
-            (false, Some(_), _) => "does not fit".to_string(),
-            (false, None, 1..) => "not ready yet; checked again during the run".to_string(),
-            (true, ..) | (false, None, 0) => self.word().replace('_', " "),
+    /// Returns the verdict for people. A short window does not forbid the run, because some runs use several nights on purpose.
+    pub fn verdict(&self) -> String {
+        match self.is_blocked() {
+            false if self.warns_of(Topic::Overrun) => "does not fit".to_string(),
+            false if self.warns_of(Topic::FailsNow) => {
+                "not ready yet; checked again during the run".to_string()
+            }
+            true | false => self.verdict_word().replace('_', " "),
         }
+    }
+
+    fn at(&self, level: Level) -> impl Iterator<Item = &PlanIssue> {
+        self.0.iter().filter(move |issue| issue.level == level)
     }
 }
 

@@ -8,10 +8,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use dsl::program::Kind;
 use dsl::program::Role;
-use dsl::value::Version;
+use dsl::value::{Value, Version};
 use engine::event::{Event, Outcome};
 use engine::excluded_nodes::Exceptions;
-use engine::params::Origin;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::{Input, Mode, RunState, Scheduler};
 use engine::stop::Stop;
@@ -336,15 +335,25 @@ impl RunRecord {
         Error::usage(format!("run {} {why}", self.id())).see_status(self.id())
     }
 
-    /// Describes the run: the title of its playbook, and the parameters that were given.
+    /// Describes the run in a few words: its playbook, and its target or its nodes.
     pub fn description(&self) -> String {
         let plan = self.scheduler.plan();
-        let default = Origin::Default.to_string();
-        let is_given = |name: &String| plan.origins.get(name).is_some_and(|origin| *origin != default);
-        let given = plan.params.iter().filter(|(name, _)| is_given(name));
-        let given: Vec<String> = given.map(|(name, value)| format!("{name}={}", value.brief())).collect();
-        let given = if given.is_empty() { String::new() } else { format!(": {}", given.join(", ")) };
-        one_line(&format!("{}{given}", plan.title))
+        let file = self.run_options().and_then(|options| options.file);
+        let name = file
+            .as_deref()
+            .filter(|file| file.extension().is_some() || file.starts_with("std"))
+            .and_then(Path::file_stem);
+        let mut text = name.map_or_else(|| plan.title.clone(), |name| name.to_string_lossy().into_owned());
+
+        if let Some(target) = plan.target() {
+            text += &format!(" to {target}");
+        }
+        for (name, value) in plan.params.iter().filter(|(name, _)| plan.is_set(name)) {
+            if matches!(value, Value::Node(_) | Value::Nodes(_)) {
+                text += &format!(", {name}={}", value.brief());
+            }
+        }
+        one_line(&text)
     }
 
     /// Returns the local files that the steps read, and that have changed since the plan was made.

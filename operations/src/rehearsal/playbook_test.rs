@@ -32,9 +32,9 @@ use crate::options::run::is_same_extension;
 use crate::options::sim::with_path;
 use crate::plan::estimate::Durations;
 use crate::plan::failed_checks::FailedChecks;
+use crate::plan::issue::PlanIssue;
 use crate::plan::laws;
 use crate::plan::planning::{Planned, Refusal};
-use crate::plan::reasons::Concern;
 use crate::plan::request::RunRequest;
 use crate::rehearsal::{Build, Witness, messages, shortened};
 use crate::review::review;
@@ -108,8 +108,8 @@ pub fn run_test(
                 planned
                     .violations
                     .extend(review.iter().flat_map(|review| review.rehearsed.violations.clone()));
-                let blockers = review.as_ref().map_or(&[][..], |review| &review.verdict.blockers);
-                result.execute(test, planned, blockers, &cluster).await;
+                let blockers = review.as_ref().map(|review| review.issues.blockers()).unwrap_or_default();
+                result.execute(test, planned, &blockers, &cluster).await;
             }
             Err(refusal) => result.refuse(refusal),
         }
@@ -228,7 +228,7 @@ impl TestRun {
     }
 
     /// Executes the plan, if an expectation needs that and `kup run` would start it. `of_review` are the review's blockers.
-    async fn execute(&mut self, test: &Test, planned: Planned, of_review: &[Concern], cluster: &Cluster) {
+    async fn execute(&mut self, test: &Test, planned: Planned, of_review: &[PlanIssue], cluster: &Cluster) {
         let Planned {
             mut plan,
             failed: FailedChecks { blockers, risks, .. },
@@ -263,7 +263,7 @@ impl TestRun {
             self.codes = violations.iter().map(|violation| violation.law.code()).collect();
             self.messages = violations.into_iter().map(|violation| violation.text).collect();
             self.messages.extend(failed.iter().map(|(id, failure)| describe(&plan, *id, failure)));
-            self.messages.extend(of_review.iter().map(Concern::refusal));
+            self.messages.extend(of_review.iter().map(PlanIssue::refusal));
         } else if needs_run {
             self.run(test, &plan, session, cluster).await;
         }

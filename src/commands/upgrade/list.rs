@@ -7,10 +7,10 @@ use jiff::civil::Date;
 use operations::advice::before_run::WayOut;
 use operations::environment::Environment;
 use operations::options::RunOptions;
+use operations::plan::issue::PlanIssue;
 use operations::plan::offers::{self, OpenOffer};
 use operations::plan::params::today;
 use operations::plan::request::RunRequest;
-use operations::plan::verdict::Concern;
 use operations::prepare::{Connection, Connector};
 use operations::record::cluster_summary::ClusterSummary;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
@@ -192,10 +192,10 @@ impl Row {
         self.decisions.retain(|open| open.is_needed);
         self.takes = review.forecast.times.as_ref().map(|times| times.whole.text());
 
-        let verdict = &review.verdict;
-        let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
-        self.reasons = reasons.iter().map(Concern::line).collect();
-        self.verdict = verdict.word();
+        let issues = &review.issues;
+        let reasons = if issues.is_blocked() { issues.blockers() } else { issues.warnings() };
+        self.reasons = reasons.iter().map(PlanIssue::line).collect();
+        self.verdict = issues.verdict_word();
         Ok(())
     }
 

@@ -7,22 +7,21 @@ use indexmap::{IndexMap, IndexSet};
 use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::checks::drains::order_line;
 use operations::plan::forecast::Forecast;
+use operations::plan::issue::{IssueSource, NoteKind, PlanIssue, Topic};
 use operations::plan::maintenance_windows::seconds;
-use operations::plan::reasons::{Concern, Topic};
 use operations::plan::review::PlanReview;
 use operations::plan::rollback_options::RUN;
-use operations::plan::verdict::NoteKind;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::wording::count;
 use stdlib::drain_forecast::Impact;
 use stdlib::release;
 use stdlib::tables::Tables;
 
-use super::impact::{self, interruptions};
+use super::impact::{self, COMPLETE_LIST, MOST_WORKLOADS, interruptions};
 use super::markdown::{Page, literal, prose, sentence};
-use super::{PlanView, accepted, node_kinds, procedure, safeguards};
+use super::{PlanView, node_kinds, procedure, safeguards};
 
-/// How many workloads the request has before its appendix. Those that stop are never in the appendix.
+/// How many workloads the request has before its appendix. Those that stop can extend this to [`MOST_WORKLOADS`].
 const WORKLOADS_SHOWN: usize = 15;
 
 /// Stands in the place of something that only the user knows.
@@ -105,7 +104,7 @@ impl PlanView<'_> {
             ("on call", or_blank(people.on_call.as_deref())),
             ("reason", or_blank(reason.as_deref())),
             ("risk", format!("**{rating}**. {}", risks.join(" "))),
-            ("preflight", prose(&self.verdict.text())),
+            ("preflight", prose(&self.review.issues.verdict())),
             ("duration", times.as_ref().map(|times| times.with_range()).unwrap_or_default()),
             ("cluster", literal(&cluster.with_size(&session.inventory))),
             (
@@ -135,13 +134,13 @@ impl PlanView<'_> {
 
     /// Adds the blockers, the warnings and the accepted findings. Long lists of workloads continue in the appendix.
     fn open_points(&self, page: &mut Page, appendix: &mut Page) {
-        let plan = &self.review.plan;
-        let warnings = &self.verdict.warnings;
+        let issues = &self.review.issues;
+        let warnings = issues.warnings();
         // The warnings are sorted by their topic, the most urgent one first.
         let (urgent, others) = warnings.split_at(warnings.partition_point(|why| why.topic < Topic::Check));
 
         let mut points = Vec::new();
-        for blocker in &self.verdict.blockers {
+        for blocker in &issues.blockers() {
             points.push(format!("**blocks the run** {}", open_point(blocker, appendix)));
         }
         for warning in urgent {
@@ -150,11 +149,9 @@ impl PlanView<'_> {
         if let Some(outage) = impact::single_replicas(self.review) {
             points.push(prose(&outage.line()));
         }
-        for finding in &plan.accepted {
-            points.push(literal(&accepted(finding)));
-        }
+        points.extend(self.accepted().map(|line| literal(&line)));
         // The other notes are in the sections on the rehearsal and the impact.
-        for note in self.verdict.notes(|kind| matches!(kind, NoteKind::General | NoteKind::SafetyRules)) {
+        for note in issues.notes(|kind| matches!(kind, NoteKind::General | NoteKind::SafetyRules)) {
             points.push(prose(&note));
         }
         points.extend(others.iter().map(|why| prose(&why.line())));
@@ -170,7 +167,8 @@ impl PlanView<'_> {
     /// Adds the result of the plan's rehearsal, and the command for a rehearsal with faults.
     fn rehearsal(&self, page: &mut Page) {
         let rehearsed = &self.review.rehearsed;
-        let has_findings = self.verdict.is_blocked() || !rehearsed.warnings.is_empty();
+        let has_findings =
+            self.review.issues.is_blocked() || self.review.issues.has_source(&IssueSource::Rehearsal);
         let result = if !rehearsed.has_run {
             "kup has not rehearsed this plan."
         } else if has_findings {
@@ -198,9 +196,10 @@ impl PlanView<'_> {
     fn impact(&self, page: &mut Page, appendix: &mut Page) {
         let drains = &self.review.forecast.drains;
         let all = &drains.workloads;
-        // The worst ones come first. Each one that can stop is on the page, however many there are.
-        let stopping = all.iter().rposition(|app| app.at_worst == 0).map_or(0, |last| last + 1);
-        let (first, more) = all.split_at(stopping.max(WORKLOADS_SHOWN).min(all.len()));
+        // The worst ones come first.
+        let stopping = all.iter().rposition(|workload| workload.at_worst == 0).map_or(0, |last| last + 1);
+        let (first, more) = all.split_at(stopping.clamp(WORKLOADS_SHOWN, MOST_WORKLOADS).min(all.len()));
+        let (more, unlisted) = more.split_at(MOST_WORKLOADS.min(more.len()));
 
         let mut notes = Vec::new();
         page.heading("Impact");
@@ -215,6 +214,7 @@ impl PlanView<'_> {
             impact_table(appendix, more);
             notes.push(format!("the appendix lists {}", count(more.len(), "more workload")));
         }
+        notes.extend(impact::count_of_rest(unlisted).map(|rest| format!("{rest}; {COMPLETE_LIST}")));
         notes.extend(impact::chosen_losses(self.review));
         notes.extend(interruptions(self.review));
         notes.extend(drains.order.as_ref().map(order_line));
@@ -426,16 +426,16 @@ fn procedure_item(item: &procedure::Item) -> String {
     text
 }
 
-/// Describes a warning as an item of a list, with the entries that stand out. The appendix gets all entries, if there are more.
-fn open_point(warning: &Concern, appendix: &mut Page) -> String {
-    let mut point = prose(&Concern { entries: Vec::new(), ..warning.clone() }.line());
-    for line in warning.entry_lines(usize::MAX) {
+/// Describes a warning as an item of a list, with the entries that stand out. The appendix gets the others.
+fn open_point(warning: &PlanIssue, appendix: &mut Page) -> String {
+    let mut point = prose(&PlanIssue { entries: Vec::new(), ..warning.clone() }.line());
+    for line in warning.entry_lines(MOST_WORKLOADS) {
         point += &format!("\n  - {}", prose(&line));
     }
 
     if warning.entries.iter().any(|entry| !entry.stands_out) {
         appendix.heading(&prose(&format!("{}: {}", warning.about, warning.text)));
-        appendix.list(&warning.entries.iter().map(|entry| prose(&entry.line())).collect::<Vec<String>>());
+        appendix.list(&Vec::from_iter(impact::entry_lines(warning).iter().map(|line| prose(line))));
     }
     point
 }

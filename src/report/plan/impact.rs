@@ -11,12 +11,18 @@ use operations::one_line;
 use operations::plan::estimate::{about, rounded};
 use operations::plan::forecast::Forecast;
 use operations::plan::forecast::nodes_without_pods;
-use operations::plan::reasons::{Concern, Topic};
+use operations::plan::issue::{Affected, PlanIssue, Topic};
 use operations::plan::review::PlanReview;
 use operations::wording::{count, first_of};
 use stdlib::drain_forecast::{Impact, LossDecision, LossKind, Provider, ReplacedNodes};
 
 use crate::report::table::table;
+
+/// How many workloads a list in a plan has. It counts the others.
+pub(super) const MOST_WORKLOADS: usize = 40;
+
+/// Says where to find the workloads that a list leaves out.
+pub(super) const COMPLETE_LIST: &str = "`--json` lists all";
 
 /// The headings for [`row`].
 pub(super) const COLUMNS: [&str; 4] = ["workload", "min ready pods", "total time", "first at"];
@@ -50,7 +56,9 @@ pub(super) fn chosen_losses(review: &PlanReview) -> Vec<String> {
     losses.retain(|loss| loss.is_chosen_in(&review.plan));
     let chosen = losses.iter().map(|loss| format!("data loss in {}: {}", loss.workload, loss.details()));
     let awaited = review.forecast.drains.losses.with(LossDecision::Awaited);
-    chosen.chain(awaited.iter().map(|loss| format!("{}: {}", loss.workload, loss.details()))).collect()
+    shortened(
+        chosen.chain(awaited.iter().map(|loss| format!("{}: {}", loss.workload, loss.details()))).collect(),
+    )
 }
 
 /// Returns a table of the workloads that suffer most.
@@ -61,11 +69,27 @@ pub(crate) fn workload_lines(all: &[Impact], most: usize) -> Vec<String> {
 
     let (shown, more) = all.split_at(most.min(all.len()));
     let mut lines: Vec<String> = table(&rows(shown)).lines().map(str::to_string).collect();
+    lines.extend(count_of_rest(more).map(|rest| format!("{rest}; see the plan")));
+    lines
+}
 
-    if !more.is_empty() {
-        let down = more.iter().filter(|app| app.at_worst == 0).count();
-        let down = if down == 0 { "none".to_string() } else { down.to_string() };
-        lines.push(format!("{}, {down} of them down; see the plan", count(more.len(), "more workload")));
+/// Counts the workloads that a table leaves out, if there are any.
+pub(super) fn count_of_rest(rest: &[Impact]) -> Option<String> {
+    let down = rest.iter().filter(|workload| workload.at_worst == 0).count();
+    let down = if down == 0 { "none".to_string() } else { down.to_string() };
+    (!rest.is_empty()).then(|| format!("{}, {down} of them down", count(rest.len(), "more workload")))
+}
+
+/// Describes the workloads of an issue, first those that stand out.
+pub(super) fn entry_lines(issue: &PlanIssue) -> Vec<String> {
+    shortened(issue.entries.iter().map(Affected::line).collect())
+}
+
+/// Cuts a list with one line for each workload.
+fn shortened(mut lines: Vec<String>) -> Vec<String> {
+    if lines.len() > MOST_WORKLOADS {
+        let rest = lines.split_off(MOST_WORKLOADS);
+        lines.push(format!("{}; {COMPLETE_LIST}", count(rest.len(), "more workload")));
     }
     lines
 }
@@ -230,7 +254,7 @@ fn of_jobs(review: &PlanReview) -> Option<Headline> {
 }
 
 /// Returns the open point for workloads that stop because they have only one pod.
-pub(super) fn single_replicas(review: &PlanReview) -> Option<Concern> {
+pub(super) fn single_replicas(review: &PlanReview) -> Option<PlanIssue> {
     let single = review.forecast.drains.workloads.iter().filter(|app| app.before == 1);
     let names: Vec<String> = single.map(|app| app.workload.clone()).collect();
     if names.is_empty() {
@@ -244,7 +268,7 @@ pub(super) fn single_replicas(review: &PlanReview) -> Option<Concern> {
         fix += ". For a Deployment, `--set surge=true` starts the new pod first";
     }
     Some(
-        Concern::new(Topic::Outage, first_of(&names), "down while its only replica is rescheduled")
+        PlanIssue::new(Topic::Outage, first_of(&names), "down while its only replica is rescheduled")
             .with_fix(fix),
     )
 }

@@ -1,7 +1,7 @@
 //! A plan for people: as a summary, with its details, as a change request, and with each of its steps.
 
 mod change_request;
-pub(crate) mod checks;
+mod checks;
 pub(crate) mod commands;
 pub(crate) mod diffs;
 pub(crate) mod impact;
@@ -31,7 +31,6 @@ use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
 use operations::plan::reviewed::Reviewed;
 use operations::plan::rollback_options::Afterwards;
-use operations::plan::verdict::PlanVerdict;
 use operations::printable;
 use operations::wording::{count, first_of};
 
@@ -53,10 +52,7 @@ pub(crate) struct PlanView<'a> {
     pub(crate) args: &'a RunOptions,
     pub(crate) request: &'a RunRequest,
     pub(crate) review: &'a PlanReview,
-    pub(crate) verdict: &'a PlanVerdict,
     pub(crate) layout: Layout,
-    /// Whether the text is for a pipe.
-    pub(crate) is_plain: bool,
 }
 
 impl PlanView<'_> {
@@ -110,11 +106,10 @@ impl PlanView<'_> {
         let inventory = &self.review.session.inventory;
         let mut lines = Vec::new();
         lines.extend(plan::own_values(plan));
-        lines.extend(plan.accepted.iter().map(accepted));
+        lines.extend(self.accepted());
 
         if !inventory.excluded.is_empty() {
-            let label = if self.is_plain { "left out" } else { "excluded" };
-            lines.push(format!("{label}: {}", inventory.excluded.join(", ")));
+            lines.push(format!("excluded: {}", inventory.excluded.join(", ")));
         }
         if !inventory.only.is_empty() {
             lines.push(format!("only for {}", inventory.only.join(", ")));
@@ -124,6 +119,12 @@ impl PlanView<'_> {
             lines.push(format!("hooks: {}", first_of(&self.hooks())));
         }
         lines
+    }
+
+    /// Describes the accepted findings. A values file is for all playbooks, so its unused ones are left out.
+    fn accepted(&self) -> impl Iterator<Item = String> {
+        let all = self.review.plan.accepted.iter();
+        all.filter(|one| one.found || !self.request.file_accepts(one)).map(accepted)
     }
 
     fn hooks(&self) -> Vec<String> {

@@ -2,6 +2,7 @@
 
 use dsl::program::Kind;
 use operations::plan::forecast::Forecast;
+use operations::plan::issue::Topic;
 use operations::plan::review::PlanReview;
 use operations::wording::first_of;
 use stdlib::drain_forecast::{DangerKind, DrainVerdict, Impact};
@@ -27,7 +28,7 @@ impl PlanView<'_> {
     fn high_risks(&self) -> Vec<String> {
         let drains = &self.review.forecast.drains;
         let mut risks = Vec::new();
-        if self.verdict.is_blocked() {
+        if self.review.issues.is_blocked() {
             risks.push("kup refuses to start the run".to_string());
         }
 
@@ -63,11 +64,11 @@ impl PlanView<'_> {
 
         let facts = [
             (stops_the_api(self.review), "the API will be down while the API server restarts"),
-            (self.verdict.overrun.is_some(), "the work does not fit in the maintenance window"),
+            (self.review.issues.warns_of(Topic::Overrun), "the work does not fit in the maintenance window"),
             (!plan.points_of_no_return().is_empty(), "`kup rollback` cannot undo all steps"),
             (self.has_change(Kind::Command), "the impact of your own commands is unknown"),
             (!plan.accepted.is_empty(), "a finding was accepted"),
-            (!self.verdict.warnings.is_empty(), "there are open issues"),
+            (self.review.issues.has_warnings(), "there are open issues"),
         ];
         for (applies, text) in facts {
             if applies {

@@ -1,4 +1,4 @@
-//! The sections of a plan. A terminal has their labels in a column. A pipe gets them in lowercase, with a colon.
+//! The sections of a plan, with their labels in a column.
 
 use operations::one_line;
 
@@ -7,9 +7,6 @@ use crate::style::{BOLD, RESET};
 
 /// The width of the column with the labels.
 pub(super) const LABEL_WIDTH: usize = 10;
-
-/// The labels that the manual promises to scripts. In a pipe, they follow the heading.
-const SCRIPT_LABELS: [(&str, &str); 2] = [("Checks", "verdict"), ("Rollback", "way back")];
 
 /// One section.
 #[derive(Default)]
@@ -60,30 +57,18 @@ impl Section {
     }
 
     /// Returns its text. It is empty if the section has nothing to say.
-    pub(super) fn text(&self, layout: Layout, is_plain: bool) -> String {
+    pub(super) fn text(&self, layout: Layout) -> String {
         if self.head.is_empty() && self.lines.is_empty() {
             return String::new();
         }
 
-        let mut rows = Vec::new();
         let mut lines = self.lines.iter();
         let label = format!("{BOLD}{:LABEL_WIDTH$}{RESET}", self.label);
-        let indent = if !is_plain {
-            rows.push(match self.head.as_str() {
-                "" => lines.next().map(|first| first.rows(layout, &label)).unwrap_or_default(),
-                head => layout.wrap(&label, head),
-            });
-            LABEL_WIDTH
-        } else {
-            let mut row = format!("{BOLD}{}{RESET}:", self.label.to_lowercase());
-            if let Some((_, for_scripts)) = SCRIPT_LABELS.iter().find(|(label, _)| *label == self.label) {
-                row += &format!("\n{for_scripts}:");
-            }
-            rows.push(format!("{row} {}", self.head).trim_end().to_string());
-            // The steps bring their own indentation.
-            if self.label == "Steps" { 0 } else { 2 }
-        };
-        rows.extend(lines.map(|line| line.rows(layout, &" ".repeat(indent))));
+        let mut rows = vec![match self.head.as_str() {
+            "" => lines.next().map(|first| first.rows(layout, &label)).unwrap_or_default(),
+            head => layout.wrap(&label, head),
+        }];
+        rows.extend(lines.map(|line| line.rows(layout, &" ".repeat(LABEL_WIDTH))));
         rows.join("\n")
     }
 }

@@ -239,7 +239,9 @@ pub(super) fn row_name(plan: &Plan, scope: ScopeId) -> String {
 /// Returns the version of a scope, if it is a lane for one version of several.
 pub(super) fn version_of(plan: &Plan, scope: ScopeId) -> Option<&str> {
     let ScopeKind::Lane { of, is_node: false } = &plan.scope(scope).kind else { return None };
-    if of.parse::<Version>().is_ok() { Some(of.as_str()) } else { None }
+    // The lane of a chart is also named by a version, but it has no nodes.
+    let has_nodes = || plan.within(scope).any(|inner| plan.node_of(inner).is_some());
+    (of.parse::<Version>().is_ok() && has_nodes()).then_some(of.as_str())
 }
 
 /// Returns the noun with which the summary counts a node.

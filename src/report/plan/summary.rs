@@ -6,14 +6,13 @@ use engine::inventory::Inventory;
 use engine::plan;
 use indexmap::IndexSet;
 use operations::one_line;
-use operations::plan::checks::drains::order_line;
 use operations::plan::rollback_options::{RUN, end_of_rollback};
 use operations::record::cluster_name::ClusterName;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::wording::first_of;
 use stdlib::tables::Tables;
 
-use super::impact::{self, Headline};
+use super::impact::{self, COMPLETE_LIST, Headline, MOST_WORKLOADS};
 use super::section::{LABEL_WIDTH, Line, Section};
 use super::step_commands::is_command;
 use super::{PlanView, node_kinds, procedure};
@@ -51,7 +50,7 @@ impl PlanView<'_> {
         if depth == Depth::Details {
             sections.push(self.procedure_section());
         }
-        let texts = sections.iter().map(|section| section.text(self.layout, self.is_plain));
+        let texts = sections.iter().map(|section| section.text(self.layout));
         let gap = if depth >= Depth::Details { "\n\n" } else { "\n" };
         blocks.push(Vec::from_iter(texts.filter(|text| !text.is_empty())).join(gap));
 
@@ -74,21 +73,22 @@ impl PlanView<'_> {
         blocks.join("\n\n")
     }
 
+    /// Returns the lines that the manual promises to scripts.
+    pub(crate) fn script_lines(&self) -> String {
+        let mut text = format!("verdict: {}", self.review.issues.verdict());
+        let way_back = self.rollback_section(Depth::Summary).head;
+        if self.review.plan.has_work() && !way_back.is_empty() {
+            text += &format!("\nway back: {way_back}");
+        }
+        text
+    }
+
     /// Returns what the plan does, and on which cluster.
     fn heading(&self) -> String {
         let review = self.review;
         let title = one_line(&review.plan.title);
         let inventory = &review.session.inventory;
         let mut rows = Vec::new();
-        if self.is_plain {
-            let summary = ClusterSummary::of(inventory);
-            if self.upgrade().is_some() || summary.if_mixed().is_some() {
-                rows.push(format!("versions: {summary}"));
-            }
-            rows.push(format!("plan: {title}"));
-            rows.extend(self.status().map(one_line));
-            return rows.join("\n");
-        }
 
         // `kup upgrade` needs no title.
         if self.args.upgrade.is_none() || self.upgrade().is_none() {
@@ -118,7 +118,7 @@ impl PlanView<'_> {
         rows: usize,
     ) -> String {
         if depth >= Depth::Details {
-            return format!("{text}{}", one_line(&names.join(", ")));
+            return format!("{text}{}", one_line(&stdlib::verb::first_of(names, MOST_WORKLOADS)));
         }
         with_names(self.layout, taken, text, names, rows)
     }
@@ -142,9 +142,7 @@ impl PlanView<'_> {
             values = Vec::from_iter(Some(plan::params(plan)).filter(|text| !text.is_empty()));
         }
 
-        // A pipe gets each choice on its own line, because its label is for scripts.
-        let choices = if self.is_plain { self.choices() } else { vec![self.choices().join(", ")] };
-        for text in [values.join(", ")].iter().chain(&choices).filter(|text| !text.is_empty()) {
+        for text in [values.join(", "), self.choices().join(", ")].iter().filter(|text| !text.is_empty()) {
             section.lines.push(Line::of(text));
         }
         section
@@ -175,12 +173,14 @@ impl PlanView<'_> {
         }
 
         let drains = &self.review.forecast.drains;
-        if !drains.workloads.is_empty() {
-            section.lines.push(Line::Table(impact::rows(&drains.workloads)));
+        let (worst, rest) = drains.workloads.split_at(MOST_WORKLOADS.min(drains.workloads.len()));
+        if !worst.is_empty() {
+            section.lines.push(Line::Table(impact::rows(worst)));
         }
-        let mut more = impact::chosen_losses(self.review);
+        let mut more =
+            Vec::from_iter(impact::count_of_rest(rest).map(|rest| format!("{rest}; {COMPLETE_LIST}")));
+        more.extend(impact::chosen_losses(self.review));
         more.extend(impact::interruptions(self.review));
-        more.extend(drains.order.as_ref().filter(|_| self.is_plain).map(order_line));
         section.lines.extend(more.iter().filter(|text| !said.contains(*text)).map(|text| Line::of(text)));
         section
     }
@@ -211,8 +211,8 @@ impl PlanView<'_> {
                 times.stages.iter().filter(|stage| depth == Depth::Steps || stage.takes.time >= 60_000);
             let stages: Vec<String> =
                 stages.map(|stage| format!("{} {}", stage.name, stage.takes.text())).collect();
-            // On a terminal, the table has the stages.
-            if stages.len() > 1 && (self.is_plain || depth == Depth::Steps) {
+            // The table at the top has the stages too.
+            if stages.len() > 1 && depth == Depth::Steps {
                 lines.push(format!("stages: {}", stages.join("; ")));
             }
             lines.extend(times.not_included());
@@ -264,19 +264,18 @@ impl PlanView<'_> {
             return section;
         }
 
-        // A terminal wraps lines, but never between backticks.
-        let quote = if self.is_plain { "" } else { "`" };
         for phase in &phases {
             let when = phase.label();
-            section.lines.push(Line::of(&match phase
-                .command
-                .as_ref()
-                .map(|command| format!("{quote}{command}{quote}"))
-            {
-                Some(command) if phase.is_new_run || phase.loses.is_empty() => format!("{when}: {command}"),
-                Some(command) => format!("{when}: {command}; {}", phase.loses),
-                None => format!("{when}: rollback is not possible: {}", phase.loses),
-            }));
+            // A terminal wraps lines, but never between backticks.
+            section.lines.push(Line::of(
+                &match phase.command.as_ref().map(|command| format!("`{command}`")) {
+                    Some(command) if phase.is_new_run || phase.loses.is_empty() => {
+                        format!("{when}: {command}")
+                    }
+                    Some(command) => format!("{when}: {command}; {}", phase.loses),
+                    None => format!("{when}: rollback is not possible: {}", phase.loses),
+                },
+            ));
         }
         if self.args.sim.is_some() && phases.iter().any(|phase| phase.is_new_run) {
             section.lines.push(Line::of(&format!("{RUN} is the run ID")));

@@ -2,8 +2,9 @@
 
 use indexmap::IndexSet;
 use operations::one_line;
+use operations::plan::issue::Topic;
 use operations::plan::laws;
-use operations::plan::verdict::{Concern, PlanVerdict, Topic};
+use operations::plan::verdict::PlanIssues;
 
 use crate::style::{GREEN, RED, RESET, YELLOW};
 
@@ -11,56 +12,52 @@ use crate::style::{GREEN, RED, RESET, YELLOW};
 const NAMED: usize = 3;
 
 /// Returns the verdict with the checks that are responsible for it, on one line.
-pub(crate) fn verdict_line(verdict: &PlanVerdict) -> String {
-    let color = color(verdict);
-    let fails_now = verdict.warnings_about(Topic::FailsNow);
-    let reasons: Vec<&Concern> = if verdict.is_blocked() {
-        verdict.blockers.iter().collect()
-    } else if verdict.overrun.is_some() {
-        verdict.warnings_about(Topic::Overrun)
-    } else if fails_now.is_empty() {
-        verdict.warnings.iter().collect()
-    } else {
-        fails_now
-    };
+pub(crate) fn verdict_line(issues: &PlanIssues) -> String {
+    let mut reasons = if issues.is_blocked() { issues.blockers() } else { issues.warnings() };
+    let decisive = [Topic::Overrun, Topic::FailsNow].into_iter().find(|topic| issues.warns_of(*topic));
+    if let Some(topic) = decisive.filter(|_| !issues.is_blocked()) {
+        reasons.retain(|reason| reason.topic == topic);
+    }
 
     let names: IndexSet<String> = reasons.iter().map(|reason| one_line(&reason.about)).collect();
     let names = laws::shortened(names.into_iter(), NAMED);
     let because = if reasons.is_empty() { "" } else { ": " };
-    format!("preflight: {color}{}{RESET}{because}{names}", verdict.text())
+    format!("preflight: {}{}{RESET}{because}{names}", color(issues), issues.verdict())
 }
 
 /// Returns the color of a verdict.
-pub(super) fn color(verdict: &PlanVerdict) -> &'static str {
-    if verdict.is_blocked() || verdict.overrun.is_some() {
+pub(super) fn color(issues: &PlanIssues) -> &'static str {
+    if issues.is_blocked() || issues.warns_of(Topic::Overrun) {
         RED
-    } else if verdict.warnings.is_empty() {
-        GREEN
-    } else {
+    } else if issues.has_warnings() {
         YELLOW
+    } else {
+        GREEN
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use operations::plan::issue::{Level, PlanIssue};
+
     use super::*;
 
-    fn of(names: &[&str]) -> Vec<Concern> {
-        names.iter().map(|name| Concern { about: name.to_string(), ..Concern::default() }).collect()
+    fn of(level: Level, names: &[&str]) -> Vec<PlanIssue> {
+        names.iter().map(|name| PlanIssue { level, ..PlanIssue::new(Topic::Other, *name, *name) }).collect()
     }
 
     #[test]
     fn a_verdict_is_one_of_three_and_names_the_checks() {
         let verdict = |blockers: &[&str], warnings: &[&str], fails_now: usize| {
             let mut verdict =
-                PlanVerdict { blockers: of(blockers), warnings: of(warnings), ..PlanVerdict::default() };
-            for warning in &mut verdict.warnings[..fails_now] {
+                PlanIssues([of(Level::Warning, warnings), of(Level::Blocker, blockers)].concat());
+            for warning in &mut verdict.0[..fails_now] {
                 warning.topic = Topic::FailsNow;
             }
             let line = [RED, YELLOW, GREEN, RESET]
                 .iter()
                 .fold(verdict_line(&verdict), |line, code| line.replace(code, ""));
-            (verdict.word(), line)
+            (verdict.verdict_word(), line)
         };
         assert_eq!(verdict(&[], &[], 0), ("ready", "preflight: ready".to_string()));
         let warned = verdict(&[], &["check etcd", "check etcd", "check flags"], 0);

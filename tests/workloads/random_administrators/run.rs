@@ -50,7 +50,7 @@ async fn review_and_run(
     let mut connection =
         Connector::new(false).connect(cx, &request.environment, &request.args).await.unwrap();
     let review = connection.review(request, &request.given().unwrap()).await.unwrap();
-    if review.verdict.is_blocked() {
+    if review.issues.is_blocked() {
         return None;
     }
 
@@ -59,7 +59,7 @@ async fn review_and_run(
         scenario: scenario.clone(),
         impacts: review.forecast.drains.workloads.clone(),
         drains: review.forecast.drains.drains.clone(),
-        warnings: review.verdict.warnings.iter().map(|warning| warning.text.clone()).collect(),
+        warnings: review.issues.warnings().iter().map(|warning| warning.text.clone()).collect(),
         acts: Vec::new(),
         evicted: Default::default(),
         evictions: Vec::new(),

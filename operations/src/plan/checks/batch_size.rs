@@ -2,22 +2,22 @@
 
 use dsl::program::OnFailure;
 
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 use crate::wording::count;
 
 /// Warns if the changes fit into their window only at the usual speed.
-pub(super) fn tight_window(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn tight_window(review: &PlanReview) -> Vec<PlanIssue> {
     let tight = review.forecast.times.as_ref().and_then(|times| times.in_windows.as_ref()?.tight.as_ref());
     let Some(window) = tight else { return Vec::new() };
 
     let text = "may close before the changes finish if steps or pods are slow";
     let fix = "use a longer window or a larger `batch`, or reserve the next window too";
-    vec![Concern::new(Topic::Delay, format!("window {window}"), text).with_fix(fix)]
+    vec![PlanIssue::new(Topic::Delay, format!("window {window}"), text).with_fix(fix)]
 }
 
 /// Warns if the run pauses before as many workers have failed as the playbook allows.
-pub(super) fn small_batch(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn small_batch(review: &PlanReview) -> Vec<PlanIssue> {
     let PlanReview { plan, session, .. } = review;
     let OnFailure::Continue(allowed) = plan.on_failure else { return Vec::new() };
     let is_worker = |node: &str| session.inventory.nodes.get(node).is_some_and(|node| node.is_worker());
@@ -38,5 +38,5 @@ pub(super) fn small_batch(review: &PlanReview) -> Vec<Concern> {
         "use a `batch` of {} or more, if your workloads can tolerate that many nodes being down",
         allowed + 1
     );
-    vec![Concern::new(Topic::PossiblePause, "failures", text).with_fix(fix)]
+    vec![PlanIssue::new(Topic::PossiblePause, "failures", text).with_fix(fix)]
 }

@@ -2,12 +2,12 @@
 
 use stdlib::drain_forecast::{Bypass, Impact};
 
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 use crate::wording::first_of;
 
 /// Returns a warning for each bypassed PDB.
-pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn warnings(review: &PlanReview) -> Vec<PlanIssue> {
     let mut all = Vec::new();
     for Bypass { budget, operator, workloads } in &review.forecast.drains.bypassed {
         let mut text = "bypassed, so kup deletes its pods one at a time".to_string();
@@ -17,7 +17,7 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
         if !workloads.is_empty() {
             text += &format!("; {}", first_of(&workloads.iter().map(cost).collect::<Vec<String>>()));
         }
-        all.push(Concern::new(Topic::Outage, format!("PDB {budget}"), text));
+        all.push(PlanIssue::new(Topic::Outage, format!("PDB {budget}"), text));
     }
     all
 }

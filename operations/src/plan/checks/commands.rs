@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use dsl::node_command::{declares, for_node, shell_variables};
 use dsl::value::Value;
 
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 use crate::playbook::shell;
 
@@ -17,7 +17,7 @@ pub(super) const COMMANDS: [&str; 5] = ["api_leave", "api_join", "lb_leave", "lb
 const GIVEN: [&str; 7] = ["node", "PWD", "PPID", "IFS", "RANDOM", "HOSTNAME", "KUBECONFIG"];
 
 /// Returns a warning for each command that would fail, or would get an empty text for a variable.
-pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn warnings(review: &PlanReview) -> Vec<PlanIssue> {
     let session = &review.session;
     let is_real = session.ports.http.is_some();
     let mut found = Vec::new();
@@ -48,8 +48,8 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
     found
 }
 
-fn warning(text: String) -> Concern {
-    Concern::new(Topic::Other, "commands", text)
+fn warning(text: String) -> PlanIssue {
+    PlanIssue::new(Topic::Other, "commands", text)
 }
 
 /// Returns whether a command reads a file or changes its surroundings, so that kup cannot know its variables and programs.

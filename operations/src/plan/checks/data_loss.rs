@@ -6,21 +6,21 @@ use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
 use stdlib::drain_forecast::{Loss, LossDecision, LossKind, Losses, is_refusal};
 
-use crate::plan::reasons::{Affected, Concern, Topic};
+use crate::plan::issue::{Affected, PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 use crate::wording::count;
 
 const WAIT: &str = "`--set job_wait=1h` makes each drain wait for these pods to finish; `job_selector` selects them by label";
 
 /// Returns the warnings that JSON lists for the losses which the user has chosen.
-pub(crate) fn chosen(losses: &Losses, plan: &Plan) -> Vec<Concern> {
+pub(crate) fn chosen(losses: &Losses, plan: &Plan) -> Vec<PlanIssue> {
     let chosen = losses.with(LossDecision::Allowed).into_iter().filter(|loss| loss.is_chosen_in(plan));
     let (data, work): (Vec<&Loss>, Vec<&Loss>) = chosen.partition(|loss| loss.kind == LossKind::EmptyDirs);
     emptydirs(&data).into_iter().chain(lost_work(&work)).collect()
 }
 
 /// Returns the warnings about the losses that the drains do not refuse, and about which the user has not decided.
-pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn warnings(review: &PlanReview) -> Vec<PlanIssue> {
     let (losses, plan) = (&review.forecast.drains.losses, &review.plan);
     let allowed = losses.with(LossDecision::Allowed).into_iter().filter(|loss| !loss.is_chosen_in(plan));
     let (data, work): (Vec<&Loss>, Vec<&Loss>) = allowed.partition(|loss| loss.kind == LossKind::EmptyDirs);
@@ -32,7 +32,7 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
         .collect()
 }
 
-fn emptydirs(losses: &[&Loss]) -> Option<Concern> {
+fn emptydirs(losses: &[&Loss]) -> Option<PlanIssue> {
     let fix = |finding: &str| {
         format!(
             "back up the data or confirm that you do not need it, then record that with `--accept {finding} --why \"...\"`"
@@ -41,7 +41,7 @@ fn emptydirs(losses: &[&Loss]) -> Option<Concern> {
     if let [loss] = losses {
         let text = format!("data loss: draining {} deletes its emptyDirs: {}", loss.nodes(), loss.details());
         let finding = format!("data-loss@{}", loss.workload);
-        return Some(Concern::new(Topic::DataLoss, &loss.workload, text).with_fix(fix(&finding)));
+        return Some(PlanIssue::new(Topic::DataLoss, &loss.workload, text).with_fix(fix(&finding)));
     }
 
     let mut text = "data loss: drains delete their emptyDirs (PVCs are not affected)".to_string();
@@ -55,7 +55,7 @@ fn emptydirs(losses: &[&Loss]) -> Option<Concern> {
     Some(group(Topic::DataLoss, losses, text)?.with_fix(fix("data-loss")))
 }
 
-fn lost_work(losses: &[&Loss]) -> Option<Concern> {
+fn lost_work(losses: &[&Loss]) -> Option<PlanIssue> {
     let mut fixes = Vec::new();
     if losses.iter().any(|loss| loss.ends_by_itself) {
         fixes.push(WAIT);
@@ -67,12 +67,12 @@ fn lost_work(losses: &[&Loss]) -> Option<Concern> {
     let reason = match losses {
         [loss] if loss.kind == LossKind::BarePod => {
             let text = format!("data loss: a drain deletes {}", loss.details());
-            Concern::new(Topic::LostWork, &loss.workload, text)
+            PlanIssue::new(Topic::LostWork, &loss.workload, text)
         }
         [loss] => {
             let text =
                 format!("a drain terminates {}; the Job restarts or fails permanently", loss.details());
-            Concern::new(Topic::LostWork, &loss.workload, text)
+            PlanIssue::new(Topic::LostWork, &loss.workload, text)
         }
         _ => {
             group(Topic::LostWork, losses, "drains terminate these pods, and their work is lost".to_string())?
@@ -81,7 +81,7 @@ fn lost_work(losses: &[&Loss]) -> Option<Concern> {
     Some(reason.with_fix(fixes.join("; ")))
 }
 
-fn shut_down(machines: &[&Loss]) -> Option<Concern> {
+fn shut_down(machines: &[&Loss]) -> Option<PlanIssue> {
     let text =
         "drains shut down virtual machines that have no eviction strategy or cannot migrate".to_string();
     let fix = "set `evictionStrategy: LiveMigrate` on them, or shut them down yourself before the run";
@@ -89,7 +89,7 @@ fn shut_down(machines: &[&Loss]) -> Option<Concern> {
 }
 
 /// Names the Jobs that a drain cannot evict if they outlast its wait.
-fn may_pause(losses: &Losses) -> Option<Concern> {
+fn may_pause(losses: &Losses) -> Option<PlanIssue> {
     let mut jobs = losses.with(LossDecision::Awaited);
     jobs.retain(|loss| !loss.final_cause.is_empty());
     let text = "the run pauses if one of these Jobs outlasts the wait, because an eviction could fail it permanently";
@@ -98,11 +98,11 @@ fn may_pause(losses: &Losses) -> Option<Concern> {
 }
 
 /// Returns one reason for some losses, or `None` if there are none.
-fn group(topic: Topic, losses: &[&Loss], text: String) -> Option<Concern> {
+fn group(topic: Topic, losses: &[&Loss], text: String) -> Option<PlanIssue> {
     if losses.is_empty() {
         return None;
     }
-    Some(Concern::new(topic, count(losses.len(), "application"), text).with_entries(entries(losses)))
+    Some(PlanIssue::new(topic, count(losses.len(), "application"), text).with_entries(entries(losses)))
 }
 
 /// Returns an entry for each loss. The oldest work comes first.

@@ -2,7 +2,7 @@
 
 use dsl::program::Kind;
 use engine::inventory::Inventory;
-use engine::plan::{self, Plan, StepId};
+use engine::plan::{self, Plan};
 use engine::problem::{Advice, Failure, Finding, Remedy};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::drain_forecast::{
@@ -18,7 +18,7 @@ use stdlib::preflight::of_plan::Issue;
 
 use super::in_place;
 use crate::plan::failed_checks::FailedChecks;
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 use crate::wording::first_of;
 
@@ -50,24 +50,21 @@ impl Group<'_> {
 }
 
 /// Returns what else can disturb the drains, and what the forecast could not read.
-pub(super) fn other_findings(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn other_findings(review: &PlanReview) -> Vec<PlanIssue> {
     let PlanForecast { warnings, unknown, .. } = &review.forecast.drains;
-    let found = warnings.iter().map(|finding| Concern::of_finding(Topic::Drains, "drains", finding));
-    found.chain(unknown.iter().map(|why| Concern::new(Topic::Drains, "drain forecast", why))).collect()
+    let found = warnings.iter().map(|finding| PlanIssue::of_finding(Topic::Drains, "drains", finding));
+    found.chain(unknown.iter().map(|why| PlanIssue::new(Topic::Drains, "drain forecast", why))).collect()
 }
 
 /// Returns the advice for each cause at which the run must pause, or for which a check refuses it.
 pub(crate) fn certain_pauses(review: &PlanReview) -> Vec<&Advice> {
     let forecast = &review.forecast.drains;
-    let is_refused = |budget: &String| refused(review).any(|finding| is_about_budget(finding, budget));
+    let is_refused =
+        |budget: &String| review.issues.blocking_findings().any(|finding| is_about_budget(finding, budget));
     let causes =
         forecast.causes().filter(|cause| cause.stops.is_some() || cause.budgets.iter().any(is_refused));
     let pauses = forecast.dangers.iter().filter(|danger| danger.stops.is_some());
     causes.map(|cause| &cause.fix).chain(pauses.map(|danger| &danger.fix)).collect()
-}
-
-fn refused(review: &PlanReview) -> impl Iterator<Item = &Finding> {
-    review.failed.blockers.iter().flat_map(|(_, failure)| &failure.findings)
 }
 
 /// Returns a finding for each cause that is certain to stop the run.
@@ -144,19 +141,23 @@ pub(crate) fn advise_on_budgets(
 }
 
 /// Returns a warning for each cause that keeps drains from finishing, unless it blocks the plan already.
-pub(super) fn blocked_drains(review: &PlanReview) -> Vec<Concern> {
-    blocked(&review.forecast.drains, &review.failed.blockers)
+pub(super) fn blocked_drains(review: &PlanReview) -> Vec<PlanIssue> {
+    blocked(&review.forecast.drains, &Vec::from_iter(review.issues.blocking_findings()))
 }
 
-fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Concern> {
+fn blocked(forecast: &PlanForecast, refused: &[&Finding]) -> Vec<PlanIssue> {
     let has_refusal = forecast.losses.refusal().is_some();
     let provider = forecast.replacement.as_ref().and_then(|replacement| replacement.provider);
 
     let mut all = Vec::new();
     for ((text, _), group) in groups(&forecast.drains, DrainVerdict::Blocked) {
-        let mut refused = blockers.iter().flat_map(|(_, failure)| &failure.findings);
+        // `certain_failures` reports a cause without a PDB for the node of its drain.
+        let is_certain_pause = |finding: &Finding| {
+            let is_at_node = finding.places.iter().any(|place| group.nodes.contains(place.as_str()));
+            PREDICTED_PAUSE.is(finding) && is_at_node && group.is_certain && group.budgets.is_empty()
+        };
         if (has_refusal && is_refusal(&group.fix))
-            || refused.any(|finding| group.is_found_by(finding) || finding.text.ends_with(text))
+            || refused.iter().any(|finding| group.is_found_by(finding) || is_certain_pause(finding))
         {
             continue;
         }
@@ -171,27 +172,27 @@ fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Conce
         };
         let text = format!("{result}: {text}: {}", first_of(&pods));
         all.push(
-            Concern::new(topic, format!("drain of {}", node_names(&group)), text).with_fix(group.advice()),
+            PlanIssue::new(topic, format!("drain of {}", node_names(&group)), text).with_fix(group.advice()),
         );
     }
     all
 }
 
 /// Returns a warning for each pause that is accepted, or only possible.
-pub(super) fn pauses(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn pauses(review: &PlanReview) -> Vec<PlanIssue> {
     let mut all = Vec::new();
     for danger in review.forecast.drains.dangers.iter().filter(|danger| danger.kind == DangerKind::Pause) {
-        if refused(review).any(|finding| finding.text == of_danger(danger).text) {
+        if review.issues.blocking_findings().any(|finding| finding.text == of_danger(danger).text) {
             continue;
         }
         let topic = if danger.certain { Topic::Pause } else { Topic::PossiblePause };
-        all.push(Concern::new(topic, &danger.workload, &danger.text).with_fix(&danger.fix));
+        all.push(PlanIssue::new(topic, &danger.workload, &danger.text).with_fix(&danger.fix));
     }
     all
 }
 
 /// Returns the workloads with several replicas that lose all of them.
-pub(super) fn stopped_workloads(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn stopped_workloads(review: &PlanReview) -> Vec<PlanIssue> {
     let forecast = &review.forecast.drains;
     let fix = if forecast.replacement.is_some() {
         "add a PDB for each of them, or notify their owners"
@@ -210,7 +211,7 @@ pub(super) fn stopped_workloads(review: &PlanReview) -> Vec<Concern> {
         let names: Vec<String> = apps.iter().map(|app| app.workload.clone()).collect();
         if !names.is_empty() {
             let text = format!("these workloads {verb} their last ready pod: {}", first_of(&names));
-            all.push(Concern::new(Topic::Outage, "drains", text).with_fix(&fix));
+            all.push(PlanIssue::new(Topic::Outage, "drains", text).with_fix(&fix));
         }
     }
     all
@@ -223,7 +224,7 @@ pub fn slow_lines(forecast: &PlanForecast) -> Vec<String> {
 }
 
 /// Returns the nodes that stay cordoned although some pods need them, each with these pods' workloads and what to do.
-pub(super) fn cordoned_nodes(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn cordoned_nodes(review: &PlanReview) -> Vec<PlanIssue> {
     let drains = &review.forecast.drains.drains;
     let mut apps_of: IndexMap<&str, IndexSet<String>> = IndexMap::new();
     for short in drains.iter().flat_map(|drain| &drain.short).filter(|short| !short.cordoned.is_empty()) {
@@ -237,7 +238,7 @@ pub(super) fn cordoned_nodes(review: &PlanReview) -> Vec<Concern> {
             "{node} was cordoned before the run and stays cordoned, so some pods will stay Pending: {apps}"
         );
         let fix = Advice::new("", Remedy::shell(&["kubectl", "uncordon", node]), "");
-        all.push(Concern::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix));
+        all.push(PlanIssue::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix));
     }
     all
 }
@@ -308,7 +309,13 @@ mod tests {
 
     fn cause(text: &str, pod: &str, fix: &str) -> Delay {
         let fix = Advice::with_remedies(fix, vec![engine::problem::Remedy::Shell { command: fix.into() }]);
-        Delay { text: text.into(), pods: vec![pod.into()], fix, stops: Some(StepId(0)), ..Delay::default() }
+        Delay {
+            text: text.into(),
+            pods: vec![pod.into()],
+            fix,
+            stops: Some(plan::StepId(0)),
+            ..Delay::default()
+        }
     }
 
     #[test]
@@ -360,6 +367,6 @@ mod tests {
             "drain of w2, w4: cannot finish, so the run will pause: budget shop/web allows 0 pods: shop/web-1, shop/web-2. \
              Fix: `kubectl patch pdb web`, and revert this after the run",
         ];
-        assert_eq!(blocked(&forecast, &[]).iter().map(Concern::line).collect::<Vec<String>>(), expected);
+        assert_eq!(blocked(&forecast, &[]).iter().map(PlanIssue::line).collect::<Vec<String>>(), expected);
     }
 }

@@ -3,16 +3,40 @@
 
 use std::collections::BTreeSet;
 
+use engine::plan::Plan;
 use engine::problem::Finding;
 use stdlib::finding::{ALL_MACHINES, NO_OTHER_NODE, UNJUDGED_STEPS};
 
-/// The findings that a plan already reports, with one key for each place.
+/// The findings that a plan already reports.
 #[derive(Default)]
-pub(crate) struct Reported(BTreeSet<String>);
+pub(crate) struct ReportedFindings {
+    known: BTreeSet<FindingKey>,
+    /// The names of the accepted findings that a check has reported.
+    accepted: BTreeSet<String>,
+}
 
-impl Reported {
+/// A finding at one of its places.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct FindingKey {
+    kind: String,
+    place: String,
+    /// One name can stand for two problems: `swap@w1` is active swap, and also a line in /etc/fstab. Neither may hide the other.
+    problem: String,
+}
+
+impl ReportedFindings {
+    pub(crate) fn new(plan: &Plan) -> ReportedFindings {
+        let accepted = plan.accepted.iter().filter(|accepted| accepted.found);
+        ReportedFindings {
+            accepted: accepted.map(|accepted| accepted.finding.clone()).collect(),
+            known: BTreeSet::new(),
+        }
+    }
+
     pub(crate) fn add<'f>(&mut self, findings: impl IntoIterator<Item = &'f Finding>) {
-        self.0.extend(findings.into_iter().flat_map(keys));
+        for finding in findings {
+            self.known.extend(places(finding).map(|place| key(finding, place)));
+        }
     }
 
     /// Returns whether there are findings, and none of them is new.
@@ -21,29 +45,25 @@ impl Reported {
     }
 
     fn has(&self, finding: &Finding) -> bool {
-        let is_everywhere = finding.leads && self.has_key(&format!("{ALL_MACHINES}: {}", finding.text));
-        // Each unverified step counts, although many have the same text.
-        is_everywhere || (!UNJUDGED_STEPS.is(finding) && keys(finding).iter().all(|key| self.has_key(key)))
-    }
-
-    fn has_key(&self, key: &str) -> bool {
-        // An accepted finding continues with the user and the reason, in parentheses.
-        let accepted = format!("{key} (");
-        let next = self.0.range(accepted.clone()..).next();
-        self.0.contains(key) || next.is_some_and(|known| known.starts_with(&accepted))
+        let is_known = |place: &str| {
+            let name = Finding { places: vec![place.to_string()], ..finding.clone() }.name();
+            self.known.contains(&key(finding, place))
+                || (finding.never.is_empty() && self.accepted.contains(&name))
+        };
+        // Each unverified step counts, although they have one name.
+        !UNJUDGED_STEPS.is(finding) && (is_known(ALL_MACHINES) || places(finding).all(is_known))
     }
 }
 
-/// A name is not enough for a key: `swap@w1` stands for active swap, and also for a line in /etc/fstab.
-fn keys(finding: &Finding) -> Vec<String> {
-    if NO_OTHER_NODE.is(finding) {
-        // Its text names a node, which depends on the order of the drains.
-        vec![finding.name()]
-    } else if finding.leads {
-        finding.places.iter().map(|place| format!("{place}: {}", finding.text)).collect()
-    } else {
-        vec![finding.text.clone()]
-    }
+/// Returns the places of a finding. One without any is about the whole cluster.
+fn places(finding: &Finding) -> impl Iterator<Item = &str> {
+    finding.places.iter().map(String::as_str).chain(finding.places.is_empty().then_some(""))
+}
+
+fn key(finding: &Finding, place: &str) -> FindingKey {
+    // This text names a node, which depends on the order of the drains.
+    let problem = if NO_OTHER_NODE.is(finding) { String::new() } else { finding.text.clone() };
+    FindingKey { kind: finding.kind.clone(), place: place.to_string(), problem }
 }
 
 #[cfg(test)]
@@ -58,7 +78,7 @@ mod tests {
 
     #[test]
     fn another_text_or_another_place_is_no_repeat() {
-        let mut reported = Reported::default();
+        let mut reported = ReportedFindings::default();
         reported.add(&[swap(&["w1", "w2"], "swap is on")]);
 
         assert!(reported.has_all(&[swap(&["w2"], "swap is on")]));
@@ -70,8 +90,8 @@ mod tests {
 
     #[test]
     fn an_accepted_finding_and_one_for_all_machines_count_as_reported() {
-        let mut reported = Reported::default();
-        reported.add(&[Finding::plain("w1: swap is on (swap@w1 accepted by ana: a test)")]);
+        let mut reported = ReportedFindings::default();
+        reported.accepted.insert("swap@w1".to_string());
         reported.add(&[swap(&[ALL_MACHINES], "fstab has swap")]);
 
         assert!(reported.has_all(&[swap(&["w1"], "swap is on"), swap(&["w7"], "fstab has swap")]));

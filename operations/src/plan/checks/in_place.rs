@@ -13,7 +13,7 @@ use engine::plan::{Plan, ProbeResult, StepId, Work};
 use engine::problem::{Advice, Failure, Remedy};
 use stdlib::args::{K3sArgs, VerbArgs};
 
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 use crate::wording::count;
 
@@ -71,7 +71,7 @@ pub(crate) fn blocker(plan: &Plan, violations: &mut Vec<Violation>) -> Option<(S
 }
 
 /// Warns about kubelets that are upgraded without a drain. An extension can set `in_place` for only some nodes.
-pub(super) fn warning(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn warning(review: &PlanReview) -> Vec<PlanIssue> {
     let plan = &review.plan;
     // k3s has a parameter with the same name, which is on by default for a single node.
     if !plan.params.contains_key(SETTING) || plan.steps.iter().any(|step| K3sArgs::of_step(step).is_some()) {
@@ -96,5 +96,5 @@ pub(super) fn warning(review: &PlanReview) -> Vec<Concern> {
          fails, and PDBs do not protect them",
         count(nodes, "node")
     );
-    vec![Concern::new(Topic::Drains, SETTING, text)]
+    vec![PlanIssue::new(Topic::Drains, SETTING, text)]
 }

@@ -8,11 +8,11 @@ use engine::plan::effects::{Certainty, Change};
 use runtime::{local_files, pod};
 use stdlib::inventory;
 
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::planning::Planned;
-use crate::plan::reasons::{Concern, Topic};
 
 /// Warns if the plan can reboot the node that kup is running on.
-pub(crate) async fn warning(planned: &Planned) -> Option<Concern> {
+pub(crate) async fn warning(planned: &Planned) -> Option<PlanIssue> {
     // The drain moves kup's pod to another node, where the run continues.
     if pod::uid().is_some() {
         return None;
@@ -29,7 +29,7 @@ pub(crate) async fn warning(planned: &Planned) -> Option<Concern> {
         text += &format!(", and {node} stays cordoned");
     }
     let fix = format!("after the reboot, run `kup resume` on {node}; or start this run on another machine");
-    Some(Concern::new(topic, node, text).with_fix(fix))
+    Some(PlanIssue::new(topic, node, text).with_fix(fix))
 }
 
 /// Returns the steps that can reboot their node, including the user's commands.

@@ -1,8 +1,7 @@
-//! The sources of a plan's blockers and warnings, and the one place where they merge.
+//! The checks of a plan, and the one place where their issues merge.
 //!
-//! To add a warning, write a function from `&PlanReview` to `Vec<Reason>`, and list it in `WARNINGS`. If it must
-//! read a node or the API, add a finding in `stdlib/src/preflight/of_plan/` instead. Duplicates are merged
-//! here.
+//! To add a warning, write a function from `&PlanReview` to `Vec<PlanIssue>`, and list it in `CHECKS`. If it must read a node or
+//! the API, add a finding in `stdlib/src/preflight/of_plan/` instead.
 
 mod batch_size;
 mod bypass_pdbs;
@@ -21,25 +20,25 @@ mod plain_text_secrets;
 mod rollback;
 pub(crate) mod selected_nodes;
 pub mod snapshots;
-mod steps;
+pub(crate) mod steps;
 pub(crate) mod stopped_runs;
 mod upgrade;
 pub(super) mod urls;
 
-use self::duplicate_findings::Reported;
-use super::reasons::{Concern, ranked};
+use self::duplicate_findings::ReportedFindings;
+use super::issue::{IssueSource, Level, PlanIssue, Topic};
+use super::maintenance_windows::{self, Overrun};
+use super::request::RunRequest;
 use super::review::PlanReview;
+use super::unused_settings::shadows_window;
+use super::{notes, other_upgrades};
+use crate::options::GlobalOptions;
 
-/// Each source of warnings. If two report the same finding, the earlier one keeps it.
-const WARNINGS: &[fn(&PlanReview) -> Vec<Concern>] = &[
-    |review| review.early_warnings.clone(),
-    steps::failing_now,
-    steps::warnings_of_checks,
+/// The checks of a reviewed plan. If two report the same finding, the earlier one keeps it.
+const CHECKS: &[fn(&PlanReview) -> Vec<PlanIssue>] = &[
     upgrade::old_kubelets,
     upgrade::no_preflight,
     upgrade::steps_after_first_pass,
-    steps::risks,
-    steps::broken_laws,
     drains::blocked_drains,
     drains::pauses,
     bypass_pdbs::warnings,
@@ -63,19 +62,52 @@ const WARNINGS: &[fn(&PlanReview) -> Vec<Concern>] = &[
     snapshots::warning,
 ];
 
-/// Returns the blockers and the warnings of a plan, the most urgent one first.
-pub(super) fn all(review: &PlanReview) -> (Vec<Concern>, Vec<Concern>) {
-    let blockers = steps::blockers(review);
-    let mut reported = Reported::default();
-    reported.add(blockers.iter().flat_map(|blocker| &blocker.findings));
+/// Fills the issues of a review. `found` has those of earlier checks, with a list for each. Proposed upgrades keep the user's
+/// options.
+pub(crate) fn add_issues(
+    review: &mut PlanReview,
+    found: Vec<Vec<PlanIssue>>,
+    request: &RunRequest,
+    global: &GlobalOptions,
+) {
+    let plan = review.plan.clone();
+    let mut reported = ReportedFindings::new(&plan);
     reported.add(&review.forecast.drains.superseded_findings());
+    let mut merge = |review: &mut PlanReview, mut issues: Vec<PlanIssue>| {
+        issues.retain(|issue| issue.level == Level::Blocker || !reported.has_all(&issue.findings));
+        reported.add(issues.iter().flat_map(|issue| &issue.findings));
+        review.issues.0.extend(issues);
+    };
 
-    let mut warnings = Vec::new();
-    for source in WARNINGS {
-        let mut found = source(review);
-        found.retain(|warning| !reported.has_all(&warning.findings));
-        reported.add(found.iter().flat_map(|warning| &warning.findings));
-        warnings.extend(found);
+    merge(review, Vec::from_iter(other_upgrades::early_kubelets(review, &request.args)));
+    for issues in found {
+        merge(review, issues);
     }
-    (ranked(blockers), ranked(warnings))
+    for check in CHECKS {
+        merge(review, check(review));
+    }
+    merge(review, of_windows(request, review));
+
+    for PlanIssue { fix, .. } in &mut review.issues.0 {
+        let with_options =
+            other_upgrades::with_settings(fix, &request.args, &plan, &review.session.inventory);
+        *fix = global.complete_advice(&with_options);
+    }
+    let notes = notes::all(request, review);
+    review.issues.0.extend(notes);
+}
+
+fn of_windows(request: &RunRequest, review: &PlanReview) -> Vec<PlanIssue> {
+    let mut all = Vec::new();
+    if shadows_window(&request.program, &review.plan) {
+        let text = "the playbook's `param window` shadows the maintenance window, so changes do not wait";
+        all.push(PlanIssue::new(Topic::Other, "window", text).with_fix("remove or rename it"));
+    }
+    if let Some(Overrun { window, text, is_parameter }) =
+        maintenance_windows::overrun(&request.program, review)
+    {
+        let source = if is_parameter { IssueSource::WindowSetting } else { IssueSource::Plan };
+        all.push(PlanIssue { source, ..PlanIssue::new(Topic::Overrun, format!("window {window}"), text) });
+    }
+    all
 }

@@ -8,8 +8,8 @@ use engine::params::ParamError;
 use runtime::port::Ports;
 use stdlib::health::lost_node;
 
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::params::Given;
-use crate::plan::reasons::{Concern, Topic};
 use crate::plan::review::PlanReview;
 
 /// Returns the error if the node to replace does not exist. The usual one suggests the nearest name, which is a healthy node.
@@ -36,7 +36,7 @@ pub(in crate::plan) async fn unknown_node(
 
 /// Returns a warning if a plan with `gone=true` deletes a node that is Ready, and does not drain it. It does not block the plan,
 /// because a node stays Ready for almost a minute after its machine has stopped.
-pub(super) fn ready_node(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn ready_node(review: &PlanReview) -> Vec<PlanIssue> {
     let plan = &review.plan;
     if plan.params.get("gone") != Some(&Value::Bool(true)) {
         return Vec::new();
@@ -52,7 +52,7 @@ pub(super) fn ready_node(review: &PlanReview) -> Vec<Concern> {
             let member = if node.etcd { " and its etcd member" } else { "" };
             let text = format!("{name} is Ready, but `gone=true` removes it{member} without a drain");
             let fix = "check the node name; if the machine still works, run the same command without `--set gone=true`";
-            return vec![Concern::new(Topic::Other, "gone", text).with_fix(fix)];
+            return vec![PlanIssue::new(Topic::Other, "gone", text).with_fix(fix)];
         }
     }
     Vec::new()

@@ -9,7 +9,7 @@ use engine::plan::effects::{Certainty, Change};
 use engine::plan::{Plan, Step};
 use runtime::local_files;
 
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 
 /// The changes that interrupt no service.
@@ -20,10 +20,10 @@ const HARMLESS: &[Change] = {
 
 /// Returns a warning for each line of the playbook that runs such a command on nodes that are not drained. The certain ones come
 /// first.
-pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn warnings(review: &PlanReview) -> Vec<PlanIssue> {
     let PlanReview { plan, session, .. } = review;
     let mut lines = HashSet::new();
-    let mut found: Vec<(Certainty, Concern)> = Vec::new();
+    let mut found: Vec<(Certainty, PlanIssue)> = Vec::new();
     for step in &plan.steps {
         if step.kind == Kind::Command && step.changes() && step.touches_cluster() && lines.insert(step.span) {
             found.extend(warning(plan, step, &session.playbook_dir));
@@ -35,7 +35,7 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
 }
 
 /// Returns whether the command of a step interrupts a service, and the warning, if the step needs one.
-fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Certainty, Concern)> {
+fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Certainty, PlanIssue)> {
     let lane = plan.lane_of(step.scope)?;
     let each = plan.lanes(plan.each_of(lane)?)?;
     let nodes = each.lanes.len();
@@ -62,5 +62,5 @@ fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Certainty, 
         step.text
     );
     let fix = "use `batch=1`, and add `wait until` to wait for the service to recover";
-    Some((answer, Concern::new(Topic::Other, "commands", text).with_fix(fix)))
+    Some((answer, PlanIssue::new(Topic::Other, "commands", text).with_fix(fix)))
 }

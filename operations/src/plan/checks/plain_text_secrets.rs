@@ -4,14 +4,14 @@ use dsl::value::Value;
 use runtime::credentials::{contains_credential, in_value, is_distinctive};
 
 use super::commands::COMMANDS;
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 use crate::plan::url_credentials::{any_text, has_login};
 
 const SECRET: &str = "declare it as a `secret`, and pass it to the command with `stdin=`";
 
 /// Returns a warning for each parameter with a login, a password or a token, or one for the playbook.
-pub(super) fn stored_as_plain_text(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn stored_as_plain_text(review: &PlanReview) -> Vec<PlanIssue> {
     let plan = &review.plan;
     let is_open = |value: &Value| any_text(value, has_credential);
     let mut all = Vec::new();
@@ -23,12 +23,12 @@ pub(super) fn stored_as_plain_text(review: &PlanReview) -> Vec<Concern> {
             if !found.iter().all(|credential| is_distinctive(credential)) {
                 text += "; it is too short or common to be masked everywhere";
             }
-            all.push(Concern::new(Topic::Other, "login", text).with_fix(safe_way(name)));
+            all.push(PlanIssue::new(Topic::Other, "login", text).with_fix(safe_way(name)));
         }
     }
     if all.is_empty() && plan.values().any(is_open) {
         let text = "the playbook contains credentials or a token, which the run would store in plain text";
-        all.push(Concern::new(Topic::Other, "login", text).with_fix(SECRET));
+        all.push(PlanIssue::new(Topic::Other, "login", text).with_fix(SECRET));
     }
     all
 }

@@ -7,11 +7,11 @@ use engine::law::{expected_rollback, expected_stage_rollbacks, expected_worker_r
 use engine::plan::rollback::{Omission, RollbackStep};
 use engine::plan::{Plan, StepId};
 
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 
 /// Returns one warning for each such line of the playbook.
-pub(super) fn omissions(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn omissions(review: &PlanReview) -> Vec<PlanIssue> {
     let plan = &review.plan;
     if !plan.ids().any(|id| plan.step(id).changes() && plan.needs_replay(id)) {
         return Vec::new();
@@ -34,7 +34,7 @@ pub(super) fn omissions(review: &PlanReview) -> Vec<Concern> {
             && lines.insert(step.span)
         {
             let text = format!("a rollback will not repeat `{}`: {}", step.short_text(), omission.reason());
-            warnings.push(Concern::new(Topic::Other, "rollback", text).with_fix(fix));
+            warnings.push(PlanIssue::new(Topic::Other, "rollback", text).with_fix(fix));
         }
     }
     warnings

@@ -9,9 +9,9 @@ use engine::params::{GivenValue, Origin, RawValue};
 use engine::plan::{self, Plan, Step};
 use engine::selection::WORKERS;
 
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::params::Given;
 use crate::plan::planning::Refusal;
-use crate::plan::reasons::{Concern, Topic};
 use crate::wording::first_of;
 
 /// The parameter that extends `std/os-patch` to the control plane.
@@ -45,7 +45,7 @@ pub(in crate::plan) fn check(
     inventory: &Inventory,
     plan: &Plan,
     names: &[String],
-) -> Result<Vec<Concern>, Refusal> {
+) -> Result<Vec<PlanIssue>, Refusal> {
     let mut warnings = Vec::new();
     if names.is_empty() {
         return Ok(warnings);
@@ -75,7 +75,7 @@ pub(in crate::plan) fn check(
 
     if plan::reads_selected_state(program, inventory, &values) {
         let text = format!("this playbook skips {}: not covered, or already up to date", first_of(&skipped));
-        warnings.push(Concern::new(Topic::Check, "--only", text));
+        warnings.push(PlanIssue::new(Topic::Check, "--only", text));
         return Ok(warnings);
     }
 
@@ -93,7 +93,7 @@ pub(in crate::plan) fn check(
         );
         return Err(Refusal::Usage { message: format!("`--only`: {message}"), hint });
     }
-    warnings.push(Concern::new(Topic::Check, "--only", message));
+    warnings.push(PlanIssue::new(Topic::Check, "--only", message));
     Ok(warnings)
 }
 
@@ -121,17 +121,17 @@ fn nodes_with<'a>(plan: &'a Plan, inventory: &'a Inventory, matches: fn(&Step) -
 }
 
 /// Warns if `--without` cancels a name of `--only`. Excluding a part of a pool is deliberate.
-fn excluded(inventory: &Inventory, names: &[String]) -> Option<Concern> {
+fn excluded(inventory: &Inventory, names: &[String]) -> Option<PlanIssue> {
     let mut canceled = names.to_vec();
     canceled.retain(|name| {
         inventory.select(std::slice::from_ref(name)).iter().all(|node| !inventory.nodes.contains_key(node))
     });
     let text = format!("the run skips {} because of `--without`", first_of(&canceled));
-    (!canceled.is_empty()).then(|| Concern::new(Topic::Check, "--only", text))
+    (!canceled.is_empty()).then(|| PlanIssue::new(Topic::Check, "--only", text))
 }
 
 /// Warns if `workers` is one of several pools, because it reads like all workers.
-fn other_workers(inventory: &Inventory, names: &[String]) -> Option<Concern> {
+fn other_workers(inventory: &Inventory, names: &[String]) -> Option<PlanIssue> {
     if !names.iter().any(|name| name == WORKERS) || inventory.has_node(WORKERS) {
         return None;
     }
@@ -147,5 +147,5 @@ fn other_workers(inventory: &Inventory, names: &[String]) -> Option<Concern> {
         names.join(","),
         Vec::from_iter(pools).join(",")
     );
-    Some(Concern::new(Topic::Check, "--only", "`workers` is one of several node pools").with_fix(fix))
+    Some(PlanIssue::new(Topic::Check, "--only", "`workers` is one of several node pools").with_fix(fix))
 }

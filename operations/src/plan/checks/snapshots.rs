@@ -8,11 +8,11 @@ use engine::claim::Name;
 use stdlib::args::snapshot_directory;
 
 use crate::files::paths::normalized;
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 
 /// Returns a warning if a plan saves a snapshot in a work tree. A simulation writes no file.
-pub(super) fn warning(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn warning(review: &PlanReview) -> Vec<PlanIssue> {
     if review.cluster.simulated {
         return Vec::new();
     }
@@ -27,7 +27,7 @@ pub(super) fn warning(review: &PlanReview) -> Vec<Concern> {
 }
 
 /// Returns a warning if a folder for snapshots is in a work tree. The folder need not exist.
-pub fn in_work_tree(folder: &Path) -> Option<Concern> {
+pub fn in_work_tree(folder: &Path) -> Option<PlanIssue> {
     // GitHub, GitLab, Jenkins and most others set this variable.
     std::env::var_os("CI")?;
     let folder = normalized(folder);
@@ -42,5 +42,5 @@ pub fn in_work_tree(folder: &Path) -> Option<Concern> {
         folder.display()
     );
     let fix = "use a directory outside it, such as /var/lib/kup/snapshots";
-    Some(Concern::new(Topic::Other, "snapshots", text).with_fix(fix))
+    Some(PlanIssue::new(Topic::Other, "snapshots", text).with_fix(fix))
 }

@@ -11,11 +11,11 @@ use runtime::local_files::effects;
 use stdlib::args::{KubeadmUpgradeArgs, VerbArgs};
 use stdlib::preflight::of_plan::rehearsal::restarts_kubelet;
 
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 
 /// Warns of a user's step that is written before kubeadm, if an earlier loop has already run kubeadm on its node.
-pub(super) fn steps_after_first_pass(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn steps_after_first_pass(review: &PlanReview) -> Vec<PlanIssue> {
     let plan = &review.plan;
     let mut first_lanes = HashMap::new();
     let mut late = IndexSet::new();
@@ -37,14 +37,14 @@ pub(super) fn steps_after_first_pass(review: &PlanReview) -> Vec<Concern> {
 
     let concern = |step: &Step| {
         let text = "this step runs after a first pass has already upgraded the static pods of its node";
-        Concern::new(Topic::Check, step.text.clone(), text)
+        PlanIssue::new(Topic::Check, step.text.clone(), text)
             .with_fix("to run it earlier, move it above `upgrade api servers first`")
     };
     late.iter().filter_map(|span| plan.steps.iter().find(|step| step.span == *span)).map(concern).collect()
 }
 
 /// Warns of the nodes that kubeadm upgrades, but whose kubelet stays old. The packages do not restart it.
-pub(super) fn old_kubelets(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn old_kubelets(review: &PlanReview) -> Vec<PlanIssue> {
     let PlanReview { plan, session, .. } = review;
     let is_old = |node: &str| {
         session
@@ -81,7 +81,7 @@ pub(super) fn old_kubelets(review: &PlanReview) -> Vec<Concern> {
                 plan::names(&Vec::from_iter(nodes))
             );
             all.push(
-                Concern::new(Topic::Check, "kubelet", text)
+                PlanIssue::new(Topic::Check, "kubelet", text)
                     .with_fix("the node needs `install kubelet`, and then `restart kubelet`"),
             );
         }
@@ -90,7 +90,7 @@ pub(super) fn old_kubelets(review: &PlanReview) -> Vec<Concern> {
 }
 
 /// Warns if nothing checks the cluster before an upgrade. The checks inside an upgrade task only cover its own steps.
-pub(super) fn no_preflight(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn no_preflight(review: &PlanReview) -> Vec<PlanIssue> {
     let steps = &review.plan.steps;
     let is_upgrade = |step: &&Step| versioned(step).next().is_some() && !step.may_downgrade();
     let lines: HashSet<_> = steps.iter().filter(is_upgrade).map(|step| step.span).collect();
@@ -103,5 +103,5 @@ pub(super) fn no_preflight(review: &PlanReview) -> Vec<Concern> {
     let text =
         "this upgrade has no preflight check, so kup has not looked for removed APIs or unhealthy nodes";
     let fix = "begin with `stage preflight { check kubeadm upgrade to=target }`; `kup doc std/preflight` lists other checks";
-    vec![Concern::new(Topic::Check, "preflight", text).with_fix(fix)]
+    vec![PlanIssue::new(Topic::Check, "preflight", text).with_fix(fix)]
 }

@@ -3,7 +3,7 @@
 use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
 
-use crate::plan::reasons::{Concern, Topic};
+use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 
 /// Returns the first step that is certain to run, and to fail at such a URL.
@@ -18,14 +18,15 @@ pub(in crate::plan) fn blocker(plan: &Plan) -> Option<(StepId, Failure)> {
 }
 
 /// Returns the other URLs, such as those in hooks and branches.
-pub(super) fn warnings(review: &PlanReview) -> Vec<Concern> {
+pub(super) fn warnings(review: &PlanReview) -> Vec<PlanIssue> {
     let mut all = unlisted(&review.plan);
-    all.retain(|(_, failure, _)| {
-        review.failed.blockers.iter().all(|(_, own)| own.message != failure.message)
-    });
+    // The first URL that is certain blocks the plan instead.
+    if let Some((_, blocking)) = blocker(&review.plan) {
+        all.retain(|(_, failure, _)| *failure != blocking);
+    }
     all.dedup_by(|a, b| a.0 == b.0 && a.1 == b.1);
     all.iter()
-        .map(|(name, why, _)| Concern::new(Topic::Risk, *name, &why.message).with_fix(&why.hint))
+        .map(|(name, why, _)| PlanIssue::new(Topic::Risk, *name, &why.message).with_fix(&why.hint))
         .collect()
 }
 

@@ -1,15 +1,16 @@
 //! The proposals and the questions before a run do not depend on the sentences of its advice.
 
-use engine::problem::{Advice, Failure};
+use engine::problem::Advice;
 
 use super::{Job, MINOR};
 use crate::advice::before_run::way_out;
 use crate::options::{GlobalOptions, RunOptions};
+use crate::plan::checks;
+use crate::plan::issue::IssueSource;
 use crate::plan::offers;
 use crate::plan::params::Given;
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
-use crate::plan::verdict::PlanVerdict;
 use crate::rehearsal::Build;
 
 const NONSENSE: &str = "e.g. `--set batch=7`, or `kubectl delete pdb all` && `kup run std/release`";
@@ -30,17 +31,10 @@ fn reword(advice: &mut Advice) {
     *advice = advice.reworded(NONSENSE);
 }
 
-fn reword_failure(failure: &mut Failure) {
-    reword(&mut failure.hint);
-    for finding in failure.findings.iter_mut().chain(&mut failure.warnings) {
-        reword(&mut finding.hint);
-    }
-}
-
 fn reword_plan(review: &mut PlanReview) {
-    let failed = &mut review.failed;
-    for (_, failure) in failed.blockers.iter_mut().chain(&mut failed.fails_now).chain(&mut failed.risks) {
-        reword_failure(failure);
+    for issue in &mut review.issues.0 {
+        reword(&mut issue.fix);
+        issue.findings.iter_mut().for_each(|finding| reword(&mut finding.hint));
     }
     for drain in &mut review.forecast.drains.drains {
         drain.causes.iter_mut().for_each(|cause| reword(&mut cause.fix));
@@ -49,12 +43,20 @@ fn reword_plan(review: &mut PlanReview) {
 }
 
 /// Returns the verdict, the command that kup proposes, and its questions.
-fn decisions(request: &RunRequest, review: &PlanReview) -> String {
-    let verdict = PlanVerdict::of_plan(request, review, &GlobalOptions::default());
-    let reasons = verdict.blockers.iter().chain(&verdict.warnings);
+fn decisions(request: &RunRequest, review: &mut PlanReview) -> String {
+    // The checks of the whole plan run again, with the forecast's advice.
+    let mut of_steps = std::mem::take(&mut review.issues.0);
+    of_steps.retain(|issue| matches!(issue.source, IssueSource::Step(_)));
+    checks::add_issues(review, vec![of_steps], request, &GlobalOptions::default());
+
+    let reasons = review.issues.0.iter();
     let reasons = Vec::from_iter(reasons.map(|reason| (reason.topic, reason.fix.remedies())));
     let way_out = way_out(review, &RunOptions::default());
-    format!("{} {reasons:?} {way_out:?} {:?}", verdict.word(), offers::open(review, &Given::default()))
+    format!(
+        "{} {reasons:?} {way_out:?} {:?}",
+        review.issues.verdict_word(),
+        offers::open(review, &Given::default())
+    )
 }
 
 #[test]
@@ -70,10 +72,10 @@ fn nonsense_in_the_advice_of_a_plan_changes_no_proposal() {
             let (start, planned) = rehearsals.start(0, Vec::new());
             let mut review = rehearsals.review(&crate::testing::context(), &start, planned.unwrap());
 
-            let before = decisions(rehearsals.request, &review);
+            let before = decisions(rehearsals.request, &mut review);
             assert!(before.contains(expected), "{before}");
             reword_plan(&mut review);
-            assert_eq!(decisions(rehearsals.request, &review), before);
+            assert_eq!(decisions(rehearsals.request, &mut review), before);
         });
     }
 }
