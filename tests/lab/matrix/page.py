@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""page.py [--check]: writes the measured parts of kup's README and the lab's README from results.jsonl, or only checks them.
+"""page.py [--check]: writes the measured parts of three pages from results.jsonl, or only checks them.
 
-Each table names its versions, so a run stays in it until a newer kup has repeated that run."""
+kup's README and docs/measurements.md show only the last kup version that was compared with a manual upgrade. The lab's README
+lists the other runs, each until a newer kup has repeated it."""
 
 import json
 import re
@@ -55,6 +56,13 @@ def comparisons(runs: list[dict]) -> dict[str, list[dict]]:
 
 def fault_runs(runs: list[dict]) -> list[dict]:
     return newest([run for run in runs if has_fault(run)], lambda run: run["fault"]["seed"])
+
+
+def of_last_version(runs: list[dict]) -> list[dict]:
+    """Keeps the runs of the last kup version that has a comparison."""
+    compared = [run for group in comparisons(runs).values() for run in group]
+    version = max(compared, key=runs.index)["kup"]
+    return [run for run in runs if run["kup"] == version]
 
 
 def table(header: list[str], rows: list[list[str]]) -> list[str]:
@@ -157,7 +165,9 @@ def other_section(runs: list[dict]) -> list[str]:
 
 
 def recorded_results(runs: list[dict]) -> list[str]:
-    return [*comparison_section(runs), *fault_section(runs), "### Other scenarios", "", *other_section(runs)]
+    last = of_last_version(runs)
+    older = [run for group in comparisons(runs).values() for run in group if run not in last]
+    return [*comparison_section(older), *fault_section(runs), "### Other scenarios", "", *other_section(runs)]
 
 
 def averages(runs: list[dict]) -> list[str]:
@@ -179,34 +189,41 @@ def averages(runs: list[dict]) -> list[str]:
 def fault_summary(runs: list[dict]) -> str:
     finished = [run for run in runs if run["passed"]]
     resumed = sum(bool(run["pauses"]) for run in finished)
-    return f"{len(finished)} of {len(runs)} finished, {resumed} of them after `kup resume` ({versions(runs[0])})"
+    seeds = counted(len({run["fault"]["seed"] for run in runs}), "seed")
+    return (
+        f"With a random fault, such as a power loss or a full disk, {len(finished)} of {len(runs)} upgrades finished ({seeds}), "
+        f"{resumed} of them after `kup resume`."
+    )
 
 
 def headline(runs: list[dict]) -> list[str]:
-    """Returns the README's figures. Each one names its kup version, and none mixes two versions."""
+    """Returns the README's figures."""
+    runs = of_last_version(runs)
     rows = []
-    sources: dict[str, list[str]] = {}
     for nodes, compared in comparisons(runs).items():
         for name in sorted(set(map(method, compared))):
             label = name.replace("kup", f"kup {compared[0]['kup']}", 1)
             rows.append([nodes, label, *averages([run for run in compared if method(run) == name])])
-        sources.setdefault(f"{compared[0]['from']} to {compared[0]['to']}", []).append(nodes)
 
-    source = "; ".join(text if len(sources) == 1 else f"{text} on {' and '.join(sizes)}" for text, sizes in sources.items())
-    sentences = [
-        f"These are averages from small real clusters (Kubernetes {source}).",
-        '"By hand" is a script of the documented kubeadm commands.',
-    ]
-    if groups := grouped(fault_runs(runs), versions):
-        summaries = "; ".join(map(fault_summary, reversed(groups)))
-        sentences.append(f"Of the upgrades with a random fault, such as a power loss or a full disk, {summaries}.")
-    sentences.append("See [the method](docs/measurements.md#timed-upgrades) and [each run](tests/lab/README.md#recorded-results).")
+    sentences = ['"By hand" is a script of the documented kubeadm commands.']
+    if faults := fault_runs(runs):
+        sentences.append(fault_summary(faults))
+    sentences.append("[Measurements](docs/measurements.md) has the method and the hardware.")
 
     header = ["control plane nodes + workers", "upgrade", "time", "API downtime", "failed application requests", "runs"]
     return [*table(header, rows), " ".join(sentences), ""]
 
 
-PAGES = {"README.md": headline, "tests/lab/README.md": recorded_results}
+def measurements(runs: list[dict]) -> list[str]:
+    runs = of_last_version(runs)
+    lines = comparison_section(runs)
+    if faults := fault_runs(runs):
+        link = "The lab lists [each run and its command](../tests/lab/README.md#upgrades-with-random-faults)."
+        lines += ["### Faults", "", f"{fault_summary(faults)} {link}", ""]
+    return lines
+
+
+PAGES = {"README.md": headline, "docs/measurements.md": measurements, "tests/lab/README.md": recorded_results}
 
 
 def text(page: str) -> str:

@@ -45,29 +45,33 @@ class Figures(unittest.TestCase):
         runs = [fault("0.1.0", 1), fault("0.1.0", 2), fault("0.2.0", 1), run("hop", "0.2.0")]
         self.assertEqual(page.fault_runs(runs), runs[1:3])
 
-    def test_the_readme_names_versions_and_hides_no_failure(self) -> None:
+    def test_the_readme_shows_one_version_and_hides_no_failure(self) -> None:
         hops = [{"api_down_seconds": 1, "failed_requests": 1}, {"api_down_seconds": 2}, {"passed": False}]
         runs = [*OLD, run("by-hand", "0.2.0", "3+2"), *(run("hop", "0.2.0", "3+2") | hop for hop in hops)]
         text = "\n".join(page.headline(runs))
 
-        self.assertIn("| 1+2 | kup 0.1.0 | 5m00s | not measured | 0 of 100 |", text)
+        self.assertNotIn("0.1.0", text)
         self.assertIn("| 3+2 | kup 0.2.0 | 5m00s (1 of 3 runs failed) | 1.5 s | 1 of 100 | 3 |", text)
-        self.assertIn("(Kubernetes v1.36.8 to v1.37.3)", text)
 
-    def test_the_readme_counts_the_faults_of_each_version(self) -> None:
-        failed = fault("0.2.0", 3) | {"passed": False}
-        text = "\n".join(page.headline([*OLD, fault("0.1.0", 1) | {"pauses": ["drain"]}, fault("0.2.0", 2), failed]))
+    def test_the_readme_counts_the_faults_of_its_version_and_their_seeds(self) -> None:
+        faults = [fault("0.1.0", 1) | {"pauses": ["drain"]}, fault("0.1.0", 1), fault("0.1.0", 2) | {"passed": False}]
+        text = "\n".join(page.headline([*OLD, *faults, fault("0.2.0", 3)]))
 
-        self.assertIn("1 of 2 finished, 0 of them after `kup resume` (kup 0.2.0, ", text)
-        self.assertIn("1 of 1 finished, 1 of them after `kup resume` (kup 0.1.0, ", text)
+        self.assertIn("2 of 3 upgrades finished (2 seeds), 1 of them after `kup resume`", text)
+
+    def test_a_comparison_is_in_the_manual_or_in_the_lab(self) -> None:
+        runs = [*OLD, run("by-hand", "0.2.0", "3+2"), run("hop", "0.2.0", "3+2")]
+        manual, lab = "\n".join(page.measurements(runs)), "\n".join(page.recorded_results(runs))
+
+        self.assertEqual(("kup 0.2.0" in manual, "kup 0.1.0" in manual), (True, False))
+        self.assertEqual(("kup 0.2.0" in lab, "kup 0.1.0" in lab), (False, True))
 
     def test_more_workers_and_batches_get_their_own_rows(self) -> None:
         batched = run("hop", "0.2.0", "1+8", batch="25%", command="matrix/run hop --batch 25%", seconds=200)
-        rows = page.headline([*OLD, batched, run("by-hand", "0.2.0", "1+8"), run("hop", "0.2.0", "1+8")])[2:7]
+        rows = page.headline([*OLD, batched, run("by-hand", "0.2.0", "1+8"), run("hop", "0.2.0", "1+8")])[2:5]
         self.assertEqual(
-            [row.split(" | not measured")[0] for row in rows[1:]],
+            [row.split(" | not measured")[0] for row in rows],
             [
-                "| 1+2 | kup 0.1.0 | 5m00s",
                 "| 1+8 | by hand | 5m00s",
                 "| 1+8 | kup 0.2.0 | 5m00s",
                 "| 1+8 | kup 0.2.0 with `batch=25%` | 3m20s",
