@@ -1,5 +1,9 @@
 //! Decides when a run compares the cluster with its baseline. A checkpoint is not a step: it ends the last wait after a change, or
 //! else delays the next node. So every playbook has checkpoints, and its plan stays as it was written.
+//!
+//! A separate step would break users' `expect plan` tests.
+//!
+//! Known limits: a slow fault is found one checkpoint late. While API server versions differ, a dry run may reach an old one.
 
 use std::collections::BTreeSet;
 

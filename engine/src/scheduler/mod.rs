@@ -6,6 +6,11 @@
 //!                                  |
 //!                                  +--> operations, which follow from events
 //! ```
+//!
+//! - The plan does not decide which steps to skip, because the cluster changes between planning and execution.
+//! - A resume does not trust the journal alone, because an administrator can undo a step during a pause.
+//! - Every reason to wait is a variant of `Hold`, computed without side effects. That lets `kup why` use the scheduler's own
+//!   rules.
 
 mod adoption;
 mod apply;

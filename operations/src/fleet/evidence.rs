@@ -1,5 +1,11 @@
 //! The evidence on which a wave passes. Each upgraded cluster must still answer. After a soak, its workloads must also be as
 //! healthy as before its run.
+//!
+//! The fleet's record keeps the baseline and the verdict. Workloads are compared until they have passed once, because a
+//! development cluster would otherwise hold production at random.
+//!
+//! Known limits: the comparison sees one moment, so it can miss a slow crash loop. A fleet with `jobs` is not checked, because
+//! only its pods have the clusters' credentials.
 
 use serde::{Deserialize, Serialize};
 use stdlib::workloads::snapshot::{Baseline, Snapshot};

@@ -1,5 +1,20 @@
 //! Runs a playbook on a simulated cluster in virtual time, with faults that depend on a seed, and without writing to disk. The
 //! observers of `sim` judge each run. They watch the simulated cluster, and know nothing of what kup reports.
+//!
+//! Every plan is also rehearsed once, without faults:
+//!
+//! - The model has the control plane and at most 24 workers, because a full copy of a large cluster would take minutes. The
+//!   forecast covers the real pods instead.
+//! - If the playbook has its own commands, files or claims, both outcomes of each `when` are tried.
+//! - A violation refuses a plan. The simulator does not know every binary, so a step that it cannot verify needs `--accept`
+//!   instead.
+//! - A verb that fails there blocks the plan only if `stdlib/src/preflight/of_plan/rehearsal.rs` confirms the cause on the real
+//!   nodes. The model copies only the inventory, so any other failure is a warning.
+//! - Scripts read facts that the model lacks, so `runtime/src/driver/broken_scripts.rs` tries them with the real inventory, up to
+//!   their first request.
+//!
+//! Known limits: a rehearsal proves nothing about a binary that the simulator does not know. The simulated shell deliberately has
+//! no loops or functions.
 
 mod assumptions;
 mod branches;

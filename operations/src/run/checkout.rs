@@ -1,5 +1,8 @@
 //! Lets a run use the copies of its files in another checkout. The stored plan gets the new paths, so later commands use them
 //! too. Its hash and its step keys stay.
+//!
+//! This is the only way in which a stored plan changes. Known limit: a file that only a command's text names has no checksum, so
+//! kup does not notice that it is missing.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

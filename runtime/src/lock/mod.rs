@@ -4,6 +4,16 @@
 //! This is not leader election. A run that upgrades the only control plane node makes the API unavailable to itself, so it must
 //! tolerate failed renewals. A holder can also sleep through its lease. So each owner gets a higher fencing token, as in Chubby and
 //! etcd: `marks.rs` has the nodes check it, `gate.rs` holds back the other changes, and `keeper.rs` notices a later owner.
+//!
+//! The nodes' check also covers an API that is down, and a Lease that a restore has turned back. The API and local commands
+//! cannot check the token, so kup renews the Lease just before them. The Lease also names the last change in each run's journal,
+//! and a copy that lacks it is outdated. `tests/random_owners.rs` tests these rules together.
+//!
+//! A backup takes no lock, because another run can hold it for days. A backup playbook with its own commands does take it.
+//!
+//! Known limits: a process that freezes between a renewal and its request still sends that one request. A command that has
+//! started runs to its end, and only a `long` one holds other runs off until then. Changes made while the API is down reach the
+//! Lease late, so a copy can lack them unnoticed.
 
 mod file;
 mod gate;

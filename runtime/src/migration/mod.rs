@@ -14,6 +14,11 @@
 //!
 //! A user's parameter can have a former name of a setting. It keeps its name in the converted plan, and the other conversions
 //! look it up there.
+//!
+//! Each journal record has its own version, since kup appends to old journals. An old plan gets the arguments that its verbs have
+//! gained, with the values that do what it did.
+//!
+//! Known limit: a conversion cannot add what a run never recorded, so those fields are optional.
 
 mod arguments;
 mod events;

@@ -1,4 +1,7 @@
 //! Decides whether a stop that occurs at every pace is certain, or whether the plan or an autoscaler may prevent it.
+//!
+//! A certain stop blocks the plan, and any other is a warning. `earlier_steps.rs` lists the steps that cannot prevent one, for
+//! the forecast and the rehearsal; everything else may.
 
 use std::collections::{HashMap, HashSet};
 use std::path::Path;

@@ -1,5 +1,8 @@
 //! The origin of a snapshot: its cluster, time and versions. kup stores them in a JSON file next to the snapshot, because an
 //! encrypted snapshot is unreadable until its run starts. A snapshot without this file still shows its cluster in its data.
+//!
+//! A restore compares the UID of `kube-system`, or the CA if the API is down. Known limit: a clone with the same UID and CA
+//! counts as the same cluster.
 
 use std::collections::BTreeMap;
 

@@ -23,6 +23,15 @@
 //! `Look::cannot_test`. A failed command is `Look::cannot_read`, which fails the node if the baseline has
 //! that fact. The test creates no Service, because kube-proxy would then sync on every node, and it connects
 //! only to HTTP ports, because a database may block a host after empty connections.
+//!
+//! A list of known hazards would miss the next one. The test pod uses the node's own pause image, so it needs no registry and no
+//! in-cluster controller. If a policy or a missing permission forbids the pod, the run continues and reports what it did not
+//! test.
+//!
+//! A node that fails stays cordoned. If that causes an outage, kup uncordons it if it can still run pods, unless it has lost a
+//! data mount, seccomp, AppArmor or SELinux.
+//!
+//! Known limit: the test misses regressions that only the user's pods notice, such as a NetworkPolicy that is no longer enforced.
 
 pub(crate) mod baseline;
 pub(crate) mod cluster;

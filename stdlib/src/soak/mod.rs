@@ -1,5 +1,8 @@
 //! Tests the canaries before the other nodes begin. Kubernetes moves no pod back to an uncordoned node, so a soak tests
 //! workloads only with `canary_pods`. [`engine::soak`] has the order of the parts.
+//!
+//! Like a checkpoint, the soak is not a separate step. It records pods before it evicts them, so that a resume evicts nothing
+//! twice.
 
 mod moves;
 

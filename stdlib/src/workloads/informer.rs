@@ -1,6 +1,9 @@
 //! Keeps the pods and the nodes current, each with one list and one watch. Without the permission to watch, kup lists them again
 //! and again.
 //! <https://kubernetes.io/docs/reference/using-api/api-concepts/#efficient-detection-of-changes>
+//!
+//! All drains share it, which keeps API traffic low. It is hand-written, because it stores trimmed pods, falls back to polling,
+//! and tracks the age of its data.
 
 use std::collections::HashSet;
 use std::sync::Arc;

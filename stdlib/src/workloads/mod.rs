@@ -20,6 +20,15 @@
 //! canary.rs             the pods that a soak moves back
 //! snapshot.rs           compares all workloads with a baseline, for a fleet
 //! ```
+//!
+//! - Workloads are compared with their state before the drain. Requiring every pod to be Ready would let one broken pod block
+//!   every run.
+//! - A preemption bypasses the eviction API. If a pod that outranks another workload finds no free room, a run therefore repeats
+//!   the forecast for that node, on the watch's model.
+//! - A single replica with a PVC leaves after the node's replicated workloads, whose new pods may need it to start.
+//!
+//! Known limits: these waits make a run slower than plain evictions. After an API server upgrade, an outage outside the cluster
+//! looks like a regression. The forecast has its own copy of the eviction order for sidecar injectors.
 
 pub(crate) mod admission;
 pub mod annotations;

@@ -1,5 +1,10 @@
 //! Holds an eviction whose pod would find no node, if the plan has not announced that outage. As Karpenter does, it simulates the
 //! scheduling just before the disruption. <https://karpenter.sh/docs/concepts/disruption/>
+//!
+//! Others change the cluster during a run, so it asks for a place before each cordon and eviction. The watch keeps one model for
+//! this, which places pods with the forecast's code and reserves room for each evicted pod. The stored plan says which outages
+//! were announced. A rollback has no forecast, so it waits only for a change that others have made. With an autoscaler nothing
+//! waits, because it adds a node only for a Pending pod.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,25 @@
 //! Says what a user's step does, from its parsed commands and the table in `binaries.rs`. A mention is not an intention: `df /data`
 //! unmounts nothing. Each answer is yes, no or unknown, and each caller decides what unknown means for its check.
+//!
+//! Only two other places search a step's text: `plan/rollback/commands.rs`, for the value that a wait expects, and
+//! `operations/src/plan/example_clusters/mod.rs`, for the target version and the package repository's directory.
+//!
+//! For an unknown binary:
+//!
+//! - The rollback omits the step, and reports it.
+//! - The node test and the checks before a restart accept changes only to what its arguments name. The plan lists what the node
+//!   test accepts.
+//! - Certificate and package checks warn instead of refusing, and say so.
+//! - The check for restarts in a batch warns.
+//!
+//! For disks and swap, the node overrules the text. The plan only warns if a changing command may repair them, and the run
+//! repeats the check just before each reboot and kubelet restart. Active swap passes a reboot only if the run has removed its
+//! source. A local disk must return if it is in fstab, unless it was missing before the run. A mount that is in use must also
+//! return if it was there at the first reboot, and no step removed it from fstab by name.
+//!
+//! Known limits: conditions and functions are not evaluated, so a command in any branch counts. The run cannot check before a
+//! restart or a reboot that shares its step with other changes. A new mount that is not in fstab may vanish, because a rollback
+//! removes it too.
 
 mod binaries;
 mod files;

@@ -2,6 +2,29 @@
 //! list, the laws judge it, and plans and prompts print it.
 //!
 //! The first round undoes every change. Each further round repeats the restarts of one `each` that later undos have outdated.
+//!
+//! The order, which only a failure or a broken control plane node changes:
+//!
+//! - Stages, lanes and steps are undone newest first. Each lane is drained again, undone, restarted, checked and uncordoned
+//!   before the next. If an undo fails, no more nodes are drained, and the next rollback starts with the same node.
+//! - A step under `when X.changed` is undone after X, unless its undo needs X, as `systemctl disable` does.
+//! - A restart follows the undos of all changes that it applied. A lane with its own change and restart finishes before earlier
+//!   installations and rollouts are undone, and then restarts again.
+//!
+//! These steps are repeated:
+//!
+//! - restart verbs, `reboot`, a node's `wait healthy`, and `wait rollout` after a restart
+//! - a command, script or `wait until` that is its own `undo`
+//! - a command with `allow no-undo` that only restarts or reloads, like `docker restart $(docker ps -q)` or `restart-app.sh`
+//! - a lane's last `wait until` if it passed, unless it has `allow no-undo`, runs on a drained worker or looks for a new value or
+//!   service; likewise a script that calls `wait` or `stop`, unless it calls `http_post`
+//! - a wait outside the lanes of nodes, after a restart
+//!
+//! Hooks, and waits before a lane's first change, are not repeated, because the change may be what blocks them.
+//!
+//! Known limits: playbooks do not declare which commands are restarts, or which waits check health. The rollback therefore goes
+//! by their effects, and omits and reports a step that it cannot classify. It handles one node at a time, because no canary has
+//! tested the undos and only forward steps enforce pool limits.
 
 pub(crate) mod commands;
 mod omissions;

@@ -1,5 +1,11 @@
 //! Finds the manual edits in what an upgrade replaces. `replaced.toml` is the list, and one rule serves all of it: kup keeps an
 //! edit if it can do so without a gap. Otherwise a finding blocks the run, and only `overwrite_edits` or `--accept` lifts it.
+//!
+//! A lab test fails if the list is incomplete, and the node test catches what it misses. kup lets kubeadm skip an edited add-on
+//! and changes only the image, and it rewrites `kubeadm-flags.env` before kubeadm reads it. Restoring an edit afterward would
+//! lose it to a kill. The kubeadm steps decide this again just before they start, because an edit can be newer than the plan.
+//!
+//! Known limit: a kept add-on no longer gets changes of kubeadm's template.
 
 pub(crate) mod addon_objects;
 pub(crate) mod advice;

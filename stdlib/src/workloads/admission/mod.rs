@@ -1,5 +1,7 @@
 //! Asks the API server whether it would admit the pod that replaces an evicted one. The request is a dry run, so it passes all
 //! webhooks and policies, and stores nothing.
+//!
+//! It sends the pod template, because webhooks have already mutated the running pod.
 
 mod dry_run_error;
 pub(super) mod on_server;

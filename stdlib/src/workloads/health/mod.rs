@@ -11,6 +11,9 @@
 //! history            turns pod changes into the journal's history: crashes, rollouts and evictions
 //! crashes            holds good pods after one crash, and pauses after the next
 //! ```
+//!
+//! Ready says little about a pod that crashes every minute, so the journal keeps each workload's crashes and rollouts. An excuse
+//! covers single pods, never a whole workload.
 
 pub(super) mod attribution;
 pub(crate) mod controller_status;

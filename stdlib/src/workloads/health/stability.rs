@@ -1,4 +1,11 @@
 //! Asks one question about each crashed pod: does it fail where the run has changed something, and not elsewhere or before?
+//!
+//! kup cannot know which pod needs which workload, so an exit during one of the run's outages does not count. It is still
+//! recorded, and the pod must outlive it. Another team's release excuses no failure that the revision before it already had.
+//! `tests/workloads/random_timelines/` keeps the score of false stops and missed faults; change no rule without it.
+//!
+//! Known limit: two causes in one workload can look like a third. `KUP_SEED=30019` of `random_timelines` stops for a release that
+//! crashes exactly as an outage did, and `KUP_SEED=30657` takes a slow crash loop for an outage's echo.
 
 use std::time::Duration;
 
