@@ -258,7 +258,21 @@ mod tests {
         all
     }
 
-    /// The page has the descriptions and the examples of `event.rs`, and each example is what kup prints.
+    /// The events that scripts use most. The page shows only their examples.
+    const WITH_EXAMPLE: [&str; 10] = [
+        "run_started",
+        "step_waiting",
+        "step_done",
+        "step_failed",
+        "command_sent",
+        "measured",
+        "window_awaited",
+        "approval_asked",
+        "run_paused",
+        "run_finished",
+    ];
+
+    /// The page has the descriptions of `event.rs`, and each example is what kup prints.
     #[test]
     fn the_documentation_describes_each_event_as_kup_prints_it() {
         const TABLE: &str = "| event | meaning and other fields |\n| --- | --- |\n";
@@ -298,11 +312,13 @@ mod tests {
                         field.unwrap_or_else(|| panic!("`{key}` of {name} has no description"));
                     row.push_str(&format!(" `{key}`: {}", comment.trim_end()));
                 }
-                examples.push_str(&format!("{line}\n"));
+                if WITH_EXAMPLE.contains(&printed["type"].as_str().unwrap()) {
+                    examples.push_str(&format!("{line}\n"));
+                }
             }
             rows.push_str(&format!("{row} |\n"));
         }
-        let events = format!("{TABLE}{rows}\nAn example of each event:\n\n```json\n{examples}```\n");
+        let events = format!("{TABLE}{rows}\nFor example:\n\n```json\n{examples}```\n");
         expect_file!["../../docs/json.md"].assert_eq(&format!("{before}{events}{after}"));
     }
 }

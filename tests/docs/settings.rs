@@ -1,4 +1,4 @@
-//! Generates `docs/settings.md` from the declarations in the shipped modules, playbooks and extensions.
+//! Generates `docs/settings.md` from the declarations in the shipped modules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -14,7 +14,7 @@ use crate::support::Kup;
 
 const START: &str = "# Settings
 
-<!-- tests/docs/settings.rs generates this page from the shipped modules, playbooks and extensions. -->
+<!-- tests/docs/settings.rs generates this page from the shipped modules. -->
 
 Settings control how a playbook runs. Pass them with `--set NAME=VALUE`, or put them in a TOML file for `--values FILE`:
 
@@ -23,7 +23,8 @@ kup upgrade v1.37 --set batch=3 --set soak=10m
 ```
 
 `--window`, `--failures` and `--rollback-window` are shortcuts for the settings with these names, and `kup run FILE v1.37` sets \
-`target`. To list the settings that one playbook accepts, run `kup doc std/kubeadm-minor`.
+`target`. A playbook or extension can have more settings, and its own defaults: `kup doc std/NAME` lists them, \
+as in `kup doc std/etcd-backup`.
 
 ## Shared settings
 
@@ -61,15 +62,6 @@ const DEFAULTS: [(&str, &str); 7] = [
     ("windows", "default `\"https://dl.k8s.io/release\"`"),
 ];
 
-const COMMON: &str = "
-## Playbook settings
-
-A playbook can also give a shared setting its own default or meaning.
-
-### Used by several playbooks
-
-";
-
 /// The line of each setting, by the text of the file that declares it and its position there.
 #[derive(Default)]
 struct Rows(BTreeMap<String, BTreeMap<u32, String>>);
@@ -94,31 +86,11 @@ fn the_page_has_each_setting_with_its_default() {
         assert!(listed.contains(row), "add this setting to `GROUPS`: {row}");
     }
 
-    let mut users: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for playbook in shipped::all() {
-        for row in rows.of(playbook.text) {
-            users.entry(row).or_default().push(playbook.name);
-        }
-    }
-    page += COMMON;
-    for (row, names) in users {
-        if names.len() > 1 && listed.insert(row) {
-            page += &format!("{row} (std/{})\n", names.join(", std/"));
-        }
-    }
-    for playbook in shipped::all() {
-        page += &section(&format!("std/{}", playbook.name), rows.of(playbook.text), &mut listed);
-    }
-
-    page += "\n## Extension settings\n";
-    for extension in shipped::extensions() {
-        page += &section(&format!("std/{}", extension.name), rows.of(extension.text), &mut listed);
-    }
     expect_file!["../../docs/settings.md"].assert_eq(&page);
 }
 
 #[test]
-fn the_help_of_an_upgrade_leads_to_all_settings() {
+fn the_help_of_an_upgrade_leads_to_the_shared_settings() {
     let kup = Kup::new();
     let help = kup.run("upgrade -h").exits(0).stdout.split_whitespace().collect::<Vec<_>>().join(" ");
     for words in ["batch=", "canary=", "soak=", "`kup doc settings`"] {
@@ -128,12 +100,13 @@ fn the_help_of_an_upgrade_leads_to_all_settings() {
     let page = kup.run("doc settings --source").exits(0).stdout;
     let listed: BTreeSet<&str> =
         page.lines().filter_map(|row| row.strip_prefix("- `")?.split('`').next()).collect();
-    let playbooks = shipped::all().chain(shipped::extensions()).map(|one| one.text);
-    for text in playbooks.chain(modules().iter().map(|(_, text)| *text)) {
-        for name in text.lines().filter_map(|line| line.strip_prefix("param ")?.split(':').next()) {
-            assert!(listed.contains(name), "`kup doc settings` lacks `{name}`");
-        }
+    for name in modules().iter().flat_map(|(_, text)| parameters(text)) {
+        assert!(listed.contains(name), "`kup doc settings` lacks `{name}`");
     }
+}
+
+fn parameters(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter_map(|line| line.strip_prefix("param ")?.split(':').next())
 }
 
 impl Rows {

@@ -45,7 +45,7 @@ pub(crate) struct RunArgs {
     /// Add an extension, e.g. `std/ceph` or your own file. Can be repeated.
     #[arg(long, value_name = "FILE")]
     pub(crate) with: Vec<PathBuf>,
-    /// Change a setting, e.g. batch=3, canary=2 or soak=10m (`kup doc settings` lists them all). Can be repeated.
+    /// Change a setting, e.g. batch=3, canary=2 or soak=10m (`kup doc settings` lists more). Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = operations::options::read_setting)]
     pub(crate) set: Vec<String>,
     /// Set a parameter to the contents of a file. Can be repeated.
