@@ -199,11 +199,11 @@ mod tests {
     /// The limit is on the total, because a limit for each page only moves text to other pages.
     #[test]
     fn the_manual_stays_short() {
-        const MAX_WORDS: usize = 22_500;
-        const REFERENCES: [&str; 4] = ["commands", "findings", "json", "settings"];
+        const MAX_WORDS: usize = 41_000;
 
-        let written = PAGES.iter().filter(|page| !REFERENCES.contains(&page.name));
-        let words: usize = written.map(|page| page.text.split_whitespace().count()).sum();
+        let readme = include_str!("../../README.md");
+        let texts = all().map(|page| page.text).chain([TABLE.1, readme]);
+        let words: usize = texts.map(|text| text.split_whitespace().count()).sum();
         assert!(words <= MAX_WORDS, "the manual has {words} words: delete text that no reader acts on");
     }
 

@@ -1,5 +1,11 @@
 //! Predicts which steps have work, based on the results of probes. It finds the steps that follow a change, and the steps
 //! that prepare one. The run probes each step again when its turn comes.
+//!
+//! A drain, cordon, snapshot or `leave service` is skipped if nothing changes before the matching `uncordon` or `return to
+//! service`. It still runs if it is the playbook's purpose: no step in its scope can make a change, `let` binds its result, or
+//! nothing uncordons the node. However, if an `if` in the lane is false, kup assumes that the drain was only for that branch.
+//!
+//! A restart is done only if the run has not changed the node, and the process is newer than its binary and configuration.
 
 mod attached;
 mod node_tests;

@@ -1,5 +1,18 @@
 //! The shape of a cluster: the number of nodes, their kind and their version. It is written as `3+5@v1.33.4`,
 //! or as a TOML file with pools. A shape can also be a list of hosts without a cluster: `hosts:db1,db2`.
+//!
+//! `docs/simulator.md` has the common fields. These are the others:
+//!
+//! - Cluster: `upgraded_from` is the previous version, for which kubeadm left backups. `expired` lists expired certificates, as
+//!   in `{ control_plane = ["cp1"], kubelets = ["w1"], ca = false, external_ca = false }`. `api_port`, `certificates_dir` and
+//!   `cgroup` are for example `8443`, `"/srv/pki"` and `"v1"`. `ipv6`, `crictl`, `versionlock`, `broken_failover`, `autopilot`
+//!   (GKE), `sqlite` (k3s) and `rpms` (RKE2) are bools.
+//! - Pool: `os = "windows"` makes Windows workers. `os_name`, `runtime`, `kernel` and `arch` are what the node reports.
+//!   `installed` and `updates` list extra packages, and those with pending updates. `group` is the provider's node group, or `""`
+//!   for self-managed nodes. `cordoned`, `reboot_wanted` and `custom_image` (EKS) are bools.
+//!
+//! The default cluster has a newer etcd patch than kubeadm installs. Other sizes have kubeadm's, so their plans can warn about
+//! etcd.
 
 mod choices;
 pub(crate) mod objects;

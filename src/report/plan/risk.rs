@@ -1,4 +1,10 @@
-//! The rating of the risk in a change request. `kup doc production` has the rules.
+//! The rating of the risk in a change request.
+//!
+//! - high: The run is blocked or will pause. Data will be lost, and the user has not accepted that. A replicated workload can
+//!   lose all its replicas. kup cannot read the pods.
+//! - medium: The run might pause or overrun its window. A single-replica workload or the API will have downtime. A step has no
+//!   undo or runs a user's command. There is a warning, an accepted finding or accepted data loss.
+//! - low: None of these is true.
 
 use dsl::program::Kind;
 use operations::plan::forecast::Forecast;

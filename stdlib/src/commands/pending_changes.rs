@@ -1,5 +1,10 @@
 //! Stores the records of pending changes: in a file on the changed host, or else in an annotation of the Lease. Without a cluster,
 //! a local change has no record.
+//!
+//! The file is `/var/lib/kup/pending-*`, and the Lease is `kube-system/kup-unfinished`. API objects and local steps get a record
+//! only if a step uses their `.changed`. A later run matches file changes by path, including `keeps`, and its rollback repeats
+//! their restarts. It does not run a replaced command's `undo` block, and refuses to uncordon a failed node before its checks are
+//! repeated.
 
 use async_trait::async_trait;
 use dsl::value::Value;
