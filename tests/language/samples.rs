@@ -3,8 +3,6 @@
 
 use std::fs;
 
-use sha2::{Digest, Sha256};
-
 use crate::cli::{changes, run_id};
 use crate::support::sshd::{Hosts, OPTIONS};
 use crate::support::{Kup, Ran, repository, snapshot};
@@ -98,7 +96,7 @@ fn a_binary_that_does_not_start_is_replaced_by_the_previous_one_on_every_host() 
     let kup = ["a", "b"].iter().fold(kup, |kup, host| kup.with(&format!("{host}/app"), one));
     let Some(_hosts) = Hosts::start(&kup, &["a", "b"]) else { return };
     let rollout = |build: &str, content: &str| {
-        let hash: String = Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect();
+        let hash = engine::hash::of(content);
         let source = kup.path("builds").join(build).display().to_string();
         run_sample(&kup, &format!("binaries.kup --set source={source} --set sha256={hash}"))
     };

@@ -5,8 +5,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use age::x25519::Identity;
+use engine::hash::Sha256;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use crate::cli::{changes, run_id};
 use crate::support::sshd::{Hosts, OPTIONS};

@@ -2,8 +2,6 @@
 
 use std::fs;
 
-use sha2::{Digest, Sha256};
-
 use crate::cli::{run_dir, run_id, with_playbook};
 use crate::support::sshd::{Hosts, OPTIONS};
 use crate::support::{Kup, Ran};
@@ -85,7 +83,7 @@ fn rechained(journal: &str) -> String {
     let mut valid = format!("{header}\n");
     for line in records.lines() {
         let (body, _) = line.rsplit_once(",\"chain\":").unwrap();
-        chain = Sha256::digest(format!("{chain}{body}}}")).iter().map(|byte| format!("{byte:02x}")).collect();
+        chain = engine::hash::of(format!("{chain}{body}}}"));
         valid += &format!("{body},\"chain\":\"{chain}\"}}\n");
     }
     valid

@@ -40,9 +40,8 @@ pub(crate) fn binary() -> String {
 
 /// Returns a valid snapshot of an unknown etcd: pages, followed by their checksum.
 pub(crate) fn snapshot() -> Vec<u8> {
-    use sha2::Digest;
     let mut bytes = vec![7; 4096];
-    bytes.extend(sha2::Sha256::digest(&bytes));
+    bytes.extend(engine::hash::Sha256::digest(&bytes));
     bytes
 }
 

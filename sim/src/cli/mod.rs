@@ -4,9 +4,10 @@ mod args;
 
 use std::fmt::Display;
 
+use engine::hash;
+use ring::digest::{SHA512, digest};
 use runtime::port::Output;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 
 pub(crate) use self::args::{Args, option};
 
@@ -77,13 +78,12 @@ pub(crate) fn sha256(content: impl AsRef<[u8]>) -> String {
     if let Some(checksum) = content.as_ref().strip_prefix(STAND_IN) {
         return String::from_utf8_lossy(checksum).into_owned();
     }
-    hex(&Sha256::digest(content))
+    hash::of(content)
 }
 
-/// Formats bytes as hexadecimal digits.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+/// Returns the SHA-512 checksum of a content in hexadecimal digits.
+pub(crate) fn sha512(content: impl AsRef<[u8]>) -> String {
+    hash::hex(digest(&SHA512, content.as_ref()).as_ref())
 }
 
 /// Returns whether a text matches a pattern in which `*` matches any text.

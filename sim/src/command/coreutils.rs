@@ -5,11 +5,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use runtime::port::Output;
-use sha2::{Digest, Sha512};
 
 use super::file_changes::{self, MISSING};
 use super::file_states;
-use crate::cli::{Args, exit, failure, for_each, hex, lines, matches_pattern, sha256, success, unsupported};
+use crate::cli::{
+    Args, exit, failure, for_each, lines, matches_pattern, sha256, sha512, success, unsupported,
+};
 use crate::world::Files;
 use crate::world::files::{lossy, name_of};
 
@@ -31,9 +32,9 @@ pub(super) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Option<Outp
         ["sha256sum", paths @ ..] => {
             each(files, "sha256sum", paths, |path, content| format!("{}  {path}\n", sha256(content)))
         }
-        ["sha512sum", paths @ ..] => each(files, "sha512sum", paths, |path, content| {
-            format!("{}  {path}\n", hex(&Sha512::digest(content)))
-        }),
+        ["sha512sum", paths @ ..] => {
+            each(files, "sha512sum", paths, |path, content| format!("{}  {path}\n", sha512(content)))
+        }
         ["tail", "-c", count, path] => match files.read(path) {
             Some(all) => success(lossy(&all[all.len().saturating_sub(count.parse().unwrap_or(0))..])),
             None => failure(1, format!("tail: cannot open '{path}' for reading: {MISSING}\n")),

@@ -1,12 +1,10 @@
 //! `etcdctl` and `etcdutl`, in the etcd container of a control plane or on a host of an external etcd.
 
+use engine::hash::{Sha256, hex};
 use runtime::port::Output;
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
-use crate::cli::{
-    Args, ToolResult, error, exit, failure, hex, json_line, option, sha256, success, unsupported,
-};
+use crate::cli::{Args, ToolResult, error, exit, failure, json_line, option, sha256, success, unsupported};
 use crate::node::process::Process;
 use crate::random::Random;
 use crate::world::etcd::Disk;

@@ -5,14 +5,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use engine::hash::{Sha256, hex};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use super::cache::{Cache, Pod};
 use super::refusals::{replica_failure, set_replica_failure};
 use super::{NewPod, Round, Workload, daemon_set};
 use crate::api::admission::admit_from_controller;
-use crate::cli::hex;
 use crate::object::{self, count, pod};
 use crate::store::Key;
 use crate::world::World;

@@ -1,11 +1,9 @@
 //! The programs that no package installs, and the pages from which they are downloaded. The content of such a file is the
 //! name of the program and its version.
 
-use sha2::{Digest, Sha512};
-
 use super::symptoms::mirror;
 use super::{rancher, self_built, windows};
-use crate::cli::{hex, sha256};
+use crate::cli::{sha256, sha512};
 use crate::release::Release;
 use crate::world::files::lossy;
 use crate::world::{Node, Packages};
@@ -62,7 +60,7 @@ pub(crate) fn download(node: &mut Node, url: &str) -> Option<Vec<u8>> {
     match bits {
         None => Some(binary.into_bytes()),
         Some("256") => Some(sha256(binary).into_bytes()),
-        Some("512") if !node.windows => Some(hex(&Sha512::digest(binary)).into_bytes()),
+        Some("512") if !node.windows => Some(sha512(binary).into_bytes()),
         Some(_) => None,
     }
 }

@@ -1,8 +1,8 @@
 //! k3s and RKE2: a node is one binary with one systemd unit. On a server it also contains an etcd member.
 //! This module also simulates the pages from which their releases are downloaded.
 
+use engine::hash::Sha256;
 use serde_json::json;
-use sha2::{Digest, Sha256};
 
 use super::process::Process;
 use super::{binaries, kubelet, static_pods};

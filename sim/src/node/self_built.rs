@@ -6,9 +6,9 @@
 //! running version       kubelet_running, proxy_running, the image of a component's process
 //! ```
 
+use engine::hash::Sha256;
 use indoc::formatdoc;
 use runtime::port::Output;
-use sha2::{Digest, Sha256};
 
 use super::binaries::{self, BIN};
 use super::process::Process;

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use sha2::{Digest, Sha256};
+use engine::hash::{Sha256, hex};
 
 use super::process::Process;
 use super::symptoms::stale_reports;
 use super::{kubelet_sync, rancher, self_built};
-use crate::cli::hex;
 use crate::release::Release;
 use crate::world::etcd::Disk;
 use crate::world::manifests::{image, manifest, manifest_path};

@@ -5,11 +5,10 @@ use std::io::{self, Read, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use age::x25519::Identity;
+use engine::hash::Sha256;
 use engine::problem::Failure;
 use runtime::port::{EncryptingWriter, Encryption};
-use sha2::{Digest, Sha256};
 
-use crate::host::hash;
 use crate::verb::Result;
 
 /// The ending of encrypted files.
@@ -55,7 +54,7 @@ impl Encryption for Recipients {
         let keys = self.keys.iter().map(|key| key as &dyn age::Recipient);
         let encryptor = age::Encryptor::with_recipients(keys).map_err(io::Error::other)?;
         let writer = encryptor.wrap_output(out)?;
-        Ok(Box::new(EncryptedFile { writer, digest: Sha256::new(), hash: self.hash.clone() }))
+        Ok(Box::new(EncryptedFile { writer, digest: Sha256::default(), hash: self.hash.clone() }))
     }
 }
 
@@ -82,7 +81,7 @@ impl<W: Write + Send> EncryptingWriter for EncryptedFile<W> {
     fn finish(self: Box<Self>) -> io::Result<()> {
         let EncryptedFile { writer, digest, hash } = *self;
         writer.finish()?.flush()?;
-        *hash.lock().unwrap_or_else(PoisonError::into_inner) = Some(hash::hex(&digest.finalize()));
+        *hash.lock().unwrap_or_else(PoisonError::into_inner) = Some(digest.hex());
         Ok(())
     }
 }
@@ -111,6 +110,7 @@ mod tests {
     use runtime::port::encrypt;
 
     use super::*;
+    use crate::host::hash;
 
     fn seal(keys: &[String]) -> Result<Option<Recipients>> {
         Recipients::of(keys)

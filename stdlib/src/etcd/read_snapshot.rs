@@ -7,9 +7,9 @@
 
 use async_trait::async_trait;
 use dsl::value::Value;
+use engine::hash::Sha256;
 use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
-use sha2::{Digest, Sha256};
 
 use crate::args;
 use crate::etcd::encrypt::{self, ENDING};

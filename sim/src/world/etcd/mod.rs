@@ -2,10 +2,10 @@
 
 pub(crate) mod answers;
 
+use engine::hash::Sha256;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use sha2::{Digest, Sha256};
 
 use super::files::Files;
 use super::layout::url;
