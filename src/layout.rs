@@ -374,6 +374,12 @@ mod tests {
     }
 
     #[test]
+    fn columns_are_aligned() {
+        let rows = [["a", "bcd", "e"], ["abc", "b", ""], ["再", "b", "e"]].map(|row| row.map(str::to_string));
+        assert_eq!(Layout::UNLIMITED.table("", &rows, 0), "a    bcd  e\nabc  b\n再   b    e");
+    }
+
+    #[test]
     fn a_table_wraps_one_column_and_then_drops_the_last_ones() {
         let table = [["workers", "w1 first, and then one at a time", "about 2m"].map(str::to_string)];
         let at = |width| Layout::new(width, false).table("  ", &table, 1);

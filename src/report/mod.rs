@@ -23,7 +23,6 @@ pub(crate) mod row_steps;
 pub(crate) mod rows;
 mod snapshot;
 mod status;
-pub(crate) mod table;
 mod text;
 mod traffic;
 pub(crate) mod why;

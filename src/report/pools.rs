@@ -6,7 +6,6 @@ use operations::record::node_progress::{self, NodeProgress, NodeState};
 use operations::record::run_record::RunRecord;
 use operations::wording::first_of;
 
-use super::table::table;
 use crate::layout::Layout;
 use crate::style::{RESET, YELLOW};
 
@@ -175,5 +174,5 @@ fn names(nodes: &[&NodeProgress], state: NodeState) -> Vec<String> {
 
 fn indented<const N: usize>(heads: [&str; N], rows: &[[String; N]]) -> String {
     let all = [&[heads.map(str::to_string)][..], rows].concat();
-    format!("  {}", table(&all).replace('\n', "\n  "))
+    Layout::UNLIMITED.table("  ", &all, 0)
 }

@@ -6,7 +6,7 @@ use operations::wording::first_of;
 use operations::{Exit, Result, one_line};
 
 use crate::cli::Cli;
-use crate::report::table::table;
+use crate::layout::Layout;
 use crate::report::typed_line;
 use crate::style::{RED, RESET, Style, YELLOW};
 
@@ -70,6 +70,6 @@ fn text(fleet: &Fleet, rows: &[PlanLine]) -> String {
     let mut reasons: Vec<&str> =
         fleet.waves.iter().flat_map(|wave| &wave.chosen).map(|chosen| chosen.reason.as_str()).collect();
     reasons.dedup();
-    table(&cells)
+    Layout::UNLIMITED.table("", &cells, 0)
         + &reasons.iter().map(|reason| format!("\ntarget: {}", one_line(reason))).collect::<String>()
 }

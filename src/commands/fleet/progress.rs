@@ -7,7 +7,7 @@ use operations::fleet::{Rollout, WaveEvent};
 use operations::one_line;
 use operations::wording::count;
 
-use crate::report::table::table;
+use crate::layout::Layout;
 use crate::report::typed_line;
 use crate::style::{CYAN, RESET, Style, YELLOW};
 use crate::terminal::Console;
@@ -33,12 +33,12 @@ pub(super) fn print_progress(console: Console, progress: &Rollout) {
     for wave in &progress.waves {
         rows.push([wave.wave.clone(), wave.text(), counts(&wave.clusters)]);
     }
-    console.result(&table(&rows));
+    console.result(&Layout::UNLIMITED.table("", &rows, 0));
 
     let mut rows = vec![["cluster", "version", "target", "behind since", "why"].map(str::to_string)];
     rows.extend(progress.clusters().filter_map(drift_row));
     if rows.len() > 1 {
-        console.result(&format!("\n{}", table(&rows)));
+        console.result(&format!("\n{}", Layout::UNLIMITED.table("", &rows, 0)));
     }
 
     for cluster in progress.clusters().filter(|one| needs_a_look(one)) {

@@ -16,7 +16,7 @@ use operations::plan::review::PlanReview;
 use operations::wording::{count, first_of};
 use stdlib::drain_forecast::{Impact, LossDecision, LossKind, Provider, ReplacedNodes};
 
-use crate::report::table::table;
+use crate::layout::Layout;
 
 /// How many workloads a list in a plan has. It counts the others.
 pub(super) const MOST_WORKLOADS: usize = 40;
@@ -68,9 +68,9 @@ pub(crate) fn workload_lines(all: &[Impact], most: usize) -> Vec<String> {
     }
 
     let (shown, more) = all.split_at(most.min(all.len()));
-    let mut lines: Vec<String> = table(&rows(shown)).lines().map(str::to_string).collect();
-    lines.extend(count_of_rest(more).map(|rest| format!("{rest}; see the plan")));
-    lines
+    let table = Layout::UNLIMITED.table("", &rows(shown), 0);
+    let rest = count_of_rest(more).map(|rest| format!("{rest}; see the plan"));
+    table.lines().map(str::to_string).chain(rest).collect()
 }
 
 /// Counts the workloads that a table leaves out, if there are any.
