@@ -1,15 +1,18 @@
-//! Reads the name and the end of a certificate, and explains an error of TLS about an expired one.
-//!
-//! The parser verifies nothing: rustls decides what to trust. If kup needs a third field, use the `x509-cert`
-//! crate instead.
+//! Reads the name, the expiry date and the CA flag of a certificate, and explains TLS errors about expired ones.
+//! This module verifies nothing: rustls decides what to trust.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
+use x509_cert::certificate::{CertificateInner, Raw};
+use x509_cert::der::oid::AssociatedOid;
+use x509_cert::der::{Decode, Encode};
+use x509_cert::ext::pkix::BasicConstraints;
 
 use crate::hinted_error::Hinted;
+
+/// A certificate whose serial number can be longer than RFC 5280 allows. Go and rustls accept those too.
+type Certificate = CertificateInner<Raw>;
 
 /// The command that renews expired certificates, as hints quote it. A caller that knows the nodes adds them.
 const RENEW_COMMAND: &str = "`kup run std/certs-renew --no-cluster`";
@@ -58,49 +61,33 @@ pub(crate) fn silent_server(error: &str, pem: &str, now: Timestamp) -> Option<Hi
     Some(Hinted::new(error, &cause).hint(&renew_hint()))
 }
 
-/// Returns the common name and the end of the first certificate in a PEM text (RFC 5280, 4.1).
+/// Returns the common name and the expiry date of the first certificate in a PEM text.
 pub fn read(pem: &str) -> Option<(String, Timestamp)> {
-    const VERSION: u8 = 0xa0;
-    const UTC_TIME: u8 = 0x17;
-    const COMMON_NAME: &[u8] = &[0x55, 4, 3];
     let (text, _) = pem.split_once("-----BEGIN CERTIFICATE-----")?.1.split_once('-')?;
     let der = STANDARD.decode(text.split_whitespace().collect::<String>()).ok()?;
-    let (_, certificate) = elements(&der).next()?;
-    let (_, signed) = elements(certificate).next()?;
-    // The serial number, the algorithm and the issuer come first.
-    let mut fields = elements(signed).filter(|(tag, _)| *tag != VERSION).skip(3);
-    let validity = fields.next()?.1;
-    let subject = fields.next()?.1;
-    let (tag, end) = elements(validity).nth(1)?;
-    let end = str::from_utf8(end).ok()?;
-    let century = match tag {
-        UTC_TIME if end < "50" => "20",
-        UTC_TIME => "19",
-        _ => "",
-    };
-    let end = DateTime::strptime("%Y%m%d%H%M%SZ", format!("{century}{end}")).ok()?;
+    let certificate = Certificate::from_der(&der).ok()?;
+    let fields = certificate.tbs_certificate();
+
+    let name = fields.subject().common_name().ok().flatten();
+    let end = fields.validity().not_after.to_unix_duration();
     // The last days of the year 9999 mean "never", and are not a `Timestamp`.
-    let end = TimeZone::UTC.to_timestamp(end).unwrap_or(Timestamp::MAX);
-    let name = elements(subject).flat_map(|(_, set)| elements(set)).find_map(|(_, pair)| {
-        let mut pair = elements(pair);
-        pair.next().filter(|(_, id)| *id == COMMON_NAME).and(pair.next())
-    });
-    Some((name.map(|(_, name)| String::from_utf8_lossy(name).into_owned()).unwrap_or_default(), end))
+    let end = Timestamp::from_second(end.as_secs().cast_signed()).unwrap_or(Timestamp::MAX);
+    Some((name.map(|name| name.value().into_owned()).unwrap_or_default(), end))
 }
 
-/// Splits DER into its elements, each with its tag. Ends at the first incomplete one.
-fn elements(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
-    std::iter::from_fn(move || {
-        let [tag, first, rest @ ..] = der else { return None };
-        let (length, rest) = match first.checked_sub(0x80) {
-            None => (usize::from(*first), rest),
-            Some(count) => {
-                let (bytes, rest) = rest.split_at_checked(count.into())?;
-                (bytes.iter().fold(0, |length, byte| (length << 8) | usize::from(*byte)), rest)
-            }
-        };
-        let (content, rest) = rest.split_at_checked(length)?;
-        der = rest;
-        Some((*tag, content))
-    })
+/// Returns the index of the byte that marks a certificate as a CA, or `None` if it is not a CA.
+/// <https://www.rfc-editor.org/rfc/rfc5280#section-4.2.1.9>
+pub(crate) fn ca_flag_index(der: &[u8]) -> Option<usize> {
+    // The flag follows the two-byte headers of an OCTET STRING, a SEQUENCE and a BOOLEAN.
+    const HEADERS: usize = 6;
+    let certificate = Certificate::from_der(der).ok()?;
+    let extensions = certificate.tbs_certificate().extensions()?;
+    let value = &extensions.iter().find(|extension| extension.extn_id == BasicConstraints::OID)?.extn_value;
+    if !BasicConstraints::from_der(value.as_bytes()).ok()?.ca {
+        return None;
+    }
+
+    // The parser reports no positions.
+    let encoded = value.to_der().ok()?;
+    Some(der.windows(encoded.len()).position(|bytes| bytes == encoded)? + HEADERS)
 }

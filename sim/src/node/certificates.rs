@@ -94,21 +94,31 @@ pub(crate) fn renew_etcd(world: &mut World, name: &str, end: Duration) {
     }
 }
 
-/// Returns an unsigned kubelet certificate with only a subject and an expiry date (RFC 5280, 4.1).
+/// Returns a kubelet certificate with a subject and an expiry date, but an empty key and signature (RFC 5280, 4.1).
 fn pem(node: &str, end: Duration) -> String {
     const SEQUENCE: u8 = 0x30;
     let element = |tag: u8, parts: &[&[u8]]| {
         let content = parts.concat();
-        let [high, low] = u16::try_from(content.len()).unwrap_or_default().to_be_bytes();
-        [vec![tag, 0x82, high, low], content].concat()
+        // DER requires the shortest form of a length.
+        let header = match u16::try_from(content.len()).unwrap_or_default().to_be_bytes() {
+            [0, low @ ..0x80] => vec![tag, low],
+            [0, low] => vec![tag, 0x81, low],
+            [high, low] => vec![tag, 0x82, high, low],
+        };
+        [header, content].concat()
     };
 
-    let empty = element(SEQUENCE, &[]);
+    let serial = element(2, &[&[1]]);
+    let ed25519 = element(SEQUENCE, &[&element(6, &[&[0x2b, 0x65, 0x70]])]);
+    let no_bits = element(3, &[&[0]]);
     let time = element(0x18, &[timestamp(end).strftime("%Y%m%d%H%M%SZ").to_string().as_bytes()]);
+    let validity = element(SEQUENCE, &[&time, &time]);
     let user = element(0x0c, &[format!("system:node:{node}").as_bytes()]);
     let common_name = element(SEQUENCE, &[&element(6, &[&[0x55, 4, 3]]), &user]);
     let subject = element(SEQUENCE, &[&element(0x31, &[&common_name])]);
-    let signed = element(SEQUENCE, &[&empty, &empty, &empty, &element(SEQUENCE, &[&time, &time]), &subject]);
-    let text = STANDARD.encode(element(SEQUENCE, &[&signed]));
+    let key = element(SEQUENCE, &[&ed25519, &no_bits]);
+
+    let signed = element(SEQUENCE, &[&serial, &ed25519, &subject, &validity, &subject, &key]);
+    let text = STANDARD.encode(element(SEQUENCE, &[&signed, &ed25519, &no_bits]));
     format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
 }

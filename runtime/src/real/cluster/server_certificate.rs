@@ -16,6 +16,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
 use super::authorities;
+use crate::certificate::ca_flag_index;
 
 /// Returns the TLS settings for a server.
 pub(super) fn tls(config: &kube::Config) -> Result<ClientConfig, kube::Error> {
@@ -98,17 +99,10 @@ impl ServerCertVerifier for Verifier {
 }
 
 /// Returns a certificate in which `cA` of the extension basicConstraints is false. The length stays the same.
-/// <https://www.rfc-editor.org/rfc/rfc5280#section-4.2.1.9>
 fn without_ca_mark(der: &[u8]) -> Vec<u8> {
-    // The ID of the extension, optionally `critical`, and an OCTET STRING with a SEQUENCE that begins with TRUE.
-    let mark = (0..der.len()).find_map(|at| match der[at..] {
-        [6, 3, 0x55, 0x1d, 0x13, 1, 1, _, 4, _, 0x30, _, 1, 1, 0xff, ..] => Some(at + 14),
-        [6, 3, 0x55, 0x1d, 0x13, 4, _, 0x30, _, 1, 1, 0xff, ..] => Some(at + 11),
-        _ => None,
-    });
     let mut copy = der.to_vec();
-    if let Some(mark) = mark {
-        copy[mark] = 0;
+    if let Some(index) = ca_flag_index(der) {
+        copy[index] = 0;
     }
     copy
 }
