@@ -32,6 +32,7 @@ pub mod span;
 mod synonyms;
 pub mod value;
 pub mod vocabulary;
+pub mod wording;
 pub mod written;
 
 pub use apply_fixes::apply_fixes;

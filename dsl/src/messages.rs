@@ -13,6 +13,7 @@ use std::borrow::Borrow;
 use crate::code;
 use crate::diagnostic::{Diagnostic, Severity};
 use crate::span::Span;
+use crate::wording::and_more;
 
 /// Describes the found token if a line ends too early.
 pub(crate) const END_OF_LINE: &str = "the end of the line";
@@ -246,11 +247,12 @@ const MAX_LISTED: usize = 20;
 pub(crate) fn name_list<'w>(words: impl IntoIterator<Item = &'w str>) -> String {
     let mut words = words.into_iter();
     let mut first: Vec<String> = words.by_ref().take(MAX_LISTED).map(|word| format!("`{word}`")).collect();
-    match (words.count(), first.pop()) {
+    let total = first.len() + words.count();
+    match (and_more(total, MAX_LISTED), first.pop()) {
         (_, None) => String::new(),
-        (0, Some(last)) if first.is_empty() => last,
-        (0, Some(last)) => format!("{} and {last}", first.join(", ")),
-        (more, Some(last)) => format!("{}, {last} and {more} more", first.join(", ")),
+        (None, Some(last)) if first.is_empty() => last,
+        (None, Some(last)) => format!("{} and {last}", first.join(", ")),
+        (Some(more), Some(last)) => format!("{}, {last} {more}", first.join(", ")),
     }
 }
 

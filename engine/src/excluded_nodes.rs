@@ -1,5 +1,6 @@
 //! The exceptions of a run: the nodes that it has excluded or lost, or that have joined since its plan. A run with exceptions is "done, except" these nodes.
 
+use dsl::wording::first_of;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
@@ -76,12 +77,8 @@ impl Exceptions {
 
     /// Returns a text such as `except w2, w5`. It is empty if there are no exceptions.
     pub fn text(&self) -> String {
-        let named = self.0.keys().take(NAMED).map(String::as_str).collect::<Vec<&str>>().join(", ");
-        match self.0.len() {
-            0 => String::new(),
-            1..=NAMED => format!("except {named}"),
-            all => format!("except {named} and {} more", all - NAMED),
-        }
+        let nodes: Vec<&str> = self.0.keys().map(String::as_str).collect();
+        if nodes.is_empty() { String::new() } else { format!("except {}", first_of(&nodes, NAMED)) }
     }
 
     /// Returns the state of a run that has reached its end: `done`, or `done, except w2`.

@@ -14,7 +14,7 @@ pub use stdlib::verb::count;
 
 /// Returns the first three names, and how many more there are.
 pub fn first_of(names: &[String]) -> String {
-    stdlib::verb::first_of(names, 3)
+    dsl::wording::first_of(names, 3)
 }
 
 /// Returns the short name of a step for screens. It uses the manual's term where only playbook authors know the verb.

@@ -2,6 +2,7 @@
 //! through its control socket. For an inactive run, they are written to the journal. In both cases, each
 //! decision is an event.
 
+use dsl::wording::and_more;
 use engine::law;
 use engine::plan::StepId;
 use engine::scheduler::{Input, Mode};
@@ -239,7 +240,7 @@ fn warn_dependents(console: Console, saved: &RunRecord, id: StepId) {
     {
         let key = one_line(&plan.step(*first).key);
         let node = one_line(node);
-        let more = if held.len() > 1 { format!(" and {} more", held.len() - 1) } else { String::new() };
+        let more = and_more(held.len(), 1).map(|more| format!(" {more}")).unwrap_or_default();
         let text = format!("`{key}`{more} cannot start before the API server on {node} is upgraded");
         console.warn_always(&format!("{text}: upgrade it yourself first"));
     }

@@ -254,11 +254,7 @@ impl WorkloadLine {
 }
 
 fn during(steps: &[String]) -> String {
-    match steps {
-        [] => String::new(),
-        [step] => format!(", during {step}"),
-        [step, others @ ..] => format!(", during {step} and {} more", others.len()),
-    }
+    if steps.is_empty() { String::new() } else { format!(", during {}", dsl::wording::first_of(steps, 1)) }
 }
 
 /// Returns the steps that were running or being undone at a time.

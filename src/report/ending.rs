@@ -278,9 +278,9 @@ pub(crate) fn regressions(saved: &RunRecord, most_nodes: usize) -> Vec<String> {
 
     let mut lines = Vec::new();
     for (nodes, regressions) in by_nodes {
-        let mut names = nodes[..nodes.len().min(most_nodes)].join(", ");
+        let mut names = dsl::wording::first_of(&nodes, most_nodes);
         if nodes.len() > most_nodes {
-            names += &format!(" and {} more (see `kup report`)", nodes.len() - most_nodes);
+            names += " (see `kup report`)";
         }
         lines.push(one_line(&format!("accepted on {names}: {}", regressions.join("; "))));
     }

@@ -1,6 +1,7 @@
 //! The failures of a run with their causes, for its last screen and for `kup status`.
 
 use dsl::program::Kind;
+use dsl::wording::and_more;
 use engine::plan::StepId;
 use engine::problem::Failure;
 use engine::scheduler::{Scheduler, StepState};
@@ -140,8 +141,8 @@ pub(crate) fn failure_rows(saved: &RunRecord, layout: Layout, is_complete: bool)
             lines.push(writer.rows.below("", &format!("also on {}", first_of(&others))));
         }
     }
-    if shown < kinds.len() {
-        lines.push(format!("  and {} more; see `kup status`", kinds.len() - shown));
+    if let Some(more) = and_more(kinds.len(), shown) {
+        lines.push(format!("  {more}; see `kup status`"));
     }
     lines
 }
@@ -152,8 +153,8 @@ pub(crate) fn last_failures(saved: &RunRecord) -> Vec<String> {
     let shown = failures.iter().take(SHOWN);
     let mut lines: Vec<String> =
         shown.flat_map(|(step, failed)| describe(saved, *step, failed, "")).collect();
-    if failures.len() > SHOWN {
-        lines.push(format!("  and {} more; see `{}`", failures.len() - SHOWN, saved.command("status")));
+    if let Some(more) = and_more(failures.len(), SHOWN) {
+        lines.push(format!("  {more}; see `{}`", saved.command("status")));
     }
     lines
 }

@@ -1,5 +1,6 @@
 //! The progress of a run in nodes: a row for each pool, and a row for each node that needs attention.
 
+use dsl::wording::and_more;
 use indexmap::IndexMap;
 use operations::one_line;
 use operations::record::node_progress::{self, NodeProgress, NodeState};
@@ -92,7 +93,7 @@ impl NodesByPool {
             let kubelet = if kubelet == "-" { String::new() } else { format!("; kubelet {kubelet}") };
             problems.push([format!("{YELLOW}{node}{RESET}"), format!("{problem}{kubelet}")]);
         }
-        let (shown, rest) = problems.split_at(problems.len().min(SHOWN));
+        let shown = &problems[..problems.len().min(SHOWN)];
 
         let mut lines = Vec::new();
         if !pools.is_empty() {
@@ -100,8 +101,8 @@ impl NodesByPool {
         }
         if !shown.is_empty() {
             lines.push(layout.table("  ", shown, 1));
-            if !rest.is_empty() {
-                lines.push(format!("  and {} more; see `kup report`", rest.len()));
+            if let Some(more) = and_more(problems.len(), SHOWN) {
+                lines.push(format!("  {more}; see `kup report`"));
             }
             lines.push(String::new());
         }
@@ -117,13 +118,13 @@ impl NodesByPool {
             vec![format!("\nnodes: {}", self.total()), indented(NodesByPool::HEADS, &self.rows())];
 
         let problems = self.problems();
-        let (shown, rest) = problems.split_at(problems.len().min(SHOWN));
+        let shown = &problems[..problems.len().min(SHOWN)];
         if !shown.is_empty() {
             lines.push(format!("\n{YELLOW}nodes that need attention{RESET}:"));
             lines.push(indented(NodesByPool::PROBLEM_HEADS, shown));
         }
-        if !rest.is_empty() {
-            lines.push(format!("  and {} more; see `kup report`", rest.len()));
+        if let Some(more) = and_more(problems.len(), SHOWN) {
+            lines.push(format!("  {more}; see `kup report`"));
         }
         lines.push(String::new());
         lines

@@ -2,6 +2,7 @@
 
 use dsl::diagnostic::Diagnostic;
 use dsl::source::Sources;
+use dsl::wording::and_more;
 use operations::wording::first_of;
 use operations::{Listener, Notice, one_line, printable};
 use stdlib::tables::Tables;
@@ -181,7 +182,7 @@ impl Listener for Console {
 fn rebuild_failed(step: &str, why: &str, others: usize) -> String {
     let step = one_line(step);
     let why = one_line(why);
-    let more = if others > 0 { format!(", and {others} more") } else { String::new() };
+    let more = and_more(1 + others, 1).map(|more| format!(", {more}")).unwrap_or_default();
     format!(
         "{YELLOW}warning{RESET}: the simulated cluster was rebuilt from the journal, but `{step}` failed on replay{more}: {why}\n  the replay's timing or the playbook's files differ from the run's; \
          revert any edits, or run the playbook from the start"

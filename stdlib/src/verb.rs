@@ -3,10 +3,13 @@
 use std::time::Duration;
 
 use dsl::value::Value;
+use dsl::wording::and_more;
 use engine::problem::{Failure, Note, Reason};
 use indexmap::IndexMap;
 use jiff::Timestamp;
 use runtime::action::{Check, Context, Progress};
+
+pub use dsl::wording::first_of;
 
 /// The result of a verb or of a part of it.
 pub type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -106,16 +109,9 @@ pub(crate) fn failure_of(reason: &Reason, new: fn(String) -> Failure) -> Failure
     Failure { cause: reason.cause.clone(), hint, ..parts.fold(first, Failure::because) }
 }
 
-/// Returns the first names of a list, and how many more there are: `a, b and 3 more`.
-pub fn first_of(names: &[String], most: usize) -> String {
-    let (named, rest) = names.split_at(names.len().min(most));
-    let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-    named.join(", ") + &more
-}
-
 /// Returns how many more there are besides the first one, in parentheses; empty if there are none.
-pub(crate) fn and_more(count: usize) -> String {
-    if count > 1 { format!(" (and {} more)", count - 1) } else { String::new() }
+pub(crate) fn rest_in_parens(count: usize) -> String {
+    and_more(count, 1).map(|more| format!(" ({more})")).unwrap_or_default()
 }
 
 /// Converts a time since the Unix epoch, which is what kup's clock returns.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use dsl::program;
 use dsl::value::Version;
+use dsl::wording::and_more;
 
 use super::Law;
 use super::etcd_quorum::{
@@ -426,9 +427,9 @@ pub(crate) fn full_batch(step: &Step, places: &Places<'_>) -> Option<Conflict> {
         return None;
     }
     let first = failed.first()?;
-    let who = match failed.len() {
-        1 => format!("{first} is NotReady"),
-        several => format!("{first} and {} more are NotReady", several - 1),
+    let who = match and_more(failed.len(), 1) {
+        None => format!("{first} is NotReady"),
+        Some(more) => format!("{first} {more} are NotReady"),
     };
     let limit = match batch {
         Some(all) => format!("`batch` allows only {all} out of service"),

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use dsl::program::Kind;
+use dsl::wording::and_more;
 
 use super::conditions::Decision;
 use super::departures::{may_be_replaced, room};
@@ -408,9 +409,7 @@ impl<'p> Outages<'p> {
         }
 
         let mut schedule = judge.schedule(&steps[..steps.len().min(MOST_LINES)]);
-        if steps.len() > MOST_LINES {
-            schedule.push(format!("and {} more", steps.len() - MOST_LINES));
-        }
+        schedule.extend(and_more(steps.len(), MOST_LINES));
         let fix = if leaves_workers_out {
             "add `uncordon` after each worker's last step, in the `each` that drains it; for a worker that \
              leaves the cluster, add `delete node` from `std/replace` instead"

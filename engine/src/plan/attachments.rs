@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use dsl::diagnostic::Diagnostic;
+use dsl::wording::and_more;
 use serde::{Deserialize, Serialize};
 
 use super::{Plan, ScopeId, StepId, names};
@@ -101,11 +102,8 @@ pub fn own_values(plan: &Plan) -> Vec<String> {
             let subjects: Vec<&str> = subjects.iter().map(String::as_str).collect();
             lines.push(format!("{text} for {} ({place}, {point})", names(&subjects)));
         }
-        if values.len() > MOST {
-            lines.push(format!(
-                "and {} more from {place}; `kup plan --json` lists them all",
-                values.len() - MOST
-            ));
+        if let Some(more) = and_more(values.len(), MOST) {
+            lines.push(format!("{more} from {place}; `kup plan --json` lists them all"));
         }
     }
     lines

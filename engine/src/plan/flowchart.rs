@@ -1,5 +1,7 @@
 //! Draws a plan as a Mermaid flowchart: its stages with their dependencies, and one lane for each loop.
 
+use dsl::wording::and_more;
+
 use super::{Lanes, Plan, ScopeId, ScopeKind, Vertex, names, show};
 
 /// How many steps a box lists.
@@ -137,9 +139,7 @@ impl Chart<'_> {
                 lines.push(self.label(text));
             }
         }
-        if group.len() > MAX_LINES {
-            lines.push(format!("and {} more", group.len() - MAX_LINES));
-        }
+        lines.extend(and_more(group.len(), MAX_LINES));
         lines.join("<br>")
     }
 

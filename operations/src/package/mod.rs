@@ -10,6 +10,7 @@ pub mod update;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use dsl::wording::and_more;
 use serde::{Deserialize, Serialize};
 
 use self::files::{Difference, Hashes};
@@ -153,9 +154,9 @@ impl Project {
         if lines.is_empty() {
             return Ok(());
         }
-        if lines.len() > MOST_NAMED {
-            let more = lines.split_off(MOST_NAMED).len();
-            lines.push(format!("\n  and {more} more"));
+        if let Some(more) = and_more(lines.len(), MOST_NAMED) {
+            lines.truncate(MOST_NAMED);
+            lines.push(format!("\n  {more}"));
         }
         let update = match root_of(Path::new(".")) == self.root {
             true => "kup update".to_string(),

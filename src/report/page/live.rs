@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use dsl::wording::and_more;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 use operations::plan::estimate::about;
@@ -79,8 +80,8 @@ fn under_way(out: &mut String, run: &RunSnapshot<'_>) {
         let name = line(&format!("{node}{}", step.text));
         let _ = writeln!(out, "<li>{name} <span class=\"hint\">for {time}</span></li>");
     }
-    if active.len() > SHOWN {
-        let _ = writeln!(out, "<li>and {} more</li>", active.len() - SHOWN);
+    if let Some(more) = and_more(active.len(), SHOWN) {
+        let _ = writeln!(out, "<li>{more}</li>");
     }
     out.push_str("</ul>\n</section>\n");
 }

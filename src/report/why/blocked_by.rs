@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use dsl::wording::and_more;
 use engine::plan::{Gate, Lanes, ScopeId, ScopeKind, StepId, Vertex};
 use engine::scheduler::{Hold, Mode, StepState};
 use operations::wording::took;
@@ -119,8 +120,7 @@ impl RunSnapshot<'_> {
 
         let names: Vec<&str> =
             open_lanes.iter().filter_map(|lane| self.lane_name(*lane)).take(SHOWN).collect();
-        let more = open_lanes.len().saturating_sub(names.len());
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let more = and_more(open_lanes.len(), names.len()).map(|more| format!(" {more}")).unwrap_or_default();
         let names = format!("{}{more}", names.join(", "));
 
         let end_of_soak = record.canaries_done.saturating_add(lanes.soak);

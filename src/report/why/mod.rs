@@ -4,6 +4,7 @@
 
 mod blocked_by;
 
+use dsl::wording::and_more;
 use engine::event::Outcome;
 use engine::excluded_nodes::Exception;
 use engine::plan::{Gate, Plan, StepId};
@@ -367,11 +368,9 @@ impl RunSnapshot<'_> {
 
 /// Replaces the causes after the first ones by their number.
 fn shortened(mut causes: Vec<Cause>, shown: usize) -> Vec<Cause> {
-    let more = causes.len().saturating_sub(shown);
+    let more = and_more(causes.len(), shown);
     causes.truncate(shown);
-    if more > 0 {
-        causes.push(Cause::new(Kind::Reason, format!("and {more} more"), Vec::new()));
-    }
+    causes.extend(more.map(|more| Cause::new(Kind::Reason, more, Vec::new())));
     causes
 }
 

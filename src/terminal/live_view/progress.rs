@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dsl::wording::and_more;
 use engine::event::Event;
 use engine::inventory::Inventory;
 use engine::plan::StepId;
@@ -130,8 +131,8 @@ impl Progress {
                 spare -= 1;
             }
         }
-        if shown < rows.len() {
-            lines.push(format!("  {DIM}and {} more{RESET}", rows.len() - shown));
+        if let Some(more) = and_more(rows.len(), shown) {
+            lines.push(format!("  {DIM}{more}{RESET}"));
         }
 
         if !lines.is_empty() {

@@ -35,7 +35,7 @@ use crate::health::node;
 use crate::host::{failure, together};
 use crate::packages::holds::HoldNote;
 use crate::scheduling::cordon;
-use crate::verb::{Result, and_more};
+use crate::verb::{Result, rest_in_parens};
 use crate::{api, args};
 
 pub use self::in_api::{ReleasedPod, released_pods};
@@ -174,7 +174,7 @@ impl Survey {
 
     fn unseen_text(&self) -> Option<String> {
         let first = self.unseen.first()?;
-        Some(format!("kup cannot check for leftovers {first}{}", and_more(self.unseen.len())))
+        Some(format!("kup cannot check for leftovers {first}{}", rest_in_parens(self.unseen.len())))
     }
 }
 

@@ -19,7 +19,7 @@ use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{is_running, not_ready_anywhere};
 use crate::health::unready_pod;
 use crate::verb::{
-    Result, Trouble, and_more, count, done, ending_with, is_last_check, needs, number, pending, record,
+    Result, Trouble, count, done, ending_with, is_last_check, needs, number, pending, record, rest_in_parens,
     steady, texts,
 };
 use crate::workloads::Watch;
@@ -167,7 +167,7 @@ fn unready<'a>(all: &'a PodsByNamespace, of: &'a Owner) -> impl Iterator<Item = 
 async fn reason(cx: &Context, all: &PodsByNamespace, owners: &BTreeSet<Owner>) -> Trouble {
     let pods: Vec<&Pod> = owners.iter().flat_map(|owner| unready(all, owner)).collect();
     let first = pods.first()?;
-    let mut reason = ending_with(&not_ready_anywhere(first)?, &and_more(pods.len()));
+    let mut reason = ending_with(&not_ready_anywhere(first)?, &rest_in_parens(pods.len()));
     if api::statuses(first).iter().any(|status| is_running(status) && status.started == Some(false)) {
         reason = reason.because("its startup probe has not passed yet");
     }

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
+use dsl::wording::and_more;
 use engine::inventory::Inventory;
 use engine::plan;
 use engine::problem::{Class, Failure, Reason};
@@ -326,8 +327,8 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
 
 /// Joins the first texts, and adds how many more there are.
 fn join_first(all: &[String]) -> String {
-    let told = all[..all.len().min(MOST_NAMED)].join("; ");
-    if all.len() > MOST_NAMED { format!("{told}; and {} more", all.len() - MOST_NAMED) } else { told }
+    let first = all.iter().take(MOST_NAMED).cloned();
+    Vec::from_iter(first.chain(and_more(all.len(), MOST_NAMED))).join("; ")
 }
 
 /// Names the nodes that were cordoned before the run. If kup leaves them cordoned, pods may find no node.

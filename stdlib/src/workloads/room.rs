@@ -26,7 +26,7 @@ use crate::api;
 use crate::finding::NOT_RECOVERED;
 use crate::scheduling::cordon::UNSCHEDULABLE;
 use crate::scheduling::is_about;
-use crate::verb::and_more;
+use crate::verb::rest_in_parens;
 
 /// Why a drain waits for room.
 pub(crate) struct NoRoom {
@@ -254,8 +254,11 @@ fn has_autoscaler(state: &State) -> bool {
 /// Describes the wait of a node for some workloads. The first one gives the cause.
 fn describe(state: &State, node: &str, held: &[(WorkloadId, Option<LostRoom>)], since: Duration) -> NoRoom {
     let (name, lost) = (state.pods.name(held[0].0), held[0].1.as_ref());
-    let mut reason =
-        Reason::from(format!("waiting for room for the pods of {}{}", title(name), and_more(held.len())));
+    let mut reason = Reason::from(format!(
+        "waiting for room for the pods of {}{}",
+        title(name),
+        rest_in_parens(held.len())
+    ));
     reason = reason.because(lost.map_or("the scheduler finds no node for a replacement", |lost| &lost.text));
 
     // A node that the run has excluded does not return by itself.

@@ -1,5 +1,7 @@
 //! Decides what starts next: the vertices whose predecessors are all done, and the lanes of each `each`.
 
+use dsl::wording::and_more;
+
 use super::deferred::DEFERRED;
 use super::hold::Hold;
 use super::lifecycle::AfterStop;
@@ -257,9 +259,9 @@ impl Scheduler {
         let lanes = full.as_ref().map_or(&failed, |(lanes, _)| lanes);
         let first = self.plan.scope(*lanes.first()?);
 
-        let (who, keep) = match lanes.len() {
-            1 => (format!("`{}` failed", first.key), " and still counts"),
-            n => (format!("`{}` and {} more failed", first.key, n - 1), " and still count"),
+        let (who, keep) = match and_more(lanes.len(), 1) {
+            None => (format!("`{}` failed", first.key), " and still counts"),
+            Some(more) => (format!("`{}` {more} failed", first.key), " and still count"),
         };
 
         let Some((_, size)) = full else { return Some(format!("{who}, and no other step can start")) };

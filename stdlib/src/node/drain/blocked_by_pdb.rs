@@ -17,7 +17,7 @@ use crate::health::lost_node::NodeAbsence;
 use crate::pod_owner::Workload;
 use crate::scheduling::pdb_operators;
 use crate::scheduling::pdbs::{allow_second_pod, commands, for_the_run, only_bypass, or_bypass, spare_one};
-use crate::verb::{Trouble, and_more, first_of};
+use crate::verb::{Trouble, first_of, rest_in_parens};
 use crate::workloads::lacks_surge;
 use crate::workloads::placement::cordoned_for;
 use crate::workloads::rules::{Pdb, PdbVerdict};
@@ -113,7 +113,7 @@ async fn on_sick_pod(
     let (pod, first) = stuck.first().copied().or(sick.first())?;
 
     // The number of further pods belongs between the pod's text and its causes.
-    let more = and_more(sick.len());
+    let more = rest_in_parens(sick.len());
     let first = first.map(|index, part| if index == 0 { format!("{part}{more}") } else { part.to_string() });
     let mut reason = first.because(health::unready_pod::judge(cx, pod).await);
     if let Some(mut node) = health::unready_pod::accepted_regression(cx, pod).await {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use dsl::wording::and_more;
 use engine::plan::{self, Plan};
 use engine::problem::{self, Advice, Failure, Reason};
 
@@ -12,7 +13,7 @@ use super::filters::{AllowedEvictions, PodAction, SortedPods, allow_emptydir, al
 use super::job_failure;
 use super::pods::{DrainedPod, claims};
 use crate::finding;
-use crate::verb::{Result, Trouble, and_more, count, duration_value, first_of};
+use crate::verb::{Result, Trouble, count, duration_value, first_of, rest_in_parens};
 use crate::workloads::Watch;
 
 /// How many workloads or pods a sentence names.
@@ -304,7 +305,7 @@ impl Losses {
         let first = awaited.first()?;
         let pods: usize = awaited.iter().map(|loss| loss.pods.len()).sum();
 
-        let pod = format!("pod {}{} must finish first", first.pods.first()?, and_more(pods));
+        let pod = format!("pod {}{} must finish first", first.pods.first()?, rest_in_parens(pods));
         let limit = format!("the node stays cordoned for up to {}", duration_value(first.wait));
         Some(Reason::from(pod).because(limit))
     }
@@ -383,11 +384,8 @@ fn table(losses: &[&Loss]) -> String {
     for loss in &losses[..shown] {
         lines.push(format!("{}: {}", loss.workload, loss.details()));
     }
-    if standing_out > shown {
-        lines.push(format!(
-            "and {} more that may lose data; the plan's details list them all",
-            standing_out - shown
-        ));
+    if let Some(more) = and_more(standing_out, shown) {
+        lines.push(format!("{more} that may lose data; the plan's details list them all"));
     }
 
     let others = &losses[shown.max(standing_out)..];

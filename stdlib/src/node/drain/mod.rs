@@ -32,7 +32,7 @@ use crate::node_test::baseline;
 use crate::scheduling::cordon::{self, CordonOwner};
 use crate::scheduling::volumes::Volumes;
 use crate::verb::{
-    Result, Trouble, and_more, count, done, duration_value, needs, next_poll, pending, read_texts,
+    Result, Trouble, count, done, duration_value, needs, next_poll, pending, read_texts, rest_in_parens,
 };
 use crate::workloads::{Drains, Watch};
 
@@ -322,7 +322,7 @@ async fn finish(
     }
     balancer_wait::check_spare(cx, node).await?;
     if let Some(first) = returned.first() {
-        let pod = format!("pod {}{}", first.target, and_more(returned.len()));
+        let pod = format!("pod {}{}", first.target, rest_in_parens(returned.len()));
         warn_in_step(format!("{pod} started on {node} despite the cordon, and keeps running there"));
     }
     Ok(None)
@@ -376,7 +376,7 @@ fn reason(
     let held: Vec<&&PodToEvict> = there.iter().filter(|victim| !victim.evicted).collect();
     if let Some(first) = held.first() {
         let others = held.iter().skip(1).filter(|victim| !pass::is_postponed(victim)).count();
-        let pod = format!("pod {}{}", first.target, and_more(1 + others));
+        let pod = format!("pod {}{}", first.target, rest_in_parens(1 + others));
         let workload = Watch::of(cx).and_then(|watch| watch.workload_name(&first.target.uid));
         let cause = workload
             .map_or_else(|| root_cause(&first.target), |name| RootCause::workload(name).blocking(node));
@@ -394,7 +394,7 @@ fn reason(
     let is_victim = |pod: &DrainedPod| work.pods.iter().any(|victim| victim.target == pod.target);
     let stuck: Vec<&DrainedPod> = pods.iter().filter(|pod| overdue(pod, now) && is_victim(pod)).collect();
     if let Some(DrainedPod { target, finalizers, .. }) = stuck.first() {
-        let pod = |what: &str| Reason::from(format!("pod {target} {what}{}", and_more(stuck.len())));
+        let pod = |what: &str| Reason::from(format!("pod {target} {what}{}", rest_in_parens(stuck.len())));
         return match finalizers.join(", ").as_str() {
             "" => pod("is still Terminating after its grace period")
                 .because("the container runtime may be unresponsive"),

@@ -13,7 +13,7 @@ use super::round::Round;
 use super::{ADMISSION, Regression, WORKLOAD, pause};
 use crate::node_test::facts::TEST;
 use crate::node_test::{Tester, outcome};
-use crate::verb::{Result, and_more, next_poll};
+use crate::verb::{Result, next_poll, rest_in_parens};
 use crate::workloads::Watch;
 use crate::workloads::health::crashes;
 
@@ -159,7 +159,7 @@ pub(super) async fn compare(
             return Ok(round);
         }
 
-        let cause = format!("{}{}", first.finding.text, and_more(round.regressions.len()));
+        let cause = format!("{}{}", first.finding.text, rest_in_parens(round.regressions.len()));
         waiting(Reason::from("waiting for the cluster to recover").because(outcome::shown(cx, &cause)));
         clock.sleep(usual_pause).await;
     }

@@ -1,6 +1,7 @@
 //! The failures of a checkpoint: what has regressed, after which steps, and which rollback can help.
 
 use dsl::program::{Effect, Kind};
+use dsl::wording::and_more;
 use engine::checkpoint::{CheckpointNotes, node_in_turn};
 use engine::plan::{Plan, StepId, Undo};
 use engine::problem::{Advice, Class, Failure, Finding, RootCause};
@@ -38,10 +39,10 @@ pub(super) fn failure(
     for Regression { finding, .. } in regressions {
         findings.push(Finding { text: outcome::shown(cx, &finding.text), ..finding });
     }
-    let (named, others) = findings.split_at(findings.len().min(MOST_NAMED));
+    let named = &findings[..findings.len().min(MOST_NAMED)];
     let mut problems = Vec::from_iter(named.iter().map(|finding| finding.text.as_str())).join("; ");
-    if !others.is_empty() {
-        problems += &format!("; and {} more", others.len());
+    if let Some(more) = and_more(findings.len(), MOST_NAMED) {
+        problems += &format!("; {more}");
     }
 
     let mut hints = Vec::from_iter(named.iter().map(|finding| finding.hint.clone()));

@@ -20,7 +20,7 @@ use self::replacement::{REPLICA_SET_USER, ReplacementPod, Sample};
 use super::controller::{parts, title};
 use crate::api;
 use crate::finding::{ADMISSION, WEBHOOK};
-use crate::verb::{Result, and_more};
+use crate::verb::{Result, rest_in_parens};
 
 pub(crate) use self::dry_run_error::{Admission, failed_webhook, is_lasting};
 
@@ -40,7 +40,7 @@ pub(crate) fn finding(workload: &str, words: &str) -> Finding {
 /// The same for the first of several `workloads`.
 pub(super) fn finding_for(first: &str, workloads: usize, words: &str) -> Finding {
     let text =
-        format!("the API server rejects new pods for {}{}: {words}", title(first), and_more(workloads));
+        format!("the API server rejects new pods for {}{}: {words}", title(first), rest_in_parens(workloads));
     match failed_webhook(words) {
         Some(name) => WEBHOOK.at(name, text).with_hint(format!(
             "check the pods and certificate of webhook {name}; until it works, evicted pods are not replaced"

@@ -18,7 +18,7 @@ use super::watch_after_crash::{USUAL_HOLD, hold};
 use super::{Health, Stability, judge};
 use crate::finding::NOT_RECOVERED;
 use crate::host::{Host, pod_log};
-use crate::verb::{Result, and_more, count, duration_value};
+use crate::verb::{Result, count, duration_value, rest_in_parens};
 use crate::workloads::controller::{parts, title};
 use crate::workloads::wait::obstacle::Obstacle;
 use crate::workloads::wait::{Readiness, stale_cache, wait_until_ready};
@@ -260,7 +260,7 @@ async fn crash_failure(watch: &Watch, workloads: &[WorkloadId]) -> Option<Failur
     }
 
     let log = last_lines(watch, namespace, &pod, &crashes).await;
-    let failure = Failure::last(format!("{}{}", findings[0].text, and_more(findings.len())))
+    let failure = Failure::last(format!("{}{}", findings[0].text, rest_in_parens(findings.len())))
         .with_output(log)
         .with_hint(format!(
             "check `kubectl -n {namespace} logs {pod} --previous`, and fix the cause before you resume"

@@ -20,7 +20,7 @@ use crate::finding::MISSING_IMAGE;
 use crate::host::Host;
 use crate::scheduling::may_take;
 use crate::scheduling::volumes::Volumes;
-use crate::verb::{Result, and_more};
+use crate::verb::{Result, rest_in_parens};
 use crate::workloads::admission::dry_run;
 use crate::workloads::admission::replacement::{ReplacementPod, Sample, samples};
 use crate::workloads::controller::{parts, title};
@@ -101,7 +101,7 @@ impl ImageTests {
             () = cx.ports.clock.sleep(QUIET) => {}
         }
         let text =
-            format!("pulling the images of {}{}", title(&samples[0].workload), and_more(samples.len()));
+            format!("pulling the images of {}{}", title(&samples[0].workload), rest_in_parens(samples.len()));
         waiting(Reason::from(text).awaiting(Awaited::Workloads));
         let findings = tests.await;
         // The pulls do not count towards the time that workloads have to recover.
