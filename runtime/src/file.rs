@@ -9,6 +9,8 @@ use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use encoding_rs::{DecoderResult, Encoding, UTF_8};
+
 /// The maximum size of the content of a pipe or a device, which may never end.
 const MAX_STREAM: u64 = 64 << 20;
 
@@ -108,8 +110,7 @@ pub fn is_from_macos(path: impl AsRef<Path>) -> bool {
 /// Decodes the text of a file. All text files of users go through this function. The
 /// text must be UTF-8, or UTF-16 with a byte-order mark, which PowerShell writes. The result has no such mark.
 pub fn text(bytes: Vec<u8>) -> Result<String, NotText> {
-    let text = decode(bytes).map_err(NotText::Encoding)?;
-    let text = text.strip_prefix('\u{feff}').map(str::to_string).unwrap_or(text);
+    let text = decode(&bytes).map_err(NotText::Encoding)?;
     // Editors of old computers end lines with a carriage return alone.
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
 
@@ -123,7 +124,7 @@ pub fn text(bytes: Vec<u8>) -> Result<String, NotText> {
     Ok(text)
 }
 
-/// Encodes the new text of a file in the same way as its old content.
+/// Encodes the new text of a file in the same way as its old content. `encoding_rs` cannot write UTF-16.
 pub fn encoded_like(old: &[u8], text: &str) -> Vec<u8> {
     let marked = format!("\u{feff}{text}");
     match old {
@@ -134,30 +135,23 @@ pub fn encoded_like(old: &[u8], text: &str) -> Vec<u8> {
     }
 }
 
-fn decode(bytes: Vec<u8>) -> Result<String, String> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        let valid = if rest.len().is_multiple_of(2) { String::from_utf16(&units).ok() } else { None };
-        valid.ok_or_else(|| {
-            let line = String::from_utf16_lossy(&units).split('\u{fffd}').next().map_or(1, lines);
-            format!("line {line} is not valid UTF-16, despite the byte order mark")
-        })
-    };
-    match bytes.as_slice() {
-        [0xff, 0xfe, rest @ ..] => return utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => return utf16(rest, u16::from_be_bytes),
-        _ => {}
-    }
-    // Nearly all files have no zero byte, and `contains` finds this out much faster than a search for its position.
-    if bytes.contains(&0) {
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    let encoding = Encoding::for_bom(bytes).map_or(UTF_8, |(encoding, _)| encoding);
+    // NUL is valid UTF-8, but indicates a binary file, or UTF-16 without a byte-order mark.
+    if encoding == UTF_8 && bytes.contains(&0) {
         let before = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
-        let line = lines(&String::from_utf8_lossy(before));
-        return Err(format!("line {line} contains a NUL byte"));
+        return Err(format!("line {} contains a NUL byte", lines(&String::from_utf8_lossy(before))));
     }
-    String::from_utf8(bytes).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        format!("line {} is not UTF-8", lines(&String::from_utf8_lossy(valid)))
-    })
+
+    // Unlike `Encoding::decode`, a decoder stops at invalid input, so the error can name the line.
+    let mut decoder = encoding.new_decoder_with_bom_removal();
+    let room = decoder.max_utf8_buffer_length_without_replacement(bytes.len()).ok_or("it is too large")?;
+    let mut text = String::with_capacity(room);
+    match decoder.decode_to_string_without_replacement(bytes, &mut text, true) {
+        (DecoderResult::InputEmpty, _) => Ok(text),
+        _ if encoding == UTF_8 => Err(format!("line {} is not UTF-8", lines(&text))),
+        _ => Err(format!("line {} is not valid UTF-16, despite the byte order mark", lines(&text))),
+    }
 }
 
 /// Returns the number of the last line of a text.

@@ -84,7 +84,7 @@ pub fn read_stream(name: &str, stream: impl Read) -> Result<String> {
 
 fn text(name: &str, bytes: Vec<u8>, kind: &str) -> Result<String> {
     const MARK: &str = "\u{feff}";
-    // Keep the byte-order mark of a playbook, because the formatter preserves it.
+    // Keep the byte-order mark of a playbook, so that `kup fmt` sees the difference and removes it.
     let keeps_mark = kind == PLAYBOOK && bytes.starts_with(MARK.as_bytes());
     let text = file::text(bytes).map_err(|why| Error::usage(format!("{name} {why}")).hint(why.hint()))?;
     Ok(if keeps_mark { format!("{MARK}{text}") } else { text })

@@ -26,10 +26,12 @@ impl SecretSource for LocalSecrets {
     async fn read(&self, secret: &Secret) -> Result<String, String> {
         let place = place(secret);
         let content = match secret {
-            Secret::Env(name) => std::env::var(name).map_err(|e| match e {
-                std::env::VarError::NotPresent => format!("{place} is not set"),
-                std::env::VarError::NotUnicode(_) => format!("{place} is not text"),
-            })?,
+            Secret::Env(name) => match std::env::var(name) {
+                // `TOKEN=$(cat file)` copies the file's byte-order mark.
+                Ok(value) => value.trim_start_matches('\u{feff}').to_string(),
+                Err(std::env::VarError::NotPresent) => return Err(format!("{place} is not set")),
+                Err(std::env::VarError::NotUnicode(_)) => return Err(format!("{place} is not text")),
+            },
             Secret::File(path) => {
                 let whole = local_path(&self.playbook_dir, path)?;
                 let content = tokio::task::spawn_blocking(move || file::read_text(&whole)).await;
@@ -40,7 +42,7 @@ impl SecretSource for LocalSecrets {
                 return Err("only `write file` and `stdin` accept the result of `read secret`".to_string());
             }
         };
-        let content = content.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
+        let content = content.trim_end_matches(['\r', '\n']);
         if content.is_empty() { Err(format!("{place} is empty")) } else { Ok(content.to_string()) }
     }
 }
