@@ -203,7 +203,7 @@ mod tests {
         assert_eq!((text().as_str(), fixture.cluster.sent(&patch).len()), (NOW, 0));
         for run in ["r1", "r2", "r2"] {
             configure(&kube, old(), run).await.unwrap();
-            assert_eq!(text().matches("value: \"kube=1.33\"").count(), 3, "{}", text());
+            assert_eq!(text().matches("value: kube=1.33\n").count(), 3, "{}", text());
             assert_eq!(CLUSTER.read(&kube).await.unwrap().rollback_window.as_deref(), Some(run));
         }
         assert_eq!(fixture.cluster.sent(&patch).len(), 3);

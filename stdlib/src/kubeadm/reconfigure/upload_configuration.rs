@@ -242,7 +242,7 @@ mod tests {
         let text = map["data"]["ClusterConfiguration"].as_str().unwrap();
         assert!(
             text.starts_with(
-                "apiServer:\n  timeoutForControlPlane: \"4m0s\"\n  extraArgs:\n  - name: v\n    value: \"2\"\n"
+                "apiServer:\n  timeoutForControlPlane: 4m0s\n  extraArgs:\n  - name: v\n    value: \"2\"\n"
             ),
             "{text}"
         );
