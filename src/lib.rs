@@ -7,7 +7,6 @@ mod cli;
 mod commands;
 mod debug_log;
 mod doc;
-mod html;
 mod layout;
 mod lsp;
 mod mcp;

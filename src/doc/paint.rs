@@ -3,9 +3,9 @@
 use std::cell::RefCell;
 
 use dsl::ide::{Analysis, TokenClass};
+use maud::{Html, ToHtml, html};
 
 use super::{SHOWN, Shipped};
-use crate::html::escaped;
 use crate::style::{BOLD, CYAN, DIM, GREEN, RESET};
 
 thread_local! {
@@ -14,8 +14,9 @@ thread_local! {
 }
 
 /// Renders kup code as HTML, with a `span` around each highlighted part. The code can be incomplete.
-pub(super) fn painted(text: &str) -> String {
-    highlighted(text, escaped, |(class, _), part| format!("<span class={class}>{}</span>", escaped(part)))
+pub(super) fn painted(text: &str) -> Html {
+    let paint = |(class, _): Style, part: &str| html! { span class=(class) { (part) } }.into_string();
+    Html::from_already_escaped(highlighted(text, |part| part.to_html().into_string(), paint))
 }
 
 /// Colors kup code for a terminal. The code can be incomplete.

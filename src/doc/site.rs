@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use dsl::explanation::explanations;
 use dsl::vocabulary::{self, Word};
-use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
+use maud::{Html, ToHtml, html};
+use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 use super::links::target;
 use super::pages::{self, ManualPage, PageGroup, anchor};
 use super::paint::painted;
 use super::{FullReference, Module, Param, PlaybookDoc, VerbDoc, code_block};
-use crate::html::{ENTITIES, escaped};
 
 const SEARCH: &str = include_str!("search.js");
 /// The text of the start page, in Markdown.
@@ -28,21 +28,29 @@ const LISTS: [(&str, &str, &str); 4] = [
 /// The most sections that the menu of a page lists.
 const MAX_SECTIONS: usize = 40;
 
+/// The entities that maud and pulldown-cmark write. The search must not index their names.
+const ENTITIES: [&str; 4] = ["&amp;", "&lt;", "&gt;", "&quot;"];
+
 /// A page of the site, without its menu.
 struct HtmlPage {
     file: String,
     title: String,
+    /// Rendered HTML, which the menu and the search split into sections.
     body: String,
 }
 
 /// Returns the name and the content of each file.
 pub(crate) fn files(reference: &FullReference) -> Vec<(String, String)> {
-    let page = |file: String, title: &str, body: String| HtmlPage { file, title: escaped(title), body };
+    let page = |file: String, title: &str, body: Html| HtmlPage {
+        file,
+        title: title.to_string(),
+        body: body.into_string(),
+    };
     let mut all = Vec::new();
     all.extend(pages::all().map(|one| page(file_of(one.name), one.title(), markdown(one.text, one.path))));
     let lists = [playbooks(reference), verbs(reference), words(), codes()];
     for ((file, title, _), body) in LISTS.iter().zip(lists) {
-        all.push(page(file.to_string(), title, heading(1, title, title) + &body));
+        all.push(page(file.to_string(), title, html! { (page_title(title)) (body) }));
     }
     for one in &reference.playbooks {
         all.push(page(playbook_file(&one.name), &one.name, playbook(one)));
@@ -50,7 +58,7 @@ pub(crate) fn files(reference: &FullReference) -> Vec<(String, String)> {
     all.extend(reference.modules.iter().map(|one| page(file_of(one.name), one.name, module(one))));
     let contents = contents();
     all.push(page(file_of("index"), "Documentation", start(&all, &contents)));
-    all.into_iter().map(|page| (page.file.clone(), page.html(&contents))).collect()
+    all.into_iter().map(|page| (page.file.clone(), page.html(&contents).into_string())).collect()
 }
 
 /// Returns the link to a page or a section.
@@ -85,47 +93,74 @@ fn link_to(verb: &VerbDoc) -> String {
     format!("{}#{}", file_of(&verb.module), anchor(&verb.name))
 }
 
-/// Renders a heading with its anchor. The content is HTML.
-fn heading(level: u8, name: &str, content: &str) -> String {
-    format!("<h{level} id=\"{}\">{content}</h{level}>\n", anchor(name))
+/// Renders the title of a page with its anchor.
+fn page_title(name: &str) -> Html {
+    html! { h1 id=(anchor(name)) { (name) } "\n" }
+}
+
+/// Renders the heading of a section with its anchor.
+fn heading(name: &str, content: impl ToHtml) -> Html {
+    html! { h2 id=(anchor(name)) { (content) } "\n" }
 }
 
 /// Renders a row of a list: a link, and what it leads to.
-fn row(to: &str, name: &str, about: &str) -> String {
-    format!("<li><a href=\"{to}\">{}</a> <span>{}</span></li>\n", inline(name), inline(about))
+fn row(to: &str, name: &str, about: &str) -> Html {
+    html! { li { a href=(to) { (inline(name)) } " " span { (inline(about)) } } "\n" }
 }
 
 /// Renders a list of rows.
-fn list(rows: impl Iterator<Item = String>) -> String {
-    format!("<ul class=list>\n{}</ul>\n", rows.collect::<String>())
+fn list(rows: impl Iterator<Item = Html>) -> Html {
+    html! { ul class="list" { "\n" @for row in rows { (row) } } "\n" }
 }
 
 impl HtmlPage {
     /// Returns the complete page, with its menu.
-    fn html(&self, contents: &Contents) -> String {
-        let HtmlPage { file, title, body } = self;
-        let link = |to: &str, name: &str| {
-            let here = if to == file { " aria-current=page" } else { "" };
-            format!("<li><a href=\"{to}\"{here}>{name}</a></li>\n")
+    fn html(&self, contents: &Contents) -> Html {
+        html! {
+            (Html::from_already_escaped_const("<!doctype html>\n"))
+            html lang="en" { "\n"
+                head { "\n"
+                    meta charset="utf-8"; "\n"
+                    meta name="viewport" content="width=device-width, initial-scale=1"; "\n"
+                    title { (self.title) " - kup" } "\n"
+                    style { "\n" (Html::from_already_escaped_const(include_str!("style.css"))) } "\n"
+                } "\n"
+                body { "\n"
+                    header {
+                        a href="index.html" { "kup" } " " a href="#menu" { "Menu" } "\n"
+                        form action="index.html" {
+                            input type="search" name="q" placeholder="Search" aria-label="Search";
+                        }
+                    } "\n"
+                    div class="columns" { "\n"
+                        main { "\n" (Html::from_already_escaped(self.body.clone())) } "\n"
+                        nav id="menu" { "\n" (self.menu(contents)) } "\n"
+                    } "\n"
+                    footer { "kup " (env!("CARGO_PKG_VERSION")) } "\n"
+                } "\n"
+            } "\n"
+        }
+    }
+
+    /// Renders the links to the sections of this page, and to all pages.
+    fn menu(&self, contents: &Contents) -> Html {
+        let link = |to: &str, name: Html| {
+            let current = (to == self.file).then_some("page");
+            html! { li { a href=(to) aria-current=[current] { (name) } } "\n" }
         };
-        let mut menu = String::new();
-        let parts = sections(body).into_iter().filter(|part| part.is_main);
-        let links: Vec<String> = parts.map(|part| link(&format!("#{}", part.id), &part.title)).collect();
-        if (2..=MAX_SECTIONS).contains(&links.len()) {
-            menu += &format!("<p>On this page</p>\n<ul>\n{}</ul>\n", links.concat());
+        let mut parts = sections(&self.body);
+        parts.retain(|part| part.is_main);
+
+        html! {
+            @if (2..=MAX_SECTIONS).contains(&parts.len()) {
+                p { "On this page" } "\n"
+                ul { "\n" @for part in &parts { (link(&format!("#{}", part.id), part.title_html())) } } "\n"
+            }
+            @for (group, pages) in contents {
+                p { (group) } "\n"
+                ul { "\n" @for (file, title, _) in pages { (link(file, inline(title))) } } "\n"
+            }
         }
-        for (group, pages) in contents {
-            let links: String = pages.iter().map(|(file, title, _)| link(file, &inline(title))).collect();
-            menu += &format!("<p>{}</p>\n<ul>\n{links}</ul>\n", escaped(group));
-        }
-        format!(
-            include_str!("page.html"),
-            title = title,
-            style = include_str!("style.css"),
-            body = body,
-            menu = menu,
-            version = env!("CARGO_PKG_VERSION")
-        )
     }
 }
 
@@ -138,6 +173,12 @@ struct Section<'b> {
     title: String,
     /// The text as HTML.
     text: &'b str,
+}
+
+impl Section<'_> {
+    fn title_html(&self) -> Html {
+        Html::from_already_escaped(self.title.clone())
+    }
 }
 
 /// Splits a page at its headings. Headings without an anchor are left out, with their text.
@@ -163,104 +204,125 @@ fn without_tags(html: &str) -> String {
 fn searched(section: &Section) -> String {
     // Without the spaces, the last word of a cell and the first one of the next cell would become one word.
     let text = format!("{} {}", section.title, without_tags(&section.text.replace('<', " <"))).to_lowercase();
-    let text = ENTITIES.iter().fold(text, |text, (_, entity)| text.replace(entity, " "));
+    let text = ENTITIES.iter().fold(text, |text, entity| text.replace(entity, " "));
     let words = text.split(|c: char| !c.is_alphanumeric() && !"-_./".contains(c));
     let words: BTreeSet<&str> = words.map(|word| word.trim_matches(['-', '.', '/'])).collect();
     words.into_iter().collect::<Vec<_>>().join(" ")
 }
 
 /// Renders the start page: what kup is, all pages, and the search, which shows its results in their place.
-fn start(all: &[HtmlPage], contents: &Contents) -> String {
-    let mut out = format!("<div id=start>\n<h1>kup</h1>\n{}", markdown(START, ""));
-    for (group, pages) in contents {
-        let rows = pages.iter().map(|(file, title, about)| row(file, title, about));
-        out += &format!("<h2>{}</h2>\n{}", escaped(group), list(rows));
+fn start(all: &[HtmlPage], contents: &Contents) -> Html {
+    html! {
+        div id="start" { "\n"
+            h1 { "kup" } "\n"
+            (markdown(START, ""))
+            @for (group, pages) in contents {
+                h2 { (group) } "\n"
+                (list(pages.iter().map(|(file, title, about)| row(file, title, about))))
+            }
+        } "\n"
+        ul id="found" class="list" hidden { "\n"
+            @for (other, page) in pages::other_names() {
+                li data-text="" { a href=(address(&page)) { (page.title()) " (" (other.replace('-', " ")) ")" } } "\n"
+            }
+            @for page in all {
+                @for section in sections(&page.body) {
+                    li data-text=(searched(&section)) {
+                        a href={ (page.file) "#" (section.id) } { (section.title_html()) } " "
+                        span { (page.title) }
+                    } "\n"
+                }
+            }
+        } "\n"
+        script { "\n" (Html::from_already_escaped_const(SEARCH)) } "\n"
     }
-    out += "</div>\n<ul id=found class=list hidden>\n";
-    for (other, page) in pages::other_names() {
-        let file = address(&page);
-        let words = other.replace('-', " ");
-        out +=
-            &format!("<li data-text=\"\"><a href=\"{file}\">{} ({words})</a></li>\n", escaped(page.title()));
-    }
-    for HtmlPage { file, title, body } in all {
-        for section in sections(body) {
-            let link = format!("<a href=\"{file}#{}\">{}</a>", section.id, section.title);
-            out += &format!("<li data-text=\"{}\">{link} <span>{title}</span></li>\n", searched(&section));
-        }
-    }
-    out + &format!("</ul>\n<script>\n{SEARCH}</script>\n")
 }
 
-fn playbooks(reference: &FullReference) -> String {
+fn playbooks(reference: &FullReference) -> Html {
     list(reference.playbooks.iter().map(|one| row(&playbook_file(&one.name), &one.name, &one.title)))
 }
 
-fn verbs(reference: &FullReference) -> String {
-    let module = |module: &Module| {
-        let link = format!("<a href=\"{}\">{}</a>", file_of(module.name), module.name);
-        let about =
-            inline(module.about.replace('\n', " ").split_inclusive(". ").next().unwrap_or_default().trim());
-        let rows = module.verbs.iter().map(|verb| row(&link_to(verb), &verb.name, &verb.first_sentence()));
-        format!("{}<p>{about}</p>\n{}", heading(2, module.name, &link), list(rows))
-    };
-    reference.modules.iter().map(module).collect()
+fn verbs(reference: &FullReference) -> Html {
+    html! {
+        @for module in &reference.modules {
+            @let about = module.about.replace('\n', " ");
+            (heading(module.name, html! { a href=(file_of(module.name)) { (module.name) } }))
+            p { (inline(about.split_inclusive(". ").next().unwrap_or_default().trim())) } "\n"
+            (list(module.verbs.iter().map(|verb| row(&link_to(verb), &verb.name, &verb.first_sentence()))))
+        }
+    }
 }
 
-fn words() -> String {
-    let row = |word: &Word| {
-        format!("<li><code>{}</code> <span>{}</span></li>\n", escaped(word.name), inline(&word.doc))
-    };
-    let mut out = String::new();
-    for words in vocabulary::words().chunk_by(|one, next| one.kind == next.kind) {
-        let title = format!("{}s", words[0].kind);
-        out += &(heading(2, &title, &title) + &list(words.iter().map(row)));
+fn words() -> Html {
+    let row = |word: &Word| html! { li { code { (word.name) } " " span { (inline(&word.doc)) } } "\n" };
+    html! {
+        @for words in vocabulary::words().chunk_by(|one, next| one.kind == next.kind) {
+            @let title = format!("{}s", words[0].kind);
+            (heading(&title, &title))
+            (list(words.iter().map(row)))
+        }
     }
-    out
 }
 
-fn module(module: &Module) -> String {
-    let mut out = heading(1, module.name, module.name) + &markdown(&module.about, "");
-    if !stdlib::PRELUDE.contains(&module.name) {
-        out += &code(&format!("use {}", module.name));
+fn module(module: &Module) -> Html {
+    html! {
+        (page_title(module.name))
+        (markdown(&module.about, ""))
+        @if !stdlib::PRELUDE.contains(&module.name) { (code(&format!("use {}", module.name))) }
+        @for one in &module.verbs { (verb(one)) }
+        (source(module.text))
     }
-    out.extend(module.verbs.iter().map(verb));
-    // Without an anchor, the search leaves the source out.
-    out + "<h2>Source</h2>\n" + &code(module.text.trim_end())
+}
+
+/// Renders the source of a module or a playbook. Without an anchor, the search leaves it out.
+fn source(text: &str) -> Html {
+    html! { h2 { "Source" } "\n" (code(text.trim_end())) }
 }
 
 /// Renders a block of kup code.
-fn code(text: &str) -> String {
-    format!("<pre>{}</pre>\n", painted(text))
+fn code(text: &str) -> Html {
+    html! { pre { (painted(text)) } "\n" }
 }
 
-fn verb(verb: &VerbDoc) -> String {
-    let link = format!("<a href=\"#{}\"><code>{}</code></a>", anchor(&verb.name), escaped(&verb.name));
-    let mut out = heading(2, &verb.name, &link);
-    out.extend(verb.effect.as_ref().map(|effect| format!("<p><small>{effect}</small></p>\n")));
-    out + &markdown(&verb.doc, "") + &params(&verb.params, false) + &code(&verb.header)
+fn verb(verb: &VerbDoc) -> Html {
+    html! {
+        (heading(&verb.name, html! { a href={ "#" (anchor(&verb.name)) } { code { (verb.name) } } }))
+        @if let Some(effect) = &verb.effect { p { small { (effect) } } "\n" }
+        (markdown(&verb.doc, ""))
+        (params(&verb.params, false))
+        (code(&verb.header))
+    }
 }
 
-fn params(params: &[Param], with_doc: bool) -> String {
+fn params(params: &[Param], with_doc: bool) -> Html {
     if params.is_empty() {
-        return String::new();
+        return Html::default();
     }
-    let purpose = if with_doc { "<th>description" } else { "" };
-    let mut out = format!("<div class=wide><table><tr><th>parameter<th>type<th>default{purpose}</tr>\n");
-    let cell = |code: &str| format!("<td><code>{}</code>", escaped(code));
-    for param in params {
-        let name = if param.named { format!("{}=", param.name) } else { param.name.clone() };
-        let default = param.default.as_deref().map_or("<td>required".to_string(), cell);
-        let doc = if with_doc { format!("<td>{}", inline(&param.doc)) } else { String::new() };
-        out += &format!("<tr>{}{}{default}{doc}</tr>\n", cell(&name), cell(&param.ty));
+    html! {
+        div class="wide" {
+            table {
+                tr { th { "parameter" } th { "type" } th { "default" } @if with_doc { th { "description" } } } "\n"
+                @for param in params {
+                    tr {
+                        td { code { (param.name) @if param.named { "=" } } }
+                        td { code { (param.ty) } }
+                        td { @if let Some(default) = &param.default { code { (default) } } @else { "required" } }
+                        @if with_doc { td { (inline(&param.doc)) } }
+                    } "\n"
+                }
+            }
+        } "\n"
     }
-    out + "</table></div>\n"
 }
 
-fn playbook(playbook: &PlaybookDoc) -> String {
-    let lead = format!("<p class=lead>{}</p>\n", escaped(&playbook.title));
-    let out = heading(1, &playbook.name, &playbook.name) + &lead + &markdown(&about(&playbook.doc), "");
-    out + &params(&playbook.params, true) + "<h2>Source</h2>\n" + &code(playbook.text.trim_end())
+fn playbook(playbook: &PlaybookDoc) -> Html {
+    html! {
+        (page_title(&playbook.name))
+        p class="lead" { (playbook.title) } "\n"
+        (markdown(&about(&playbook.doc), ""))
+        (params(&playbook.params, true))
+        (source(playbook.text))
+    }
 }
 
 /// Converts the comment at the start of a playbook to Markdown. Indented lines become code blocks, because
@@ -278,26 +340,27 @@ fn about(text: &str) -> String {
     blocks.collect()
 }
 
-fn codes() -> String {
-    let mut out = String::new();
-    for page in explanations() {
-        let title = format!("<a href=\"#{}\">{}</a> {}", anchor(page.code), page.code, inline(page.title()));
-        let body = page.text.split_once('\n').map_or("", |(_, body)| body);
-        out += &(heading(2, page.code, &title) + &markdown(body, ""));
+fn codes() -> Html {
+    html! {
+        @for page in explanations() {
+            (heading(page.code, html! { a href={ "#" (anchor(page.code)) } { (page.code) } " " (inline(page.title())) }))
+            (markdown(page.text.split_once('\n').map_or("", |(_, body)| body), ""))
+        }
     }
-    out
 }
 
 /// Renders a single line of Markdown without a paragraph around it.
-fn inline(text: &str) -> String {
-    let html = markdown(text, "");
+fn inline(text: &str) -> Html {
+    let html = markdown(text, "").into_string();
     let html = html.trim();
-    html.strip_prefix("<p>").and_then(|h| h.strip_suffix("</p>")).unwrap_or(html).to_string()
+    Html::from_already_escaped(
+        html.strip_prefix("<p>").and_then(|h| h.strip_suffix("</p>")).unwrap_or(html).to_string(),
+    )
 }
 
 /// Renders Markdown as HTML, with anchors for headings and syntax highlighting for kup code. `from` is the path in the
 /// repository at which relative links start.
-fn markdown(text: &str, from: &str) -> String {
+fn markdown(text: &str, from: &str) -> Html {
     let mut parsed = parse(text, from);
     let mut events = Vec::new();
     let mut anchors = Vec::new();
@@ -306,24 +369,26 @@ fn markdown(text: &str, from: &str) -> String {
             Event::Start(Tag::CodeBlock(kind)) => {
                 let (language, code) = code_block(kind, &mut parsed);
                 let (language, note) = language.split_once(' ').unwrap_or((&language, ""));
-                let shown = if language == "kup" { painted(&code) } else { escaped(&code) };
-                let class = if note.starts_with("wrong") { " class=wrong" } else { "" };
-                events.push(Event::Html(format!("<pre{class}>{shown}</pre>\n").into()));
+                let shown = if language == "kup" { painted(&code) } else { code.to_html() };
+                let class = note.starts_with("wrong").then_some("wrong");
+                events.push(Event::Html(html! { pre class=[class] { (shown) } "\n" }.into_string().into()));
             }
-            Event::Start(Tag::Heading { level, .. }) => {
+            Event::Start(Tag::Heading { level, classes, attrs, .. }) => {
                 let end = Event::End(TagEnd::Heading(level));
                 let content: Vec<Event> = parsed.by_ref().take_while(|event| *event != end).collect();
-                let id = unique_anchor(&content, &mut anchors);
-                events.push(Event::Html(format!("<{level} id=\"{id}\">").into()));
+                let id = Some(unique_anchor(&content, &mut anchors).into());
+                events.push(Event::Start(Tag::Heading { level, id, classes, attrs }));
                 events.extend(content.into_iter().chain([end]));
             }
             event => events.push(event),
         }
     }
     let mut out = String::with_capacity(text.len() * 2);
-    html::push_html(&mut out, events.into_iter());
+    pulldown_cmark::html::push_html(&mut out, events.into_iter());
     // Wide tables scroll inside a box.
-    out.replace("<table>", "<div class=wide><table>").replace("</table>", "</table></div>")
+    Html::from_already_escaped(
+        out.replace("<table>", "<div class=\"wide\"><table>").replace("</table>", "</table></div>"),
+    )
 }
 
 /// Parses Markdown, and gives its links their addresses in the site.
@@ -377,9 +442,6 @@ mod tests {
             for id in between(html, " id=\"", "\"") {
                 assert!(places.insert(format!("{name}#{id}")), "{name}#{id} is there twice");
             }
-            for id in between(html, " id=", ">").into_iter().filter(|id| !id.starts_with('"')) {
-                places.insert(format!("{name}#{}", id.split(' ').next().unwrap()));
-            }
         }
         for verb in reference.verbs() {
             assert!(places.contains(&link_to(verb)), "{}", verb.name);
@@ -413,12 +475,12 @@ mod tests {
 
     #[test]
     fn what_looks_like_html_is_shown_and_code_has_its_colors() {
-        assert_eq!(inline("a <b> `<c>`"), "a &lt;b&gt; <code>&lt;c&gt;</code>");
+        assert_eq!(inline("a <b> `<c>`").into_string(), "a &lt;b&gt; <code>&lt;c&gt;</code>");
         assert_eq!(
-            markdown("```kup\ndrain # <x>\n```", ""),
-            "<pre>drain <span class=c># &lt;x&gt;</span></pre>\n"
+            markdown("```kup\ndrain # <x>\n```", "").into_string(),
+            "<pre>drain <span class=\"c\"># &lt;x&gt;</span></pre>\n"
         );
-        assert_eq!(markdown("## A `b` c\n", ""), "<h2 id=\"a-b-c\">A <code>b</code> c</h2>\n");
+        assert_eq!(markdown("## A `b` c\n", "").into_string(), "<h2 id=\"a-b-c\">A <code>b</code> c</h2>\n");
     }
 
     #[test]
@@ -431,14 +493,14 @@ mod tests {
             assert_eq!(anchor(&heading.replace('`', "")), expected);
         }
         let twice = markdown("## A\n\n## A\n", "");
-        assert_eq!(twice, "<h2 id=\"a\">A</h2>\n<h2 id=\"a-1\">A</h2>\n");
+        assert_eq!(twice.into_string(), "<h2 id=\"a\">A</h2>\n<h2 id=\"a-1\">A</h2>\n");
     }
 
     #[test]
     fn links_lead_to_pages_of_the_site_and_others_are_only_text() {
         let text = "[hosts](requirements.md#roles) and [tests](../tests/main.rs)";
         let html = "<p><a href=\"requirements.html#roles\">hosts</a> and tests</p>\n";
-        assert_eq!(markdown(text, "docs/drains.md"), html);
+        assert_eq!(markdown(text, "docs/drains.md").into_string(), html);
     }
 
     #[test]

@@ -137,7 +137,7 @@ fn the_report_of_a_paused_run_has_the_cause_the_next_command_and_all_decisions()
         "s</td><td>w1</td><td>drain</td><td>pod default/stubborn-w1-0 &lt;- PDB default/stubborn-w1 allows no disruptions",
         "<i class=\"takes-back\"",
         "<td>skip requested</td><td>workers/w1/drain</td><td>tester@",
-        "<td>it&#39;s &lt;b&gt;stuck&lt;/b&gt;</td>",
+        "<td>it's &lt;b&gt;stuck&lt;/b&gt;</td>",
     ] {
         assert!(page.contains(piece), "`{piece}` is not in the page");
     }

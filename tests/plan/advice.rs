@@ -103,7 +103,7 @@ fn each_screen_has_the_whole_fix_for_a_budget() {
     let kup = Kup::new().with("c.toml", STRICT);
     let has_one_fix = |line: &str| {
         let ran = kup.run(line);
-        let said = format!("{}{}", ran.stdout, ran.stderr).replace("&#39;", "'").replace("&quot;", "\"");
+        let said = format!("{}{}", ran.stdout, ran.stderr).replace("&quot;", "\"");
         assert!(said.contains(PATCH), "{line}: {said}");
         assert!(!said.replace(PATCH, "").contains("kubectl patch"), "{line} has another fix: {said}");
         ran

@@ -1,14 +1,14 @@
 //! The parts that only the page of `kup watch` has: the progress of the run, the steps under way, and the newest events.
 
-use std::fmt::Write;
-
 use dsl::wording::and_more;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
+use maud::{Html, html};
 use operations::plan::estimate::about;
 use operations::wording::{count, took};
+use operations::{one_line, printable};
 
-use super::{line, text};
+use super::section;
 use crate::report::{NodesByPool, RunSnapshot};
 
 /// The number of listed steps and events.
@@ -21,8 +21,8 @@ pub(crate) struct Live {
 }
 
 impl Live {
-    /// Writes how many nodes and steps are done. The script shows the first paragraph when the server does not answer.
-    pub(super) fn progress(&self, out: &mut String, run: &RunSnapshot<'_>) {
+    /// Renders how many nodes and steps are done. The script shows the first paragraph when the server does not answer.
+    pub(super) fn progress(&self, run: &RunSnapshot<'_>) -> Html {
         let plan = run.saved.plan();
         let state = run.saved.state();
         let states = plan.ids().map(|id| state.step(id).state);
@@ -31,35 +31,34 @@ impl Live {
         let skipped = if state.exceptions.is_empty() { "" } else { " or skipped" };
 
         let nodes = NodesByPool::of(run.saved).total();
-        let nodes = if nodes.is_empty() { nodes } else { format!("<b>nodes: {nodes}</b><br>") };
-        let left = self.left.map_or(String::new(), |left| format!(", {} left", about(left)));
 
-        let _ = writeln!(
-            out,
-            "<p class=\"lost\" hidden>This page may be out of date because kup is not responding. Restart the server: \
-             <code>{}</code></p>\n<div class=\"progress\"><i style=\"width:{}%\"></i></div>\n\
-             <p>{nodes}{done} of {} done{skipped}{left}</p>",
-            text(&run.saved.command("watch --web")),
-            100 * done / all.max(1),
-            count(all, "step"),
-        );
+        html! {
+            p class="lost" hidden {
+                "This page may be out of date because kup is not responding. Restart the server: "
+                code { (printable(&run.saved.command("watch --web"))) }
+            } "\n"
+            div class="progress" { i style={ "width:" (100 * done / all.max(1)) "%" } {} } "\n"
+            p {
+                @if !nodes.is_empty() { b { "nodes: " (nodes) } br; }
+                (done) " of " (count(all, "step")) " done" (skipped)
+                @if let Some(left) = self.left { ", " (about(left)) " left" }
+            } "\n"
+        }
     }
 }
 
-/// Writes the steps that are under way, except those that wait, which have a cause. Then writes the newest events.
-pub(super) fn activity(out: &mut String, run: &RunSnapshot<'_>, log: &str) {
-    if run.alive {
-        under_way(out, run);
-    }
-
+/// Renders the steps that are under way, except those that wait, which have a cause. Then renders the newest events.
+pub(super) fn activity(run: &RunSnapshot<'_>, log: &str) -> Html {
     let lines: Vec<&str> = log.lines().collect();
     let newest = lines[lines.len().saturating_sub(SHOWN)..].join("\n");
-    let _ =
-        writeln!(out, "<section>\n<h2>Latest events</h2>\n<pre class=\"latest\">{newest}</pre>\n</section>");
+    html! {
+        @if run.alive { (under_way(run)) }
+        (section("Latest events", html! { pre class="latest" { (newest) } "\n" }))
+    }
 }
 
 /// Lists the active steps with their times. Those that wait for something are left out, because they appear as causes.
-fn under_way(out: &mut String, run: &RunSnapshot<'_>) {
+fn under_way(run: &RunSnapshot<'_>) -> Html {
     let mut active: Vec<(StepId, u64)> = Vec::new();
     for (id, step) in &run.saved.summary().steps {
         let Some(since) = step.active_since else { continue };
@@ -69,19 +68,21 @@ fn under_way(out: &mut String, run: &RunSnapshot<'_>) {
         }
     }
     if active.is_empty() {
-        return;
+        return Html::default();
     }
 
-    out.push_str("<section>\n<h2>In progress</h2>\n<ul>\n");
-    for (id, since) in active.iter().take(SHOWN) {
-        let step = run.saved.plan().step(*id);
-        let time = took(run.now.saturating_sub(*since));
-        let node = step.node.as_deref().map_or(String::new(), |node| format!("{node}: "));
-        let name = line(&format!("{node}{}", step.text));
-        let _ = writeln!(out, "<li>{name} <span class=\"hint\">for {time}</span></li>");
-    }
-    if let Some(more) = and_more(active.len(), SHOWN) {
-        let _ = writeln!(out, "<li>{more}</li>");
-    }
-    out.push_str("</ul>\n</section>\n");
+    let list = html! {
+        ul { "\n"
+            @for (id, since) in active.iter().take(SHOWN) {
+                @let step = run.saved.plan().step(*id);
+                @let node = step.node.as_deref().map_or(String::new(), |node| format!("{node}: "));
+                li {
+                    (one_line(&format!("{node}{}", step.text))) " "
+                    span class="hint" { "for " (took(run.now.saturating_sub(*since))) }
+                } "\n"
+            }
+            @if let Some(more) = and_more(active.len(), SHOWN) { li { (more) } "\n" }
+        } "\n"
+    };
+    section("In progress", list)
 }

@@ -1,6 +1,8 @@
 //! `kup report`: renders a run as a single HTML page without external resources. It reads the journal like
 //! the other reports, and contains the same log as the plain output. `kup watch` serves the same page, with more about
-//! the present. `head.html` and `foot.html` are templates for `format!`.
+//! the present.
+//!
+//! maud escapes HTML. Text from a run also needs `printable` or `one_line`, which mask credentials.
 
 mod axis;
 mod downtime;
@@ -8,13 +10,12 @@ mod history;
 mod live;
 mod output;
 
-use std::fmt::Write;
-
 use engine::event::Event;
 use engine::params::Origin;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
+use maud::{Html, ToHtml, html};
 use operations::plan::laws;
 use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
@@ -24,10 +25,9 @@ use operations::{one_line, printable};
 use stdlib::host::log_cause::chain;
 
 use self::axis::Axis;
-use self::history::{History, Pause};
+use self::history::History;
 use super::text::Text;
 use super::{NodesByPool, RunSnapshot, ending, node_lines, state_text, warning_lines};
-use crate::html;
 use crate::report::why::Cause;
 
 pub(crate) use self::live::Live;
@@ -50,31 +50,31 @@ pub(crate) fn page(
     let plan = saved.plan();
     let log = log(saved, history);
 
-    // First the present.
-    let mut out = head(snapshot, live.is_some());
-    state(&mut out, snapshot, remaining, next, live);
-    nodes(&mut out, &NodesByPool::of(saved));
-    if live.is_some() {
-        live::activity(&mut out, snapshot, &log);
-    }
+    let content = html! {
+        // First the present.
+        (state(snapshot, remaining, next, live))
+        (nodes(&NodesByPool::of(saved)))
+        @if live.is_some() { (live::activity(snapshot, &log)) }
 
-    // Then the record of the run.
-    downtime::totals(&mut out, saved.scheduler().plan(), history);
-    facts(&mut out, snapshot, history);
-    differences(&mut out, history);
-    timeline(&mut out, plan, history);
-    pauses(&mut out, history);
-    failures(&mut out, plan, history);
-    output::of_failed_steps(&mut out, saved);
-    decisions(&mut out, history);
-    waits(&mut out, plan, history);
-    steps(&mut out, plan, history, |id| snapshot.step_state(id) != StepState::Waiting);
-    commands(&mut out, saved, history);
-    out + &foot(saved, &log)
+        // Then the record of the run.
+        (downtime::totals(saved.scheduler().plan(), history))
+        (facts(snapshot, history))
+        (differences(history))
+        (timeline(plan, history))
+        (pauses(history))
+        (failures(plan, history))
+        (output::of_failed_steps(saved))
+        (decisions(history))
+        (waits(plan, history))
+        (steps(plan, history, |id| snapshot.step_state(id) != StepState::Waiting))
+        (commands(saved, history))
+        (foot(saved, &log))
+    };
+    document(snapshot, live.is_some(), content).into_string()
 }
 
-/// Returns the beginning of the page, with the title, the cluster and the state.
-fn head(snapshot: &RunSnapshot<'_>, is_live: bool) -> String {
+/// Renders the page around its content, with the title, the cluster and the state.
+fn document(snapshot: &RunSnapshot<'_>, is_live: bool, content: Html) -> Html {
     let saved = snapshot.saved;
     let is_interrupted = is_live && !snapshot.alive && !saved.is_stopped();
     let state = if is_interrupted { "interrupted".to_string() } else { state_text(saved) };
@@ -88,34 +88,41 @@ fn head(snapshot: &RunSnapshot<'_>, is_live: bool) -> String {
 
     // The content security policy prevents the page from loading or running anything else, even if a text from
     // the run contains markup.
-    let (policy, script) = if is_live {
-        ("; script-src 'self'; connect-src 'self'", "<script src=\"live.js\" defer></script>\n")
-    } else {
-        ("", "")
-    };
+    let live_policy = if is_live { "; script-src 'self'; connect-src 'self'" } else { "" };
+    let policy = format!("default-src 'none'; style-src 'unsafe-inline'{live_policy}");
+    let title = printable(&saved.plan().title);
 
-    format!(
-        include_str!("head.html"),
-        policy = policy,
-        script = script,
-        style = include_str!("page.css"),
-        title = text(&saved.plan().title),
-        name = text(&saved.cluster().short()),
-        cluster = text(&saved.cluster().with_size(&saved.stored.inventory)),
-        summary = text(&ending::versions(saved).unwrap_or_default()),
-        state = text(&state),
-        class = class,
-    )
+    html! {
+        (Html::from_already_escaped_const("<!doctype html>\n"))
+        html lang="en" { "\n"
+            head { "\n"
+                meta charset="utf-8"; "\n"
+                meta http-equiv="Content-Security-Policy" content=(policy); "\n"
+                meta name="viewport" content="width=device-width, initial-scale=1"; "\n"
+                title { (printable(&saved.cluster().short())) ": " (state) ": " (title) } "\n"
+                style { "\n" (Html::from_already_escaped_const(include_str!("page.css"))) } "\n"
+                @if is_live { script src="live.js" defer {} "\n" }
+            } "\n"
+            body { "\n"
+                header { "\n"
+                    h1 { (title) } "\n"
+                    p class="cluster" { (printable(&saved.cluster().with_size(&saved.stored.inventory))) } "\n"
+                    p { (printable(&ending::versions(saved).unwrap_or_default())) } "\n"
+                    p class={ "state s-" (class) } { (state) } "\n"
+                } "\n"
+                main { "\n" (content) } "\n"
+            } "\n"
+        } "\n"
+    }
 }
 
-/// Writes what needs attention: nodes, warnings, the causes of waits and failures, and the next commands.
-fn state(
-    out: &mut String,
-    snapshot: &RunSnapshot<'_>,
-    remaining: &[String],
-    next: &[Proposal],
-    live: Option<&Live>,
-) {
+/// Renders a section with its heading.
+fn section(title: &str, content: Html) -> Html {
+    html! { section { "\n" h2 { (title) } "\n" (content) } "\n" }
+}
+
+/// Renders what needs attention: nodes, warnings, the causes of waits and failures, and the next commands.
+fn state(snapshot: &RunSnapshot<'_>, remaining: &[String], next: &[Proposal], live: Option<&Live>) -> Html {
     let why = snapshot.explain();
     let mut notices = node_lines(snapshot.saved, snapshot.alive);
     notices.extend(warning_lines(snapshot.saved).iter().map(|warning| format!("warning: {warning}")));
@@ -125,62 +132,48 @@ fn state(
     let is_all_well = why.causes.is_empty() && next.is_empty() && notices.is_empty();
     // A live page needs the section for its progress.
     if is_all_well && live.is_none() {
-        return;
+        return Html::default();
     }
 
-    out.push_str("<section>\n<h2>State</h2>\n");
-    if let Some(live) = live {
-        live.progress(out, snapshot);
+    let content = html! {
+        @if let Some(live) = live { (live.progress(snapshot)) }
+        div class="why" { p { (printable(&why.text)) } "\n" (causes(&why.shown())) } "\n"
+        @for notice in &notices { p class="notice" { (printable(notice)) } "\n" }
+        @if !next.is_empty() {
+            (alternatives(snapshot.saved, next))
+        } @else if live.is_some() && snapshot.alive {
+            p class="next" { "next: no action needed; the run is in progress" } "\n"
+        }
+    };
+    section("State", content)
+}
+
+/// Renders the next commands, each after its purpose. They name the run, because a page can be read after later runs.
+fn alternatives(saved: &RunRecord, next: &[Proposal]) -> Html {
+    html! {
+        p class="next" { "Your options:" } "\n"
+        dl class="options" { "\n"
+            @for command in next {
+                dt { (one_line(&command.label())) } dd { code { (printable(&command.line(saved))) } } "\n"
+            }
+        } "\n"
     }
-    let _ = writeln!(out, "<div class=\"why\"><p>{}</p>", text(&why.text));
-    causes(out, &why.shown());
-    out.push_str("</div>\n");
+}
 
-    for notice in notices {
-        let _ = writeln!(out, "<p class=\"notice\">{}</p>", text(&notice));
+/// Renders the progress of each pool, and the nodes that need attention.
+fn nodes(pools: &NodesByPool) -> Html {
+    html! {
+        (table("Pools", NodesByPool::HEADS, &printable_rows(&pools.rows())))
+        (table("Nodes that need attention", NodesByPool::PROBLEM_HEADS, &printable_rows(&pools.problems())))
     }
-    alternatives(out, snapshot.saved, next);
-    if next.is_empty() && live.is_some() && snapshot.alive {
-        out.push_str("<p class=\"next\">next: no action needed; the run is in progress</p>\n");
-    }
-    out.push_str("</section>\n");
 }
 
-/// Writes the next commands, each after its purpose. They name the run, because a page can be read after later runs.
-fn alternatives(out: &mut String, saved: &RunRecord, next: &[Proposal]) {
-    if next.is_empty() {
-        return;
-    }
-
-    out.push_str("<p class=\"next\">Your options:</p>\n<dl class=\"options\">\n");
-    for command in next {
-        let purpose = line(&command.label());
-        let _ = writeln!(out, "<dt>{purpose}</dt><dd><code>{}</code></dd>", text(&command.line(saved)));
-    }
-    out.push_str("</dl>\n");
+fn printable_rows<const N: usize>(rows: &[[String; N]]) -> Vec<[String; N]> {
+    rows.iter().map(|row| row.each_ref().map(|cell| printable(cell).into_owned())).collect()
 }
 
-/// Writes the progress of each pool, and the nodes that need attention.
-fn nodes(out: &mut String, pools: &NodesByPool) {
-    table(out, "Pools", &NodesByPool::HEADS, escaped(&pools.rows()));
-    table(out, "Nodes that need attention", &NodesByPool::PROBLEM_HEADS, escaped(&pools.problems()));
-}
-
-fn escaped<const N: usize>(rows: &[[String; N]]) -> Vec<Vec<String>> {
-    rows.iter().map(|row| row.iter().map(|cell| text(cell)).collect()).collect()
-}
-
-/// Escapes text from other sources for HTML.
-fn text(text: &str) -> String {
-    html::escaped(&printable(text))
-}
-
-fn line(of: &str) -> String {
-    text(&one_line(of))
-}
-
-/// Writes the section "Run": who began it, how long it took, and its parameters and exceptions.
-fn facts(out: &mut String, snapshot: &RunSnapshot<'_>, history: &History) {
+/// Renders the section "Run": who began it, how long it took, and its parameters and exceptions.
+fn facts(snapshot: &RunSnapshot<'_>, history: &History) -> Html {
     let saved = snapshot.saved;
     let header = &saved.recorded.header;
     let plan = saved.plan();
@@ -209,17 +202,16 @@ fn facts(out: &mut String, snapshot: &RunSnapshot<'_>, history: &History) {
         ("allowed", allowed.collect::<Vec<_>>().join("; ")),
     ];
 
-    out.push_str("<section>\n<h2>Run</h2>\n<dl>\n");
-    for (name, value) in rows.iter().filter(|(_, value)| !value.is_empty()) {
-        let _ = writeln!(out, "<dt>{name}</dt><dd>{}</dd>", line(value));
-    }
-    out.push_str("</dl>\n");
-
-    let defaults = line(&defaults);
-    if !defaults.is_empty() {
-        let _ = writeln!(out, "<details><summary>other parameters</summary><p>{defaults}</p></details>");
-    }
-    out.push_str("</section>\n");
+    let defaults = one_line(&defaults);
+    let content = html! {
+        dl { "\n"
+            @for (name, value) in &rows {
+                @if !value.is_empty() { dt { (name) } dd { (one_line(value)) } "\n" }
+            }
+        } "\n"
+        @if !defaults.is_empty() { details { summary { "other parameters" } p { (defaults) } } "\n" }
+    };
+    section("Run", content)
 }
 
 /// Counts the steps by their result.
@@ -261,24 +253,25 @@ fn parameters(plan: &Plan, are_defaults: bool) -> String {
     params.join("; ")
 }
 
-fn causes(out: &mut String, all: &[&Cause]) {
+fn causes(all: &[&Cause]) -> Html {
     if all.is_empty() {
-        return;
+        return Html::default();
     }
-    out.push_str("<ul>\n");
-    for cause in all {
-        let _ = write!(out, "<li>{}", line(&cause.text));
-        causes(out, &cause.shown());
-        if !cause.hint.is_empty() {
-            let _ = write!(out, " <span class=\"hint\">hint: {}</span>", line(&cause.hint));
-        }
-        out.push_str("</li>\n");
+    html! {
+        ul { "\n"
+            @for cause in all {
+                li {
+                    (one_line(&cause.text))
+                    (causes(&cause.shown()))
+                    @if !cause.hint.is_empty() { " " span class="hint" { "hint: " (one_line(&cause.hint)) } }
+                } "\n"
+            }
+        } "\n"
     }
-    out.push_str("</ul>\n");
 }
 
 /// Draws one row for each node. It shows when steps were running, waiting, retried or undone.
-fn timeline(out: &mut String, plan: &Plan, history: &History) {
+fn timeline(plan: &Plan, history: &History) -> Html {
     let run = &history.summary;
     let mut rows: IndexMap<&str, Vec<(StepId, &StepSummary, &Period)>> = IndexMap::new();
     for (id, step) in &run.steps {
@@ -288,62 +281,75 @@ fn timeline(out: &mut String, plan: &Plan, history: &History) {
         }
     }
     if rows.is_empty() {
-        return;
+        return Html::default();
+    }
+    // Draw waits last, so that they are on top of the running steps.
+    for bars in rows.values_mut() {
+        bars.sort_by_key(|(_, _, period)| period.activity != Activity::Running);
     }
 
     let axis = Axis::of(run);
-    out.push_str("<section>\n<h2>Timeline</h2>\n");
-    legend(out, history, &axis);
-
-    out.push_str("<div class=\"timeline\">\n<div class=\"row axis\"><b></b><div>");
-    for at in axis.ticks() {
-        let _ = write!(out, "<span style=\"left:{:.2}%\">{}</span>", axis.position(at), history.clock(at));
-    }
-    out.push_str("</div></div>\n");
-
-    downtime::rows(out, history, &axis);
-    for (node, bars) in rows.iter_mut().take(MAX_ROWS) {
-        let _ = write!(out, "<div class=\"row\"><b>{}</b><div>", line(node));
-        background(out, history, &axis);
-        // Draw waits last, so that they are on top of the running steps.
-        bars.sort_by_key(|(_, _, period)| period.activity != Activity::Running);
-        for (id, step, period) in bars {
-            bar(out, &plan.step(*id).text, step, period, history, &axis);
-        }
-        out.push_str("</div></div>\n");
-    }
-    out.push_str("</div>\n");
-
-    if rows.len() > MAX_ROWS {
-        let _ = writeln!(out, "<p>{} more nodes are in the table.</p>", rows.len() - MAX_ROWS);
-    }
-    out.push_str("</section>\n");
+    let content = html! {
+        (legend(history, &axis))
+        div class="timeline" { "\n"
+            div class="row axis" {
+                b {}
+                div {
+                    @for at in axis.ticks() {
+                        span style=(format!("left:{:.2}%", axis.position(at))) { (history.clock(at)) }
+                    }
+                }
+            } "\n"
+            (downtime::rows(history, &axis))
+            @for (node, bars) in rows.iter().take(MAX_ROWS) {
+                div class="row" {
+                    b { (one_line(node)) }
+                    div {
+                        (background(history, &axis))
+                        @for (id, step, period) in bars { (bar(&plan.step(*id).text, step, period, history, &axis)) }
+                    }
+                } "\n"
+            }
+        } "\n"
+        @if rows.len() > MAX_ROWS { p { (rows.len() - MAX_ROWS) " more nodes are in the table." } "\n" }
+    };
+    section("Timeline", content)
 }
 
-fn legend(out: &mut String, history: &History, axis: &Axis) {
-    out.push_str("<p class=\"legend\">");
-    out.extend(include_str!("legend.html").lines());
-    out.push_str(downtime::legend(history));
-    if axis.short().next().is_some() {
-        out.push_str("<span><i class=\"quiet\"></i>idle period (shortened)</span>");
+fn legend(history: &History, axis: &Axis) -> Html {
+    let mut entries = vec![
+        ("changed", "changed"),
+        ("looked", "unchanged"),
+        ("failed", "failed"),
+        ("waits", "waiting"),
+        ("backs-off", "waiting to retry"),
+        ("takes-back", "undone"),
+        ("paused", "paused"),
+    ];
+    if !history.summary.downtime.periods.is_empty() {
+        entries.extend(downtime::LEGEND);
     }
-    out.push_str("</p>\n");
+    if axis.short().next().is_some() {
+        entries.push(("quiet", "idle period (shortened)"));
+    }
+    html! {
+        p class="legend" { @for (class, meaning) in entries { span { i class=(class) {} (meaning) } } } "\n"
+    }
 }
 
 /// Marks the shortened periods and the pauses in the row of a node.
-fn background(out: &mut String, history: &History, axis: &Axis) {
-    for (from, to) in axis.short() {
-        let place = axis.style(from, to, 2);
-        let time = took(to - from);
-        let _ = write!(out, "<i class=\"quiet\" style=\"{place}\" title=\"idle for {time}\"></i>");
-    }
-    for Pause { from, to, .. } in &history.pauses {
-        let place = axis.style(*from, to.unwrap_or(history.summary.end), 2);
-        let _ = write!(out, "<i class=\"paused\" style=\"{place}\"></i>");
+fn background(history: &History, axis: &Axis) -> Html {
+    html! {
+        @for (from, to) in axis.short() {
+            i class="quiet" style=(axis.style(from, to, 2)) title={ "idle for " (took(to - from)) } {}
+        }
+        @for pause in &history.pauses {
+            i class="paused" style=(axis.style(pause.from, pause.to.unwrap_or(history.summary.end), 2)) {}
+        }
     }
 }
 
-fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, history: &History, axis: &Axis) {
+fn bar(name: &str, step: &StepSummary, period: &Period, history: &History, axis: &Axis) -> Html {
     let (from, to) = (period.from, period.to.unwrap_or(history.summary.end));
     let (class, what) = match period.activity {
         Activity::Running if step.failed || step.failed_in(period) => ("failed", String::new()),
@@ -352,8 +358,9 @@ fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, histor
         Activity::BackingOff => ("backs-off", format!(" failed: {}", period.reason)),
         Activity::Undoing => ("takes-back", " is being undone".to_string()),
     };
-    let title = line(&format!("{name}{what} ({} from {})", took(history.work(period)), history.clock(from)));
-    let _ = write!(out, "<i class=\"{class}\" style=\"{}\" title=\"{title}\"></i>", axis.style(from, to, 3));
+    let title =
+        one_line(&format!("{name}{what} ({} from {})", took(history.work(period)), history.clock(from)));
+    html! { i class=(class) style=(axis.style(from, to, 3)) title=(title) {} }
 }
 
 /// Returns the class and the word for the result of a step.
@@ -370,29 +377,30 @@ fn result(step: &StepSummary) -> (&'static str, &'static str) {
     }
 }
 
-fn table(out: &mut String, title: &str, heads: &[&str], rows: Vec<Vec<String>>) {
+/// Renders a section with a table, if it has rows.
+fn table<const N: usize>(title: &str, heads: [&str; N], rows: &[[impl ToHtml; N]]) -> Html {
     if rows.is_empty() {
-        return;
+        return Html::default();
     }
 
     let class = title.split(' ').next().unwrap_or_default().to_lowercase();
-    // A browser repeats the head of a table on each printed page.
-    let _ = write!(
-        out,
-        "<section>\n<h2>{title}</h2>\n<div class=\"scroll\"><table class=\"t-{class}\">\n<thead><tr>"
-    );
-    let _ = writeln!(out, "<th>{}</th></tr></thead>\n<tbody>", heads.join("</th><th>"));
-    for row in rows {
-        let _ = writeln!(out, "<tr><td>{}</td></tr>", row.join("</td><td>"));
-    }
-    out.push_str("</tbody></table></div>\n</section>\n");
+    let content = html! {
+        div class="scroll" {
+            table class={ "t-" (class) } { "\n"
+                // A browser repeats the head of a table on each printed page.
+                thead { tr { @for head in heads { th { (head) } } } } "\n"
+                tbody { "\n" @for row in rows { tr { @for cell in row { td { (cell) } } } "\n" } }
+            }
+        } "\n"
+    };
+    section(title, content)
 }
 
 fn node(plan: &Plan, id: StepId) -> String {
-    line(plan.step(id).node.as_deref().unwrap_or("-"))
+    one_line(plan.step(id).node.as_deref().unwrap_or("-"))
 }
 
-fn steps(out: &mut String, plan: &Plan, history: &History, has_started: impl Fn(StepId) -> bool) {
+fn steps(plan: &Plan, history: &History, has_started: impl Fn(StepId) -> bool) -> Html {
     let mut rows = Vec::new();
     for (id, step) in &history.summary.steps {
         if !has_started(*id) {
@@ -402,43 +410,43 @@ fn steps(out: &mut String, plan: &Plan, history: &History, has_started: impl Fn(
         let (class, word) = result(step);
         let worked: u64 = step.periods_of(Activity::Running).map(|period| history.work(period)).sum();
         let waited: u64 = step.periods_of(Activity::Waiting).map(|period| history.work(period)).sum();
-        rows.push(vec![
-            step.periods.first().map_or(String::new(), |first| history.clock(first.from)),
-            node(plan, *id),
-            line(&plan.step(*id).text),
-            format!("<span class=\"how h-{class}\">{word}</span>"),
-            line(&step.outcome),
-            if step.periods.is_empty() { String::new() } else { took(worked) },
-            if waited >= 1000 { took(waited) } else { String::new() },
-            if step.attempts > 1 { step.attempts.to_string() } else { String::new() },
+        rows.push([
+            html! { @if let Some(first) = step.periods.first() { (history.clock(first.from)) } },
+            node(plan, *id).to_html(),
+            one_line(&plan.step(*id).text).to_html(),
+            html! { span class={ "how h-" (class) } { (word) } },
+            one_line(&step.outcome).to_html(),
+            html! { @if !step.periods.is_empty() { (took(worked)) } },
+            html! { @if waited >= 1000 { (took(waited)) } },
+            html! { @if step.attempts > 1 { (step.attempts) } },
         ]);
     }
-    table(out, "Steps", &["at", "node", "step", "result", "details", "took", "waited", "attempts"], rows);
+    table("Steps", ["at", "node", "step", "result", "details", "took", "waited", "attempts"], &rows)
 }
 
-fn waits(out: &mut String, plan: &Plan, history: &History) {
+fn waits(plan: &Plan, history: &History) -> Html {
     let mut rows = Vec::new();
     for (id, step) in &history.summary.steps {
         for wait in step.periods_of(Activity::Waiting).filter(|wait| history.work(wait) >= MIN_WAIT_MS) {
             let length = took(history.work(wait));
-            let name = line(&plan.step(*id).text);
-            rows.push(vec![history.clock(wait.from), length, node(plan, *id), name, line(&wait.reason)]);
+            let name = one_line(&plan.step(*id).text);
+            rows.push([history.clock(wait.from), length, node(plan, *id), name, one_line(&wait.reason)]);
         }
     }
-    table(out, "Waits", &["at", "for", "node", "step", "reason"], rows);
+    table("Waits", ["at", "for", "node", "step", "reason"], &rows)
 }
 
-fn pauses(out: &mut String, history: &History) {
+fn pauses(history: &History) -> Html {
     let mut rows = Vec::new();
     for pause in &history.pauses {
         let until = pause.to.map_or("ongoing".to_string(), |to| history.clock(to));
         let length = history.length(pause).map(took).unwrap_or_default();
-        rows.push(vec![history.clock(pause.from), until, length, line(&pause.why)]);
+        rows.push([history.clock(pause.from), until, length, one_line(&pause.why)]);
     }
-    table(out, "Pauses", &["from", "until", "for", "reason"], rows);
+    table("Pauses", ["from", "until", "for", "reason"], &rows)
 }
 
-fn failures(out: &mut String, plan: &Plan, history: &History) {
+fn failures(plan: &Plan, history: &History) -> Html {
     let mut rows = Vec::new();
     for (id, failed) in history.summary.failed_attempts() {
         let which = match failed.attempt {
@@ -447,50 +455,54 @@ fn failures(out: &mut String, plan: &Plan, history: &History) {
             Attempt::UndoRetried(attempt) => format!("undo attempt {attempt}"),
             Attempt::LastUndo => "final undo attempt".to_string(),
         };
-        let name = line(&plan.step(id).text);
-        let message = line(&chain(&failed.failure));
-        rows.push(vec![history.clock(failed.at), node(plan, id), name, which, message]);
+        let name = one_line(&plan.step(id).text);
+        let message = one_line(&chain(&failed.failure));
+        rows.push([history.clock(failed.at), node(plan, id), name, which, message]);
     }
-    table(out, "Failures", &["at", "node", "step", "attempt", "error"], rows);
+    table("Failures", ["at", "node", "step", "attempt", "error"], &rows)
 }
 
 /// Lists what the tests of nodes have found to be different after the changes.
-fn differences(out: &mut String, history: &History) {
+fn differences(history: &History) -> Html {
     let all = history.summary.differences.iter();
-    let rows = all.map(|(difference, node)| vec![line(node), line(difference)]).collect();
-    table(out, "Differences on nodes", &["first seen on", "difference"], rows);
+    let rows = Vec::from_iter(all.map(|(difference, node)| [one_line(node), one_line(difference)]));
+    table("Differences on nodes", ["first seen on", "difference"], &rows)
 }
 
 /// Lists each command that may have changed a host, and each write to the API. The list is long, so it is folded.
-fn commands(out: &mut String, saved: &RunRecord, history: &History) {
+fn commands(saved: &RunRecord, history: &History) -> Html {
     let mut rows = Vec::new();
     for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
         if let Event::CommandSent(sent) = event {
             let time = saved.recorded.time(index).map_or_else(|| clock(*at), |time| history.time(time));
             let user = if sent.root { "root" } else { "" };
-            let command = format!("<code>{}</code>", line(&sent.command));
-            rows.push(vec![time, line(sent.place()), user.to_string(), command, line(&sent.outcome())]);
+            let command = html! { code { (one_line(&sent.command)) } };
+            let [place, outcome] = [sent.place(), &sent.outcome()].map(|text| one_line(text).to_html());
+            rows.push([time.to_html(), place, user.to_html(), command, outcome]);
         }
     }
-    if !rows.is_empty() {
-        let _ = writeln!(out, "<details><summary>{}</summary>", count(rows.len(), "command"));
-        table(out, "Commands", &["at", "on", "as", "command", "result"], rows);
-        out.push_str("</details>\n");
+    html! {
+        @if !rows.is_empty() {
+            details {
+                summary { (count(rows.len(), "command")) } "\n"
+                (table("Commands", ["at", "on", "as", "command", "result"], &rows))
+            } "\n"
+        }
     }
 }
 
 /// Lists the decisions of users.
-fn decisions(out: &mut String, history: &History) {
+fn decisions(history: &History) -> Html {
     let mut rows = Vec::new();
     for RecordedDecision { at, what, about, by, why } in &history.summary.decisions {
         if *what != "paused" {
-            rows.push(vec![history.clock(*at), what.to_string(), line(about), line(by), line(why)]);
+            rows.push([history.clock(*at), what.to_string(), one_line(about), one_line(by), one_line(why)]);
         }
     }
-    table(out, "Decisions", &["at", "action", "subject", "by", "reason"], rows);
+    table("Decisions", ["at", "action", "subject", "by", "reason"], &rows)
 }
 
-/// Returns the log of the run, escaped for HTML.
+/// Returns the log of the run.
 fn log(saved: &RunRecord, history: &History) -> String {
     let mut reporter = Text::log(saved.exceptions());
     let mut out = String::new();
@@ -498,25 +510,36 @@ fn log(saved: &RunRecord, history: &History) -> String {
         let stamp = saved.recorded.time(index).map_or_else(|| clock(*at), |time| history.time(time));
         let lines = reporter.lines(saved.plan(), *at, &stamp, event);
         if !lines.is_empty() {
-            let _ = writeln!(out, "{}", text(&lines));
+            out += &printable(&lines);
+            out.push('\n');
         }
     }
     out
 }
 
 /// Returns the end of the page, with the log and the hashes.
-fn foot(saved: &RunRecord, log: &str) -> String {
+fn foot(saved: &RunRecord, log: &str) -> Html {
     let rows = [
         ("cluster UID", saved.stored.inventory.cluster.as_str()),
         ("plan", saved.stored.digest.as_str()),
         ("journal", saved.recorded.chain()),
         ("kup", env!("CARGO_PKG_VERSION")),
     ];
-    let mut hashes = String::new();
-    for (name, value) in rows.into_iter().filter(|(_, value)| !value.is_empty()) {
-        let _ = writeln!(hashes, "<dt>{name}</dt><dd><code>{}</code></dd>", line(value));
-    }
-
     let [events, records] = ["event", "record"].map(|noun| count(saved.recorded.events.len(), noun));
-    format!(include_str!("foot.html"), events = events, log = log, hashes = hashes, records = records)
+
+    let hashes = html! {
+        dl { "\n"
+            @for (name, value) in rows {
+                @if !value.is_empty() { dt { (name) } dd { code { (one_line(value)) } } "\n" }
+            }
+        } "\n"
+        p { "The journal is a hash chain of " (records) ". The hash above is that of its last record." } "\n"
+    };
+    html! {
+        section class="screen" { "\n"
+            h2 { "Log" } "\n"
+            details { summary { (events) } "\n" pre { (log) } } "\n"
+        } "\n"
+        (section("Hashes", hashes))
+    }
 }

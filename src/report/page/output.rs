@@ -1,19 +1,19 @@
 //! The output of each failed step, from the command log.
 
-use std::fmt::Write;
-
 use dsl::printed;
 use engine::plan::StepId;
 use indexmap::IndexMap;
+use maud::{Html, html};
 use operations::plan::names::step_name;
 use operations::record::run_record::RunRecord;
+use operations::{one_line, printable};
 use runtime::logs::{EntryKind, Reader};
 
-use super::{line, text};
+use super::section;
 use crate::report::logs::entry_text;
 
-/// Writes the section, if a step has failed.
-pub(super) fn of_failed_steps(out: &mut String, saved: &RunRecord) {
+/// Renders the section, if a step has failed.
+pub(super) fn of_failed_steps(saved: &RunRecord) -> Html {
     let mut failed: IndexMap<StepId, &str> = IndexMap::new();
     for (id, attempt) in saved.summary().failed_attempts() {
         if attempt.attempt.is_last() {
@@ -21,17 +21,15 @@ pub(super) fn of_failed_steps(out: &mut String, saved: &RunRecord) {
         }
     }
     if failed.is_empty() {
-        return;
+        return Html::default();
     }
 
-    out.push_str("<section>\n<h2>Output of failed steps</h2>\n");
+    let mut notices = Vec::new();
     let entries = Reader::new(saved.folder.path()).read_new().unwrap_or_else(|error| {
-        let _ = writeln!(out, "<p class=\"notice\">cannot read the log: {}</p>", line(&error.to_string()));
+        notices.push(format!("cannot read the log: {error}"));
         Vec::new()
     });
-    if let Some(gap) = entries.iter().find(|entry| entry.kind == EntryKind::Gap) {
-        let _ = writeln!(out, "<p class=\"notice\">{}</p>", line(&gap.text));
-    }
+    notices.extend(entries.iter().find(|entry| entry.kind == EntryKind::Gap).map(|gap| gap.text.clone()));
 
     let mut by_step: IndexMap<&str, Vec<String>> = IndexMap::new();
     for id in failed.keys() {
@@ -43,15 +41,16 @@ pub(super) fn of_failed_steps(out: &mut String, saved: &RunRecord) {
         }
     }
 
-    for ((id, last_lines), texts) in failed.iter().zip(by_step.values()) {
-        // Without a log, for example on another machine, the journal still has the last lines.
-        let output = if texts.is_empty() { last_lines.to_string() } else { texts.join("\n") };
-        let name = line(&step_name(saved.plan(), *id));
-        let _ = writeln!(
-            out,
-            "<details open><summary>{name}</summary>\n<pre class=\"output\">{}</pre></details>",
-            text(&output)
-        );
-    }
-    out.push_str("</section>\n");
+    let content = html! {
+        @for notice in &notices { p class="notice" { (one_line(notice)) } "\n" }
+        @for ((id, last_lines), texts) in failed.iter().zip(by_step.values()) {
+            // Without a log, for example on another machine, the journal still has the last lines.
+            @let output = if texts.is_empty() { last_lines.to_string() } else { texts.join("\n") };
+            details open {
+                summary { (one_line(&step_name(saved.plan(), *id))) } "\n"
+                pre class="output" { (printable(&output)) }
+            } "\n"
+        }
+    };
+    section("Output of failed steps", content)
 }

@@ -40,7 +40,7 @@ fn a_run_proposes_commands_for_its_own_simulated_cluster() {
     let hint = &format!(" --set gone=true --sim run:{}`", run_id(&kup));
     ran.prints(hint);
     for line in ["status", "why", "why --json", &format!("show {}", run_id(&kup)), "watch", "report"] {
-        let said = kup.run(line).exits(0).stdout.replace("&#39;", "'");
+        let said = kup.run(line).exits(0).stdout;
         assert!(said.contains(hint), "{line}: {said}");
     }
 }

@@ -47,7 +47,7 @@ fn rows() -> Vec<Row> {
 
 /// Returns the text of the first section of a page. A reader must not have to search in its log.
 fn top(page: &str) -> String {
-    let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#39;", "'"), ("&amp;", "&")];
+    let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&amp;", "&")];
     let section = page.split_once("<body>").unwrap().1.split_once("</section>").unwrap().0;
     entities.iter().fold(section.to_string(), |text, (entity, plain)| text.replace(entity, plain))
 }
