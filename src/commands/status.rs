@@ -1,5 +1,6 @@
 //! `kup status [RUN]`: prints the progress of a run, what it waits for, its failures and the next commands.
 
+use dsl::wording::and_more;
 use engine::event::Event;
 use engine::plan::StepId;
 use engine::problem::Accepted;
@@ -181,8 +182,8 @@ fn print_for_person(
     let warnings = warning_lines(saved).into_iter().map(|warning| format!("  {YELLOW}!{RESET} {warning}"));
     for lines in [active_kinds(run), warnings.collect()] {
         rows.extend(lines.iter().take(MOST_LINES).map(|line| layout.line(line)));
-        if lines.len() > MOST_LINES {
-            rows.push(format!("  and {} more; see `kup status --verbose`", lines.len() - MOST_LINES));
+        if let Some(more) = and_more(lines.len(), MOST_LINES) {
+            rows.push(format!("  {more}; see `kup status --verbose`"));
         }
     }
     rows.extend(failure_rows(saved, layout, true));

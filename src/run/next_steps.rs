@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use dsl::wording::and_more;
 use engine::event::{Event, HookEnd};
 use engine::stop::StopCause;
 use engine::version_skew::versioned;
@@ -158,9 +159,7 @@ fn without_repeats(lines: Vec<String>) -> Vec<String> {
     for alike in lines.chunk_by(|one, other| heading(one) == heading(other)) {
         let shown = if alike.len() > MOST_ALIKE { MOST_ALIKE - 1 } else { alike.len() };
         kept.extend_from_slice(&alike[..shown]);
-        if shown < alike.len() {
-            kept.push(format!("  and {} more; see `kup status --verbose`", alike.len() - shown));
-        }
+        kept.extend(and_more(alike.len(), shown).map(|more| format!("  {more}; see `kup status --verbose`")));
     }
     kept
 }

@@ -1,5 +1,6 @@
 //! One issue of a plan: a blocker, a warning or a note. Every check returns this type.
 
+use dsl::wording::and_more;
 use engine::law::Violation;
 use engine::plan::{Plan, StepId};
 use engine::problem::{Advice, Failure, Finding};
@@ -190,9 +191,7 @@ impl PlanIssue {
         let shown = if standing_out == 0 { FEW_ENTRIES } else { standing_out }.min(most);
 
         let mut lines: Vec<String> = self.entries.iter().take(shown).map(Affected::line).collect();
-        if self.entries.len() > shown {
-            lines.push(format!("and {} more", self.entries.len() - shown));
-        }
+        lines.extend(and_more(self.entries.len(), shown));
         lines
     }
 }

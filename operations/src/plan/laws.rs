@@ -3,6 +3,7 @@
 
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::source::Sources;
+use dsl::wording::first_of;
 use engine::law::{self, Law, Violation};
 use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexSet;
@@ -70,18 +71,12 @@ pub fn notes(plan: &Plan, sources: &Sources) -> Vec<String> {
         format!("{}:{line}", one_line(&file))
     };
     if !unjudged.is_empty() {
-        let lines = shortened(unjudged.iter().map(line), LISTED);
+        let lines = first_of(&Vec::from_iter(unjudged.iter().map(line)), LISTED);
         notes.push(format!(
             "safety rules cannot verify arbitrary commands: {lines}; test them against faults with `kup rehearse`"
         ));
     }
     notes
-}
-
-/// Lists at most `most` items, and counts the others: `a, b, 3 more`.
-pub fn shortened(items: impl ExactSizeIterator<Item = String>, most: usize) -> String {
-    let more = (items.len() > most).then(|| format!("{} more", items.len() - most));
-    items.take(most).chain(more).collect::<Vec<String>>().join(", ")
 }
 
 /// Returns the label and the text of a hint of a diagnostic, if it describes a broken law: `schedule: w1: drain`.

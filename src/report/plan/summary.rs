@@ -2,6 +2,7 @@
 //! summary has every warning and note too, but shortens the lists of nodes and workloads.
 
 use dsl::value::Value;
+use dsl::wording::and_more;
 use engine::inventory::Inventory;
 use engine::plan;
 use indexmap::IndexSet;
@@ -118,7 +119,7 @@ impl PlanView<'_> {
         rows: usize,
     ) -> String {
         if depth >= Depth::Details {
-            return format!("{text}{}", one_line(&stdlib::verb::first_of(names, MOST_WORKLOADS)));
+            return format!("{text}{}", one_line(&dsl::wording::first_of(names, MOST_WORKLOADS)));
         }
         with_names(self.layout, taken, text, names, rows)
     }
@@ -345,8 +346,8 @@ pub(super) fn with_names(layout: Layout, taken: usize, text: &str, names: &[Stri
         let named: Vec<String> =
             names[..number].iter().map(|name| layout.shorten(&one_line(name), width)).collect();
         line = format!("{text}{}", named.join(", "));
-        if number < names.len() {
-            line += &format!(" and {} more", names.len() - number);
+        if let Some(more) = and_more(names.len(), number) {
+            line += &format!(" {more}");
         }
         if column.wrap("", &line).split('\n').count() <= most {
             break;

@@ -1,9 +1,9 @@
 //! The verdict of the checks and its reasons, for people.
 
+use dsl::wording::first_of;
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::issue::Topic;
-use operations::plan::laws;
 use operations::plan::verdict::PlanIssues;
 
 use crate::style::{GREEN, RED, RESET, YELLOW};
@@ -20,7 +20,7 @@ pub(crate) fn verdict_line(issues: &PlanIssues) -> String {
     }
 
     let names: IndexSet<String> = reasons.iter().map(|reason| one_line(&reason.about)).collect();
-    let names = laws::shortened(names.into_iter(), NAMED);
+    let names = first_of(&Vec::from_iter(names), NAMED);
     let because = if reasons.is_empty() { "" } else { ": " };
     format!("preflight: {}{}{RESET}{because}{names}", color(issues), issues.verdict())
 }
@@ -64,7 +64,7 @@ mod tests {
         assert_eq!(warned.0, "ready_with_warnings");
         assert_eq!(warned.1, "preflight: ready with warnings: check etcd, check flags");
         let blocked = verdict(&["a", "b", "c", "d", "e"], &["f"], 1);
-        assert_eq!(blocked, ("not_ready", "preflight: not ready: a, b, c, 2 more".to_string()));
+        assert_eq!(blocked, ("not_ready", "preflight: not ready: a, b, c and 2 more".to_string()));
         let fails_now = verdict(&[], &["check etcd", "check flags"], 1);
         assert_eq!(fails_now.0, "ready_with_warnings");
         assert_eq!(fails_now.1, "preflight: not ready yet; checked again during the run: check etcd");

@@ -20,6 +20,7 @@ use self::risks::{Kind, NAME_DIGITS, Risk, risks};
 use crate::plan::estimate::rounded;
 use crate::plan::review::PlanReview;
 use crate::{Error, Exit, Result};
+use dsl::wording::and_more;
 
 const MINUTE: u64 = 60_000;
 
@@ -90,9 +91,9 @@ impl Reviewed {
     /// Fails if the forecast of a plan is worse than this one. `plan_command` shows the plan.
     pub fn must_cover(&self, review: &PlanReview, plan_command: &str) -> Result<()> {
         let mut worse = self.worse(&risks(&review.forecast.drains));
-        if worse.len() > MOST_DESCRIBED {
-            let more = worse.split_off(MOST_DESCRIBED).len();
-            worse.push(format!("and {more} more"));
+        if let Some(more) = and_more(worse.len(), MOST_DESCRIBED) {
+            worse.truncate(MOST_DESCRIBED);
+            worse.push(more);
         }
 
         // 0 means that the review had no upper limit.
