@@ -80,6 +80,7 @@ fn changed(of: &Expr, field: &str, env: &Env<'_>) -> Option<bool> {
 /// Evaluates an expression like [`eval`], but does not copy a value that exists already, such as an argument.
 pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Diagnostic> {
     let existing = |value: &'e Value| convert(Cow::Borrowed(value), &expr.ty, expr);
+
     let value = match &expr.kind {
         ExprKind::Literal(value) => return existing(value),
         ExprKind::Reading(of) => return convert(eval_ref(of, env)?, &expr.ty, expr),
@@ -89,6 +90,7 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
             }
             return convert(eval_ref(later, env)?, &expr.ty, expr);
         }
+
         ExprKind::Param(id) => return existing(slot(env.params, *id, expr)?),
         ExprKind::Local(id) => return existing(slot(env.locals, *id, expr)?),
         ExprKind::Result(step, _) => env.facts.result(*step).ok_or_else(|| not_yet(expr))?,
@@ -100,6 +102,7 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
             }
             Cow::Owned(_) => return Err(not_yet(expr)),
         },
+
         ExprKind::Here => match env.here {
             Some(node) => Value::Node(node.to_string()),
             None if matches!(expr.ty, Type::Optional(_)) => Value::None,
@@ -115,6 +118,7 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
             Value::Node(node) => env.facts.fact(node, fact).unwrap_or(Value::None),
             _ => Value::None,
         },
+
         ExprKind::Call(func, args) => call(*func, args, expr, env)?,
         ExprKind::Not(of) => Value::Bool(!truth(of, env)?),
         ExprKind::Binary(op, left, right) => binary(*op, left, right, expr, env)?,
@@ -126,6 +130,7 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
             }
             Value::Text(text)
         }
+
         ExprKind::List(items) => Value::List(items.iter().map(|i| eval(i, env)).collect::<Result<_, _>>()?),
         ExprKind::Record(fields) => {
             let field = |(name, of): &(String, Expr)| Ok((name.clone(), eval(of, env)?));
@@ -141,6 +146,7 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
             Value::Nodes(kept)
         }
     };
+
     convert(Cow::Owned(value), &expr.ty, expr)
 }
 
@@ -250,6 +256,7 @@ fn hidden_apiserver(node: &Expr, fact: &str, env: &Env<'_>) -> Option<Value> {
 fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<Value, Diagnostic> {
     let fact = |node: &str, fact: &str| env.facts.fact(node, fact);
     let value = eval_ref(arg, env)?;
+
     Ok(match func {
         Func::First => {
             let first = match &*value {
@@ -271,8 +278,10 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
             Value::List(items) => items.len() as i64,
             _ => 0,
         }),
+
         // The conversion to the type of the call does the work.
         Func::Minor => value.into_owned(),
+
         // Prefer the node group of the cloud provider. The label `pool` can be set by users to any value.
         Func::Pools => groups(names(value.into_owned()), |node| {
             Ok(fact(node, "group").or_else(|| fact(node, "pool")).unwrap_or(Value::None))
@@ -280,6 +289,7 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
         Func::Zones => {
             groups(names(value.into_owned()), |node| Ok(fact(node, "zone").unwrap_or(Value::None)))?
         }
+
         Func::Bare => match &*value {
             Value::Version(version) => Value::Text(version.bare()),
             _ => Value::None,
@@ -291,8 +301,10 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
             }
             _ => Value::None,
         },
+
         // They can have several arguments, and are evaluated above.
         Func::Groups | Func::Nodes | Func::Contains | Func::ForNode | Func::Join => Value::None,
+
         Func::Hops => match &*value {
             Value::Version(to) => {
                 let hops = env.facts.hops(to).map_err(|why| Problem::NoUpgradePath(&why).at(expr.span))?;
@@ -300,11 +312,13 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
             }
             _ => Value::List(Vec::new()),
         },
+
         Func::Env | Func::File | Func::Command => {
             let text = value.as_text().unwrap_or_default().to_string();
             let is_empty = || Problem::OutOfRange("the secret's source is empty").at(arg.span);
             Value::Secret(Secret::of(func.entry().name, text).ok_or_else(is_empty)?)
         }
+
         Func::Label => match (env.it, value.as_text()) {
             (Some(node), Some(key)) => Value::Text(env.facts.label(node, key).unwrap_or_default()),
             _ => Value::None,

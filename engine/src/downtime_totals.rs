@@ -138,6 +138,7 @@ impl Downtime {
     /// Adds an event of the run.
     pub fn add(&mut self, at: u64, event: &Event) {
         self.end = at;
+
         match event {
             // The clock of a run stops while kup is suspended.
             Event::Measured(Measured { of, .. }) if of == KUP => self.gaps += 1,
@@ -154,6 +155,7 @@ impl Downtime {
                 }
                 periods.push(StatePeriod { state, from, to: None });
             }
+
             Event::WorkloadsNoted(noted) => {
                 for name in &noted.lost_jobs {
                     *self.lost_jobs.entry(name.clone()).or_default() += 1;
@@ -165,6 +167,7 @@ impl Downtime {
                     self.history.insert(name.clone(), history.clone());
                 }
             }
+
             Event::ClusterChecked(checked) if !checked.inherited => {
                 for (name, fact) in checked.baseline.iter().filter_map(|facts| facts.get(WORKLOAD)).flatten()
                 {
@@ -179,12 +182,14 @@ impl Downtime {
             Event::StepFailed { failure, .. } if failure.is_regression => {
                 self.regressed.extend(failure.findings.iter().flat_map(|finding| finding.places.clone()));
             }
+
             Event::RunFinished { .. } => self.end_all(at),
             // After a crash, nothing is known about the time after the last event.
             Event::RunResumed { .. } => {
                 self.gaps += 1;
                 self.end_all(self.last_seen);
             }
+
             // A person can decide while no kup executes the run.
             Event::StepWaived { .. }
             | Event::NodeExcluded { .. }
@@ -201,6 +206,7 @@ impl Downtime {
             | Event::Stopping { .. } => return,
             _ => {}
         }
+
         self.last_seen = at;
     }
 

@@ -103,6 +103,7 @@ impl NodeTestNotes {
     pub fn add(&mut self, plan: &Plan, event: &Event) {
         self.cluster.add(plan, event);
         self.follow_failures(plan, event);
+
         match event {
             Event::NodeTested(tested) => {
                 self.shown.extend(tested.differences.iter().cloned());
@@ -110,6 +111,7 @@ impl NodeTestNotes {
                     self.before.entry(tested.node.clone()).or_default().facts = facts.clone();
                 }
             }
+
             Event::StepSkipped { step, .. } if plan.step(*step).maybe && plan.step(*step).is_custom() => {
                 self.untaken.insert(*step);
             }
@@ -121,6 +123,7 @@ impl NodeTestNotes {
                 }
             }
             Event::StepDone { step, .. } => self.step_done(plan, *step),
+
             Event::UndoStarted { step, .. } => {
                 if let Some(node) = service::kept_out(plan.step(*step))
                     && let Some(facts) = self.for_rollback.get(node)
@@ -143,6 +146,7 @@ impl NodeTestNotes {
                     self.before.remove(node);
                 }
             }
+
             // A rollback can still return a node that was left out, and tests it first.
             Event::StepSkipped { step, .. } => {
                 if let Some(node) =
@@ -159,6 +163,7 @@ impl NodeTestNotes {
                     before.has_failed = true;
                 }
             }
+
             Event::NodeExcluded { node, .. } => drop(self.excluded.insert(node.clone())),
             // The wait can take days, so a node that is still unchanged is tested again afterwards.
             Event::WindowAwaited { .. } => self.before.retain(|_, before| before.has_begun),

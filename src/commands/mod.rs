@@ -66,22 +66,26 @@ fn dispatch(cli: &Cli, command: Command) -> Result<Exit> {
     match command {
         Command::Upgrade(args) => upgrade::upgrade(cli, args),
         Command::Hosts(args) => hosts::hosts(cli, &args),
+
         Command::Check(args) => check::check(cli.console, &args),
         Command::CheckApis { paths, to } => check_apis::check_apis(cli.console, &paths, to.as_deref()),
         Command::Fmt { paths, check } => fmt::fmt(cli.console, &paths, check),
         Command::New(args) => new::new(cli, &args),
+
         Command::Add { source, name } => add::add(cli.console, &source, name.as_deref()),
         Command::Update(args) => update::update(cli.console, &args),
         Command::Remove { name, yes } => update::remove(cli.console, &name, yes),
         Command::Tables { source: Some(source), yes, .. } => add::add_tables(cli.console, &source, yes),
         Command::Tables { write: Some(folder), .. } => add::write_tables(cli.console, &folder),
         Command::Tables { .. } => add::list_tables(cli.console),
+
         Command::Plan { args, form, untrusted } => match args.job()? {
             Job::Upgrade(version) => upgrade::plan(cli, &version, &form, untrusted),
             Job::Playbook(options) => plan::plan(cli, &options, &form, untrusted, Connector::new(true)),
         },
         Command::Rehearse(args) => rehearse::rehearse(cli, &args),
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),
+
         Command::Run(command) => match command.args.job()? {
             Job::Upgrade(version) => upgrade::run(cli, &version, command),
             Job::Playbook(_) => run::run(cli, Connector::new(!command.yes), &command.into()),
@@ -96,12 +100,14 @@ fn dispatch(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Rollback { run, node: None, step: None, why, unreachable, yes } => {
             rollback::rollback(cli, run.as_deref(), why.as_deref(), unreachable, yes)
         }
+
         Command::Pause { run, why } => control::pause(cli, run.as_deref(), why.as_deref()),
         Command::Abort { run, why, yes } => control::abort(cli, run.as_deref(), &why, yes),
         Command::Skip { step, run, why } => control::skip(cli, &step, run.as_deref(), &why),
         Command::Retry { step, run, why } => control::retry(cli, &step, run.as_deref(), why.as_deref()),
         Command::Takeover { run, force, yes } => resume::takeover(cli, run.as_deref(), force, yes),
         Command::Approve(args) => approve::approve(cli, &args),
+
         Command::Status { run } => status::status(cli, run.as_deref()),
         Command::Why { words } => why::why(cli, &words),
         Command::Logs { words, follow } => logs::logs(cli, &words, follow),
@@ -110,10 +116,12 @@ fn dispatch(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Watch { run, web: true, port } => watch::watch_web(cli, run.as_deref(), port),
         Command::Show { run } => show::show(cli, run.as_deref()),
         Command::Runs { action } => runs::runs(cli, action),
+
         Command::Test { paths, path, with, update } => test::test(cli, &paths, &path, &with, update),
         Command::Doc { words, source, site } => doc::doc(cli, &words, source, site.as_deref()),
         Command::Fleet { action } => fleet::fleet(cli, &action),
         Command::Rbac { args, user } => rbac::rbac(cli, &args, &user),
+
         Command::Explain { code } => explain::explain(cli.console, code.as_deref()),
         Command::Completion { shell } => completion::completion(cli.console, shell),
         Command::Man { folder } => man::man(&folder),

@@ -18,6 +18,7 @@ impl Listener for Console {
         match notice {
             Notice::Error(error) => self.error(error),
             Notice::Diagnostics { sources, found } => self.diagnostics(sources, found),
+
             Notice::Tables(tables) => self.tables(tables),
             Notice::StoredTableUnusable { why } => {
                 self.warn_always(&format!("{why}; the run continues with this kup's data tables"))
@@ -28,6 +29,7 @@ impl Listener for Console {
             Notice::TablesChanged => {
                 self.note("the data tables have changed; the run keeps the ones it started with")
             }
+
             Notice::LastRunIsSimulated { real_run, cluster } => {
                 self.note(&format!("this run is simulated; the last real run is {real_run} on {cluster}"))
             }
@@ -50,6 +52,7 @@ impl Listener for Console {
             Notice::UnreadableRunKept { run } => {
                 self.say(&format!("{}: cannot be read, so it was kept", printable(run)))
             }
+
             Notice::WaitsForSecrets { why } => self.alarm(&one_line(why)),
             Notice::RequestIgnored { why } => {
                 self.alarm(&format!("ignored a command from another machine: {}", one_line(why)))
@@ -57,6 +60,7 @@ impl Listener for Console {
             Notice::RequestKept => {
                 self.say("no kup process is executing this run; the next `kup run --key` will apply this request")
             }
+
             Notice::SshWarning { text } => self.warn(text),
             Notice::PasswordNeeded { nodes } => self.alarm(&self.layout().wrap(
                 "",
@@ -66,6 +70,7 @@ impl Listener for Console {
                 ),
             )),
             Notice::WrongPassword => self.alarm("sudo rejected the password, try again"),
+
             Notice::UnusedAnswer { line } => {
                 self.warn(&format!("the answer for `{line}` matches no command in the plan"))
             }
@@ -83,6 +88,7 @@ impl Listener for Console {
             Notice::BrokenLaw { sentence } => {
                 self.alarm(&format!("{RED}safety rule violated{RESET}: {}", one_line(sentence)))
             }
+
             Notice::Leftovers { lines, command, is_over } => {
                 for line in lines {
                     self.warn_always(&format!("left behind: {line}"));
@@ -95,6 +101,7 @@ impl Listener for Console {
                     None => {}
                 }
             }
+
             Notice::Reconnecting { cluster } => self.say(&format!("cluster: {cluster}")),
             Notice::StoredOptionsUsed { options } => {
                 self.note(&one_line(&format!("using the run's options: {}", options.join(" "))))
@@ -106,6 +113,7 @@ impl Listener for Console {
             Notice::NewAddress { node, address } => {
                 self.note(&one_line(&format!("{node} has a new address: {address}")))
             }
+
             Notice::LaterRun { text } => self.warn_always(&format!("since this run started, {text}")),
             Notice::LaterRunsUnknown { why } => {
                 self.warn_always(&format!("cannot check the cluster for later runs from other machines: {why}"))
@@ -113,6 +121,7 @@ impl Listener for Console {
             Notice::SkewUnknown { why } => {
                 self.warn_always(&one_line(&format!("rolling back without a version skew check: {why}")))
             }
+
             Notice::WaitsForLock { why } => self.say(&one_line(why)),
             Notice::LockLost { to } => {
                 self.alarm(&format!("the cluster lock was taken over by {}", printable(to)))
@@ -122,6 +131,7 @@ impl Listener for Console {
                 one_line(question),
                 one_line(key)
             )),
+
             Notice::LogsIncomplete { why } => {
                 self.warn(&format!("this run's logs are incomplete: {why}"))
             }
@@ -131,6 +141,7 @@ impl Listener for Console {
             Notice::NoSocketForPause { why } => {
                 self.say(&format!("other commands cannot reach this process: {why}"))
             }
+
             Notice::TelemetryFailed { why } => self.warn(&format!("OpenTelemetry: {why}")),
             Notice::SimulationDoesNotNotify => {
                 self.say("the cluster is simulated, so no alerts are silenced and no owners are notified")
@@ -147,6 +158,7 @@ impl Listener for Console {
             Notice::OwnersNotFound { node, why } => {
                 self.warn_always(&format!("the owners of the pods on {node} were not notified: {why}"))
             }
+
             Notice::NoWindowParameter => self
                 .warn("the playbook has no `window` parameter, so a run continues after its window closes"),
             Notice::ExtensionsExcluded(paths) => {
@@ -157,6 +169,7 @@ impl Listener for Console {
             Notice::ReleasesUnreadable { file, why } => {
                 self.warn_always(&format!("cannot read `{file}` from `releases`: {why}"))
             }
+
             Notice::GateWritten { file, version } => {
                 self.say(&format!("wrote `open = \"{version}\"` to `{}`; commit it", file.display()))
             }

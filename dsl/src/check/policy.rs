@@ -25,6 +25,7 @@ impl<'a> Checker<'a> {
         let mut around = Around::default();
         let mut temporary = Around::default();
         let own_result = frame.own_result.take();
+
         for line in lines {
             // Store the value of the line, and find out whether an earlier line has set it.
             let is_repeated = match &line.kind {
@@ -32,6 +33,7 @@ impl<'a> Checker<'a> {
                 PolicyKind::Retry(times, backoff) => {
                     policy.retry.replace(self.retry(*times, *backoff)).is_some()
                 }
+
                 PolicyKind::Undo(block) => {
                     policy.undo.replace(self.undo(frame, block, own_result.clone())).is_some()
                 }
@@ -45,6 +47,7 @@ impl<'a> Checker<'a> {
                     self.report(Problem::MisplacedHandler, line.span);
                     false
                 }
+
                 PolicyKind::Name(text) => {
                     let text = self.expr(frame, text, Some(&Type::Text));
                     let text = self.keep(text);
@@ -62,6 +65,7 @@ impl<'a> Checker<'a> {
                     std::mem::replace(&mut policy.window, window).is_some()
                 }
                 PolicyKind::Long => std::mem::replace(&mut policy.long, true),
+
                 PolicyKind::Hosts(hosts) => {
                     self.add_hosts(&mut policy, hosts, line.span);
                     false
@@ -74,10 +78,12 @@ impl<'a> Checker<'a> {
                     is_allowed_already
                 }
             };
+
             if is_repeated {
                 self.duplicate_line("policy", line.span);
             }
         }
+
         around.enclose(temporary);
         (policy, around)
     }

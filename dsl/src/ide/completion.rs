@@ -66,6 +66,7 @@ impl Analysis {
         let text = self.text();
         let (context, start) = context(text, byte);
         let mut list = List { start, all: Vec::new() };
+
         match context {
             Context::Nothing => {}
             Context::Keywords(words) => list.keywords(words),
@@ -75,11 +76,13 @@ impl Analysis {
                     list.add(name, CompletionKind::Type, &ty.example(), "");
                 }
             }
+
             Context::Stage => self.stages(&mut list),
             Context::EarlierStage => {
                 self.stages(&mut list);
                 list.keywords(&["start"]);
             }
+
             Context::Fact(of) => match of.and_then(|name| self.variable_type(name, byte)) {
                 Some(Type::Record(fields)) => {
                     for (name, ty) in fields {
@@ -88,6 +91,7 @@ impl Analysis {
                 }
                 Some(_) | None => list.facts(),
             },
+
             Context::Statement(block) => self.statements(&mut list, block),
             Context::Expectation => {
                 list.keywords(&EXPECTED);
@@ -97,6 +101,7 @@ impl Analysis {
                 list.keywords(&["outage", "canary", "control_plane", "workers", "stage"]);
                 self.verbs(&mut list, "", may_be_step);
             }
+
             Context::Setting => {
                 for param in self.model.params.iter().filter(|param| param.definition.is_none()) {
                     let doc = self.describe(Meaning::Param(param.id), &param.name).unwrap_or_default();
@@ -109,6 +114,7 @@ impl Analysis {
                     list.add(&format!("{name}="), CompletionKind::Argument, &ty.to_string(), doc);
                 }
             }
+
             Context::Step { begin, words, verb } => {
                 if verb == words.len() {
                     list.start = begin;
@@ -127,6 +133,7 @@ impl Analysis {
                 self.values(&mut list, byte, expected.as_ref(), in_where);
             }
         }
+
         list.all
     }
 

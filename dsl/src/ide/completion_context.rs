@@ -167,12 +167,14 @@ fn context_after<'t>(
     let mut brackets = 0usize;
     // The start of each open record in the current statement.
     let mut records: Vec<usize> = Vec::new();
+
     for (i, token) in all.iter().enumerate() {
         // A line that starts with `name=` continues the statement.
         let is_argument = token.kind == Kind::Word && all.get(i + 1).is_some_and(|next| next.is("="));
         if token.breaks > 0 && brackets == 0 && !is_argument {
             from = i;
         }
+
         match token.text {
             "{" if begins_record(&all[..i]) || (!heads.is_empty() && i > from && all[i - 1].is("gives")) => {
                 brackets += 1;
@@ -200,10 +202,12 @@ fn context_after<'t>(
             _ => {}
         }
     }
+
     if let Some(record) = records.last() {
         let is_type = all[from].is("let") && !all[from..].iter().any(|token| token.is("="));
         return if is_type { binding(&all[from..]) } else { field(&all[*record..]) };
     }
+
     let line: &[Token<'t>] = if is_new_line && brackets == 0 { &[] } else { &all[from..] };
     match heads.last() {
         None => item(text, begin, line, start),

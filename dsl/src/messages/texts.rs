@@ -13,6 +13,7 @@ impl Problem<'_> {
     pub(crate) fn of_file(self) -> Diagnostic {
         match self {
             Problem::Consequence => error("", "this is a consequence of another error"),
+
             // K01: syntax
             Problem::Expected { expected, found } => {
                 let problem = error(code::K0101, format!("expected {expected}, found {found}"))
@@ -121,6 +122,7 @@ impl Problem<'_> {
                 .hint("start with `playbook \"what it does\"` and a `stage`"),
             Problem::Unreadable { path, why } => error(code::K0116, format!("cannot read `{path}`: {why}"))
                 .hint("check the path and the file's permissions"),
+
             // K02: names
             Problem::UnknownVerb(verb) => error(code::K0201, format!("unknown verb `{verb}`"))
                 .label("no such verb")
@@ -219,6 +221,7 @@ impl Problem<'_> {
                     .label("the fact, not the parameter or variable")
                     .hint(format!("rename the parameter, for example to `only_{name}`"))
             }
+
             // K03: types
             Problem::WrongType { expected, found, example } => {
                 let problem = error(code::K0301, format!("expected {expected}, found {found}"))
@@ -330,6 +333,7 @@ impl Problem<'_> {
             Problem::NotLiteral(what) => {
                 error(code::K0317, format!("{what} must be a literal")).label("not a literal")
             }
+
             // K04: structure
             Problem::NoPlaybook => {
                 error(code::K0401, "this file has no `playbook`, so it is a module and cannot run")
@@ -461,6 +465,7 @@ impl Problem<'_> {
                     .label("not allowed here")
                     .hint("move it to the top of a stage or `each` block")
             }
+
             // K05: tests
             Problem::NothingToTest => {
                 error(code::K0501, "this test has no steps, and the file has no playbook")
@@ -486,6 +491,7 @@ impl Problem<'_> {
             Problem::AbsentVerb(verb) => warning(code::K0506, format!("the test has no step `{verb}`"))
                 .label("no such step")
                 .hint(format!("to assert that there is no such step, write `expect no {verb}`")),
+
             // K07: scripts and hooks
             Problem::InvalidScript(why) => {
                 error(code::K0701, format!("invalid script: {why}")).label("in this script")
@@ -509,6 +515,7 @@ impl Problem<'_> {
                     .label("not read-only")
                     .hint("kup calls this task again before each lane, so it must be read-only")
             }
+
             // K09: settings and attachments
             Problem::NoMatch { text, playbook, hint } => {
                 error(code::K0901, format!("`{text}` matches nothing in {playbook}"))
@@ -580,6 +587,7 @@ impl Problem<'_> {
                     .label("this closes the cycle")
                     .hint("give one of them a value that does not depend on the others")
             }
+
             // K10: lints
             Problem::HiddenName { name, what } => {
                 warning(code::K1001, format!("`{name}` shadows {what} `{name}`"))

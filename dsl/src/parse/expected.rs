@@ -43,6 +43,7 @@ fn name(rule: Rule) -> &'static str {
         | Rule::a_value => "a value",
         Rule::an_argument | Rule::named => "an argument",
         Rule::step | Rule::undo_step => "a step",
+
         Rule::a_open | Rule::block => "`{`",
         Rule::a_line_end => "the end of the line",
         Rule::a_colon => "`:`",
@@ -53,6 +54,7 @@ fn name(rule: Rule) -> &'static str {
         Rule::a_close => "`)`",
         Rule::a_close_list => "`]`",
         Rule::optional => "`?`",
+
         Rule::fact => "a fact",
         Rule::range => "`..`",
         Rule::type_words | Rule::list_type | Rule::record_type | Rule::type_ref => "a type",
@@ -60,6 +62,7 @@ fn name(rule: Rule) -> &'static str {
         Rule::field_type => "a field `name: type`",
         Rule::field_value => "a field `name: value`",
         Rule::param => "a parameter `name: type`",
+
         Rule::a_in => "`in`",
         Rule::a_by => "`by`",
         Rule::a_if | Rule::condition => "`if`",
@@ -72,6 +75,7 @@ fn name(rule: Rule) -> &'static str {
         Rule::backoff => "`backoff`",
         Rule::event => "an event such as `failure`",
         Rule::claim => "a fact such as `drained(node)`",
+
         Rule::test_block => "`{`",
         Rule::a_sim | Rule::sim_hosts => "`sim(` or `hosts(`",
         Rule::shape => "a cluster such as `3+5@v1.33.4`",
@@ -88,6 +92,7 @@ fn name(rule: Rule) -> &'static str {
         Rule::step_word => "`ran`, `skipped`, `failed` or `undone`",
         Rule::itself => "`itself`",
         Rule::none => "`none`",
+
         Rule::compare_op | Rule::sum_op | Rule::and_op | Rule::or_op | Rule::where_op => "an operator",
         // Most rules of the grammar mean nothing to a user.
         _ => OTHER,

@@ -67,6 +67,7 @@ impl Func {
                 result: Type::Number,
                 doc: "`count(set)`: the number of items in a set or list",
             },
+
             Func::Minor => Function {
                 name: "minor",
                 takes: "one version",
@@ -96,6 +97,7 @@ impl Func {
                 result: Type::Version,
                 doc: "`first_patch(minor)`: the first release of a minor version, such as `v1.37.0`",
             },
+
             Func::Nodes => Function {
                 name: "nodes",
                 takes: "quoted node names",
@@ -125,6 +127,7 @@ impl Func {
                 doc: "`groups(nodes, label(\"rack\"))`: the nodes grouped by a label or fact; each \
                 group has `name` and `nodes`",
             },
+
             Func::Hops => Function {
                 name: "hops",
                 takes: "the target version",
@@ -139,6 +142,7 @@ impl Func {
                       whether it is the `first` or the `last` one, and whether the `kubelets` are \
                       upgraded too",
             },
+
             Func::Env => Function {
                 name: "env",
                 takes: "a quoted variable name",
@@ -160,6 +164,7 @@ impl Func {
                 result: Type::Secret,
                 doc: "`command(\"LINE\")`: a secret read from a local command's output",
             },
+
             Func::Contains => Function {
                 name: "contains",
                 takes: "a string and a substring",

@@ -54,6 +54,7 @@ impl OutOfService {
             Event::StepWaiting { step, reason, .. } if reason.awaited == Some(Awaited::AnotherDrain) => {
                 self.take_out(undo_needs_drained(plan.step(*step)), at, Cause::AnotherDrain);
             }
+
             Event::StepDone { step, .. } => {
                 let what = plan.step(*step);
                 if let Some(node) = returned(what) {
@@ -73,8 +74,10 @@ impl OutOfService {
             Event::StepFailed { step, .. }
             | Event::StepSkipped { step, .. }
             | Event::UndoFailed { step, .. } => self.end(plan, *step),
+
             // The run does not look after the node any more.
             Event::NodeExcluded { node, .. } => self.bring_back(node),
+
             Event::RunStarted
             | Event::RunResumed { .. }
             | Event::ScopeOpened { .. }

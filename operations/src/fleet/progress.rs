@@ -324,9 +324,11 @@ pub(super) fn of_cluster(
     if let Some(settled) = cluster.settled() {
         return settled.clone();
     }
+
     let line = |state| ClusterLine::new(cluster, state);
     let failed = |why: &str, next| line(ClusterStage::Waiting).stopped(ClusterStage::Failed, why, next);
     let Some(last) = record.process(cluster) else { return line(ClusterStage::Waiting) };
+
     let done = record.done(cluster);
     let key = fleet.key(cluster);
     // A rollback later writes to the journal. Most clusters have none, so kup does not read their runs.
@@ -334,6 +336,7 @@ pub(super) fn of_cluster(
     if done.is_some() && !last.has_exceptions && journal.and_then(|journal| last_write(&journal)) <= done {
         return ClusterLine { done, ..line(ClusterStage::Done) };
     }
+
     let state = ClusterStage::of_exit(last.exit);
     let saved = match key::open(cx, &key) {
         Ok(Some(saved)) => saved,
@@ -349,6 +352,7 @@ pub(super) fn of_cluster(
         // An unreadable run must not hide the others.
         Err(error) => return failed(&error.message, vec![fleet.command(cluster, &cx.global)]),
     };
+
     let mut found = line(ClusterStage::Waiting).with_run(cx, &saved);
     if found.needs_new_run {
         found.next.push(command(cx, fleet, &format!("{} --again {}", fleet.action(), cluster.name)));
@@ -359,6 +363,7 @@ pub(super) fn of_cluster(
     if done.is_some() {
         return ClusterLine { done, ..found };
     }
+
     // The run is done. But it counts only if `kup run --key` agrees.
     let ended_with = |exit: Exit| last.exit == Some(exit.code());
     if ended_with(Exit::Usage) {

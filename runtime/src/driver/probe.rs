@@ -83,35 +83,13 @@ async fn probe_steps(
     actions: &Actions,
     session: &Session,
 ) -> HashMap<StepId, ProbeResult> {
-    let secrets = &session.secrets;
-    let clock = &*session.ports.clock;
-    secrets.reveal_for_plan(plan).await;
+    session.secrets.reveal_for_plan(plan).await;
+
     // The probes return their answers directly, so nothing receives from this channel.
     let results = mpsc::unbounded_channel().0;
     let executor = Executor::new(plan.clone(), actions.clone(), session.for_probes(), results);
-
-    // Limit the probes that run at the same time, in all and on each node.
-    let overall_permits = Semaphore::new(MAX_PROBES);
-    let mut node_permits: HashMap<&str, Semaphore> = HashMap::new();
-    for node in asked.iter().filter_map(|id| plan.step(*id).node.as_deref()) {
-        node_permits.entry(node).or_insert_with(|| Semaphore::new(MAX_PROBES_PER_NODE));
-    }
-
-    let ask = async |id: StepId| {
-        let step = plan.step(id);
-        // Acquire the permit of the node first. Otherwise, probes that wait for a busy node would block the
-        // probes of other nodes. The semaphores are never closed, so `acquire` always succeeds.
-        let _node_permit = match step.node.as_deref().and_then(|name| node_permits.get(name)) {
-            Some(permits) => permits.acquire().await.ok(),
-            None => None,
-        };
-        let _overall_permit = overall_permits.acquire().await.ok();
-
-        let answer = within(clock, step.timeout.min(limit), probe_with_retries(&executor, id)).await;
-        let answer =
-            answer.unwrap_or_else(|| Err(no_answer(step.timeout))).map(|check| secrets.mask_check(check));
-        (id, answer.map_err(|failure| secrets.mask_failure(failure)))
-    };
+    let permits = ProbePermits::new(plan, &asked);
+    let ask = async |id: StepId| (id, probe_step(&executor, session, &permits, plan, id, limit).await);
 
     // Keep a limited number of probes pending, and start another one for each answer.
     let mut answers = HashMap::with_capacity(asked.len());
@@ -133,6 +111,48 @@ async fn probe_steps(
         let Some((id, answer)) = pending.next().await else { return answers };
         answers.insert(id, answer);
     }
+}
+
+/// Limits the probes that run at the same time, in total and on each node.
+struct ProbePermits<'p> {
+    overall: Semaphore,
+    by_node: HashMap<&'p str, Semaphore>,
+}
+
+impl<'p> ProbePermits<'p> {
+    fn new(plan: &'p Plan, steps: &[StepId]) -> Self {
+        let mut by_node = HashMap::new();
+        for node in steps.iter().filter_map(|id| plan.step(*id).node.as_deref()) {
+            by_node.entry(node).or_insert_with(|| Semaphore::new(MAX_PROBES_PER_NODE));
+        }
+        Self { overall: Semaphore::new(MAX_PROBES), by_node }
+    }
+}
+
+/// Probes one step as soon as it has its permits, and masks the secrets in the answer.
+async fn probe_step(
+    executor: &Executor,
+    session: &Session,
+    permits: &ProbePermits<'_>,
+    plan: &Plan,
+    id: StepId,
+    limit: u64,
+) -> ProbeResult {
+    let step = plan.step(id);
+    // Acquire the permit of the node first. Otherwise, probes that wait for a busy node would block the
+    // probes of other nodes. The semaphores are never closed, so `acquire` always succeeds.
+    let _node_permit = match step.node.as_deref().and_then(|name| permits.by_node.get(name)) {
+        Some(of_node) => of_node.acquire().await.ok(),
+        None => None,
+    };
+    let _overall_permit = permits.overall.acquire().await.ok();
+
+    let clock = &*session.ports.clock;
+    let answer = within(clock, step.timeout.min(limit), probe_with_retries(executor, id)).await;
+    answer
+        .unwrap_or_else(|| Err(no_answer(step.timeout)))
+        .map(|check| session.secrets.mask_check(check))
+        .map_err(|failure| session.secrets.mask_failure(failure))
 }
 
 /// Probes a step, and repeats this for a short time while a shared resource is not available.

@@ -156,6 +156,7 @@ async fn end_work(
                 return Some((*step, executor.session.secrets.mask_failure(failure)));
             }
         }
+
         Event::AttemptFailed { step, failure, .. }
         | Event::StepFailed { step, failure, .. }
         | Event::UndoRetried { step, failure, .. }
@@ -164,6 +165,7 @@ async fn end_work(
             let slack = if failure.timed_out { 0 } else { SLACK };
             under_way.stop(*step, slack).await;
         }
+
         // The earlier work of the step is over. A change gets the time that it had, and other work only a moment.
         Event::WorkFound { step, .. } => match under_way.kind(*step) {
             Some(Kind::Change) => under_way.stop(*step, SLACK).await,
@@ -173,8 +175,10 @@ async fn end_work(
             Some(Kind::Change) => under_way.stop(*step, 0).await,
             Some(Kind::Probe | Kind::Cleanup) | None => drop(under_way.end(*step, MOMENT).await),
         },
+
         Event::WorkBegan { step, .. } => under_way.note_handle(*step),
         Event::RunFinished { .. } => under_way.finish().await,
+
         Event::RunStarted
         | Event::RunResumed { .. }
         | Event::ScopeOpened { .. }

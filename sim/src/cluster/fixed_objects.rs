@@ -163,6 +163,7 @@ pub(super) fn kubeadm_config_maps(etcd: &str, version: &str, layout: &KubeadmLay
     let KubeadmLayout { certificates, api_port, ipv6 } = layout;
     let pods = if *ipv6 { "fd00:244::/56" } else { "10.244.0.0/16" };
     let services = if *ipv6 { "fd00:96::/112" } else { "10.96.0.0/12" };
+
     let configuration = formatdoc! {"
         apiServer: {{}}
         apiVersion: kubeadm.k8s.io/v1beta4
@@ -186,12 +187,14 @@ pub(super) fn kubeadm_config_maps(etcd: &str, version: &str, layout: &KubeadmLay
         proxy: {{}}
         scheduler: {{}}
     "};
+
     let kubelet = indoc! {"
         apiVersion: kubelet.config.k8s.io/v1beta1
         cgroupDriver: systemd
         kind: KubeletConfiguration
         staticPodPath: /etc/kubernetes/manifests
     "};
+
     let corefile = indoc! {"
         .:53 {
             errors
@@ -202,6 +205,7 @@ pub(super) fn kubeadm_config_maps(etcd: &str, version: &str, layout: &KubeadmLay
             cache 30
         }
     "};
+
     vec![
         json!({
             "apiVersion": "v1",

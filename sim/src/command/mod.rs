@@ -126,9 +126,11 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
     {
         return Some(refused);
     }
+
     Some(match argv {
         [program, ..] if process.on(|n| is_missing(n, program)) => not_found(argv),
         _ if !process.is_user && ensure::names(argv).is_some() => return None,
+
         ["update-grub"] | ["grubby", ..] => process.on(|n| cgroups::configure_boot(n, argv)),
         ["stat", "-fc" | "-f", .., "/sys/fs/cgroup"] => process.on(|n| success(cgroups::file_system(n))),
         ["sh", "-c", _, "kup-ask", file, "containerd", args @ ..] => {
@@ -139,6 +141,7 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
         {
             process.on(|n| containerd::program(n, argv)).unwrap_or_else(|| not_found(argv))
         }
+
         ["sh", "-c", _, "kup-ask", _, "kubeadm", "upgrade", ..] => return None,
         ["sh", "-c", _, "kup-ask", file, name, args @ ..] => {
             process.on(|n| downloaded::ask(n, file, name, args, &command.stdin))
@@ -152,6 +155,7 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
             let is_there = !process.on(|n| is_missing(n, program));
             if is_there { success(format!("/usr/bin/{program}\n")) } else { failure(1, "") }
         }
+
         ["uname", "-m"] => success("x86_64\n"),
         ["hostname", "-I"] => process.on(|n| success(format!("{} \n", n.address))),
         ["ip", "-o", "address", "show", "scope", "global"] => {
@@ -165,6 +169,7 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
         ["df", args @ ..] if process.on(|n| n.fault_occurs(FaultKind::DiskFull)) => {
             coreutils::df(args, 3_000_000_000)
         }
+
         ["cat", "/proc/uptime"] => {
             let up = (clock::UPTIME + process.now()).as_secs_f64();
             success(format!("{up:.2} {up:.2}\n"))
@@ -175,15 +180,18 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
             let now = date(process);
             success(format!("{}.{:09}\n", now.as_secs(), now.subsec_nanos()))
         }
+
         ["dpkg-query", args @ ..] => process.on(|n| dpkg::query(&n.packages, args)),
         ["rpm", args @ ..] => process.on(|n| dnf::rpm(n, args)),
         ["needs-restarting", args @ ..] => process.on(|n| dnf::needs_restarting(n, args)),
+
         // A command line of the user can name services that `systemctl` first has to create.
         ["systemctl", "show", args @ ..] if !process.is_user => systemctl::show(process, args),
         ["systemctl", "cat", "containerd"] => process.on(|n| success(container_runtime::unit_files(n))),
         ["systemd-run", args @ ..] => systemd_run::systemd_run(process, args),
         ["journalctl", args @ ..] => process.on(|n| journalctl::journalctl(n, args)),
         ["ps", "-e", "-o", "comm="] => process.world(|w| success(processes(w, &process.node))),
+
         argv => run_file_command(process, argv, command)?,
     })
 }
@@ -202,6 +210,7 @@ fn run_file_command(process: &Process, argv: &[&str], command: &Command) -> Opti
 fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) -> BoxFuture<'a, ToolResult> {
     async move {
         let Some((&program, args)) = argv.split_first() else { return Ok(not_found(argv)) };
+
         if let Some(names) = ensure::names(argv).filter(|_| !process.is_user) {
             return ensure::run(process, argv, names, command).boxed().await;
         }
@@ -211,6 +220,7 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
         if let Some(output) = process.world(|w| inspect_binaries(w, &process.node, argv)) {
             return Ok(output);
         }
+
         if matches!(program, "apt-get" | "dnf" | "zypper") && !process.is_user {
             if args.iter().any(|word| old_packages::is_file(word)) {
                 return old_packages::install(process, args).await;
@@ -219,12 +229,14 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
                 return containerd::change_package(process, args, name, version).await;
             }
         }
+
         if matches!(program, "crictl" | "ctr")
             && !process.is_user
             && let Some(error) = process.on(|n| containerd::wrong_socket(n, program, command))
         {
             return Err(error);
         }
+
         match (program, args) {
             ("apt-get", _) => apt::get(process, args).await,
             ("apt-cache", _) => apt::cache(process, args).await,
@@ -236,12 +248,14 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
                 zypper::zypper(process, args, command.env.iter().any(|(name, _)| name == "ZYPP_LOCK_TIMEOUT"))
                     .await
             }
+
             ("systemctl", _) => systemctl::systemctl(process, args).await,
             ("swapoff", _) => {
                 process.on(swap::turn_off);
                 kubelet::retry(process);
                 Ok(success(""))
             }
+
             ("kubectl", _) => Ok(kubectl::kubectl(process, args, &command.stdin)),
             // Its future is much larger than the others.
             ("kubeadm", _) => kubeadm::kubeadm(process, args).boxed().await,
@@ -251,6 +265,7 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
                 process.busy(20, 60).await?;
                 etcd::tool(process, program, args).await
             }
+
             ("sh", ["-c", _, "kup-ask", file, "kubeadm", args @ ..]) => {
                 downloaded::upgrade(process, file, args, &command.stdin).boxed().await
             }
@@ -258,6 +273,7 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
                 scripts::run(process, name, code, args, command).await
             }
             _ if sh::is_shell(program) => Ok(sh::shell(sh::Machine::Node(process), args, command).await?),
+
             ("curl", _) => curl::curl(process, args, command).await,
             ("sleep", [seconds]) if process.is_unit => {
                 process.sleep(Duration::from_secs(seconds.parse().unwrap_or(0))).await?;

@@ -26,6 +26,7 @@ pub(super) async fn run(
         ("kup-copy-sqlite", [database, copy]) => rancher::copy_sqlite(process, database, copy).await,
         ("kup-dns", [server, query]) => dns::ask(process, server, query).await,
         ("kup-etcd-log", []) => Ok(process.on(etcd::last_error)),
+
         ("kup-keep", [_, folder, caches, packages @ ..]) => {
             process.on(|n| old_packages::keep(n, folder, caches, packages))
         }
@@ -39,12 +40,14 @@ pub(super) async fn run(
             n.files.make_folder(backup);
             Ok(success(""))
         }),
+
         ("kup-kubelet", files) => {
             // The simulated shell has no `$@`.
             let code = code.replace("\"$@\"", &files.join(" "));
             Ok(sh::run(Machine::Node(process), &code, &[], command).await?)
         }
         ("kup-list", folders) => Ok(list(process, folders, command)),
+
         // The simulated nodes have no firewall, so only the unit remains.
         ("kup-open-port", [unit, ..]) => {
             process.on(|n| n.units.shift_remove(*unit)).inspect(|unit| unit.task.abort());
@@ -52,11 +55,13 @@ pub(super) async fn run(
         }
         // The simulated kubeadm has no dry run, so kup uses its table.
         ("kup-own-flags", _) => Ok(failure(1, "")),
+
         ("kup-pod-log", [pod]) => {
             let now = process.world(|w| w.clock.stamp());
             Ok(process.on(|n| pod_logs::tail(n, pod, &now)))
         }
         ("kup-pull", images) => crictl::pull_all(process, images).await,
+
         ("kup-read-certificate", [path]) => {
             Ok(success(process.on(|n| n.files.text(path)).unwrap_or_default()))
         }
@@ -65,6 +70,7 @@ pub(super) async fn run(
         }
         ("kup-rewrite", [resource]) => kubectl::rewrite(process, resource, command).await,
         ("kup-snapshot-hash", [path]) => Ok(process.on(|n| etcd::hashes(n, path))),
+
         ("kup-test-host", []) => node_test::host(process).await,
         ("kup-test-process", [_]) => node_test::process(process).await,
         ("kup-test-reach", [pid, times, targets @ ..]) => {
@@ -73,6 +79,7 @@ pub(super) async fn run(
         ("kup-test-links", paths) => Ok(success(paths.join("\n"))),
         ("kup-test-registries", repositories) => node_test::registries(process, repositories).await,
         ("kup-test-tools", []) => node_test::tools(process).await,
+
         _ => Ok(sh::run(Machine::Node(process), code, args, command).await?),
     }
 }

@@ -249,6 +249,7 @@ impl Shell<'_> {
         let mut piped = Some(String::new());
         // The parts after the last command that has run.
         let mut rest = parts;
+
         for (index, part) in parts.iter().enumerate() {
             is_skipped = part.link.skips(all.ok(), is_skipped);
             let runs = !is_skipped && blocks.last().is_none_or(|block| block.runs);
@@ -261,9 +262,11 @@ impl Shell<'_> {
                 }
                 continue;
             }
+
             if !runs || answered == Some(part.line) {
                 continue;
             }
+
             rest = &parts[index + 1..];
             let answer = self.answer_in_script(text, part.line).await?;
             answered = answer.as_ref().map(|_| part.line);
@@ -275,17 +278,20 @@ impl Shell<'_> {
                 }
                 None => self.run_part(part, piped.take()).await?,
             };
+
             let next = parts.get(index + 1).map(|next| next.link).unwrap_or_default();
             piped = output.as_ref().filter(|_| next == Link::Pipe).map(|output| output.stdout.clone());
             let Some(output) = self.known_or_assumed(output, part).await? else { return Ok(None) };
             all.stdout.push_str(if next == Link::Pipe { "" } else { &output.stdout });
             all.stderr.push_str(&output.stderr);
             all.code = output.code;
+
             let is_tested = || next != Link::Next || blocks.iter().any(|block| block.is_condition);
             if self.ends_on_error && !all.ok() && !is_tested() {
                 break;
             }
         }
+
         if self.command.changes && !all.ok() && rest.iter().any(|part| part.keyword.is_none()) {
             self.machine.note_gap(self.command, GapCause::EarlierFailure);
         }

@@ -40,6 +40,27 @@ pub(super) fn running_pod(
     owner: &str,
     now: &str,
 ) -> Value {
+    let status = json!({
+        "phase": "Running",
+        "conditions": [
+            {"type": "PodScheduled", "status": "True", "lastTransitionTime": now},
+            {"type": "Initialized", "status": "True", "lastTransitionTime": now},
+            {"type": "ContainersReady", "status": "True", "lastTransitionTime": now},
+            {"type": "Ready", "status": "True", "lastTransitionTime": now},
+        ],
+        "containerStatuses": [{
+            "name": "app",
+            "image": format!("{app}:1"),
+            "imageID": "",
+            "ready": true,
+            "started": true,
+            "restartCount": 0,
+            "state": {"running": {"startedAt": now}},
+            "lastState": {},
+        }],
+        "startTime": now,
+    });
+
     json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -62,26 +83,7 @@ pub(super) fn running_pod(
             "volumes": volumes,
             "terminationGracePeriodSeconds": 30,
         },
-        "status": {
-            "phase": "Running",
-            "conditions": [
-                {"type": "PodScheduled", "status": "True", "lastTransitionTime": now},
-                {"type": "Initialized", "status": "True", "lastTransitionTime": now},
-                {"type": "ContainersReady", "status": "True", "lastTransitionTime": now},
-                {"type": "Ready", "status": "True", "lastTransitionTime": now},
-            ],
-            "containerStatuses": [{
-                "name": "app",
-                "image": format!("{app}:1"),
-                "imageID": "",
-                "ready": true,
-                "started": true,
-                "restartCount": 0,
-                "state": {"running": {"startedAt": now}},
-                "lastState": {},
-            }],
-            "startTime": now,
-        },
+        "status": status,
     })
 }
 

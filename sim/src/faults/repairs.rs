@@ -41,6 +41,7 @@ pub(crate) fn repair(shared: &Shared, name: &str) {
 fn undo(world: &mut World, kind: FaultKind, name: &str) {
     let now = world.now();
     let node = &mut world.nodes[name];
+
     match kind {
         FaultKind::DpkgLock => node.files.remove_files(&[&format!("/proc/{}/comm", dpkg_lock::PID)]),
         FaultKind::NewKubelet => install_old_kubelet(world, name),
@@ -56,6 +57,7 @@ fn undo(world: &mut World, kind: FaultKind, name: &str) {
         }
         FaultKind::Learner => promote_learner(world, name),
         FaultKind::CopiedKubelet => node.files.remove_files(&[COPIED_KUBELET]),
+
         FaultKind::Budget => remove_budget(world, &format!("stubborn-{name}")),
         FaultKind::TwoBudgets => {
             remove_budget(world, &format!("guarded-{name}"));
@@ -67,6 +69,7 @@ fn undo(world: &mut World, kind: FaultKind, name: &str) {
         FaultKind::AttachedVolume => remove(world, "volumeattachments", &format!("csi-attached-{name}-0")),
         FaultKind::FullCluster => make_room(world, name),
         FaultKind::Webhook => remove(world, "validatingwebhookconfigurations", &format!("policy-{name}")),
+
         FaultKind::ShortCertificates => node.certificates = now + CERTIFICATE_LIFETIME,
         FaultKind::CertificateRequest => remove(world, "certificatesigningrequests", &format!("csr-{name}")),
         FaultKind::GpuDriver => restart_kubelet(world, name),
@@ -77,6 +80,7 @@ fn undo(world: &mut World, kind: FaultKind, name: &str) {
         FaultKind::OtherMachine => {
             node.files.write("/etc/machine-id", format!("{}\n", node.machine_id), 0o444)
         }
+
         FaultKind::Swap => swap::turn_off(node),
         FaultKind::RemovedGate => {
             remove_from_file(node, "/etc/default/kubelet", "--feature-gates=");
@@ -94,12 +98,14 @@ fn undo(world: &mut World, kind: FaultKind, name: &str) {
         FaultKind::Cordoned => world.cordon(name, false),
         FaultKind::NoCrictl => node.files.write(CRICTL, "", 0o755),
         FaultKind::Renamed => remove(world, "nodes", &format!("old-{name}")),
+
         FaultKind::ExpiredWebhook => workloads::renew_certificate(world, name),
         FaultKind::DeletedImage => {
             world.withheld_images.remove(&workloads::deleted_image(name));
         }
         FaultKind::Injector => remove(world, "mutatingwebhookconfigurations", &format!("injector-{name}")),
         FaultKind::OperatorCrash => new_apiserver::update_operator(world, name),
+
         // An old node needs an upgrade, and a removed one does not return.
         FaultKind::OldNode | FaultKind::RemovedNode => {}
         // These end with the fault, or leave only stopped programs.

@@ -39,6 +39,7 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         FaultKind::FullEtcd => fill_etcd,
         FaultKind::Learner => make_learner,
         FaultKind::CopiedKubelet => copy_kubelet,
+
         FaultKind::Budget => add_pod_with_budget,
         FaultKind::TwoBudgets => add_pod_with_two_budgets,
         FaultKind::LonePod => add_lone_pod,
@@ -46,6 +47,7 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         FaultKind::AttachedVolume => add_pod_with_volume,
         FaultKind::FullCluster => fill_other_nodes,
         FaultKind::Webhook => |world, node| drop(world.store.create(objects::webhook(node))),
+
         FaultKind::ShortCertificates => {
             |world, node| world.nodes[node].certificates = Duration::from_hours(1)
         }
@@ -58,6 +60,7 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         }
         FaultKind::OtherMachine => change_machine_id,
         FaultKind::DeniedEviction => |world, node| create_pod(world, node, "kafka", &[]),
+
         FaultKind::Swap => |world, node| swap::turn_on(&mut world.nodes[node]),
         FaultKind::LostMount => |world, node| world.nodes[node].files.write("/etc/fstab", FSTAB, 0o644),
         FaultKind::RemovedGate => |world, node| add_gate(&mut world.nodes[node]),
@@ -68,12 +71,14 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         FaultKind::OperatorBudget => add_pod_with_operator,
         FaultKind::NoCrictl => |world, node| world.nodes[node].files.remove_files(&[CRICTL]),
         FaultKind::Renamed => add_node_with_old_name,
+
         FaultKind::ExpiredWebhook => workloads::add_expired_webhook,
         FaultKind::DeletedImage => workloads::add_deleted_image,
         FaultKind::Injector => workloads::add_injector,
         FaultKind::LostApi => workloads::add_aggregated_api,
         FaultKind::OperatorCrash => workloads::add_operator,
         FaultKind::PodSecurity => workloads::add_probe_with_host,
+
         // These occur later, when a tool or a kubelet meets them.
         FaultKind::HeldPackage
         | FaultKind::OldMirror

@@ -105,6 +105,7 @@ fn node_object(host: &Node, linux: &str, index: usize, now: &str) -> Value {
     };
     let kernel = host.kernel();
     let runtime = container_runtime::reported(host);
+
     json!({
         "apiVersion": "v1",
         "kind": "Node",
@@ -180,6 +181,7 @@ fn add_pool_settings(node: &mut Value, pool: &Pool, provider: Option<Provider>, 
     if pool.gpu > 0 {
         labels["nvidia.com/gpu.present"] = json!("true");
     }
+
     if let Some(arch) = &pool.arch {
         labels["beta.kubernetes.io/arch"] = json!(arch);
         labels["kubernetes.io/arch"] = json!(arch);
@@ -192,6 +194,7 @@ fn add_pool_settings(node: &mut Value, pool: &Pool, provider: Option<Provider>, 
     {
         all.push(json!({"type": "ExternalIP", "address": address}));
     }
+
     if pool.cordoned {
         node["spec"]["unschedulable"] = json!(true);
     }
@@ -203,6 +206,7 @@ fn add_pool_settings(node: &mut Value, pool: &Pool, provider: Option<Provider>, 
     if !pool.taints.is_empty() {
         node["spec"]["taints"] = pool.taints.iter().filter_map(taint).collect();
     }
+
     let pods = pool.pods.map(|pods| pods.to_string());
     let gpus = (pool.gpu > 0).then(|| pool.gpu.to_string());
     let amounts = [("cpu", &pool.cpu), ("memory", &pool.memory), ("pods", &pods), ("nvidia.com/gpu", &gpus)];

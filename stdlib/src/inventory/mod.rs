@@ -118,18 +118,22 @@ pub async fn read_for(
         (None, Some(hosts)) => ApiInventory { inventory: bare(hosts), ..ApiInventory::default() },
         (None, None) => return Err(error::nothing()),
     };
+
     let hosts = hosts.unwrap_or_default();
     for name in inventory.nodes.keys() {
         hosts::check_name(name).map_err(|why| error::with_hint(&why, ""))?;
     }
     join(&mut inventory, hosts)?;
+
     // Without a cluster, the roles of the hosts file are final.
     let mut claims = match &ports.kube {
         Some(_) => roles::weigh(&mut inventory, &serving, hosts)?,
         None => roles::Claims::default(),
     };
+
     exclude(&mut inventory, without, &machines, ports.clock.wall())?;
     inventory.nodes.sort_by(|_, a, _, b| order(a, b));
+
     // If no node is a control plane, the provider manages the control plane and the nodes. kup then
     // only logs in to nodes if there is a hosts file.
     let managed = ports.kube.is_some() && inventory.nodes.values().all(|node| !node.control_plane);
@@ -149,6 +153,7 @@ pub async fn read_for(
         let searched = member::find_services(ports, &mut inventory, &stacked).await;
         searched.map_err(|failure| error::with_hint(&failure.message, &failure.hint))?;
     }
+
     for node in inventory.nodes.values_mut() {
         sanitize(node).map_err(|why| error::with_hint(&why, ""))?;
     }

@@ -28,6 +28,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         }
         return etcd::check_embedded(cx, &embedded).await.map(Into::into);
     }
+
     let known: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.etcd).collect();
     let Some(first) = known.first() else {
         return without_hosts(cx);
@@ -38,18 +39,21 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         Ok(status) => status,
         Err(failure) => return Err(unhealthy(cx, &etcd, failure).await),
     };
+
     let mut findings = Findings::default();
     let members = status.members.len();
     if members != known.len() {
         findings.refuse(members_differ(&status.members, &known));
     }
     let place = if first.outside_cluster { ", external" } else { "" };
+
     // kubeadm does not upgrade an etcd that it did not set up.
     let is_of_kubeadm = known.iter().any(|node| node.stacked() && node.apiserver.is_some());
     let to = args::version(cx, "to").ok().filter(|_| is_of_kubeadm);
     if is_of_kubeadm && members > 1 {
         etcd_servers::judge(cx, &status.members, to.is_some(), &mut findings).await?;
     }
+
     let lacking = if is_of_kubeadm { without_snapshot_tool(cx, &etcd, &known).await? } else { Vec::new() };
     if !lacking.is_empty() {
         let text = format!(
@@ -58,6 +62,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         );
         findings.warn(nameless(text).with_hint("install etcdutl on each control plane node"));
     }
+
     let pinned = if to.is_some() { pinned_tag(cx).await? } else { None };
     let last = args::version(cx, "last").ok();
     let patched = args::versions(cx, "patched");
@@ -70,6 +75,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         patches,
     };
     releases::judge(&mut findings, &status.version, members, upgrade);
+
     let summary = format!("{} healthy ({}{place})", count(members, "etcd member"), status.version);
     findings.conclude(summary, if is_of_kubeadm { releases::HINT } else { releases::OTHER_TOOL })
 }

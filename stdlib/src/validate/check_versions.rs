@@ -20,6 +20,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let (nodes, pods, proxy) =
         futures::try_join!(api::live_nodes(&kube), api::static_pods(&kube), api::proxy_image(&kube))?;
+
     let mut excluded = cx.inventory.excluded.clone();
     if args::is(cx, "windows", "exclude") {
         let windows = cx.inventory.nodes.values().filter(|node| node.windows);
@@ -32,34 +33,24 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let joined = Vec::from_iter(
         nodes.extract_if(.., |node| !adds_nodes && !cx.inventory.nodes.contains_key(&node.name)),
     );
-    // EKS chooses the patch of each part itself.
-    let is_eks = cx.inventory.version.as_ref().is_some_and(|version| version.vendor.starts_with("-eks"));
-    let other = |what: &str, version: &str| {
-        let has_minor = version.parse::<Version>().is_ok_and(|version| version.minor() == target.minor());
-        if is_eks && has_minor { None } else { other(what, version, &target) }
-    };
-    let kubelet = |node: &&LiveNode| other(&format!("kubelet on {}", node.name), &node.kubelet_version);
+
+    let kubelet = |node: &&LiveNode| other_kubelet(cx, node, &target);
     let mut others: Vec<String> = nodes.iter().filter_map(kubelet).collect();
     others.extend(pods.iter().filter_map(|pod| component(pod, &target)));
-    let mut old_proxy = proxy.and_then(|image| other("kube-proxy", api::tag(&image).unwrap_or_default()));
+    let mut old_proxy = proxy
+        .and_then(|image| other_on_provider(cx, "kube-proxy", api::tag(&image).unwrap_or_default(), &target));
     others.extend(old_proxy.take_if(|_| !skips_proxy(cx)));
     if cx.inventory.hides_control_plane() {
         let shown = api::call("read the API server version", kube.apiserver_version()).await?;
-        others.extend(other("the API server", &shown.git_version));
+        others.extend(other_on_provider(cx, "the API server", &shown.git_version, &target));
     }
+
     if !others.is_empty() {
-        // If no worker has the version, no single node is at fault.
-        let is_worker =
-            |name: &String| cx.inventory.nodes.get(name).is_some_and(|known| !known.control_plane);
-        let has_good_worker = nodes.iter().any(|node| is_worker(&node.name) && kubelet(node).is_none());
-        let cause = match nodes.iter().find(|node| kubelet(node).is_some()) {
-            Some(node) if has_good_worker => RootCause::node(&node.name),
-            Some(_) | None => RootCause::cluster(),
-        };
         return Err(Failure::last(format!("not at {target}: {}", others.join(", ")))
-            .blaming(cause.lasting())
+            .blaming(root_cause(cx, &nodes, &target).lasting())
             .with_hint("upgrade them, or add the missing steps to your playbook"));
     }
+
     let nodes = count(nodes.len(), "node");
     let mut text = format!("{nodes} and the control plane run {target}");
     if !excluded.is_empty() {
@@ -77,6 +68,18 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         .with_warnings(installer::reminder(&cx.inventory, &target)))
 }
 
+/// Blames the first node with another kubelet version. If no worker has the target version, no single node is at fault.
+fn root_cause(cx: &Context, nodes: &[&LiveNode], target: &Version) -> RootCause {
+    let is_worker = |name: &String| cx.inventory.nodes.get(name).is_some_and(|known| !known.control_plane);
+    let has_target = |node: &LiveNode| other_kubelet(cx, node, target).is_none();
+    let has_good_worker = nodes.iter().any(|node| is_worker(&node.name) && has_target(node));
+
+    match nodes.iter().find(|node| !has_target(node)) {
+        Some(node) if has_good_worker => RootCause::node(&node.name),
+        Some(_) | None => RootCause::cluster(),
+    }
+}
+
 /// Returns whether the run skips kubeadm's kube-proxy phase.
 fn skips_proxy(cx: &Context) -> bool {
     let steps = Watch::of(cx).into_iter().flat_map(|watch| &watch.plan.steps);
@@ -89,6 +92,17 @@ fn component(pod: &Pod, target: &Version) -> Option<String> {
     let image = pod.spec.as_ref()?.containers.iter().find(|c| c.name == component)?.image.as_deref()?;
     let name = pod.metadata.name.as_deref().unwrap_or(component);
     other(name, api::tag(image).unwrap_or_default(), target)
+}
+
+fn other_kubelet(cx: &Context, node: &LiveNode, target: &Version) -> Option<String> {
+    other_on_provider(cx, &format!("kubelet on {}", node.name), &node.kubelet_version, target)
+}
+
+/// Like [`other`], but accepts any patch on EKS, which chooses the patch of each part itself.
+fn other_on_provider(cx: &Context, what: &str, version: &str, target: &Version) -> Option<String> {
+    let is_eks = cx.inventory.version.as_ref().is_some_and(|version| version.vendor.starts_with("-eks"));
+    let has_minor = version.parse::<Version>().is_ok_and(|version| version.minor() == target.minor());
+    if is_eks && has_minor { None } else { other(what, version, target) }
 }
 
 /// Returns a text if a component does not have the target version. Vendor suffixes are ignored.

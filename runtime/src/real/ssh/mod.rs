@@ -243,6 +243,7 @@ impl SshShell {
                 self.name.escape_debug()
             )));
         }
+
         let login = self.logins.attempt(REFUSAL_MEMORY).await.map_err(|why| self.not_connected(why))?;
         let config = self.shared.options.config.as_deref();
         let bastion = self.shared.bastions.of(&self.name, config).await;
@@ -252,6 +253,7 @@ impl SshShell {
             None => None,
         };
         let at_bastion = at_bastion.transpose().map_err(|why| self.not_connected(why))?;
+
         let folder = self.shared.sockets().await;
         let folder = folder.map_err(|e| self.unreachable(format!("cannot create a control socket: {e}")))?;
         let (_turn, proxy) = match &bastion {
@@ -259,10 +261,12 @@ impl SshShell {
             None => (None, None),
         };
         let _permit = self.shared.connecting.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
+
         let target = SshTarget { host: &self.name, config, folder, proxy };
         let warn = |said: &str| self.warn_of_retries(said);
         // The connect timeout applies to each hop, and a proxy command has none. This limits the total time.
         let connected = timeout(Duration::from_secs(60), connect(&target, first, warn)).await;
+
         if let Some(attempt) = at_bastion {
             match &connected {
                 Ok(Err(said)) if bastion::is_refused_by_bastion(said) => {
@@ -275,6 +279,7 @@ impl SshShell {
                 _ => attempt.accepted().await,
             }
         }
+
         match connected {
             Ok(Err(said)) => {
                 let mut why = bastion::refusal(&said, Address(&self.name).host());

@@ -21,12 +21,15 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<ContainerProblem>
     if world.faults.is_empty() && world.withheld_images.is_empty() {
         return None;
     }
+
     let object: &Value = &id.find(&world.store).filter(|pod| !object::terminating(pod))?.clone();
     let waiting = |reason, message: String| Some(ContainerProblem { reason, message, ended: None });
+
     let is_attached_elsewhere = attached_to(world, object).is_some_and(|node| node != pod::node(object));
     if is_attached_elsewhere {
         return waiting("ContainerCreating", String::new());
     }
+
     if lacks_plugin(world, object) {
         let uid = object::uid(object);
         let plugin =
@@ -46,16 +49,19 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<ContainerProblem>
         );
         return waiting("ContainerCreating", String::new());
     }
+
     if let Some(message) = image_pull::back_off(world, object) {
         return waiting("ImagePullBackOff", message);
     }
     if new_apiserver::crashes(world, object) {
         return Some(crash_loop(object, (1, "Error")));
     }
+
     let image = object["spec"]["containers"][0]["image"].as_str().unwrap_or_default();
     let oldest = oldest_apiserver(world);
     let initial = Release::parse_or_default(&world.shape.version);
     let node = world.nodes.get_mut(pod::node(object))?;
+
     // A control plane kubelet is ahead in every upgrade, which fails only across v1.31 (kubernetes/kubernetes#127316).
     let is_affected = !node.control_plane || (oldest < Some(31) && node.kubelet_minor() >= Some(31));
     if is_affected
@@ -70,6 +76,7 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<ContainerProblem>
         // kubernetes:pkg/kubelet/images/image_manager.go, 1.33
         return waiting("ImagePullBackOff", pull_back_off(image));
     }
+
     let (path, tag) = image.rsplit_once(':')?;
     let is_newer = Release::parse(tag).is_some_and(|release| release.minor > initial.minor);
     let ended = if path.ends_with("/kube-proxy") && is_newer && node.fault_occurs(FaultKind::ProxyGate) {

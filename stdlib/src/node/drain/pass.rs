@@ -41,6 +41,7 @@ pub(super) async fn evict_due(
     let kept: Vec<String> =
         work.pods.iter().filter(|victim| is_next(victim)).map(|victim| victim.target.uid.clone()).collect();
     let due: Vec<usize> = (0..work.pods.len()).filter(|at| is_due(&work.pods[*at])).collect();
+
     let mut allowed = Vec::new();
     let mut blocked_by = Vec::new();
     for at in due {
@@ -53,6 +54,7 @@ pub(super) async fn evict_due(
             }
         }
     }
+
     if !allowed.is_empty()
         && let Err(failure) = watched::expect_cordon(cx, kube, node).await
     {
@@ -63,24 +65,20 @@ pub(super) async fn evict_due(
         return Err(failure);
     }
 
-    let evict = |(at, version): (usize, Option<String>)| {
-        let target = &work.pods[at].target;
-        async move {
-            let answer = evict_request::evict(kube, target, grace, version.as_deref()).await;
-            if !matches!(answer, EvictionResult::Accepted | EvictionResult::Gone) {
-                Watch::of(cx).into_iter().for_each(|watch| watch.keep(&target.uid));
-            }
-            (at, version, answer)
-        }
-    };
     // The watch forgets a pod as soon as it has ended.
     let job_of = |(at, _): &(usize, _)| Some((*at, Watch::of(cx)?.job_name(&work.pods[*at].target.uid)?));
     let mut jobs: Vec<(usize, String)> = allowed.iter().filter_map(job_of).collect();
+
+    let requests = allowed
+        .iter()
+        .map(|(at, version)| evict(cx, kube, &work.pods[*at].target, grace, version.as_deref()));
+    let results = futures::future::join_all(requests).await;
     let mut answers = Vec::new();
-    for (at, version, answer) in futures::future::join_all(allowed.into_iter().map(evict)).await {
+    for ((at, version), answer) in allowed.into_iter().zip(results) {
         let target = &work.pods[at].target;
         answers.push((at, bypass_pdb(cx, kube, target, version.as_deref(), answer).await?));
     }
+
     jobs.retain(|(at, _)| {
         let is_own = own == Some(work.pods[*at].target.uid.as_str());
         !is_own
@@ -89,11 +87,29 @@ pub(super) async fn evict_due(
     if let Some(watch) = Watch::of(cx) {
         watch.note_lost_jobs(node, jobs.into_iter().map(|(_, name)| name).collect());
     }
+
     note_answers(cx, kube, node, work, pods, answers, now).await?;
     if !blocked_by.is_empty() {
         work.blocked_by = blocked_by;
     }
     Ok(())
+}
+
+/// Requests the eviction of a pod. If the API refuses it, the watch no longer counts the pod as evicted.
+async fn evict(
+    cx: &Context,
+    kube: &kube::Client,
+    target: &Evictee,
+    grace: Option<u64>,
+    version: Option<&str>,
+) -> EvictionResult {
+    let answer = evict_request::evict(kube, target, grace, version).await;
+    if !matches!(answer, EvictionResult::Accepted | EvictionResult::Gone)
+        && let Some(watch) = Watch::of(cx)
+    {
+        watch.keep(&target.uid);
+    }
+    answer
 }
 
 /// Returns the UIDs of the pods that stay until other ones have left. Those move to the front, so that the drain reports them, and

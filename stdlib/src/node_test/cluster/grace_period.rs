@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::node_test::Facts;
-use engine::problem::Reason;
 use engine::problem::root_cause::LastingProblem;
+use engine::problem::{Failure, Reason};
 use runtime::action::Context;
 use runtime::workloads::OnWait;
 
@@ -60,6 +60,40 @@ impl Suspects {
     }
 }
 
+/// The time since kup could last read the facts.
+struct ReadOutage {
+    last_answer: Duration,
+    lasting: LastingProblem,
+}
+
+impl ReadOutage {
+    fn since(last_answer: Duration) -> Self {
+        Self { last_answer, lasting: LastingProblem::default() }
+    }
+
+    /// Records a failed read, and returns the reason to wait. Fails if waiting no longer helps.
+    fn note(&mut self, failure: Failure, now: Duration) -> Result<Reason> {
+        if self.lasting.note(&failure.reason(), now).is_err() || now >= self.last_answer + GRACE {
+            return Err(pause::without_answer(failure));
+        }
+        Ok(Reason::from("kup cannot compare the cluster with its baseline").because(failure.reason()))
+    }
+}
+
+/// The timer of the grace period. It restarts with each pod that returns.
+struct GraceTimer {
+    started: Duration,
+    fewest_missing: u32,
+}
+
+impl GraceTimer {
+    fn note(&mut self, missing_pods: u32, now: Duration) {
+        if missing_pods < self.fewest_missing {
+            *self = Self { started: now, fewest_missing: missing_pods };
+        }
+    }
+}
+
 /// Returns the last round, which has regressions if they have outlasted their grace time. Fails if the facts stay unknown.
 pub(super) async fn compare(
     cx: &Context,
@@ -72,10 +106,8 @@ pub(super) async fn compare(
     let mut expected = baseline.clone();
     let mut suspects = Suspects::default();
     let mut warnings = Vec::new();
-    let mut fewest_missing = u32::MAX;
-    let mut last_progress = began;
-    let mut last_answer = began;
-    let mut lasting = LastingProblem::default();
+    let mut timer = GraceTimer { started: began, fewest_missing: u32::MAX };
+    let mut outage = ReadOutage::since(began);
     let mut saved = 0;
 
     loop {
@@ -86,22 +118,16 @@ pub(super) async fn compare(
         let now = clock.now();
         let waited = now.saturating_sub(began);
         let usual_pause = next_poll(cx, (waited / 5).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
+
         let mut round = match round {
             Ok(round) => round,
             Err(failure) => {
-                if lasting.note(&failure.reason(), now).is_err() || now >= last_answer + GRACE {
-                    return Err(pause::without_answer(failure));
-                }
-                waiting(
-                    Reason::from("kup cannot compare the cluster with its baseline")
-                        .because(failure.reason()),
-                );
+                waiting(outage.note(failure, now)?);
                 clock.sleep(usual_pause).await;
                 continue;
             }
         };
-        last_answer = now;
-        lasting = LastingProblem::default();
+        outage = ReadOutage::since(now);
         warnings.append(&mut round.warnings);
 
         if waited >= LASTING && !suspects.0.is_empty() {
@@ -110,6 +136,7 @@ pub(super) async fn compare(
                 .retain(|found| found.fact.0 != WORKLOAD || suspects.0.contains_key(&found.fact));
         }
         suspects.note(&round.regressions);
+
         if suspects.0.is_empty() {
             // The operator of a CNI restarts its DaemonSet only after its own rollout.
             if !tester.follows_addon() {
@@ -125,31 +152,22 @@ pub(super) async fn compare(
                 continue;
             }
 
-            for (name, is_automatic) in &round.rolling_daemon_sets {
-                let why = if *is_automatic {
-                    "it was still rolling out"
-                } else {
-                    "its update strategy is OnDelete"
-                };
-                warnings.push(format!("{name} was not fully tested because {why}; run std/validate when all its pods are updated"));
-            }
+            let untested = round.rolling_daemon_sets.iter();
+            warnings.extend(untested.map(|(name, is_automatic)| not_fully_tested(name, *is_automatic)));
             if let Some(watch) = Watch::of(cx) {
                 crashes::await_stability(watch, cx, waiting).await?;
             }
             return Ok(Round { warnings, ..round });
         }
+
         suspects.narrow(&mut expected);
         let Some(first) = round.regressions.first() else {
             clock.sleep(next_poll(cx, SHORTEST_PAUSE)).await;
             continue;
         };
 
-        // The time begins again with each pod that returns.
-        if round.missing_pods < fewest_missing {
-            fewest_missing = round.missing_pods;
-            last_progress = now;
-        }
-        let is_over = now >= last_progress + grace_time(tester, &suspects, round.missing_pods);
+        timer.note(round.missing_pods, now);
+        let is_over = now >= timer.started + grace_time(tester, &suspects, round.missing_pods);
         // A user can abort the run while it waits.
         if is_over || round.regressions.len() > saved {
             tester.remember(cx, &round.regressions).await;
@@ -163,6 +181,12 @@ pub(super) async fn compare(
         waiting(Reason::from("waiting for the cluster to recover").because(outcome::shown(cx, &cause)));
         clock.sleep(usual_pause).await;
     }
+}
+
+/// Returns the warning for a DaemonSet that still has old pods.
+fn not_fully_tested(name: &str, is_automatic: bool) -> String {
+    let why = if is_automatic { "it was still rolling out" } else { "its update strategy is OnDelete" };
+    format!("{name} was not fully tested because {why}; run std/validate when all its pods are updated")
 }
 
 /// While a workload restarts, the API or the webhook that it serves gets the same time.
