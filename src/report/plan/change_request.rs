@@ -413,8 +413,9 @@ fn or_blank(text: Option<&str>) -> String {
     text.map_or(BLANK.to_string(), literal)
 }
 
-fn impact_table(page: &mut Page, apps: &[Impact]) {
-    let rows: Vec<[String; 4]> = apps.iter().map(|app| impact::row(app).map(|cell| literal(&cell))).collect();
+fn impact_table(page: &mut Page, workloads: &[Impact]) {
+    let rows: Vec<[String; 4]> =
+        workloads.iter().map(|workload| impact::row(workload).map(|cell| literal(&cell))).collect();
     page.table(impact::COLUMNS, &rows);
 }
 

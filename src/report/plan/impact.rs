@@ -178,18 +178,18 @@ fn of_provider(replacement: &ReplacedNodes) -> Vec<String> {
 fn of_workloads(all: &[Impact]) -> Vec<Headline> {
     // Each workload is in the first group that fits: it lacks pods even after the run (`lasting`), has no ready pod for a
     // while (`stopped`), has none only with bad luck (`unlucky`), or always keeps some (`weakened`).
-    let (lasting, passing): (Vec<&Impact>, Vec<&Impact>) = all.iter().partition(|app| app.stays);
+    let (lasting, passing): (Vec<&Impact>, Vec<&Impact>) = all.iter().partition(|workload| workload.stays);
     let (at_risk, weakened): (Vec<&Impact>, Vec<&Impact>) =
-        passing.into_iter().partition(|app| app.at_worst == 0);
+        passing.into_iter().partition(|workload| workload.at_worst == 0);
     let (stopped, unlucky): (Vec<&Impact>, Vec<&Impact>) =
-        at_risk.into_iter().partition(|app| app.lowest == 0);
+        at_risk.into_iter().partition(|workload| workload.lowest == 0);
 
     let mut lines = Vec::new();
     if !lasting.is_empty() {
         let text = format!("{} will stay degraded after the run", count(lasting.len(), "workload"));
         lines.push(Headline::risk(text, names_of(&lasting)));
     }
-    if let Some(longest) = stopped.iter().map(|app| app.ms).max() {
+    if let Some(longest) = stopped.iter().map(|workload| workload.ms).max() {
         let text = format!(
             "{} will be down for up to {}",
             count(stopped.len(), "workload"),
@@ -215,8 +215,8 @@ fn of_workloads(all: &[Impact]) -> Vec<Headline> {
     lines
 }
 
-fn names_of(apps: &[&Impact]) -> Vec<String> {
-    apps.iter().map(|app| app.workload.clone()).collect()
+fn names_of(workloads: &[&Impact]) -> Vec<String> {
+    workloads.iter().map(|impact| impact.workload.clone()).collect()
 }
 
 /// Sums up the emptyDirs that the drains delete.
@@ -255,8 +255,8 @@ fn of_jobs(review: &PlanReview) -> Option<Headline> {
 
 /// Returns the open point for workloads that stop because they have only one pod.
 pub(super) fn single_replicas(review: &PlanReview) -> Option<PlanIssue> {
-    let single = review.forecast.drains.workloads.iter().filter(|app| app.before == 1);
-    let names: Vec<String> = single.map(|app| app.workload.clone()).collect();
+    let single = review.forecast.drains.workloads.iter().filter(|impact| impact.before == 1);
+    let names: Vec<String> = single.map(|impact| impact.workload.clone()).collect();
     if names.is_empty() {
         return None;
     }

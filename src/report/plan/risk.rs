@@ -49,7 +49,7 @@ impl PlanView<'_> {
             risks.push(format!("a drain {} finish", if is_certain { "cannot" } else { "may not" }));
         }
 
-        risks.extend(naming("all replicas may go down in", &self.stopping(|app| app.before > 1)));
+        risks.extend(naming("all replicas may go down in", &self.stopping(|workload| workload.before > 1)));
         if drains.cluster.is_none() && self.has_change(Kind::Drain) {
             risks.push("kup has no forecast for the workloads".to_string());
         }
@@ -66,7 +66,7 @@ impl PlanView<'_> {
         risks.extend(naming("accepted data loss in", &accepted));
         let is_certain = false;
         risks.extend(naming("the run may pause because of", &self.endangered(DangerKind::Pause, is_certain)));
-        risks.extend(naming("single-replica downtime for", &self.stopping(|app| app.before == 1)));
+        risks.extend(naming("single-replica downtime for", &self.stopping(|workload| workload.before == 1)));
 
         let facts = [
             (stops_the_api(self.review), "the API will be down while the API server restarts"),
@@ -101,8 +101,11 @@ impl PlanView<'_> {
 
     /// Returns those of some workloads that can be without a ready pod.
     fn stopping(&self, is_meant: fn(&Impact) -> bool) -> Vec<String> {
-        let apps = self.review.forecast.drains.workloads.iter();
-        apps.filter(|app| app.at_worst == 0 && is_meant(app)).map(|app| app.workload.clone()).collect()
+        let workloads = self.review.forecast.drains.workloads.iter();
+        workloads
+            .filter(|workload| workload.at_worst == 0 && is_meant(workload))
+            .map(|workload| workload.workload.clone())
+            .collect()
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use engine::problem::Finding;
 
 use super::cluster::Cluster;
-use super::ids::AppId;
+use super::ids::WorkloadIndex;
 use super::{DrainForecast, ForecastShortage, Turn};
 use crate::finding::BATCH_TOO_LARGE;
 
@@ -52,10 +52,12 @@ fn stopped<'f>(
     cluster: &Cluster,
     drains: &'f [DrainForecast],
 ) -> BTreeMap<&'f str, (&'f DrainForecast, &'f ForecastShortage)> {
-    let protected: HashSet<AppId> = cluster.budgets.iter().flat_map(|budget| &budget.apps).copied().collect();
-    let apps = cluster.all_apps().filter(|(id, app)| !protected.contains(id) && !app.is_job);
+    let protected: HashSet<WorkloadIndex> =
+        cluster.budgets.iter().flat_map(|budget| &budget.workloads).copied().collect();
+    let workloads =
+        cluster.all_workloads().filter(|(id, workload)| !protected.contains(id) && !workload.is_job);
     let is_stateful: HashMap<&str, bool> =
-        apps.map(|(_, app)| (app.name.as_str(), app.is_stateful)).collect();
+        workloads.map(|(_, workload)| (workload.name.as_str(), workload.is_stateful)).collect();
 
     let mut stopped: BTreeMap<&str, (&DrainForecast, &ForecastShortage)> = BTreeMap::new();
     for drain in drains {

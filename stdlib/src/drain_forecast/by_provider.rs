@@ -102,10 +102,12 @@ impl ReplacedNodes {
         let mut seen = cluster.play_at(&self.turns(cluster, pace), pace);
 
         // The wait after its group does not end if a workload finds no node.
-        for (index, app) in cluster.all_apps() {
-            let own = &seen.apps[index];
-            let is_awaited =
-                self.waits_between_groups && app.moves && !app.is_ignored && !app.controller.is_ignored;
+        for (index, workload) in cluster.all_workloads() {
+            let own = &seen.workloads[index];
+            let is_awaited = self.waits_between_groups
+                && workload.moves
+                && !workload.is_ignored
+                && !workload.controller.is_ignored;
             if is_awaited
                 && own.stays_short
                 && let Some((_, node)) = own.first
@@ -119,7 +121,7 @@ impl ReplacedNodes {
     fn turns(&self, cluster: &Cluster, pace: Pace) -> Vec<Turn> {
         let mut between_groups = 0;
         if self.waits_between_groups {
-            let starts = cluster.apps.values().map(|app| pace.of_start(app.start_ms()));
+            let starts = cluster.workloads.values().map(|workload| pace.of_start(workload.start_ms()));
             between_groups = starts.max().unwrap_or(0);
         }
         let timeout = self.provider.filter(|known| !known.deletes_pods).map_or(NEVER, |known| known.patience);

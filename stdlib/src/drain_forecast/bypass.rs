@@ -32,8 +32,8 @@ impl Cluster {
     /// Applies kup's own rules to the workloads whose PDB some drains bypass.
     pub(crate) fn expect_bypass(&mut self, turns: &[Turn]) {
         for budget in self.bypassed_by(turns) {
-            for app in &self.budgets[budget].apps {
-                self.apps[*app].is_bypassed = true;
+            for workload in &self.budgets[budget].workloads {
+                self.workloads[*workload].is_bypassed = true;
             }
         }
     }
@@ -49,8 +49,9 @@ impl Cluster {
         let mut all = Vec::new();
         for id in self.bypassed_by(turns) {
             let budget = &self.budgets[id];
-            let is_own =
-                |impact: &&Impact| budget.apps.iter().any(|app| self.apps[*app].name == impact.workload);
+            let is_own = |impact: &&Impact| {
+                budget.workloads.iter().any(|workload| self.workloads[*workload].name == impact.workload)
+            };
             all.push(Bypass {
                 budget: budget.to_string(),
                 operator: budget.operator.map(|operator| operator.name.to_string()),
@@ -96,7 +97,8 @@ impl Cluster {
         let [id] = blocked.budgets[..] else { return None };
         let budget = &self.budgets[id];
         // Deployments have no quorum. And nothing else helps with the PDB of an operator whose second pod never finds a node.
-        let has_no_quorum = budget.apps.iter().all(|app| self.apps[*app].counts().has_equal_pods);
+        let has_no_quorum =
+            budget.workloads.iter().all(|workload| self.workloads[*workload].counts().has_equal_pods);
         let pending = if has_no_quorum || budget.is_managed() { budget.unscheduled.len() as i32 } else { 0 };
         let is_healthy = budget.healthy + pending >= budget.expected && blocked.webhook.is_none();
         ((budget.never.is_some() || blocked.lacks_room) && is_healthy && budget.may_be_bypassed())

@@ -12,9 +12,9 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ObjectMeta;
 
 use super::data_loss::AwaitedPods;
-use super::ids::{AppId, BudgetId, NodeId, PodId, index};
+use super::ids::{BudgetId, NodeId, PodId, WorkloadIndex, index};
 use super::pdb::BudgetState;
-use super::workload::App;
+use super::workload::ForecastWorkload;
 use crate::health::lost_node::NodeAbsence;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::{DrainedPod, Migration};
@@ -58,9 +58,9 @@ pub struct Cluster {
     pub(super) budgets: Vec<BudgetState>,
     budget_index: BudgetIndex,
     /// The workloads by their namespace, their kind and their stable name.
-    pub(super) apps: IndexMap<String, App>,
+    pub(super) workloads: IndexMap<String, ForecastWorkload>,
     /// The workload of each controller, by its UID.
-    owners: HashMap<String, AppId>,
+    owners: HashMap<String, WorkloadIndex>,
     /// Whether the run waits for workloads.
     pub(super) waits: bool,
     pub(super) awaited_pods: Arc<AwaitedPods>,
@@ -81,7 +81,7 @@ pub(super) struct PodState {
     namespace: String,
     /// Most pods of a controller share them.
     labels: Labels,
-    pub(super) app: AppId,
+    pub(super) workload: WorkloadIndex,
     /// Its node. A pod that waits for a node has none.
     pub(super) node: Option<NodeId>,
     pub(super) demand: Demand,
@@ -117,7 +117,7 @@ pub(super) struct PodState {
 index!(Vec<PodState>, PodId => PodState);
 index!(Vec<BudgetState>, BudgetId => BudgetState);
 index!([BudgetState], BudgetId => BudgetState);
-index!(IndexMap<String, App>, AppId => App);
+index!(IndexMap<String, ForecastWorkload>, WorkloadIndex => ForecastWorkload);
 
 /// The labels of a pod. Most pods of a controller share them.
 pub(super) type Labels = Arc<BTreeMap<String, String>>;
@@ -168,34 +168,34 @@ impl Cluster {
         let is_ready = api::is_ready(pod) || is_young;
 
         // Count it for its workload and its budgets. No budget counts a pod that is ending.
-        let app = self.app(&pod.metadata, drained);
-        let (labels, mut budgets) = self.selection(app, &namespace, &pod.metadata);
+        let workload = self.workload(&pod.metadata, drained);
+        let (labels, mut budgets) = self.selection(workload, &namespace, &pod.metadata);
         for budget in &budgets {
             let absence =
                 node.and_then(|node| NodeAbsence::of_node(&self.placement.nodes[node].object, self.read_at));
-            self.budgets[*budget].stranded.add(pod, absence, self.apps[app].is_stateful);
+            self.budgets[*budget].stranded.add(pod, absence, self.workloads[workload].is_stateful);
         }
         if is_ending {
             budgets.clear();
         }
         for budget in &budgets {
-            self.budgets[*budget].add(app, pod, is_ready);
+            self.budgets[*budget].add(workload, pod, is_ready);
             if spec.node_name.is_none() {
                 self.budgets[*budget].unscheduled.push(PodId(self.pods.len()));
             } else if !is_ready && self.keeps_failing(pod) {
                 self.budgets[*budget].failing.push(PodId(self.pods.len()));
             }
         }
-        self.describe_app(app, pod, spec, !budgets.is_empty());
-        self.apps[app].has_young_pod |= is_young;
+        self.describe_workload(workload, pod, spec, !budgets.is_empty());
+        self.workloads[workload].has_young_pod |= is_young;
 
         // Find out which nodes it can use.
         let reachable = self.volumes.selectors(pod);
         let has_exclusive_volume = self.volumes.has_exclusive(pod);
-        let demand = self.placement.demand(app, &namespace, &labels, spec, &reachable);
+        let demand = self.placement.demand(workload, &namespace, &labels, spec, &reachable);
         let requests = Requests::of(spec);
-        if *self.apps[app].requests != requests {
-            self.apps[app].requests = Arc::new(requests);
+        if *self.workloads[workload].requests != requests {
+            self.workloads[workload].requests = Arc::new(requests);
         }
 
         // Ask what a drain does with it if all is allowed, and if one permission is missing.
@@ -208,10 +208,10 @@ impl Cluster {
             name: api::full_name(&pod.metadata),
             namespace,
             labels,
-            app,
+            workload,
             node,
             demand,
-            requests: self.apps[app].requests.clone(),
+            requests: self.workloads[workload].requests.clone(),
             resized: Resized::of(&pod.metadata),
             drivers: self.volumes.drivers(pod),
             priority: spec.priority.unwrap_or(0),
@@ -259,11 +259,11 @@ impl Cluster {
     }
 
     /// Adds what a pod shows about its workload.
-    fn describe_app(&mut self, app: AppId, pod: &Pod, spec: &PodSpec, has_budget: bool) {
+    fn describe_workload(&mut self, workload: WorkloadIndex, pod: &Pod, spec: &PodSpec, has_budget: bool) {
         let owner = api::controller(&pod.metadata);
         let ends = matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure"));
 
-        let state = &mut self.apps[app];
+        let state = &mut self.workloads[workload];
         state.pods += usize::from(pod.metadata.deletion_timestamp.is_none());
         state.start = state.start.into_iter().chain(start_time(pod)).min();
         state.has_budget |= has_budget;
@@ -274,10 +274,15 @@ impl Cluster {
     }
 
     /// Returns the labels of a pod, and the budgets that select them. They are often those of the workload's last pod.
-    fn selection(&mut self, app: AppId, namespace: &str, metadata: &ObjectMeta) -> (Labels, Vec<BudgetId>) {
+    fn selection(
+        &mut self,
+        workload: WorkloadIndex,
+        namespace: &str,
+        metadata: &ObjectMeta,
+    ) -> (Labels, Vec<BudgetId>) {
         let none = BTreeMap::new();
         let labels = metadata.labels.as_ref().unwrap_or(&none);
-        let last = &mut self.apps[app].selected;
+        let last = &mut self.workloads[workload].selected;
         last.take_if(|(known, _)| **known != *labels);
 
         let select = || {
@@ -307,7 +312,7 @@ impl Cluster {
                 pod.labels.get(name).is_some_and(|own| value == own)
             };
             let mut own = selectors.get(pod.namespace.as_str()).into_iter().flatten();
-            self.apps[pod.app].has_balancer |= own.any(|selector| selector.iter().all(has_label));
+            self.workloads[pod.workload].has_balancer |= own.any(|selector| selector.iter().all(has_label));
         }
     }
 
@@ -315,13 +320,13 @@ impl Cluster {
     pub(super) fn shows_autoscaler(&self) -> bool {
         let mut labels =
             self.placement.nodes.values().filter_map(|node| node.object.metadata.labels.as_ref());
-        self.apps.values().any(|app| app.name.contains("cluster-autoscaler"))
+        self.workloads.values().any(|workload| workload.name.contains("cluster-autoscaler"))
             || labels.any(|labels| labels.contains_key("karpenter.sh/nodepool"))
     }
 
     /// Returns all workloads with their places.
-    pub(super) fn all_apps(&self) -> impl Iterator<Item = (AppId, &App)> {
-        self.apps.values().enumerate().map(|(place, app)| (AppId(place), app))
+    pub(super) fn all_workloads(&self) -> impl Iterator<Item = (WorkloadIndex, &ForecastWorkload)> {
+        self.workloads.values().enumerate().map(|(place, workload)| (WorkloadIndex(place), workload))
     }
 
     /// Returns how many pods a drain of this node evicts now.
@@ -331,26 +336,26 @@ impl Cluster {
     }
 
     /// Returns the workload of a pod, and adds it if it is new.
-    fn app(&mut self, metadata: &ObjectMeta, pod: &DrainedPod) -> AppId {
+    fn workload(&mut self, metadata: &ObjectMeta, pod: &DrainedPod) -> WorkloadIndex {
         // A known owner gives the workload at once. But the static pods of a node have the same owner, and a replaced pod can
         // still have its ReplicaSet.
         let has_own_owner = !pod.is_static && pod.replaced.is_none();
         let owner = if has_own_owner { pod.owner.as_ref() } else { None };
-        if let Some(app) = owner.and_then(|owner| self.owners.get(&owner.uid)) {
-            return *app;
+        if let Some(workload) = owner.and_then(|owner| self.owners.get(&owner.uid)) {
+            return *workload;
         }
 
         let workload = Workload::of(metadata);
         let Workload { namespace, kind, stable_name, .. } = workload;
-        let entry = self.apps.entry(format!("{namespace}/{kind}/{stable_name}"));
-        let index = AppId(entry.index());
-        entry.or_insert_with(|| App {
+        let entry = self.workloads.entry(format!("{namespace}/{kind}/{stable_name}"));
+        let index = WorkloadIndex(entry.index());
+        entry.or_insert_with(|| ForecastWorkload {
             name: workload.name_in_plan(),
-            workload: workload.to_string(),
+            full_name: workload.to_string(),
             is_job: kind == "Job",
             is_daemon_set: kind == "DaemonSet",
             is_stateful: kind != "Pod" && !has_equal_pods(kind),
-            ..App::default()
+            ..ForecastWorkload::default()
         });
 
         if let Some(owner) = owner {
@@ -363,9 +368,9 @@ impl Cluster {
     pub(super) fn connect(&mut self) {
         for pod in &mut self.pods {
             self.placement.connect(&mut pod.demand, &pod.namespace, &pod.labels);
-            let app = &mut self.apps[pod.app];
-            app.grace = app.grace.max(pod.grace);
-            app.is_apart = self.placement.keeps_apart(&pod.demand, pod.node);
+            let workload = &mut self.workloads[pod.workload];
+            workload.grace = workload.grace.max(pod.grace);
+            workload.is_apart = self.placement.keeps_apart(&pod.demand, pod.node);
         }
 
         // Only now do the pods use the resources of their nodes, and count for their workloads and budgets.
@@ -378,21 +383,21 @@ impl Cluster {
 
         // A pod that waits for a node will be Ready there if others of its workload are.
         for pod in self.pods.iter_mut().filter(|pod| pod.node.is_none()) {
-            pod.is_ready = pod.is_replaced && self.apps[pod.app].ready > 0;
+            pod.is_ready = pod.is_replaced && self.workloads[pod.workload].ready > 0;
         }
-        for app in self.apps.values_mut() {
-            app.need = app.ready;
+        for workload in self.workloads.values_mut() {
+            workload.need = workload.ready;
         }
 
         let mut first_nodes = HashMap::new();
         let mut spread = BTreeSet::new();
         for pod in self.pods.iter().filter(|pod| pod.node.is_some()) {
-            if *first_nodes.entry(pod.app).or_insert(pod.node) != pod.node {
-                spread.insert(pod.app);
+            if *first_nodes.entry(pod.workload).or_insert(pod.node) != pod.node {
+                spread.insert(pod.workload);
             }
         }
         for budget in &mut self.budgets {
-            let is_alone = budget.apps.is_disjoint(&spread);
+            let is_alone = budget.workloads.is_disjoint(&spread);
             budget.conclude(is_alone, self.webhook_names.as_deref());
         }
 
@@ -410,16 +415,16 @@ impl Cluster {
     /// StatefulSets by `NAMESPACE/KIND/NAME`.
     pub(super) fn expect_waits(&mut self, waits: bool, mut controllers: HashMap<String, Controller>) {
         self.waits = waits;
-        for app in self.apps.values_mut().filter(|app| app.moves) {
-            app.controller = controllers.remove(&app.workload).unwrap_or_default();
-            app.is_awaited = waits && !app.is_ignored && !app.controller.is_ignored;
+        for workload in self.workloads.values_mut().filter(|workload| workload.moves) {
+            workload.controller = controllers.remove(&workload.full_name).unwrap_or_default();
+            workload.is_awaited = waits && !workload.is_ignored && !workload.controller.is_ignored;
             // A rollout has more pods than it needs.
-            app.need = app.ready.min(app.size());
+            workload.need = workload.ready.min(workload.size());
         }
 
         // A pod that was resized in place returns with the requests of its template.
         for (place, pod) in self.pods.iter_mut().enumerate().filter(|(_, pod)| pod.node.is_some()) {
-            let template = &self.apps[pod.app].controller.requests;
+            let template = &self.workloads[pod.workload].controller.requests;
             if pod.resized != Resized::No && *pod.requests != *template {
                 let new = pod.requests.of_replacement(template, pod.resized);
                 if new != *pod.requests {
@@ -430,7 +435,7 @@ impl Cluster {
 
         // A pod with `nodeName` restarts on its cordoned node. That satisfies a PDB, but the pod can be down until the node is back.
         for pod in self.pods.iter_mut().filter(|pod| pod.budgets.is_empty()) {
-            let node_name = self.apps[pod.app].controller.node_name.as_deref();
+            let node_name = self.workloads[pod.workload].controller.node_name.as_deref();
             if let Some(node) = node_name.and_then(|name| self.placement.node(name)) {
                 self.placement.pin(&mut pod.demand, node);
             }
@@ -438,23 +443,23 @@ impl Cluster {
 
         // A run does not wait for a second pod if no pod of the workload fits on another node.
         for pod in self.pods.iter().filter(|pod| pod.is_healthy()) {
-            let app = &mut self.apps[pod.app];
-            let mut own = self.pods.iter().filter(|other| other.app == pod.app);
-            let is_last = app.has_last_pod() && app.broken == 0 && app.pods > 1;
-            app.may_stop |=
+            let workload = &mut self.workloads[pod.workload];
+            let mut own = self.pods.iter().filter(|other| other.workload == pod.workload);
+            let is_last = workload.has_last_pod() && workload.broken == 0 && workload.pods > 1;
+            workload.may_stop |=
                 is_last && !own.any(|other| self.placement.fits_elsewhere(&other.demand, pod.node));
         }
     }
 
     /// Lets the forecast wait for no workload whose pods are all on nodes with `health=warn`.
     pub(super) fn expect_waits_only(&mut self, waits_at: impl Fn(&str) -> bool) {
-        let mut is_awaited: BTreeMap<AppId, bool> = BTreeMap::new();
+        let mut is_awaited: BTreeMap<WorkloadIndex, bool> = BTreeMap::new();
         for pod in &self.pods {
             let Some(node) = pod.node else { continue };
-            *is_awaited.entry(pod.app).or_default() |= waits_at(self.placement.name(node));
+            *is_awaited.entry(pod.workload).or_default() |= waits_at(self.placement.name(node));
         }
-        for (app, is_awaited) in is_awaited {
-            self.apps[app].is_awaited &= is_awaited;
+        for (workload, is_awaited) in is_awaited {
+            self.workloads[workload].is_awaited &= is_awaited;
         }
     }
 
@@ -462,19 +467,24 @@ impl Cluster {
     pub(super) fn give_up_last_pods(&mut self, plan: &Plan) -> Vec<String> {
         let mut accepted = Vec::new();
         let preempts = self.pods.iter().any(|pod| pod.preempts > Some(0) && !pod.stays);
-        for app in self.apps.values_mut().filter(|app| plan.acceptance(&app.finding()).is_some()) {
-            app.may_be_preempted = true;
-            accepted.extend((app.has_last_pod() || preempts).then(|| app.finding()));
-            app.may_stop |= app.has_last_pod();
+        for workload in
+            self.workloads.values_mut().filter(|workload| plan.acceptance(&workload.finding()).is_some())
+        {
+            workload.may_be_preempted = true;
+            accepted.extend((workload.has_last_pod() || preempts).then(|| workload.finding()));
+            workload.may_stop |= workload.has_last_pod();
         }
         accepted
     }
 
     /// Counts the ready pods of each workload among some pods.
-    pub(super) fn ready_by_app(&self, pods: impl Iterator<Item = PodId>) -> BTreeMap<AppId, usize> {
+    pub(super) fn ready_by_workload(
+        &self,
+        pods: impl Iterator<Item = PodId>,
+    ) -> BTreeMap<WorkloadIndex, usize> {
         let mut counts = BTreeMap::new();
         for pod in pods.map(|pod| &self.pods[pod]).filter(|pod| pod.is_healthy() && !pod.stays) {
-            *counts.entry(pod.app).or_default() += 1;
+            *counts.entry(pod.workload).or_default() += 1;
         }
         counts
     }
@@ -489,7 +499,7 @@ impl Cluster {
     /// Counts a pod that has a node for its workload and its budgets.
     fn count_on_node(&mut self, id: PodId) {
         let pod = &self.pods[id];
-        self.apps[pod.app].broken += usize::from(pod.is_replaced && !pod.is_ready);
+        self.workloads[pod.workload].broken += usize::from(pod.is_replaced && !pod.is_ready);
         self.count(id, 1);
     }
 
@@ -512,7 +522,7 @@ impl Cluster {
     fn count(&mut self, id: PodId, change: i32) {
         let pod = &self.pods[id];
         if pod.is_healthy() {
-            let ready = &mut self.apps[pod.app].ready;
+            let ready = &mut self.workloads[pod.workload].ready;
             *ready = ready.saturating_add_signed(change as isize);
             for budget in &pod.budgets {
                 self.budgets[*budget].healthy += change;
@@ -531,7 +541,7 @@ impl Cluster {
     pub(super) fn move_away(&mut self, id: PodId) {
         let pod = &mut self.pods[id];
         if let Some(node) = pod.node.take() {
-            self.apps[pod.app].broken -= usize::from(pod.is_replaced && !pod.is_ready);
+            self.workloads[pod.workload].broken -= usize::from(pod.is_replaced && !pod.is_ready);
             self.placement.take(id, &pod.demand, node);
         }
     }
@@ -569,14 +579,14 @@ impl Cluster {
         let spare = self.budgets_of(pod).map(BudgetState::spare).min()?;
         let follows_others =
             pod.demand.needs_neighbours() || self.budgets_of(pod).any(BudgetState::is_listed);
-        (!follows_others && !self.apps[pod.app].is_bypassed).then_some(spare)
+        (!follows_others && !self.workloads[pod.workload].is_bypassed).then_some(spare)
     }
 
     /// Returns whether a new pod starts before this one is evicted. `setting` is that of the drain.
     pub(super) fn surges(&self, pod: PodId, setting: bool) -> bool {
         let pod = &self.pods[pod];
-        let app = &self.apps[pod.app];
-        app.pods == 1 && !app.is_stateful && !pod.is_followed && app.controller.surges(setting)
+        let workload = &self.workloads[pod.workload];
+        workload.pods == 1 && !workload.is_stateful && !pod.is_followed && workload.controller.surges(setting)
     }
 
     /// Returns which webhooks answer now.

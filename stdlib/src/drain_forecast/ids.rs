@@ -1,6 +1,6 @@
 //! The places of the forecast's objects in their lists.
 
-pub(super) use crate::scheduling::ids::{AppId, NodeId, PodId, index};
+pub(super) use crate::scheduling::ids::{NodeId, PodId, WorkloadIndex, index};
 
 /// The place of a disruption budget in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
-use super::ids::AppId;
+use super::ids::WorkloadIndex;
 use super::timeline::Seen;
-use super::workload::App;
+use super::workload::ForecastWorkload;
 
 /// The worst moment of a workload in a run without faults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +40,7 @@ pub struct Impact {
     pub balancer: bool,
 }
 
-impl App {
+impl ForecastWorkload {
     /// Returns how many of its pods can meet on one node. `seen` is the number in the timelines.
     pub(super) fn most_on_node(&self, seen: usize) -> usize {
         if self.is_apart { seen } else { (seen + 1).min(self.need) }
@@ -50,15 +50,17 @@ impl App {
 impl Cluster {
     /// Returns how many ready pods each workload keeps as long as its new pods find nodes: by kup's rounds, or by its budget.
     pub(super) fn floors(&self) -> Vec<usize> {
-        let of_rounds =
-            |app: &App| if app.is_awaited && app.need > 1 { app.counts().floor() as usize } else { 0 };
-        let mut floors: Vec<usize> = self.apps.values().map(of_rounds).collect();
+        let of_rounds = |workload: &ForecastWorkload| {
+            if workload.is_awaited && workload.need > 1 { workload.counts().floor() as usize } else { 0 }
+        };
+        let mut floors: Vec<usize> = self.workloads.values().map(of_rounds).collect();
 
         for budget in &self.budgets {
             let (_, needed) = budget.size();
             let spare = usize::try_from(budget.healthy.saturating_sub(needed)).unwrap_or(0).max(1);
-            for app in &budget.apps {
-                floors[app.0] = floors[app.0].max(self.apps[*app].need.saturating_sub(spare));
+            for workload in &budget.workloads {
+                floors[workload.0] =
+                    floors[workload.0].max(self.workloads[*workload].need.saturating_sub(spare));
             }
         }
         floors
@@ -73,39 +75,45 @@ pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
 }
 
 /// Returns the same in the order of the cluster.
-pub(super) fn by_workload(cluster: &Cluster, all: &[&Seen]) -> impl Iterator<Item = (AppId, Impact)> {
+pub(super) fn by_workload(cluster: &Cluster, all: &[&Seen]) -> impl Iterator<Item = (WorkloadIndex, Impact)> {
     let floors = cluster.floors();
     let nodes = all.iter().map(|seen| seen.most_nodes).max().unwrap_or(0);
-    let moving = cluster.all_apps().filter(|(_, app)| app.moves);
+    let moving = cluster.all_workloads().filter(|(_, workload)| workload.moves);
     moving.filter_map(move |(index, _)| Some((index, of_one(cluster, index, all, floors[index.0], nodes)?)))
 }
 
 /// Returns the impact on one workload, if it loses pods. `nodes` is the most nodes that are drained at the same time.
 /// `all` has a timeline for each pace, the usual one first. `floor` is how many ready pods it keeps as long as new ones find nodes.
-fn of_one(cluster: &Cluster, index: AppId, all: &[&Seen], floor: usize, nodes: usize) -> Option<Impact> {
-    let app = &cluster.apps[index];
-    let at_each_pace = all.iter().map(|seen| &seen.apps[index]);
+fn of_one(
+    cluster: &Cluster,
+    index: WorkloadIndex,
+    all: &[&Seen],
+    floor: usize,
+    nodes: usize,
+) -> Option<Impact> {
+    let workload = &cluster.workloads[index];
+    let at_each_pace = all.iter().map(|seen| &seen.workloads[index]);
     let usual = at_each_pace.clone().find(|seen| seen.first.is_some())?;
     let (at, node) = usual.first?;
 
     // With bad luck, all drained nodes have as many of its pods as can meet there.
-    let lost_together = if app.is_awaited {
-        nodes * app.most_on_node(at_each_pace.clone().map(|seen| seen.most_on_node).max()?)
+    let lost_together = if workload.is_awaited {
+        nodes * workload.most_on_node(at_each_pace.clone().map(|seen| seen.most_on_node).max()?)
     } else {
         // The run drains the next node while pods are still starting.
-        app.need
+        workload.need
     };
     let lowest = at_each_pace.clone().map(|seen| seen.lowest).min()?;
-    let at_worst = lowest.min(app.need.saturating_sub(lost_together).max(floor));
+    let at_worst = lowest.min(workload.need.saturating_sub(lost_together).max(floor));
 
     // With good luck, it loses only pods that have not moved. Below the floor, it lacks nodes, and no luck helps.
     let highest = at_each_pace.map(|seen| seen.lowest).max()?;
-    let after_certain_loss = app.need.saturating_sub(usual.most_unmoved).max(floor);
+    let after_certain_loss = workload.need.saturating_sub(usual.most_unmoved).max(floor);
     let at_best = if highest < floor { highest } else { highest.max(after_certain_loss) };
 
     Some(Impact {
-        workload: app.name.clone(),
-        before: app.need,
+        workload: workload.name.clone(),
+        before: workload.need,
         lowest: usual.lowest,
         at_worst,
         at_best,
@@ -114,6 +122,6 @@ fn of_one(cluster: &Cluster, index: AppId, all: &[&Seen], floor: usize, nodes: u
         ms: usual.lasts,
         stays: usual.stays_short,
         until_back: usual.until_back,
-        balancer: app.has_balancer,
+        balancer: workload.has_balancer,
     })
 }

@@ -33,7 +33,10 @@ pub(super) async fn of_autoscalers(
         let [namespace, name, kind, own] =
             [&metadata["namespace"], &metadata["name"], &target["kind"], &target["name"]]
                 .map(|text| text.as_str().unwrap_or_default());
-        let Some(app) = cluster.apps.get(&format!("{namespace}/{kind}/{own}")).filter(|app| !app.is_bypassed)
+        let Some(workload) = cluster
+            .workloads
+            .get(&format!("{namespace}/{kind}/{own}"))
+            .filter(|workload| !workload.is_bypassed)
         else {
             continue;
         };
@@ -41,11 +44,13 @@ pub(super) async fn of_autoscalers(
         let surges = turns
             .iter()
             .filter_map(|turn| turn.drain.as_ref())
-            .any(|drain| app.controller.surge.unwrap_or(drain.surge));
+            .any(|drain| workload.controller.surge.unwrap_or(drain.surge));
 
-        for budget in app.selected.iter().flat_map(|(_, budgets)| budgets).map(|id| &cluster.budgets[*id]) {
+        for budget in
+            workload.selected.iter().flat_map(|(_, budgets)| budgets).map(|id| &cluster.budgets[*id])
+        {
             let never_with =
-                |replicas: i32| budget.never_with(budget.expected - app.size() as i32 + replicas);
+                |replicas: i32| budget.never_with(budget.expected - workload.size() as i32 + replicas);
             let Some(why) = never_with(least) else { continue };
             let enough =
                 (least..least + 100).find(|replicas| never_with(*replicas).is_none()).unwrap_or(least + 1);
@@ -95,7 +100,9 @@ pub(super) async fn of_emptydirs(
     let is_accepted = |name: &str| {
         [name, ""].iter().any(|place| plan.acceptance(&DATA_LOSS.at(place, "").name()).is_some())
     };
-    names.retain(|name| !is_accepted(name) && cluster.apps.values().all(|app| app.name != *name));
+    names.retain(|name| {
+        !is_accepted(name) && cluster.workloads.values().all(|workload| workload.name != *name)
+    });
     names.sort();
     let Some(first) = names.first() else { return Ok(Vec::new()) };
     let text = format!(

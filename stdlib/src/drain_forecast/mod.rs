@@ -56,7 +56,7 @@ use serde_json::Value as Json;
 
 use self::cluster::Objects;
 use self::data_loss::PlannedLosses;
-use self::ids::{AppId, DrainId, index};
+use self::ids::{DrainId, WorkloadIndex, index};
 use crate::api;
 use crate::args::{DrainArgs, Permission};
 use crate::node::drain::pods::{DrainedPod, WholePod};
@@ -202,8 +202,14 @@ impl PlanForecast {
         let mut cluster = Cluster::clone(self.cluster.as_ref().filter(|_| self.replacement.is_none())?);
         let mut names = Vec::new();
         for budget in cluster.budgets.iter_mut().filter(|budget| budget.spare() > 0 && !budget.is_listed()) {
-            let apps = budget.apps.iter().map(|app| &cluster.apps[*app]).filter(|app| app.moves);
-            let moves: u64 = apps.map(|app| app.pods as u64 * Pace::Usual.of_start(app.start_ms())).sum();
+            let workloads = budget
+                .workloads
+                .iter()
+                .map(|workload| &cluster.workloads[*workload])
+                .filter(|workload| workload.moves);
+            let moves: u64 = workloads
+                .map(|workload| workload.pods as u64 * Pace::Usual.of_start(workload.start_ms()))
+                .sum();
             if 2 * moves / u64::from(budget.spare()) >= time {
                 names.push(budget.to_string());
                 budget.relax();
@@ -247,8 +253,8 @@ impl PlanForecast {
         self.workloads = impact::of_all(cluster, all);
         self.room = Some(cluster.planned_room(all));
         self.bypassed = cluster.bypass_costs(&usual.turns, &self.workloads);
-        let surged: BTreeSet<&AppId> = all.iter().flat_map(|seen| &seen.surged).collect();
-        self.surged = surged.into_iter().map(|app| cluster.apps[*app].name.clone()).collect();
+        let surged: BTreeSet<&WorkloadIndex> = all.iter().flat_map(|seen| &seen.surged).collect();
+        self.surged = surged.into_iter().map(|workload| cluster.workloads[*workload].name.clone()).collect();
         let drains = &self.drains;
         let played =
             predicted_stops::Played { plan, inventory, cluster, drains, all, doubts, is_by_provider };
@@ -432,8 +438,8 @@ pub async fn of_plan(
         if replacement.is_some() { GateMatches::default() } else { warnings::of_gates(kube, plan).await };
     let warnings =
         [warnings::all(kube, &cluster, &turns, &mut unknown).await, gates.warnings, of_controllers].concat();
-    let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);
-    let starting = starting.map(|app| app.name.clone()).collect();
+    let starting = cluster.workloads.values().filter(|workload| workload.moves && workload.has_young_pod);
+    let starting = starting.map(|workload| workload.name.clone()).collect();
 
     let cluster = Some(Arc::new(cluster));
     PlanForecast {

@@ -8,7 +8,7 @@ use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec}
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 
-use super::ids::{AppId, BudgetId, PodId};
+use super::ids::{BudgetId, PodId, WorkloadIndex};
 use super::pdb_node_down::Stranded;
 use crate::scheduling::pdb_operators::{self, PdbOperator};
 use crate::scheduling::pdbs::{self, expected, never, sync_failure, uncounted};
@@ -62,7 +62,7 @@ pub(super) struct BudgetState {
     owner: Option<String>,
     /// The operator that manages it, if it lifts the budget during a drain.
     pub(super) operator: Option<&'static PdbOperator>,
-    pub(super) apps: BTreeSet<AppId>,
+    pub(super) workloads: BTreeSet<WorkloadIndex>,
     pods: i32,
     /// Whether one of its pods has a controller.
     has_controller: bool,
@@ -104,8 +104,8 @@ impl BudgetState {
     }
 
     /// Adds a pod that the budget selects.
-    pub(super) fn add(&mut self, app: AppId, pod: &Pod, is_ready: bool) {
-        self.apps.insert(app);
+    pub(super) fn add(&mut self, workload: WorkloadIndex, pod: &Pod, is_ready: bool) {
+        self.workloads.insert(workload);
         self.pods += 1;
         self.has_controller |= api::controller(&pod.metadata).is_some();
         if self.sick.is_none() && !is_ready {

@@ -103,7 +103,7 @@ impl Cluster {
             shared.push(format!("pod {} ({})", pod.name, names.join(", ")));
         }
 
-        let mut apps = state.apps.iter().map(|app| &self.apps[*app]);
+        let mut workloads = state.workloads.iter().map(|workload| &self.workloads[*workload]);
         let nodes = pods.iter().filter_map(|pod| pod.node);
         BudgetOutlook {
             budget: &budgets[id.0],
@@ -111,7 +111,8 @@ impl Cluster {
             is_counted: !state.is_uncounted,
             is_lifted: state.operator.is_some(),
             expected: state.expected,
-            has_single_pods: apps.all(|app| app.pods == 1 && app.workload.contains("/Deployment/")),
+            has_single_pods: workloads
+                .all(|workload| workload.pods == 1 && workload.full_name.contains("/Deployment/")),
             nodes: nodes.map(|node| self.placement.name(node).to_string()).collect(),
             stuck: self.stuck(id, pods),
             stranded: state.stranded.advice(),

@@ -11,14 +11,19 @@ impl Cluster {
     pub(super) fn planned_room(&self, all: &[&Seen]) -> PlannedRoom {
         let mut room = PlannedRoom::default();
         for pod in &self.pods {
-            room.usage.entry(self.apps[pod.app].workload.clone()).or_default().add(pod.requests.usage());
+            room.usage
+                .entry(self.workloads[pod.workload].full_name.clone())
+                .or_default()
+                .add(pod.requests.usage());
         }
 
         for (index, impact) in impact::by_workload(self, all) {
             // A restart on another node is a much shorter outage than a wait for room. The plan shows the usual pace.
-            let has_place = !all[0].apps[index].lacks_room;
-            room.lowest
-                .insert(self.apps[index].workload.clone(), impact.at_worst.max(has_place.into()) as u32);
+            let has_place = !all[0].workloads[index].lacks_room;
+            room.lowest.insert(
+                self.workloads[index].full_name.clone(),
+                impact.at_worst.max(has_place.into()) as u32,
+            );
         }
         room
     }

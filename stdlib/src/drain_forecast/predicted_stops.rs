@@ -9,10 +9,10 @@ use engine::problem::{Advice, Remedy};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Cluster;
-use super::ids::{AppId, NodeId};
+use super::ids::{NodeId, WorkloadIndex};
 use super::stop_certainty::Doubts;
 use super::timeline::{Pause, Seen, Timeout};
-use super::workload::App;
+use super::workload::ForecastWorkload;
 use super::{Blocker, DrainForecast, DrainVerdict, Pace};
 use crate::finding::DATA_LOSS;
 use crate::node::drain::emptydir_and_jobs::{Loss, LossDecision, LossKind, Losses};
@@ -105,41 +105,46 @@ impl Played<'_> {
         let mut found: Vec<Danger> =
             losses.all().filter_map(|loss| Danger::of_loss(loss, self.plan)).collect();
         found.extend(self.pauses());
-        found.extend(self.cluster.all_apps().filter_map(|(index, app)| self.slow_start(index, app)));
+        found.extend(
+            self.cluster.all_workloads().filter_map(|(index, workload)| self.slow_start(index, workload)),
+        );
         found.sort_by_key(|danger| (danger.kind, !danger.certain));
         found
     }
 
     /// Returns a danger for each workload and cause at which the run pauses at some pace, or can pause with bad luck.
     fn pauses(&self) -> Vec<Danger> {
-        let mut nodes: BTreeMap<(AppId, Pause), BTreeSet<NodeId>> = BTreeMap::new();
+        let mut nodes: BTreeMap<(WorkloadIndex, Pause), BTreeSet<NodeId>> = BTreeMap::new();
         for (key, at) in self.all.iter().flat_map(|seen| &seen.pauses) {
             nodes.entry(*key).or_default().extend(at);
         }
 
         // The forecast of a blocked drain has the exact change that helps.
         let is_explained = self.drains.iter().any(|drain| drain.verdict == DrainVerdict::Blocked);
-        let blocked: Vec<AppId> =
-            nodes.keys().filter(|(_, cause)| *cause == Pause::Blocked).map(|(app, _)| *app).collect();
-        nodes.retain(|(app, cause), _| match cause {
+        let blocked: Vec<WorkloadIndex> = nodes
+            .keys()
+            .filter(|(_, cause)| *cause == Pause::Blocked)
+            .map(|(workload, _)| *workload)
+            .collect();
+        nodes.retain(|(workload, cause), _| match cause {
             Pause::Blocked => !is_explained,
             // A longer timeout would not help.
-            Pause::Budget => !blocked.contains(app),
+            Pause::Budget => !blocked.contains(workload),
             Pause::SlowStop | Pause::Preempted | Pause::LastPod => true,
             Pause::NoNode | Pause::Displaced | Pause::EarlyWait => true,
         });
 
         let mut dangers = Vec::new();
-        for ((app, cause), nodes) in nodes {
-            dangers.extend(self.pause((app, cause), &nodes));
+        for ((workload, cause), nodes) in nodes {
+            dangers.extend(self.pause((workload, cause), &nodes));
         }
         dangers
     }
 
     /// Describes one pause, with its fix.
     /// Returns `None` if no drain has a timeout for the workload.
-    fn pause(&self, (index, cause): (AppId, Pause), nodes: &BTreeSet<NodeId>) -> Option<Danger> {
-        let app = &self.cluster.apps[index];
+    fn pause(&self, (index, cause): (WorkloadIndex, Pause), nodes: &BTreeSet<NodeId>) -> Option<Danger> {
+        let workload = &self.cluster.workloads[index];
         let timeout = self.timeout(index)?;
         let limit = duration(timeout.ms);
         let obstacle = match cause {
@@ -157,27 +162,28 @@ impl Played<'_> {
 
         let (why, fix) = match cause {
             Pause::Budget => {
-                let start = duration(app.start_ms());
+                let start = duration(workload.start_ms());
                 let why = format!(
                     "its PDB blocks the drain until new pods are Ready. Each takes {start} to start, and the drain times out after {limit}"
                 );
-                (why, self.longer_drain(timeout, slowest_move(app)))
+                (why, self.longer_drain(timeout, slowest_move(workload)))
             }
             Pause::SlowStop => {
-                let grace = duration(app.grace * 1000);
+                let grace = duration(workload.grace * 1000);
                 let why =
                     format!("its pods may take {grace} to terminate, and the drain times out after {limit}");
-                (why, self.longer_drain(timeout, timeout.ms + app.grace * 1000))
+                (why, self.longer_drain(timeout, timeout.ms + workload.grace * 1000))
             }
             Pause::NoNode | Pause::Displaced => {
                 let mut shortages = self.drains.iter().flat_map(|drain| &drain.short);
-                let fix =
-                    match shortages.find(|short| short.workload == app.name && !short.cordoned.is_empty()) {
-                        Some(short) => {
-                            Advice::new("", Remedy::shell(&["kubectl", "uncordon", &short.cordoned]), "")
-                        }
-                        None => "add or uncordon a node that can run them".into(),
-                    };
+                let fix = match shortages
+                    .find(|short| short.workload == workload.name && !short.cordoned.is_empty())
+                {
+                    Some(short) => {
+                        Advice::new("", Remedy::shell(&["kubectl", "uncordon", &short.cordoned]), "")
+                    }
+                    None => "add or uncordon a node that can run them".into(),
+                };
                 ("its new pods would stay Pending".to_string(), fix)
             }
             Pause::EarlyWait => (
@@ -186,7 +192,7 @@ impl Played<'_> {
             ),
             Pause::Preempted => {
                 let by = self.all.iter().find_map(|seen| seen.preemptions.get(&index))?;
-                (preemption::why(&self.cluster.apps[*by].name), preemption::fix(&app.workload))
+                (preemption::why(&self.cluster.workloads[*by].name), preemption::fix(&workload.full_name))
             }
             Pause::Blocked => (
                 "its PDB blocks the eviction of its pods".to_string(),
@@ -196,33 +202,33 @@ impl Played<'_> {
                 "only one of its pods is Ready, and kup will not evict it until another one is".to_string(),
                 format!(
                     "fix the workload, or accept its downtime with `--accept {} --why \"...\"`",
-                    app.finding()
+                    workload.finding()
                 )
                 .into(),
             ),
         };
 
         let at = if stops.is_some() { format!(" at {}", self.names(nodes)) } else { String::new() };
-        Some(pause(app, stops, &format!("{at}, because {why}"), fix))
+        Some(pause(workload, stops, &format!("{at}, because {why}"), fix))
     }
 
     /// Returns the pause for a workload whose pods need longer to start than kup waits.
-    fn slow_start(&self, index: AppId, app: &App) -> Option<Danger> {
-        if !app.is_awaited {
+    fn slow_start(&self, index: WorkloadIndex, workload: &ForecastWorkload) -> Option<Danger> {
+        if !workload.is_awaited {
             return None;
         }
 
         let timeout = self.timeout(index)?;
         let limit = self.plan.workloads.recovery_timeout_at(self.cluster.placement.name(timeout.node));
-        let slowest = Pace::Slow.of_start(app.start_ms());
+        let slowest = Pace::Slow.of_start(workload.start_ms());
         // Kubernetes restarts a pod that needs longer than its startup probe allows, and kup waits that long.
-        if slowest <= limit || app.start_ms() <= app.start_allowed || self.has_gpus(timeout.node) {
+        if slowest <= limit || workload.start_ms() <= workload.start_allowed || self.has_gpus(timeout.node) {
             return None;
         }
 
         let why = format!(
             ", because a new pod takes {} to start, and kup waits only {}",
-            duration(app.start_ms()),
+            duration(workload.start_ms()),
             duration(limit)
         );
         let fix = Advice::new(
@@ -230,9 +236,9 @@ impl Played<'_> {
             Remedy::set("recovery_timeout", duration(slowest.next_multiple_of(TEN_MINUTES))),
             "",
         );
-        let (_, first) = self.all.first()?.apps[index].first.unwrap_or((0, timeout.node));
+        let (_, first) = self.all.first()?.workloads[index].first.unwrap_or((0, timeout.node));
         let stops = self.certain_at(first, Blocker::Spec);
-        Some(pause(app, stops.filter(|_| Pace::Fast.of_start(app.start_ms()) > limit), &why, fix))
+        Some(pause(workload, stops.filter(|_| Pace::Fast.of_start(workload.start_ms()) > limit), &why, fix))
     }
 
     /// Returns the first drain of a node if it is certain to meet an obstacle. kup only assumes a provider's timeouts.
@@ -243,8 +249,8 @@ impl Played<'_> {
         self.doubts.certain_at(&drain.step, obstacle).filter(|_| !may_pass)
     }
 
-    fn timeout(&self, app: AppId) -> Option<Timeout> {
-        self.all.iter().filter_map(|seen| seen.apps[app].timeout).min()
+    fn timeout(&self, workload: WorkloadIndex) -> Option<Timeout> {
+        self.all.iter().filter_map(|seen| seen.workloads[workload].timeout).min()
     }
 
     /// Says how to give a drain more time.
@@ -272,12 +278,20 @@ impl Played<'_> {
 }
 
 /// Returns the longest time from the eviction of a pod until its successor counts.
-fn slowest_move(app: &App) -> u64 {
-    app.grace * 1000 + Pace::Slow.of_start(app.start_ms()) + app.settle()
+fn slowest_move(workload: &ForecastWorkload) -> u64 {
+    workload.grace * 1000 + Pace::Slow.of_start(workload.start_ms()) + workload.settle()
 }
 
-fn pause(app: &App, stops: Option<StepId>, rest: &str, fix: Advice) -> Danger {
-    let (workload, certain) = (app.name.clone(), stops.is_some());
+fn pause(workload: &ForecastWorkload, stops: Option<StepId>, rest: &str, fix: Advice) -> Danger {
+    let certain = stops.is_some();
     let text = format!("the run {} pause{rest}", if certain { "will" } else { "may" });
-    Danger { kind: DangerKind::Pause, workload, certain, stops, text, fix, accepted: false }
+    Danger {
+        kind: DangerKind::Pause,
+        workload: workload.name.clone(),
+        certain,
+        stops,
+        text,
+        fix,
+        accepted: false,
+    }
 }

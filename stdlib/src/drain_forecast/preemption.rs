@@ -21,15 +21,19 @@ impl Cluster {
     /// each pod, because no other node can replace it.
     pub(super) fn is_needed(&self, id: PodId) -> bool {
         let pod = &self.pods[id];
-        let app = &self.apps[pod.app];
-        if app.is_daemon_set {
-            return pod.is_healthy() && !app.is_ignored && !app.may_be_preempted;
+        let workload = &self.workloads[pod.workload];
+        if workload.is_daemon_set {
+            return pod.is_healthy() && !workload.is_ignored && !workload.may_be_preempted;
         }
 
-        let least =
-            if app.is_stateful && app.need > 2 { app.need / 2 + 1 } else { usize::from(app.need > 1) };
-        let is_protected = pod.is_healthy() && app.moves && !app.is_bypassed && !app.may_be_preempted;
-        is_protected && (!self.allows(pod, false) || app.ready <= least)
+        let least = if workload.is_stateful && workload.need > 2 {
+            workload.need / 2 + 1
+        } else {
+            usize::from(workload.need > 1)
+        };
+        let is_protected =
+            pod.is_healthy() && workload.moves && !workload.is_bypassed && !workload.may_be_preempted;
+        is_protected && (!self.allows(pod, false) || workload.ready <= least)
     }
 
     /// Returns the node that the scheduler frees for a pod, and the pods that it preempts there.
@@ -42,7 +46,7 @@ impl Cluster {
             lower.retain(|other| {
                 let other = &self.pods[*other];
                 (0..priority).contains(&other.priority)
-                    && (!other.stays || self.apps[other.app].is_daemon_set)
+                    && (!other.stays || self.workloads[other.workload].is_daemon_set)
             });
             // Among equal priorities, the older pod is more important, which is usually that of a DaemonSet.
             lower.sort_by_key(|other| {
@@ -114,8 +118,8 @@ pub(crate) fn foresee<'q>(
         let mut harmful = Vec::new();
         for (victim, by) in cluster.play(&turns).preemptions {
             harmful.push(Preemption {
-                victim: cluster.apps[victim].workload.clone(),
-                by: cluster.apps[by].workload.clone(),
+                victim: cluster.workloads[victim].full_name.clone(),
+                by: cluster.workloads[by].full_name.clone(),
             });
         }
         Ok(harmful)

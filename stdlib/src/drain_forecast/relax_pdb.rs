@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use engine::problem::{Advice, Finding, Remedy};
 
 use super::cluster::{Cluster, existing};
-use super::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
+use super::ids::{BudgetId, DrainId, NodeId, PodId, WorkloadIndex};
 use super::pdb::{BudgetChange, BudgetState};
 use super::timeline::{BlockedPods, NO_TARGET, Seen};
 use super::{Blocker, Delay, DrainForecast, DrainStep, DrainVerdict, ForecastShortage, PlanForecast, Turn};
@@ -139,31 +139,31 @@ impl Cluster {
         let mut freed = Vec::new();
         for (index, budget) in self.budgets.iter().enumerate() {
             let blocks = seen.blocked.iter().any(|pods| pods.budgets.contains(&BudgetId(index)));
-            if !blocks && !budget.apps.is_disjoint(&seen.surged) {
+            if !blocks && !budget.workloads.is_disjoint(&seen.surged) {
                 freed.push(BudgetId(index));
             }
         }
 
-        let all = self.apps_of(&freed);
+        let all = self.workloads_of(&freed);
         freed
             .iter()
             .map(|budget| (self.budgets[*budget].to_string(), self.surge_advice(&[*budget], &all)))
             .collect()
     }
 
-    fn apps_of(&self, budgets: &[BudgetId]) -> BTreeSet<AppId> {
-        budgets.iter().flat_map(|budget| &self.budgets[*budget].apps).copied().collect()
+    fn workloads_of(&self, budgets: &[BudgetId]) -> BTreeSet<WorkloadIndex> {
+        budgets.iter().flat_map(|budget| &self.budgets[*budget].workloads).copied().collect()
     }
 
     /// Returns the workloads that only get a second pod with the setting `surge`.
-    fn doubled_by_setting(&self) -> BTreeSet<AppId> {
+    fn doubled_by_setting(&self) -> BTreeSet<WorkloadIndex> {
         let pods = (0..self.pods.len()).map(PodId);
         let doubled = pods.filter(|pod| self.surges(*pod, true) && !self.surges(*pod, false));
-        doubled.map(|pod| self.pods[pod].app).collect()
+        doubled.map(|pod| self.pods[pod].workload).collect()
     }
 
     /// Returns how the Deployments of some budgets get a second pod. `all` are those of all budgets that need this.
-    fn surge_advice(&self, budgets: &[BudgetId], all: &BTreeSet<AppId>) -> Advice {
+    fn surge_advice(&self, budgets: &[BudgetId], all: &BTreeSet<WorkloadIndex>) -> Advice {
         // The setting leaves nothing behind in the cluster, but it must not double other workloads.
         let doubled = self.doubled_by_setting();
         if doubled.is_subset(all) {
@@ -173,8 +173,9 @@ impl Cluster {
             return Advice::new("", Remedy::offer("surge", "true", question), effect);
         }
 
-        let own = self.apps_of(budgets);
-        let names = own.intersection(&doubled).filter_map(|app| self.apps[*app].name.split_once('/'));
+        let own = self.workloads_of(budgets);
+        let names =
+            own.intersection(&doubled).filter_map(|workload| self.workloads[*workload].name.split_once('/'));
         commands(names.map(|(namespace, name)| allow_second_pod(namespace, name)).collect())
     }
 }
@@ -216,10 +217,10 @@ impl Trial {
 
         // A budget that a second pod does not free leaves room for the others, so try again without it.
         while !freed.is_empty() {
-            let all = self.cluster.apps_of(&Vec::from_iter(freed.iter().flatten().copied()));
+            let all = self.cluster.workloads_of(&Vec::from_iter(freed.iter().flatten().copied()));
             let mut cluster = self.cluster.clone();
-            for app in &all {
-                cluster.apps[*app].controller.surge.get_or_insert(true);
+            for workload in &all {
+                cluster.workloads[*workload].controller.surge.get_or_insert(true);
             }
 
             let seen = cluster.play(&self.turns);
@@ -302,9 +303,10 @@ fn shortages(cluster: &Cluster, budgets: &[BudgetId], drain: &DrainForecast) -> 
     if budgets.iter().any(|budget| budget.obstacle().is_some()) {
         return Vec::new();
     }
-    let apps = budgets.iter().flat_map(|budget| &budget.apps);
-    let apps: BTreeSet<&str> = apps.map(|app| cluster.apps[*app].name.as_str()).collect();
-    drain.short.iter().filter(|short| apps.contains(short.workload.as_str())).cloned().collect()
+    let workloads = budgets.iter().flat_map(|budget| &budget.workloads);
+    let workloads: BTreeSet<&str> =
+        workloads.map(|workload| cluster.workloads[*workload].name.as_str()).collect();
+    drain.short.iter().filter(|short| workloads.contains(short.workload.as_str())).cloned().collect()
 }
 
 /// Deletes budgets until at most one selects each blocked pod, because the API evicts no pod with several budgets.

@@ -5,10 +5,10 @@ use serde_json::{Value as Json, json};
 
 use super::*;
 
-mod applications;
 mod certainty;
 mod model;
 mod webhooks;
+mod workloads;
 
 /// The objects of a small cluster.
 #[derive(Clone)]
@@ -32,12 +32,12 @@ fn node(name: &str) -> Json {
 
 /// Returns a Ready pod `NAME-1` of the workload `NAME`.
 fn pod(name: &str, node: &str) -> Json {
-    let app = name.split('-').next().unwrap();
+    let workload = name.split('-').next().unwrap();
     json!({
         "metadata": {
-            "namespace": "shop", "name": name, "labels": { "app": app, "pod-template-hash": "5d4f" },
+            "namespace": "shop", "name": name, "labels": { "app": workload, "pod-template-hash": "5d4f" },
             "ownerReferences": [
-                { "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": format!("{app}-5d4f"), "uid": app, "controller": true },
+                { "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": format!("{workload}-5d4f"), "uid": workload, "controller": true },
             ],
         },
         "spec": { "nodeName": node, "containers": [{ "name": "main" }] },
@@ -45,11 +45,11 @@ fn pod(name: &str, node: &str) -> Json {
     })
 }
 
-fn budget(app: &str, spec: Json, expected: usize) -> Json {
+fn budget(workload: &str, spec: Json, expected: usize) -> Json {
     let mut spec = spec;
-    spec["selector"] = json!({ "matchLabels": { "app": app } });
+    spec["selector"] = json!({ "matchLabels": { "app": workload } });
     let status = json!({ "expectedPods": expected });
-    json!({ "metadata": { "namespace": "shop", "name": app }, "spec": spec, "status": status })
+    json!({ "metadata": { "namespace": "shop", "name": workload }, "spec": spec, "status": status })
 }
 
 fn read<T: DeserializeOwned>(objects: &[Json]) -> Vec<T> {
@@ -193,10 +193,10 @@ fn a_budget_that_can_never_be_met_blocks_each_node_with_its_pods() {
     }
 }
 
-/// Returns a budget for the pods of a workload, or for all pods if `app` is empty.
-fn other_budget(name: &str, app: &str, spec: Json) -> Json {
+/// Returns a budget for the pods of a workload, or for all pods if `workload` is empty.
+fn other_budget(name: &str, workload: &str, spec: Json) -> Json {
     let mut budget = budget(name, spec, 3);
-    let labels = if app.is_empty() { json!({}) } else { json!({ "matchLabels": { "app": app } }) };
+    let labels = if workload.is_empty() { json!({}) } else { json!({ "matchLabels": { "app": workload } }) };
     budget["spec"]["selector"] = labels;
     budget
 }
@@ -640,9 +640,9 @@ fn used() -> f64 {
 fn time_of_a_forecast(size: usize) -> f64 {
     let names: Vec<String> = (0..size).map(|index| format!("w{index}")).collect();
     let nodes = read(&names.iter().map(|name| node(name)).collect::<Vec<_>>());
-    let budgets = (0..size).map(|app| {
-        let mut budget = budget(&format!("a{app}"), json!({ "maxUnavailable": "10%" }), 30);
-        budget["metadata"]["namespace"] = json!(format!("team{}", app % 100));
+    let budgets = (0..size).map(|workload| {
+        let mut budget = budget(&format!("a{workload}"), json!({ "maxUnavailable": "10%" }), 30);
+        budget["metadata"]["namespace"] = json!(format!("team{}", workload % 100));
         budget
     });
     let budgets = read(&budgets.collect::<Vec<_>>());
@@ -653,15 +653,15 @@ fn time_of_a_forecast(size: usize) -> f64 {
     for first in (0..size * 30).step_by(size) {
         // The test creates the pods, so this time does not count.
         let pods = (first..first + size).map(|index| {
-            let app = index % size;
+            let workload = index % size;
             let mut pod = template.clone();
             let labels = pod.metadata.labels.as_mut().unwrap();
-            labels.insert("app".to_string(), format!("a{app}"));
+            labels.insert("app".to_string(), format!("a{workload}"));
             let owner = &mut pod.metadata.owner_references.as_mut().unwrap()[0];
-            owner.uid = format!("a{app}");
-            owner.name = format!("a{app}-5d4f");
-            pod.metadata.namespace = Some(format!("team{}", app % 100));
-            pod.metadata.name = Some(format!("a{app}-{index}"));
+            owner.uid = format!("a{workload}");
+            owner.name = format!("a{workload}-5d4f");
+            pod.metadata.namespace = Some(format!("team{}", workload % 100));
+            pod.metadata.name = Some(format!("a{workload}-{index}"));
             pod.spec.as_mut().unwrap().node_name = Some(names[(index / 30 + index * 7) % size].clone());
             pod
         });

@@ -24,7 +24,7 @@ impl Cluster {
             let driver = pod.drivers.iter().find(|driver| tight_drivers.contains(driver));
             let why = self.placement.unchecked(&pod.demand).or(driver.cloned().map(Unchecked::AttachLimit));
             if let Some(why) = why {
-                workloads.entry(why).or_default().insert(self.apps[pod.app].name.clone());
+                workloads.entry(why).or_default().insert(self.workloads[pod.workload].name.clone());
             }
         }
 

@@ -75,10 +75,12 @@ pub(super) fn of_annotations(controllers: &HashMap<String, Controller>) -> Vec<F
 /// Names the workloads that have pods which are not Ready now.
 fn broken_before(cluster: &Cluster) -> Option<Finding> {
     let mut broken = Vec::new();
-    for app in cluster.apps.values().filter(|app| app.is_awaited && !app.has_last_pod()) {
-        let pods = app.pods.min(app.size());
-        if app.ready < pods {
-            broken.push(format!("{} has {} of {pods}", app.name, app.ready));
+    for workload in
+        cluster.workloads.values().filter(|workload| workload.is_awaited && !workload.has_last_pod())
+    {
+        let pods = workload.pods.min(workload.size());
+        if workload.ready < pods {
+            broken.push(format!("{} has {} of {pods}", workload.name, workload.ready));
         }
     }
     if broken.is_empty() {
@@ -92,9 +94,9 @@ fn broken_before(cluster: &Cluster) -> Option<Finding> {
 /// Names the workloads whose pod template sets `nodeName` to a node that is drained.
 fn fixed_nodes(cluster: &Cluster, drained: &BTreeSet<&str>) -> Option<Finding> {
     let mut fixed = Vec::new();
-    for app in cluster.apps.values() {
-        if let Some(node) = app.controller.node_name.as_deref().filter(|node| drained.contains(node)) {
-            fixed.push(format!("{} on {node}", app.name));
+    for workload in cluster.workloads.values() {
+        if let Some(node) = workload.controller.node_name.as_deref().filter(|node| drained.contains(node)) {
+            fixed.push(format!("{} on {node}", workload.name));
         }
     }
     if fixed.is_empty() {

@@ -11,11 +11,11 @@ use crate::workloads::{Controller, SETTLE};
 
 /// The pods that have the same stable name.
 #[derive(Clone, Default)]
-pub(super) struct App {
+pub(super) struct ForecastWorkload {
     /// The namespace and the stable name.
     pub(super) name: String,
     /// The name that a run has for the workload of its first pod: `NAMESPACE/KIND/NAME`.
-    pub(super) workload: String,
+    pub(super) full_name: String,
     /// Its Deployment or StatefulSet, as far as kup could read it.
     pub(super) controller: Controller,
     /// Whether a person has accepted that a drain evicts its last ready pod.
@@ -60,7 +60,7 @@ pub(super) struct App {
     pub(super) requests: Arc<Requests>,
 }
 
-impl App {
+impl ForecastWorkload {
     /// Returns how many pods it should have.
     pub(super) fn size(&self) -> usize {
         self.controller.wanted.map_or(self.pods, |wanted| wanted as usize)
@@ -94,7 +94,7 @@ impl App {
 
     /// Returns the name with which a person accepts it as it is.
     pub(super) fn finding(&self) -> String {
-        NOT_RECOVERED.at(&self.workload, "").name()
+        NOT_RECOVERED.at(&self.full_name, "").name()
     }
 
     /// Returns how long a pod needs until it is Ready, in milliseconds.

@@ -3,7 +3,7 @@
 
 /// The place of a workload in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct AppId(pub(crate) usize);
+pub(crate) struct WorkloadIndex(pub(crate) usize);
 
 /// The place of a node in the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -203,12 +203,16 @@ pub(super) fn stopped_workloads(review: &PlanReview) -> Vec<PlanIssue> {
     };
     let fix =
         Advice::join(&[fix.into(), in_place::alternative(&review.plan, &review.session.inventory).into()]);
-    let stopped = forecast.workloads.iter().filter(|app| app.at_worst == 0 && app.before > 1 && !app.stays);
-    let (certain, possible): (Vec<&Impact>, Vec<&Impact>) = stopped.partition(|app| app.lowest == 0);
+    let stopped = forecast
+        .workloads
+        .iter()
+        .filter(|workload| workload.at_worst == 0 && workload.before > 1 && !workload.stays);
+    let (certain, possible): (Vec<&Impact>, Vec<&Impact>) =
+        stopped.partition(|workload| workload.lowest == 0);
 
     let mut all = Vec::new();
-    for (apps, verb) in [(certain, "will lose"), (possible, "may lose")] {
-        let names: Vec<String> = apps.iter().map(|app| app.workload.clone()).collect();
+    for (workloads, verb) in [(certain, "will lose"), (possible, "may lose")] {
+        let names: Vec<String> = workloads.iter().map(|workload| workload.workload.clone()).collect();
         if !names.is_empty() {
             let text = format!("these workloads {verb} their last ready pod: {}", first_of(&names));
             all.push(PlanIssue::new(Topic::Outage, "drains", text).with_fix(&fix));
@@ -226,16 +230,16 @@ pub fn slow_lines(forecast: &PlanForecast) -> Vec<String> {
 /// Returns the nodes that stay cordoned although some pods need them, each with these pods' workloads and what to do.
 pub(super) fn cordoned_nodes(review: &PlanReview) -> Vec<PlanIssue> {
     let drains = &review.forecast.drains.drains;
-    let mut apps_of: IndexMap<&str, IndexSet<String>> = IndexMap::new();
+    let mut workloads_of: IndexMap<&str, IndexSet<String>> = IndexMap::new();
     for short in drains.iter().flat_map(|drain| &drain.short).filter(|short| !short.cordoned.is_empty()) {
-        apps_of.entry(&short.cordoned).or_default().insert(short.workload.clone());
+        workloads_of.entry(&short.cordoned).or_default().insert(short.workload.clone());
     }
 
     let mut all = Vec::new();
-    for (node, apps) in apps_of {
-        let apps = first_of(&Vec::from_iter(apps));
+    for (node, workloads) in workloads_of {
+        let workloads = first_of(&Vec::from_iter(workloads));
         let text = format!(
-            "{node} was cordoned before the run and stays cordoned, so some pods will stay Pending: {apps}"
+            "{node} was cordoned before the run and stays cordoned, so some pods will stay Pending: {workloads}"
         );
         let fix = Advice::new("", Remedy::shell(&["kubectl", "uncordon", node]), "");
         all.push(PlanIssue::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix));
@@ -289,8 +293,8 @@ fn cost(group: &Group<'_>) -> Option<String> {
         };
         format!("{workload} runs {ready} of {wanted} replicas until {until}")
     };
-    let apps: Vec<String> = group.then.values().map(describe).collect();
-    (!apps.is_empty()).then(|| first_of(&apps))
+    let workloads: Vec<String> = group.then.values().map(describe).collect();
+    (!workloads.is_empty()).then(|| first_of(&workloads))
 }
 
 fn node_names(group: &Group<'_>) -> String {

@@ -28,8 +28,8 @@ fn other(name: &str, node: &str, spec: &Json) -> Json {
     with(pod(name, node), &json!({ "spec": spec }))
 }
 
-fn apart_from(app: &str, more: &Json) -> Json {
-    let rule = json!({ "labelSelector": { "matchLabels": { "app": app } }, "topologyKey": "kubernetes.io/hostname" });
+fn apart_from(workload: &str, more: &Json) -> Json {
+    let rule = json!({ "labelSelector": { "matchLabels": { "app": workload } }, "topologyKey": "kubernetes.io/hostname" });
     json!({ "affinity": { "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [with(rule, more)] } } })
 }
 

@@ -34,8 +34,10 @@ impl Timeline {
             return Some(Blocker::Health);
         }
         // A pod that has lost the race for its returned node may win it in the run.
-        let is_by_chance =
-            budget.apps.iter().any(|app| self.seen.pauses.contains_key(&(*app, Pause::Displaced)));
+        let is_by_chance = budget
+            .workloads
+            .iter()
+            .any(|workload| self.seen.pauses.contains_key(&(*workload, Pause::Displaced)));
         (!is_by_chance && blocks(failing.union(&pending).count())).then_some(Blocker::Room)
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use super::{Drain, Pause, Timeline, TimelineEvent, Timeout, Wait};
 use crate::drain_forecast::Pace;
-use crate::drain_forecast::ids::{AppId, BudgetId, NodeId, PodId};
-use crate::drain_forecast::workload::App;
+use crate::drain_forecast::ids::{BudgetId, NodeId, PodId, WorkloadIndex};
+use crate::drain_forecast::workload::ForecastWorkload;
 use crate::node::drain::kubevirt;
 use crate::node::drain::pods::Migration;
 use crate::workloads::rules::{Cordon, Counts, Decision, MissingPodState, OtherDrains, OwnPods, PodFacts};
@@ -16,7 +16,7 @@ use crate::workloads::rules::{Cordon, Counts, Decision, MissingPodState, OtherDr
 enum Next {
     End,
     /// It waits for this workload.
-    Await(AppId),
+    Await(WorkloadIndex),
     /// It waits for a time, or for another node.
     Sleep,
 }
@@ -90,9 +90,9 @@ impl Timeline {
 
         task.awaited = match next {
             Next::End => return self.ended.push(node),
-            Next::Await(app) => {
-                self.apps[app].waiting.insert(node);
-                Some(app)
+            Next::Await(workload) => {
+                self.workloads[workload].waiting.insert(node);
+                Some(workload)
             }
             Next::Sleep => None,
         };
@@ -104,55 +104,59 @@ impl Timeline {
     }
 
     /// Returns the numbers of a workload for the rules.
-    pub(super) fn counts(&self, app: AppId) -> Counts {
-        let counts = self.cluster.apps[app].counts();
-        let budgets = self.cluster.apps[app].selected.iter().flat_map(|(_, budgets)| budgets);
+    pub(super) fn counts(&self, workload: WorkloadIndex) -> Counts {
+        let counts = self.cluster.workloads[workload].counts();
+        let budgets = self.cluster.workloads[workload].selected.iter().flat_map(|(_, budgets)| budgets);
         let budgets = budgets.map(|id| &self.cluster.budgets[*id]).filter(|budget| !budget.is_listed());
         let spare = budgets.map(|budget| budget.spare()).min();
-        Counts { steady: counts.available.saturating_sub(self.apps[app].settling as u32), spare, ..counts }
+        Counts {
+            steady: counts.available.saturating_sub(self.workloads[workload].settling as u32),
+            spare,
+            ..counts
+        }
     }
 
     /// Returns whether a ready pod has been Ready for long enough.
     pub(super) fn is_steady(&self, pod: PodId) -> bool {
-        let is_any_settling = self.apps[self.cluster.pods[pod].app].settling > 0;
+        let is_any_settling = self.workloads[self.cluster.pods[pod].workload].settling > 0;
         !is_any_settling || self.new_pods.get(&pod).is_none_or(|new| new.steady_at.is_none())
     }
 
     /// Returns whether a workload has a pod on a node that is not Ready.
-    fn is_starting(&self, app: AppId) -> bool {
-        self.apps[app].starting > 0 || self.cluster.apps[app].broken > 0
+    fn is_starting(&self, workload: WorkloadIndex) -> bool {
+        self.workloads[workload].starting > 0 || self.cluster.workloads[workload].broken > 0
     }
 
     /// Returns the workloads that cannot spare their pods on a node. With `is_last`, all open lanes drain before it.
-    fn obstacles_to_turn(&self, node: NodeId, is_last: bool) -> impl Iterator<Item = AppId> {
+    fn obstacles_to_turn(&self, node: NodeId, is_last: bool) -> impl Iterator<Item = WorkloadIndex> {
         // This runs for each candidate of each turn. Sorting a short list is much faster than filling a map.
-        let mut pods: Vec<(AppId, PodId)> =
-            self.pods_on(node).map(|id| (self.cluster.pods[id].app, id)).collect();
-        pods.sort_unstable_by_key(|(app, _)| *app);
+        let mut pods: Vec<(WorkloadIndex, PodId)> =
+            self.pods_on(node).map(|id| (self.cluster.pods[id].workload, id)).collect();
+        pods.sort_unstable_by_key(|(workload, _)| *workload);
 
         // Count the ready and the steady pods that each workload has on the node.
         let mut all = Vec::with_capacity(pods.len());
-        for of_app in pods.chunk_by(|(one, _), (other, _)| one == other) {
+        for of_workload in pods.chunk_by(|(one, _), (other, _)| one == other) {
             let mut own = OwnPods::default();
-            for (_, id) in of_app {
+            for (_, id) in of_workload {
                 if self.cluster.pods[*id].is_healthy() {
                     own.ready += 1;
                     own.steady += u32::from(self.is_steady(*id));
                 }
             }
-            all.push((of_app[0].0, own));
+            all.push((of_workload[0].0, own));
         }
 
         // Ask the rules. A task without a drain waits for the recovery of its node.
-        let must_wait = move |(app, own): &(AppId, OwnPods)| {
-            let state = &self.apps[*app];
+        let must_wait = move |(workload, own): &(WorkloadIndex, OwnPods)| {
+            let state = &self.workloads[*workload];
             let reserved = state.reserved + if is_last { state.expected } else { 0 };
             let is_recovering = |node: &NodeId| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
             let others = OtherDrains { reserved: reserved as u32 };
             let is_awaited = || state.taken.keys().any(is_recovering);
-            self.counts(*app).cordon(*own, others, is_awaited) != Cordon::Proceed
+            self.counts(*workload).cordon(*own, others, is_awaited) != Cordon::Proceed
         };
-        all.into_iter().filter(must_wait).map(|(app, _)| app)
+        all.into_iter().filter(must_wait).map(|(workload, _)| workload)
     }
 
     /// Lets a drain go as far as it can now: it waits for its turn, cordons the node, evicts pods, and waits for their end.
@@ -173,10 +177,10 @@ impl Timeline {
         if !drain.is_cordoned {
             let is_last = false;
             let obstacle = self.obstacles_to_turn(node, is_last).next();
-            if let Some(app) = obstacle {
+            if let Some(workload) = obstacle {
                 drain.wait = Some(Wait::Workloads { since: self.now });
-                self.records[drain.record].awaited = Some(app);
-                return Next::Await(app);
+                self.records[drain.record].awaited = Some(workload);
+                return Next::Await(workload);
             }
             self.cordon(node, drain);
             self.await_jobs(node, drain);
@@ -188,16 +192,16 @@ impl Timeline {
 
         self.evict_round(node, drain);
         if let Some(pod) = drain.pods.first() {
-            return Next::Await(self.cluster.pods[*pod].app);
+            return Next::Await(self.cluster.pods[*pod].workload);
         }
 
         // All pods are evicted, and the last one must still end.
-        let Some((end, app)) = drain.last_end else { return Next::End };
+        let Some((end, workload)) = drain.last_end else { return Next::End };
         if end > self.now {
             self.schedule(end - self.now, TimelineEvent::Look(node));
             return Next::Sleep;
         }
-        self.check_timeout(node, drain, app, Pause::SlowStop);
+        self.check_timeout(node, drain, workload, Pause::SlowStop);
         Next::End
     }
 
@@ -219,22 +223,22 @@ impl Timeline {
 
         // Each workload keeps the shortest timeout of its drains.
         let timeout = Timeout { ms: drain.options.timeout, node };
-        for app in drain.pods.iter().map(|pod| self.cluster.pods[*pod].app) {
-            let known = &mut self.seen.apps[app].timeout;
+        for workload in drain.pods.iter().map(|pod| self.cluster.pods[*pod].workload) {
+            let known = &mut self.seen.workloads[workload].timeout;
             *known = Some(known.map_or(timeout, |known| known.min(timeout)));
         }
 
         // Reserve the ready pods, as a run does.
         let unmoved = drain.pods.iter().copied().filter(|pod| !self.new_pods.contains_key(pod));
-        let unmoved = self.cluster.ready_by_app(unmoved);
-        for (app, ready) in self.cluster.ready_by_app(drain.pods.iter().copied()) {
-            self.apps[app].reserved += ready;
-            if self.cluster.apps[app].is_awaited {
-                self.apps[app].taken.insert(node, ready);
+        let unmoved = self.cluster.ready_by_workload(unmoved);
+        for (workload, ready) in self.cluster.ready_by_workload(drain.pods.iter().copied()) {
+            self.workloads[workload].reserved += ready;
+            if self.cluster.workloads[workload].is_awaited {
+                self.workloads[workload].taken.insert(node, ready);
             }
-            let seen = &mut self.seen.apps[app];
+            let seen = &mut self.seen.workloads[workload];
             seen.most_on_node = seen.most_on_node.max(ready);
-            seen.most_unmoved = seen.most_unmoved.max(unmoved.get(&app).copied().unwrap_or(0));
+            seen.most_unmoved = seen.most_unmoved.max(unmoved.get(&workload).copied().unwrap_or(0));
         }
 
         self.drained.entry(node).or_default().extend(&drain.pods);
@@ -252,42 +256,43 @@ impl Timeline {
     }
 
     /// Returns the workloads whose pods leave a drained node before the others.
-    pub(super) fn first_to_go(&self, drain: &Drain) -> BTreeSet<AppId> {
+    pub(super) fn first_to_go(&self, drain: &Drain) -> BTreeSet<WorkloadIndex> {
         // By workload, its ready pods on the node, and how many pods its budget can spare.
-        let mut budgeted: BTreeMap<AppId, (u32, u32)> = BTreeMap::new();
+        let mut budgeted: BTreeMap<WorkloadIndex, (u32, u32)> = BTreeMap::new();
         if drain.options.has_rounds && self.cluster.waits {
             for pod in drain.pods.iter().map(|pod| &self.cluster.pods[*pod]) {
                 if pod.is_healthy()
                     && let Some(spare) = self.cluster.spare(pod)
                 {
-                    budgeted.entry(pod.app).or_insert((0, spare)).0 += 1;
+                    budgeted.entry(pod.workload).or_insert((0, spare)).0 += 1;
                 }
             }
         }
 
         let mut first = BTreeSet::new();
-        for (app, (own, spare)) in budgeted {
-            if self.counts(app).goes_first(own, spare, || self.is_starting(app)) {
-                first.insert(app);
+        for (workload, (own, spare)) in budgeted {
+            if self.counts(workload).goes_first(own, spare, || self.is_starting(workload)) {
+                first.insert(workload);
             }
         }
         first
     }
 
     /// Returns whether a pod waits because the workloads in `first` go before it.
-    pub(super) fn yields(&self, pod: PodId, first: &BTreeSet<AppId>) -> bool {
+    pub(super) fn yields(&self, pod: PodId, first: &BTreeSet<WorkloadIndex>) -> bool {
         let pod = &self.cluster.pods[pod];
-        !first.is_empty() && !first.contains(&pod.app) && pod.is_healthy()
+        !first.is_empty() && !first.contains(&pod.workload) && pod.is_healthy()
     }
 
     /// Evicts the pods that can leave now.
     fn evict_round(&mut self, node: NodeId, drain: &mut Drain) {
         // A wait for a budget ends here, and may have taken longer than the timeout.
-        let apps: Vec<AppId> = drain.pods.iter().map(|pod| self.cluster.pods[*pod].app).collect();
-        for app in &apps {
-            if self.apps[*app].held_on.remove(&node) {
-                self.check_timeout(node, drain, *app, Pause::Budget);
-                drain.timed_since.take_if(|_| self.apps[*app].gained_at == Some(self.now));
+        let workloads: Vec<WorkloadIndex> =
+            drain.pods.iter().map(|pod| self.cluster.pods[*pod].workload).collect();
+        for workload in &workloads {
+            if self.workloads[*workload].held_on.remove(&node) {
+                self.check_timeout(node, drain, *workload, Pause::Budget);
+                drain.timed_since.take_if(|_| self.workloads[*workload].gained_at == Some(self.now));
             }
         }
         drain.timed_since.get_or_insert(self.now);
@@ -299,21 +304,21 @@ impl Timeline {
         let mut has_injector_wait = false;
         let mut has_round_wait = false;
         let mut has_budget_wait = false;
-        for (pod, app) in std::mem::take(&mut drain.pods).into_iter().zip(&apps) {
+        for (pod, workload) in std::mem::take(&mut drain.pods).into_iter().zip(&workloads) {
             if let Some(awaited) = self.injector_hold(pod, drain, &kept) {
                 has_injector_wait = true;
                 has_round_wait |= self.awaited_injector(pod).is_some();
-                self.apps[awaited].waiting.insert(node);
+                self.workloads[awaited].waiting.insert(node);
             } else if !self.yields(pod, &first) {
                 match self.try_to_evict(pod, node, drain, &answering) {
                     Attempt::Evicted => continue,
                     Attempt::Kept => {
                         has_round_wait = true;
-                        self.records[drain.record].awaited = Some(*app);
+                        self.records[drain.record].awaited = Some(*workload);
                     }
                     Attempt::Held => {
                         has_budget_wait = true;
-                        self.apps[*app].held_on.insert(node);
+                        self.workloads[*workload].held_on.insert(node);
                     }
                 }
             }
@@ -321,7 +326,7 @@ impl Timeline {
         }
 
         // The first try is a round. A later one counts only if it evicts a pod, and time has passed.
-        let has_evicted = drain.pods.len() < apps.len();
+        let has_evicted = drain.pods.len() < workloads.len();
         if drain.last_round.is_none_or(|at| has_evicted && at < self.now) {
             drain.last_round = Some(self.now);
             self.records[drain.record].forecast.rounds += 1;
@@ -344,9 +349,9 @@ impl Timeline {
 
         // Look again when the workload of a remaining pod changes, or another one with the same budget.
         for pod in drain.pods.iter().map(|pod| &self.cluster.pods[*pod]) {
-            let of_budgets = pod.budgets.iter().flat_map(|budget| &self.cluster.budgets[*budget].apps);
-            for app in of_budgets.chain([&pod.app]) {
-                self.apps[*app].waiting.insert(node);
+            let of_budgets = pod.budgets.iter().flat_map(|budget| &self.cluster.budgets[*budget].workloads);
+            for workload in of_budgets.chain([&pod.workload]) {
+                self.workloads[*workload].waiting.insert(node);
             }
         }
     }
@@ -409,20 +414,22 @@ impl Timeline {
 
     /// Returns whether a pod of a bypassed PDB waits for the previous one.
     fn delays_deletion(&self, budget: BudgetId, pod: PodId, node: NodeId) -> bool {
-        let ready_here = self.cluster.ready_by_app(self.pods_on(node));
-        for app in &self.cluster.budgets[budget].apps {
-            let state = &self.apps[*app];
+        let ready_here = self.cluster.ready_by_workload(self.pods_on(node));
+        for workload in &self.cluster.budgets[budget].workloads {
+            let state = &self.workloads[*workload];
             let gone =
-                state.taken.get(&node).unwrap_or(&0).saturating_sub(*ready_here.get(app).unwrap_or(&0));
+                state.taken.get(&node).unwrap_or(&0).saturating_sub(*ready_here.get(workload).unwrap_or(&0));
             let missing = MissingPodState {
-                is_starting: self.is_starting(*app),
-                is_unschedulable: self.lacks_node(*app),
+                is_starting: self.is_starting(*workload),
+                is_unschedulable: self.lacks_node(*workload),
                 is_drained: !state.taken.is_empty(),
                 ..MissingPodState::default()
             };
 
-            let counts = Counts { need: self.cluster.apps[*app].need as u32, ..self.counts(*app) };
-            let is_recovering = self.cluster.apps[*app].moves && counts.delays_deletion(missing, gone as u32);
+            let counts =
+                Counts { need: self.cluster.workloads[*workload].need as u32, ..self.counts(*workload) };
+            let is_recovering =
+                self.cluster.workloads[*workload].moves && counts.delays_deletion(missing, gone as u32);
             if state.ending > 0 || (is_recovering && self.cluster.pods[pod].is_healthy()) {
                 return true;
             }
@@ -436,10 +443,10 @@ impl Timeline {
             return Decision::Evict;
         }
 
-        let app = self.cluster.pods[pod].app;
-        let state = &self.apps[app];
+        let workload = self.cluster.pods[pod].workload;
+        let state = &self.workloads[workload];
         let surges = self.cluster.surges(pod, drain.options.surge);
-        let counts = self.counts(app);
+        let counts = self.counts(workload);
         let here = self.cluster.pods[pod].node.and_then(|node| state.taken.get(&node));
         let is_pinned = !counts.has_budget
             && here.is_some_and(|ready| *ready as u32 >= counts.need.max(2))
@@ -448,8 +455,8 @@ impl Timeline {
         let facts = PodFacts { is_steady: self.is_steady(pod), surges, is_pinned, ..PodFacts::default() };
         let missing = MissingPodState {
             is_ending: state.ending > 0,
-            is_starting: self.is_starting(app),
-            is_unschedulable: self.lacks_node(app),
+            is_starting: self.is_starting(workload),
+            is_unschedulable: self.lacks_node(workload),
             is_drained: state.taken.values().sum::<usize>() > state.reserved,
             quiet: Duration::from_millis(self.now - state.changed_at),
         };
@@ -460,7 +467,8 @@ impl Timeline {
     /// unless that needs the drained node.
     pub(super) fn is_released(&self, pod: PodId) -> bool {
         let pod = &self.cluster.pods[pod];
-        let is_complete = self.counts(pod.app).steady as usize >= self.cluster.apps[pod.app].need;
+        let is_complete =
+            self.counts(pod.workload).steady as usize >= self.cluster.workloads[pod.workload].need;
         self.cluster.allows(pod, is_complete || self.cluster.placement.is_pinned(&pod.demand))
     }
 
@@ -491,40 +499,43 @@ impl Timeline {
     }
 
     /// Records a pause if a drain has used its time. The run then continues as if a person had resumed it at once.
-    fn check_timeout(&mut self, node: NodeId, drain: &mut Drain, app: AppId, cause: Pause) {
+    fn check_timeout(&mut self, node: NodeId, drain: &mut Drain, workload: WorkloadIndex, cause: Pause) {
         if drain.timed_since.is_some_and(|since| self.now > since.saturating_add(drain.options.timeout)) {
-            self.note_pause(app, cause, node);
+            self.note_pause(workload, cause, node);
             self.records[drain.record].times_out = true;
             drain.timed_since = Some(self.now);
         }
     }
 
     /// Returns whether a workload lacks pods that the drain of a node has taken.
-    pub(super) fn is_short(&self, app: AppId, node: NodeId) -> bool {
-        let counts = self.counts(app);
+    pub(super) fn is_short(&self, workload: WorkloadIndex, node: NodeId) -> bool {
+        let counts = self.counts(workload);
         let missing = counts.need.saturating_sub(counts.steady) as usize;
         if missing == 0 {
             return false;
         }
 
-        let state = &self.apps[app];
+        let state = &self.workloads[workload];
         let of_others = state.taken.iter().filter(|(other, _)| **other != node).map(|(_, pods)| pods);
         of_others.sum::<usize>().saturating_sub(state.reserved) < missing
     }
 
     /// Waits for one workload, or for all if `name` is empty, while a node is drained. Other drains excuse no missing pod.
     fn continue_early_wait(&mut self, node: NodeId, name: &str) -> Next {
-        let is_named =
-            |app: &App| app.workload.eq_ignore_ascii_case(name) || (name.is_empty() && app.is_awaited);
+        let is_named = |workload: &ForecastWorkload| {
+            workload.full_name.eq_ignore_ascii_case(name) || (name.is_empty() && workload.is_awaited)
+        };
         if name.is_empty() || self.without_room.len() < 2 {
-            let mut named = self.cluster.all_apps().filter(|(_, app)| is_named(app));
-            return named.find(|(_, app)| app.ready < app.need).map_or(Next::End, |(id, _)| Next::Await(id));
+            let mut named = self.cluster.all_workloads().filter(|(_, workload)| is_named(workload));
+            return named
+                .find(|(_, workload)| workload.ready < workload.need)
+                .map_or(Next::End, |(id, _)| Next::Await(id));
         }
 
         // Chance decides which of several workloads finds no room, so the plan only warns: this one loses at a single pace.
-        let named = self.cluster.all_apps().find(|(_, app)| is_named(app));
-        if let Some((app, _)) = named.filter(|_| self.pace == Pace::Fast) {
-            self.note_pause(app, Pause::EarlyWait, node);
+        let named = self.cluster.all_workloads().find(|(_, workload)| is_named(workload));
+        if let Some((workload, _)) = named.filter(|_| self.pace == Pace::Fast) {
+            self.note_pause(workload, Pause::EarlyWait, node);
         }
         Next::End
     }
@@ -532,18 +543,18 @@ impl Timeline {
     /// Waits until the workloads of a returned node have their pods again, and then ends its lane. `began` is the start of this wait.
     fn continue_recovery(&mut self, node: NodeId, began: u64) -> Next {
         let pods = self.drained.get(&node).into_iter().flatten();
-        let apps: Vec<AppId> = pods.map(|pod| self.cluster.pods[*pod].app).collect();
-        if let Some(app) = apps.iter().find(|app| self.is_short(**app, node)) {
-            return Next::Await(*app);
+        let workloads: Vec<WorkloadIndex> = pods.map(|pod| self.cluster.pods[*pod].workload).collect();
+        if let Some(workload) = workloads.iter().find(|workload| self.is_short(**workload, node)) {
+            return Next::Await(*workload);
         }
 
         if let Some(record) = self.last_records.remove(&node) {
             self.records[record].forecast.recovery_ms = self.now - began;
         }
         self.drained.remove(&node);
-        for app in apps {
-            self.apps[app].taken.remove(&node);
-            self.app_changed(app);
+        for workload in workloads {
+            self.workloads[workload].taken.remove(&node);
+            self.workload_changed(workload);
         }
 
         // The drains that have given way to this node can start again.

@@ -1,13 +1,13 @@
 //! The order of evictions around injectors, as `workloads/eviction/injectors.rs` keeps it in a run.
 
 use super::{Drain, Timeline};
-use crate::drain_forecast::ids::{AppId, NodeId, PodId};
+use crate::drain_forecast::ids::{NodeId, PodId, WorkloadIndex};
 use crate::workloads::rules::InjectorOutage;
 
 impl Timeline {
     /// Returns the workload for which a pod stays on its drained node because of an injector. `kept` are the pods that the
     /// drain has not evicted yet.
-    pub(super) fn injector_hold(&self, pod: PodId, drain: &Drain, kept: &[PodId]) -> Option<AppId> {
+    pub(super) fn injector_hold(&self, pod: PodId, drain: &Drain, kept: &[PodId]) -> Option<WorkloadIndex> {
         if !drain.options.orders_injectors || !self.cluster.waits {
             return None;
         }
@@ -15,51 +15,55 @@ impl Timeline {
     }
 
     /// Returns the workload of an injector that drains have stopped.
-    fn stopped_server(&self, servers: &[PodId]) -> Option<AppId> {
+    fn stopped_server(&self, servers: &[PodId]) -> Option<WorkloadIndex> {
         let is_up = servers.iter().any(|pod| self.cluster.pods[*pod].is_healthy() && self.is_steady(*pod));
         let evicted = servers.iter().find(|pod| self.new_pods.contains_key(*pod))?;
-        let app = self.cluster.pods[*evicted].app;
-        (!is_up && self.counts(app).need > 0).then_some(app)
+        let workload = self.cluster.pods[*evicted].workload;
+        (!is_up && self.counts(workload).need > 0).then_some(workload)
     }
 
     /// Returns whether a new pod of a workload finds no node, or is refused because a required webhook finds none.
-    pub(super) fn lacks_node(&self, app: AppId) -> bool {
+    pub(super) fn lacks_node(&self, workload: WorkloadIndex) -> bool {
         let awaits_webhook = |pod: &PodId| {
             let mut own = self.cluster.injectors().filter(|(one, _)| self.cluster.is_client(*one, *pod));
             own.any(|(_, servers)| {
-                self.stopped_server(servers).is_some_and(|server| self.apps[server].unschedulable > 0)
+                self.stopped_server(servers).is_some_and(|server| self.workloads[server].unschedulable > 0)
             })
         };
-        self.apps[app].unschedulable > 0
-            || self.refused.iter().filter(|pod| self.cluster.pods[**pod].app == app).any(awaits_webhook)
+        self.workloads[workload].unschedulable > 0
+            || self
+                .refused
+                .iter()
+                .filter(|pod| self.cluster.pods[**pod].workload == workload)
+                .any(awaits_webhook)
     }
 
-    pub(super) fn awaited_injector(&self, pod: PodId) -> Option<AppId> {
+    pub(super) fn awaited_injector(&self, pod: PodId) -> Option<WorkloadIndex> {
         let node = self.cluster.pods[pod].node?;
         let stopped = || {
             self.cluster.injectors().filter_map(|(one, servers)| Some((one, self.stopped_server(servers)?)))
         };
-        let is_unschedulable = |app: AppId| {
-            let state = &self.apps[app];
-            self.lacks_node(app) && state.starting + state.settling == 0
+        let is_unschedulable = |workload: WorkloadIndex| {
+            let state = &self.workloads[workload];
+            self.lacks_node(workload) && state.starting + state.settling == 0
         };
         let returns = |other: &NodeId| *other != node && self.cluster.placement.nodes[*other].comes_back;
 
-        for (_, app) in stopped().filter(|(injector, _)| self.cluster.is_client(*injector, pod)) {
+        for (_, workload) in stopped().filter(|(injector, _)| self.cluster.is_client(*injector, pod)) {
             let outage = InjectorOutage {
-                is_unschedulable: is_unschedulable(app),
-                expects_node: self.apps[app].taken.keys().any(returns),
+                is_unschedulable: is_unschedulable(workload),
+                expects_node: self.workloads[workload].taken.keys().any(returns),
                 is_drain_awaited: stopped()
-                    .any(|(_, one)| is_unschedulable(one) && self.apps[one].taken.contains_key(&node)),
+                    .any(|(_, one)| is_unschedulable(one) && self.workloads[one].taken.contains_key(&node)),
             };
             if outage.holds_clients() {
-                return Some(app);
+                return Some(workload);
             }
         }
         None
     }
 
-    fn awaited_client(&self, pod: PodId, kept: &[PodId]) -> Option<AppId> {
+    fn awaited_client(&self, pod: PodId, kept: &[PodId]) -> Option<WorkloadIndex> {
         let pods = &self.cluster.pods;
         for (injector, servers) in self.cluster.injectors() {
             if !servers.iter().filter(|server| pods[**server].is_healthy()).eq([&pod]) {
@@ -69,14 +73,14 @@ impl Timeline {
             let awaits_creation = |other: &&PodId| {
                 let state = &pods[**other];
                 state.is_followed
-                    && self.apps[state.app].ending > 0
+                    && self.workloads[state.workload].ending > 0
                     && self.cluster.is_client(injector, **other)
             };
             let here = kept.iter().find(|other| self.leaves_before(injector, **other));
             if let Some(other) =
                 here.or_else(|| self.drained.values().flatten().filter(awaits_creation).min())
             {
-                return Some(pods[*other].app);
+                return Some(pods[*other].workload);
             }
         }
         None

@@ -26,7 +26,7 @@ use engine::plan::{Plan, Step, StepId};
 use self::records::Record;
 pub(super) use self::stalls::{BlockedPods, NO_TARGET};
 use super::cluster::Cluster;
-use super::ids::{AppId, DrainId, NodeId, PodId, index};
+use super::ids::{DrainId, NodeId, PodId, WorkloadIndex, index};
 use super::{DrainForecast, DrainStep, Pace, Turn, returned_node};
 use crate::args::{HealthScope, KubeadmUpgradeArgs, VerbArgs, WaitHealthyArgs, WaitRolloutArgs};
 
@@ -42,7 +42,7 @@ pub struct Timeline {
     /// The future changes, by their time and then in the order in which they were added.
     changes: BTreeMap<(u64, usize), TimelineEvent>,
     added: usize,
-    apps: Vec<AppState>,
+    workloads: Vec<WorkloadCounters>,
     /// The pods that have replaced evicted ones.
     new_pods: HashMap<PodId, NewPod>,
     /// The new pods that get their nodes at the end of this moment.
@@ -50,7 +50,7 @@ pub struct Timeline {
     /// The new pods for which no node has room.
     unschedulable: Vec<PodId>,
     /// The workloads whose new pods have waited for room, each with one such pod and its old node.
-    without_room: BTreeMap<AppId, (PodId, NodeId)>,
+    without_room: BTreeMap<WorkloadIndex, (PodId, NodeId)>,
     /// The preempted members of PDBs and StatefulSets, each with the pod that has taken its place, and the drained node.
     preempted: Vec<(PodId, PodId, NodeId)>,
     /// The new pods that a webhook refuses, because it does not answer.
@@ -70,7 +70,7 @@ pub struct Timeline {
     /// The evicted pods, each after its time.
     evictions: Vec<(u64, PodId)>,
     /// The nodes whose lane is open, and whose drain has not begun, each with its ready pods by workload.
-    expected: HashMap<NodeId, BTreeMap<AppId, usize>>,
+    expected: HashMap<NodeId, BTreeMap<WorkloadIndex, usize>>,
     /// The pods that were on each drained node, until its workloads have recovered.
     drained: HashMap<NodeId, Vec<PodId>>,
     /// The UIDs of the Jobs for which a drain has waited, each with the end of this wait.
@@ -93,20 +93,20 @@ pub struct Seen {
     /// The drains and returns of nodes, in the order of the run.
     pub(super) turns: Vec<Turn>,
     /// One entry for each workload of the cluster.
-    pub(super) apps: Vec<AppSeen>,
+    pub(super) workloads: Vec<WorkloadEffects>,
     /// The nodes at which the run pauses, by workload and cause.
-    pub(super) pauses: BTreeMap<(AppId, Pause), Vec<NodeId>>,
+    pub(super) pauses: BTreeMap<(WorkloadIndex, Pause), Vec<NodeId>>,
     /// The workloads that a preemption would harm, each with the one that needs the room.
-    pub(super) preemptions: BTreeMap<AppId, AppId>,
+    pub(super) preemptions: BTreeMap<WorkloadIndex, WorkloadIndex>,
     /// The workloads whose new pod has started before the old one was evicted.
-    pub(super) surged: BTreeSet<AppId>,
+    pub(super) surged: BTreeSet<WorkloadIndex>,
     /// The most nodes that were waiting for their drain, drained or recovering at the same time.
     pub(super) most_nodes: usize,
 }
 
 /// The effects on one workload.
 #[derive(Clone, Debug, Default)]
-pub(super) struct AppSeen {
+pub(super) struct WorkloadEffects {
     /// The lowest number of ready pods.
     pub(super) lowest: usize,
     /// When it first had this number, and the node whose drain was the cause.
@@ -165,14 +165,14 @@ enum TimelineEvent {
     /// The pod has been Ready for long enough to count.
     Steady(PodId),
     /// An evicted pod of this workload has ended.
-    Ended(AppId),
+    Ended(WorkloadIndex),
     /// The step of this node looks again.
     Look(NodeId),
 }
 
 /// The numbers of a workload, besides those that [`Cluster`] has.
 #[derive(Clone, Default)]
-struct AppState {
+struct WorkloadCounters {
     /// The pods that are Ready, but not yet for long enough.
     settling: usize,
     starting: usize,
@@ -195,8 +195,8 @@ struct AppState {
     waiting: BTreeSet<NodeId>,
 }
 
-index!(Vec<AppState>, AppId => AppState);
-index!(Vec<AppSeen>, AppId => AppSeen);
+index!(Vec<WorkloadCounters>, WorkloadIndex => WorkloadCounters);
+index!(Vec<WorkloadEffects>, WorkloadIndex => WorkloadEffects);
 index!(Vec<Record>, DrainId => Record);
 
 #[derive(Clone, Copy, Default)]
@@ -221,7 +221,7 @@ struct Task {
     /// `None` for the wait after the return of the node.
     drain: Option<Drain>,
     /// The workload for which it waits.
-    awaited: Option<AppId>,
+    awaited: Option<WorkloadIndex>,
     /// Set for a wait before the uncordon: the workload as `NAMESPACE/kind/NAME`, or an empty string for all workloads.
     early_wait: Option<String>,
 }
@@ -247,7 +247,7 @@ struct Drain {
     /// When its last round was.
     last_round: Option<u64>,
     /// When the last evicted pod has ended, and its workload.
-    last_end: Option<(u64, AppId)>,
+    last_end: Option<(u64, WorkloadIndex)>,
     /// Since when its timeout runs. It does not run while kup itself waits for new pods.
     timed_since: Option<u64>,
     /// The node that must be back before this drain starts again, after it has given way.
@@ -264,10 +264,13 @@ enum Wait {
 impl Timeline {
     /// Begins a run.
     pub(super) fn new(cluster: Cluster, pace: Pace) -> Timeline {
-        let seen = cluster.apps.values().map(|app| AppSeen { lowest: app.need, ..AppSeen::default() });
+        let seen = cluster
+            .workloads
+            .values()
+            .map(|workload| WorkloadEffects { lowest: workload.need, ..WorkloadEffects::default() });
         let mut timeline = Timeline {
-            apps: vec![AppState::default(); cluster.apps.len()],
-            seen: Seen { apps: seen.collect(), ..Seen::default() },
+            workloads: vec![WorkloadCounters::default(); cluster.workloads.len()],
+            seen: Seen { workloads: seen.collect(), ..Seen::default() },
             cluster,
             pace,
             ..Timeline::default()
@@ -288,17 +291,18 @@ impl Timeline {
         let Some(node) = self.cluster.placement.node(node) else { return };
         self.stop_expecting(node);
         if is_open {
-            let pods = self.cluster.ready_by_app(self.cluster.placement.nodes[node].pods.iter().copied());
-            for (app, ready) in &pods {
-                self.apps[*app].expected += ready;
+            let pods =
+                self.cluster.ready_by_workload(self.cluster.placement.nodes[node].pods.iter().copied());
+            for (workload, ready) in &pods {
+                self.workloads[*workload].expected += ready;
             }
             self.expected.insert(node, pods);
         }
     }
 
     fn stop_expecting(&mut self, node: NodeId) {
-        for (app, pods) in self.expected.remove(&node).unwrap_or_default() {
-            self.apps[app].expected -= pods;
+        for (workload, pods) in self.expected.remove(&node).unwrap_or_default() {
+            self.workloads[workload].expected -= pods;
         }
     }
 
@@ -449,9 +453,9 @@ impl Timeline {
 
         self.note_tight_fits();
         self.seen.drains = self.conclude_drains();
-        for (app, seen) in self.apps.iter().zip(&mut self.seen.apps) {
-            seen.lasts += app.lowest_since.map_or(0, |since| self.now - since);
-            seen.stays_short = app.lowest_since.is_some();
+        for (workload, seen) in self.workloads.iter().zip(&mut self.seen.workloads) {
+            seen.lasts += workload.lowest_since.map_or(0, |since| self.now - since);
+            seen.stays_short = workload.lowest_since.is_some();
         }
         self.seen
     }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::{Drain, Eviction, NewPod, Pause, Timeline, TimelineEvent, Timeout};
-use crate::drain_forecast::ids::{AppId, DrainId, NodeId, PodId};
+use crate::drain_forecast::ids::{DrainId, NodeId, PodId, WorkloadIndex};
 use crate::drain_forecast::{DrainVerdict, Pace};
 
 impl Timeline {
@@ -18,7 +18,7 @@ impl Timeline {
         answering: &[bool],
     ) {
         let state = &self.cluster.pods[pod];
-        let app = state.app;
+        let workload = state.workload;
         let is_replaced = state.is_replaced;
         let is_followed = state.is_followed;
         let migrates = state.migration.is_some();
@@ -34,10 +34,10 @@ impl Timeline {
         if let Some(other) = successor {
             // The old pod serves until the new one counts.
             self.cluster.join(pod, other);
-            let start = self.start_time(app) + self.cluster.apps[app].settle();
+            let start = self.start_time(workload) + self.cluster.workloads[workload].settle();
             time_to_end += start;
             if !migrates {
-                self.seen.surged.insert(app);
+                self.seen.surged.insert(workload);
                 drain.timed_since = Some(self.now + start);
                 let record = &mut self.records[drain.record];
                 record.surge_ms = record.surge_ms.max(start);
@@ -54,19 +54,19 @@ impl Timeline {
         }
 
         // The drain lasts until its last pod has ended.
-        self.apps[app].ending += 1;
-        self.schedule(time_to_end, TimelineEvent::Ended(app));
-        drain.last_end = drain.last_end.max(Some((self.now + time_to_end, app)));
-        self.note_loss(app, node);
-        self.app_changed(app);
+        self.workloads[workload].ending += 1;
+        self.schedule(time_to_end, TimelineEvent::Ended(workload));
+        drain.last_end = drain.last_end.max(Some((self.now + time_to_end, workload)));
+        self.note_loss(workload, node);
+        self.workload_changed(workload);
     }
 
     /// Takes a pod from its node. The new pod takes the place of the old one, which may itself be new.
     fn remove(&mut self, pod: PodId, eviction: Option<Eviction>) {
-        let app = self.cluster.pods[pod].app;
+        let workload = self.cluster.pods[pod].workload;
         let old = self.new_pods.insert(pod, NewPod { eviction, ..NewPod::default() }).unwrap_or_default();
-        self.apps[app].starting -= usize::from(old.ready_at.is_some());
-        self.apps[app].settling -= usize::from(old.steady_at.is_some());
+        self.workloads[workload].starting -= usize::from(old.ready_at.is_some());
+        self.workloads[workload].settling -= usize::from(old.steady_at.is_some());
         self.evictions.push((self.now, pod));
         self.cluster.leave(pod);
     }
@@ -77,12 +77,12 @@ impl Timeline {
         let Some((node, victims)) = self.cluster.victims(pod) else { return };
         let (drained, ms) = (self.records[eviction.record].node, self.records[eviction.record].timeout);
         for victim in victims {
-            let app = self.cluster.pods[victim].app;
-            self.seen.apps[app].timeout.get_or_insert(Timeout { ms, node: drained });
+            let workload = self.cluster.pods[victim].workload;
+            self.seen.workloads[workload].timeout.get_or_insert(Timeout { ms, node: drained });
             if self.cluster.is_needed(victim) {
                 return self.note_disruption(victim, pod, drained);
             }
-            let own = &self.cluster.apps[app];
+            let own = &self.cluster.workloads[workload];
             if own.is_awaited && (own.is_stateful || own.has_budget) && !own.may_be_preempted {
                 self.preempted.push((victim, pod, drained));
             }
@@ -92,25 +92,25 @@ impl Timeline {
             if self.cluster.pods[victim].is_replaced {
                 self.schedule(0, TimelineEvent::Created(victim));
             }
-            self.note_loss(app, drained);
-            self.app_changed(app);
+            self.note_loss(workload, drained);
+            self.workload_changed(workload);
         }
         self.unschedulable.pop();
-        self.apps[self.cluster.pods[pod].app].unschedulable -= 1;
+        self.workloads[self.cluster.pods[pod].workload].unschedulable -= 1;
         self.start(pod, node);
     }
 
     fn note_disruption(&mut self, victim: PodId, by: PodId, drained: NodeId) {
-        let app = self.cluster.pods[victim].app;
-        self.seen.preemptions.insert(app, self.cluster.pods[by].app);
-        self.note_pause(app, Pause::Preempted, drained);
+        let workload = self.cluster.pods[victim].workload;
+        self.seen.preemptions.insert(workload, self.cluster.pods[by].workload);
+        self.note_pause(workload, Pause::Preempted, drained);
     }
 
     /// Adds the eviction of a pod to the record of its drain, if the pod is lost or leaves its workload short.
     fn note_eviction(&mut self, pod: PodId, record: DrainId) {
         let state = &self.cluster.pods[pod];
-        let app = state.app;
-        let counts = &self.cluster.apps[app];
+        let workload = state.workload;
+        let counts = &self.cluster.workloads[workload];
         let [_, refused_as_unmanaged] = &state.refusals;
 
         if !state.is_replaced && refused_as_unmanaged.is_some() {
@@ -120,16 +120,16 @@ impl Timeline {
                 forecast.deleted.push(state.name.clone());
             }
         } else if (state.is_ready && counts.ready == 0 && !counts.is_job)
-            || self.records[record].short.contains_key(&app)
+            || self.records[record].short.contains_key(&workload)
         {
-            self.note_shortage(record, app);
+            self.note_shortage(record, workload);
         }
     }
 
     /// Notes that a pod is not on a cordoned node any more.
     pub(super) fn release(&mut self, pod: PodId) {
         let pod = &self.cluster.pods[pod];
-        let reserved = &mut self.apps[pod.app].reserved;
+        let reserved = &mut self.workloads[pod.workload].reserved;
         *reserved = reserved.saturating_sub(usize::from(pod.is_healthy()));
     }
 
@@ -154,7 +154,8 @@ impl Timeline {
         // After a preemption, a member that finds no place even now would stop a later drain, or the last wait.
         if self.drained.keys().all(|node| !self.cluster.placement.nodes[*node].is_out) {
             for (victim, by, drained) in std::mem::take(&mut self.preempted) {
-                let is_member = |pod: &PodId| self.cluster.pods[*pod].app == self.cluster.pods[victim].app;
+                let is_member =
+                    |pod: &PodId| self.cluster.pods[*pod].workload == self.cluster.pods[victim].workload;
                 if self.unschedulable.iter().any(|pod| is_member(pod) && self.new_pods.contains_key(pod)) {
                     self.note_disruption(victim, by, drained);
                 }
@@ -169,14 +170,14 @@ impl Timeline {
             TimelineEvent::Ready(pod) => self.become_ready(pod),
             TimelineEvent::Steady(pod) => {
                 if self.new_pods.entry(pod).or_default().steady_at.take_if(|at| *at == self.now).is_some() {
-                    let app = self.cluster.pods[pod].app;
-                    self.apps[app].settling -= 1;
-                    self.app_changed(app);
+                    let workload = self.cluster.pods[pod].workload;
+                    self.workloads[workload].settling -= 1;
+                    self.workload_changed(workload);
                 }
             }
-            TimelineEvent::Ended(app) => {
-                self.apps[app].ending -= 1;
-                self.app_changed(app);
+            TimelineEvent::Ended(workload) => {
+                self.workloads[workload].ending -= 1;
+                self.workload_changed(workload);
             }
             TimelineEvent::Look(node) => {
                 self.due.insert(node);
@@ -207,7 +208,7 @@ impl Timeline {
             }
             if self.cluster.pods[pod].node.is_none() {
                 self.note_waiting(pod);
-                self.app_changed(self.cluster.pods[pod].app);
+                self.workload_changed(self.cluster.pods[pod].workload);
             }
         }
     }
@@ -224,11 +225,11 @@ impl Timeline {
     /// that are too small for their last pod.
     pub(super) fn note_tight_fits(&mut self) {
         let has_rival = self.without_room.len() > 1;
-        for (app, (pod, node)) in std::mem::take(&mut self.without_room) {
-            let is_known = self.seen.pauses.keys().any(|(other, _)| *other == app);
+        for (workload, (pod, node)) in std::mem::take(&mut self.without_room) {
+            let is_known = self.seen.pauses.keys().any(|(other, _)| *other == workload);
             let is_tight = self.cluster.placement.is_tight(&self.cluster.pods[pod].demand);
-            if has_rival && is_tight && !is_known && self.cluster.apps[app].is_awaited {
-                self.note_pause(app, Pause::Displaced, node);
+            if has_rival && is_tight && !is_known && self.cluster.workloads[workload].is_awaited {
+                self.note_pause(workload, Pause::Displaced, node);
             }
         }
     }
@@ -245,13 +246,13 @@ impl Timeline {
 
     pub(super) fn add_unschedulable(&mut self, pod: PodId) {
         self.unschedulable.push(pod);
-        self.apps[self.cluster.pods[pod].app].unschedulable += 1;
-        self.seen.apps[self.cluster.pods[pod].app].lacks_room = true;
+        self.workloads[self.cluster.pods[pod].workload].unschedulable += 1;
+        self.seen.workloads[self.cluster.pods[pod].workload].lacks_room = true;
     }
 
     pub(super) fn take_unschedulable(&mut self) -> Vec<PodId> {
         for pod in &self.unschedulable {
-            self.apps[self.cluster.pods[*pod].app].unschedulable -= 1;
+            self.workloads[self.cluster.pods[*pod].workload].unschedulable -= 1;
         }
         std::mem::take(&mut self.unschedulable)
     }
@@ -261,16 +262,16 @@ impl Timeline {
         let Some(Eviction { record, .. }) = self.new_pods.get(&pod).and_then(|new| new.eviction) else {
             return;
         };
-        let app = self.cluster.pods[pod].app;
+        let workload = self.cluster.pods[pod].workload;
 
         if !self.cluster.placement.is_pinned(&self.cluster.pods[pod].demand) {
-            self.without_room.insert(app, (pod, self.records[record].node));
+            self.without_room.insert(workload, (pod, self.records[record].node));
         } else if self.records[record].comes_back {
-            self.seen.apps[app].until_back = true;
+            self.seen.workloads[workload].until_back = true;
         }
-        if self.note_shortage(record, app).why.is_empty() {
+        if self.note_shortage(record, workload).why.is_empty() {
             let why = self.why_waiting(pod);
-            self.note_shortage(record, app).why = why;
+            self.note_shortage(record, workload).why = why;
         }
     }
 
@@ -282,22 +283,22 @@ impl Timeline {
         }
     }
 
-    fn start_time(&self, app: AppId) -> u64 {
-        self.pace.of_start(self.cluster.apps[app].start_ms())
+    fn start_time(&self, workload: WorkloadIndex) -> u64 {
+        self.pace.of_start(self.cluster.workloads[workload].start_ms())
     }
 
     fn start(&mut self, pod: PodId, node: NodeId) {
-        let app = self.cluster.pods[pod].app;
-        let time = self.start_time(app);
+        let workload = self.cluster.pods[pod].workload;
+        let time = self.start_time(workload);
         self.cluster.start(pod, node);
         self.new_pods.entry(pod).or_default().ready_at = Some(self.now + time);
-        if self.cluster.apps[app].is_awaited {
+        if self.cluster.workloads[workload].is_awaited {
             self.all_ready_at = self.all_ready_at.max(self.now + time);
         }
 
-        self.apps[app].starting += 1;
+        self.workloads[workload].starting += 1;
         self.schedule(time, TimelineEvent::Ready(pod));
-        self.app_changed(app);
+        self.workload_changed(workload);
     }
 
     /// Ends the start of a new pod. If it is healthy, it counts after it has settled.
@@ -310,30 +311,30 @@ impl Timeline {
 
         self.cluster.end_start(pod);
         let state = &self.cluster.pods[pod];
-        let app = state.app;
-        self.apps[app].starting -= 1;
+        let workload = state.workload;
+        self.workloads[workload].starting -= 1;
         if state.is_healthy() {
-            let settle = self.cluster.apps[app].settle();
+            let settle = self.cluster.workloads[workload].settle();
             let is_cordoned = state.node.is_some_and(|node| self.cluster.placement.nodes[node].is_out);
             new.steady_at = Some(self.now + settle);
             // The shortage that the eviction has caused ends now.
             if let Some(Eviction { at, record }) = new.eviction
-                && let Some(shortage) = self.records[record].short.get_mut(&app)
+                && let Some(shortage) = self.records[record].short.get_mut(&workload)
             {
                 shortage.lasts_ms = shortage.lasts_ms.max(self.now - at);
             }
 
-            self.apps[app].reserved += usize::from(is_cordoned);
-            self.apps[app].settling += 1;
-            self.apps[app].gained_at = Some(self.now);
+            self.workloads[workload].reserved += usize::from(is_cordoned);
+            self.workloads[workload].settling += 1;
+            self.workloads[workload].gained_at = Some(self.now);
 
             // The workload no longer has its lowest number of ready pods.
-            self.seen.apps[app].lasts +=
-                self.apps[app].lowest_since.take().map_or(0, |since| self.now - since);
+            self.seen.workloads[workload].lasts +=
+                self.workloads[workload].lowest_since.take().map_or(0, |since| self.now - since);
             self.schedule(settle, TimelineEvent::Steady(pod));
-            self.cluster.apps[app].note_healing();
+            self.cluster.workloads[workload].note_healing();
         }
-        self.app_changed(app);
+        self.workload_changed(workload);
 
         // The pod may answer a webhook that has refused other pods.
         if !self.refused.is_empty() {
@@ -345,23 +346,23 @@ impl Timeline {
     }
 
     /// Records the ready pods of a workload after an eviction from a node.
-    fn note_loss(&mut self, app: AppId, node: NodeId) {
-        let ready = self.cluster.apps[app].ready;
-        let seen = &mut self.seen.apps[app];
+    fn note_loss(&mut self, workload: WorkloadIndex, node: NodeId) {
+        let ready = self.cluster.workloads[workload].ready;
+        let seen = &mut self.seen.workloads[workload];
         if ready < seen.lowest {
             seen.lowest = ready;
             seen.first = Some((self.now, node));
             seen.lasts = 0;
-            self.apps[app].lowest_since = Some(self.now);
+            self.workloads[workload].lowest_since = Some(self.now);
         } else if ready == seen.lowest && seen.first.is_some() {
-            self.apps[app].lowest_since.get_or_insert(self.now);
+            self.workloads[workload].lowest_since.get_or_insert(self.now);
         }
     }
 
     /// Wakes the steps that wait for a workload.
-    pub(super) fn app_changed(&mut self, app: AppId) {
-        let state = &mut self.apps[app];
-        let counts = &self.cluster.apps[app];
+    pub(super) fn workload_changed(&mut self, workload: WorkloadIndex) {
+        let state = &mut self.workloads[workload];
+        let counts = &self.cluster.workloads[workload];
         if counts.ready >= counts.need && state.reserved == 0 {
             state.taken.clear();
         }

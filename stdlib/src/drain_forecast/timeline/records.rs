@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 
 use super::Timeline;
 use crate::drain_forecast::cluster::Cluster;
-use crate::drain_forecast::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
+use crate::drain_forecast::ids::{BudgetId, DrainId, NodeId, PodId, WorkloadIndex};
 use crate::drain_forecast::{Delay, DrainForecast, DrainStep, DrainVerdict, ForecastShortage};
 use crate::node::drain::filters::{allow_emptydir, allow_unmanaged};
 
@@ -37,11 +37,11 @@ pub(super) struct Record {
     /// The budgets that have kept pods on the node.
     pub(super) kept_by: BTreeSet<BudgetId>,
     /// The last workload for which kup has waited.
-    pub(super) awaited: Option<AppId>,
+    pub(super) awaited: Option<WorkloadIndex>,
     /// The workload at which the run pauses, because its pods find no node.
-    pub(super) paused_by: Option<AppId>,
+    pub(super) paused_by: Option<WorkloadIndex>,
     /// The shortages by workload.
-    pub(super) short: IndexMap<AppId, ForecastShortage>,
+    pub(super) short: IndexMap<WorkloadIndex, ForecastShortage>,
 }
 
 impl Record {
@@ -74,12 +74,15 @@ impl Record {
     fn delays(&self, cluster: &Cluster) -> Vec<String> {
         let mut texts: Vec<String> =
             self.kept_by.iter().map(|budget| cluster.budgets[*budget].delay()).collect();
-        if let Some(app) = self.paused_by {
-            texts.push(format!("the run pauses because pods of {} stay Pending", cluster.apps[app].name));
+        if let Some(workload) = self.paused_by {
+            texts.push(format!(
+                "the run pauses because pods of {} stay Pending",
+                cluster.workloads[workload].name
+            ));
         } else if self.forecast.waits_ms >= LONG_WAIT
-            && let Some(app) = self.awaited
+            && let Some(workload) = self.awaited
         {
-            texts.push(format!("it waits for new pods of {}", cluster.apps[app].name));
+            texts.push(format!("it waits for new pods of {}", cluster.workloads[workload].name));
         }
 
         // Name each different reason for which new pods cannot start.
@@ -121,9 +124,13 @@ impl Record {
 
 impl Timeline {
     /// Records that a workload is short of pods during a drain, and returns this shortage.
-    pub(super) fn note_shortage(&mut self, record: DrainId, app: AppId) -> &mut ForecastShortage {
-        let counts = &self.cluster.apps[app];
-        let shortage = self.records[record].short.entry(app).or_insert_with(|| ForecastShortage {
+    pub(super) fn note_shortage(
+        &mut self,
+        record: DrainId,
+        workload: WorkloadIndex,
+    ) -> &mut ForecastShortage {
+        let counts = &self.cluster.workloads[workload];
+        let shortage = self.records[record].short.entry(workload).or_insert_with(|| ForecastShortage {
             workload: counts.name.clone(),
             ready: counts.ready,
             wanted: counts.size(),
@@ -156,7 +163,7 @@ impl Timeline {
             self.cluster.placement.nodes[node].is_out = false;
             for pod in self.unschedulable.iter().map(|pod| &self.cluster.pods[*pod]) {
                 let mut shortages =
-                    self.records.iter_mut().rev().filter_map(|record| record.short.get_mut(&pod.app));
+                    self.records.iter_mut().rev().filter_map(|record| record.short.get_mut(&pod.workload));
                 if self.cluster.placement.fits(&pod.demand, node)
                     && let Some(last) = shortages.find(|shortage| !shortage.why.is_empty())
                 {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::pods::no_answer;
 use super::{Drain, Pause, Timeline};
 use crate::drain_forecast::cluster::{Cluster, existing};
-use crate::drain_forecast::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
+use crate::drain_forecast::ids::{BudgetId, DrainId, NodeId, PodId, WorkloadIndex};
 use crate::drain_forecast::pdb::Loosening;
 use crate::drain_forecast::{Blocker, DrainVerdict};
 
@@ -57,25 +57,25 @@ impl Timeline {
             // It has given way to another drain, and now starts again.
             (Some(drain), _) if drain.follows.is_some() => drain.follows = None,
             // It cannot begin, because it would take the last ready pod of a workload.
-            (Some(_), Some(app)) if self.cluster.apps[app].has_last_pod() => {
-                self.cluster.apps[app].may_stop = true;
-                self.note_pause(app, Pause::LastPod, node);
+            (Some(_), Some(workload)) if self.cluster.workloads[workload].has_last_pod() => {
+                self.cluster.workloads[workload].may_stop = true;
+                self.note_pause(workload, Pause::LastPod, node);
             }
             // It cannot begin, because a workload lacks pods.
             (Some(drain), awaited) => {
                 self.cordon(node, drain);
-                if let Some(app) = awaited {
-                    self.records[drain.record].paused_by = Some(app);
-                    self.note_pause(app, Pause::NoNode, node);
+                if let Some(workload) = awaited {
+                    self.records[drain.record].paused_by = Some(workload);
+                    self.note_pause(workload, Pause::NoNode, node);
                 }
             }
             // A workload does not recover. Accept it as it is: a pause for its last pod would only repeat this one.
-            (None, Some(app)) => {
-                self.cluster.apps[app].need = self.counts(app).steady as usize;
-                self.cluster.apps[app].may_stop = true;
+            (None, Some(workload)) => {
+                self.cluster.workloads[workload].need = self.counts(workload).steady as usize;
+                self.cluster.workloads[workload].may_stop = true;
                 let state = &self.cluster.placement.nodes[node];
                 let if_out = if state.comes_back && !state.leaves { Pause::EarlyWait } else { Pause::NoNode };
-                self.note_pause(app, if state.is_out { if_out } else { Pause::Displaced }, node);
+                self.note_pause(workload, if state.is_out { if_out } else { Pause::Displaced }, node);
             }
             (None, None) => {}
         }
@@ -83,8 +83,8 @@ impl Timeline {
         self.due.insert(node);
     }
 
-    pub(super) fn note_pause(&mut self, app: AppId, cause: Pause, node: NodeId) {
-        self.seen.pauses.entry((app, cause)).or_default().push(node);
+    pub(super) fn note_pause(&mut self, workload: WorkloadIndex, cause: Pause, node: NodeId) {
+        self.seen.pauses.entry((workload, cause)).or_default().push(node);
     }
 
     /// Returns the node whose step most probably keeps the others waiting.
@@ -135,20 +135,22 @@ impl Timeline {
             let pod = &self.cluster.pods[*id];
             if !self.is_released(*id) && self.cluster.bypassed_budget(*id, &drain.options).is_none() {
                 by_budgets.entry(pod.budgets.clone()).or_default().push(*id);
-                pauses.insert((pod.app, Pause::Blocked));
+                pauses.insert((pod.workload, Pause::Blocked));
             } else if pod.migration.is_some() {
                 let why = self.cluster.placement.why_none(&pod.demand);
-                let text =
-                    format!("virtual machine {} cannot migrate: {why}", self.cluster.apps[pod.app].name);
+                let text = format!(
+                    "virtual machine {} cannot migrate: {why}",
+                    self.cluster.workloads[pod.workload].name
+                );
                 self.records[drain.record].block(&pod.name, &text, NO_TARGET.into());
             } else {
-                self.records[drain.record].paused_by = Some(pod.app);
-                pauses.insert((pod.app, Pause::NoNode));
+                self.records[drain.record].paused_by = Some(pod.workload);
+                pauses.insert((pod.workload, Pause::NoNode));
             }
         }
 
-        for (app, cause) in pauses {
-            self.note_pause(app, cause, node);
+        for (workload, cause) in pauses {
+            self.note_pause(workload, cause, node);
         }
         for (budgets, pods) in by_budgets {
             let blocked = self.blocked_pods(drain, budgets, &pods);
@@ -160,11 +162,11 @@ impl Timeline {
         drain.pods.retain(|pod| !stuck.contains(pod));
         drain.timed_since = None;
         for pod in stuck {
-            let app = self.cluster.pods[pod].app;
-            self.apps[app].held_on.remove(&node);
+            let workload = self.cluster.pods[pod].workload;
+            self.workloads[workload].held_on.remove(&node);
             self.release(pod);
             self.cluster.move_away(pod);
-            self.app_changed(app);
+            self.workload_changed(workload);
         }
     }
 
@@ -245,7 +247,7 @@ impl Timeline {
         let kept = drain.pods.iter().chain(others.flat_map(|other| &other.pods));
         let mut own: Vec<PodId> = kept.copied().filter(|pod| all[*pod].counts_for(budget)).collect();
         // Pods that never share a node can leave one after the other: the next drain waits until this node is back.
-        if record.comes_back && own.iter().all(|pod| self.cluster.apps[all[*pod].app].is_apart) {
+        if record.comes_back && own.iter().all(|pod| self.cluster.workloads[all[*pod].workload].is_apart) {
             own.retain(|pod| drain.pods.contains(pod));
         }
 
@@ -284,8 +286,10 @@ impl Timeline {
         for (node, task) in &self.tasks {
             if let Some(drain) = &task.drain
                 && drain.options.has_rounds
-                && let Some(pod) =
-                    drain.pods.iter().find(|pod| self.apps[self.cluster.pods[**pod].app].unschedulable > 0)
+                && let Some(pod) = drain
+                    .pods
+                    .iter()
+                    .find(|pod| self.workloads[self.cluster.pods[**pod].workload].unschedulable > 0)
             {
                 kept.push((*node, *pod));
             }
@@ -306,10 +310,10 @@ impl Timeline {
             self.records[drain.record].forecast.pods -= drain.pods.len();
 
             for pod in std::mem::take(&mut drain.pods) {
-                let app = self.cluster.pods[pod].app;
+                let workload = self.cluster.pods[pod].workload;
                 self.release(pod);
-                self.apps[app].held_on.remove(node);
-                self.apps[app].taken.remove(node);
+                self.workloads[workload].held_on.remove(node);
+                self.workloads[workload].taken.remove(node);
             }
             self.reopen(*node);
             self.due.insert(*first);

@@ -12,7 +12,7 @@ use k8s_openapi::api::core::v1::PodSpec;
 use super::requests::HOST_PORT;
 use super::{Demand, Placement, RuleKind};
 use crate::api;
-use crate::scheduling::ids::{AppId, NodeId};
+use crate::scheduling::ids::{NodeId, WorkloadIndex};
 
 /// Why the model cannot tell whether a pod has room.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,14 +58,14 @@ impl fmt::Display for Unchecked {
 #[derive(Clone, Default)]
 pub(super) struct Dropped {
     /// The resources, each for a workload, or for all.
-    resources: HashSet<(usize, Option<AppId>)>,
+    resources: HashSet<(usize, Option<WorkloadIndex>)>,
     /// The terms of anti-affinities.
     pub(super) terms: HashSet<usize>,
 }
 
 impl Dropped {
     pub(super) fn has_resource(&self, demand: &Demand, resource: usize) -> bool {
-        [None, Some(demand.app)].iter().any(|app| self.resources.contains(&(resource, *app)))
+        [None, Some(demand.workload)].iter().any(|workload| self.resources.contains(&(resource, *workload)))
     }
 }
 
@@ -99,8 +99,8 @@ impl Placement {
             // something else accounts for that, such as a scheduler extender or a DRA driver.
             let name = &self.resources[*resource];
             if name.starts_with(HOST_PORT) || state.allocatable(name).is_some() {
-                let apps = state.apps.keys().chain([&demand.app]);
-                self.dropped.resources.extend(apps.map(|app| (*resource, Some(*app))));
+                let workloads = state.workloads.keys().chain([&demand.workload]);
+                self.dropped.resources.extend(workloads.map(|workload| (*resource, Some(*workload))));
             } else {
                 self.dropped.resources.insert((*resource, None));
             }

@@ -13,7 +13,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use self::doubts::{Dropped, Unchecked};
 use self::requests::{HOST_PORT, ONE, PODS, Requests};
-use super::ids::{AppId, NodeId, PodId, index};
+use super::ids::{NodeId, PodId, WorkloadIndex, index};
 use crate::api;
 use crate::document::thousandths;
 use crate::scheduling::cordon::{CORDONED, CordonOwner};
@@ -63,7 +63,7 @@ pub(crate) struct NodeState {
     /// Whether it does not exist yet, or not any more.
     pub(crate) is_absent: bool,
     /// The number of its pods by workload.
-    apps: BTreeMap<AppId, usize>,
+    workloads: BTreeMap<WorkloadIndex, usize>,
     free: Vec<i64>,
     /// The part of the free resources that pods with a negative priority use.
     lent: Vec<i64>,
@@ -112,7 +112,7 @@ struct Term {
 /// The needs of a pod.
 #[derive(Clone, Default)]
 pub(crate) struct Demand {
-    app: AppId,
+    workload: WorkloadIndex,
     node_set: usize,
     resources: Resources,
     rules: Vec<Rule>,
@@ -234,7 +234,7 @@ impl Placement {
     /// Returns what a pod needs. `volumes` are the nodes from which its volumes can be reached.
     pub(crate) fn demand(
         &mut self,
-        app: AppId,
+        workload: WorkloadIndex,
         namespace: &str,
         labels: &BTreeMap<String, String>,
         pod: &PodSpec,
@@ -242,7 +242,7 @@ impl Placement {
     ) -> Demand {
         let gives_way = pod.priority.is_some_and(|priority| priority < 0);
         let mut demand = Demand {
-            app,
+            workload,
             node_set: self.node_set(pod, volumes),
             resources: self.resources_of(&Requests::of(pod)),
             gives_way,
@@ -378,10 +378,10 @@ impl Placement {
             }
         }
 
-        let siblings = state.apps.entry(demand.app).or_default();
+        let siblings = state.workloads.entry(demand.workload).or_default();
         *siblings = siblings.saturating_add_signed(by as isize);
         if *siblings == 0 {
-            state.apps.remove(&demand.app);
+            state.workloads.remove(&demand.workload);
         }
 
         for term in &demand.terms {
@@ -409,7 +409,7 @@ impl Placement {
 
         let load = |node: &NodeId| {
             let state = &self.nodes[*node];
-            let siblings = state.apps.get(&demand.app).copied().unwrap_or_default();
+            let siblings = state.workloads.get(&demand.workload).copied().unwrap_or_default();
             (self.lacks_room(demand, *node), siblings, state.pods.len())
         };
         fitting.take(CANDIDATES).copied().min_by_key(load)
@@ -430,7 +430,7 @@ impl Placement {
         let mut without_room = HashSet::new();
         for (pod, demand, _) in pods {
             // The next pods of the same workload get no node either.
-            let kind = (demand.app, demand.node_set);
+            let kind = (demand.workload, demand.node_set);
             if without_room.contains(&kind) {
                 continue;
             }

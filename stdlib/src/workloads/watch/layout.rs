@@ -7,7 +7,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::pod_cache::WorkloadId;
 use crate::api;
-use crate::scheduling::ids::{AppId, PodId};
+use crate::scheduling::ids::{PodId, WorkloadIndex};
 use crate::scheduling::placement::requests::{Requests, Resized};
 use crate::scheduling::placement::{Demand, Placement};
 use crate::scheduling::volumes::Volumes;
@@ -48,8 +48,8 @@ impl Layout {
         let spec = object.spec.clone().unwrap_or_default();
         let labels = object.metadata.labels.get_or_insert_default().clone();
 
-        let (app, namespace) = (AppId(pod.workload.place()), api::namespace(&object.metadata));
-        let demand = self.placement.demand(app, namespace, &labels, &spec, &volumes.selectors(&object));
+        let (workload, namespace) = (WorkloadIndex(pod.workload.place()), api::namespace(&object.metadata));
+        let demand = self.placement.demand(workload, namespace, &labels, &spec, &volumes.selectors(&object));
         let needs = Needs { demand, requests: Requests::of(&spec), resized: Resized::of(&object.metadata) };
         self.needs.insert(pod.shape.clone(), needs);
         Some(object)

@@ -17,7 +17,7 @@ fn a_deployment_in_a_rollout_is_one_workload() {
     new["ownerReferences"][0]["name"] = json!("web-77c9");
     new["ownerReferences"][0]["uid"] = json!("new");
 
-    assert_eq!(table.cluster().apps.len(), 1);
+    assert_eq!(table.cluster().workloads.len(), 1);
     assert!(table.drains(&[&["w1"]])[0].short.is_empty());
 }
 
