@@ -22,10 +22,11 @@ pub(crate) fn install(executes_a_run: bool) {
     let is_logged = DynFilterFn::<Registry, _>::new(|event, _| debug::is_open() && belongs_in_file(event))
         .with_callsite_filter(interest)
         .with_max_level_hint(LevelFilter::DEBUG);
-    let to_file = fmt::layer::<Registry>().with_ansi(false).with_writer(|| Message(debug::append));
+    let to_file = fmt::layer::<Registry>().with_ansi(false).with_writer(|| MessageWriter(debug::append));
 
     if let Some(filter) = filter {
-        let to_stderr = fmt::layer().with_ansi(false).with_writer(|| Message(print)).with_filter(filter);
+        let to_stderr =
+            fmt::layer().with_ansi(false).with_writer(|| MessageWriter(print)).with_filter(filter);
         Registry::default().with(to_file.with_filter(is_logged)).with(to_stderr).init();
     } else {
         // With a per-layer filter, a simulation would still build each span and message, only to discard it.
@@ -44,9 +45,9 @@ fn print(message: &str) {
 }
 
 /// Passes each write to a function. The subscriber writes one complete message at a time, so no secret is split.
-struct Message(fn(&str));
+struct MessageWriter(fn(&str));
 
-impl Write for Message {
+impl Write for MessageWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0(&String::from_utf8_lossy(bytes));
         Ok(bytes.len())

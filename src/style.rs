@@ -2,7 +2,7 @@
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Style {
+pub(crate) enum OutputStyle {
     /// For a person at a terminal.
     Human,
     /// One line for each event, for pipes and CI.

@@ -20,12 +20,12 @@ pub struct Diagnostic {
     /// Suggestions, each a sentence fragment such as ``did you mean `drain`?``.
     pub hints: Vec<String>,
     /// The edit that fixes the problem, if there is exactly one.
-    pub patch: Option<Box<Patch>>,
+    pub patch: Option<Box<SourcePatch>>,
 }
 
-/// An edit: replaces a part of the text.
+/// A patch: replaces a part of the text.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Patch {
+pub struct SourcePatch {
     /// The text to replace.
     pub span: Span,
     /// The replacement.
@@ -46,12 +46,12 @@ impl Diagnostic {
 
     /// Adds the edit that fixes the problem.
     pub(crate) fn fix(self, span: Span, with: impl Into<String>) -> Diagnostic {
-        Diagnostic { patch: Some(Box::new(Patch { span, with: with.into() })), ..self }
+        Diagnostic { patch: Some(Box::new(SourcePatch { span, with: with.into() })), ..self }
     }
 
     /// Adds an edit that deletes a text, if it is known.
     pub(crate) fn delete(self, text: Option<Span>) -> Diagnostic {
-        Diagnostic { patch: text.map(|span| Box::new(Patch { span, with: String::new() })), ..self }
+        Diagnostic { patch: text.map(|span| Box::new(SourcePatch { span, with: String::new() })), ..self }
     }
 
     /// Adds an edit that replaces the underlined text, if a replacement is known.

@@ -10,13 +10,13 @@ use indexmap::{IndexMap, IndexSet};
 
 use crate::check::batch_size;
 use crate::diagnostic::Diagnostic;
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::node_command::for_node;
 use crate::printed::look_equal;
-use crate::program::{Expr, ExprKind, Func, Op, Set};
+use crate::program::{BuiltInNodeSet, Expr, ExprKind, Func, Op};
 use crate::value::{Batch, CHANGED, Minor, Secret, Type, Value, Version};
 
-pub use crate::given_value::{Data, parse_value, read_data};
+pub use crate::given_value::{ValuesFileData, parse_value, read_data};
 
 /// The name under which [`ClusterFacts::fact`] has the `apiserver` of a control plane that the cluster does not show.
 pub const HIDDEN_SERVER: &str = "";
@@ -24,10 +24,10 @@ pub const HIDDEN_SERVER: &str = "";
 /// The information about the cluster that expressions can use.
 pub trait ClusterFacts {
     /// Returns the names of the nodes in a set, in the stable order of the inventory.
-    fn set(&self, set: Set) -> Vec<String>;
+    fn set(&self, set: BuiltInNodeSet) -> Vec<String>;
     /// Returns a set as a value. An implementation that stores the sets should lend them, because each lane can ask
     /// for one.
-    fn nodes(&self, set: Set) -> Cow<'_, Value> {
+    fn nodes(&self, set: BuiltInNodeSet) -> Cow<'_, Value> {
         Cow::Owned(Value::Nodes(self.set(set)))
     }
     /// Returns a fact of a node, or `None` if the node or the fact is unknown.
@@ -106,11 +106,11 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
         ExprKind::Here => match env.here {
             Some(node) => Value::Node(node.to_string()),
             None if matches!(expr.ty, Type::Optional(_)) => Value::None,
-            None => return Err(Problem::HereOutsideEach.at(expr.span)),
+            None => return Err(PlaybookProblem::HereOutsideEach.at(expr.span)),
         },
         ExprKind::It => match env.it {
             Some(node) => Value::Node(node.to_string()),
-            None => return Err(Problem::LabelOutsideWhere.at(expr.span)),
+            None => return Err(PlaybookProblem::LabelOutsideWhere.at(expr.span)),
         },
         ExprKind::Set(set) => return convert(env.facts.nodes(*set), &expr.ty, expr),
         ExprKind::Fact(of, fact) if let Some(version) = hidden_apiserver(of, fact, env) => version,
@@ -175,7 +175,7 @@ fn slot<'v>(values: &'v [Value], id: u32, expr: &Expr) -> Result<&'v Value, Diag
 }
 
 fn not_yet(expr: &Expr) -> Diagnostic {
-    Problem::OutOfRange("this value is only known at run time").at(expr.span)
+    PlaybookProblem::OutOfRange("this value is only known at run time").at(expr.span)
 }
 
 fn truth(expr: &Expr, env: &Env<'_>) -> Result<bool, Diagnostic> {
@@ -232,12 +232,13 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
                 Ok(filled) => Ok(Value::Text(filled)),
                 Err(why) => {
                     let why = format!("this command {why}");
-                    Err(Problem::OutOfRange(&why).at(line.span).label("the command"))
+                    Err(PlaybookProblem::OutOfRange(&why).at(line.span).label("the command"))
                 }
             }
         }
         (Func::Groups | Func::Contains | Func::ForNode | Func::Join, _) | (_, [] | [_, _, ..]) => {
-            let problem = Problem::WrongArguments { func: func.entry().name, takes: func.entry().takes };
+            let problem =
+                PlaybookProblem::WrongArguments { func: func.entry().name, takes: func.entry().takes };
             Err(problem.at(expr.span))
         }
         (_, [arg]) => call_with_one(func, arg, expr, env),
@@ -248,7 +249,7 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
 /// version of a cluster with these words.
 fn hidden_apiserver(node: &Expr, fact: &str, env: &Env<'_>) -> Option<Value> {
     let ExprKind::Call(Func::First, args) = &node.kind else { return None };
-    let is_control_plane = matches!(args.first()?.kind, ExprKind::Set(Set::ControlPlane));
+    let is_control_plane = matches!(args.first()?.kind, ExprKind::Set(BuiltInNodeSet::ControlPlane));
     if is_control_plane && fact == "apiserver" { env.facts.fact(HIDDEN_SERVER, fact) } else { None }
 }
 
@@ -263,7 +264,7 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
                 Value::Nodes(names) => names.first().cloned().map(Value::Node),
                 _ => elements(value.into_owned(), &arg.ty).into_iter().next(),
             };
-            first.ok_or_else(|| Problem::EmptySet.at(arg.span))?
+            first.ok_or_else(|| PlaybookProblem::EmptySet.at(arg.span))?
         }
         Func::Rest => {
             let rest = elements(value.into_owned(), &arg.ty).into_iter().skip(1);
@@ -307,7 +308,8 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
 
         Func::Hops => match &*value {
             Value::Version(to) => {
-                let hops = env.facts.hops(to).map_err(|why| Problem::NoUpgradePath(&why).at(expr.span))?;
+                let hops =
+                    env.facts.hops(to).map_err(|why| PlaybookProblem::NoUpgradePath(&why).at(expr.span))?;
                 Value::List(hops)
             }
             _ => Value::List(Vec::new()),
@@ -315,7 +317,7 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
 
         Func::Env | Func::File | Func::Command => {
             let text = value.as_text().unwrap_or_default().to_string();
-            let is_empty = || Problem::OutOfRange("the secret's source is empty").at(arg.span);
+            let is_empty = || PlaybookProblem::OutOfRange("the secret's source is empty").at(arg.span);
             Value::Secret(Secret::of(func.entry().name, text).ok_or_else(is_empty)?)
         }
 
@@ -333,8 +335,8 @@ fn named_nodes(names: &[Expr], env: &Env<'_>) -> Result<Value, Diagnostic> {
     for written in names {
         let name = eval_ref(written, env)?.to_string();
         if env.facts.fact(&name, "name").is_none() {
-            let problem = Problem::UnknownNode(&name).at(written.span);
-            let known = env.facts.set(Set::Nodes);
+            let problem = PlaybookProblem::UnknownNode(&name).at(written.span);
+            let known = env.facts.set(BuiltInNodeSet::Nodes);
             let problem = problem.suggest(&name, known.iter().map(String::as_str));
             return Err(Diagnostic { patch: None, ..problem });
         }
@@ -411,7 +413,7 @@ fn sum(op: Op, left: Value, right: Value, expr: &Expr) -> Result<Value, Diagnost
         }
     };
     let why = if add { "the sum is too large" } else { "the difference is negative" };
-    value.ok_or_else(|| Problem::OutOfRange(why).at(expr.span))
+    value.ok_or_else(|| PlaybookProblem::OutOfRange(why).at(expr.span))
 }
 
 /// Compares two values. Strings, words, paths and node names are equal if their texts look equal.

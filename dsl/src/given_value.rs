@@ -8,7 +8,7 @@ use crate::parse::parse_expr;
 use crate::quantity::quantity;
 use crate::span::Span;
 use crate::value::{Batch, BatchSize, Secret, Type, Value};
-use crate::written::{self, Desired};
+use crate::written::{self, WantedVersion};
 
 /// Parses the value of a parameter from text without quotes, as in `--set NAME=TEXT`. The error message
 /// describes the expected type and shows an example.
@@ -45,7 +45,7 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
         Type::Path => Ok(Value::Path(text.to_string())),
         Type::Version => written::version(text).map(Value::Version).map_err(|_| wrong_type()),
         Type::Minor => {
-            Desired::read(text).map(|release| Value::Minor(release.minor())).map_err(|_| wrong_type())
+            WantedVersion::read(text).map(|release| Value::Minor(release.minor())).map_err(|_| wrong_type())
         }
         Type::Batch => parse_batch(text, &items(trimmed)?),
         Type::Word(words) if words.iter().any(|word| word == trimmed) => Ok(Value::Word(trimmed.to_string())),
@@ -253,7 +253,7 @@ impl Secret {
 
 /// A value from a values file, with the type that it has there.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Data {
+pub enum ValuesFileData {
     /// `true` or `false`.
     Bool(bool),
     /// An integer.
@@ -261,57 +261,63 @@ pub enum Data {
     /// A string. It can contain a version, a duration or another literal.
     Text(String),
     /// A list.
-    List(Vec<Data>),
+    List(Vec<ValuesFileData>),
     /// A table of named values.
-    Record(IndexMap<String, Data>),
+    Record(IndexMap<String, ValuesFileData>),
 }
 
-impl Data {
+impl ValuesFileData {
     /// Describes the value in an error message.
     fn describe(&self) -> String {
         match self {
-            Data::Bool(b) => format!("`{b}`"),
-            Data::Number(n) => format!("the number `{n}`"),
-            Data::Text(text) => format!("the string \"{text}\""),
-            Data::List(_) => "a list".to_string(),
-            Data::Record(_) => "a table".to_string(),
+            ValuesFileData::Bool(b) => format!("`{b}`"),
+            ValuesFileData::Number(n) => format!("the number `{n}`"),
+            ValuesFileData::Text(text) => format!("the string \"{text}\""),
+            ValuesFileData::List(_) => "a list".to_string(),
+            ValuesFileData::Record(_) => "a table".to_string(),
         }
     }
 }
 
 /// Reads the value of a parameter from a values file. Types are not converted: a number is not accepted as
 /// text, and text is not accepted as a number.
-pub fn read_data(data: &Data, ty: &Type) -> Result<Value, String> {
+pub fn read_data(data: &ValuesFileData, ty: &Type) -> Result<Value, String> {
     let wrong_type = || format!("expected {}, found {}", ty.describe(), data.describe());
     match (ty, data) {
-        (Type::Secret, Data::Record(fields)) => match fields.first() {
-            Some((source, Data::Text(of))) if fields.len() == 1 => {
+        (Type::Secret, ValuesFileData::Record(fields)) => match fields.first() {
+            Some((source, ValuesFileData::Text(of))) if fields.len() == 1 => {
                 Secret::of(source, of.clone()).map(Value::Secret).ok_or_else(|| NO_SECRET.to_string())
             }
             _ => Err(NO_SECRET.to_string()),
         },
         // The value could be the secret itself, so the message does not repeat it.
-        (Type::Secret, Data::Bool(_) | Data::Number(_) | Data::List(_)) => Err(NO_SECRET.to_string()),
-        (Type::Bool, Data::Bool(b)) => Ok(Value::Bool(*b)),
-        (Type::Number, Data::Number(n)) => Ok(Value::Number(*n)),
+        (Type::Secret, ValuesFileData::Bool(_) | ValuesFileData::Number(_) | ValuesFileData::List(_)) => {
+            Err(NO_SECRET.to_string())
+        }
+
+        (Type::Bool, ValuesFileData::Bool(b)) => Ok(Value::Bool(*b)),
+        (Type::Number, ValuesFileData::Number(n)) => Ok(Value::Number(*n)),
         (Type::Bool | Type::Number, _) => Err(wrong_type()),
-        (Type::Batch, Data::Number(n)) => parse_value(&n.to_string(), ty),
-        (Type::Batch, Data::List(items)) => {
-            let size = |item: &Data| match item {
-                Data::Number(n) => Ok(n.to_string()),
-                Data::Text(text) => Ok(text.clone()),
-                Data::Bool(_) | Data::List(_) | Data::Record(_) => Err(wrong_type()),
+        (Type::Batch, ValuesFileData::Number(n)) => parse_value(&n.to_string(), ty),
+        (Type::Batch, ValuesFileData::List(items)) => {
+            let size = |item: &ValuesFileData| match item {
+                ValuesFileData::Number(n) => Ok(n.to_string()),
+                ValuesFileData::Text(text) => Ok(text.clone()),
+                ValuesFileData::Bool(_) | ValuesFileData::List(_) | ValuesFileData::Record(_) => {
+                    Err(wrong_type())
+                }
             };
             parse_value(&items.iter().map(size).collect::<Result<Vec<_>, _>>()?.join(","), ty)
         }
-        (Type::Nodes, Data::List(items)) => {
-            let name = |item: &Data| match read_data(item, &Type::Node)? {
+
+        (Type::Nodes, ValuesFileData::List(items)) => {
+            let name = |item: &ValuesFileData| match read_data(item, &Type::Node)? {
                 Value::Node(name) => Ok(name),
                 _ => Err(wrong_type()),
             };
             items.iter().map(name).collect::<Result<_, _>>().map(Value::Nodes)
         }
-        (Type::List(of), Data::List(items)) => {
+        (Type::List(of), ValuesFileData::List(items)) => {
             items.iter().map(|item| read_data(item, of)).collect::<Result<_, _>>().map(Value::List)
         }
         // As in a playbook, a single value is a list with one item.
@@ -319,14 +325,21 @@ pub fn read_data(data: &Data, ty: &Type) -> Result<Value, String> {
             let item = read_data(item, of).map(|item| Value::List(vec![item]));
             item.map_err(|why| if of.is_secret() { why } else { wrong_type() })
         }
-        (Type::Record(wanted), Data::Record(given)) => {
+
+        (Type::Record(wanted), ValuesFileData::Record(given)) => {
             fields(given.iter().map(|(name, data)| (name.as_str(), data)), wanted, read_data)
         }
         (Type::Record(_), _) => Err(wrong_type()),
-        (Type::Optional(_), Data::Text(text)) if text == "none" => Ok(Value::None),
+        (Type::Optional(_), ValuesFileData::Text(text)) if text == "none" => Ok(Value::None),
         (Type::Optional(of), data) => read_data(data, of),
-        (_, Data::Text(text)) => parse_value(text, ty),
-        (_, Data::Bool(_) | Data::Number(_) | Data::List(_) | Data::Record(_)) => Err(wrong_type()),
+        (_, ValuesFileData::Text(text)) => parse_value(text, ty),
+        (
+            _,
+            ValuesFileData::Bool(_)
+            | ValuesFileData::Number(_)
+            | ValuesFileData::List(_)
+            | ValuesFileData::Record(_),
+        ) => Err(wrong_type()),
     }
 }
 
@@ -341,24 +354,24 @@ mod tests {
 
     #[test]
     fn values_from_a_file_are_not_converted_to_another_type() {
-        let text = |t: &str| Data::Text(t.to_string());
-        assert_eq!(read_data(&Data::Number(3), &Type::Number), Ok(Value::Number(3)));
+        let text = |t: &str| ValuesFileData::Text(t.to_string());
+        assert_eq!(read_data(&ValuesFileData::Number(3), &Type::Number), Ok(Value::Number(3)));
         assert_eq!(
-            read_data(&Data::Number(3), &Type::Batch),
+            read_data(&ValuesFileData::Number(3), &Type::Batch),
             Ok(Value::Batch(Batch(vec![BatchSize::Count(3)])))
         );
-        let ramp = Data::List(vec![Data::Number(1), text("20%")]);
+        let ramp = ValuesFileData::List(vec![ValuesFileData::Number(1), text("20%")]);
         let ramp = read_data(&ramp, &Type::Batch).unwrap();
         assert_eq!(ramp, Value::Batch(Batch(vec![BatchSize::Count(1), BatchSize::Share(2000)])));
         let list = Type::List(Box::new(Type::Duration));
-        let times = read_data(&Data::List(vec![text("1m"), text("2m")]), &list).unwrap();
+        let times = read_data(&ValuesFileData::List(vec![text("1m"), text("2m")]), &list).unwrap();
         assert_eq!(times.to_string(), "1m, 2m");
         assert_eq!(read_data(&text("1m"), &list), Ok(Value::List(vec![Value::Duration(60_000)])));
         for (data, ty, message) in [
             (text("true"), Type::Bool, "expected true or false, found the string \"true\""),
             (text("3"), Type::Number, "expected a number, found the string \"3\""),
-            (Data::Number(3), Type::Text, "expected a string, found the number `3`"),
-            (Data::Bool(true), Type::Version, "expected a version, found `true`"),
+            (ValuesFileData::Number(3), Type::Text, "expected a string, found the number `3`"),
+            (ValuesFileData::Bool(true), Type::Version, "expected a version, found `true`"),
             (text("1"), list, "expected a list of `duration`, found the string \"1\""),
             (text("soon"), Type::Duration, "expected a duration, found `soon`; try a value such as `10m`"),
         ] {
@@ -372,12 +385,14 @@ mod tests {
         assert_eq!(read("env(TOKEN)"), Ok(Value::Secret(Secret::Env("TOKEN".into()))));
         assert_eq!(read("file(\"./a b\")"), Ok(Value::Secret(Secret::File("./a b".into()))));
         assert_eq!(read("command(pass show x)"), Ok(Value::Secret(Secret::Command("pass show x".into()))));
-        let table = Data::Record([("env".to_string(), Data::Text("T".into()))].into_iter().collect());
+        let table = ValuesFileData::Record(
+            [("env".to_string(), ValuesFileData::Text("T".into()))].into_iter().collect(),
+        );
         assert_eq!(read_data(&table, &Type::Secret), Ok(Value::Secret(Secret::Env("T".into()))));
         for text in ["hunter2", "env()", "hunter2(x)", "env(hunter2"] {
             assert!(!read(text).unwrap_err().contains("hunter2"));
         }
-        assert!(!read_data(&Data::Number(472), &Type::Secret).unwrap_err().contains("472"));
+        assert!(!read_data(&ValuesFileData::Number(472), &Type::Secret).unwrap_err().contains("472"));
     }
 
     #[test]
@@ -394,13 +409,13 @@ mod tests {
         assert_eq!(read("{ host: \"a.example\", port: 5 }"), both);
         assert_eq!(read("{port: 5, host: a.example}"), both);
         assert_eq!(read("{ host: a, port: 5, pause: 1m30s }"), Ok("{host: a, port: 5, pause: 1m30s}".into()));
-        let text = |text: &str| Data::Text(text.to_string());
-        let table = |all: &[(&str, Data)]| {
-            Data::Record(all.iter().map(|(k, v)| (k.to_string(), v.clone())).collect())
+        let text = |text: &str| ValuesFileData::Text(text.to_string());
+        let table = |all: &[(&str, ValuesFileData)]| {
+            ValuesFileData::Record(all.iter().map(|(k, v)| (k.to_string(), v.clone())).collect())
         };
-        let good = table(&[("host", text("a.example")), ("port", Data::Number(5))]);
+        let good = table(&[("host", text("a.example")), ("port", ValuesFileData::Number(5))]);
         assert_eq!(read_data(&good, &ty).map(|value| value.to_string()), both);
-        let two = read_data(&Data::List(vec![good.clone(), good]), &list).unwrap();
+        let two = read_data(&ValuesFileData::List(vec![good.clone(), good]), &list).unwrap();
         assert!(list.holds(&two));
         let error = |text: &str| parse_value(text, &ty).unwrap_err();
         let wrong_type = "expected a record `{ host: string, port: number, pause: duration? }`, found `a.example`; \

@@ -7,7 +7,7 @@ use std::ops::Range;
 /// A token with the information about the white space before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Token<'t> {
-    pub(crate) kind: Kind,
+    pub(crate) kind: TokenKind,
     /// The text as written.
     pub(crate) text: &'t str,
     /// The offset of the first byte.
@@ -22,7 +22,7 @@ pub(crate) struct Token<'t> {
 
 /// The kind of a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum TokenKind {
     /// A word or a version.
     Word,
     /// Digits with a unit, or the shape of a cluster.
@@ -42,7 +42,7 @@ pub(crate) enum Kind {
 impl Token<'_> {
     /// Returns whether the token is this mark or word.
     pub(crate) fn is(&self, text: &str) -> bool {
-        self.kind != Kind::Text && self.text == text
+        self.kind != TokenKind::Text && self.text == text
     }
 
     /// Returns the offset after the last byte.
@@ -81,7 +81,7 @@ pub(crate) fn tokens(text: &str, part: Range<usize>) -> Vec<Token<'_>> {
                 let (kind, length) = first(&text[at..part.end], found.last());
                 let written = &text[at..at + length];
                 let text = match kind {
-                    Kind::Comment => written.trim_end_matches([' ', '\t', '\r']),
+                    TokenKind::Comment => written.trim_end_matches([' ', '\t', '\r']),
                     _ => written,
                 };
                 found.push(Token { kind, text, start: at, breaks, space, flush });
@@ -97,35 +97,37 @@ pub(crate) fn tokens(text: &str, part: Range<usize>) -> Vec<Token<'_>> {
 }
 
 /// Returns the kind and the length of the token at the start of a text. `before` is the previous token.
-pub(crate) fn first(text: &str, before: Option<&Token<'_>>) -> (Kind, usize) {
+pub(crate) fn first(text: &str, before: Option<&Token<'_>>) -> (TokenKind, usize) {
     let bytes = text.as_bytes();
     let blank = |i: usize| bytes.get(i).is_none_or(|b| matches!(b, b' ' | b'\t' | b'\r' | b'\n'));
     match bytes[0] {
-        b'#' => (Kind::Comment, text.find('\n').unwrap_or(text.len())),
+        b'#' => (TokenKind::Comment, text.find('\n').unwrap_or(text.len())),
         b'"' if text.starts_with("\"\"\"") => match text[3..].find("\"\"\"") {
-            Some(end) => (Kind::Text, end + 6),
-            None => (Kind::OpenText, text.len()),
+            Some(end) => (TokenKind::Text, end + 6),
+            None => (TokenKind::OpenText, text.len()),
         },
         b'"' => quoted(bytes),
         b'v' if bytes.get(1).is_some_and(u8::is_ascii_digit) => {
             let joins = |i: usize| matches!(bytes[i], b'.' | b'+') && alphanumeric(bytes, i + 1);
-            (Kind::Word, length(bytes, |i| joins(i) || is_word_byte(bytes[i])))
+            (TokenKind::Word, length(bytes, |i| joins(i) || is_word_byte(bytes[i])))
         }
-        b if b.is_ascii_alphabetic() => (Kind::Word, length(bytes, |i| is_word_byte(bytes[i]))),
+        b if b.is_ascii_alphabetic() => (TokenKind::Word, length(bytes, |i| is_word_byte(bytes[i]))),
         b if b.is_ascii_digit() => {
             if let Some(length) = shape(bytes) {
-                return (Kind::Quantity, length);
+                return (TokenKind::Quantity, length);
             }
             let joins = |i: usize| bytes[i] == b'%' || bytes[i] == b'.' && alphanumeric(bytes, i + 1);
-            (Kind::Quantity, length(bytes, |i| joins(i) || bytes[i].is_ascii_alphanumeric()))
+            (TokenKind::Quantity, length(bytes, |i| joins(i) || bytes[i].is_ascii_alphanumeric()))
         }
-        b'=' | b'!' | b'<' | b'>' if bytes.get(1) == Some(&b'=') => (Kind::Infix, 2),
-        b'<' | b'>' | b'|' | b'+' => (Kind::Infix, 1),
-        b'-' if blank(1) && before.is_some_and(|b| b.kind != Kind::Mark || matches!(b.text, ")" | "]")) => {
-            (Kind::Infix, 1)
+        b'=' | b'!' | b'<' | b'>' if bytes.get(1) == Some(&b'=') => (TokenKind::Infix, 2),
+        b'<' | b'>' | b'|' | b'+' => (TokenKind::Infix, 1),
+        b'-' if blank(1)
+            && before.is_some_and(|b| b.kind != TokenKind::Mark || matches!(b.text, ")" | "]")) =>
+        {
+            (TokenKind::Infix, 1)
         }
-        b'.' if text.starts_with("..") => (Kind::Mark, 2),
-        _ => (Kind::Mark, text.chars().next().map_or(1, char::len_utf8)),
+        b'.' if text.starts_with("..") => (TokenKind::Mark, 2),
+        _ => (TokenKind::Mark, text.chars().next().map_or(1, char::len_utf8)),
     }
 }
 
@@ -183,17 +185,17 @@ fn length(bytes: &[u8], joins: impl Fn(usize) -> bool) -> usize {
 }
 
 /// Returns the kind and the length of a string on one line.
-fn quoted(bytes: &[u8]) -> (Kind, usize) {
+fn quoted(bytes: &[u8]) -> (TokenKind, usize) {
     let mut at = 1;
     while at < bytes.len() {
         match bytes[at] {
-            b'"' => return (Kind::Text, at + 1),
-            b'\n' => return (Kind::OpenText, at),
+            b'"' => return (TokenKind::Text, at + 1),
+            b'\n' => return (TokenKind::OpenText, at),
             b'\\' if bytes.get(at + 1).is_some_and(|b| *b != b'\n') => at += 2,
             _ => at += 1,
         }
     }
-    (Kind::OpenText, bytes.len())
+    (TokenKind::OpenText, bytes.len())
 }
 
 #[cfg(test)]
@@ -219,8 +221,8 @@ mod tests {
     fn a_string_without_its_closing_quote_ends_with_the_line() {
         let text = "x \"a\n😀 \"\"\"b\nc";
         let found: Vec<_> = tokens(text, 0..text.len()).iter().map(|t| (t.kind, t.text)).collect();
-        let open = |text| (Kind::OpenText, text);
-        assert_eq!(found, [(Kind::Word, "x"), open("\"a"), (Kind::Mark, "😀"), open("\"\"\"b\nc")]);
+        let open = |text| (TokenKind::OpenText, text);
+        assert_eq!(found, [(TokenKind::Word, "x"), open("\"a"), (TokenKind::Mark, "😀"), open("\"\"\"b\nc")]);
     }
 
     #[test]

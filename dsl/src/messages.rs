@@ -2,8 +2,8 @@
 //! words of each problem. The engine reports the problems that need a plan.
 //!
 //! To add a diagnostic, write its page in `dsl/pages/`, with a `kup wrong` and a `kup right` block. Then add
-//! a `Problem` variant and its texts, report it in `check/`, and add a case to `dsl/cases/`. An error that
-//! only a plan reveals has a K06 code and a page, but no `Problem`: report it with `plan_error` in
+//! a `PlaybookProblem` variant and its texts, report it in `check/`, and add a case to `dsl/cases/`. An error that
+//! only a plan reveals has a K06 code and a page, but no `PlaybookProblem`: report it with `plan_error` in
 //! `engine/src/plan/build/`.
 
 mod texts;
@@ -20,7 +20,7 @@ pub(crate) const END_OF_LINE: &str = "the end of the line";
 
 /// A problem in a playbook or a module. It borrows its texts until it becomes a diagnostic.
 #[derive(Debug)]
-pub(crate) enum Problem<'t> {
+pub(crate) enum PlaybookProblem<'t> {
     // A consequence of another error that is already reported. It is never shown.
     Consequence,
     // K01: syntax
@@ -202,20 +202,20 @@ pub(crate) enum Problem<'t> {
 /// The code of the error that a file is a module. Such a file is then checked as a module.
 pub(crate) const NO_PLAYBOOK: &str = code::K0401;
 
-impl Problem<'_> {
+impl PlaybookProblem<'_> {
     /// Reports syntax of another language, and what to write instead.
     pub(crate) fn foreign(what: &'static str, instead: impl Into<String>) -> Self {
-        Problem::ForeignSyntax { what, instead: instead.into() }
+        PlaybookProblem::ForeignSyntax { what, instead: instead.into() }
     }
 
     /// Reports a literal that is not valid. `why` continues a sentence that starts with its text.
     pub(crate) fn invalid(text: &str, why: impl Into<String>) -> Self {
-        Problem::InvalidQuantity { text: text.to_string(), why: why.into() }
+        PlaybookProblem::InvalidQuantity { text: text.to_string(), why: why.into() }
     }
 
     /// Reports that something else was found than the syntax requires.
     pub(crate) fn expected(expected: impl Into<String>, found: impl Into<String>) -> Self {
-        Problem::Expected { expected: expected.into(), found: found.into() }
+        PlaybookProblem::Expected { expected: expected.into(), found: found.into() }
     }
 
     /// Creates a diagnostic with a position.

@@ -181,12 +181,12 @@ fn operand(expr: &Expr) -> String {
 mod tests {
     use super::*;
     use crate::eval::ClusterFacts;
-    use crate::program::Set;
+    use crate::program::BuiltInNodeSet;
     use crate::span::FileId;
 
     struct NoFacts;
     impl ClusterFacts for NoFacts {
-        fn set(&self, _: Set) -> Vec<String> {
+        fn set(&self, _: BuiltInNodeSet) -> Vec<String> {
             Vec::new()
         }
         fn fact(&self, _: &str, _: &str) -> Option<Value> {

@@ -103,7 +103,7 @@ pub struct TestLeave {
 #[derive(Clone, Debug)]
 pub struct Expectation {
     /// The condition to check.
-    pub condition: Predicate,
+    pub condition: ExpectedCondition,
     /// The position in the source.
     pub span: Span,
     /// The expectation as written, on one line.
@@ -112,7 +112,7 @@ pub struct Expectation {
 
 /// The condition of an expectation.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Predicate {
+pub enum ExpectedCondition {
     /// The plan is equal to this text. The span covers the text with its quotes.
     Plan(String, Span),
     /// This number of steps made changes.

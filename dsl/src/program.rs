@@ -11,10 +11,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::attachment::{Attachment, Point, RecordingSteps};
-pub use self::expr::{Expr, ExprKind, Func, Read, Set};
+pub use self::attachment::{Attachment, AttachmentPoint, RecordingSteps};
+pub use self::expr::{BuiltInNodeSet, Expr, ExprKind, Func, VariableRead};
 pub use self::hook::{Hook, HookEvent, HookSubject};
-pub use self::traits::{Property, Role, Traits};
+pub use self::traits::{ArgumentRole, VerbProperty, VerbTraits};
 pub use crate::ast::Op;
 use crate::law::Law;
 use crate::span::Span;
@@ -155,7 +155,7 @@ pub struct Task {
     pub params: Vec<TaskParam>,
     /// The declared effects. A task written in kup has only claims and a result, because its steps define
     /// its effects.
-    pub header: Header,
+    pub header: VerbHeader,
     /// The implementation.
     pub body: TaskBody,
     /// For a script: its file and first line, such as `gates.kup:4`.
@@ -220,9 +220,9 @@ pub enum TaskBody {
 /// | `long` | that the verb runs detached, and is polled |
 /// | `undo itself`, `undo none "reason" if ...`, `undo VERB ...` | the [`UndoClass`] |
 /// | `timeout`, `retry` | the default policy |
-/// | `kind WORD` | the [`Kind`], in snake case |
-/// | `argument command(line), guard(unless)` | a [`Role`] for each parameter that the planner reads |
-/// | `property WORD` | a [`Property`]; the clause can be repeated |
+/// | `kind WORD` | the [`VerbKind`], in snake case |
+/// | `argument command(line), guard(unless)` | a [`ArgumentRole`] for each parameter that the planner reads |
+/// | `property WORD` | a [`VerbProperty`]; the clause can be repeated |
 /// | `takes 23s`, `takes 7s on control_plane` | the duration to estimate with, until a run has measured it |
 /// | `rights "get patch nodes", ...`, `rights none` | RBAC verbs and a resource, optionally `in NAMESPACE` |
 /// | `root "apt-get", ...` | the binaries that the verb runs as root |
@@ -232,7 +232,7 @@ pub enum TaskBody {
 /// In a claim, `any` stands for any node. Ensuring a node fact, as in `ensures kubelet(node)`, means that
 /// the verb changes that fact.
 #[derive(Clone, Debug, Default)]
-pub struct Header {
+pub struct VerbHeader {
     /// The things that the verb reads or changes.
     pub effect: Effect,
     /// The facts that must hold before the step.
@@ -260,9 +260,9 @@ pub struct Header {
     /// The default timeout and retry.
     pub policy: Policy,
     /// The special role of the verb for the planner and the laws, if it has one.
-    pub kind: Kind,
+    pub kind: VerbKind,
     /// The roles of its arguments, and its properties. All steps with the verb share them.
-    pub traits: Arc<Traits>,
+    pub traits: Arc<VerbTraits>,
     /// The usual duration of a step, in milliseconds.
     pub takes: Option<u64>,
     /// The usual duration on a control plane node, if it is a different one.
@@ -280,7 +280,7 @@ pub struct Header {
 /// The special roles of verbs. With them, the planner and the laws know no verb by its name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Kind {
+pub enum VerbKind {
     /// The other clauses say everything.
     #[default]
     Ordinary,
@@ -649,11 +649,13 @@ impl Task {
 
     /// Returns whether the first argument is a command line of the user.
     pub(crate) fn has_command_line(&self) -> bool {
-        self.params.first().is_some_and(|first| self.header.traits.param(Role::Command) == Some(&first.name))
+        self.params
+            .first()
+            .is_some_and(|first| self.header.traits.param(ArgumentRole::Command) == Some(&first.name))
     }
 }
 
-impl Header {
+impl VerbHeader {
     /// Returns the expressions in all claims.
     pub(crate) fn claim_parts(&self) -> impl Iterator<Item = &Expr> {
         let claims = [&self.needs, &self.ensures, &self.follows, &self.ends].into_iter().flatten();
@@ -799,7 +801,7 @@ impl Program {
 
     /// Returns whether the playbook returns what earlier runs have taken. It then accepts the extensions of any playbook.
     pub fn releases(&self) -> bool {
-        self.called().any(|task| task.header.kind == Kind::Release)
+        self.called().any(|task| task.header.kind == VerbKind::Release)
     }
 
     /// Returns some tasks, and all tasks that they call.

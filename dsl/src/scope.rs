@@ -4,19 +4,19 @@ use std::collections::HashMap;
 
 /// Names with their meanings. A name can hide an earlier one. The search takes the same time for any number of names.
 #[derive(Clone, Debug)]
-pub(crate) struct Names<'a, T> {
+pub(crate) struct NameScope<'a, T> {
     all: Vec<(&'a str, T)>,
     /// The positions of each name in `all`.
     places: HashMap<&'a str, Vec<usize>>,
 }
 
-impl<T> Default for Names<'_, T> {
+impl<T> Default for NameScope<'_, T> {
     fn default() -> Self {
-        Names { all: Vec::new(), places: HashMap::new() }
+        NameScope { all: Vec::new(), places: HashMap::new() }
     }
 }
 
-impl<'a, T> Names<'a, T> {
+impl<'a, T> NameScope<'a, T> {
     /// Adds a name.
     pub(crate) fn push(&mut self, name: &'a str, meaning: T) {
         self.places.entry(name).or_default().push(self.all.len());
@@ -55,11 +55,11 @@ impl<'a, T> Names<'a, T> {
 
 #[cfg(test)]
 mod tests {
-    use super::Names;
+    use super::NameScope;
 
     #[test]
     fn a_name_hides_an_earlier_one_until_its_block_ends() {
-        let mut scope = Names::default();
+        let mut scope = NameScope::default();
         scope.push("node", 1);
         scope.push("zone", 2);
         let outside = scope.len();

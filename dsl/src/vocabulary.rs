@@ -26,7 +26,7 @@ use serde::de::DeserializeOwned;
 use serde::de::value::{Error, StrDeserializer};
 
 pub use self::facts::fact_names;
-pub(crate) use self::facts::{FACTS, Fact, LATER_FACTS, fact, fact_example};
+pub(crate) use self::facts::{FACTS, LATER_FACTS, NodeFact, fact, fact_example};
 pub(crate) use self::functions::{Function, function_names};
 pub(crate) use self::keywords::{
     CLAIMS, CLAUSES, CONSTANTS, ITEMS, KEYWORDS, OUTER_ITEMS, POLICIES, RESERVED, TEST_LINES,
@@ -34,12 +34,12 @@ pub(crate) use self::keywords::{
 use self::options::OPTIONS;
 pub(crate) use self::options::{LineOption, option_doc, options_of};
 use crate::law::Law;
-use crate::program::{Func, Set};
+use crate::program::{BuiltInNodeSet, Func};
 use crate::value::Type;
 
 /// A word of the language, for the reference.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Word {
+pub struct LanguageWord {
     /// The word.
     pub name: &'static str,
     /// The kind: `word`, `type`, `function`, `set`, `constant`, `fact`, `option` or `law`.
@@ -63,17 +63,18 @@ pub(crate) fn type_names() -> impl Iterator<Item = &'static str> + Clone {
 
 /// Returns whether the language gives this name a meaning, so that no parameter or result can have it.
 pub(crate) fn is_taken(name: &str) -> bool {
-    Set::named(name).is_some() || CONSTANTS.doc(name).is_some()
+    BuiltInNodeSet::named(name).is_some() || CONSTANTS.doc(name).is_some()
 }
 
 /// Returns all words of the language, grouped by kind.
-pub fn words() -> Vec<Word> {
-    let word = |name: &'static str, kind: &'static str, doc: &str| Word { name, kind, doc: doc.to_string() };
-    let fact = |fact: &Fact| format!("a node fact: {}{}", fact.ty, fact_example(fact.name));
-    let mut all: Vec<Word> = KEYWORDS.0.iter().map(|(name, doc)| word(name, "word", doc)).collect();
+pub fn words() -> Vec<LanguageWord> {
+    let word =
+        |name: &'static str, kind: &'static str, doc: &str| LanguageWord { name, kind, doc: doc.to_string() };
+    let fact = |fact: &NodeFact| format!("a node fact: {}{}", fact.ty, fact_example(fact.name));
+    let mut all: Vec<LanguageWord> = KEYWORDS.0.iter().map(|(name, doc)| word(name, "word", doc)).collect();
     all.extend(Type::NAMED.map(|(name, ty)| word(name, "type", &format!("for example `{}`", ty.example()))));
     all.extend(Func::ALL.map(Func::entry).map(|entry| word(entry.name, "function", entry.doc)));
-    all.extend(Set::ALL.map(|set| word(set.name(), "set", set.doc())));
+    all.extend(BuiltInNodeSet::ALL.map(|set| word(set.name(), "set", set.doc())));
     all.extend(CONSTANTS.0.iter().map(|(name, doc)| word(name, "constant", doc)));
     all.extend(FACTS.iter().map(|entry| word(entry.name, "fact", &fact(entry))));
     all.extend(OPTIONS.iter().map(|entry| word(entry.name, "option", entry.doc)));

@@ -11,28 +11,28 @@ use crate::value::{Minor, NotAVersion, TIME_UNITS, Version};
 
 /// A minor release, or one of its patches.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Desired {
+pub enum WantedVersion {
     /// `v1.34`, `1.34` or `1.34.x`.
     Minor(Minor),
     /// Any spelling of a [`version`].
     Patch(Version),
 }
 
-impl Desired {
+impl WantedVersion {
     /// Reads a release.
-    pub fn read(text: &str) -> Result<Desired, NotAVersion> {
-        version(text).map(Desired::Patch).or_else(|error| {
+    pub fn read(text: &str) -> Result<WantedVersion, NotAVersion> {
+        version(text).map(WantedVersion::Patch).or_else(|error| {
             let lower = text.trim().to_ascii_lowercase();
             let minor = lower.strip_suffix(".x").or(lower.strip_suffix(".*")).unwrap_or(&lower);
-            minor.parse().map(Desired::Minor).map_err(|_| error)
+            minor.parse().map(WantedVersion::Minor).map_err(|_| error)
         })
     }
 
     /// Returns the minor release.
     pub fn minor(&self) -> Minor {
         match self {
-            Desired::Minor(minor) => *minor,
-            Desired::Patch(version) => version.minor(),
+            WantedVersion::Minor(minor) => *minor,
+            WantedVersion::Patch(version) => version.minor(),
         }
     }
 }
@@ -129,27 +129,27 @@ fn times(number: &str, unit: u64) -> Result<u64, &'static str> {
 
 /// A version or a duration in a file of a user.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Written<T>(pub T);
+pub struct WrittenValue<T>(pub T);
 
-impl<'de> Deserialize<'de> for Written<Duration> {
+impl<'de> Deserialize<'de> for WrittenValue<Duration> {
     fn deserialize<D: Deserializer<'de>>(source: D) -> Result<Self, D::Error> {
         let text = quoted(source, "a duration in quotes, for example `\"10m\"`")?;
         let wrong = |why| D::Error::custom(format!("`{text}` {why}; expected a duration, for example `10m`"));
-        duration(&text).map(Duration::from_millis).map(Written).map_err(wrong)
+        duration(&text).map(Duration::from_millis).map(WrittenValue).map_err(wrong)
     }
 }
 
-impl<'de> Deserialize<'de> for Written<Version> {
+impl<'de> Deserialize<'de> for WrittenValue<Version> {
     fn deserialize<D: Deserializer<'de>>(source: D) -> Result<Self, D::Error> {
         let text = quoted(source, "a version in quotes, for example `\"v1.36.8\"`")?;
-        version(&text).map(Written).map_err(D::Error::custom)
+        version(&text).map(WrittenValue).map_err(D::Error::custom)
     }
 }
 
-impl<'de> Deserialize<'de> for Desired {
+impl<'de> Deserialize<'de> for WantedVersion {
     fn deserialize<D: Deserializer<'de>>(source: D) -> Result<Self, D::Error> {
         let how = "a version in quotes: a minor such as `\"v1.36\"`, or a patch such as `\"v1.36.8\"`";
-        Desired::read(&quoted(source, how)?).map_err(|_| D::Error::custom(format!("write {how}")))
+        WantedVersion::read(&quoted(source, how)?).map_err(|_| D::Error::custom(format!("write {how}")))
     }
 }
 
@@ -175,9 +175,9 @@ mod tests {
             assert_eq!(read(text), format!("v{text}"));
         }
         assert_eq!(read("v1.34.2-1"), "v1.34.2-1");
-        assert_eq!(Desired::read("V1.34.x"), Ok(Desired::Minor(Minor { major: 1, minor: 34 })));
+        assert_eq!(WantedVersion::read("V1.34.x"), Ok(WantedVersion::Minor(Minor { major: 1, minor: 34 })));
         for text in ["", "1", "vv1.34.2", "1.34.2-", "1.34.2-1;id", "1.34.2-1.1 1.34.3"] {
-            assert!(Desired::read(text).is_err(), "{text}");
+            assert!(WantedVersion::read(text).is_err(), "{text}");
         }
     }
 

@@ -129,21 +129,21 @@ fn items(list: Option<&Value>) -> &[Value] {
 
 /// The end of the work of a step.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Returned {
+pub struct WorkResult {
     /// The result, or a message for people.
     pub value: Value,
     /// The warnings at the end of the message.
     pub warnings: Vec<String>,
 }
 
-impl From<Value> for Returned {
-    fn from(value: Value) -> Returned {
-        Returned { value, warnings: Vec::new() }
+impl From<Value> for WorkResult {
+    fn from(value: Value) -> WorkResult {
+        WorkResult { value, warnings: Vec::new() }
     }
 }
 
-impl From<Note> for Returned {
-    fn from(note: Note) -> Returned {
-        Returned { value: Value::Text(note.to_string()), warnings: note.warnings().to_vec() }
+impl From<Note> for WorkResult {
+    fn from(note: Note) -> WorkResult {
+        WorkResult { value: Value::Text(note.to_string()), warnings: note.warnings().to_vec() }
     }
 }

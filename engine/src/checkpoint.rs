@@ -3,11 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use serde::{Deserialize, Serialize};
 
 use crate::event::Event;
-use crate::node_test::Facts;
+use crate::node_test::NodeTestFacts;
 use crate::plan::{Gate, Plan, ScopeId, Step, StepId, Undo, service};
 use crate::problem::Finding;
 
@@ -17,23 +17,23 @@ pub const WORKLOAD: &str = "workload";
 /// The baseline or a passed checkpoint, as the journal has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Checked {
+pub struct CheckpointRecord {
     /// The facts before the run's first change.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub baseline: Option<Facts>,
+    pub baseline: Option<NodeTestFacts>,
     /// Whether the baseline includes facts that an earlier run has lost.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub inherited: bool,
     /// The facts that replace those of the baseline, after a completed rollout.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub updated: Facts,
+    pub updated: NodeTestFacts,
 }
 
 /// The checkpoint state of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckpointNotes {
     /// The facts that must still hold.
-    pub baseline: Option<Facts>,
+    pub baseline: Option<NodeTestFacts>,
     /// Whether no checkpoint has passed since an earlier run found a regression.
     pub inherited: bool,
     /// Whether the first change has begun.
@@ -69,7 +69,7 @@ impl CheckpointNotes {
         match event {
             Event::ClusterChecked(checked) => self.checked(checked),
             Event::WorkFound { step, .. } if is_change(plan.step(*step)) => self.changed(plan, *step),
-            Event::WorkFound { step, .. } if plan.step(*step).kind == Kind::Soak => {
+            Event::WorkFound { step, .. } if plan.step(*step).kind == VerbKind::Soak => {
                 self.soaks.entry(*step).or_default();
             }
             Event::StepFailed { step, failure, .. } => {
@@ -118,7 +118,7 @@ impl CheckpointNotes {
         self.soaks.get(&step) == Some(&true)
     }
 
-    fn checked(&mut self, checked: &Checked) {
+    fn checked(&mut self, checked: &CheckpointRecord) {
         self.inherited = checked.inherited;
         self.unchecked.clear();
         self.regressed.clear();
@@ -198,7 +198,7 @@ pub(crate) fn is_change(step: &Step) -> bool {
 /// Returns whether a step applies a manifest or a chart, or edits an API object, outside of any node's turn.
 pub fn is_addon(plan: &Plan, id: StepId) -> bool {
     let step = plan.step(id);
-    step.kind == Kind::Object && step.undo == Undo::Itself && node_in_turn(plan, id).is_none()
+    step.kind == VerbKind::Object && step.undo == Undo::Itself && node_in_turn(plan, id).is_none()
 }
 
 /// Returns the step after an add-on, if it waits for the same file or release.

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use dsl::law::Law;
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 
 use crate::checkpoint::{CheckpointNotes, is_change, node_in_turn};
 use crate::inventory::Inventory;
@@ -17,7 +17,7 @@ use crate::plan::{Plan, ScopeId, StepId, service};
 
 /// The steps of a plan that matter for its checkpoints.
 #[derive(Clone, Debug, Default)]
-pub struct Schedule {
+pub struct CheckpointSchedule {
     /// The changes that can break the whole cluster: those of the control plane, manifests and charts.
     cluster_wide: BTreeSet<StepId>,
     /// The steps that can end with a checkpoint.
@@ -26,11 +26,11 @@ pub struct Schedule {
     last_wait: Option<StepId>,
 }
 
-impl Schedule {
+impl CheckpointSchedule {
     /// Returns `None` if the run of a plan has no checkpoints.
-    pub fn of(plan: &Plan, inventory: &Inventory) -> Option<Schedule> {
+    pub fn of(plan: &Plan, inventory: &Inventory) -> Option<CheckpointSchedule> {
         // A restore replaces all objects on purpose.
-        let restores = plan.steps.iter().any(|step| step.kind == Kind::Restore);
+        let restores = plan.steps.iter().any(|step| step.kind == VerbKind::Restore);
         if !plan.workloads.checkpoints || restores || inventory.cluster.is_empty() {
             return None;
         }
@@ -41,7 +41,7 @@ impl Schedule {
             return None;
         }
 
-        let mut schedule = Schedule { cluster_wide, ..Schedule::default() };
+        let mut schedule = CheckpointSchedule { cluster_wide, ..CheckpointSchedule::default() };
         schedule.find_waits(plan);
         Some(schedule)
     }
@@ -150,20 +150,20 @@ fn is_cluster_wide(plan: &Plan, inventory: &Inventory, id: StepId) -> bool {
     }
     match node_in_turn(plan, id) {
         Some(node) => inventory.nodes.get(node).is_some_and(is_server),
-        None => step.kind == Kind::Object || service::upgraded_server(step).is_some(),
+        None => step.kind == VerbKind::Object || service::upgraded_server(step).is_some(),
     }
 }
 
 fn is_wait(plan: &Plan, id: StepId) -> bool {
     let step = plan.step(id);
-    let reads_cluster = step.kind == Kind::Ordinary && step.node.is_none() && step.gives.is_none();
-    let waits = reads_cluster || matches!(step.kind, Kind::Wait | Kind::Recovery);
+    let reads_cluster = step.kind == VerbKind::Ordinary && step.node.is_none() && step.gives.is_none();
+    let waits = reads_cluster || matches!(step.kind, VerbKind::Wait | VerbKind::Recovery);
     waits && step.effect == Effect::Reads && !step.preflight
 }
 
 /// A soak in each lane would make the cost grow with workloads times nodes.
 fn is_soak(plan: &Plan, id: StepId) -> bool {
-    plan.step(id).kind == Kind::Soak && each_around(plan, id).is_none()
+    plan.step(id).kind == VerbKind::Soak && each_around(plan, id).is_none()
 }
 
 /// Returns the outermost `each` over nodes that contains a step.

@@ -16,13 +16,13 @@ pub const ANY: &str = "*";
 pub struct Claim {
     text: String,
     /// The meaning of the word before the bracket.
-    pub name: Name,
+    pub name: ClaimName,
 }
 
 /// The names of claims that have a meaning for kup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Name {
+pub enum ClaimName {
     /// A step has changed the node. Each step that changes a node ensures this. It prepares nothing.
     Changed,
     /// The API server has another version.
@@ -75,7 +75,7 @@ pub enum Name {
 
 /// A way in which a node stays out of service after a step, until another step ends it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Absence {
+pub(crate) enum LastingOutage {
     /// Until `uncordon`.
     Cordoned,
     /// Until `start static pods`.
@@ -96,12 +96,12 @@ impl Claim {
     }
 
     /// Returns whether the claim has this name and this subject.
-    pub fn is(&self, name: Name, subject: &str) -> bool {
+    pub fn is(&self, name: ClaimName, subject: &str) -> bool {
         self.name == name && self.subject() == subject
     }
 }
 
-impl Name {
+impl ClaimName {
     /// Returns the subject of the first claim with this name.
     pub fn subject_in(self, claims: &[Claim]) -> Option<&str> {
         self.subjects_in(claims).next()
@@ -119,28 +119,28 @@ impl Name {
 
     /// Returns whether the node is out of service until it is uncordoned or deleted.
     pub(crate) fn is_cordoned(self) -> bool {
-        matches!(self, Name::Cordoned | Name::Drained)
+        matches!(self, ClaimName::Cordoned | ClaimName::Drained)
     }
 
     /// Returns how the node is out of service while the claim holds.
-    pub(crate) fn absence(self) -> Option<Absence> {
+    pub(crate) fn absence(self) -> Option<LastingOutage> {
         match self {
-            Name::Stopped => Some(Absence::Stopped),
-            Name::OutOfRotation => Some(Absence::OutOfRotation),
-            other => other.is_cordoned().then_some(Absence::Cordoned),
+            ClaimName::Stopped => Some(LastingOutage::Stopped),
+            ClaimName::OutOfRotation => Some(LastingOutage::OutOfRotation),
+            other => other.is_cordoned().then_some(LastingOutage::Cordoned),
         }
     }
 
     /// Returns whether the node leaves etcd or the cluster.
     pub(crate) fn is_departure(self) -> bool {
-        matches!(self, Name::Left | Name::Deleted)
+        matches!(self, ClaimName::Left | ClaimName::Deleted)
     }
 }
 
 impl From<String> for Claim {
     fn from(text: String) -> Claim {
         let word = StrDeserializer::<Error>::new(text.split('(').next().unwrap_or_default());
-        Claim { name: Name::deserialize(word).unwrap_or(Name::Other), text }
+        Claim { name: ClaimName::deserialize(word).unwrap_or(ClaimName::Other), text }
     }
 }
 
@@ -165,10 +165,10 @@ mod tests {
 
     #[test]
     fn a_claim_has_a_name_and_a_subject() {
-        assert!(Claim::from("apiserver(cp1)").is(Name::ApiServer, "cp1"));
-        assert!(Claim::from("kubelet_installed(w1)").is(Name::KubeletInstalled, "w1"));
-        assert!(Claim::from("kernel(w1)").is(Name::Kernel, "w1"));
-        assert!(Claim::from("interrupted(w1)").is(Name::Other, "w1"), "only the laws use this name");
+        assert!(Claim::from("apiserver(cp1)").is(ClaimName::ApiServer, "cp1"));
+        assert!(Claim::from("kubelet_installed(w1)").is(ClaimName::KubeletInstalled, "w1"));
+        assert!(Claim::from("kernel(w1)").is(ClaimName::Kernel, "w1"));
+        assert!(Claim::from("interrupted(w1)").is(ClaimName::Other, "w1"), "only the laws use this name");
         assert_eq!(Claim::from("linked(w1, w2)").parts(), ("linked", "w1, w2"));
     }
 

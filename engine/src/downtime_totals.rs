@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::WORKLOAD;
 use crate::event::Event;
-use crate::workload_history::{History, UnrelatedCause};
+use crate::workload_history::{UnrelatedCause, WorkloadHistory};
 
 /// The subject for the Kubernetes API.
 pub const API: &str = "API";
@@ -24,12 +24,12 @@ const SAME_RESTART: u64 = 2000;
 
 /// A change in what the run measures.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Measured {
+pub struct Measurement {
     /// `API`, an address, `workloads` for all of them, or one workload as `NAMESPACE/KIND/NAME`.
     pub of: String,
     /// The new state.
     #[serde(flatten)]
-    pub state: Reading,
+    pub state: MeasuredState,
     /// How long before the event the change happened, in milliseconds. A request needs time to fail.
     #[serde(default, skip_serializing_if = "crate::default_fields::omits")]
     pub ago: u64,
@@ -38,7 +38,7 @@ pub struct Measured {
 /// The state of something that the run measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
-pub enum Reading {
+pub enum MeasuredState {
     /// It works. A workload has all its ready pods.
     Ok,
     /// A request has failed.
@@ -65,7 +65,7 @@ pub enum Reading {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StatePeriod {
     /// The state.
-    pub state: Reading,
+    pub state: MeasuredState,
     /// When it began.
     pub from: u64,
     /// When it ended. `None` while it lasts.
@@ -82,7 +82,7 @@ pub struct Downtime {
     /// How many running pods of each Job the drains have evicted.
     pub lost_jobs: IndexMap<String, u32>,
     /// The workloads that have had an incident.
-    history: IndexMap<String, History>,
+    history: IndexMap<String, WorkloadHistory>,
     /// The workloads that lacked pods in the cluster baseline.
     degraded_before: IndexSet<String>,
     /// The workloads at which a checkpoint has failed.
@@ -99,7 +99,7 @@ pub struct Downtime {
 
 /// The totals of the API or of an address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Outages {
+pub struct OutageTotals {
     /// The time in which requests failed.
     pub failed: u64,
     /// The time in which kup sent requests, and could judge them.
@@ -123,7 +123,7 @@ pub struct MissingPods {
 
 /// The worst moment of a workload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Lowest {
+pub struct WorstMoment {
     /// The lowest number of ready pods.
     pub ready: u32,
     /// The number before.
@@ -141,14 +141,14 @@ impl Downtime {
 
         match event {
             // The clock of a run stops while kup is suspended.
-            Event::Measured(Measured { of, .. }) if of == KUP => self.gaps += 1,
-            Event::Measured(Measured { of, state, ago }) => {
+            Event::Measured(Measurement { of, .. }) if of == KUP => self.gaps += 1,
+            Event::Measured(Measurement { of, state, ago }) => {
                 let state = self.with_baseline(of, *state);
                 let periods = self.periods.entry(of.clone()).or_default();
                 let earliest = periods.last().map_or(0, |last| last.to.unwrap_or(last.from));
                 let from = at.saturating_sub(*ago).max(earliest);
                 end_last(periods, from);
-                if state == Reading::Ok
+                if state == MeasuredState::Ok
                     && let Some(restart) = self.restarted_at.swap_remove(of)
                 {
                     excuse_restart(periods, restart);
@@ -211,14 +211,16 @@ impl Downtime {
     }
 
     /// A resumed process takes the pods that it finds missing for an old shortage. The baseline shows if the run has lost them.
-    fn with_baseline(&mut self, workload: &str, state: Reading) -> Reading {
-        let (Reading::Low { ready, before } | Reading::Short { ready, before }) = state else { return state };
+    fn with_baseline(&mut self, workload: &str, state: MeasuredState) -> MeasuredState {
+        let (MeasuredState::Low { ready, before } | MeasuredState::Short { ready, before }) = state else {
+            return state;
+        };
         let is_unrelated = self.cause(workload).is_some_and(|cause| !cause.is_outage());
         if is_unrelated || self.intact.get(workload).is_none_or(|had| ready >= *had) {
             return state;
         }
         self.intact.swap_remove(workload);
-        Reading::Low { ready, before }
+        MeasuredState::Low { ready, before }
     }
 
     fn cause(&self, workload: &str) -> Option<UnrelatedCause> {
@@ -268,19 +270,19 @@ impl Downtime {
     }
 
     /// Returns the totals of the API and of each address.
-    pub fn outages(&self) -> impl Iterator<Item = (&str, Outages)> {
+    pub fn outages(&self) -> impl Iterator<Item = (&str, OutageTotals)> {
         let is_address = |name: &str| name == API || name.contains("://");
         let addresses = self.periods.keys().filter(move |name| is_address(name));
         addresses.map(|name| (name.as_str(), self.outages_of(name)))
     }
 
     /// Returns the totals of one subject.
-    pub fn outages_of(&self, name: &str) -> Outages {
+    pub fn outages_of(&self, name: &str) -> OutageTotals {
         let periods = self.periods.get(name).map_or(&[][..], Vec::as_slice);
-        let seen = periods.iter().filter(|period| period.state != Reading::NotMeasured);
+        let seen = periods.iter().filter(|period| period.state != MeasuredState::NotMeasured);
         let measured = seen.map(|period| self.length(period)).sum();
-        let failed = || periods.iter().filter(|period| period.state == Reading::Failed);
-        Outages {
+        let failed = || periods.iter().filter(|period| period.state == MeasuredState::Failed);
+        OutageTotals {
             failed: failed().map(|period| self.length(period)).sum(),
             measured,
             not_measured: self.end.saturating_sub(measured),
@@ -293,7 +295,8 @@ impl Downtime {
     /// Returns the pods that a workload lacked when kup last looked.
     pub fn missing(&self, workload: &str) -> Option<MissingPods> {
         let last = self.periods.get(workload)?.last()?;
-        let (Reading::Low { ready, before } | Reading::Short { ready, before }) = last.state else {
+        let (MeasuredState::Low { ready, before } | MeasuredState::Short { ready, before }) = last.state
+        else {
             return None;
         };
 
@@ -304,10 +307,10 @@ impl Downtime {
 
     /// Returns the worst moment of each workload that has lacked pods. Those that still lack some come first, then those without
     /// any pod, and then those that lacked most for longest.
-    pub fn lowest(&self) -> Vec<(&str, Lowest)> {
+    pub fn lowest(&self) -> Vec<(&str, WorstMoment)> {
         let all =
             self.periods.iter().filter_map(|(name, periods)| Some((name.as_str(), self.lowest_in(periods)?)));
-        let mut all: Vec<(&str, Lowest)> = all.collect();
+        let mut all: Vec<(&str, WorstMoment)> = all.collect();
 
         all.sort_by_cached_key(|(name, low)| {
             // One pod of three that is missing for an hour matters more than one of two for some seconds.
@@ -320,10 +323,10 @@ impl Downtime {
     }
 
     /// Returns the fewest ready pods in the periods of one workload, and how long it had so few in all.
-    fn lowest_in(&self, periods: &[StatePeriod]) -> Option<Lowest> {
-        let mut lowest: Option<Lowest> = None;
+    fn lowest_in(&self, periods: &[StatePeriod]) -> Option<WorstMoment> {
+        let mut lowest: Option<WorstMoment> = None;
         for period in periods {
-            let Reading::Low { ready, before } = period.state else { continue };
+            let MeasuredState::Low { ready, before } = period.state else { continue };
             let lasted = self.length(period);
             match &mut lowest {
                 Some(known) if known.ready == ready => {
@@ -331,7 +334,7 @@ impl Downtime {
                     known.before = known.before.max(before);
                 }
                 Some(known) if known.ready < ready => {}
-                _ => lowest = Some(Lowest { ready, before, from: period.from, lasted }),
+                _ => lowest = Some(WorstMoment { ready, before, from: period.from, lasted }),
             }
         }
         lowest
@@ -340,13 +343,14 @@ impl Downtime {
 
 /// Takes the last shortage out of a workload's lowest number, if it began with a restart at this time.
 fn excuse_restart(periods: &mut [StatePeriod], restart: u64) {
-    let first = periods.iter().rposition(|period| period.state == Reading::Ok).map_or(0, |last| last + 1);
+    let first =
+        periods.iter().rposition(|period| period.state == MeasuredState::Ok).map_or(0, |last| last + 1);
     if periods.get(first).is_none_or(|period| period.from.abs_diff(restart) > SAME_RESTART) {
         return;
     }
     for period in &mut periods[first..] {
-        if let Reading::Low { ready, before } = period.state {
-            period.state = Reading::Short { ready, before };
+        if let MeasuredState::Low { ready, before } = period.state {
+            period.state = MeasuredState::Short { ready, before };
         }
     }
 }
@@ -360,9 +364,9 @@ fn end_last(periods: &mut [StatePeriod], at: u64) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::checkpoint::Checked;
+    use crate::checkpoint::CheckpointRecord;
     use crate::event::Outcome;
-    use crate::node_test::Facts;
+    use crate::node_test::NodeTestFacts;
 
     fn downtime(events: impl IntoIterator<Item = (u64, Event)>) -> Downtime {
         let mut downtime = Downtime::default();
@@ -370,37 +374,37 @@ mod tests {
         downtime
     }
 
-    fn measured(of: &str, state: Reading, ago: u64) -> Event {
-        Event::Measured(Measured { of: of.to_string(), state, ago })
+    fn measured(of: &str, state: MeasuredState, ago: u64) -> Event {
+        Event::Measured(Measurement { of: of.to_string(), state, ago })
     }
 
     #[test]
     fn an_outage_begins_when_its_first_request_was_sent() {
         let downtime = downtime([
-            (0, measured(API, Reading::Ok, 0)),
-            (12_000, measured(API, Reading::Failed, 2000)),
-            (15_000, measured(API, Reading::Ok, 0)),
-            (20_000, measured(API, Reading::Failed, 0)),
-            (21_000, measured(API, Reading::Ok, 0)),
+            (0, measured(API, MeasuredState::Ok, 0)),
+            (12_000, measured(API, MeasuredState::Failed, 2000)),
+            (15_000, measured(API, MeasuredState::Ok, 0)),
+            (20_000, measured(API, MeasuredState::Failed, 0)),
+            (21_000, measured(API, MeasuredState::Ok, 0)),
             (60_000, Event::RunFinished { outcome: Outcome::Done }),
         ]);
         let wanted =
-            Outages { failed: 6000, measured: 60_000, not_measured: 0, longest: Some((10_000, 5000)) };
+            OutageTotals { failed: 6000, measured: 60_000, not_measured: 0, longest: Some((10_000, 5000)) };
         assert_eq!(downtime.outages().collect::<Vec<_>>(), [(API, wanted)]);
     }
 
     #[test]
     fn time_that_kup_has_not_seen_is_neither_good_nor_failed() {
         let downtime = downtime([
-            (0, measured(API, Reading::Ok, 0)),
-            (5000, measured(API, Reading::NotMeasured, 0)),
-            (8000, measured(API, Reading::Failed, 0)),
+            (0, measured(API, MeasuredState::Ok, 0)),
+            (5000, measured(API, MeasuredState::NotMeasured, 0)),
+            (8000, measured(API, MeasuredState::Failed, 0)),
             (9000, Event::ScopeOpened { scope: Default::default() }),
             (50_000, Event::RunResumed { by: String::new(), why: String::new() }),
-            (50_000, measured(API, Reading::Ok, 0)),
+            (50_000, measured(API, MeasuredState::Ok, 0)),
             (60_000, Event::RunFinished { outcome: Outcome::Done }),
         ]);
-        let Outages { failed, measured, not_measured, .. } = downtime.outages_of(API);
+        let OutageTotals { failed, measured, not_measured, .. } = downtime.outages_of(API);
         assert_eq!((failed, measured, not_measured, downtime.gaps), (1000, 16_000, 44_000, 1));
     }
 
@@ -408,13 +412,14 @@ mod tests {
     fn the_baseline_shows_whether_a_resumed_run_has_lost_the_missing_pods() {
         const OPERATOR: &str = "kafka/Deployment/operator";
         for (fact, inherited, harmed) in [("1 1", false, 1), ("0 1", false, 0), ("1 1", true, 0)] {
-            let mut facts = Facts::new();
+            let mut facts = NodeTestFacts::new();
             facts.entry(WORKLOAD.to_string()).or_default().insert(OPERATOR.to_string(), fact.to_string());
-            let checked = Checked { baseline: Some(facts), inherited, ..Checked::default() };
+            let checked =
+                CheckpointRecord { baseline: Some(facts), inherited, ..CheckpointRecord::default() };
             let downtime = downtime([
                 (0, Event::ClusterChecked(Box::new(checked))),
                 (5, Event::RunResumed { by: String::new(), why: String::new() }),
-                (6, measured(OPERATOR, Reading::Short { ready: 0, before: 1 }, 0)),
+                (6, measured(OPERATOR, MeasuredState::Short { ready: 0, before: 1 }, 0)),
             ]);
             assert_eq!(downtime.lowest().len(), harmed, "{fact}, inherited: {inherited}");
         }
@@ -423,12 +428,17 @@ mod tests {
     #[test]
     fn a_workload_has_its_lowest_count_and_the_whole_time_with_it() {
         let db = |state| measured("shop/StatefulSet/db", state, 0);
-        let low = |ready| db(Reading::Low { ready, before: 3 });
-        let downtime =
-            downtime([(1, low(2)), (5, low(1)), (9, db(Reading::Ok)), (20, low(1)), (22, db(Reading::Ok))]);
+        let low = |ready| db(MeasuredState::Low { ready, before: 3 });
+        let downtime = downtime([
+            (1, low(2)),
+            (5, low(1)),
+            (9, db(MeasuredState::Ok)),
+            (20, low(1)),
+            (22, db(MeasuredState::Ok)),
+        ]);
         assert_eq!(
             downtime.lowest(),
-            [("shop/StatefulSet/db", Lowest { ready: 1, before: 3, from: 5, lasted: 6 })]
+            [("shop/StatefulSet/db", WorstMoment { ready: 1, before: 3, from: 5, lasted: 6 })]
         );
     }
 }

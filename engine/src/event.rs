@@ -12,17 +12,17 @@
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::checkpoint::Checked;
+use crate::checkpoint::CheckpointRecord;
 use crate::default_fields::omits;
-use crate::downtime_totals::Measured;
+use crate::downtime_totals::Measurement;
 use crate::keys::known_hook;
-use crate::node_test::Tested;
+use crate::node_test::NodeTestRecord;
 use crate::plan::{Gate, NewSettings, ScopeId, StepId};
-use crate::problem::{Accepted, Failure, Reason};
-use crate::sent_commands::Sent;
-use crate::soak::Report;
+use crate::problem::{AcceptedFinding, Failure, Reason};
+use crate::sent_commands::SentCommand;
+use crate::soak::SoakReport;
 use crate::stop::{StopAction, StopCause};
-use crate::workloads::Noted;
+use crate::workloads::NewWorkloadNotes;
 
 /// Something that happened or is about to happen. An event is on disk before its effect starts.
 ///
@@ -280,7 +280,7 @@ pub enum Event {
     },
     /// A user accepted a finding, so that its check can pass.
     /// `{"type":"finding_accepted","finding":"swap@w3","by":"ann@laptop","why":"it is off after the reboot"}`
-    FindingAccepted(Accepted),
+    FindingAccepted(AcceptedFinding),
     /// A user changed settings for the rest of the run. `settings` contains the new values, and `was` the old ones.
     /// `{"type":"settings_changed","by":"ann@laptop","why":"these emptyDirs are only caches",
     /// "settings":{"emptydir":"delete"},"was":{"emptydir":"refuse"}}`
@@ -364,34 +364,34 @@ pub enum Event {
     /// `{"type":"applications_noted","node":"w1","before":{"takes":{"shop/StatefulSet/db":1}},
     /// "counts":{"shop/StatefulSet/db":{"ready":3,"wanted":3}}}`
     #[serde(rename = "applications_noted")]
-    WorkloadsNoted(Box<Noted>),
+    WorkloadsNoted(Box<NewWorkloadNotes>),
     /// A node test ran. Before the node's first change, `before` contains its baseline. After the node passes `try node`,
     /// `differences` lists changes not seen on an earlier node, and `untested` lists what kup could not test.
     /// `accepted` lists the node's accepted regressions, if any.
     /// `{"type":"node_tested","node":"w1","before":{"limit":{"open-files":"1048576"},"test":{"dns":"ok","pod":"ok"}}}`
     /// `{"type":"node_tested","node":"w1","differences":["the kernel is 6.8.0-60 instead of 6.8.0-55"],
     /// "untested":["the pod network: the node has no nsenter"]}`
-    NodeTested(Box<Tested>),
+    NodeTested(Box<NodeTestRecord>),
     /// The run recorded its cluster `baseline`, or passed a checkpoint. `inherited` is true if the baseline includes regressions
     /// from an earlier run. `updated` lists the workloads that completed a rollout.
     /// `{"type":"cluster_checked","baseline":{"api-service":{"v1beta1.metrics.k8s.io":"ok"},"test":{"dns":"ok"}}}`
-    ClusterChecked(Box<Checked>),
+    ClusterChecked(Box<CheckpointRecord>),
     /// Progress after the canaries. `phase` is `moving` (kup will evict `pods`), `started`, `waiting`, `passed` or `failed`
     /// (with a `failure`). `message` describes it.
     /// `{"type":"canary_soak","scope":"workers/each","phase":"started","message":"soaking for 30m"}`
-    CanarySoak(Box<Report>),
+    CanarySoak(Box<SoakReport>),
     /// kup sent a `command` that may change a host, or an API write. `RUN` is a placeholder for the run ID. `port` is
     /// `ssh`, `local` or `api`. `root` is true if it ran as root. `result` is `ok`, `failed`, `unknown` (no response), or
     /// `started` if the command continues in a systemd `unit`. `code` is the exit code or HTTP status.
     /// `{"type":"command_sent","port":"ssh","node":"w1","command":"apt-mark hold kubelet","root":true,"result":"ok","code":0}`
     /// `{"type":"command_sent","port":"api","node":"w1","command":"PATCH /api/v1/nodes/w1","result":"ok","code":200}`
-    CommandSent(Box<Sent>),
+    CommandSent(Box<SentCommand>),
     /// An availability measurement changed, `ago` milliseconds before the event. `of` is `API`, a URL, `workloads` or a
     /// workload name. `state` is `ok`, `failed`, `not_measured`, `low` (the workload is at its lowest ready count so far,
     /// `ready` instead of `before`) or `short` (it is degraded, but above its lowest count).
     /// `{"type":"measured","of":"API","state":"failed","ago":2000}`
     /// `{"type":"measured","of":"shop/StatefulSet/db","state":"low","ready":2,"before":3,"ago":400}`
-    Measured(Measured),
+    Measured(Measurement),
     /// A step or scope is waiting for its maintenance window. Repeated if the opening time changes.
     /// `{"type":"window_awaited","gate":"workers/w1","window":"Sat 02:00-05:00 Europe/Berlin",
     /// "opens":"Sat 2026-11-21 02:00 CET"}`
@@ -440,7 +440,7 @@ pub enum Event {
     HookStarted {
         /// Which hook, and for which scope or step.
         #[serde(flatten)]
-        fired: Fired,
+        fired: FiredHook,
         /// The reason from the triggering event, or an empty string.
         #[serde(default, skip_serializing_if = "omits")]
         reason: String,
@@ -454,7 +454,7 @@ pub enum Event {
     HookWaiting {
         /// Which hook, and for which scope or step.
         #[serde(flatten)]
-        fired: Fired,
+        fired: FiredHook,
         /// The reason.
         reason: String,
     },
@@ -464,7 +464,7 @@ pub enum Event {
     HookEnded {
         /// Which hook, and for which scope or step.
         #[serde(flatten)]
-        fired: Fired,
+        fired: FiredHook,
         /// `went`, `stopped` (the run pauses) or `failed` (the run continues). `text` is its message.
         #[serde(flatten)]
         end: HookEnd,
@@ -556,7 +556,7 @@ pub enum Event {
 
 /// One execution of a hook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Fired {
+pub struct FiredHook {
     /// The number of this execution among all hooks of the run, from 1.
     pub number: u32,
     /// The index of the hook in the plan.

@@ -18,7 +18,7 @@ const NAMED: usize = 3;
 /// Why a run does not finish a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Exception {
+pub enum NodeException {
     /// A user has left it out, before the start or later.
     #[serde(rename = "left_out")]
     Excluded,
@@ -30,34 +30,35 @@ pub enum Exception {
 
 /// The exceptions of a run, by the names of their nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Exceptions(IndexMap<String, Exception>);
+pub struct NodeExceptions(IndexMap<String, NodeException>);
 
-impl Exceptions {
+impl NodeExceptions {
     /// Applies an event.
     pub fn add(&mut self, plan: &Plan, event: &Event) {
         if let Event::NodeExcluded { node, .. } = event {
-            self.0.entry(node.clone()).or_insert(Exception::Excluded);
+            self.0.entry(node.clone()).or_insert(NodeException::Excluded);
         } else if let Event::NodesJoined { nodes } = event {
-            self.0.retain(|_, why| *why != Exception::Joined);
+            self.0.retain(|_, why| *why != NodeException::Joined);
             for node in nodes {
-                self.0.entry(node.clone()).or_insert(Exception::Joined);
+                self.0.entry(node.clone()).or_insert(NodeException::Joined);
             }
         } else if let Event::StepWaived { step, gone: Some(node), .. } = event
             && plan.nodes_of(*step).any(|own| own == node)
-            && self.of(node) != Some(Exception::Lost)
+            && self.of(node) != Some(NodeException::Lost)
             && !plan.ensures(&format!("deleted({node})"))
         {
-            self.0.insert(node.to_string(), Exception::Lost);
+            self.0.insert(node.to_string(), NodeException::Lost);
         }
     }
 
     /// Adds the nodes that were left out before the start, which have no event. With `--only`, the other nodes are not a
     /// part of the job.
-    pub fn with_start(&self, inventory: &Inventory) -> Exceptions {
-        let before = inventory.excluded.iter().map(|node| (node.clone(), Exception::Excluded));
-        let counts =
-            |(node, why): &(String, Exception)| *why == Exception::Joined || inventory.is_chosen(node);
-        Exceptions(before.chain(self.0.clone()).filter(counts).collect())
+    pub fn with_start(&self, inventory: &Inventory) -> NodeExceptions {
+        let before = inventory.excluded.iter().map(|node| (node.clone(), NodeException::Excluded));
+        let counts = |(node, why): &(String, NodeException)| {
+            *why == NodeException::Joined || inventory.is_chosen(node)
+        };
+        NodeExceptions(before.chain(self.0.clone()).filter(counts).collect())
     }
 
     /// Returns whether there are no such nodes.
@@ -66,12 +67,12 @@ impl Exceptions {
     }
 
     /// Returns why the run does not finish a node, if it is an exception.
-    pub fn of(&self, node: &str) -> Option<Exception> {
+    pub fn of(&self, node: &str) -> Option<NodeException> {
         self.0.get(node).copied()
     }
 
     /// Returns the nodes with one kind of exception.
-    pub fn nodes(&self, wanted: Exception) -> Vec<String> {
+    pub fn nodes(&self, wanted: NodeException) -> Vec<String> {
         self.0.iter().filter(|(_, why)| **why == wanted).map(|(node, _)| node.clone()).collect()
     }
 

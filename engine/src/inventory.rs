@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::eval::{ClusterFacts, HIDDEN_SERVER};
-use dsl::program::Set;
+use dsl::program::BuiltInNodeSet;
 use dsl::value::{Secret, Value, Version};
 use indexmap::IndexMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -52,20 +52,20 @@ pub struct Inventory {
     #[serde(skip)]
     pub of_cluster_api: BTreeSet<String>,
     /// What the playbook has read for its plan.
-    #[serde(default, skip_serializing_if = "Inputs::is_empty")]
-    pub inputs: Inputs,
+    #[serde(default, skip_serializing_if = "PlaybookInputs::is_empty")]
+    pub inputs: PlaybookInputs,
 }
 
 /// The data that a playbook reads once. They stay with the nodes, so that each later expansion of the playbook sees the same.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Inputs {
+pub struct PlaybookInputs {
     /// The value of each top-level `let` with a step, by its name.
     pub readings: IndexMap<String, Value>,
     /// The text of each template, by its path as the arguments have it.
     pub templates: BTreeMap<String, String>,
 }
 
-impl Inputs {
+impl PlaybookInputs {
     fn is_empty(&self) -> bool {
         self.readings.is_empty() && self.templates.is_empty()
     }
@@ -133,7 +133,7 @@ pub struct Node {
     pub etcd_service: bool,
     /// The programs of Kubernetes that are plain files, by their names. Empty if they come from packages.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub programs: BTreeMap<String, Program>,
+    pub programs: BTreeMap<String, InstalledBinary>,
     /// The tool that has set up the node and keeps its own record of the version, such as `Kubespray`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installer: Option<String>,
@@ -145,9 +145,9 @@ pub struct Node {
     pub external_ip: Option<String>,
 }
 
-/// A program of Kubernetes that is a plain file on its host.
+/// A Kubernetes binary that is a plain file on its host.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Program {
+pub struct InstalledBinary {
     /// The path of the file.
     pub path: String,
     /// The systemd unit that starts it; `None` for a tool such as kubeadm.
@@ -279,15 +279,15 @@ fn read_nodes<'de, D: Deserializer<'de>>(deserializer: D) -> Result<IndexMap<Str
 }
 
 impl ClusterFacts for Inventory {
-    fn set(&self, set: Set) -> Vec<String> {
+    fn set(&self, set: BuiltInNodeSet) -> Vec<String> {
         let of = |wanted: fn(&Node) -> bool| {
             self.nodes.values().filter(|n| wanted(n)).map(|n| n.name.clone()).collect()
         };
         match set {
-            Set::Nodes => of(|n| !n.outside_cluster),
-            Set::ControlPlane => of(|n| n.control_plane),
-            Set::Workers => of(Node::is_worker),
-            Set::Etcd => of(|n| n.etcd),
+            BuiltInNodeSet::Nodes => of(|n| !n.outside_cluster),
+            BuiltInNodeSet::ControlPlane => of(|n| n.control_plane),
+            BuiltInNodeSet::Workers => of(Node::is_worker),
+            BuiltInNodeSet::Etcd => of(|n| n.etcd),
         }
     }
 
@@ -470,9 +470,9 @@ mod tests {
             node("w2", false, true, false),
         ];
         let inventory = Inventory { nodes: nodes.into_iter().collect(), ..Inventory::default() };
-        assert_eq!(inventory.set(Set::Nodes), ["cp1", "w1", "w2"]);
-        assert_eq!(inventory.set(Set::Workers), ["w1", "w2"]);
-        assert_eq!(inventory.set(Set::Etcd), ["e1", "w2"]);
+        assert_eq!(inventory.set(BuiltInNodeSet::Nodes), ["cp1", "w1", "w2"]);
+        assert_eq!(inventory.set(BuiltInNodeSet::Workers), ["w1", "w2"]);
+        assert_eq!(inventory.set(BuiltInNodeSet::Etcd), ["e1", "w2"]);
         assert_eq!(inventory.fact("e1", "worker"), Some(Value::Bool(false)));
     }
 }

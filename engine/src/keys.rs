@@ -13,24 +13,24 @@ use crate::plan::{Plan, ScopeId, StepId};
 
 thread_local! {
     /// The keys of the journal that this thread is reading or writing.
-    static JOURNAL: RefCell<Option<Keys>> = const { RefCell::new(None) };
+    static JOURNAL: RefCell<Option<PlanKeys>> = const { RefCell::new(None) };
 }
 
 /// The permanent keys of a plan's steps and scopes, for lookups in both directions.
 #[derive(Clone, Debug)]
-pub struct Keys(Arc<Tables>);
+pub struct PlanKeys(Arc<KeyTables>);
 
 /// Both maps contain all ids in order, so the id is the index.
 #[derive(Debug)]
-struct Tables {
+struct KeyTables {
     steps: IndexMap<String, StepId>,
     scopes: IndexMap<String, ScopeId>,
     hooks: u32,
 }
 
-impl Keys {
+impl PlanKeys {
     /// Collects the keys of a plan. If several scopes have the same key, the second becomes `key#2`, and so on.
-    pub fn new(plan: &Plan) -> Keys {
+    pub fn new(plan: &Plan) -> PlanKeys {
         let steps = plan.ids().map(|id| (plan.step(id).key.clone(), id)).collect();
         let mut scopes = IndexMap::new();
         for (id, scope) in (0..).map(ScopeId).zip(&plan.scopes) {
@@ -42,20 +42,20 @@ impl Keys {
             }
             scopes.insert(name, id);
         }
-        Keys(Arc::new(Tables { steps, scopes, hooks: plan.hooks.len() as u32 }))
+        PlanKeys(Arc::new(KeyTables { steps, scopes, hooks: plan.hooks.len() as u32 }))
     }
 
     /// Runs a function that reads or writes events of a journal. In this function, serde uses these keys.
     pub fn in_journal<T>(&self, run: impl FnOnce() -> T) -> T {
         /// Restores the previous keys, even after a panic.
-        struct Reset(Option<Keys>);
-        impl Drop for Reset {
+        struct RestoreKeysGuard(Option<PlanKeys>);
+        impl Drop for RestoreKeysGuard {
             fn drop(&mut self) {
                 IS_JOURNAL.set(self.0.is_some());
                 JOURNAL.set(self.0.take());
             }
         }
-        let _reset = Reset(JOURNAL.replace(Some(self.clone())));
+        let _reset = RestoreKeysGuard(JOURNAL.replace(Some(self.clone())));
         IS_JOURNAL.set(true);
         run()
     }
@@ -64,7 +64,7 @@ impl Keys {
 /// Reads the index of a hook, and checks that the plan has this hook.
 pub(crate) fn known_hook<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u32, D::Error> {
     let hook = u32::deserialize(deserializer)?;
-    match JOURNAL.with_borrow(|keys| keys.as_ref().is_none_or(|Keys(plan)| hook < plan.hooks)) {
+    match JOURNAL.with_borrow(|keys| keys.as_ref().is_none_or(|PlanKeys(plan)| hook < plan.hooks)) {
         true => Ok(hook),
         false => Err(D::Error::custom(format!("the plan has no hook {hook}"))),
     }
@@ -77,7 +77,7 @@ macro_rules! serialize_by_key {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 JOURNAL.with_borrow(|keys| match keys {
                     None => serializer.serialize_u32(self.0),
-                    Some(Keys(plan)) => match plan.$table.get_index(self.0 as usize) {
+                    Some(PlanKeys(plan)) => match plan.$table.get_index(self.0 as usize) {
                         Some((key, _)) => serializer.serialize_str(key),
                         None => serializer.collect_str(&format_args!("#{}", self.0)),
                     },
@@ -89,7 +89,7 @@ macro_rules! serialize_by_key {
             fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<$id, D::Error> {
                 JOURNAL.with_borrow(|keys| match keys {
                     None => u32::deserialize(deserializer).map($id),
-                    Some(Keys(plan)) => {
+                    Some(PlanKeys(plan)) => {
                         let key = String::deserialize(deserializer)?;
                         let missing = || D::Error::custom(format!("the plan has no {} `{key}`", $what));
                         plan.$table.get(&key).copied().ok_or_else(missing)

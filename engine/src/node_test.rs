@@ -3,19 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::CheckpointNotes;
-use crate::claim::Name;
+use crate::claim::ClaimName;
 use crate::default_fields::omits;
 use crate::event::Event;
-use crate::plan::{Plan, Step, StepId, Work, service};
+use crate::plan::{ExpectedWork, Plan, Step, StepId, service};
 
 /// The facts of a node: the value of each name in each group, such as the limits of its pods. A group that kup could not read is
 /// missing. The standard library knows their meaning.
-pub type Facts = BTreeMap<String, BTreeMap<String, String>>;
+pub type NodeTestFacts = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The group with the result of each test. A test that could not run is missing.
 pub const TEST: &str = "test";
@@ -25,12 +25,12 @@ pub const OK: &str = "ok";
 /// The result of a test, as the journal has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Tested {
+pub struct NodeTestRecord {
     /// The node. For the test before a provider replaces the nodes of a group, it is this group.
     pub node: String,
     /// Its facts, if this is the test before its first change, or adds to that test.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub before: Option<Facts>,
+    pub before: Option<NodeTestFacts>,
     /// The differences after the change, except those that an earlier node has shown.
     #[serde(skip_serializing_if = "omits")]
     pub differences: Vec<String>,
@@ -46,7 +46,7 @@ pub struct Tested {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeBaseline {
     /// Its facts.
-    pub facts: Facts,
+    pub facts: NodeTestFacts,
     /// Whether a person has had the time to edit its settings: the run has stopped between the change and the test.
     pub may_be_edited: bool,
     /// Whether a change of the node has begun since.
@@ -76,7 +76,7 @@ pub struct NodeTestNotes {
     last_tests: BTreeMap<String, StepId>,
     excluded: BTreeSet<String>,
     /// The baselines of the nodes that have passed, for the test after the undo of the user's changes.
-    for_rollback: BTreeMap<String, Facts>,
+    for_rollback: BTreeMap<String, NodeTestFacts>,
     /// The nodes that have this baseline again, until they are uncordoned.
     restored: BTreeSet<String>,
     /// The baselines for the test at the end of a canary soak.
@@ -96,7 +96,9 @@ impl NodeTestNotes {
         let Some(test) = self.last_tests.get(node) else { return false };
         let mut later = plan.steps.iter().skip(test.0 as usize);
         let next = later.find(|step| service::kept_out(step).or(service::returned(step)) == Some(node));
-        next.is_some_and(|step| service::returned(step).is_some() && !matches!(step.work, Work::NotNeeded(_)))
+        next.is_some_and(|step| {
+            service::returned(step).is_some() && !matches!(step.work, ExpectedWork::NotNeeded(_))
+        })
     }
 
     /// Adds an event of the run.
@@ -245,7 +247,7 @@ impl NodeTestNotes {
             self.passed.insert(node.to_string());
         }
         // Another machine can join under this name.
-        if let Some(node) = Name::Deleted.subject_in(&step.ensures) {
+        if let Some(node) = ClaimName::Deleted.subject_in(&step.ensures) {
             self.before.remove(node);
         }
     }
@@ -254,12 +256,12 @@ impl NodeTestNotes {
 impl Step {
     /// Returns the node that the step tests.
     pub fn tested_node(&self) -> Option<&str> {
-        self.node.as_deref().filter(|_| self.kind == Kind::NodeTest)
+        self.node.as_deref().filter(|_| self.kind == VerbKind::NodeTest)
     }
 
     /// Returns whether the step is a test that `turn_off` leaves out.
     pub fn is_turned_off(&self) -> bool {
-        self.kind == Kind::NodeTest && self.arg(Role::Tests) == Some(&Value::Bool(false))
+        self.kind == VerbKind::NodeTest && self.arg(ArgumentRole::Tests) == Some(&Value::Bool(false))
     }
 
     /// Returns the node that the step changes, unless it only downloads, or returns the node to service.
@@ -267,6 +269,6 @@ impl Step {
         if self.only_downloads() || !(self.prepares || self.uses_preparations()) {
             return None;
         }
-        Name::Changed.subject_in(&self.ensures)
+        ClaimName::Changed.subject_in(&self.ensures)
     }
 }

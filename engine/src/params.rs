@@ -6,10 +6,10 @@ use std::collections::HashSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use dsl::eval::{ClusterFacts, Data, Env, eval, parse_value, read_data};
-use dsl::maintenance_window::Window;
+use dsl::eval::{ClusterFacts, Env, ValuesFileData, eval, parse_value, read_data};
+use dsl::maintenance_window::MaintenanceWindow;
 use dsl::nearest;
-use dsl::program::{Expr, Param, ParamRole, Program, Set};
+use dsl::program::{BuiltInNodeSet, Expr, Param, ParamRole, Program};
 use dsl::value::{LOCAL, Secret, Type, Value};
 use indexmap::IndexMap;
 
@@ -22,7 +22,7 @@ pub struct GivenValue {
     /// The value as it was written.
     pub written: RawValue,
     /// The source of the value.
-    pub origin: Origin,
+    pub origin: ValueOrigin,
     /// The directory that relative paths in the value refer to.
     pub folder: PathBuf,
 }
@@ -33,7 +33,7 @@ pub enum RawValue {
     /// Text without quotes.
     Text(String),
     /// A value from a file format with types.
-    Data(Data),
+    Data(ValuesFileData),
     /// The source of a secret.
     Secret(Secret),
     /// A value that a stored plan has.
@@ -42,7 +42,7 @@ pub enum RawValue {
 
 /// The sources of parameter values, the one with the highest precedence first.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
+pub enum ValueOrigin {
     /// The option `--set`.
     Set,
     /// The option `--set-file`, with the name of the file.
@@ -62,11 +62,11 @@ pub enum Origin {
 impl GivenValue {
     /// Creates the value of a `--set` option. Relative paths in it stay relative.
     pub fn set(text: impl Into<String>) -> GivenValue {
-        GivenValue { written: RawValue::Text(text.into()), origin: Origin::Set, folder: PathBuf::new() }
+        GivenValue { written: RawValue::Text(text.into()), origin: ValueOrigin::Set, folder: PathBuf::new() }
     }
 
     fn is_empty(&self) -> bool {
-        matches!(&self.written, RawValue::Text(text) | RawValue::Data(Data::Text(text)) if text.trim().is_empty())
+        matches!(&self.written, RawValue::Text(text) | RawValue::Data(ValuesFileData::Text(text)) if text.trim().is_empty())
     }
 
     /// Returns the typed value, or an error message.
@@ -111,24 +111,24 @@ fn make_absolute(value: &mut Value, folder: &Path, paths: &mut Vec<(String, Stri
     }
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for ValueOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Origin::Set => f.write_str("--set"),
-            Origin::SetFile(file) => write!(f, "--set-file {file}"),
-            Origin::Environment(variable) => write!(f, "${variable}"),
-            Origin::Values(file) | Origin::Playbook(file) => f.write_str(file),
-            Origin::Default => f.write_str("default"),
-            Origin::Asked => f.write_str("asked"),
+            ValueOrigin::Set => f.write_str("--set"),
+            ValueOrigin::SetFile(file) => write!(f, "--set-file {file}"),
+            ValueOrigin::Environment(variable) => write!(f, "${variable}"),
+            ValueOrigin::Values(file) | ValueOrigin::Playbook(file) => f.write_str(file),
+            ValueOrigin::Default => f.write_str("default"),
+            ValueOrigin::Asked => f.write_str("asked"),
         }
     }
 }
 
 /// Returns where the value of each parameter comes from.
-pub fn origins(program: &Program, given: &IndexMap<String, GivenValue>) -> IndexMap<String, Origin> {
+pub fn origins(program: &Program, given: &IndexMap<String, GivenValue>) -> IndexMap<String, ValueOrigin> {
     let of = |param: &Param| match given.get(&param.name) {
         Some(given) => given.origin.clone(),
-        None => param.set_at.clone().map_or(Origin::Default, Origin::Playbook),
+        None => param.set_at.clone().map_or(ValueOrigin::Default, ValueOrigin::Playbook),
     };
     program.params.iter().map(|param| (param.name.clone(), of(param))).collect()
 }
@@ -246,7 +246,7 @@ fn misuse(program: &Program, param: &Param, value: &Value) -> Option<ParamError>
     let name = &param.name;
     let (why, hint) = match (param.role, value) {
         (Some(ParamRole::Window), Value::Text(text)) => {
-            let wrong = Window::parse(text).err()?;
+            let wrong = MaintenanceWindow::parse(text).err()?;
             let example = format!("for example `--set '{name}=Sat 02:00-05:00 Europe/Berlin'`");
             (wrong.why, if wrong.at.len() == text.len() { example } else { wrong.hint })
         }
@@ -291,7 +291,8 @@ fn unknown_param(program: &Program, name: &str, given: &GivenValue) -> ParamErro
             None => related_params(program, name),
         },
     };
-    let file = if let Origin::Values(file) = &given.origin { format!("{file}: ") } else { String::new() };
+    let file =
+        if let ValueOrigin::Values(file) = &given.origin { format!("{file}: ") } else { String::new() };
     ParamError { message: format!("{file}unknown parameter `{name}`"), hint, missing: None }
 }
 
@@ -327,13 +328,15 @@ fn related_params(program: &Program, name: &str) -> String {
 fn invalid(param: &Param, given: &GivenValue, why: &str) -> ParamError {
     let (name, ty) = (&param.name, &param.ty);
     let (origin, hint) = match &given.origin {
-        Origin::Set | Origin::Default | Origin::Playbook(_) | Origin::Asked => (String::new(), set(param)),
-        origin @ Origin::SetFile(_) => (format!(" ({origin})"), set(param)),
-        origin @ Origin::Environment(variable) => {
+        ValueOrigin::Set | ValueOrigin::Default | ValueOrigin::Playbook(_) | ValueOrigin::Asked => {
+            (String::new(), set(param))
+        }
+        origin @ ValueOrigin::SetFile(_) => (format!(" ({origin})"), set(param)),
+        origin @ ValueOrigin::Environment(variable) => {
             (format!(" ({origin})"), format!("for example `{variable}={}`", example(ty)))
         }
         // No example here: text must be quoted in a values file, and its parser already explains this.
-        origin @ Origin::Values(file) => (format!(" ({origin})"), format!("check `{name}` in {file}")),
+        origin @ ValueOrigin::Values(file) => (format!(" ({origin})"), format!("check `{name}` in {file}")),
     };
     ParamError { message: format!("`{name}`{origin}: {why}"), hint, missing: None }
 }
@@ -357,7 +360,7 @@ pub fn existing(mut value: Value, facts: &dyn ClusterFacts) -> Result<Value, Str
         Value::Nodes(names) => names,
         _ => return Ok(value),
     };
-    let nodes = facts.set(Set::Nodes);
+    let nodes = facts.set(BuiltInNodeSet::Nodes);
     match names.iter().find(|name| !nodes.contains(name)) {
         None => Ok(value),
         Some(name) => {
@@ -401,7 +404,7 @@ fn example(ty: &Type) -> String {
 
 #[cfg(test)]
 mod tests {
-    use dsl::program::{ExprKind, Func, OnFailure, Policy, Set};
+    use dsl::program::{BuiltInNodeSet, ExprKind, Func, OnFailure, Policy};
     use dsl::span::{FileId, Span};
 
     use super::*;
@@ -529,10 +532,10 @@ mod tests {
             format!("{}; {}", errors[0].message, errors[0].hint)
         };
         assert_eq!(
-            bad(Origin::Environment("KUP_PARAM_limit".into())),
+            bad(ValueOrigin::Environment("KUP_PARAM_limit".into())),
             "`limit` ($KUP_PARAM_limit): expected a number, found `many`; try a value such as `3`; for example `KUP_PARAM_limit=3`"
         );
-        assert!(bad(Origin::Values("values.toml".into())).ends_with("check `limit` in values.toml"));
+        assert!(bad(ValueOrigin::Values("values.toml".into())).ends_with("check `limit` in values.toml"));
     }
 
     #[test]
@@ -545,7 +548,7 @@ mod tests {
 
     #[test]
     fn a_default_that_has_no_value_over_this_inventory_is_told() {
-        let set = Expr { kind: ExprKind::Set(Set::Etcd), ty: Type::Nodes, span: SPAN };
+        let set = Expr { kind: ExprKind::Set(BuiltInNodeSet::Etcd), ty: Type::Nodes, span: SPAN };
         let program = program(&[("node", Type::Node, Some(ExprKind::Call(Func::First, vec![set])))]);
         let errors = resolve(&program, &[]).expect_err("no etcd");
         assert!(errors[0].starts_with("cannot evaluate the default for `node`: "), "{}", errors[0]);

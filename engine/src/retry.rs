@@ -4,11 +4,11 @@
 use dsl::program::Retry;
 
 use crate::plan::StepId;
-use crate::problem::{Class, Failure, root_cause::ABSENCE};
+use crate::problem::{Failure, FailureClass, root_cause::ABSENCE};
 
 /// The failed attempts of a step, or of its undo, since the retries were last counted from the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tries {
+pub struct FailedAttempts {
     /// The first attempt that counts.
     first: u32,
     /// The number of last attempts whose outcome is unknown.
@@ -22,18 +22,18 @@ pub struct Tries {
     is_absence: bool,
 }
 
-impl Tries {
+impl FailedAttempts {
     /// Counts from this attempt.
-    pub fn since(attempt: u32) -> Tries {
-        Tries { first: attempt, ..Tries::default() }
+    pub fn since(attempt: u32) -> FailedAttempts {
+        FailedAttempts { first: attempt, ..FailedAttempts::default() }
     }
 
     /// Adds a failed attempt. An outage does not use up the attempts that the policy allows.
-    pub fn after(self, failure: &Failure, now: u64) -> Tries {
+    pub fn after(self, failure: &Failure, now: u64) -> FailedAttempts {
         let is_outage = failure.is_outage();
-        Tries {
+        FailedAttempts {
             first: self.first + u32::from(is_outage),
-            unknown: if failure.class == Class::Unknown { self.unknown + 1 } else { 0 },
+            unknown: if failure.class == FailureClass::Unknown { self.unknown + 1 } else { 0 },
             outages: if is_outage { self.outages + 1 } else { 0 },
             outage_since: if self.outages == 0 { now } else { self.outage_since },
             is_absence: failure.is_absence(),
@@ -61,9 +61,9 @@ impl Tries {
     /// probe cannot find out, and such a step is not repeated blindly. Reading again does no harm.
     pub fn can_help(self, failure: &Failure, reads: bool) -> bool {
         match failure.class {
-            Class::Transient => true,
-            Class::Unknown => self.unknown < 2 || reads,
-            Class::Final => false,
+            FailureClass::Transient => true,
+            FailureClass::Unknown => self.unknown < 2 || reads,
+            FailureClass::Final => false,
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::plan::StepId;
 
 /// One command with its result.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Sent {
+pub struct SentCommand {
     /// Where it went.
     pub port: Port,
     /// The node that ran it, or whose object it writes.
@@ -55,7 +55,7 @@ pub enum SentResult {
     Unknown,
 }
 
-impl Sent {
+impl SentCommand {
     /// Returns where it went, for people: a node, `local` or `API`.
     pub fn place(&self) -> &str {
         match self.port {

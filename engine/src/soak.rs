@@ -11,7 +11,7 @@ use crate::problem::Failure;
 
 /// The progress of a soak, as the journal has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Report {
+pub struct SoakReport {
     /// The `each`.
     pub scope: ScopeId,
     /// The phase that the soak has reached.
@@ -30,7 +30,7 @@ pub struct Report {
     pub failure: Option<Failure>,
 }
 
-/// The kind of a [`Report`].
+/// The kind of a [`SoakReport`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SoakPhase {
@@ -61,7 +61,7 @@ pub struct ChosenPod {
 
 /// A part of a soak for the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Task {
+pub struct SoakTask {
     /// The `each`.
     pub each: ScopeId,
     /// The last step of its canaries. The commands and warnings of the soak are recorded with it.
@@ -90,17 +90,17 @@ pub enum SoakPart {
     },
 }
 
-impl Task {
+impl SoakTask {
     /// Returns a report about this soak.
-    pub fn report(&self, phase: SoakPhase, message: String) -> Report {
-        Report { scope: self.each, phase, message, pods: Vec::new(), step: None, failure: None }
+    pub fn report(&self, phase: SoakPhase, message: String) -> SoakReport {
+        SoakReport { scope: self.each, phase, message, pods: Vec::new(), step: None, failure: None }
     }
 
     /// Returns the report that pauses the run.
-    pub fn failed(&self, step: StepId, failure: Failure) -> Report {
+    pub fn failed(&self, step: StepId, failure: Failure) -> SoakReport {
         let message = format!("the canary soak failed: {}", failure.message);
         let failure = Failure { pauses: true, ..failure };
-        Report { step: Some(step), failure: Some(failure), ..self.report(SoakPhase::Failed, message) }
+        SoakReport { step: Some(step), failure: Some(failure), ..self.report(SoakPhase::Failed, message) }
     }
 }
 
@@ -128,7 +128,7 @@ pub struct SoakNotes {
     /// The workloads that the drain of each possible canary has evicted.
     pub(crate) evicted: BTreeMap<String, BTreeSet<String>>,
     /// The last report since the run was started or resumed.
-    pub last: Option<Report>,
+    pub last: Option<SoakReport>,
 }
 
 impl SoakNotes {
@@ -182,7 +182,7 @@ impl SoakNotes {
         Some(each)
     }
 
-    fn reported(&mut self, report: &Report) {
+    fn reported(&mut self, report: &SoakReport) {
         let soak = self.by_each.entry(report.scope).or_default();
         match report.phase {
             // A user can set `canary_pods` during a pause, so the soak can begin again.

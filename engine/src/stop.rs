@@ -53,7 +53,7 @@ impl StopCause {
 
 /// A request to stop.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Stop {
+pub struct StopRequest {
     /// The origin of the request.
     pub cause: StopCause,
     /// The user, the signal, or the part of the playbook.
@@ -64,23 +64,23 @@ pub struct Stop {
 
 /// The requests to stop that are still valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Stops {
+pub struct StopRequests {
     /// The pause, until the run is resumed.
-    pub pause: Option<Stop>,
+    pub pause: Option<StopRequest>,
     /// The rollback, until it starts. A pause only delays it.
-    pub rollback: Option<Stop>,
+    pub rollback: Option<StopRequest>,
     /// The abort, until the run has ended.
-    pub abort: Option<Stop>,
+    pub abort: Option<StopRequest>,
     /// Whether `kup pause` has occurred since the run last continued.
     is_pause_requested: bool,
     /// Whether a node or a step is rolling back. This pauses and resumes the run, but only for the repair.
     is_repairing: bool,
 }
 
-impl Stops {
+impl StopRequests {
     /// Applies an event.
     pub(crate) fn add(&mut self, event: &Event) {
-        let Stops { mut is_pause_requested, mut is_repairing, .. } = *self;
+        let StopRequests { mut is_pause_requested, mut is_repairing, .. } = *self;
         match event {
             Event::NodeRollbackStarted { .. } | Event::StepRollbackStarted { .. } => is_repairing = true,
             Event::RunFinished { .. } => is_repairing = false,
@@ -99,16 +99,20 @@ impl Stops {
     fn update_requests(&mut self, event: &Event) {
         match event {
             Event::Stopping { by, why, then: Some(then), cause: Some(cause) } => {
-                let stop = Stop { cause: *cause, by: by.clone(), why: why.clone() };
+                let stop = StopRequest { cause: *cause, by: by.clone(), why: why.clone() };
                 match then {
                     StopAction::Pause => self.add_pause(stop),
-                    StopAction::Rollback => *self = Stops { rollback: Some(stop), ..Stops::default() },
-                    StopAction::Abort => *self = Stops { abort: Some(stop), ..Stops::default() },
+                    StopAction::Rollback => {
+                        *self = StopRequests { rollback: Some(stop), ..StopRequests::default() }
+                    }
+                    StopAction::Abort => {
+                        *self = StopRequests { abort: Some(stop), ..StopRequests::default() }
+                    }
                 }
             }
             // A hook has replaced the `on failure` of the playbook by a pause.
             Event::HookEnded { end: HookEnd::Stopped(_), .. } => {
-                let is_automatic = |stop: &mut Stop| stop.cause == StopCause::Failure;
+                let is_automatic = |stop: &mut StopRequest| stop.cause == StopCause::Failure;
                 let replaced = self.rollback.take_if(is_automatic).or(self.abort.take_if(is_automatic));
                 if let Some(stop) = replaced {
                     self.add_pause(stop);
@@ -122,11 +126,13 @@ impl Stops {
             }
             // No user has asked for this pause, so the rollback was refused: a step without an undo has ended since.
             Event::RunPaused { .. } if self.pause.is_none() => self.pause = self.rollback.take(),
-            Event::RunResumed { .. } => *self = Stops { rollback: self.rollback.take(), ..Stops::default() },
+            Event::RunResumed { .. } => {
+                *self = StopRequests { rollback: self.rollback.take(), ..StopRequests::default() }
+            }
             Event::RunFinished { outcome: Outcome::Done | Outcome::Compensated | Outcome::Failed }
             | Event::RollbackStarted { .. }
             | Event::RunAborted { .. }
-            | Event::Stopping { .. } => *self = Stops::default(),
+            | Event::Stopping { .. } => *self = StopRequests::default(),
             _ => {}
         }
     }
@@ -134,10 +140,10 @@ impl Stops {
     /// Adds the pause after a failed step. The run can finish other nodes first, so its `Stopping` can come much later.
     pub(crate) fn add_failure(&mut self, step: &Step) {
         let by = format!("the failure of `{}`", step.key);
-        self.pause.get_or_insert(Stop { cause: StopCause::Failure, by, why: String::new() });
+        self.pause.get_or_insert(StopRequest { cause: StopCause::Failure, by, why: String::new() });
     }
 
-    fn add_pause(&mut self, stop: Stop) {
+    fn add_pause(&mut self, stop: StopRequest) {
         if self.pause.as_ref().is_none_or(|known| stop.cause.rank() >= known.cause.rank()) {
             self.pause = Some(stop);
         }

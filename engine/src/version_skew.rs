@@ -2,7 +2,7 @@
 
 use dsl::value::Version;
 
-use crate::claim::{Claim, Name};
+use crate::claim::{Claim, ClaimName};
 use crate::plan::Step;
 
 /// The name of a component that belongs to no single node: the API server of a managed control plane, and the
@@ -19,13 +19,13 @@ pub fn max_skew(minor: u32) -> u32 {
 }
 
 /// The names of the claims about versions, with their components.
-const COMPONENTS: [(Name, Kind); 5] = [
-    (Name::ApiServer, Kind::ApiServer),
-    (Name::Controllers, Kind::Controllers),
-    (Name::Kubelet, Kind::Kubelet),
+const COMPONENTS: [(ClaimName, ComponentKind); 5] = [
+    (ClaimName::ApiServer, ComponentKind::ApiServer),
+    (ClaimName::Controllers, ComponentKind::Controllers),
+    (ClaimName::Kubelet, ComponentKind::Kubelet),
     // An installed kubelet counts, because it also starts after a crash.
-    (Name::KubeletInstalled, Kind::Kubelet),
-    (Name::Proxy, Kind::KubeProxy),
+    (ClaimName::KubeletInstalled, ComponentKind::Kubelet),
+    (ClaimName::Proxy, ComponentKind::KubeProxy),
 ];
 
 /// The vendor suffixes of distributions in which a server runs its API server and its kubelet in one version.
@@ -33,7 +33,7 @@ const COMBINED: [&str; 2] = ["+k3s", "+rke2"];
 
 /// A kind of component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum ComponentKind {
     ApiServer,
     /// The controller manager and the scheduler, if a step upgrades them without the API server.
     Controllers,
@@ -41,18 +41,18 @@ pub(crate) enum Kind {
     KubeProxy,
 }
 
-impl Kind {
+impl ComponentKind {
     /// Returns the kind of component that a fact is about.
-    pub(crate) fn of(fact: Name) -> Option<Kind> {
+    pub(crate) fn of(fact: ClaimName) -> Option<ComponentKind> {
         COMPONENTS.iter().find(|(name, _)| *name == fact).map(|(_, kind)| *kind)
     }
 
     pub(crate) fn name(self) -> &'static str {
         match self {
-            Kind::ApiServer => "API server",
-            Kind::Controllers => "controller manager or scheduler",
-            Kind::Kubelet => "kubelet",
-            Kind::KubeProxy => "kube-proxy",
+            ComponentKind::ApiServer => "API server",
+            ComponentKind::Controllers => "controller manager or scheduler",
+            ComponentKind::Kubelet => "kubelet",
+            ComponentKind::KubeProxy => "kube-proxy",
         }
     }
 
@@ -61,11 +61,11 @@ impl Kind {
         let newer = own.saturating_sub(server);
         let older = server.saturating_sub(own);
         match self {
-            Kind::ApiServer => (newer + older).saturating_sub(1),
-            Kind::Controllers => newer + older.saturating_sub(1),
-            Kind::Kubelet => newer + older.saturating_sub(max_skew(own)),
+            ComponentKind::ApiServer => (newer + older).saturating_sub(1),
+            ComponentKind::Controllers => newer + older.saturating_sub(1),
+            ComponentKind::Kubelet => newer + older.saturating_sub(max_skew(own)),
             // kubeadm upgrades it together with the control plane, so it does not become too old.
-            Kind::KubeProxy => newer,
+            ComponentKind::KubeProxy => newer,
         }
     }
 
@@ -79,14 +79,14 @@ impl Kind {
 }
 
 /// Returns the components whose versions change according to some claims, each with its node or its group.
-pub(crate) fn components(claims: &[Claim]) -> impl Iterator<Item = (Kind, &str)> {
-    claims.iter().filter_map(|claim| Some((Kind::of(claim.name)?, claim.subject())))
+pub(crate) fn components(claims: &[Claim]) -> impl Iterator<Item = (ComponentKind, &str)> {
+    claims.iter().filter_map(|claim| Some((ComponentKind::of(claim.name)?, claim.subject())))
 }
 
 /// Returns the nodes, the node groups or [`CLUSTER`] whose versions a step changes. A control plane that still behaves like the old
 /// version claims no new one, but has new programs.
 pub fn versioned(step: &Step) -> impl Iterator<Item = &str> {
-    components(&step.ensures).map(|(_, subject)| subject).chain(Name::Applied.subjects_in(&step.ensures))
+    components(&step.ensures).map(|(_, subject)| subject).chain(ClaimName::Applied.subjects_in(&step.ensures))
 }
 
 /// Returns whether a kubelet belongs to k3s or RKE2. A server of these runs its API server in the same version.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use serde::{Deserialize, Serialize};
 
 use crate::checkpoint::is_change;
@@ -14,7 +14,7 @@ use crate::workloads::returned_node;
 /// The incidents of one workload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct History {
+pub struct WorkloadHistory {
     /// The pods that were exiting regularly before the run's first change, and their successors.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub flapping: BTreeSet<String>,
@@ -41,13 +41,13 @@ pub struct History {
     pub evicted: u32,
     /// The other pods that have crashed after they were Ready.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub crashes: BTreeMap<String, Crashes>,
+    pub crashes: BTreeMap<String, PodCrashes>,
     /// Its latest trouble that is not a regression.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unrelated: Option<UnrelatedCause>,
 }
 
-impl History {
+impl WorkloadHistory {
     /// Returns whether a pod has crashed outside an outage.
     pub fn has_crashed(&self) -> bool {
         self.crashes.values().any(|crashes| crashes.count > 0)
@@ -89,7 +89,7 @@ pub struct ChangeTime {
 /// The crashes of one pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Crashes {
+pub struct PodCrashes {
     /// Its node.
     pub node: String,
     /// Whether kup had changed this node.
@@ -227,7 +227,7 @@ impl RunChanges {
         if step.is_custom() {
             self.custom_hosts.insert(step.node.clone());
         }
-        if matches!(step.kind, Kind::Recovery | Kind::Soak) {
+        if matches!(step.kind, VerbKind::Recovery | VerbKind::Soak) {
             self.finish(plan.subject(id));
         }
         if !is_change(step) {
@@ -237,7 +237,7 @@ impl RunChanges {
         self.has_begun = true;
         self.has_new_server |= service::upgraded_server(step).is_some();
         self.replaces_nodes |= step.upgraded_group().or(service::deleted(step)).is_some();
-        self.edits_objects |= step.kind == Kind::Object;
+        self.edits_objects |= step.kind == VerbKind::Object;
         if !step.prepares {
             self.changing.extend(step.changed_node().map(str::to_string));
         }

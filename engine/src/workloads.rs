@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::claim::Name;
-use crate::downtime_totals::{Measured, Reading};
+use crate::claim::ClaimName;
+use crate::downtime_totals::{MeasuredState, Measurement};
 use crate::event::Event;
 use crate::plan::{Plan, StepId};
-use crate::workload_history::{ChangeTime, History, RunChanges};
+use crate::workload_history::{ChangeTime, RunChanges, WorkloadHistory};
 
 /// The kind of finding for something that has not recovered from a drain.
 pub const NOT_RECOVERED: &str = "not-recovered";
@@ -114,31 +114,31 @@ impl WorkloadSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlannedRoom {
     /// The total resource requests of each workload's pods.
-    pub usage: BTreeMap<String, Usage>,
+    pub usage: BTreeMap<String, ResourceUsage>,
     /// The lowest number of ready pods that the plan announced for each workload while its new pods find no node.
     pub lowest: BTreeMap<String, u32>,
 }
 
 /// The requested CPU and memory, and the number of some pods, in thousandths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Usage(pub [i64; 3]);
+pub struct ResourceUsage(pub [i64; 3]);
 
-impl Usage {
+impl ResourceUsage {
     /// Adds that of other pods.
-    pub fn add(&mut self, other: Usage) {
+    pub fn add(&mut self, other: ResourceUsage) {
         self.0 = std::array::from_fn(|resource| self.0[resource].saturating_add(other.0[resource]));
     }
 
     /// Returns by how much it exceeds an earlier one, if any of its parts does.
-    pub fn beyond(self, earlier: Usage) -> Option<Usage> {
+    pub fn beyond(self, earlier: ResourceUsage) -> Option<ResourceUsage> {
         let growth = std::array::from_fn(|resource| self.0[resource].saturating_sub(earlier.0[resource]));
-        growth.iter().any(|amount| *amount > 0).then_some(Usage(growth))
+        growth.iter().any(|amount| *amount > 0).then_some(ResourceUsage(growth))
     }
 }
 
-/// The size of a workload before the run took its pods.
+/// The replica count of a workload before the run took its pods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Count {
+pub struct ReplicaCount {
     /// The number of its ready pods.
     pub ready: u32,
     /// The number of pods that its controller wanted.
@@ -148,7 +148,7 @@ pub struct Count {
     pub may_stop: bool,
 }
 
-impl Count {
+impl ReplicaCount {
     /// Returns how many of the ready pods remain if the controller wants this number now. A scale-down can remove any of them.
     pub fn kept(self, wanted: u32) -> u32 {
         self.ready.saturating_sub(self.wanted.saturating_sub(wanted))
@@ -163,7 +163,7 @@ pub struct WorkloadBaseline {
     /// When they were counted, in RFC 3339.
     pub at: String,
     /// The Deployments, DaemonSets and StatefulSets.
-    pub workloads: BTreeMap<String, Count>,
+    pub workloads: BTreeMap<String, ReplicaCount>,
 }
 
 /// The problems of an operator's object, each with its size. A larger one is worse.
@@ -208,7 +208,7 @@ pub struct NodeNote {
 /// Whether a drained node is in the load balancers of Services.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Traffic {
+pub enum TrafficState {
     /// kup labels it with [`NO_TRAFFIC`] until its uncordon.
     Excluded,
     /// It stays in them, because no other node can serve this Service.
@@ -220,7 +220,7 @@ pub enum Traffic {
 /// New notes, as the journal has them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Noted {
+pub struct NewWorkloadNotes {
     /// The node that is drained next, or whose workloads the run waits for. Empty for a step of the whole cluster.
     pub node: String,
     /// That node before its drain.
@@ -228,7 +228,7 @@ pub struct Noted {
     pub before: Option<NodeNote>,
     /// The workloads that are counted for the first time, or again.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub counts: BTreeMap<String, Count>,
+    pub counts: BTreeMap<String, ReplicaCount>,
     /// The same for the objects of operators.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub objects: BTreeMap<String, GateProblems>,
@@ -237,10 +237,10 @@ pub struct Noted {
     pub baseline: Option<WorkloadBaseline>,
     /// Whether the node is in the load balancers from now on.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub traffic: Option<Traffic>,
+    pub traffic: Option<TrafficState>,
     /// The workloads whose history has changed.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub history: BTreeMap<String, History>,
+    pub history: BTreeMap<String, WorkloadHistory>,
     /// The revisions of all workloads before the run's first change.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub revisions: BTreeMap<String, Vec<String>>,
@@ -259,7 +259,7 @@ pub struct Noted {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WorkloadNotes {
     /// The workloads whose pods the run has taken.
-    pub counts: BTreeMap<String, Count>,
+    pub counts: BTreeMap<String, ReplicaCount>,
     /// The objects of operators, with the problems that they had before the run took one of their nodes.
     pub objects: BTreeMap<String, GateProblems>,
     /// The nodes from the start of their drain until their workloads have recovered.
@@ -267,7 +267,7 @@ pub struct WorkloadNotes {
     /// The workloads and objects whose state a person has accepted. Each leaves this set when it is counted again.
     pub accepted: BTreeSet<String>,
     /// All that a person has accepted so far, each with its count before the first time. The default stands for no count.
-    pub before_accepting: BTreeMap<String, Count>,
+    pub before_accepting: BTreeMap<String, ReplicaCount>,
     /// The baselines by their folder.
     pub baselines: BTreeMap<String, WorkloadBaseline>,
     /// How many pods of each workload the drains have taken from nodes that were then left out.
@@ -289,9 +289,9 @@ pub struct WorkloadNotes {
     /// Whether a rollback of the whole run has started. It can return the nodes that were left out.
     pub goes_back: bool,
     /// The last decision for each node that was in a load balancer before its drain.
-    pub traffic: BTreeMap<String, Traffic>,
+    pub traffic: BTreeMap<String, TrafficState>,
     /// The workloads that have had an incident.
-    pub history: BTreeMap<String, History>,
+    pub history: BTreeMap<String, WorkloadHistory>,
     /// The revisions of all workloads before the run's first change.
     pub revisions: BTreeMap<String, Vec<String>>,
     /// The changes that the run has made.
@@ -314,7 +314,7 @@ impl WorkloadNotes {
             }
             // An undo can drain a node too, and the journal has only its end.
             Event::WorkFound { step, .. } | Event::UndoDone { step } | Event::UndoFailed { step, .. } => {
-                let drained = Name::Drained.subjects_in(&plan.step(*step).ensures);
+                let drained = ClaimName::Drained.subjects_in(&plan.step(*step).ensures);
                 for node in plan.nodes_of(*step).chain(drained) {
                     self.unused_turns.remove(node);
                 }
@@ -352,8 +352,11 @@ impl WorkloadNotes {
                 }
                 Some(&noted.node)
             }
-            Event::Measured(Measured { of, state, .. }) => {
-                if matches!(state, Reading::Low { ready: 0, .. } | Reading::Short { ready: 0, .. }) {
+            Event::Measured(Measurement { of, state, .. }) => {
+                if matches!(
+                    state,
+                    MeasuredState::Low { ready: 0, .. } | MeasuredState::Short { ready: 0, .. }
+                ) {
                     self.down.insert(of.clone());
                 } else {
                     self.down.remove(of);
@@ -389,7 +392,7 @@ impl WorkloadNotes {
             Event::StepSkipped { step, .. } => self.forget(plan.step(*step).recovered_node()?),
             // The run may continue with other nodes, and a retry waits for a new turn.
             Event::StepFailed { step, .. } => {
-                let drained = Name::Drained.subject_in(&plan.step(*step).ensures);
+                let drained = ClaimName::Drained.subject_in(&plan.step(*step).ensures);
                 if let Some(node) = drained.filter(|node| self.unused_turns.contains(*node)) {
                     return self.forget(node);
                 }
@@ -398,7 +401,7 @@ impl WorkloadNotes {
                 Some(node)
             }
             Event::UndoDone { step } => {
-                let node = Name::Drained.subject_in(&plan.step(*step).ensures)?;
+                let node = ClaimName::Drained.subject_in(&plan.step(*step).ensures)?;
                 if let Some(note) = self.nodes.get(node) {
                     let evicted = self.evicted_earlier.entry(node.to_string()).or_default();
                     evicted.extend(note.takes.keys().cloned());
@@ -420,11 +423,11 @@ impl WorkloadNotes {
         }
     }
 
-    fn set_traffic(&mut self, node: &str, traffic: &Traffic) {
+    fn set_traffic(&mut self, node: &str, traffic: &TrafficState) {
         self.traffic.insert(node.to_string(), traffic.clone());
 
         let Some(note) = self.nodes.get_mut(node) else { return };
-        if *traffic == Traffic::Excluded {
+        if *traffic == TrafficState::Excluded {
             note.marks.insert(NO_TRAFFIC.to_string());
         } else {
             note.marks.remove(NO_TRAFFIC);
@@ -447,5 +450,5 @@ impl WorkloadNotes {
 
 /// Returns the drained node that a step returns to service, or deletes.
 pub fn returned_node(plan: &Plan, step: StepId) -> Option<&str> {
-    Name::Drained.subject_in(&plan.step(step).ends)
+    ClaimName::Drained.subject_in(&plan.step(step).ends)
 }

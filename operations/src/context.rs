@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 
 use crate::files::paths::{absolute, xdg};
 use crate::options::GlobalOptions;
 use crate::{Error, Notice, Result};
 
 /// Receives what an operation reports before it returns. Several threads can call it at the same time.
-pub trait Listener: Send + Sync {
+pub trait NoticeListener: Send + Sync {
     /// Receives a notice.
     fn notice(&self, notice: Notice<'_>);
 }
@@ -30,14 +30,14 @@ pub struct Context {
     /// The options that lead to the cluster, the nodes and the runs.
     pub global: GlobalOptions,
     /// Receives the notices.
-    pub listener: Arc<dyn Listener>,
+    pub listener: Arc<dyn NoticeListener>,
     /// Provides the password that no option names.
     pub passwords: Arc<dyn PasswordSource>,
 }
 
 impl Context {
     /// Returns the store with all runs. Its folder may not exist yet.
-    pub fn store(&self) -> Result<Store> {
+    pub fn store(&self) -> Result<RunStore> {
         let from_environment = std::env::var_os("KUP_STATE_DIR").filter(|dir| !dir.is_empty());
         let dir = match (&self.global.state_dir, from_environment) {
             (Some(dir), _) => absolute(dir)?,
@@ -47,7 +47,7 @@ impl Context {
                     .hint("pass `--state-dir DIR`")
             })?,
         };
-        Ok(Store::new(dir))
+        Ok(RunStore::new(dir))
     }
 
     /// Returns the same context with other options, for example those of another cluster.

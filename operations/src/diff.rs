@@ -30,7 +30,7 @@ pub fn diff(old: &str, new: &str) -> String {
 }
 
 /// A line of a unified diff.
-pub(crate) struct Line<'t> {
+pub(crate) struct DiffLine<'t> {
     /// The real line, with its line break.
     pub(crate) compared: &'t str,
     /// The text that the diff prints for it.
@@ -38,7 +38,7 @@ pub(crate) struct Line<'t> {
 }
 
 /// Formats the hunks of a unified diff. The unchanged lines are shown as in `new`.
-pub(crate) fn unified(old: &[Line<'_>], new: &[Line<'_>]) -> String {
+pub(crate) fn unified(old: &[DiffLine<'_>], new: &[DiffLine<'_>]) -> String {
     let from: Vec<&str> = old.iter().map(|line| line.compared).collect();
     let to: Vec<&str> = new.iter().map(|line| line.compared).collect();
 

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use engine::problem::Failure;
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use runtime::journal::{JournalError, RunDir, SecretsError};
 use runtime::lock::LockError;
 
@@ -57,13 +57,13 @@ impl Error {
     }
 
     /// Creates an error from that of a library.
-    pub fn of(exit: Exit, Hinted { message, hints }: Hinted) -> Error {
+    pub fn of(exit: Exit, HintedError { message, hints }: HintedError) -> Error {
         // The message can quote the output of a Windows host.
         Error { exit, message: message.replace("\r\n", "\n"), hints }
     }
 
     /// Creates an error for a mistake in a file.
-    pub fn in_file(path: &Path, why: impl Into<Hinted>) -> Error {
+    pub fn in_file(path: &Path, why: impl Into<HintedError>) -> Error {
         Error::of(Exit::Usage, why.into().about(&format!("`{}`", path.display())))
     }
 

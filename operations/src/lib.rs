@@ -49,7 +49,7 @@ mod testing;
 pub mod upgrade;
 pub mod wording;
 
-pub use crate::context::{Context, Listener, PasswordSource};
+pub use crate::context::{Context, NoticeListener, PasswordSource};
 pub use crate::error::{Error, Result};
 pub use crate::escape::{one_line, printable, shell_word};
 pub use crate::exit::Exit;

@@ -9,9 +9,9 @@ use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::{Environment, sudo};
 use crate::options::RunOptions;
-use crate::plan::estimate::Durations;
-use crate::plan::params::Given;
-use crate::plan::planning::{Planned, Refusal};
+use crate::plan::estimate::StepDurations;
+use crate::plan::params::GivenValues;
+use crate::plan::planning::{PlanRefusal, ProbedPlan};
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::record::cluster_name::ClusterName;
@@ -101,16 +101,16 @@ impl Connection {
 
     /// Makes a plan, without its review.
     #[runtime::boxed(?Send)]
-    async fn plan(&mut self, request: &RunRequest, given: &Given) -> Result<Planned> {
+    async fn plan(&mut self, request: &RunRequest, given: &GivenValues) -> Result<ProbedPlan> {
         loop {
             let refusal = match request.plan_with(&self.ports, given).await {
                 Ok(planned) => return Ok(planned),
                 Err(refusal) => refusal,
             };
 
-            let Refusal::Sudo(closed) = &refusal else {
+            let PlanRefusal::Sudo(closed) = &refusal else {
                 // Without its data, etcd starts empty. The API then denies access, or shows no nodes.
-                let may_be_empty = matches!(refusal, Refusal::Inventory(_) | Refusal::Playbook(_));
+                let may_be_empty = matches!(refusal, PlanRefusal::Inventory(_) | PlanRefusal::Playbook(_));
                 let error = request.error(&self.context, refusal);
                 return Err(if may_be_empty {
                     request.with_way_around_api(&self.context, error).await
@@ -126,12 +126,12 @@ impl Connection {
 
     /// Makes a plan, and reviews it.
     #[runtime::boxed(?Send)]
-    pub async fn review(&mut self, request: &RunRequest, given: &Given) -> Result<PlanReview> {
+    pub async fn review(&mut self, request: &RunRequest, given: &GivenValues) -> Result<PlanReview> {
         let planned = self.plan(request, given).await?;
         if let Some(simulation) = request.environment.simulation() {
             simulation.warn_of_unused_answers(&self.context, &planned.plan);
         }
-        let durations = Durations::of_last_run(&self.context, &request.args, "");
+        let durations = StepDurations::of_last_run(&self.context, &request.args, "");
         Ok(PlanReview {
             cluster: self.cluster.clone(),
             ..review(&self.context, request, planned, durations).await
@@ -140,7 +140,7 @@ impl Connection {
 
     /// Returns what a run would download. Its checks may fail, because the mirrors get their content from this list.
     #[runtime::boxed(?Send)]
-    pub async fn downloads(&mut self, request: &RunRequest, given: &Given) -> Result<Vec<Download>> {
+    pub async fn downloads(&mut self, request: &RunRequest, given: &GivenValues) -> Result<Vec<Download>> {
         let planned = self.plan(request, given).await?;
         let actions = library::actions();
         driver::downloads(&planned.plan, &actions, &planned.session).await.map_err(Error::of_failure)

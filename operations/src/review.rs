@@ -2,21 +2,21 @@
 
 use std::sync::{Arc, OnceLock};
 
-use dsl::program::{Kind, Property};
+use dsl::program::{VerbKind, VerbProperty};
 use engine::plan::Plan;
 use runtime::driver::{self, BrokenScript};
 use stdlib::finding::{REHEARSAL_FAILURE, UNJUDGED_STEPS};
-use stdlib::node::extras::{self, Surroundings};
-use stdlib::preflight::of_plan::{Issue, certificates, rehearsal};
+use stdlib::node::extras::{self, ExtraStepFacts};
+use stdlib::preflight::of_plan::{StepFinding, certificates, rehearsal};
 
 use crate::Context;
 use crate::environment::simulation::Simulation;
 use crate::plan::checks::{self, data_loss, drains, local_node, steps, stopped_runs};
-use crate::plan::estimate::Durations;
+use crate::plan::estimate::StepDurations;
 use crate::plan::forecast::Forecast;
 use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::names::step_name;
-use crate::plan::planning::Planned;
+use crate::plan::planning::ProbedPlan;
 use crate::plan::request::RunRequest;
 use crate::plan::review::{PlanReview, Rehearsed};
 use crate::plan::verdict::PlanIssues;
@@ -29,10 +29,10 @@ use crate::rehearsal::judge;
 pub async fn review(
     cx: &Context,
     request: &RunRequest,
-    planned: Planned,
-    durations: Durations,
+    planned: ProbedPlan,
+    durations: StepDurations,
 ) -> PlanReview {
-    let Planned { plan, session, .. } = &planned;
+    let ProbedPlan { plan, session, .. } = &planned;
     let address_holder = extras::address_holder(plan, session).await;
     let shape = request.environment.simulation().map(Simulation::shape);
     let mut rehearsed = judge(&planned, &request.program, shape, address_holder.as_deref());
@@ -48,7 +48,7 @@ pub async fn review(
     found.extend(driver::broken_scripts(plan, session).into_iter().map(|broken| of_script(plan, broken)));
     for (key, finding) in &drains.stopped {
         let step = plan.ids().find(|id| plan.step(*id).key == *key);
-        found.extend(step.map(|step| Issue { step, refuses: true, finding: finding.clone() }));
+        found.extend(step.map(|step| StepFinding { step, refuses: true, finding: finding.clone() }));
     }
     found.extend(drains::certain_failures(plan, &session.inventory, drains));
     found.extend(stopped_runs::findings(cx, &request.args, &planned));
@@ -67,7 +67,7 @@ pub async fn review(
             format!("its request will not be sent: {why}"),
         ));
     }
-    let around = Surroundings {
+    let around = ExtraStepFacts {
         address_holder,
         node_ports: extras::node_ports(plan, session).await,
         shortcuts: extras::shortcuts(plan, session).await,
@@ -76,7 +76,7 @@ pub async fn review(
     };
 
     // Apply the acceptances, and complete the advice.
-    let Planned { mut plan, session, mut failed, mut violations, lost, paths, .. } = planned;
+    let ProbedPlan { mut plan, session, mut failed, mut violations, lost, paths, .. } = planned;
     let used = drains.losses.all().flat_map(|loss| &loss.accepted_as).chain(&drains.given_up);
     failed.add(Arc::make_mut(&mut plan), found, used.cloned().collect());
     data_loss::join_refusals(&mut failed.blockers, &drains.losses);
@@ -109,12 +109,12 @@ pub async fn review(
 }
 
 /// Returns the findings of a rehearsal. Those of a shipped playbook become its warnings.
-fn of_rehearsal(plan: &Plan, rehearsed: &mut Rehearsed, is_shipped: bool) -> Vec<Issue> {
+fn of_rehearsal(plan: &Plan, rehearsed: &mut Rehearsed, is_shipped: bool) -> Vec<StepFinding> {
     let hint = "confirm that these steps violate no safety rule, for example that they need no drain";
     let mut found = Vec::new();
     for (step, why) in &rehearsed.unjudged {
         let finding = UNJUDGED_STEPS.here(format!("unverified: {why}")).with_hint(hint);
-        found.push(Issue { step: *step, refuses: true, finding });
+        found.push(StepFinding { step: *step, refuses: true, finding });
     }
     if is_shipped {
         let broken =
@@ -127,24 +127,25 @@ fn of_rehearsal(plan: &Plan, rehearsed: &mut Rehearsed, is_shipped: bool) -> Vec
 }
 
 /// Returns the finding for a script that fails before any request. It only warns if the run may skip the step.
-fn of_script(plan: &Plan, BrokenScript { step, action, error }: BrokenScript) -> Issue {
+fn of_script(plan: &Plan, BrokenScript { step, action, error }: BrokenScript) -> StepFinding {
     let whose = if plan.step(step).action == action { "" } else { "in a hook, " };
     let text = format!("{whose}the script `{action}` fails before any request: {error}");
-    Issue { step, refuses: !plan.step(step).maybe, finding: REHEARSAL_FAILURE.at(&action, text) }
+    StepFinding { step, refuses: !plan.step(step).maybe, finding: REHEARSAL_FAILURE.at(&action, text) }
 }
 
 /// Returns the first failure of one of kup's verbs in the rehearsal. It blocks the plan if the real cluster confirms its cause.
-async fn predicted_failure(planned: &Planned, rehearsed: &Rehearsed) -> Option<Issue> {
+async fn predicted_failure(planned: &ProbedPlan, rehearsed: &Rehearsed) -> Option<StepFinding> {
     let plan = &planned.plan;
     let mut doubt = None;
     let mut has_assumed_change = false;
     for (id, failure) in &rehearsed.failures {
         // The model lacks the user's commands, files and objects, so their failures predict nothing.
         let step = plan.step(*id);
-        let is_users = step.is_custom() || matches!(step.kind, Kind::Query | Kind::Condition | Kind::Object);
+        let is_users =
+            step.is_custom() || matches!(step.kind, VerbKind::Query | VerbKind::Condition | VerbKind::Object);
         let failure = if is_users || plan.scripts.contains_key(&step.action) {
             None
-        } else if step.has(Property::AwaitsRollout) {
+        } else if step.has(VerbProperty::AwaitsRollout) {
             rehearsal::unfinished_rollout(step, planned.session.for_probes()).await
         } else {
             Some(failure.clone())
@@ -156,14 +157,14 @@ async fn predicted_failure(planned: &Planned, rehearsed: &Rehearsed) -> Option<I
                 && let Some(step) = rehearsal::confirm(plan, planned.session.for_probes(), *id).await
             {
                 let text = format!("the run will stop here, as its rehearsal did: {}", failure.message);
-                return Some(Issue { step, refuses: true, finding: finding(text) });
+                return Some(StepFinding { step, refuses: true, finding: finding(text) });
             }
             let gap = match rehearsal::doubt(plan, &planned.session.playbook_dir, *id) {
                 Some(other) => format!("cannot tell what {other} does"),
                 None => "cannot simulate everything".to_string(),
             };
             let text = format!("the run may stop here; its rehearsal did, but {gap}: {}", failure.message);
-            doubt.get_or_insert(Issue { step: *id, refuses: false, finding: finding(text) });
+            doubt.get_or_insert(StepFinding { step: *id, refuses: false, finding: finding(text) });
         }
         has_assumed_change |= step.changes();
     }

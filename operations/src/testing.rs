@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use crate::options::GlobalOptions;
-use crate::{Context, Error, Listener, Notice, PasswordSource, Result};
+use crate::{Context, Error, Notice, NoticeListener, PasswordSource, Result};
 
 /// A caller without a person.
-struct Unattended;
+struct UnattendedCaller;
 
-impl Listener for Unattended {
+impl NoticeListener for UnattendedCaller {
     fn notice(&self, notice: Notice<'_>) {
         if let Notice::Diagnostics { found, .. } = notice {
             // A failed test shows this.
@@ -17,7 +17,7 @@ impl Listener for Unattended {
     }
 }
 
-impl PasswordSource for Unattended {
+impl PasswordSource for UnattendedCaller {
     fn is_available(&self) -> bool {
         false
     }
@@ -31,7 +31,7 @@ impl PasswordSource for Unattended {
 pub(crate) fn context() -> Context {
     Context {
         global: GlobalOptions::default(),
-        listener: Arc::new(Unattended),
-        passwords: Arc::new(Unattended),
+        listener: Arc::new(UnattendedCaller),
+        passwords: Arc::new(UnattendedCaller),
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::plan::Step;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -22,7 +22,7 @@ pub fn step_label(step: &Step) -> String {
     let text = step.short_text();
     let is_baseline = step.prepares && step.ensures.iter().any(|claim| claim.parts().0 == "workloads");
     match text.strip_prefix(&step.action) {
-        Some(rest) if step.kind == Kind::NodeTest => format!("node test{rest}"),
+        Some(rest) if step.kind == VerbKind::NodeTest => format!("node test{rest}"),
         Some("") if is_baseline => "workload baseline".to_string(),
         Some(_) | None => text,
     }

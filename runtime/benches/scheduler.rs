@@ -21,7 +21,7 @@ use engine::problem::Failure;
 use engine::scheduler::{self, Input, Scheduler};
 use kup_runtime::action::{Action, Actions, Check, Context, Progress};
 use kup_runtime::driver::{self, Run};
-use kup_runtime::journal::{self, Store};
+use kup_runtime::journal::{self, RunStore};
 use kup_runtime::port::{Ports, Shell, Shells};
 use kup_runtime::real;
 use kup_runtime::secret::Secrets;
@@ -189,7 +189,7 @@ impl Shells for Nowhere {
 /// are waiting.
 async fn with_a_journal(plan: &Arc<Plan>, waits: bool, sync: bool) {
     let folder = tempfile::tempdir().expect("a folder");
-    let folder = Store::new(folder.path()).create("r").expect("a folder of the run");
+    let folder = RunStore::new(folder.path()).create("r").expect("a folder of the run");
     let header = journal::JournalHeader {
         run: "r".into(),
         cluster: String::new(),
@@ -305,7 +305,7 @@ fn expr(kind: ExprKind, ty: Type) -> Expr {
     Expr { kind, ty, span: SPAN }
 }
 
-fn task(name: &str, params: &[&str], header: Header) -> Task {
+fn task(name: &str, params: &[&str], header: VerbHeader) -> Task {
     let params = params.iter().map(|name| TaskParam {
         name: name.to_string(),
         ty: Type::Node,
@@ -355,7 +355,7 @@ fn program(tasks: Vec<Task>, stages: Vec<Stage>) -> Program {
 /// Creates a program of stages with one step each. They form layers of 100, and each stage comes after three
 /// stages of the previous layer.
 fn layers(number: u32) -> Program {
-    let header = Header { effect: Effect::ChangesHere, ..Header::default() };
+    let header = VerbHeader { effect: Effect::ChangesHere, ..VerbHeader::default() };
     let line = || expr(ExprKind::Literal(Value::Text("true".into())), Type::Text);
     let before = |i: u32| -> Vec<StageId> {
         let layer = i / 100;
@@ -368,7 +368,7 @@ fn layers(number: u32) -> Program {
 
 /// Creates a program of stages with one step each, without an order.
 fn side_by_side(number: u32) -> Program {
-    let header = Header { effect: Effect::ChangesHere, ..Header::default() };
+    let header = VerbHeader { effect: Effect::ChangesHere, ..VerbHeader::default() };
     let line = || expr(ExprKind::Literal(Value::Text("true".into())), Type::Text);
     let stages = (0..number).map(|i| stage(format!("s{i}"), vec![], vec![call(0, vec![line()])]));
     program(vec![task("run command", &["line"], header)], stages.collect())
@@ -378,23 +378,23 @@ fn side_by_side(number: u32) -> Program {
 fn fleet(workers: usize) -> Program {
     let node = || expr(ExprKind::Local(0), Type::Node);
     let claim = |fact: &str| vec![Claim { fact: fact.into(), of: vec![node()], when: None }];
-    let changes = Header { effect: Effect::ChangesNode, ..Header::default() };
+    let changes = VerbHeader { effect: Effect::ChangesNode, ..VerbHeader::default() };
     let tasks = vec![
         task(
             "install",
             &["node"],
-            Header { needs: claim("drained"), ensures: claim("installed"), ..changes.clone() },
+            VerbHeader { needs: claim("drained"), ensures: claim("installed"), ..changes.clone() },
         ),
-        task("drain", &["node"], Header { ensures: claim("drained"), prepares: true, ..changes.clone() }),
-        task("restart", &["node"], Header { follows: claim("installed"), ..changes.clone() }),
-        task("wait healthy", &["node"], Header { follows: claim("changed"), ..Header::default() }),
+        task("drain", &["node"], VerbHeader { ensures: claim("drained"), prepares: true, ..changes.clone() }),
+        task("restart", &["node"], VerbHeader { follows: claim("installed"), ..changes.clone() }),
+        task("wait healthy", &["node"], VerbHeader { follows: claim("changed"), ..VerbHeader::default() }),
     ];
     let here = || vec![expr(ExprKind::Here, Type::Node)];
     let body = (0..3).flat_map(|_| [1, 0, 2, 3]).map(|task| call(task, here())).collect();
     let lanes = Each {
         name: "node".into(),
         slot: 0,
-        over: expr(ExprKind::Set(Set::Workers), Type::Nodes),
+        over: expr(ExprKind::Set(BuiltInNodeSet::Workers), Type::Nodes),
         order: vec![],
         asks: None,
         batch: Some(expr(ExprKind::Literal(Value::Number((workers / 10).max(1) as i64)), Type::Batch)),

@@ -21,8 +21,8 @@ use crate::node_tests::{NewNodeTests, NodeTests};
 use crate::port::Ports;
 use crate::preview::Preview;
 use crate::session::Session;
-use crate::soak::Soaker;
-use crate::workloads::{NewWorkloads, Workloads};
+use crate::soak::SoakRunner;
+use crate::workloads::{NewWorkloads, WorkloadWatcher};
 
 pub use engine::check::Check;
 
@@ -133,7 +133,7 @@ pub enum Progress {
 pub struct Context {
     /// The data that all steps of the run share.
     pub session: Arc<Session>,
-    /// The name for everything that the action leaves on its node. A resumed run finds it again. See [`engine::scheduler::Call`].
+    /// The name for everything that the action leaves on its node. A resumed run finds it again. See [`engine::scheduler::ActionCall`].
     pub key: String,
     /// The number of the attempt, from 1.
     pub attempt: u32,
@@ -162,7 +162,7 @@ pub struct Context {
     /// The names of the findings that a person has accepted, such as `data-loss@shop/cache`.
     pub accepted: Vec<String>,
     /// The watch of the run's workloads. A plan has none, and neither has the run of an older version.
-    pub workloads: Option<Arc<dyn Workloads>>,
+    pub workloads: Option<Arc<dyn WorkloadWatcher>>,
     /// The tests of the run's nodes. A plan has none.
     pub node_tests: Option<Arc<dyn NodeTests>>,
 }
@@ -183,7 +183,7 @@ impl DerefMut for Context {
 }
 
 /// Returns whether any step of the plan ensures a fact.
-pub type Ensured<'p> = dyn Fn(&str) -> bool + Sync + 'p;
+pub type IsEnsured<'p> = dyn Fn(&str) -> bool + Sync + 'p;
 
 /// Where the state of a cluster comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -205,12 +205,16 @@ pub trait NodePresence: Send + Sync {
         node: &Node,
         inventory: &Inventory,
         ports: &Ports,
-        is_ensured: &Ensured<'_>,
+        is_ensured: &IsEnsured<'_>,
     ) -> bool;
 
     /// Returns the workers of the inventory for which [`NodePresence::is_gone`] is true. Returns none if the API does not answer.
-    async fn gone_nodes(&self, inventory: &Inventory, ports: &Ports, is_ensured: &Ensured<'_>)
-    -> Vec<String>;
+    async fn gone_nodes(
+        &self,
+        inventory: &Inventory,
+        ports: &Ports,
+        is_ensured: &IsEnsured<'_>,
+    ) -> Vec<String>;
 
     /// Returns the state of the cluster, or `None` if no source answers. Steps wait for this, so the implementation needs
     /// timeouts.
@@ -218,7 +222,7 @@ pub trait NodePresence: Send + Sync {
         &self,
         inventory: &Inventory,
         ports: &Ports,
-        is_ensured: &Ensured<'_>,
+        is_ensured: &IsEnsured<'_>,
         sources: StateSources,
     ) -> Option<LiveCluster>;
 
@@ -228,7 +232,7 @@ pub trait NodePresence: Send + Sync {
         &self,
         inventory: &Inventory,
         ports: &Ports,
-        is_ensured: &Ensured<'_>,
+        is_ensured: &IsEnsured<'_>,
     ) -> Vec<String>;
 }
 
@@ -337,7 +341,7 @@ pub struct Actions {
     pub(crate) announcer: Option<Arc<dyn Announcer>>,
     pub(crate) new_workloads: Option<NewWorkloads>,
     pub(crate) new_node_tests: Option<NewNodeTests>,
-    pub(crate) soaker: Option<Arc<dyn Soaker>>,
+    pub(crate) soaker: Option<Arc<dyn SoakRunner>>,
     pub(crate) measures_downtime: bool,
     pub(crate) records_commands: bool,
     pub(crate) command_log: Option<Arc<LogFile>>,
@@ -386,13 +390,13 @@ impl Actions {
         Actions { announcer: Some(announcer), ..self }
     }
 
-    /// Lets each run watch its [`Workloads`].
+    /// Lets each run watch its [`WorkloadWatcher`].
     pub fn with_workloads(self, new: NewWorkloads) -> Actions {
         Actions { new_workloads: Some(new), ..self }
     }
 
     /// Lets each run have its [`NodeTests`], and repeat them in its canary soaks.
-    pub fn with_node_tests(self, new: NewNodeTests, soaker: Arc<dyn Soaker>) -> Actions {
+    pub fn with_node_tests(self, new: NewNodeTests, soaker: Arc<dyn SoakRunner>) -> Actions {
         Actions { new_node_tests: Some(new), soaker: Some(soaker), ..self }
     }
 

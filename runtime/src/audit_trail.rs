@@ -9,12 +9,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use engine::sent_commands::{Port, Sent, SentResult};
+use engine::sent_commands::{Port, SentCommand, SentResult};
 use http::{Method, Request};
 use kube::client::Body;
 
 use crate::command_line::{cleaned, describe, quoted};
-use crate::logs::{CommandLog, Entry};
+use crate::logs::{CommandLog, LogEntry};
 use crate::port::{Command, Encryption, OnceOutput, Output, Ports, Shell, ShellError, Shells};
 use crate::readonly::only_reads;
 use crate::session::Session;
@@ -27,9 +27,9 @@ const SLOW: Duration = Duration::from_secs(1);
 pub(crate) fn ports(
     session: &Session,
     log: Option<Arc<CommandLog>>,
-    send: impl Fn(Sent) + Send + Sync + 'static,
+    send: impl Fn(SentCommand) + Send + Sync + 'static,
 ) -> Ports {
-    let recorder = Arc::new(Recorder {
+    let recorder = Arc::new(CommandRecorder {
         session: session.clone(),
         nodes: session.inventory.nodes.values().map(|node| (node.ssh.clone(), node.name.clone())).collect(),
         seen: Mutex::default(),
@@ -42,33 +42,33 @@ pub(crate) fn ports(
     Ports { kube, shells: Arc::new(RecordingShells { inner: ports.shells, recorder }), ..ports }
 }
 
-struct Recorder {
+struct CommandRecorder {
     session: Session,
     /// The name of each node, by its name for ssh.
     nodes: HashMap<String, String>,
-    seen: Mutex<Seen>,
+    seen: Mutex<SeenCommands>,
     log: Option<Arc<CommandLog>>,
-    send: Box<dyn Fn(Sent) + Send + Sync>,
+    send: Box<dyn Fn(SentCommand) + Send + Sync>,
 }
 
 #[derive(Default)]
-struct Seen {
+struct SeenCommands {
     /// The command of each unit that this process has started. `None` after its end.
     units: HashMap<String, Option<String>>,
     /// The writes that the API has refused, each with its status.
     refused: HashSet<(String, i32)>,
 }
 
-impl Recorder {
-    fn seen(&self) -> MutexGuard<'_, Seen> {
+impl CommandRecorder {
+    fn seen(&self) -> MutexGuard<'_, SeenCommands> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns a record without a result. `ssh` is `None` for the local shell.
-    fn of_shell(&self, ssh: Option<&str>, command: String) -> Sent {
+    fn of_shell(&self, ssh: Option<&str>, command: String) -> SentCommand {
         let node = ssh.map(|ssh| self.nodes.get(ssh).map_or(ssh, String::as_str).to_string());
         let port = if ssh.is_some() { Port::Ssh } else { Port::Local };
-        Sent {
+        SentCommand {
             port,
             node,
             command,
@@ -81,7 +81,7 @@ impl Recorder {
     }
 
     /// Records a change. `output` is the part of its log entry that the record lacks.
-    fn record(&self, sent: Sent, output: Entry) {
+    fn record(&self, sent: SentCommand, output: LogEntry) {
         if let Some(log) = &self.log {
             log.change(entry(&sent, output));
         }
@@ -90,8 +90,8 @@ impl Recorder {
 }
 
 /// Returns the log entry for a record and its output.
-fn entry(sent: &Sent, output: Entry) -> Entry {
-    Entry {
+fn entry(sent: &SentCommand, output: LogEntry) -> LogEntry {
+    LogEntry {
         host: Some(sent.place().to_string()),
         text: sent.command.clone(),
         result: sent.outcome(),
@@ -106,16 +106,16 @@ fn outcome<T>(ended: &Result<T, impl Display>, describe: impl FnOnce(&T) -> Stri
 }
 
 /// A command that is on its way. It is recorded when this is dropped, also if its step is cancelled.
-struct Open<'r> {
-    recorder: &'r Recorder,
+struct OpenCommand<'r> {
+    recorder: &'r CommandRecorder,
     /// `None` if the command has not started.
-    sent: Option<Sent>,
-    output: Entry,
+    sent: Option<SentCommand>,
+    output: LogEntry,
 }
 
-impl Open<'_> {
-    fn new(recorder: &Recorder, sent: Option<Sent>) -> Open<'_> {
-        Open { recorder, sent, output: Entry::default() }
+impl OpenCommand<'_> {
+    fn new(recorder: &CommandRecorder, sent: Option<SentCommand>) -> OpenCommand<'_> {
+        OpenCommand { recorder, sent, output: LogEntry::default() }
     }
 
     /// Awaits the end of a shell command.
@@ -129,10 +129,10 @@ impl Open<'_> {
         let ended = match tokio::time::timeout(SLOW, &mut work).await {
             Ok(ended) => ended,
             Err(_) => {
-                log.change(Entry {
+                log.change(LogEntry {
                     result: "started".to_string(),
                     failed: false,
-                    ..entry(sent, Entry::default())
+                    ..entry(sent, LogEntry::default())
                 });
                 work.await
             }
@@ -153,12 +153,12 @@ impl Open<'_> {
 
     fn exited(mut self, command: &Command, output: &Output) {
         if self.sent.is_some() && self.recorder.log.is_some() {
-            self.output = Entry::of_output(output, command.sensitive);
+            self.output = LogEntry::of_output(output, command.sensitive);
         }
 
         let code = output.code;
         match &self.sent {
-            Some(Sent { unit, command, .. }) if code == 0 && !unit.is_empty() => {
+            Some(SentCommand { unit, command, .. }) if code == 0 && !unit.is_empty() => {
                 self.recorder.seen().units.insert(unit.clone(), Some(command.clone()));
                 self.end(SentResult::Started, None);
             }
@@ -176,7 +176,7 @@ impl Open<'_> {
     }
 }
 
-impl Drop for Open<'_> {
+impl Drop for OpenCommand<'_> {
     fn drop(&mut self) {
         if let Some(sent) = self.sent.take() {
             self.recorder.record(sent, std::mem::take(&mut self.output));
@@ -188,7 +188,7 @@ fn result_of(exit_code: i32) -> SentResult {
     if exit_code == 0 { SentResult::Ok } else { SentResult::Failed }
 }
 
-fn recording_client(client: kube::Client, recorder: Arc<Recorder>) -> kube::Client {
+fn recording_client(client: kube::Client, recorder: Arc<CommandRecorder>) -> kube::Client {
     let namespace = client.default_namespace().to_string();
     let service = tower::service_fn(move |request: Request<Body>| {
         let (client, recorder) = (client.clone(), recorder.clone());
@@ -203,8 +203,8 @@ fn recording_client(client: kube::Client, recorder: Arc<Recorder>) -> kube::Clie
                 .and_then(|rest| rest.split('/').next())
                 .map(str::to_string);
             let command = cleaned(&recorder.session, &format!("{} {path}", request.method()));
-            let sent = Sent { port: Port::Api, node, ..recorder.of_shell(None, command.clone()) };
-            let open = Open::new(&recorder, Some(sent));
+            let sent = SentCommand { port: Port::Api, node, ..recorder.of_shell(None, command.clone()) };
+            let open = OpenCommand::new(&recorder, Some(sent));
 
             let answer = send(&client, request).await?;
             let status = i32::from(answer.status().as_u16());
@@ -235,7 +235,7 @@ async fn send(client: &kube::Client, request: Request<Body>) -> kube::Result<htt
 
 struct RecordingShells {
     inner: Arc<dyn Shells>,
-    recorder: Arc<Recorder>,
+    recorder: Arc<CommandRecorder>,
 }
 
 impl Shells for RecordingShells {
@@ -268,25 +268,26 @@ impl Shells for RecordingShells {
             None => format!("the command in {unit}"),
         };
         let sent = self.recorder.of_shell(Some(ssh), command);
-        let sent = Sent { root: true, unit, result: result_of(output.code), code: Some(output.code), ..sent };
-        self.recorder.record(sent, Entry::of_output(output, false));
+        let sent =
+            SentCommand { root: true, unit, result: result_of(output.code), code: Some(output.code), ..sent };
+        self.recorder.record(sent, LogEntry::of_output(output, false));
     }
 }
 
 struct RecordingShell {
     inner: Arc<dyn Shell>,
     ssh: Option<String>,
-    recorder: Arc<Recorder>,
+    recorder: Arc<CommandRecorder>,
 }
 
 impl RecordingShell {
-    fn sent(&self, command: &Command) -> Sent {
+    fn sent(&self, command: &Command) -> SentCommand {
         let (line, unit) = describe(&self.recorder.session, command);
-        Sent { root: command.root, unit, ..self.recorder.of_shell(self.ssh.as_deref(), line) }
+        SentCommand { root: command.root, unit, ..self.recorder.of_shell(self.ssh.as_deref(), line) }
     }
 
-    fn open(&self, command: &Command) -> Open<'_> {
-        Open::new(&self.recorder, command.changes.then(|| self.sent(command)))
+    fn open(&self, command: &Command) -> OpenCommand<'_> {
+        OpenCommand::new(&self.recorder, command.changes.then(|| self.sent(command)))
     }
 
     /// Offers a failed read to the command log. Without any output, its exit code is only an answer.
@@ -295,8 +296,8 @@ impl RecordingShell {
         if command.changes || output.ok() || (output.stdout.is_empty() && output.stderr.is_empty()) {
             return;
         }
-        let sent = Sent { result: SentResult::Failed, code: Some(output.code), ..self.sent(command) };
-        log.failed_read(entry(&sent, Entry::of_output(output, command.sensitive)));
+        let sent = SentCommand { result: SentResult::Failed, code: Some(output.code), ..self.sent(command) };
+        log.failed_read(entry(&sent, LogEntry::of_output(output, command.sensitive)));
     }
 
     /// Reports a call to the debug log. The text is built only if that log is enabled.
@@ -316,8 +317,9 @@ impl RecordingShell {
         write: impl Future<Output = Result<(), ShellError>>,
     ) -> Result<(), ShellError> {
         let line = format!("write {} (mode {mode:o})", quoted(&cleaned(&self.recorder.session, path)));
-        let sent = Sent { root: self.ssh.is_some(), ..self.recorder.of_shell(self.ssh.as_deref(), line) };
-        let open = Open::new(&self.recorder, Some(sent));
+        let sent =
+            SentCommand { root: self.ssh.is_some(), ..self.recorder.of_shell(self.ssh.as_deref(), line) };
+        let open = OpenCommand::new(&self.recorder, Some(sent));
         let start = Instant::now();
         let ended = write.await;
 

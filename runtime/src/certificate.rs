@@ -9,7 +9,7 @@ use x509_cert::der::oid::AssociatedOid;
 use x509_cert::der::{Decode, Encode};
 use x509_cert::ext::pkix::BasicConstraints;
 
-use crate::hinted_error::Hinted;
+use crate::hinted_error::HintedError;
 
 /// A certificate whose serial number can be longer than RFC 5280 allows. Go and rustls accept those too.
 type Certificate = CertificateInner<Raw>;
@@ -25,21 +25,21 @@ fn renew_hint() -> String {
 }
 
 /// Explains an error of rustls about the dates of the API's certificate. Returns `None` for other errors.
-pub fn wrong_dates(error: &str) -> Option<Hinted> {
+pub fn wrong_dates(error: &str) -> Option<HintedError> {
     let time_after = |words: &str| {
         let seconds = error.split_once(words)?.1.split(' ').next()?.parse().ok()?;
         Some(Timestamp::from_second(seconds).ok()?.strftime("%Y-%m-%d %H:%M UTC").to_string())
     };
     if let Some(end) = time_after("certificate is not valid after ") {
-        return Some(Hinted::new(format!("its certificate expired on {end}"), &renew_hint()));
+        return Some(HintedError::new(format!("its certificate expired on {end}"), &renew_hint()));
     }
     let start = time_after("certificate is not valid before ")?;
     let hint = "check for clock skew between this machine and the control plane nodes";
-    Some(Hinted::new(format!("its certificate is not valid before {start}"), hint))
+    Some(HintedError::new(format!("its certificate is not valid before {start}"), hint))
 }
 
 /// Explains why the API refuses a client certificate, if it has expired.
-pub(crate) fn expired_client(pem: &str, now: Timestamp) -> Option<Hinted> {
+pub(crate) fn expired_client(pem: &str, now: Timestamp) -> Option<HintedError> {
     let (user, end) = read(pem).filter(|(_, end)| *end <= now)?;
     let user = user.escape_debug();
     let message = format!(
@@ -50,15 +50,15 @@ pub(crate) fn expired_client(pem: &str, now: Timestamp) -> Option<Hinted> {
         "get a new kubeconfig: an upgrade renews /etc/kubernetes/admin.conf on the control plane nodes, but not its copies. If \
          that file has expired too, run {RENEW_COMMAND}"
     );
-    Some(Hinted::new(message, &hint))
+    Some(HintedError::new(message, &hint))
 }
 
 /// Adds the likely cause to a connection error, if the client certificate has expired. kubeadm issues all certificates together,
 /// and an API server that restarts with expired ones exits, because etcd rejects it.
-pub(crate) fn silent_server(error: &str, pem: &str, now: Timestamp) -> Option<Hinted> {
+pub(crate) fn silent_server(error: &str, pem: &str, now: Timestamp) -> Option<HintedError> {
     let expired = expired_client(pem, now)?.message;
     let cause = format!("{expired}, so the cluster's certificates may have expired too");
-    Some(Hinted::new(error, &cause).hint(&renew_hint()))
+    Some(HintedError::new(error, &cause).hint(&renew_hint()))
 }
 
 /// Returns the common name and the expiry date of the first certificate in a PEM text.

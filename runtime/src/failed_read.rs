@@ -5,7 +5,7 @@ use std::fmt::Display;
 use std::panic::Location;
 use std::time::Duration;
 
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 
 use crate::port::Ports;
 
@@ -23,7 +23,7 @@ pub async fn retried<T, F: Future<Output = Result<T, Failure>>>(
     let end = ports.clock.now() + RETRY_TIME;
     for pause in PAUSES {
         match read().await {
-            Err(failure) if failure.class != Class::Final && ports.clock.now() < end => {}
+            Err(failure) if failure.class != FailureClass::Final && ports.clock.now() < end => {}
             result => return result,
         }
         ports.clock.sleep(pause).await;
@@ -35,7 +35,7 @@ pub async fn retried<T, F: Future<Output = Result<T, Failure>>>(
 #[track_caller]
 pub fn if_available<T>(read: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match read {
-        Err(failure) if failure.class != Class::Final => Err(failure),
+        Err(failure) if failure.class != FailureClass::Final => Err(failure),
         read => Ok(read.or_log()),
     }
 }

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
 use engine::hash::Sha256;
 use engine::local_path;
@@ -46,7 +46,7 @@ pub(crate) fn hashes(plan: &Plan, actions: &Actions, playbook_dir: &Path) -> BTr
     }
 
     // The step refuses a larger source, so hashing it would only delay the error.
-    for step in plan.steps.iter().filter(|step| step.kind == Kind::File) {
+    for step in plan.steps.iter().filter(|step| step.kind == VerbKind::File) {
         for value in step.args.values() {
             if let Value::Path(path) = value
                 && let Ok(file) = local_path(playbook_dir, path)
@@ -75,7 +75,7 @@ fn of_arguments<'a>(files: &'a LocalFiles, args: &'a Arguments) -> impl Iterator
 
 /// Returns what a user's step does, including the commands in its shell script.
 pub fn effects(step: &Step, playbook_dir: &Path) -> HostEffects {
-    let script = step.text_arg(Role::Script).and_then(|file| shell_script(playbook_dir, file));
+    let script = step.text_arg(ArgumentRole::Script).and_then(|file| shell_script(playbook_dir, file));
     HostEffects::of(step, script.as_deref())
 }
 

@@ -17,7 +17,7 @@ use crate::workloads::OnWait;
 
 /// The place of a cluster checkpoint in a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
+pub enum CheckpointMoment {
     /// Before its probe.
     Before,
     /// After it has succeeded. Such a step only reads.
@@ -46,14 +46,14 @@ pub trait NodeTests: Any + Send + Sync {
     async fn test_before(&self, cx: &Context, node: &str) -> Result<(), Failure>;
 
     /// Returns whether the cluster baseline or a checkpoint is due.
-    fn has_checkpoint(&self, step: StepId, moment: Moment) -> bool;
+    fn has_checkpoint(&self, step: StepId, moment: CheckpointMoment) -> bool;
 
     /// Takes the baseline, or waits until the cluster works as it did then. It has its own time limit.
     async fn checkpoint(
         &self,
         cx: &Context,
         step: StepId,
-        moment: Moment,
+        moment: CheckpointMoment,
         waiting: OnWait<'_>,
     ) -> Result<(), Failure>;
 

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use thiserror::Error;
 
 use crate::file;
-use crate::script::Reply;
+use crate::script::ScriptAnswer;
 
 pub use crate::ssh_errors::{SshFault, advice};
 
@@ -41,7 +41,7 @@ pub struct Ports {
 /// The HTTP responses that a test supplies.
 pub trait HttpMock: Send + Sync {
     /// Returns the response to a request, if there is one. `node` is the node that the script runs for.
-    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<Reply>;
+    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<ScriptAnswer>;
 }
 
 /// Sends HTTP requests: those of scripts, and those of kup to the monitoring of its user.
@@ -49,7 +49,7 @@ pub trait HttpMock: Send + Sync {
 pub trait HttpClient: Send + Sync {
     /// Sends a request and waits for the answer. The implementation sets a timeout. Redirects are not
     /// followed, because they may lead to a host that the playbook does not list.
-    async fn send(&self, method: &str, url: &str, headers: &[(String, String)], body: &str) -> Reply;
+    async fn send(&self, method: &str, url: &str, headers: &[(String, String)], body: &str) -> ScriptAnswer;
 }
 
 /// Provides the shells of nodes.

@@ -19,7 +19,7 @@ use crate::credentials;
 pub use crate::credentials::MASK;
 use crate::credentials::replacements::{Replacements, encoded, printed};
 use crate::port::Output;
-use engine::check::{Check, Returned};
+use engine::check::{Check, WorkResult};
 use engine::plan::Plan;
 use engine::problem::Failure;
 use engine::text::with_texts;
@@ -34,11 +34,11 @@ pub trait SecretSource: Send + Sync {
 /// The secrets of a run.
 pub struct Secrets {
     source: Arc<dyn SecretSource>,
-    known: Mutex<Known>,
+    known: Mutex<KnownSecrets>,
 }
 
 #[derive(Clone)]
-struct Known {
+struct KnownSecrets {
     /// The texts to mask. Each has its mark for states.
     marks: Replacements,
     /// The text of each mark.
@@ -66,7 +66,7 @@ pub const MIN_LENGTH: usize = 4;
 impl Secrets {
     /// Creates the secrets of a run.
     pub fn new(source: Arc<dyn SecretSource>) -> Secrets {
-        let known = Known { marks: Replacements::new(), texts: Replacements::new() };
+        let known = KnownSecrets { marks: Replacements::new(), texts: Replacements::new() };
         Secrets { source, known: Mutex::new(known) }
     }
 
@@ -147,7 +147,7 @@ impl Secrets {
         Some(format!("the secret in {place} has fewer than {MIN_LENGTH} characters, so kup cannot mask it"))
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, KnownSecrets> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -218,8 +218,8 @@ impl Secrets {
     }
 
     /// Masks the secrets in the end of a step.
-    pub(crate) fn mask_returned(&self, Returned { value, warnings }: Returned) -> Returned {
-        Returned { value: self.mask_value(value), warnings: self.mask_all(warnings) }
+    pub(crate) fn mask_returned(&self, WorkResult { value, warnings }: WorkResult) -> WorkResult {
+        WorkResult { value: self.mask_value(value), warnings: self.mask_all(warnings) }
     }
 
     fn mask_all(&self, texts: Vec<String>) -> Vec<String> {

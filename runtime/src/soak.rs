@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use engine::plan::Plan;
 use engine::problem::Failure;
-use engine::soak::{Report, Task};
+use engine::soak::{SoakReport, SoakTask};
 
 use crate::action::Context;
 use crate::session::Session;
@@ -11,15 +11,15 @@ use crate::workloads::OnWait;
 
 /// Works through the soaks of a run.
 #[async_trait]
-pub trait Soaker: Send + Sync {
+pub trait SoakRunner: Send + Sync {
     /// Performs a part of a soak. It has its own time limits, and the driver drops it when the run stops.
     async fn perform(
         &self,
         cx: &Context,
         plan: &Plan,
-        task: &Task,
+        task: &SoakTask,
         waiting: OnWait<'_>,
-    ) -> Result<Report, Failure>;
+    ) -> Result<SoakReport, Failure>;
 
     /// Removes the taints that an interrupted part has left.
     async fn stop_steering(&self, session: &Session) -> Result<(), Failure>;

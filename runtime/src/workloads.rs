@@ -18,7 +18,7 @@ pub type OnWait<'a> = &'a (dyn Fn(Reason) + Sync);
 
 /// Watches the workloads for one process of a run. All steps share it.
 #[async_trait]
-pub trait Workloads: Any + Send + Sync {
+pub trait WorkloadWatcher: Any + Send + Sync {
     /// Follows the cluster, and measures the downtime of the run. The driver drops this future when the run ends.
     async fn watch(&self);
 
@@ -61,11 +61,11 @@ pub struct WatchedRun {
     /// Whether to measure the downtime. A rehearsal has its own observers.
     pub measures: bool,
     /// Sends an observation to the run.
-    pub send: Box<dyn Fn(Observation) + Send + Sync>,
+    pub send: Box<dyn Fn(WatchObservation) + Send + Sync>,
 }
 
 /// A report of the watch to its run.
-pub enum Observation {
+pub enum WatchObservation {
     /// A note or a measurement for the journal.
     Event(Box<Event>),
     /// A budget for harm is spent. The text says which one.
@@ -73,4 +73,4 @@ pub enum Observation {
 }
 
 /// Creates the watch for a run. Returns `None` if there is nothing to watch.
-pub type NewWorkloads = fn(WatchedRun) -> Option<Arc<dyn Workloads>>;
+pub type NewWorkloads = fn(WatchedRun) -> Option<Arc<dyn WorkloadWatcher>>;

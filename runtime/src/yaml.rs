@@ -8,7 +8,7 @@ use serde_saphyr::budget::BudgetBreach;
 use serde_saphyr::granit_parser::{ErrorKind, ScanError};
 use serde_saphyr::{DuplicateKeyPolicy, Error, ExternalMessageSource, Options};
 
-use crate::hinted_error::Hinted;
+use crate::hinted_error::HintedError;
 use crate::syntax;
 
 /// The maximum number of documents in a file.
@@ -38,7 +38,7 @@ const NO_NUMBER: char = '\u{10fffd}';
 
 /// The rules of a kind of file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dialect {
+pub enum YamlDialect {
     /// Objects and settings for kubectl, kubeadm and Helm. A key must not appear twice.
     Manifest,
     /// As in kubectl, the last of several equal keys counts.
@@ -48,11 +48,11 @@ pub enum Dialect {
 }
 
 /// Parses all documents in a text.
-pub fn documents(text: &str, dialect: Dialect) -> Result<Vec<Json>, Hinted> {
+pub fn documents(text: &str, dialect: YamlDialect) -> Result<Vec<Json>, HintedError> {
     let can_mark = !text.contains(NO_NUMBER);
     let mut readable = Cow::Borrowed(text);
     let mut is_marked = false;
-    if dialect == Dialect::Ansible {
+    if dialect == YamlDialect::Ansible {
         // Ansible also tries JSON first, which is much faster for the output of `ansible-inventory --list`.
         if let Ok(document) = serde_json::from_str(text) {
             return Ok(vec![document]);
@@ -78,7 +78,7 @@ pub fn documents(text: &str, dialect: Dialect) -> Result<Vec<Json>, Hinted> {
         if repairs * readable.len() > READ_AGAIN {
             let message =
                 format!("it has more than {repairs} deviations from standard YAML{}", place(&error));
-            return Err(Hinted::new(
+            return Err(HintedError::new(
                 message,
                 "put a space before each comment, and indent continuation lines in quotes and brackets with spaces",
             ));
@@ -87,19 +87,19 @@ pub fn documents(text: &str, dialect: Dialect) -> Result<Vec<Json>, Hinted> {
     }
 }
 
-fn parse(text: &str, dialect: Dialect) -> Result<Vec<Json>, Box<Error>> {
+fn parse(text: &str, dialect: YamlDialect) -> Result<Vec<Json>, Box<Error>> {
     let read = || serde_saphyr::from_multiple_with_options(text, options(dialect));
     stacker::maybe_grow(STACK, STACK, read).map_err(Box::new)
 }
 
-fn options(dialect: Dialect) -> Options {
+fn options(dialect: YamlDialect) -> Options {
     serde_saphyr::options! {
         // All these programs read `0644` as an octal number, as chmod does.
         legacy_octal_numbers: true,
-        strict_booleans: dialect == Dialect::Ansible,
+        strict_booleans: dialect == YamlDialect::Ansible,
         duplicate_keys: match dialect {
-            Dialect::Manifest => DuplicateKeyPolicy::Error,
-            Dialect::Kubeconfig | Dialect::Ansible => DuplicateKeyPolicy::LastWins,
+            YamlDialect::Manifest => DuplicateKeyPolicy::Error,
+            YamlDialect::Kubeconfig | YamlDialect::Ansible => DuplicateKeyPolicy::LastWins,
         },
         // The parser would refuse a long block of comments.
         emit_comments: false,
@@ -157,7 +157,7 @@ fn repair(text: &str, error: &Error) -> Option<String> {
 
 /// Returns whether a text has an open `[` or `{`. Between brackets, the indentation has no meaning.
 fn ends_within_brackets(text: &str) -> bool {
-    let error = parse(text, Dialect::Kubeconfig).err();
+    let error = parse(text, YamlDialect::Kubeconfig).err();
     let kind = error.as_deref().and_then(syntax_error).map(ScanError::kind);
     matches!(kind, Some(ErrorKind::UnclosedFlowCollection { .. }))
 }
@@ -258,9 +258,9 @@ fn exceeded_limit(error: &Error) -> Option<String> {
 }
 
 /// Describes why a text is not valid or exceeds a limit.
-fn mistake(text: &str, error: &Error) -> Hinted {
+fn mistake(text: &str, error: &Error) -> HintedError {
     if let Some(limit) = exceeded_limit(error) {
-        return Hinted::new(format!("it has more than {limit},{}", place(error)), "split the file");
+        return HintedError::new(format!("it has more than {limit},{}", place(error)), "split the file");
     }
     // The parser often notices a mistake only in the next line.
     let number = error.location().map_or(0, |at| at.line() as usize);
@@ -284,7 +284,7 @@ fn mistake(text: &str, error: &Error) -> Hinted {
         }
         _ => "check the quotes, brackets and indentation on and before this line",
     };
-    Hinted::new(format!("invalid YAML{}", place(error)), hint)
+    HintedError::new(format!("invalid YAML{}", place(error)), hint)
 }
 
 #[cfg(test)]
@@ -293,7 +293,7 @@ mod tests {
 
     use super::*;
 
-    const DIALECTS: [Dialect; 3] = [Dialect::Manifest, Dialect::Kubeconfig, Dialect::Ansible];
+    const DIALECTS: [YamlDialect; 3] = [YamlDialect::Manifest, YamlDialect::Kubeconfig, YamlDialect::Ansible];
 
     #[test]
     fn a_number_that_is_too_large_is_a_text() {
@@ -301,8 +301,8 @@ mod tests {
         let expected = json!({
             "a": "12e4567", "9e999": ["-1e400", 1000.0, "12e4567"], "b": "x 12e4567\n", "c": "5E888", "d": "5E888",
         });
-        assert_eq!(documents(text, Dialect::Manifest).unwrap(), [expected]);
-        assert!(documents("a: .inf", Dialect::Manifest).is_err());
+        assert_eq!(documents(text, YamlDialect::Manifest).unwrap(), [expected]);
+        assert!(documents("a: .inf", YamlDialect::Manifest).is_err());
     }
 
     #[test]
@@ -321,7 +321,7 @@ mod tests {
             "123456789012345678901",
             "08"
         ]);
-        assert_eq!(documents(text, Dialect::Ansible).unwrap(), [expected]);
+        assert_eq!(documents(text, YamlDialect::Ansible).unwrap(), [expected]);
     }
 
     #[test]
@@ -362,7 +362,7 @@ mod tests {
             (format!("a0: &a0 x\n{repeats}"), "2000000 values repeated by aliases"),
             ("- ''#\n".repeat(1 << 20), "43 deviations from standard YAML"),
         ] {
-            let message = documents(&text, Dialect::Manifest).unwrap_err().message;
+            let message = documents(&text, YamlDialect::Manifest).unwrap_err().message;
             assert!(message.starts_with(&format!("it has more than {limit}")), "{message}");
         }
     }

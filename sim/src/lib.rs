@@ -46,11 +46,11 @@ pub mod random;
 pub mod world;
 
 pub use cluster::{Cluster, runtime, runtime_without_io};
-pub use observer::{Availability, Breach, Observer, ObserverBaseline, Shortage};
+pub use observer::{AvailabilityObserver, LawBreach, LawObserver, ObserverBaseline, Shortage};
 pub use shape::{
-    Answer, Budget, Components, Distribution, EtcdHosts, EtcdLayout, EtcdPlace, HelmRelease, Join, Leave,
-    PackageManager, PodCount, Pool, Provider, Shape, ShapeError, Spread, System, VirtualAddress, Workload,
-    WorkloadKind,
+    Answer, Budget, ComponentLayout, Distribution, EtcdHosts, EtcdLayout, EtcdPlace, HelmRelease, Join,
+    Leave, OperatingSystem, PackageManager, PodCount, Pool, Provider, Shape, ShapeError, Spread,
+    VirtualAddress, Workload, WorkloadKind,
 };
 pub use world::Fault;
 pub use world::layout::is_simulated_address;

@@ -42,8 +42,8 @@ fn whole_number<N: FromStr>(text: &str) -> Result<N, &'static str> {
 #[command(next_help_heading = "Global options")]
 pub(crate) struct GlobalArgs {
     /// When to use color; auto enables it on a terminal unless NO_COLOR is set.
-    #[arg(long, global = true, value_enum, default_value_t = Color::Auto, value_name = "WHEN")]
-    pub(crate) color: Color,
+    #[arg(long, global = true, value_enum, default_value_t = ColorMode::Auto, value_name = "WHEN")]
+    pub(crate) color: ColorMode,
     /// Print one line per event; the default when stdout is not a terminal.
     #[arg(long, global = true)]
     pub(crate) plain: bool,
@@ -110,7 +110,7 @@ impl GlobalArgs {
 
 /// When to color the output. The members have no comments, because clap would print them.
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
-pub(crate) enum Color {
+pub(crate) enum ColorMode {
     #[default]
     Auto,
     Always,

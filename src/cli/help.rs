@@ -28,13 +28,13 @@ const GROUPS: [(&str, &str); 7] = [
 ];
 
 /// The entries of `help.toml` by their commands, such as `kup runs prune`.
-static ENTRIES: LazyLock<BTreeMap<String, Entry>> =
+static ENTRIES: LazyLock<BTreeMap<String, HelpEntry>> =
     LazyLock::new(|| toml::from_str(include_str!("help.toml")).expect("a test reads it"));
 
 /// What the help of a command has besides its options. `help.toml` describes the fields.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Entry {
+struct HelpEntry {
     examples: Vec<(String, String)>,
     usual: Option<Vec<String>>,
 }
@@ -120,7 +120,7 @@ fn with_help(mut command: Command, parent: &str, is_short: bool) -> Command {
 }
 
 /// Adapts an option to `-h`, which has only the usual ones, each with the first part of its description.
-fn shortened(mut arg: Arg, entry: &Entry) -> Arg {
+fn shortened(mut arg: Arg, entry: &HelpEntry) -> Arg {
     if arg.is_positional() && arg.get_id() == "target" {
         return arg.hide(true);
     }

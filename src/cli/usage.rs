@@ -1,7 +1,7 @@
 //! The hints for a command line that clap refuses.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use dsl::written::Desired;
+use dsl::written::WantedVersion;
 use operations::library::shipped;
 use operations::playbook::compile;
 use operations::shell_word;
@@ -52,7 +52,7 @@ pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<Strin
         error.remove(ContextKind::Suggested);
         error.remove(ContextKind::SuggestedArg);
         Some(hint)
-    } else if let Some(version) = words.iter().find(|word| Desired::read(word).is_ok())
+    } else if let Some(version) = words.iter().find(|word| WantedVersion::read(word).is_ok())
         && (word.ends_with(".kup") || word.starts_with("std/"))
     {
         let command = planning_command(words)?.replace("upgrade", "run");

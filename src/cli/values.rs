@@ -4,10 +4,10 @@
 use std::path::Path;
 
 use dsl::program::TARGET;
-use operations::options::connection::AccessFlags;
+use operations::options::connection::ConnectionOptions;
 use operations::options::run::is_same_extension;
 use operations::options::sets;
-use operations::plan::values_connection::{self, Receiver};
+use operations::plan::values_connection::{self, ReceivingPlaybook};
 use operations::upgrade::parameter;
 use operations::{Error, Result, one_line};
 
@@ -45,7 +45,7 @@ pub(crate) fn apply(cli: &Cli, global: &mut GlobalArgs, command: &mut Command) -
             Err(Error::usage("`--values` has no effect on this command").hint("remove the option"))
         }
         _ => {
-            let (connection, _) = values_connection::read(&cli.context, &file, &Receiver::StoredRun)?;
+            let (connection, _) = values_connection::read(&cli.context, &file, &ReceivingPlaybook::StoredRun)?;
             global.named = connection.named(&file);
             fill(global, connection);
             Ok(())
@@ -74,7 +74,12 @@ fn fill_version(command: &mut Command) -> Result<()> {
 }
 
 /// Selects the cluster of a new run. Returns the file's connection, which is empty for a simulation.
-fn for_new_run(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunArgs) -> Result<AccessFlags> {
+fn for_new_run(
+    cli: &Cli,
+    file: &Path,
+    global: &mut GlobalArgs,
+    args: &mut RunArgs,
+) -> Result<ConnectionOptions> {
     // The file belongs to the new run, and does not select a stored one.
     global.values = None;
     let mut options = args.options();
@@ -83,13 +88,13 @@ fn for_new_run(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunAr
     }
 
     let (connection, warnings) =
-        values_connection::read(&cli.context, file, &Receiver::NewRun(Box::new(options)))?;
+        values_connection::read(&cli.context, file, &ReceivingPlaybook::NewRun(Box::new(options)))?;
     global.named = connection.named(file);
     let mut with = connection.with.clone();
     with.retain(|extension| !args.with.iter().any(|other| is_same_extension(extension, other)));
     args.with.splice(..0, with);
     if args.sim.is_some() {
-        return Ok(AccessFlags::default());
+        return Ok(ConnectionOptions::default());
     }
     for warning in warnings {
         cli.console.warn_always(&one_line(&warning));
@@ -100,7 +105,7 @@ fn for_new_run(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunAr
 
 /// Selects the cluster of a new run, and the way to its nodes.
 fn with_nodes(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunArgs) -> Result<()> {
-    let AccessFlags { kubeconfig, context, ssh, hosts, .. } = for_new_run(cli, file, global, args)?;
+    let ConnectionOptions { kubeconfig, context, ssh, hosts, .. } = for_new_run(cli, file, global, args)?;
 
     // `--no-cluster` takes its nodes from only one of the two options.
     if args.no_cluster {
@@ -125,7 +130,7 @@ fn with_nodes(cli: &Cli, file: &Path, global: &mut GlobalArgs, args: &mut RunArg
     Ok(())
 }
 
-fn fill(global: &mut GlobalArgs, connection: AccessFlags) {
+fn fill(global: &mut GlobalArgs, connection: ConnectionOptions) {
     global.kubeconfig = global.kubeconfig.take().or(connection.kubeconfig);
     global.context = global.context.take().or(connection.context);
     global.journal = global.journal.take().or(connection.journal);

@@ -13,7 +13,7 @@ use stdlib::tables::Tables;
 
 use super::update::{confirm, finish, review};
 use crate::report::typed_line;
-use crate::style::Style;
+use crate::style::OutputStyle;
 use crate::terminal::Console;
 
 /// Adds a package. Without `name`, it gets the last part of its address.
@@ -82,8 +82,8 @@ pub(crate) fn list_tables(console: Console) -> Result<Exit> {
     let tables = tables::read(&project)?;
     for table in tables.all() {
         console.result(&match console.style {
-            Style::Json => typed_line("table", &TableLine::from(&table)),
-            Style::Human | Style::Plain => {
+            OutputStyle::Json => typed_line("table", &TableLine::from(&table)),
+            OutputStyle::Human | OutputStyle::Plain => {
                 one_line(&format!("{:22} {}  from {}", table.name, table.known_until, table.origin))
             }
         });

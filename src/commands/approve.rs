@@ -4,12 +4,12 @@
 use engine::plan::Gate;
 use engine::scheduler::Input;
 use operations::identity::{timestamp, whoami};
-use operations::record::control_socket::Request;
+use operations::record::control_socket::ControlRequest;
 use operations::record::run_record::RunRecord;
-use operations::record::superseded::{Direction, LaterRuns};
-use operations::run::approval::{Codes, answer};
+use operations::record::superseded::{LaterRuns, RunDirection};
+use operations::run::approval::{ApprovalCodes, answer};
 use operations::run::decision::reason;
-use operations::run::launch::{self, Claim};
+use operations::run::launch::{self, LockClaim};
 use operations::{Error, Exit, Result, one_line};
 
 use super::resume;
@@ -32,7 +32,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     if saved.state().open_approvals.is_empty() {
         return Err(saved.refusal("is not waiting for approval"));
     }
-    LaterRuns::of(&cli.context, &saved).must_allow(Direction::Forward(&[]))?;
+    LaterRuns::of(&cli.context, &saved).must_allow(RunDirection::Forward(&[]))?;
 
     resume::check_values(cli, &saved, "approve", &[])?;
     print_approvals(cli.console, &saved);
@@ -44,14 +44,19 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
         let mut requests = Vec::new();
         for gate in approvals {
             let gate = saved.plan().gate_key(gate).to_string();
-            requests.push(Request::Approve { gate, by: whoami(), when: timestamp(), why: why.clone() });
+            requests.push(ControlRequest::Approve {
+                gate,
+                by: whoami(),
+                when: timestamp(),
+                why: why.clone(),
+            });
         }
         return hand_over(cli, &saved, &requests, "approved");
     }
 
     let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
     inputs.push(Input::StartRun { by: whoami(), why: String::new() });
-    launch::resume(&cli.context, cli, saved, inputs, Claim::Own)
+    launch::resume(&cli.context, cli, saved, inputs, LockClaim::Own)
 }
 
 /// Returns the open approvals that the user may give: with a code, with the name of the run, or after a question.
@@ -60,7 +65,7 @@ fn authorized(console: Console, args: &ApproveArgs, saved: &RunRecord) -> Result
     let mut approvals = saved.state().open_approvals.clone();
     let approve = saved.command("approve");
 
-    match (args.code.as_deref(), Codes::read(&saved.folder)?) {
+    match (args.code.as_deref(), ApprovalCodes::read(&saved.folder)?) {
         (Some(code), Some(codes)) => {
             approvals.retain(|gate| codes.fits(saved.plan().gate_key(*gate), code));
             if approvals.is_empty() {

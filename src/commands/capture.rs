@@ -1,6 +1,6 @@
 //! `kup capture`: writes a copy of a cluster as a shape file, which `--sim` simulates.
 
-use operations::rehearsal::capture::{Copied, hide_names};
+use operations::rehearsal::capture::{ClusterCopy, hide_names};
 use operations::rehearsal::cluster_copy::{copy_cluster, no_kubeconfig, shape_file};
 use operations::{Exit, Result, printable};
 
@@ -19,7 +19,7 @@ pub(crate) fn capture(cli: &Cli, sim: Option<&str>, anonymous: bool) -> Result<E
 }
 
 /// Prints how the copy differs from the cluster.
-pub(super) fn print_differences(cli: &Cli, copied: &Copied) {
+pub(super) fn print_differences(cli: &Cli, copied: &ClusterCopy) {
     for difference in copied.differences.sentences() {
         cli.console.note(&printable(&difference));
     }

@@ -17,7 +17,7 @@ use crate::cli::args::CheckArgs;
 use crate::cli::stdin::{is_stdin, stdin};
 use crate::report::diagnostics::{draw, errors, explanation, first_code};
 use crate::report::{annotations, diagnostics_line};
-use crate::style::{GREEN, RESET, Style};
+use crate::style::{GREEN, OutputStyle, RESET};
 use crate::terminal::Console;
 
 /// Checks playbooks and modules.
@@ -50,8 +50,8 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
 
         // Print the lines for programs, and the changes of `--fix`.
         match console.style {
-            Style::Json => console.result(&diagnostics_line(&name, &sources, &diagnostics, &changes)),
-            Style::Human | Style::Plain => {
+            OutputStyle::Json => console.result(&diagnostics_line(&name, &sources, &diagnostics, &changes)),
+            OutputStyle::Human | OutputStyle::Plain => {
                 for change in &changes {
                     console.result(&describe(change));
                 }
@@ -66,7 +66,7 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
         let errors = errors(&diagnostics);
         let warnings = diagnostics.len() - errors;
         is_wrong |= errors > 0 || (args.deny.is_some() && warnings > 0);
-        if console.style == Style::Json {
+        if console.style == OutputStyle::Json {
             continue;
         }
 

@@ -6,16 +6,16 @@ use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::source::Sources;
 use dsl::span::Span;
 use dsl::value::Minor;
-use dsl::written::Desired;
+use dsl::written::WantedVersion;
 use operations::playbook::compile;
 use operations::playbook::position::place;
 use operations::wording::count;
 use operations::{Error, Exit, Result, one_line};
-use stdlib::preflight::check_apis::{self, Manifest, RENDER};
+use stdlib::preflight::check_apis::{self, ManifestResult, RENDER};
 
 use crate::cli::stdin::is_stdin;
 use crate::report::diagnostics_line;
-use crate::style::{GREEN, RESET, Style};
+use crate::style::{GREEN, OutputStyle, RESET};
 use crate::terminal::Console;
 
 /// Checks files and folders for the release `to`, or for all releases that kup knows.
@@ -63,18 +63,18 @@ pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) 
 
 /// Reads a minor release, or a version of it.
 fn release(text: &str) -> Result<Minor> {
-    Desired::read(text).map(|release| release.minor()).map_err(|_| {
+    WantedVersion::read(text).map(|release| release.minor()).map_err(|_| {
         Error::usage(format!("`{text}` is not a Kubernetes version")).hint("use the form `--to v1.36`")
     })
 }
 
 /// Checks a file and prints its findings. They never quote the file, because it can have a Secret.
-fn check_file(console: Console, path: &Path, to: Minor) -> Manifest {
+fn check_file(console: Console, path: &Path, to: Minor) -> ManifestResult {
     let (manifest, text) = match check_apis::read(path) {
-        Ok(text) => (Manifest::of(&text, to), text),
+        Ok(text) => (ManifestResult::of(&text, to), text),
         Err(error) => {
             let unknown = vec![(0, format!("not checked: {error}"))];
-            (Manifest { unknown, ..Manifest::default() }, String::new())
+            (ManifestResult { unknown, ..ManifestResult::default() }, String::new())
         }
     };
 
@@ -100,7 +100,7 @@ fn check_file(console: Console, path: &Path, to: Minor) -> Manifest {
         });
     }
 
-    if console.style == Style::Json {
+    if console.style == OutputStyle::Json {
         console.result(&diagnostics_line(&name, &sources, &diagnostics, &[]));
     }
     manifest

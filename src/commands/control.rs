@@ -5,16 +5,16 @@
 use dsl::wording::and_more;
 use engine::law;
 use engine::plan::StepId;
-use engine::scheduler::{Input, Mode};
+use engine::scheduler::{Input, RunMode};
 use engine::stop::StopCause;
 use operations::identity::whoami;
-use operations::record::control_socket::{PAUSED, Request, send};
+use operations::record::control_socket::{ControlRequest, PAUSED, send};
 use operations::record::remote_runs;
-use operations::record::run_location::Place;
+use operations::record::run_location::RunLocation;
 use operations::record::run_record::RunRecord;
 use operations::record::state::waits_for_a_person;
 use operations::run::decision::{is_idle, must_be_open, open_step, reason};
-use operations::run::launch::{self, Claim};
+use operations::run::launch::{self, LockClaim};
 use operations::run::{cluster_notes, released_pods};
 use operations::shell_word;
 use operations::{Error, Exit, Result, one_line};
@@ -45,17 +45,17 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
     }
 
     // A process that stays answers this itself, because the pause also replaces the decisions that it has just received.
-    if matches!(saved.place, Place::Elsewhere(_)) && waits_for_a_person(&saved) {
+    if matches!(saved.place, RunLocation::Elsewhere(_)) && waits_for_a_person(&saved) {
         return Err(Error::usage(PAUSED).see_status(saved.id()));
     }
     let only_ends_process =
         saved.state().stops.pause.as_ref().is_some_and(|pause| !pause.cause.needs_a_person());
-    if saved.state().mode == Mode::Stopping && !only_ends_process {
+    if saved.state().mode == RunMode::Stopping && !only_ends_process {
         return Err(saved.refusal("is already stopping: running steps will finish"));
     }
 
     let text = "pause requested: running steps will finish, and no new ones will start";
-    hand_over(cli, &saved, &[Request::Pause { by, why, cause }], text)
+    hand_over(cli, &saved, &[ControlRequest::Pause { by, why, cause }], text)
 }
 
 /// Ends a run permanently.
@@ -93,7 +93,7 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
 
     if saved.has_other_process() {
         let text = "abort requested: running steps will finish, and no new ones will start";
-        return hand_over(cli, &saved, &[Request::Abort { by, why }], text);
+        return hand_over(cli, &saved, &[ControlRequest::Abort { by, why }], text);
     }
 
     saved.append(Input::Abort { by, why }, too_late)?;
@@ -140,7 +140,7 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
 
     console.say(&saved.cluster_line());
     if saved.has_other_process() {
-        send(&saved, &[Request::Skip { step: key.clone(), by, why }])?;
+        send(&saved, &[ControlRequest::Skip { step: key.clone(), by, why }])?;
     } else {
         saved.append(Input::Skip { step: id, by, why }, "the step has already finished or been skipped")?;
         if is_undo {
@@ -203,14 +203,14 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
     resume::check_values(cli, &saved, &format!("retry {}", operations::shell_word(&key)), &[])?;
     report_changed_playbook(cli, &saved);
     if saved.has_other_process() {
-        return hand_over(cli, &saved, &[Request::Retry { step: key, by, why }], &text);
+        return hand_over(cli, &saved, &[ControlRequest::Retry { step: key, by, why }], &text);
     }
     let inputs = vec![Input::Retry { step: id, by, why }];
-    launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)
+    launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, LockClaim::Own)
 }
 
 /// Sends requests to the process that works on a run, and then prints a text.
-pub(super) fn hand_over(cli: &Cli, run: &RunRecord, requests: &[Request], text: &str) -> Result<Exit> {
+pub(super) fn hand_over(cli: &Cli, run: &RunRecord, requests: &[ControlRequest], text: &str) -> Result<Exit> {
     cli.console.say(&run.cluster_line());
     send(run, requests)?;
     cli.console.say(text);

@@ -5,7 +5,7 @@ use runtime::download::Download;
 
 use crate::report::downloads::Downloads;
 use crate::report::typed_line;
-use crate::style::Style;
+use crate::style::OutputStyle;
 use crate::terminal::Console;
 
 /// Prints the list.
@@ -15,7 +15,7 @@ pub(super) fn print(console: Console, found: Vec<Download>) -> Exit {
         console.warn_always(&format!("the list is incomplete: {}", one_line(text)));
     }
 
-    if console.style == Style::Json {
+    if console.style == OutputStyle::Json {
         console.result(&typed_line("downloads", &list));
     } else {
         console.result(&list.text());

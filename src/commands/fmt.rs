@@ -16,7 +16,7 @@ use operations::{Error, Exit, Result, printable};
 use crate::cli::stdin::{is_stdin, stdin};
 use crate::report::diagnostics::draw;
 use crate::report::{diagnostics_line, formatted_line};
-use crate::style::{GREEN, RED, RESET, Style};
+use crate::style::{GREEN, OutputStyle, RED, RESET};
 use crate::terminal::Console;
 
 /// Formats files and all `.kup` files in folders. With `check`, only reports the files that would change.
@@ -56,18 +56,18 @@ fn one(console: Console, path: &Path, check: bool) -> Result<bool> {
     }
 
     match console.style {
-        Style::Json => console.result(&formatted_line(&name, changes)),
-        Style::Human | Style::Plain if changes && check => {
+        OutputStyle::Json => console.result(&formatted_line(&name, changes)),
+        OutputStyle::Human | OutputStyle::Plain if changes && check => {
             console.result(&format!("{name}: is not formatted"));
             match diff(&text, &new).as_str() {
                 "" => console.result("only the line endings differ: `kup fmt` uses LF"),
                 changes => console.result(printable(changes).trim_end()),
             }
         }
-        Style::Human | Style::Plain if changes && !console.quiet => {
+        OutputStyle::Human | OutputStyle::Plain if changes && !console.quiet => {
             console.result(&format!("{name}: {GREEN}formatted{RESET}"));
         }
-        Style::Human | Style::Plain => {}
+        OutputStyle::Human | OutputStyle::Plain => {}
     }
     Ok(!(changes && check))
 }
@@ -82,8 +82,10 @@ fn overwrite(path: &Path, text: &str) -> Result<()> {
 
 fn refuse(console: Console, name: &str, refused: &SyntaxErrors) {
     match console.style {
-        Style::Json => console.result(&diagnostics_line(name, &refused.sources, &refused.diagnostics, &[])),
-        Style::Human | Style::Plain => {
+        OutputStyle::Json => {
+            console.result(&diagnostics_line(name, &refused.sources, &refused.diagnostics, &[]))
+        }
+        OutputStyle::Human | OutputStyle::Plain => {
             console.alarm(&draw(&refused.sources, &refused.diagnostics));
             let errors = count(refused.diagnostics.len(), "error");
             console.alarm(&format!("\n{name}: {RED}not formatted{RESET}: {errors}"));

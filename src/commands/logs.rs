@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use dsl::value::LOCAL;
-use operations::record::run_location::Place;
+use operations::record::run_location::RunLocation;
 use operations::record::run_record::RunRecord;
 use operations::{Error, Exit, Result, one_line};
-use runtime::logs::{DIRECTORY, Entry, EntryKind, Reader};
+use runtime::logs::{DIRECTORY, EntryKind, LogEntry, LogReader};
 
 use super::run_and_node::{run_and_node, unknown_node};
 use crate::cli::Cli;
 use crate::report::logs::LogText;
 use crate::report::{state_text, typed_line};
-use crate::style::Style;
+use crate::style::OutputStyle;
 use crate::terminal::{console, pager};
 
 /// The time between two looks at the log.
@@ -28,7 +28,7 @@ pub(crate) fn logs(cli: &Cli, words: &[String], follow: bool) -> Result<Exit> {
     {
         return Err(unknown_node(&saved, node));
     }
-    if follow && matches!(saved.place, Place::Elsewhere(_)) {
+    if follow && matches!(saved.place, RunLocation::Elsewhere(_)) {
         return Err(Error::usage("`kup logs -f` does not work with `--journal`")
             .hint("omit `--journal` on the machine that executes the run"));
     }
@@ -42,11 +42,11 @@ pub(crate) fn logs(cli: &Cli, words: &[String], follow: bool) -> Result<Exit> {
              `kubectl exec` for a Job",
         ));
     }
-    if console.style != Style::Json {
+    if console.style != OutputStyle::Json {
         console.say(&one_line(&format!("run {}, {}", saved.id(), saved.cluster_line())));
     }
 
-    let mut reader = Reader::new(folder.path());
+    let mut reader = LogReader::new(folder.path());
     let mut text = LogText::new(saved.plan());
     let mut is_empty = true;
     loop {
@@ -57,7 +57,7 @@ pub(crate) fn logs(cli: &Cli, words: &[String], follow: bool) -> Result<Exit> {
 
         let mut lines = Vec::new();
         for entry in entries.iter().filter(|entry| node.is_none_or(|node| is_about(entry, node))) {
-            lines.push(if console.style == Style::Json {
+            lines.push(if console.style == OutputStyle::Json {
                 typed_line("log", entry)
             } else {
                 text.next(entry)
@@ -93,11 +93,11 @@ pub(crate) fn logs(cli: &Cli, words: &[String], follow: bool) -> Result<Exit> {
 }
 
 fn is_in_secrets(saved: &RunRecord) -> bool {
-    !matches!(saved.place, Place::Here)
+    !matches!(saved.place, RunLocation::Here)
 }
 
 /// Returns whether a command ran on a node or for it. Gaps and pauses concern every node.
-fn is_about(entry: &Entry, node: &str) -> bool {
+fn is_about(entry: &LogEntry, node: &str) -> bool {
     matches!(entry.kind, EntryKind::Gap | EntryKind::Run)
         || [&entry.node, &entry.host].iter().any(|name| name.as_deref() == Some(node))
 }

@@ -12,11 +12,11 @@ use crate::cli::args::{ApproveArgs, Command, ResumeArgs};
 /// The word that a command has in the place of its run.
 pub(super) struct RunArgument {
     word: String,
-    intent: Intent,
+    intent: UserIntent,
 }
 
 /// What the user wants to do, if the word is a node.
-enum Intent {
+enum UserIntent {
     /// `kup rollback NODE`, with the options that the corrected command keeps.
     RollBack { options: String },
     /// `kup resume NODE`.
@@ -35,22 +35,23 @@ impl RunArgument {
         let reason =
             |why: Option<&String>| why.map_or(String::new(), |why| format!(" --why {}", shell_word(why)));
         let as_step = |step: &String, verb, options| {
-            Some(RunArgument { word: step.clone(), intent: Intent::FailedStep { verb, options } })
+            Some(RunArgument { word: step.clone(), intent: UserIntent::FailedStep { verb, options } })
         };
         let (run, intent) = match command {
             Command::Retry { step, run: None, why } => {
                 return as_step(step, "retry", reason(why.as_ref()));
             }
             Command::Skip { step, run: None, why } => return as_step(step, "skip", reason(Some(why))),
-            Command::Rollback { run, node: None, step: None, why, yes, .. } => {
-                (run, Intent::RollBack { options: reason(why.as_ref()) + if *yes { " --yes" } else { "" } })
-            }
-            Command::Resume(ResumeArgs { run, .. }) => (run, Intent::Resume),
+            Command::Rollback { run, node: None, step: None, why, yes, .. } => (
+                run,
+                UserIntent::RollBack { options: reason(why.as_ref()) + if *yes { " --yes" } else { "" } },
+            ),
+            Command::Resume(ResumeArgs { run, .. }) => (run, UserIntent::Resume),
             Command::Retry { step, run, why } => {
-                (run, Intent::Step { verb: "retry", step: step.clone(), options: reason(why.as_ref()) })
+                (run, UserIntent::Step { verb: "retry", step: step.clone(), options: reason(why.as_ref()) })
             }
             Command::Skip { step, run, why } => {
-                (run, Intent::Step { verb: "skip", step: step.clone(), options: reason(Some(why)) })
+                (run, UserIntent::Step { verb: "skip", step: step.clone(), options: reason(Some(why)) })
             }
             Command::Rollback { run, .. }
             | Command::Approve(ApproveArgs { run, .. })
@@ -60,7 +61,7 @@ impl RunArgument {
             | Command::Status { run }
             | Command::Report { run }
             | Command::Watch { run, .. }
-            | Command::Show { run } => (run, Intent::Other),
+            | Command::Show { run } => (run, UserIntent::Other),
             _ => return None,
         };
         Some(RunArgument { word: run.clone()?, intent })
@@ -76,7 +77,7 @@ impl RunArgument {
         let saved = RunRecord::open(cx, None).ok()?;
         find_node(&saved, node).ok()?;
 
-        let expected = if matches!(self.intent, Intent::FailedStep { .. }) { "step" } else { "run" };
+        let expected = if matches!(self.intent, UserIntent::FailedStep { .. }) { "step" } else { "run" };
         let mut explained =
             Error::usage(format!("`{}` is a node, but this command expects a {expected}", one_line(node)));
         explained.hints = self.hints(cx, &saved);
@@ -89,7 +90,7 @@ impl RunArgument {
         let mut hints = vec![format!("omit `{node}` to apply the command to all of run {}", saved.id())];
 
         match &self.intent {
-            Intent::RollBack { options } => {
+            UserIntent::RollBack { options } => {
                 let earlier = saved.hidden_run(cx, Some(node));
                 let saved = earlier.as_ref().unwrap_or(saved);
                 if !is_rolled_back(saved, node)
@@ -104,18 +105,18 @@ impl RunArgument {
                 let command = verb_for_person(cx, saved, "rollback");
                 return vec![format!("to roll back only {node}: `{command} --node {quoted}{options}`")];
             }
-            Intent::Resume if can_continue_without(saved, node) => {
+            UserIntent::Resume if can_continue_without(saved, node) => {
                 let command = verb_for_person(cx, saved, "resume");
                 hints.push(format!("to continue without {node}: `{command} --without {quoted}`"));
             }
-            Intent::Step { verb, step, options } => {
+            UserIntent::Step { verb, step, options } => {
                 let key = format!("{node}/{step}");
                 if saved.plan().steps.iter().any(|step| step.key.ends_with(&format!("/{key}"))) {
                     let command = verb_for_person(cx, saved, &format!("{verb} {}", shell_word(&key)));
                     return vec![format!("include the node in the step key: `{command}{options}`")];
                 }
             }
-            Intent::FailedStep { verb, options } => {
+            UserIntent::FailedStep { verb, options } => {
                 hints.clear();
                 for (id, _) in saved.unsolved_failures() {
                     let step = saved.plan().step(id);
@@ -126,7 +127,7 @@ impl RunArgument {
                     }
                 }
             }
-            Intent::Resume | Intent::Other => {}
+            UserIntent::Resume | UserIntent::Other => {}
         }
 
         if has_node(saved.plan(), node) {

@@ -6,7 +6,7 @@ pub(crate) mod hosts_file;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use operations::environment::{Api, Environment};
+use operations::environment::{ApiNeed, Environment};
 use operations::files::atomic_write;
 use operations::options::sim::EXAMPLE_TARGET;
 use operations::{Error, Exit, Result, printable, shell_word};
@@ -193,7 +193,7 @@ fn read_cluster(cli: &Cli, args: &NewArgs) -> Result<Option<ClusterListing>> {
 
 /// Lists the nodes of the cluster. Returns `None` if there is no kubeconfig, and the cluster is not needed.
 pub(super) fn list_nodes(cli: &Cli, is_needed: bool) -> Result<Option<ClusterListing>> {
-    let api = if is_needed { Api::Required } else { Api::IfConfigured };
+    let api = if is_needed { ApiNeed::Required } else { ApiNeed::IfConfigured };
     let environment = Environment::Real { hosts: None, api, passwords: Vec::new() };
     environment.block_on(async {
         let Some(kube) = environment.connect(&cli.context).await?.kube else { return Ok(None) };

@@ -8,13 +8,13 @@ use operations::plan::accept;
 use operations::plan::issue::PlanIssue;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
-use operations::record::run_location::Place;
+use operations::record::run_location::RunLocation;
 use operations::record::run_record::RunRecord;
 use operations::record::state::{final_exit, waits_for_a_person};
-use operations::record::superseded::{Direction, LaterRuns};
-use operations::run::decision::Changes;
+use operations::record::superseded::{LaterRuns, RunDirection};
+use operations::run::decision::ResumeChanges;
 use operations::run::key::RunKey;
-use operations::run::launch::{self, Claim};
+use operations::run::launch::{self, LockClaim};
 use operations::run::open_run::{self, abort_command, cost_of_starting_over};
 use operations::run::stay_paused;
 use operations::wording::{count, first_of};
@@ -24,7 +24,7 @@ use stdlib::finding::VERSION_SKEW;
 use super::resume::{confirm, print_changes};
 use super::run::NewRun;
 use crate::cli::Cli;
-use crate::run::findings::{Entered, Printer};
+use crate::run::findings::{EnteredCommand, ReviewPrinter};
 use crate::run::next_steps::{print_exceptions, print_next_commands, print_with_nodes};
 
 /// Returns the run that a command without a key continues, and what it changes there. If it needs a new run instead, warns of
@@ -33,7 +33,7 @@ pub(super) fn choose(
     cli: &Cli,
     request: &mut RunRequest,
     plan: Option<&str>,
-) -> Result<Option<(RunRecord, Changes)>> {
+) -> Result<Option<(RunRecord, ResumeChanges)>> {
     let mut newest = None;
     for saved in open_run::find(&cli.context, &request.args) {
         match compare(cli, &saved, request, plan) {
@@ -67,18 +67,19 @@ fn compare(
     saved: &RunRecord,
     request: &RunRequest,
     plan: Option<&str>,
-) -> Result<Changes, String> {
+) -> Result<ResumeChanges, String> {
     let changes = open_run::compare(saved, request)?;
     let state = saved.state();
     let why = if plan.is_some_and(|wanted| !saved.stored.digest.starts_with(wanted)) {
         "it has a different plan"
-    } else if saved.has_other_process() || !matches!(saved.place, Place::Here) {
+    } else if saved.has_other_process() || !matches!(saved.place, RunLocation::Here) {
         "it has a key"
     } else if state.has_open_rollback() {
         "its rollback has not finished"
     } else if !request.args.fault.is_empty() || !request.args.answer.is_empty() {
         "`--fault` and `--answer` apply only to a new run"
-    } else if LaterRuns::of(&cli.context, saved).must_allow(Direction::Forward(&changes.without)).is_err() {
+    } else if LaterRuns::of(&cli.context, saved).must_allow(RunDirection::Forward(&changes.without)).is_err()
+    {
         "a later run has superseded it"
     } else if cost_of_starting_over(saved).is_none() {
         "its results may be outdated, and it has not drained or restarted anything"
@@ -121,7 +122,7 @@ pub(super) fn continue_run(
     request: &RunRequest,
     key: Option<&RunKey>,
     mut saved: RunRecord,
-    mut changes: Changes,
+    mut changes: ResumeChanges,
 ) -> Result<Exit> {
     let console = cli.console;
     let run = saved.id().to_string();
@@ -176,8 +177,10 @@ pub(super) fn continue_run(
     let (saved, start, claim) = match key {
         Some(key) => (saved, Input::Continue { by: whoami() }, key.claim()),
         // A killed process has not finished its abort.
-        None if saved.state().stops.abort.is_some() => (saved, Input::Continue { by: whoami() }, Claim::Own),
-        None => (saved.with_repaired_files(), Input::StartRun { by: whoami(), why }, Claim::Own),
+        None if saved.state().stops.abort.is_some() => {
+            (saved, Input::Continue { by: whoami() }, LockClaim::Own)
+        }
+        None => (saved.with_repaired_files(), Input::StartRun { by: whoami(), why }, LockClaim::Own),
     };
     let inputs = accepted.into_iter().map(Input::Accept).chain([start]).collect();
     let only = saved.stored.inventory.only.join(",");
@@ -218,7 +221,7 @@ fn report_end(cli: &Cli, saved: &RunRecord, exit: Exit) -> Result<Exit> {
     Ok(exit)
 }
 
-fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
+fn print_pause(cli: &Cli, saved: &RunRecord, changes: &ResumeChanges) {
     let why = one_line(saved.summary().pause().unwrap_or("requested by a user"));
     cli.console.alarm(&format!("run {} is paused: {why}", saved.id()));
     if !changes.is_empty() {
@@ -228,7 +231,7 @@ fn print_pause(cli: &Cli, saved: &RunRecord, changes: &Changes) {
 }
 
 /// Shows what a repeated command would do: its changes, and the rest of the stored plan.
-pub(super) fn preview(cli: &Cli, saved: &RunRecord, changes: &Changes) -> Result<()> {
+pub(super) fn preview(cli: &Cli, saved: &RunRecord, changes: &ResumeChanges) -> Result<()> {
     let console = cli.console;
     let is_paused = saved.state().stops.is_paused_on_request();
     let mut scheduler = saved.scheduler().clone();
@@ -293,8 +296,8 @@ pub(super) fn is_blocked(review: &PlanReview) -> bool {
 
 /// Ends a preview with the verdict on the remaining work.
 pub(super) fn conclude_preview(
-    findings: &Printer<'_>,
-    entered: &Entered,
+    findings: &ReviewPrinter<'_>,
+    entered: &EnteredCommand,
     args: &RunOptions,
     saved: &RunRecord,
 ) -> Exit {

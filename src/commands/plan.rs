@@ -13,11 +13,11 @@ use super::upgrade::version;
 use super::{downloads, open_run};
 use crate::cli::Cli;
 use crate::cli::args::PlanForm;
-use crate::report::plan::summary::Depth;
+use crate::report::plan::summary::PlanDepth;
 use crate::report::plan::{diffs, nothing};
 use crate::report::plan_line;
-use crate::run::findings::{Entered, Printer, shows_summary};
-use crate::style::{DIM, RESET, Style};
+use crate::run::findings::{EnteredCommand, ReviewPrinter, shows_summary};
+use crate::style::{DIM, OutputStyle, RESET};
 use crate::terminal::questions;
 
 /// Makes and prints the plan. If the playbook is not trusted, the plan must not run its commands.
@@ -32,7 +32,7 @@ pub(crate) fn plan(
     let mut request = version::request(cli, args, None, &mut connector)?;
     let open = open_run::choose(cli, &mut request, None)?;
     let shows_open_run =
-        console.style != Style::Json && !form.markdown && !form.diff && !form.graph && !form.downloads;
+        console.style != OutputStyle::Json && !form.markdown && !form.diff && !form.graph && !form.downloads;
     if let Some((saved, changes)) = &open {
         if shows_open_run {
             open_run::preview(cli, saved, changes)?;
@@ -69,8 +69,8 @@ pub(crate) fn plan(
         }
 
         let has_summary = shows_summary(console) && !form.markdown && !form.steps && !form.graph;
-        let findings = Printer { cli, request: &request, review: &review };
-        let entered = Entered { name: "plan", ..Entered::default() };
+        let findings = ReviewPrinter { cli, request: &request, review: &review };
+        let entered = EnteredCommand { name: "plan", ..EnteredCommand::default() };
         if shows_open_run && let Some((saved, _)) = &open {
             return Ok(open_run::conclude_preview(&findings, &entered, typed, saved));
         }
@@ -87,11 +87,11 @@ pub(crate) fn plan(
         } else if form.graph {
             findings.print(&entered);
             console.result(&flowchart(&review.plan, &|text| credentials::mask(text).into_owned()));
-        } else if console.style == Style::Json {
+        } else if console.style == OutputStyle::Json {
             findings.print(&entered);
             console.result(&plan_line(&review, &request.sources, continues));
         } else {
-            findings.print_with_plan(&entered, if form.steps { Depth::Steps } else { Depth::Details });
+            findings.print_with_plan(&entered, if form.steps { PlanDepth::Steps } else { PlanDepth::Details });
         }
         if form.diff {
             print_diffs(cli, &review).await;
@@ -118,7 +118,13 @@ pub(crate) fn plan(
 }
 
 /// Prints the command that runs a plan. An intermediate version that a warning advises comes first.
-fn print_next(cli: &Cli, args: &RunOptions, review: &PlanReview, findings: &Printer<'_>, has_summary: bool) {
+fn print_next(
+    cli: &Cli,
+    args: &RunOptions,
+    review: &PlanReview,
+    findings: &ReviewPrinter<'_>,
+    has_summary: bool,
+) {
     let console = cli.console;
     if has_summary {
         let more = format!("{DIM}Use `--verbose` for details, or `--steps` to list every step.{RESET}");
@@ -142,7 +148,7 @@ fn print_next(cli: &Cli, args: &RunOptions, review: &PlanReview, findings: &Prin
 async fn print_diffs(cli: &Cli, review: &PlanReview) {
     let console = cli.console;
     let all = operations::plan::diffs::diffs(review).await;
-    let show = if console.style == Style::Json { diffs::json_line } else { diffs::text };
+    let show = if console.style == OutputStyle::Json { diffs::json_line } else { diffs::text };
     for (diff, nodes) in &all {
         console.result(&show(diff, nodes));
     }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use dsl::program::TaskBody;
-use operations::library::rbac::{RequiredAccess, Right, access};
+use operations::library::rbac::{ApiPermission, RequiredAccess, access};
 use operations::options::RunOptions;
 use operations::plan::default_cluster;
 use operations::playbook::compile;
@@ -60,7 +60,7 @@ fn choose_playbook(cli: &Cli, args: &RunArgs) -> Result<RunOptions> {
 
 /// Formats the roles and their bindings, with comments about the permissions on the nodes.
 fn manifests(file: &str, access: &RequiredAccess, user: &str) -> String {
-    let mut by_namespace: BTreeMap<Option<&str>, Vec<&Right>> = BTreeMap::new();
+    let mut by_namespace: BTreeMap<Option<&str>, Vec<&ApiPermission>> = BTreeMap::new();
     for right in &access.api {
         by_namespace.entry(right.namespace.as_deref()).or_default().push(right);
     }
@@ -85,7 +85,7 @@ fn manifests(file: &str, access: &RequiredAccess, user: &str) -> String {
 }
 
 /// Formats the rules of a role. Each of them begins with a line break.
-fn rules(rights: &[&Right]) -> String {
+fn rules(rights: &[&ApiPermission]) -> String {
     let mut verbs_of: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
     for right in rights {
         verbs_of.entry((&right.group, &right.resource)).or_default().push(&right.verb);

@@ -15,7 +15,7 @@ use operations::plan::verdict::PlanIssues;
 use operations::prepare::Connector;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::rehearsal::cluster_copy::{copy_cluster, no_kubeconfig, save_copy, shape_file};
-use operations::rehearsal::{Build, Rehearsal, Rehearsals, choose, obstacle, side_by_side};
+use operations::rehearsal::{Rehearsal, Rehearsals, RehearsedBuild, choose, obstacle, side_by_side};
 use operations::wording::count;
 use operations::{Exit, Result, one_line};
 use sim::Fault;
@@ -24,14 +24,14 @@ use super::capture::print_differences;
 use super::upgrade::version;
 use crate::cli::Cli;
 use crate::cli::args::{FaultCount, RehearseArgs};
-use crate::report::rehearsal::{Summary, details, forecast_lines};
+use crate::report::rehearsal::{RehearsalSummary, details, forecast_lines};
 use crate::report::{EstimateLine, typed_line};
-use crate::run::findings::{Entered, Printer};
-use crate::style::{CYAN, RESET, Style};
+use crate::run::findings::{EnteredCommand, ReviewPrinter};
+use crate::style::{CYAN, OutputStyle, RESET};
 use crate::terminal::questions;
 
 /// A command with the simulated cluster that it rehearses.
-struct Job<'j> {
+struct RehearsalJob<'j> {
     cli: Cli,
     args: &'j RehearseArgs,
     /// The options of each run. They always have `--sim`, so no proposed command with `--yes` reaches a real cluster.
@@ -53,7 +53,7 @@ pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit> {
     let connector = &mut Connector::new(false);
     let mut request = version::request(&cli, &run, None, connector)?;
     version::require(&cli, &mut request, "rehearse", connector)?;
-    Job { cli, args, run: request.args.clone(), cluster }.perform(request)
+    RehearsalJob { cli, args, run: request.args.clone(), cluster }.perform(request)
 }
 
 /// Prints which cluster is rehearsed. Returns its value for `--sim`, and its name.
@@ -93,12 +93,12 @@ fn choose_cluster(cli: &Cli, args: &RunOptions) -> Result<(String, String)> {
 fn print_cluster(cli: &Cli, name: &str) {
     let line = format!("cluster: {}", one_line(name));
     match cli.console.style {
-        Style::Json => cli.console.say(&line),
-        Style::Human | Style::Plain => cli.console.result(&line),
+        OutputStyle::Json => cli.console.say(&line),
+        OutputStyle::Human | OutputStyle::Plain => cli.console.result(&line),
     }
 }
 
-impl Job<'_> {
+impl RehearsalJob<'_> {
     fn perform(&self, request: RunRequest) -> Result<Exit> {
         let cli = &self.cli;
         let console = self.cli.console;
@@ -106,7 +106,8 @@ impl Job<'_> {
 
         let simulation = request.environment.simulation().expect("the options have `--sim`");
         let given = questions::parameters(console, &request)?;
-        let rehearsals = Rehearsals { request: &request, simulation, given: &given, build: Build::default() };
+        let rehearsals =
+            Rehearsals { request: &request, simulation, given: &given, build: RehearsedBuild::default() };
 
         // A check that fails without faults would block all rehearsals.
         let (start, planned) = rehearsals.start(0, Vec::new());
@@ -117,8 +118,8 @@ impl Job<'_> {
         simulation.warn_of_unused_answers(&cli.context, &planned.plan);
         if obstacle(&planned).is_some() {
             let review = rehearsals.review(&cli.context, &start, planned);
-            Printer { cli, request: &request, review: &review }
-                .print(&Entered { name: "rehearse", ..Entered::default() });
+            ReviewPrinter { cli, request: &request, review: &review }
+                .print(&EnteredCommand { name: "rehearse", ..EnteredCommand::default() });
             self.print_preparations(&findings(&review.issues));
             return Ok(Exit::Blocked);
         }
@@ -129,7 +130,8 @@ impl Job<'_> {
             (self.rehearse(&rehearsals), review.join().unwrap_or_else(|panic| resume_unwind(panic)))
         });
 
-        let mut summary = Summary::new(&results, review.forecast.times.as_ref().map(EstimateLine::from));
+        let mut summary =
+            RehearsalSummary::new(&results, review.forecast.times.as_ref().map(EstimateLine::from));
         let next = match args.run.seed {
             Some(seed) => {
                 console.result_for_people(&details(&results[0]));
@@ -138,7 +140,7 @@ impl Job<'_> {
             None => self.report_all(&rehearsals, &mut summary, &review),
         };
 
-        if console.style == Style::Json {
+        if console.style == OutputStyle::Json {
             summary.workloads = review.forecast.drains.workloads;
             summary.cluster.clone_from(&self.cluster);
             console.result(&typed_line("rehearsal", &summary));
@@ -162,7 +164,12 @@ impl Job<'_> {
     }
 
     /// Prints the results of all seeds, and adds what to prepare to their summary. Returns the next command.
-    fn report_all(&self, rehearsals: &Rehearsals<'_>, summary: &mut Summary, review: &PlanReview) -> String {
+    fn report_all(
+        &self,
+        rehearsals: &Rehearsals<'_>,
+        summary: &mut RehearsalSummary,
+        review: &PlanReview,
+    ) -> String {
         let cli = &self.cli;
         let RehearseArgs { seeds, faults, .. } = self.args;
         let print = |text: &str| cli.console.result_for_people(text);

@@ -7,12 +7,12 @@ use operations::{Exit, Result, one_line};
 
 use crate::cli::Cli;
 use crate::report::typed_line;
-use crate::style::{BOLD, RESET, Style};
+use crate::style::{BOLD, OutputStyle, RESET};
 
 /// Prints what the cluster knows about a run.
 pub(super) fn print(cli: &Cli, remote: &RemoteRun) {
     let console = cli.console;
-    if console.style == Style::Json {
+    if console.style == OutputStyle::Json {
         return console.result(&typed_line("remote_run", remote));
     }
 

@@ -10,11 +10,11 @@ use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
 use crate::report::{RunSnapshot, page};
-use crate::style::Style;
+use crate::style::OutputStyle;
 
 /// Prints the page. On a terminal, saves it instead.
 pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit> {
-    if cli.console.style == Style::Json {
+    if cli.console.style == OutputStyle::Json {
         return Err(Error::usage("`kup report` writes HTML and does not support `--json`")
             .hint("use `kup show RUN --json` for all events"));
     }

@@ -2,15 +2,15 @@
 
 use engine::event::Outcome;
 use engine::plan::StepId;
-use engine::problem::Accepted;
+use engine::problem::AcceptedFinding;
 use engine::scheduler::Input;
 use operations::identity::whoami;
 use operations::plan::accept;
-use operations::record::control_socket::{Request, send};
+use operations::record::control_socket::{ControlRequest, send};
 use operations::record::run_record::RunRecord;
-use operations::record::superseded::{Direction, LaterRuns};
-use operations::run::decision::{Changes, must_be_excludable, must_be_idle, must_keep_work, reason};
-use operations::run::launch::{self, Claim};
+use operations::record::superseded::{LaterRuns, RunDirection};
+use operations::run::decision::{ResumeChanges, must_be_excludable, must_be_idle, must_keep_work, reason};
+use operations::run::launch::{self, LockClaim};
 use operations::run::{changed_values, cluster_notes, new_settings};
 use operations::{Error, Exit, Result, one_line};
 use stdlib::finding;
@@ -56,7 +56,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     }
     let later = LaterRuns::of(&cli.context, &saved);
     let direction =
-        if saved.state().goes_back() { later.own_direction() } else { Direction::Forward(without) };
+        if saved.state().goes_back() { later.own_direction() } else { RunDirection::Forward(without) };
     later.must_allow(direction)?;
     check_values(cli, &saved, "resume", set)?;
     let settings = new_settings::read(&saved, set, &why)?.map(Box::new);
@@ -68,16 +68,21 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     }
     must_keep_work(&saved, without)?;
     let accepts_finding = !accepted.is_empty();
-    let mut changes =
-        Changes { settings, without: without.clone(), accepts_finding, notes, ..Changes::default() };
+    let mut changes = ResumeChanges {
+        settings,
+        without: without.clone(),
+        accepts_finding,
+        notes,
+        ..ResumeChanges::default()
+    };
     confirm(cli, &saved, &changes, *yes)?;
 
     changes.without.retain(|node| !saved.state().excluded_nodes.contains(node));
     if saved.has_other_process() {
         console.say(&saved.cluster_line());
         print_unreported(console, &saved, &accepted);
-        let Changes { settings, without, .. } = changes;
-        send(&saved, &[Request::Resume { by: whoami(), why, without, accepted, settings }])?;
+        let ResumeChanges { settings, without, .. } = changes;
+        send(&saved, &[ControlRequest::Resume { by: whoami(), why, without, accepted, settings }])?;
         if saved.is_alive() {
             console.say("the waiting kup process will continue the run");
         }
@@ -89,7 +94,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     print_unreported(console, &saved, &accepted);
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
     inputs.push(Input::StartRun { by: whoami(), why });
-    launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)
+    launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, LockClaim::Own)
 }
 
 /// Reports how the values file differs from a run that is about to continue.
@@ -101,14 +106,14 @@ pub(super) fn check_values(cli: &Cli, saved: &RunRecord, verb: &str, set: &[Stri
 }
 
 /// Shows how a run would continue, and fails unless the user agrees.
-pub(super) fn confirm(cli: &Cli, saved: &RunRecord, changes: &Changes, yes: bool) -> Result<()> {
+pub(super) fn confirm(cli: &Cli, saved: &RunRecord, changes: &ResumeChanges, yes: bool) -> Result<()> {
     saved.must_have_same_files()?;
     print_changes(cli, saved, changes)?;
     cli.console.confirm(yes, &format!("Continue {}?", saved.in_question()))
 }
 
 /// Prints what a run waits for, and what will differ from its plan. Returns the steps that a person has undone.
-pub(super) fn print_changes(cli: &Cli, saved: &RunRecord, changes: &Changes) -> Result<Vec<StepId>> {
+pub(super) fn print_changes(cli: &Cli, saved: &RunRecord, changes: &ResumeChanges) -> Result<Vec<StepId>> {
     let console = cli.console;
     print_what_follows(console, saved);
     for note in &changes.notes {
@@ -159,7 +164,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
     cli.console.confirm(yes, &question)?;
 
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
-    launch::resume(&cli.context, cli, saved, inputs, Claim::TakeOver { force })
+    launch::resume(&cli.context, cli, saved, inputs, LockClaim::TakeOver { force })
 }
 
 /// Prints the rollback that the run starts when it continues, or else the approvals that it waits for.
@@ -188,7 +193,7 @@ fn exit_if_over(cli: &Cli, saved: &RunRecord) -> Result<Option<Exit>> {
 }
 
 /// Prints the accepted findings that no failed check of the run has reported.
-fn print_unreported(console: Console, saved: &RunRecord, accepted: &[Accepted]) {
+fn print_unreported(console: Console, saved: &RunRecord, accepted: &[AcceptedFinding]) {
     let mut found = Vec::new();
     for (step, failed) in saved.summary().failures() {
         for finding in &failed.failure.findings {
@@ -199,7 +204,7 @@ fn print_unreported(console: Console, saved: &RunRecord, accepted: &[Accepted]) 
     // A drain asks for this one itself.
     let data_loss = finding::DATA_LOSS.here("").kind;
     let others = accepted.iter().filter(|accepted| !accepted.finding.starts_with(&data_loss));
-    for Accepted { finding, .. } in others.filter(|accepted| !found.contains(&accepted.finding)) {
+    for AcceptedFinding { finding, .. } in others.filter(|accepted| !found.contains(&accepted.finding)) {
         console.note(&format!("`{}` is accepted, but no failed check has reported it", one_line(finding)));
     }
 }

@@ -1,15 +1,15 @@
 //! `kup rollback [RUN]`: undoes the changes of a run, or with `--node` those of one node.
 
 use engine::event::Outcome;
-use engine::scheduler::{Input, Mode};
-use operations::environment::reachability::Required;
+use engine::scheduler::{Input, RunMode};
+use operations::environment::reachability::RequiredNodes;
 use operations::identity::whoami;
-use operations::record::control_socket::Request;
+use operations::record::control_socket::ControlRequest;
 use operations::record::run_record::RunRecord;
-use operations::record::superseded::{Direction, LaterRuns};
+use operations::record::superseded::{LaterRuns, RunDirection};
 use operations::run::cluster_notes;
 use operations::run::decision::{find_node, reason};
-use operations::run::launch::{self, Claim};
+use operations::run::launch::{self, LockClaim};
 use operations::run::rollback_goal;
 use operations::run::rollback_refusals::{
     is_rolled_back, kept_changes, must_allow_rollback, node_must_allow_rollback, open_for_node,
@@ -40,12 +40,12 @@ pub(crate) fn rollback(
 
     let name = saved.id();
     let scheduler = saved.scheduler();
-    if scheduler.state().mode == Mode::Finished(Outcome::Compensated) {
+    if scheduler.state().mode == RunMode::Finished(Outcome::Compensated) {
         console.say(&format!("run {name} is already rolled back"));
         return Ok(Exit::Done);
     }
     must_allow_rollback(&saved)?;
-    LaterRuns::of(&cli.context, &saved).must_allow(Direction::Back(None))?;
+    LaterRuns::of(&cli.context, &saved).must_allow(RunDirection::Back(None))?;
 
     console.must_be_able_to_ask(yes, "kup status")?;
     report_changed_files(cli, &saved);
@@ -57,11 +57,18 @@ pub(crate) fn rollback(
 
     if saved.has_other_process() {
         let text = "rollback requested: running steps will finish, then all steps will be undone";
-        return hand_over(cli, &saved, &[Request::Rollback { by: whoami(), why }], text);
+        return hand_over(cli, &saved, &[ControlRequest::Rollback { by: whoami(), why }], text);
     }
     let inputs = vec![Input::Rollback { by: whoami(), why }];
-    let required = Required::AllNodes { except: unreachable };
-    launch::resume_if_reachable(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own, &required)
+    let required = RequiredNodes::AllNodes { except: unreachable };
+    launch::resume_if_reachable(
+        &cli.context,
+        cli,
+        saved.with_repaired_files(),
+        inputs,
+        LockClaim::Own,
+        &required,
+    )
 }
 
 /// Rolls back one node of a run. The run is paused afterwards, but the command has succeeded if the node is back.
@@ -83,7 +90,7 @@ pub(crate) fn rollback_node(
         return Ok(Exit::Done);
     }
     node_must_allow_rollback(&saved, node)?;
-    LaterRuns::of(&cli.context, &saved).must_allow(Direction::Back(Some(node)))?;
+    LaterRuns::of(&cli.context, &saved).must_allow(RunDirection::Back(Some(node)))?;
 
     console.must_be_able_to_ask(yes, "kup status")?;
     report_changed_files(cli, &saved);
@@ -97,13 +104,13 @@ pub(crate) fn rollback_node(
         let text = format!(
             "rollback of {node} requested: running steps will finish first, and the run will pause afterward"
         );
-        let request = Request::RollbackNode { node: node.to_string(), by: whoami(), why };
+        let request = ControlRequest::RollbackNode { node: node.to_string(), by: whoami(), why };
         return hand_over(cli, &saved, &[request], &text);
     }
     let inputs = vec![Input::RollbackNode { node: node.to_string(), by: whoami(), why }];
-    let required = Required::Node(node.to_string());
+    let required = RequiredNodes::Node(node.to_string());
     let saved = saved.with_repaired_files();
-    let exit = launch::resume_if_reachable(&cli.context, cli, saved, inputs, Claim::Own, &required)?;
+    let exit = launch::resume_if_reachable(&cli.context, cli, saved, inputs, LockClaim::Own, &required)?;
 
     let saved = RunRecord::open(&cli.context, Some(&name))?;
     Ok(if is_rolled_back(&saved, node) { Exit::Done } else { exit })

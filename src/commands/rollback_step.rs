@@ -3,11 +3,11 @@
 use engine::plan::StepId;
 use engine::scheduler::{Input, StepState};
 use operations::identity::whoami;
-use operations::record::control_socket::Request;
+use operations::record::control_socket::ControlRequest;
 use operations::record::run_record::RunRecord;
 use operations::record::superseded::LaterRuns;
 use operations::run::decision::reason;
-use operations::run::launch::{self, Claim};
+use operations::run::launch::{self, LockClaim};
 use operations::run::rollback_refusals::{open_for_step, step_must_allow_rollback};
 use operations::{Exit, Result, one_line};
 
@@ -38,7 +38,8 @@ pub(crate) fn rollback_step(
     console.must_be_able_to_ask(yes, "kup status")?;
     console.confirm(yes, &format!("Undo only `{text}` in {}?", saved.in_question()))?;
     if saved.has_other_process() {
-        let request = Request::RollbackStep { step: saved.plan().step(step).key.clone(), by: whoami(), why };
+        let request =
+            ControlRequest::RollbackStep { step: saved.plan().step(step).key.clone(), by: whoami(), why };
         return hand_over(
             cli,
             &saved,
@@ -49,7 +50,7 @@ pub(crate) fn rollback_step(
 
     let name = saved.id().to_string();
     let inputs = vec![Input::RollbackStep { step, by: whoami(), why }];
-    let exit = launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)?;
+    let exit = launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, LockClaim::Own)?;
     let saved = RunRecord::open(&cli.context, Some(&name))?;
     Ok(if is_undone(&saved, step) { Exit::Done } else { exit })
 }

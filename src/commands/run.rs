@@ -5,7 +5,7 @@ use std::sync::Arc;
 use engine::plan::{self, Plan};
 use operations::options::RunOptions;
 use operations::plan::request::RunRequest;
-use operations::plan::reviewed::Reviewed;
+use operations::plan::reviewed::ReviewedForecast;
 use operations::prepare::Connector;
 use operations::record::state::waits_for_a_person;
 use operations::run::key::RunKey;
@@ -18,11 +18,11 @@ use super::upgrade::version;
 use crate::cli::Cli;
 use crate::cli::args::RunCommandArgs;
 use crate::report::plan::nothing;
-use crate::report::plan::summary::Depth;
-use crate::run::findings::{Entered, Printer, shows_summary};
+use crate::report::plan::summary::PlanDepth;
+use crate::run::findings::{EnteredCommand, ReviewPrinter, shows_summary};
 use crate::run::offers::Offers;
 use crate::run::signal;
-use crate::style::{CYAN, RESET, Style};
+use crate::style::{CYAN, OutputStyle, RESET};
 use crate::terminal::Console;
 use crate::terminal::questions::{self, PromptAnswer};
 
@@ -32,7 +32,7 @@ pub(super) struct NewRun {
     pub(super) yes: bool,
     /// The hash in `--plan`.
     pub(super) plan: Option<String>,
-    pub(super) forecast: Option<Reviewed>,
+    pub(super) forecast: Option<ReviewedForecast>,
     pub(super) key: Option<String>,
     pub(super) stay: bool,
 }
@@ -91,7 +91,7 @@ fn begin(
 ) -> Result<Exit> {
     let console = cli.console;
     // The run has not begun, so the proposed commands can use its key.
-    let entered = Entered {
+    let entered = EnteredCommand {
         name: "run",
         key: key.map_or(String::new(), RunKey::words),
         yes: command.yes,
@@ -99,7 +99,7 @@ fn begin(
     };
     // A reviewed plan must stay as it is, and a key stands for one command.
     let is_fixed = command.plan.is_some() || command.forecast.is_some() || key.is_some();
-    let may_ask = !command.yes && !is_fixed && console.style != Style::Json;
+    let may_ask = !command.yes && !is_fixed && console.style != OutputStyle::Json;
     let mut offers = Offers::new(console, may_ask);
 
     request.environment.clone().block_on(async {
@@ -119,7 +119,7 @@ fn begin(
             let (needed, optional) = offers.open(&review, &given);
             let mut accepted = offers.ask(needed);
             if accepted.is_empty() {
-                let findings = Printer { cli, request, review: &review };
+                let findings = ReviewPrinter { cli, request, review: &review };
                 must_be_ready(console, command, &findings, &entered)?;
                 show(console, &findings, &entered);
                 accepted = offers.ask(optional);
@@ -146,7 +146,7 @@ fn begin(
 }
 
 /// Says how to fix a disruption budget of a simulated cluster. The command in its hint would reach the real cluster of the user.
-fn explain_simulated_fix(console: Console, findings: &Printer<'_>, entered: &Entered) {
+fn explain_simulated_fix(console: Console, findings: &ReviewPrinter<'_>, entered: &EnteredCommand) {
     let view = findings.view();
     let has_budget = view.review.issues.blocking_findings().any(blocks_drains);
     let Some(sim) = view.args.sim.as_ref().filter(|_| has_budget) else { return };
@@ -166,8 +166,8 @@ fn explain_simulated_fix(console: Console, findings: &Printer<'_>, entered: &Ent
 fn must_be_ready(
     console: Console,
     command: &NewRun,
-    findings: &Printer<'_>,
-    entered: &Entered,
+    findings: &ReviewPrinter<'_>,
+    entered: &EnteredCommand,
 ) -> Result<()> {
     if findings.review.issues.is_blocked() {
         if shows_summary(console) {
@@ -191,15 +191,15 @@ fn must_be_ready(
 }
 
 /// Shows a plan that can run.
-fn show(console: Console, findings: &Printer<'_>, entered: &Entered) {
+fn show(console: Console, findings: &ReviewPrinter<'_>, entered: &EnteredCommand) {
     let view = findings.view();
     let review = view.review;
     let asks = review.plan.has_work() && !entered.yes;
     let has_summary = shows_summary(console);
     if has_summary {
         findings.print_summary(entered);
-    } else if asks && console.style != Style::Json {
-        findings.print_with_plan(entered, Depth::Details);
+    } else if asks && console.style != OutputStyle::Json {
+        findings.print_with_plan(entered, PlanDepth::Details);
     } else {
         findings.print(entered);
     }
@@ -222,7 +222,7 @@ fn show(console: Console, findings: &Printer<'_>, entered: &Entered) {
 }
 
 /// Fails unless the user agrees to the changes of a plan, or has given `--yes`.
-fn confirm(console: Console, findings: &Printer<'_>, entered: &Entered) -> Result<()> {
+fn confirm(console: Console, findings: &ReviewPrinter<'_>, entered: &EnteredCommand) -> Result<()> {
     let view = findings.view();
     let review = view.review;
     if entered.yes || !review.plan.has_work() {
@@ -242,7 +242,7 @@ fn confirm(console: Console, findings: &Printer<'_>, entered: &Entered) -> Resul
     let mut answer = questions::choose(console, &question, &["details"]);
     if let PromptAnswer::Other(_) = answer {
         console.result("");
-        findings.print_with_plan(entered, Depth::Details);
+        findings.print_with_plan(entered, PlanDepth::Details);
         console.result("");
         answer = questions::choose(console, &question, &[]);
     }

@@ -20,7 +20,7 @@ use crate::cli::Cli;
 use crate::cli::args::RunsAction;
 use crate::layout::Layout;
 use crate::report::{for_people, mode_word, typed_line};
-use crate::style::{RESET, Style, YELLOW};
+use crate::style::{OutputStyle, RESET, YELLOW};
 
 /// Performs an action on the stored runs. Without one, lists them.
 pub(crate) fn runs(cli: &Cli, action: Option<RunsAction>) -> Result<Exit> {
@@ -76,7 +76,7 @@ fn list(cli: &Cli) -> Result<Exit> {
         };
 
         match console.style {
-            Style::Json => {
+            OutputStyle::Json => {
                 let mut fields =
                     json!({"run": run, "state": state, "title": title, "key": key, "cluster": cluster});
                 (fields["started"], fields["user"]) = (json!(started), json!(user));
@@ -86,13 +86,13 @@ fn list(cli: &Cli) -> Result<Exit> {
                 }
                 console.result(&typed_line("run", &fields));
             }
-            Style::Human | Style::Plain => {
+            OutputStyle::Human | OutputStyle::Plain => {
                 let key = if key.is_empty() { key } else { format!(" (key {})", one_line(&key)) };
                 let name = if console.is_brief() { ClusterName::brief } else { ClusterName::to_string };
                 let cluster = cluster.as_ref().map(name).unwrap_or_default();
                 let state = if is_partial { one_line(&except.done()) } else { for_people(state).to_string() };
                 let description = description + &key;
-                rows.push(Row { run, state, is_partial, cluster, description, from, user });
+                rows.push(RunRow { run, state, is_partial, cluster, description, from, user });
             }
         }
     }
@@ -106,7 +106,7 @@ fn list(cli: &Cli) -> Result<Exit> {
 }
 
 /// A run in the list for people.
-struct Row {
+struct RunRow {
     run: String,
     state: String,
     /// Whether the run is done with exceptions.
@@ -119,11 +119,11 @@ struct Row {
 }
 
 /// Prints the list for a terminal. A narrow one omits the last columns.
-fn print_table(cli: &Cli, rows: Vec<Row>) {
+fn print_table(cli: &Cli, rows: Vec<RunRow>) {
     let layout = Layout::new(cli.console.layout().width().min(120), cli.console.layout().is_ascii());
     let cut = |text: &str, columns| layout.shorten(&one_line(text), columns);
     let mut table = vec![["RUN", "STATE", "CLUSTER", "PLAYBOOK", "FROM", "USER"].map(String::from)];
-    for Row { run, state, is_partial, cluster, description, from, user } in rows {
+    for RunRow { run, state, is_partial, cluster, description, from, user } in rows {
         let state = if is_partial { format!("{YELLOW}{}{RESET}", cut(&state, 16)) } else { state };
         let [from, user] = [from, user].map(|text| cut(&text.unwrap_or_default(), 12));
         table.push([one_line(&run), state, cut(&cluster, 26), description, from, user]);
@@ -132,11 +132,11 @@ fn print_table(cli: &Cli, rows: Vec<Row>) {
 }
 
 /// Prints one complete line for each run and no header.
-fn print_rows(cli: &Cli, rows: &[Row]) {
+fn print_rows(cli: &Cli, rows: &[RunRow]) {
     const STATE_WIDTH: usize = 11;
     let state_width = rows.iter().map(|row| row.state.chars().count()).fold(STATE_WIDTH, usize::max);
     let width = rows.iter().map(|row| row.cluster.chars().count()).max().unwrap_or(0);
-    for Row { run, state, is_partial, cluster, description, .. } in rows {
+    for RunRow { run, state, is_partial, cluster, description, .. } in rows {
         let state = format!("{state:state_width$}");
         let state = if *is_partial { format!("{YELLOW}{state}{RESET}") } else { state };
         cli.console.result(&format!("{}  {state}  {cluster:width$}  {description}", printable(run)));

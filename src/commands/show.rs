@@ -7,13 +7,13 @@ use crate::cli::Cli;
 use crate::report::{node_lines, reporter};
 use crate::run::next_steps::print_exceptions;
 use crate::run::output::print_events;
-use crate::style::Style;
+use crate::style::OutputStyle;
 
 /// Prints the events of a run.
 pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
     let saved = RunRecord::open_to_show(&cli.context, run)?;
-    if console.style != Style::Json {
+    if console.style != OutputStyle::Json {
         let header = &saved.recorded.header;
         let begun = format!("started {} by {} on {}", header.started, header.user, header.host);
         console.say(&one_line(&format!("run {}, {begun}", header.run)));
@@ -22,7 +22,7 @@ pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit> {
 
     print_events(console, &mut *reporter(console.style, console.verbose, &saved, true), &saved, 0);
 
-    if console.style != Style::Json {
+    if console.style != OutputStyle::Json {
         print_exceptions(console, &saved);
         for line in node_lines(&saved, saved.is_alive()) {
             console.say(&line);

@@ -3,14 +3,14 @@
 use dsl::wording::and_more;
 use engine::event::Event;
 use engine::plan::StepId;
-use engine::problem::Accepted;
+use engine::problem::AcceptedFinding;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use operations::advice::{next_command, remaining};
-use operations::plan::estimate::{Durations, about};
+use operations::plan::estimate::{StepDurations, about};
 use operations::plan::names::step_name;
 use operations::record::remote_runs::{self, RemoteRun};
-use operations::record::run_location::Place;
+use operations::record::run_location::RunLocation;
 use operations::record::run_record::RunRecord;
 use operations::record::superseded::LaterRuns;
 use operations::run::cluster_notes;
@@ -26,7 +26,7 @@ use crate::report::{
     status_line, traffic_warnings, warn_of_exceptions, warning_lines,
 };
 use crate::run::next_steps::{how_to_accept, last_screen};
-use crate::style::{BOLD, DIM, RESET, Style, YELLOW};
+use crate::style::{BOLD, DIM, OutputStyle, RESET, YELLOW};
 use crate::terminal::Console;
 
 /// How many active steps and how many warnings a terminal shows.
@@ -50,7 +50,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     }
     let later = if saved.is_over() { None } else { Some(LaterRuns::of(&cli.context, &saved)) };
     let run = RunSnapshot::new(&saved);
-    let left = run.time_left(|| Durations::before(&cli.context, &saved.folder));
+    let left = run.time_left(|| StepDurations::before(&cli.context, &saved.folder));
 
     let mut remote = if run.alive { Vec::new() } else { cluster_notes::remote_beside(&cli.context, &saved) };
     let mut cluster = ClusterState::of(&cli.context, &saved);
@@ -58,7 +58,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     if !remote.is_empty() {
         cluster.leftovers = Some(Vec::new());
     }
-    if console.style == Style::Json {
+    if console.style == OutputStyle::Json {
         let next = next_command::for_run(&cli.context, &saved, run.alive);
         console.result(&status_line(&run, left, later.as_ref(), cluster, next));
     } else if console.is_brief() {
@@ -72,7 +72,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     }
 
     // A script expects one object.
-    remote.retain(|remote| console.style != Style::Json && is_meant(remote));
+    remote.retain(|remote| console.style != OutputStyle::Json && is_meant(remote));
     for remote in &remote {
         console.result("");
         remote_run::print(cli, remote);
@@ -200,7 +200,7 @@ fn print_for_person(
 /// Warns that this machine may not know the newest state of a run.
 fn note_about_copy(run: &RunSnapshot<'_>) -> Option<String> {
     match &run.saved.place {
-        Place::Copy { namespace, .. } if !run.alive => Some(format!(
+        RunLocation::Copy { namespace, .. } if !run.alive => Some(format!(
             "this machine has only a copy of the run; add `--journal {namespace}` for its current state"
         )),
         _ => None,
@@ -262,7 +262,7 @@ fn print_decisions(console: Console, saved: &RunRecord) {
         console.wrapped(&format!("the run {state}"));
     }
 
-    for Accepted { finding, by, why, .. } in plan.accepted.iter().chain(&state.accepted) {
+    for AcceptedFinding { finding, by, why, .. } in plan.accepted.iter().chain(&state.accepted) {
         console.wrapped(&format!("accepted: {}", one_line(&format!("{finding} by {by}: {why}"))));
     }
     for (_, event) in &saved.recorded.events {

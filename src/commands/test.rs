@@ -19,8 +19,8 @@ use operations::{Exit, Result, one_line, printable};
 
 use crate::cli::Cli;
 use crate::report::diagnostics::{draw, errors};
-use crate::report::{Miss, diagnostics_line, tested_line};
-use crate::style::{GREEN, RED, RESET, Style, YELLOW};
+use crate::report::{UnmetExpectation, diagnostics_line, tested_line};
+use crate::style::{GREEN, OutputStyle, RED, RESET, YELLOW};
 use crate::terminal::Console;
 
 /// Runs the tests of files, and of all `.kup` files in folders. `path` has the folders of libraries.
@@ -32,14 +32,14 @@ pub(crate) fn test(
     update: bool,
 ) -> Result<Exit> {
     let here = [PathBuf::from(".")];
-    let mut tally = Tally::default();
+    let mut tally = TestTally::default();
     for given in if paths.is_empty() { &here[..] } else { paths } {
         for file in playbooks(given)? {
             tally.file(cli, &file, path, with, update)?;
         }
     }
 
-    let Tally { passed, failed, broken, updated } = tally;
+    let TestTally { passed, failed, broken, updated } = tally;
     if passed + failed + broken == 0 {
         return Err(no_test(paths));
     }
@@ -59,7 +59,7 @@ pub(crate) fn test(
 }
 
 #[derive(Default)]
-struct Tally {
+struct TestTally {
     passed: usize,
     failed: usize,
     /// The number of files with errors.
@@ -68,7 +68,7 @@ struct Tally {
     updated: usize,
 }
 
-impl Tally {
+impl TestTally {
     /// Runs the tests of a file.
     fn file(
         &mut self,
@@ -92,8 +92,12 @@ impl Tally {
         let sources = &checked.sources;
         if errors(&checked.diagnostics) > 0 {
             match console.style {
-                Style::Json => console.result(&diagnostics_line(&name, sources, &checked.diagnostics, &[])),
-                Style::Human | Style::Plain => console.alarm(&draw(sources, &checked.diagnostics)),
+                OutputStyle::Json => {
+                    console.result(&diagnostics_line(&name, sources, &checked.diagnostics, &[]))
+                }
+                OutputStyle::Human | OutputStyle::Plain => {
+                    console.alarm(&draw(sources, &checked.diagnostics))
+                }
             }
             self.broken += 1;
             return Ok(());
@@ -102,13 +106,14 @@ impl Tally {
         let given = RunOptions { path: path.to_vec(), with: with.to_vec(), ..RunOptions::default() };
         let mut plans: Vec<(Span, String)> = Vec::new();
         for test in &checked.tests {
-            let Tested { misses, warnings, new_plans } = run_one(cli, file, &given, sources, test, update);
+            let TestResult { misses, warnings, new_plans } =
+                run_one(cli, file, &given, sources, test, update);
             plans.extend(new_plans);
 
             let line = place(sources, test.span).line;
             match console.style {
-                Style::Json => console.result(&tested_line(&name, line, &test.name, &misses)),
-                Style::Human | Style::Plain => print(console, &name, line, &test.name, &misses),
+                OutputStyle::Json => console.result(&tested_line(&name, line, &test.name, &misses)),
+                OutputStyle::Human | OutputStyle::Plain => print(console, &name, line, &test.name, &misses),
             }
             for warning in warnings {
                 console.warn(&format!("{name}:{line}: {warning}"));
@@ -119,7 +124,7 @@ impl Tally {
         self.updated += plans.len();
         if !plans.is_empty() {
             replace_plans(file, sources, plans)?;
-            if console.style != Style::Json {
+            if console.style != OutputStyle::Json {
                 console.say(&format!("{}: {YELLOW}updated{RESET}: review the diff", printable(&name)));
             }
         }
@@ -128,8 +133,8 @@ impl Tally {
 }
 
 /// The result of a test.
-struct Tested {
-    misses: Vec<Miss>,
+struct TestResult {
+    misses: Vec<UnmetExpectation>,
     warnings: Vec<String>,
     /// With `--update`, the replacements for the expected plans that differ.
     new_plans: Vec<(Span, String)>,
@@ -143,13 +148,13 @@ fn run_one(
     sources: &Sources,
     test: &Test,
     update: bool,
-) -> Tested {
+) -> TestResult {
     let args = RunOptions { sim: Some(shape(file, test)), ..RunOptions::default() };
     let options = GlobalOptions { cluster: args.cluster(), ..GlobalOptions::default() };
     let miss = |span: Span, expected: &str, came: String| {
         let at = place(sources, span);
         let came = options.complete_hint(&came);
-        Miss { line: at.line, column: at.column, expected: expected.to_string(), came }
+        UnmetExpectation { line: at.line, column: at.column, expected: expected.to_string(), came }
     };
 
     let mut misses = Vec::new();
@@ -176,7 +181,7 @@ fn run_one(
             warnings = run.warnings;
         }
     }
-    Tested { misses, warnings, new_plans }
+    TestResult { misses, warnings, new_plans }
 }
 
 /// Writes the new expected plans into their file. There must be at least one.
@@ -189,7 +194,7 @@ fn replace_plans(file: &Path, sources: &Sources, mut plans: Vec<(Span, String)>)
     atomic_write::replace(file, &text)
 }
 
-fn print(console: Console, file: &str, line: usize, test: &str, misses: &[Miss]) {
+fn print(console: Console, file: &str, line: usize, test: &str, misses: &[UnmetExpectation]) {
     let name = one_line(&format!("{file}:{line}: {test}"));
     if misses.is_empty() {
         if !console.quiet {
@@ -198,7 +203,7 @@ fn print(console: Console, file: &str, line: usize, test: &str, misses: &[Miss])
         return;
     }
     console.result(&format!("{RED}FAILED{RESET} {name}"));
-    for Miss { line, expected, came, .. } in misses {
+    for UnmetExpectation { line, expected, came, .. } in misses {
         console.result(&format!("  line {line}: {}", printable(expected)));
         for (i, came) in came.lines().enumerate() {
             let mark = if i == 0 { "got: " } else { "     " };

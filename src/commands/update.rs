@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use operations::diff::diff;
 use operations::package::change::ProjectChange;
-use operations::package::files::{self, Difference};
+use operations::package::files::{self, FileDifference};
 use operations::package::update::{accept_files, fetch_locked, fetch_next};
 use operations::package::{Locked, Project, tables};
 use operations::wording::count;
@@ -16,11 +16,11 @@ use serde_json::json;
 
 use crate::cli::args::UpdateArgs;
 use crate::report::{package_plans, typed_line};
-use crate::style::Style;
+use crate::style::OutputStyle;
 use crate::terminal::Console;
 
 /// The names of packages, each with the ref that the user has named.
-type Chosen = BTreeMap<String, Option<String>>;
+type ChosenPackages = BTreeMap<String, Option<String>>;
 
 /// Updates, accepts or restores packages.
 pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit> {
@@ -62,7 +62,7 @@ pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit> {
 }
 
 /// Returns the packages of the command.
-fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen> {
+fn choose(project: &Project, args: &UpdateArgs) -> Result<ChosenPackages> {
     if project.packages.is_empty() {
         return Err(Error::usage("no packages found in this directory or its parents")
             .hint("add one with `kup add URL@TAG`; to upgrade a cluster, use `kup upgrade`"));
@@ -91,7 +91,7 @@ fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen> {
 }
 
 /// Writes the hashes of the files in `lib/` into the lock file.
-fn accept(console: Console, mut change: ProjectChange, chosen: &Chosen) -> Result<Exit> {
+fn accept(console: Console, mut change: ProjectChange, chosen: &ChosenPackages) -> Result<Exit> {
     let mut lines = Vec::new();
     for name in chosen.keys() {
         for (path, difference) in accept_files(&mut change, name)? {
@@ -107,7 +107,7 @@ fn accept(console: Console, mut change: ProjectChange, chosen: &Chosen) -> Resul
 }
 
 /// Replaces the files in `lib/` with those of the locked commit.
-fn restore(console: Console, mut change: ProjectChange, chosen: &Chosen, yes: bool) -> Result<Exit> {
+fn restore(console: Console, mut change: ProjectChange, chosen: &ChosenPackages, yes: bool) -> Result<Exit> {
     let mut has_accepted = false;
     for name in chosen.keys() {
         if !fetch_locked(&mut change, name)? {
@@ -142,8 +142,8 @@ pub(super) fn review(console: Console, change: &ProjectChange, libraries: &[Path
     }
 
     console.result(&match console.style {
-        Style::Json => typed_line("package_changes", &json!({ "files": files, "plans": plans })),
-        Style::Human | Style::Plain => [files, plans].concat().join("\n\n"),
+        OutputStyle::Json => typed_line("package_changes", &json!({ "files": files, "plans": plans })),
+        OutputStyle::Human | OutputStyle::Plain => [files, plans].concat().join("\n\n"),
     });
 
     for name in change.names() {
@@ -167,9 +167,9 @@ fn describe(change: &ProjectChange, name: &str) -> Result<String> {
     for (file, difference) in files::compare(&files::hashes(&folder)?, &after) {
         let path = folder.join(&file);
         let (word, lines) = match difference {
-            Difference::Changed => ("changed", diff(&read(&path), &read(&change.new.locate(&path)))),
-            Difference::Unknown => ("added", diff("", &read(&change.new.locate(&path)))),
-            Difference::Missing => ("removed", String::new()),
+            FileDifference::Changed => ("changed", diff(&read(&path), &read(&change.new.locate(&path)))),
+            FileDifference::Unknown => ("added", diff("", &read(&change.new.locate(&path)))),
+            FileDifference::Missing => ("removed", String::new()),
         };
         text += &format!("{word}: {}/{}\n{}", change.shown(name), one_line(&file), printable(&lines));
     }
@@ -191,7 +191,7 @@ pub(super) fn finish(console: Console, change: &ProjectChange) -> Result<()> {
     change.apply()?;
     for name in change.names() {
         let package = change.new.packages.get(name);
-        if console.style == Style::Json {
+        if console.style == OutputStyle::Json {
             console.result(&typed_line("package", &json!({ "name": name, "locked": package })));
         }
         let state = package.map(|new| format!("{}, {}", new.version(), count(new.files.len(), "file")));

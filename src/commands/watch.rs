@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use operations::advice::{next_command, remaining};
-use operations::plan::estimate::Durations;
+use operations::plan::estimate::StepDurations;
 use operations::random_code::random_code;
 use operations::record::run_record::RunRecord;
 use operations::{Error, Exit, Result};
 use tokio::net::TcpListener;
 
 use crate::cli::Cli;
-use crate::report::{Live, RunSnapshot, page, reporter};
+use crate::report::{LiveData, RunSnapshot, page, reporter};
 use crate::run::next_steps::{print_exceptions, print_with_nodes};
 use crate::run::output::print_events;
 use crate::run::watch::{TaggedPage, serve};
@@ -75,7 +75,7 @@ pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Resu
 
         let cli = cli.clone();
         // An earlier run can be large, so read it only once.
-        let durations = Durations::before(&cli.context, &saved.folder);
+        let durations = StepDurations::before(&cli.context, &saved.folder);
         let served = Mutex::new(ServedRun { cli, saved, durations, length: 0 });
         let newest = move |seen: &str| {
             let mut served = served.lock().unwrap_or_else(PoisonError::into_inner);
@@ -91,7 +91,7 @@ struct ServedRun {
     cli: Cli,
     saved: RunRecord,
     /// The expected durations of its steps, as known at its start.
-    durations: Durations,
+    durations: StepDurations,
     /// The length of the journal when it was read, in bytes.
     length: u64,
 }
@@ -116,7 +116,7 @@ impl ServedRun {
     }
 }
 
-fn html(cli: &Cli, saved: &RunRecord, durations: &Durations) -> String {
+fn html(cli: &Cli, saved: &RunRecord, durations: &StepDurations) -> String {
     let run = RunSnapshot::new(saved);
     let mut next = next_command::alternatives(&cli.context, saved, run.alive);
     // An active run can wait for an approval, while its other steps continue.
@@ -127,6 +127,6 @@ fn html(cli: &Cli, saved: &RunRecord, durations: &Durations) -> String {
         &run,
         &remaining::lines(&cli.context, saved),
         &next,
-        Some(&Live { left: run.time_left(|| durations.clone()) }),
+        Some(&LiveData { left: run.time_left(|| durations.clone()) }),
     )
 }

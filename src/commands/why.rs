@@ -5,10 +5,10 @@ use operations::{Exit, Result, one_line};
 
 use super::run_and_node::{run_and_node, unknown_node};
 use crate::cli::Cli;
-use crate::report::why::{Cause, Kind};
+use crate::report::why::{CauseKind, WhyCause};
 use crate::report::{RunSnapshot, ending, node_lines, warn_of_exceptions, why_line};
 use crate::run::next_steps::proposal_rows;
-use crate::style::{BOLD, CYAN, RESET, Style};
+use crate::style::{BOLD, CYAN, OutputStyle, RESET};
 use crate::terminal::Console;
 
 /// Prints the causes. A single word is a node of the latest run if that run has such a node, and otherwise a
@@ -21,7 +21,7 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
         None => vec![run.explain()],
         Some(node) => run.explain_node(node).ok_or_else(|| unknown_node(&saved, node))?,
     };
-    if console.style == Style::Json {
+    if console.style == OutputStyle::Json {
         let commands = next_command::for_run(&cli.context, &saved, run.alive);
         console.result(&why_line(&run, node, roots, commands));
         return Ok(Exit::Done);
@@ -37,10 +37,10 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
     let mut hints = Vec::new();
     for root in &roots {
         let title = format!("{BOLD}{}{RESET}", one_line(&root.text));
-        console.result(&if root.kind == Kind::Run { warn_of_exceptions(&saved, &title) } else { title });
+        console.result(&if root.kind == CauseKind::Run { warn_of_exceptions(&saved, &title) } else { title });
         collect_hints(root, &mut hints);
         for cause in root.shown() {
-            print_cause(console, cause, 1, root.kind == Kind::Run);
+            print_cause(console, cause, 1, root.kind == CauseKind::Run);
         }
     }
     if node.is_none() {
@@ -66,17 +66,17 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn print_cause(console: Console, cause: &Cause, depth: usize, side_by_side: bool) {
+fn print_cause(console: Console, cause: &WhyCause, depth: usize, side_by_side: bool) {
     let mark = if side_by_side { "" } else { "<- " };
     let head = format!("{}{mark}", "  ".repeat(depth));
     console.result(&console.layout().wrap(&head, &one_line(&cause.text)));
     for inner in cause.shown() {
-        print_cause(console, inner, depth + 1, cause.kind == Kind::Run);
+        print_cause(console, inner, depth + 1, cause.kind == CauseKind::Run);
     }
 }
 
 /// Collects all hints without duplicates.
-fn collect_hints<'c>(cause: &'c Cause, hints: &mut Vec<&'c str>) {
+fn collect_hints<'c>(cause: &'c WhyCause, hints: &mut Vec<&'c str>) {
     if !cause.hint.is_empty() && !hints.contains(&cause.hint.as_str()) {
         hints.push(&cause.hint);
     }

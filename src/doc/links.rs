@@ -8,7 +8,7 @@ use super::site::{file_of, playbook_file};
 
 /// Where a link leads.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Target {
+pub(super) struct LinkTarget {
     /// The address in the HTML pages, or `None` if they do not contain the file.
     pub(super) address: Option<String>,
     /// For a terminal: the web address, the command that prints the text, or the path in the repository. Empty if the
@@ -17,8 +17,8 @@ pub(super) struct Target {
 }
 
 /// Finds the target of a link in the page with the path `from`.
-pub(super) fn target(from: &str, link: &str) -> Target {
-    let to = |address: String, in_terminal: String| Target { address: Some(address), in_terminal };
+pub(super) fn target(from: &str, link: &str) -> LinkTarget {
+    let to = |address: String, in_terminal: String| LinkTarget { address: Some(address), in_terminal };
     if link.contains("://") {
         return to(link.to_string(), link.to_string());
     }
@@ -40,7 +40,7 @@ pub(super) fn target(from: &str, link: &str) -> Target {
     if let Some(code) = path.strip_prefix("dsl/pages/").and_then(|name| name.strip_suffix(".md")) {
         return to(format!("codes.html#{}", code.to_lowercase()), format!("kup explain {code}"));
     }
-    Target { address: None, in_terminal: path }
+    LinkTarget { address: None, in_terminal: path }
 }
 
 /// Returns the path in the repository for a relative path in a file.
@@ -68,7 +68,7 @@ mod tests {
     #[test]
     fn a_link_leads_to_a_page_and_to_the_command_that_prints_it() {
         let leads = |from: &str, link: &str| {
-            let Target { address, in_terminal } = target(from, link);
+            let LinkTarget { address, in_terminal } = target(from, link);
             format!("{} | {in_terminal}", address.unwrap_or_default())
         };
         assert_eq!(leads("docs/json.md", "drains.md#jobs"), "drains.html#jobs | kup doc drains");
@@ -92,7 +92,7 @@ mod tests {
         for page in pages::all() {
             for event in Parser::new(page.text) {
                 let Event::Start(Tag::Link { dest_url, .. }) = event else { continue };
-                let Target { address, in_terminal } = target(page.path, &dest_url);
+                let LinkTarget { address, in_terminal } = target(page.path, &dest_url);
                 let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(&in_terminal);
                 assert!(address.is_some() || file.exists(), "{} links to `{dest_url}`", page.path);
             }

@@ -13,7 +13,7 @@ use std::path::Path;
 use dsl::program::{self, Effect, TaskBody};
 use dsl::source::{LoadError, Loader, Sources};
 use dsl::value::{Type, Value};
-use dsl::vocabulary::Word;
+use dsl::vocabulary::LanguageWord;
 use dsl::{CheckedModule, CheckedProgram};
 use operations::library::settings::USUAL;
 use operations::library::{self, shipped};
@@ -26,13 +26,13 @@ use crate::report::VERSION;
 /// The complete reference.
 pub(crate) struct FullReference {
     /// The shipped modules with their verbs.
-    pub(crate) modules: Vec<Module>,
+    pub(crate) modules: Vec<ModuleDoc>,
     /// The shipped playbooks, the experimental ones last.
     pub(crate) playbooks: Vec<PlaybookDoc>,
 }
 
 /// A shipped module.
-pub(crate) struct Module {
+pub(crate) struct ModuleDoc {
     /// The name, such as `std/node`.
     pub(crate) name: &'static str,
     /// The comment at the start of the module.
@@ -59,14 +59,14 @@ pub(crate) struct VerbDoc {
     effect: Option<String>,
     pub(crate) doc: String,
     /// The parameters, with the positional ones first.
-    params: Vec<Param>,
+    params: Vec<ParamDoc>,
     /// The header as written. For a verb that is written in kup, it includes the body.
     pub(crate) header: String,
 }
 
 /// A parameter of a verb or a playbook.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Param {
+struct ParamDoc {
     name: String,
     /// The type as written.
     #[serde(rename = "type")]
@@ -91,7 +91,7 @@ pub(crate) struct PlaybookDoc {
     title: String,
     /// The comment at the start of the playbook.
     pub(crate) doc: String,
-    params: Vec<Param>,
+    params: Vec<ParamDoc>,
     /// The source text.
     #[serde(skip)]
     pub(crate) text: &'static str,
@@ -129,8 +129,8 @@ impl From<&pages::ManualPage> for PageLine {
     }
 }
 
-impl From<&Word> for WordDoc {
-    fn from(word: &Word) -> WordDoc {
+impl From<&LanguageWord> for WordDoc {
+    fn from(word: &LanguageWord) -> WordDoc {
         let name = word.name.to_string();
         let is = word.kind.to_string();
         let doc = word.doc.clone();
@@ -141,7 +141,7 @@ impl From<&Word> for WordDoc {
 impl FullReference {
     /// Builds the reference. A test ensures that everything that is shipped has no errors.
     pub(crate) fn shipped() -> FullReference {
-        let modules = library::modules().iter().map(|(name, text)| Module::read(name, text)).collect();
+        let modules = library::modules().iter().map(|(name, text)| ModuleDoc::read(name, text)).collect();
         let mut playbooks: Vec<PlaybookDoc> = shipped::all().map(PlaybookDoc::read).collect();
         playbooks.sort_by_key(|playbook| shipped::status(playbook.text).is_some());
         FullReference { modules, playbooks }
@@ -157,20 +157,20 @@ impl FullReference {
 const SHOWN: &str = "shown.kup";
 
 /// Loads the shipped modules and one text that is shown. It does not read files.
-struct Shipped<'t>(&'t str);
+struct ShippedLoader<'t>(&'t str);
 
-impl Loader for Shipped<'_> {
+impl Loader for ShippedLoader<'_> {
     fn load(&self, path: &str) -> Result<String, LoadError> {
         let text = if path == SHOWN { Some(self.0) } else { shipped::text(path) };
         text.map(str::to_string).ok_or(LoadError::NotFound)
     }
 }
 
-impl Module {
-    fn read(name: &'static str, text: &'static str) -> Module {
-        let checked = dsl::check_module(name, &Shipped(""), stdlib::PRELUDE);
+impl ModuleDoc {
+    fn read(name: &'static str, text: &'static str) -> ModuleDoc {
+        let checked = dsl::check_module(name, &ShippedLoader(""), stdlib::PRELUDE);
         let verbs = checked.tasks.iter().map(|task| VerbDoc::of(task, name, text, &checked)).collect();
-        Module { name, about: head(text), text, verbs }
+        ModuleDoc { name, about: head(text), text, verbs }
     }
 }
 
@@ -181,7 +181,7 @@ impl VerbDoc {
         let mut lines = text[start..].lines();
         let mut header: Vec<&str> = lines.next().into_iter().collect();
         header.extend(lines.take_while(|l| l.starts_with([' ', ')', '{', '}'])));
-        let param = |p: &program::TaskParam| Param {
+        let param = |p: &program::TaskParam| ParamDoc {
             name: p.name.clone(),
             ty: p.ty.to_string(),
             named: !p.positional,
@@ -209,7 +209,7 @@ impl VerbDoc {
 }
 
 impl PlaybookDoc {
-    fn read(playbook: shipped::Shipped) -> PlaybookDoc {
+    fn read(playbook: shipped::ShippedPlaybook) -> PlaybookDoc {
         let name = playbook.path().trim_end_matches(".kup").to_string();
         let checked = compile::check(Path::new(&playbook.path()), playbook.text, &[]);
         PlaybookDoc { doc: head(playbook.text), text: playbook.text, ..PlaybookDoc::of(name, &checked) }
@@ -218,7 +218,7 @@ impl PlaybookDoc {
     /// Returns the title, the parameters and the settings of any playbook.
     pub(crate) fn of(name: String, checked: &CheckedProgram) -> PlaybookDoc {
         let program = checked.program.as_ref();
-        let param = |p: &program::Param| Param {
+        let param = |p: &program::Param| ParamDoc {
             name: p.name.clone(),
             ty: p.ty.to_string(),
             named: true,
@@ -244,7 +244,7 @@ impl PlaybookDoc {
 
     /// Returns the source text, and then all parameters and settings as a comment. So it still is a playbook.
     pub(crate) fn with_settings(&self) -> String {
-        let declaration = |Param { name, ty, default, .. }: &Param| match default.as_deref() {
+        let declaration = |ParamDoc { name, ty, default, .. }: &ParamDoc| match default.as_deref() {
             None | Some("none") => format!("{name}: {ty}"),
             Some(default) => format!("{name}: {ty} = {default}"),
         };

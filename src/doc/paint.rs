@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use dsl::ide::{Analysis, TokenClass};
 use maud::{Html, ToHtml, html};
 
-use super::{SHOWN, Shipped};
+use super::{SHOWN, ShippedLoader};
 use crate::style::{BOLD, CYAN, DIM, GREEN, RESET};
 
 thread_local! {
@@ -15,21 +15,22 @@ thread_local! {
 
 /// Renders kup code as HTML, with a `span` around each highlighted part. The code can be incomplete.
 pub(super) fn painted(text: &str) -> Html {
-    let paint = |(class, _): Style, part: &str| html! { span class=(class) { (part) } }.into_string();
+    let paint = |(class, _): TokenStyle, part: &str| html! { span class=(class) { (part) } }.into_string();
     Html::from_already_escaped(highlighted(text, |part| part.to_html().into_string(), paint))
 }
 
 /// Colors kup code for a terminal. The code can be incomplete.
 pub(super) fn colored(text: &str) -> String {
-    let paint =
-        |(_, color): Style, part: &str| color.map_or(part.into(), |color| format!("{color}{part}{RESET}"));
+    let paint = |(_, color): TokenStyle, part: &str| {
+        color.map_or(part.into(), |color| format!("{color}{part}{RESET}"))
+    };
     highlighted(text, str::to_string, paint)
 }
 
 /// A class in HTML, and a color in a terminal.
-type Style = (&'static str, Option<&'static str>);
+type TokenStyle = (&'static str, Option<&'static str>);
 
-fn style(class: TokenClass) -> Style {
+fn style(class: TokenClass) -> TokenStyle {
     match class {
         TokenClass::Keyword => ("k", Some(BOLD)),
         TokenClass::Function => ("f", Some(CYAN)),
@@ -42,9 +43,9 @@ fn style(class: TokenClass) -> Style {
 }
 
 /// Renders the parts of the text that have a meaning with `paint`, and the others with `plain`.
-fn highlighted(text: &str, plain: fn(&str) -> String, paint: fn(Style, &str) -> String) -> String {
+fn highlighted(text: &str, plain: fn(&str) -> String, paint: fn(TokenStyle, &str) -> String) -> String {
     PAGE.with_borrow_mut(|page| {
-        page.read(&Shipped(text));
+        page.read(&ShippedLoader(text));
         let mut out = String::with_capacity(text.len() * 3);
         let mut done = 0;
         for part in page.highlights() {

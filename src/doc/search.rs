@@ -18,7 +18,7 @@ const EXCERPT_WORDS: usize = 18;
 const WORDS_BEFORE: usize = 5;
 
 /// A page that has the searched words.
-pub(crate) struct Hit<'p> {
+pub(crate) struct SearchHit<'p> {
     pub(crate) page: &'p ManualPage,
     /// The heading of its best section.
     pub(crate) heading: String,
@@ -36,14 +36,14 @@ struct Section {
 }
 
 /// Returns the pages that have all words of a query in one heading or paragraph, the best page first.
-pub(crate) fn search<'p>(pages: impl Iterator<Item = &'p ManualPage>, query: &str) -> Vec<Hit<'p>> {
+pub(crate) fn search<'p>(pages: impl Iterator<Item = &'p ManualPage>, query: &str) -> Vec<SearchHit<'p>> {
     let query = query.to_lowercase();
     let terms: Vec<&str> = query.split_whitespace().collect();
     if terms.is_empty() {
         return Vec::new();
     }
 
-    let mut hits: Vec<Hit<'p>> = pages.filter_map(|page| hit(page, &terms)).collect();
+    let mut hits: Vec<SearchHit<'p>> = pages.filter_map(|page| hit(page, &terms)).collect();
 
     // Most readers want to upgrade a cluster, which is the subject of the first group.
     let groups = pages::groups();
@@ -56,7 +56,7 @@ pub(crate) fn search<'p>(pages: impl Iterator<Item = &'p ManualPage>, query: &st
     hits
 }
 
-fn hit<'p>(page: &'p ManualPage, terms: &[&str]) -> Option<Hit<'p>> {
+fn hit<'p>(page: &'p ManualPage, terms: &[&str]) -> Option<SearchHit<'p>> {
     let sections = sections(page.text);
     let scores: Vec<usize> = sections.iter().map(|section| section.score(terms)).collect();
     let (best, _) = sections.iter().zip(&scores).min_by_key(|(_, score)| Reverse(**score))?;
@@ -68,7 +68,7 @@ fn hit<'p>(page: &'p ManualPage, terms: &[&str]) -> Option<Hit<'p>> {
     // If only the heading matches, the beginning of the section says what it is about.
     let block = best.blocks.iter().find(|block| has_all(block, terms)).or(best.blocks.first());
     let excerpt = block.map(|block| excerpt(block, terms[0])).unwrap_or_default();
-    Some(Hit { page, heading: best.heading.clone(), excerpt, score })
+    Some(SearchHit { page, heading: best.heading.clone(), excerpt, score })
 }
 
 impl Section {

@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 
 use dsl::explanation::explanations;
-use dsl::vocabulary::{self, Word};
+use dsl::vocabulary::{self, LanguageWord};
 use maud::{Html, ToHtml, html};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 use super::links::target;
 use super::pages::{self, ManualPage, PageGroup, anchor};
 use super::paint::painted;
-use super::{FullReference, Module, Param, PlaybookDoc, VerbDoc, code_block};
+use super::{FullReference, ModuleDoc, ParamDoc, PlaybookDoc, VerbDoc, code_block};
 
 const SEARCH: &str = include_str!("search.js");
 /// The text of the start page, in Markdown.
@@ -68,10 +68,10 @@ fn address(page: &ManualPage) -> String {
 }
 
 /// The groups of pages, each with its title. A page has its file, its title, and a few words about its use.
-type Contents = Vec<(&'static str, Vec<(String, &'static str, &'static str)>)>;
+type TableOfContents = Vec<(&'static str, Vec<(String, &'static str, &'static str)>)>;
 
 /// Returns the pages that the menu and the start page list.
-fn contents() -> Contents {
+fn contents() -> TableOfContents {
     let entry = |(page, about): (&ManualPage, _)| (file_of(page.name), page.title(), about);
     let of_group = |group: PageGroup| (group.title, group.pages.into_iter().map(entry).collect());
     let lists = LISTS.map(|(file, title, about)| (file.to_string(), title, about));
@@ -115,7 +115,7 @@ fn list(rows: impl Iterator<Item = Html>) -> Html {
 
 impl HtmlPage {
     /// Returns the complete page, with its menu.
-    fn html(&self, contents: &Contents) -> Html {
+    fn html(&self, contents: &TableOfContents) -> Html {
         html! {
             (Html::from_already_escaped_const("<!doctype html>\n"))
             html lang="en" { "\n"
@@ -143,7 +143,7 @@ impl HtmlPage {
     }
 
     /// Renders the links to the sections of this page, and to all pages.
-    fn menu(&self, contents: &Contents) -> Html {
+    fn menu(&self, contents: &TableOfContents) -> Html {
         let link = |to: &str, name: Html| {
             let current = (to == self.file).then_some("page");
             html! { li { a href=(to) aria-current=[current] { (name) } } "\n" }
@@ -211,7 +211,7 @@ fn searched(section: &Section) -> String {
 }
 
 /// Renders the start page: what kup is, all pages, and the search, which shows its results in their place.
-fn start(all: &[HtmlPage], contents: &Contents) -> Html {
+fn start(all: &[HtmlPage], contents: &TableOfContents) -> Html {
     html! {
         div id="start" { "\n"
             h1 { "kup" } "\n"
@@ -254,7 +254,8 @@ fn verbs(reference: &FullReference) -> Html {
 }
 
 fn words() -> Html {
-    let row = |word: &Word| html! { li { code { (word.name) } " " span { (inline(&word.doc)) } } "\n" };
+    let row =
+        |word: &LanguageWord| html! { li { code { (word.name) } " " span { (inline(&word.doc)) } } "\n" };
     html! {
         @for words in vocabulary::words().chunk_by(|one, next| one.kind == next.kind) {
             @let title = format!("{}s", words[0].kind);
@@ -264,7 +265,7 @@ fn words() -> Html {
     }
 }
 
-fn module(module: &Module) -> Html {
+fn module(module: &ModuleDoc) -> Html {
     html! {
         (page_title(module.name))
         (markdown(&module.about, ""))
@@ -294,7 +295,7 @@ fn verb(verb: &VerbDoc) -> Html {
     }
 }
 
-fn params(params: &[Param], with_doc: bool) -> Html {
+fn params(params: &[ParamDoc], with_doc: bool) -> Html {
     if params.is_empty() {
         return Html::default();
     }

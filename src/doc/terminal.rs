@@ -31,7 +31,7 @@ pub(crate) fn width() -> usize {
 
 /// Formats a page. Only lines of code, and tables with very long words, can be longer than `width`.
 pub(crate) fn formatted(page: &ManualPage, width: usize) -> String {
-    let mut writer = Writer { path: page.path, width, indent: INDENT, ..Writer::default() };
+    let mut writer = TerminalWriter { path: page.path, width, indent: INDENT, ..TerminalWriter::default() };
     let mut events = Parser::new_ext(page.text, Options::ENABLE_TABLES);
     while let Some(event) = events.next() {
         match event {
@@ -55,7 +55,7 @@ pub(crate) fn formatted(page: &ManualPage, width: usize) -> String {
 }
 
 #[derive(Default)]
-struct Writer {
+struct TerminalWriter {
     /// The path of the page.
     path: &'static str,
     width: usize,
@@ -79,7 +79,7 @@ struct Writer {
     addresses: IndexSet<String>,
 }
 
-impl Writer {
+impl TerminalWriter {
     fn start(&mut self, tag: Tag<'_>) {
         match tag {
             Tag::Paragraph => self.gap(),

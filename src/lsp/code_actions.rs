@@ -1,7 +1,7 @@
 //! Edits that an editor can apply: the fixes of `kup check --fix`, either one at a time or all at once, and
 //! the formatting of `kup fmt`.
 
-use dsl::diagnostic::{Diagnostic, Patch};
+use dsl::diagnostic::{Diagnostic, SourcePatch};
 use dsl::source::Loader;
 use dsl::span::{FileId, Span};
 use ls_types::{
@@ -26,7 +26,7 @@ impl Workspace {
         let only = params.context.only.as_ref();
         let wanted = |kind: &CodeActionKind| only.is_none_or(|all| all.iter().any(|one| includes(one, kind)));
         let own = analysis.diagnostics().iter().filter_map(|d| Some((d, d.patch.as_deref()?)));
-        let own: Vec<(&Diagnostic, &Patch)> = own.filter(|(_, p)| p.span.file == FileId(0)).collect();
+        let own: Vec<(&Diagnostic, &SourcePatch)> = own.filter(|(_, p)| p.span.file == FileId(0)).collect();
         let mut actions = Vec::new();
         if wanted(&CodeActionKind::QUICKFIX) {
             let touches = |s: Span| s.start as usize <= to && from <= s.end as usize && s.file == FileId(0);

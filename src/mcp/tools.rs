@@ -20,7 +20,7 @@ use serde_json::{Map, Value, json};
 
 /// The content of `tools.toml`.
 #[derive(Deserialize)]
-struct Table {
+struct ToolTable {
     tool: Vec<Tool>,
 }
 
@@ -29,23 +29,23 @@ struct Table {
 struct Tool {
     name: String,
     about: String,
-    arguments: Vec<Argument>,
+    arguments: Vec<ToolArgument>,
     /// Whether the answer is JSON. The others are pages for readers.
     is_json: bool,
 }
 
 /// An argument of a tool.
 #[derive(Deserialize)]
-struct Argument {
+struct ToolArgument {
     name: String,
     about: String,
-    kind: Kind,
+    kind: ArgumentKind,
 }
 
 /// The type of an argument, and how the command line contains it. An option has the name of its argument.
 #[derive(Clone, Copy, PartialEq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum Kind {
+enum ArgumentKind {
     /// A word of the command.
     Word,
     /// A playbook, which is required. Other files are refused, because an error message could contain a part of them.
@@ -59,7 +59,7 @@ enum Kind {
 }
 
 static TOOLS: LazyLock<Vec<Tool>> =
-    LazyLock::new(|| toml::from_str::<Table>(include_str!("tools.toml")).expect("a test reads it").tool);
+    LazyLock::new(|| toml::from_str::<ToolTable>(include_str!("tools.toml")).expect("a test reads it").tool);
 
 /// The tools for one cluster. The person who starts the server chooses it, and not the agent.
 pub(crate) struct Tools {
@@ -149,7 +149,7 @@ impl Tool {
     fn definition(&self) -> Value {
         let properties: Map<_, _> =
             self.arguments.iter().map(|one| (one.name.clone(), one.schema())).collect();
-        let required = self.arguments.iter().filter(|argument| argument.kind == Kind::Playbook);
+        let required = self.arguments.iter().filter(|argument| argument.kind == ArgumentKind::Playbook);
         let required: Vec<&String> = required.map(|argument| &argument.name).collect();
         json!({
             "name": self.name,
@@ -177,15 +177,19 @@ impl Tool {
         }
         let mut options = Vec::new();
         let mut words = vec![OsString::from("--")];
-        for Argument { name, about, kind } in &self.arguments {
+        for ToolArgument { name, about, kind } in &self.arguments {
             let texts = match given.get(name) {
                 Some(value) => kind.texts(value).ok_or(format!("`{name}` cannot be `{value}`: {about}"))?,
-                None if *kind == Kind::Playbook => return Err(format!("`{name}` is missing: {about}")),
+                None if *kind == ArgumentKind::Playbook => {
+                    return Err(format!("`{name}` is missing: {about}"));
+                }
                 None => continue,
             };
             match kind {
-                Kind::Word | Kind::Playbook => words.extend(texts.into_iter().map(OsString::from)),
-                Kind::Shape | Kind::Texts | Kind::Pairs => {
+                ArgumentKind::Word | ArgumentKind::Playbook => {
+                    words.extend(texts.into_iter().map(OsString::from))
+                }
+                ArgumentKind::Shape | ArgumentKind::Texts | ArgumentKind::Pairs => {
                     options.extend(texts.iter().map(|text| option(&format!("--{name}"), text)));
                 }
             }
@@ -194,19 +198,19 @@ impl Tool {
     }
 }
 
-impl Argument {
+impl ToolArgument {
     fn schema(&self) -> Value {
         let mut schema = match self.kind {
-            Kind::Word | Kind::Playbook | Kind::Shape => json!({"type": "string"}),
-            Kind::Texts => json!({"type": "array", "items": {"type": "string"}}),
-            Kind::Pairs => json!({"type": "object", "additionalProperties": {"type": "string"}}),
+            ArgumentKind::Word | ArgumentKind::Playbook | ArgumentKind::Shape => json!({"type": "string"}),
+            ArgumentKind::Texts => json!({"type": "array", "items": {"type": "string"}}),
+            ArgumentKind::Pairs => json!({"type": "object", "additionalProperties": {"type": "string"}}),
         };
         schema["description"] = json!(self.about);
         schema
     }
 }
 
-impl Kind {
+impl ArgumentKind {
     /// Returns the texts in a value, or `None` if an argument of this kind cannot have the value.
     fn texts(self, value: &Value) -> Option<Vec<String>> {
         let only_if = |is_allowed: fn(&str) -> bool| {
@@ -214,11 +218,11 @@ impl Kind {
         };
         let pair = |(name, value): (&String, &Value)| Some(format!("{name}={}", value.as_str()?));
         match self {
-            Kind::Word => only_if(|_| true),
-            Kind::Playbook => only_if(|text| text.starts_with("std/") || text.ends_with(".kup")),
-            Kind::Shape => only_if(|text| !text.to_ascii_lowercase().ends_with(".toml")),
-            Kind::Texts => Vec::deserialize(value).ok(),
-            Kind::Pairs => value.as_object()?.iter().map(pair).collect(),
+            ArgumentKind::Word => only_if(|_| true),
+            ArgumentKind::Playbook => only_if(|text| text.starts_with("std/") || text.ends_with(".kup")),
+            ArgumentKind::Shape => only_if(|text| !text.to_ascii_lowercase().ends_with(".toml")),
+            ArgumentKind::Texts => Vec::deserialize(value).ok(),
+            ArgumentKind::Pairs => value.as_object()?.iter().map(pair).collect(),
         }
     }
 }

@@ -44,7 +44,7 @@ fn draw_one(sources: &Sources, d: &Diagnostic) -> String {
     let mut group = Group::with_title(level.primary_title(message).id(d.code));
 
     if let Some(span) = d.span {
-        let Window { text, line, start, end } = Window::around(sources, span);
+        let SourceWindow { text, line, start, end } = SourceWindow::around(sources, span);
         let label = if d.label.is_empty() { None } else { Some(printable(&d.label)) };
         let snippet = Snippet::source(text).line_start(line).path(printable(sources.path(span.file)));
         group = group.element(snippet.annotation(AnnotationKind::Primary.span(start..end).label(label)));
@@ -72,35 +72,36 @@ fn visible(text: &str, from: usize, to: usize) -> String {
 }
 
 /// The source lines around a span. For a large file, only these are rendered.
-struct Window {
+struct SourceWindow {
     text: String,
     line: usize,
     start: usize,
     end: usize,
 }
 
-impl Window {
+impl SourceWindow {
     /// The maximum number of lines of a long span.
     const LINES: usize = 4;
     /// The maximum number of bytes to show before and after the span on its line.
     const REACH: usize = 400;
 
-    fn around(sources: &Sources, span: Span) -> Window {
+    fn around(sources: &Sources, span: Span) -> SourceWindow {
         let text = sources.text(span.file);
         let start = text.floor_char_boundary(span.start as usize);
         let end = text.floor_char_boundary((span.end as usize).max(start));
 
         // A long span is cut.
-        let shown: usize = text[start..end].split_inclusive('\n').take(Window::LINES).map(str::len).sum();
-        let end = text.floor_char_boundary(end.min(start + shown).min(start + Window::REACH));
+        let shown: usize =
+            text[start..end].split_inclusive('\n').take(SourceWindow::LINES).map(str::len).sum();
+        let end = text.floor_char_boundary(end.min(start + shown).min(start + SourceWindow::REACH));
 
         // So are the lines before and after it.
         let line_start = text[..start].rfind('\n').map_or(0, |i| i + 1);
-        let from = line_start.max(text.floor_char_boundary(start.saturating_sub(Window::REACH)));
+        let from = line_start.max(text.floor_char_boundary(start.saturating_sub(SourceWindow::REACH)));
         let line_end = text[end..].find('\n').map_or(text.len(), |i| end + i);
-        let to = line_end.min(text.floor_char_boundary(end + Window::REACH));
+        let to = line_end.min(text.floor_char_boundary(end + SourceWindow::REACH));
 
-        Window {
+        SourceWindow {
             text: visible(text, from, to),
             line: sources.line_col(span.file, span.start).0,
             start: visible(text, from, start).len(),

@@ -15,15 +15,15 @@ const HEAD: &str = "\
 /// The downloads by their kind.
 #[derive(Default, Serialize)]
 pub(crate) struct Downloads {
-    packages: Vec<Package>,
-    files: Vec<File>,
-    images: Vec<Image>,
+    packages: Vec<PackageDownload>,
+    files: Vec<FileDownload>,
+    images: Vec<ImageDownload>,
     /// What kup cannot list.
     pub(crate) unknown: Vec<String>,
 }
 
 #[derive(Serialize)]
-struct Package {
+struct PackageDownload {
     name: String,
     version: String,
     manager: String,
@@ -32,13 +32,13 @@ struct Package {
 }
 
 #[derive(Serialize)]
-struct File {
+struct FileDownload {
     address: String,
     source: String,
 }
 
 #[derive(Serialize)]
-struct Image {
+struct ImageDownload {
     name: String,
     source: String,
 }
@@ -49,10 +49,10 @@ impl Downloads {
         for download in all {
             match download {
                 Download::Package { name, version, manager, arch, source } => {
-                    list.packages.push(Package { name, version, manager, arch, source });
+                    list.packages.push(PackageDownload { name, version, manager, arch, source });
                 }
-                Download::File { address, source } => list.files.push(File { address, source }),
-                Download::Image { name, source } => list.images.push(Image { name, source }),
+                Download::File { address, source } => list.files.push(FileDownload { address, source }),
+                Download::Image { name, source } => list.images.push(ImageDownload { name, source }),
                 Download::Unknown(text) => list.unknown.push(text),
             }
         }
@@ -65,7 +65,7 @@ impl Downloads {
         paragraphs.extend(comment("Missing from this list:", &self.unknown));
 
         let mut repositories: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-        for Package { name, version, manager, arch, source } in &self.packages {
+        for PackageDownload { name, version, manager, arch, source } in &self.packages {
             repositories.entry(source).or_default().push(format!("{name} {version} ({manager}, {arch})"));
         }
         for (source, packages) in repositories {

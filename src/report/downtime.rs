@@ -2,12 +2,14 @@
 
 use std::collections::HashSet;
 
-use engine::downtime_totals::{API, Downtime, Lowest, MissingPods, Outages, Reading, WORKLOADS};
+use engine::downtime_totals::{
+    API, Downtime, MeasuredState, MissingPods, OutageTotals, WORKLOADS, WorstMoment,
+};
 use engine::plan::{Plan, Step};
 use engine::workload_history::UnrelatedCause;
 use indexmap::IndexMap;
 use operations::one_line;
-use operations::record::summary::{Activity, RunSummary};
+use operations::record::summary::{RunSummary, StepActivity};
 use operations::wording::{count, first_of, took};
 use serde::{Deserialize, Serialize};
 
@@ -186,8 +188,14 @@ impl DowntimeLine {
 }
 
 impl AddressLine {
-    fn new(plan: &Plan, run: &RunSummary, name: &str, outages: Outages, budget: Option<u64>) -> AddressLine {
-        let Outages { failed, measured, not_measured, longest } = outages;
+    fn new(
+        plan: &Plan,
+        run: &RunSummary,
+        name: &str,
+        outages: OutageTotals,
+        budget: Option<u64>,
+    ) -> AddressLine {
+        let OutageTotals { failed, measured, not_measured, longest } = outages;
         AddressLine {
             address: name.to_string(),
             failed: if measured > 0 { Some(failed) } else { None },
@@ -217,8 +225,8 @@ impl AddressLine {
 }
 
 impl WorkloadLine {
-    fn new(plan: &Plan, run: &RunSummary, name: &str, lowest: Lowest) -> WorkloadLine {
-        let Lowest { ready, before, from, lasted } = lowest;
+    fn new(plan: &Plan, run: &RunSummary, name: &str, lowest: WorstMoment) -> WorkloadLine {
+        let WorstMoment { ready, before, from, lasted } = lowest;
         let now = run.downtime.missing(name);
         let mut later = run.downtime.periods[name].iter().filter(|period| period.from > from);
         WorkloadLine {
@@ -230,7 +238,7 @@ impl WorkloadLine {
             drains: drains_at(plan, run, name, from),
             still: now.as_ref().is_some_and(|now| now.ready == ready),
             now,
-            is_repeated: later.any(|period| period.state == Reading::Low { ready, before }),
+            is_repeated: later.any(|period| period.state == MeasuredState::Low { ready, before }),
         }
     }
 
@@ -264,7 +272,7 @@ fn steps_at<'p>(plan: &'p Plan, run: &RunSummary, at: u64) -> Vec<&'p Step> {
         let mut work = step
             .periods
             .iter()
-            .filter(|period| matches!(period.activity, Activity::Running | Activity::Undoing));
+            .filter(|period| matches!(period.activity, StepActivity::Running | StepActivity::Undoing));
         if work.any(|period| period.from <= at && period.to.is_none_or(|to| at <= to)) {
             steps.push(plan.step(*id));
         }
@@ -422,7 +430,7 @@ pub(super) fn health_sentence(run: &RunSummary, is_over: bool, past: Option<&str
     }
 
     let last = downtime.periods.get(WORKLOADS).and_then(|all| all.last());
-    let sees_now = last.is_some_and(|last| last.state == Reading::Ok);
+    let sees_now = last.is_some_and(|last| last.state == MeasuredState::Ok);
     if !sees_now
         || !downtime.crashes().is_empty()
         || downtime.periods.keys().any(|name| downtime.missing(name).is_some())
@@ -465,11 +473,11 @@ fn address_sentences(downtime: &Downtime, is_over: bool) -> Vec<String> {
 }
 
 /// Returns whether a reading is an outage. If kup cannot see the workloads, they can still be up.
-fn is_down(name: &str, state: Reading) -> bool {
+fn is_down(name: &str, state: MeasuredState) -> bool {
     match state {
-        Reading::Failed => name != WORKLOADS,
-        Reading::Low { ready, .. } | Reading::Short { ready, .. } => ready == 0,
-        Reading::Ok | Reading::NotMeasured => false,
+        MeasuredState::Failed => name != WORKLOADS,
+        MeasuredState::Low { ready, .. } | MeasuredState::Short { ready, .. } => ready == 0,
+        MeasuredState::Ok | MeasuredState::NotMeasured => false,
     }
 }
 
@@ -482,7 +490,7 @@ pub(crate) fn downtime_now(downtime: &Downtime) -> Option<String> {
         has_been_down |= periods.iter().any(|period| is_down(name, period.state));
 
         let Some(now) = periods.last().filter(|last| last.to.is_none()) else { continue };
-        is_measured |= now.state != Reading::NotMeasured;
+        is_measured |= now.state != MeasuredState::NotMeasured;
         if is_down(name, now.state) {
             down.push(name.as_str());
         }
@@ -507,9 +515,10 @@ mod tests {
     #[test]
     fn downtime_is_a_lower_bound_if_kup_was_not_always_running() {
         let mut downtime = Downtime::default();
-        downtime
-            .periods
-            .insert(API.to_string(), vec![StatePeriod { state: Reading::Failed, from: 0, to: Some(20_000) }]);
+        downtime.periods.insert(
+            API.to_string(),
+            vec![StatePeriod { state: MeasuredState::Failed, from: 0, to: Some(20_000) }],
+        );
         assert_eq!(address_sentences(&downtime, true), ["The API was down for 20s."]);
 
         downtime.gaps = 1;

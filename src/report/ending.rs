@@ -6,7 +6,7 @@ use dsl::program::OnFailure;
 use dsl::value::Version;
 use engine::event::Outcome;
 use engine::plan::USUAL_ADVICE;
-use engine::scheduler::{Mode, StepState};
+use engine::scheduler::{RunMode, StepState};
 use indexmap::{IndexMap, IndexSet};
 use operations::one_line;
 use operations::plan::estimate::about;
@@ -35,22 +35,22 @@ pub(crate) fn headline(run: &RunSnapshot<'_>, left: Option<u64>) -> String {
     let saved = run.saved;
     let time = took(if saved.is_stopped() { saved.summary().end } else { run.now });
     let (color, text) = match saved.state().mode {
-        Mode::Finished(Outcome::Done) => return done(saved),
-        Mode::Finished(Outcome::Compensated) => return rolled_back(saved),
-        Mode::Finished(Outcome::Failed) if saved.state().rollback_started => {
+        RunMode::Finished(Outcome::Done) => return done(saved),
+        RunMode::Finished(Outcome::Compensated) => return rolled_back(saved),
+        RunMode::Finished(Outcome::Failed) if saved.state().rollback_started => {
             (RED, "The rollback failed, and some changes remain.".to_string())
         }
-        Mode::Finished(Outcome::Failed) if saved.state().aborted => {
+        RunMode::Finished(Outcome::Failed) if saved.state().aborted => {
             let has_undone = saved.plan().ids().any(|id| saved.state().step(id).state == StepState::Undone);
             let undone = if has_undone { "Some steps were undone." } else { "Nothing was undone." };
             (RED, format!("Aborted after {time}. {undone}"))
         }
-        Mode::Finished(Outcome::Failed) => (RED, format!("Failed after {time}, and some changes remain.")),
-        Mode::Finished(Outcome::Paused) | Mode::Paused => (YELLOW, format!("Paused after {time}.")),
+        RunMode::Finished(Outcome::Failed) => (RED, format!("Failed after {time}, and some changes remain.")),
+        RunMode::Finished(Outcome::Paused) | RunMode::Paused => (YELLOW, format!("Paused after {time}.")),
         _ if !run.alive => (YELLOW, format!("Interrupted after {time}: its kup process exited.")),
-        Mode::Stopping => (YELLOW, format!("Stopping after {time}: waiting for running steps to finish.")),
-        Mode::RollingBack => (YELLOW, "Rolling back.".to_string()),
-        Mode::Going => (GREEN, format!("Running for {time}.")),
+        RunMode::Stopping => (YELLOW, format!("Stopping after {time}: waiting for running steps to finish.")),
+        RunMode::RollingBack => (YELLOW, "Rolling back.".to_string()),
+        RunMode::Going => (GREEN, format!("Running for {time}.")),
     };
 
     let mut sentences = vec![format!("{BOLD}{color}{text}{RESET}")];

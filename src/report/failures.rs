@@ -1,6 +1,6 @@
 //! The failures of a run with their causes, for its last screen and for `kup status`.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::wording::and_more;
 use engine::plan::StepId;
 use engine::problem::Failure;
@@ -8,13 +8,13 @@ use engine::scheduler::{Scheduler, StepState};
 use indexmap::IndexMap;
 use operations::plan::names::step_name;
 use operations::record::run_record::RunRecord;
-use operations::record::summary::{Activity, Attempt, FailedAttempt, RunSummary};
+use operations::record::summary::{AttemptNumber, FailedAttempt, RunSummary, StepActivity};
 use operations::wording::{first_of, step_label, took, without_node};
 use operations::{one_line, printable};
 use stdlib::host::log_cause;
 
-use super::row_steps::Parts;
-use super::rows::Rows;
+use super::row_steps::RowParts;
+use super::rows::RowFormatter;
 use crate::layout::Layout;
 use crate::style::{CYAN, DIM, RED, RESET};
 
@@ -29,8 +29,8 @@ const LINES_OF_COMMAND: usize = 4;
 
 /// Formats failures in the columns of a terminal.
 pub(super) struct FailureRows<'r> {
-    pub(super) rows: Rows,
-    pub(super) parts: &'r Parts,
+    pub(super) rows: RowFormatter,
+    pub(super) parts: &'r RowParts,
     pub(super) scheduler: &'r Scheduler,
     pub(super) summary: &'r RunSummary,
     /// Whether each failure has the whole output of its command.
@@ -54,8 +54,11 @@ impl FailureRows<'_> {
         let name = self.rows.layout.shorten(&one_line(&step_label(plan.step(step))), room);
 
         let periods = self.summary.steps.get(&step).map_or(&[][..], |step| step.periods.as_slice());
-        let activity =
-            if failed.attempt == Attempt::LastUndo { Activity::Undoing } else { Activity::Running };
+        let activity = if failed.attempt == AttemptNumber::LastUndo {
+            StepActivity::Undoing
+        } else {
+            StepActivity::Running
+        };
         let attempt = periods.iter().rfind(|period| period.activity == activity && period.from <= failed.at);
         let time = attempt.map(|period| took(failed.at - period.from)).unwrap_or_default();
         self.rows.short((RED, "✗"), &self.parts.name_for(plan, step), &format!("{name} {how}{more}"), &time)
@@ -86,7 +89,7 @@ impl FailureRows<'_> {
         // kup knows the decisive line of its own tools, but not that of a user's command.
         let output: Vec<&str> =
             failed.failure.output.lines().filter(|line| !line.trim().is_empty()).collect();
-        let is_custom = matches!(self.scheduler.plan().step(step).kind, Kind::Command | Kind::Query);
+        let is_custom = matches!(self.scheduler.plan().step(step).kind, VerbKind::Command | VerbKind::Query);
         let shown = if self.has_output {
             output.len()
         } else if is_custom && output.len() > 1 {
@@ -115,9 +118,9 @@ pub(crate) fn failure_rows(saved: &RunRecord, layout: Layout, is_complete: bool)
         return Vec::new();
     }
 
-    let parts = Parts::of(saved.plan(), &saved.stored.inventory);
+    let parts = RowParts::of(saved.plan(), &saved.stored.inventory);
     let writer = FailureRows {
-        rows: Rows::new(layout, parts.longest_name),
+        rows: RowFormatter::new(layout, parts.longest_name),
         parts: &parts,
         scheduler: saved.scheduler(),
         summary: saved.summary(),
@@ -177,9 +180,9 @@ fn how(scheduler: &Scheduler, summary: &RunSummary, step: StepId, failed: &Faile
     let is_rolled_back = node.is_some_and(|node| scheduler.rolled_back_nodes().contains(&node));
 
     match (failed.attempt, scheduler.state().step(step).state) {
-        (Attempt::LastUndo, _) if what.is_wait() => "failed during rollback",
+        (AttemptNumber::LastUndo, _) if what.is_wait() => "failed during rollback",
         (_, StepState::Undone | StepState::UndoFailed) if what.is_wait() => "failed",
-        (Attempt::LastUndo, _) => "cannot be undone",
+        (AttemptNumber::LastUndo, _) => "cannot be undone",
         (_, StepState::Undone) => "failed, undone",
         (_, StepState::UndoFailed) => "failed, not undone",
         (_, StepState::Skipped) if summary.waived.contains_key(&step) => "failed, skipped",

@@ -1,6 +1,6 @@
 //! The JSON format of the findings of checks and of accepted findings.
 
-use engine::problem::{Accepted, Finding};
+use engine::problem::{AcceptedFinding, Finding};
 use serde::{Deserialize, Serialize};
 
 /// A finding of a check.
@@ -29,9 +29,9 @@ impl From<&Finding> for FindingLine {
     }
 }
 
-impl From<&Accepted> for AcceptedLine {
-    fn from(accepted: &Accepted) -> AcceptedLine {
-        let Accepted { finding, by, why, found } = accepted.clone();
+impl From<&AcceptedFinding> for AcceptedLine {
+    fn from(accepted: &AcceptedFinding) -> AcceptedLine {
+        let AcceptedFinding { finding, by, why, found } = accepted.clone();
         AcceptedLine { finding, by, why, found }
     }
 }

@@ -1,14 +1,14 @@
 //! The progress of a fleet in the text format of Prometheus: <https://prometheus.io/docs/instrumenting/exposition_formats/>
 
 use jiff::tz::TimeZone;
-use operations::fleet::Rollout;
+use operations::fleet::FleetProgress;
 use operations::fleet::progress::{ClusterLine, word};
 
 /// Returns the further labels and the value of a gauge, if a cluster has one.
-type Sample = fn(&ClusterLine) -> Option<(String, i64)>;
+type GaugeSample = fn(&ClusterLine) -> Option<(String, i64)>;
 
 /// The gauges of a cluster, each with its name and its help.
-const CLUSTER_GAUGES: [(&str, &str, Sample); 4] = [
+const CLUSTER_GAUGES: [(&str, &str, GaugeSample); 4] = [
     ("cluster_state", "The state of a cluster.", state),
     ("cluster_info", "The oldest version in a cluster, and its target.", info),
     ("cluster_behind", "1 if a cluster is older than its target.", behind),
@@ -20,7 +20,7 @@ const CLUSTER_GAUGES: [(&str, &str, Sample); 4] = [
 ];
 
 /// Returns the metrics. Names and versions have no characters that a label must escape.
-pub(crate) fn metrics(fleet: &str, progress: &Rollout) -> String {
+pub(crate) fn metrics(fleet: &str, progress: &FleetProgress) -> String {
     let mut lines = vec![heading("wave_state", "The state of a wave.")];
     for wave in &progress.waves {
         let labels = format!("fleet=\"{fleet}\",wave=\"{}\",state=\"{}\"", wave.wave, word(wave.state));

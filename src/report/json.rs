@@ -1,13 +1,13 @@
 //! The JSON output for plans, checked files and tests, with one object on each line. The types in this module
 //! define the format. `docs/json.md` documents them, and a test compares the examples there with the types.
 
-use dsl::diagnostic::{Diagnostic, Patch};
+use dsl::diagnostic::{Diagnostic, SourcePatch};
 use dsl::program::Effect;
 use dsl::source::Sources;
 use dsl::span::Span;
 use dsl::value::Value;
 use engine::law::{self, Violation};
-use engine::plan::{OwnValue, Plan, PlanAttachment, Step, StepId, Undo, Work};
+use engine::plan::{ExpectedWork, OwnValue, Plan, PlanAttachment, Step, StepId, Undo};
 use engine::problem::Remedy;
 use indexmap::IndexMap;
 use operations::escape;
@@ -15,18 +15,18 @@ use operations::package::tables::TableLine;
 use operations::plan::issue::{Level, PlanIssue, Topic};
 use operations::plan::laws;
 use operations::plan::review::PlanReview;
-use operations::plan::reviewed::Reviewed;
+use operations::plan::reviewed::ReviewedForecast;
 use operations::plan::timetable::Timetable;
 use operations::playbook::fix::AppliedFix;
 use operations::playbook::position::{SourcePosition, place};
 use operations::record::cluster_name::ClusterName;
 use serde::{Deserialize, Serialize};
-use stdlib::drain_forecast::{BetterOrder, Danger, DrainForecast, Impact};
+use stdlib::drain_forecast::{BetterOrder, DrainForecast, PredictedDanger, WorkloadImpact};
 use stdlib::tables::Tables;
 
 use super::annotation::level;
 use super::finding::{AcceptedLine, FindingLine};
-use super::plan::commands::{self, Commands};
+use super::plan::commands::{self, NodeCommands};
 use crate::report::diagnostics::errors;
 
 /// The version of the format, which is part of every line. It increases when a field is removed or changes
@@ -64,10 +64,10 @@ struct PlanLine {
     wanted: usize,
     /// How many steps depend on values that are known only during the run.
     maybe: usize,
-    blockers: Vec<Blocker>,
+    blockers: Vec<BlockerLine>,
     /// The checks that fail now, but run again after a change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    fails_now: Vec<Blocker>,
+    fails_now: Vec<BlockerLine>,
     /// The findings that a person has accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     accepted: Vec<AcceptedLine>,
@@ -90,9 +90,9 @@ struct PlanLine {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     only: Vec<String>,
     /// The approvals that the run will request.
-    questions: Vec<Question>,
+    questions: Vec<ApprovalLine>,
     /// The steps and scopes that wait for a maintenance window.
-    windows: Vec<Waits>,
+    windows: Vec<WindowWaitLine>,
     /// `ready`, `ready_with_warnings` or `not_ready`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     verdict: String,
@@ -109,10 +109,10 @@ struct PlanLine {
     forecast: Option<String>,
     /// The workloads that lose pods, the worst one first.
     #[serde(rename = "applications", default, skip_serializing_if = "Vec::is_empty")]
-    workloads: Vec<Impact>,
+    workloads: Vec<WorkloadImpact>,
     /// The pauses and the losses of data.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    dangers: Vec<Danger>,
+    dangers: Vec<PredictedDanger>,
     /// The forecast for each drain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     drains: Vec<DrainForecast>,
@@ -129,7 +129,7 @@ struct PlanLine {
     extras: Vec<String>,
     /// The commands of its rehearsal, for each kind of node.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    commands: Vec<Commands>,
+    commands: Vec<NodeCommands>,
     steps: Vec<StepLine>,
 }
 
@@ -159,21 +159,21 @@ struct StageTime {
 
 /// An approval that the run will request.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Question {
+struct ApprovalLine {
     gate: String,
     question: String,
 }
 
 /// A step or a scope that can start only in a maintenance window.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Waits {
+struct WindowWaitLine {
     gate: String,
     window: String,
 }
 
 /// A failed check that blocks the run, or that can do so later.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Blocker {
+struct BlockerLine {
     step: String,
     text: String,
     message: String,
@@ -265,11 +265,11 @@ pub(crate) fn plan_line(review: &PlanReview, sources: &Sources, continues: Optio
     }
     let mut questions = Vec::new();
     for (gate, question) in plan.needed_approvals() {
-        questions.push(Question { gate: plan.gate_key(gate).to_string(), question });
+        questions.push(ApprovalLine { gate: plan.gate_key(gate).to_string(), question });
     }
     let mut windows = Vec::new();
     for (gate, window) in plan.needed_windows() {
-        windows.push(Waits { gate: plan.gate_key(gate).to_string(), window });
+        windows.push(WindowWaitLine { gate: plan.gate_key(gate).to_string(), window });
     }
 
     let fields = PlanLine {
@@ -297,7 +297,7 @@ pub(crate) fn plan_line(review: &PlanReview, sources: &Sources, continues: Optio
         warnings: issues.with_chosen_losses(review),
         notes: issues.notes(|_| true),
         estimate: review.forecast.times.as_ref().map(EstimateLine::from),
-        forecast: Reviewed::of(review).map(|forecast| forecast.to_string()),
+        forecast: ReviewedForecast::of(review).map(|forecast| forecast.to_string()),
         workloads: review.forecast.drains.workloads.clone(),
         dangers: review.forecast.drains.dangers.clone(),
         drains: review
@@ -339,8 +339,8 @@ impl From<&Timetable> for EstimateLine {
     }
 }
 
-fn blocker(step: &Step, issue: &PlanIssue) -> Blocker {
-    Blocker {
+fn blocker(step: &Step, issue: &PlanIssue) -> BlockerLine {
+    BlockerLine {
         step: step.key.clone(),
         text: step.text.clone(),
         message: issue.text.clone(),
@@ -374,10 +374,10 @@ fn unjudged_line(sources: &Sources, step: &Step) -> UnjudgedLine {
 fn step_line(plan: &Plan, id: StepId) -> StepLine {
     let step = plan.step(id);
     let (work, now, then) = match &step.work {
-        Work::Runs => ("runs", "", ""),
-        Work::Change { current: now, desired: then } => ("change", now.as_str(), then.as_str()),
-        Work::Done(why) => ("done", &**why, ""),
-        Work::Unused(why) | Work::NotNeeded(why) => ("not_needed", why.as_str(), ""),
+        ExpectedWork::Runs => ("runs", "", ""),
+        ExpectedWork::Change { current: now, desired: then } => ("change", now.as_str(), then.as_str()),
+        ExpectedWork::Done(why) => ("done", &**why, ""),
+        ExpectedWork::Unused(why) | ExpectedWork::NotNeeded(why) => ("not_needed", why.as_str(), ""),
     };
     let undo = match &step.undo {
         Undo::Nothing => "nothing",
@@ -409,7 +409,7 @@ fn step_line(plan: &Plan, id: StepId) -> StepLine {
 struct CheckedLine {
     file: String,
     ok: bool,
-    diagnostics: Vec<Finding>,
+    diagnostics: Vec<DiagnosticLine>,
     /// The changes of `--fix`.
     fixed: Vec<FixedPlace>,
 }
@@ -436,7 +436,7 @@ struct PatchPlace {
 
 /// A diagnostic. Lines and columns start at 1, and columns count characters.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Finding {
+struct DiagnosticLine {
     code: String,
     severity: String,
     message: String,
@@ -460,9 +460,9 @@ pub(crate) fn diagnostics_line(
     typed_line("checked", &CheckedLine { file: file.to_string(), ok: errors(found) == 0, diagnostics, fixed })
 }
 
-fn finding(sources: &Sources, diagnostic: &Diagnostic) -> Finding {
+fn finding(sources: &Sources, diagnostic: &Diagnostic) -> DiagnosticLine {
     let at = diagnostic.span.map(|span| place(sources, span));
-    Finding {
+    DiagnosticLine {
         code: diagnostic.code.to_string(),
         severity: level(diagnostic.severity).to_string(),
         message: diagnostic.message.clone(),
@@ -475,7 +475,7 @@ fn finding(sources: &Sources, diagnostic: &Diagnostic) -> Finding {
     }
 }
 
-fn patch_place(sources: &Sources, patch: &Patch) -> PatchPlace {
+fn patch_place(sources: &Sources, patch: &SourcePatch) -> PatchPlace {
     let span = patch.span;
     let (from, to) = (place(sources, span), place(sources, Span { start: span.end, ..span }));
     PatchPlace {
@@ -516,12 +516,12 @@ struct TestedLine {
     line: usize,
     test: String,
     ok: bool,
-    failed: Vec<Miss>,
+    failed: Vec<UnmetExpectation>,
 }
 
 /// An expectation that was not met.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Miss {
+pub(crate) struct UnmetExpectation {
     /// The line of the expectation.
     pub(crate) line: usize,
     /// The column of the expectation.
@@ -533,7 +533,7 @@ pub(crate) struct Miss {
 }
 
 /// Returns the line for a test.
-pub(crate) fn tested_line(file: &str, at: usize, test: &str, failed: &[Miss]) -> String {
+pub(crate) fn tested_line(file: &str, at: usize, test: &str, failed: &[UnmetExpectation]) -> String {
     let file = file.to_string();
     let test = test.to_string();
     typed_line("tested", &TestedLine { file, line: at, test, ok: failed.is_empty(), failed: failed.to_vec() })
@@ -541,7 +541,7 @@ pub(crate) fn tested_line(file: &str, at: usize, test: &str, failed: &[Miss]) ->
 
 /// The fields of an object after those that all objects have.
 #[derive(Serialize, Deserialize)]
-struct Typed<T> {
+struct TypedLine<T> {
     v: u32,
     #[serde(rename = "type")]
     kind: String,
@@ -551,7 +551,7 @@ struct Typed<T> {
 
 /// Returns the line for an object of a type.
 pub(crate) fn typed_line(kind: &str, fields: &impl Serialize) -> String {
-    line(&Typed { v: VERSION, kind: kind.to_string(), fields })
+    line(&TypedLine { v: VERSION, kind: kind.to_string(), fields })
 }
 
 /// Serializes an object to one line. JSON escapes control characters. Invisible characters that change the
@@ -575,7 +575,7 @@ mod tests {
 
     use super::*;
     use crate::doc::{PageLine, PlaybookDoc, VerbDoc, WordDoc};
-    use crate::report::rehearsal::Summary;
+    use crate::report::rehearsal::RehearsalSummary;
     use crate::report::status::{StatusLine, WhyLine};
 
     /// The types must be able to read every example in the documentation and write it again without changes.
@@ -587,18 +587,18 @@ mod tests {
             let json: serde_json::Value = serde_json::from_str(example).unwrap();
             let kind = json["type"].as_str().unwrap().to_string();
             let written = match kind.as_str() {
-                "plan" => line(&serde_json::from_str::<Typed<PlanLine>>(example).unwrap()),
-                "checked" => line(&serde_json::from_str::<Typed<CheckedLine>>(example).unwrap()),
-                "tested" => line(&serde_json::from_str::<Typed<TestedLine>>(example).unwrap()),
+                "plan" => line(&serde_json::from_str::<TypedLine<PlanLine>>(example).unwrap()),
+                "checked" => line(&serde_json::from_str::<TypedLine<CheckedLine>>(example).unwrap()),
+                "tested" => line(&serde_json::from_str::<TypedLine<TestedLine>>(example).unwrap()),
                 "verb" => line(&serde_json::from_str::<VerbDoc>(example).unwrap()),
                 "playbook" => line(&serde_json::from_str::<PlaybookDoc>(example).unwrap()),
                 "word" => line(&serde_json::from_str::<WordDoc>(example).unwrap()),
                 "page" => line(&serde_json::from_str::<PageLine>(example).unwrap()),
-                "log" => line(&serde_json::from_str::<Typed<runtime::logs::Entry>>(example).unwrap()),
-                "why" => line(&serde_json::from_str::<Typed<WhyLine>>(example).unwrap()),
-                "status" => line(&serde_json::from_str::<Typed<StatusLine>>(example).unwrap()),
-                "rehearsal" => line(&serde_json::from_str::<Typed<Summary>>(example).unwrap()),
-                "formatted" => line(&serde_json::from_str::<Typed<FormattedLine>>(example).unwrap()),
+                "log" => line(&serde_json::from_str::<TypedLine<runtime::logs::LogEntry>>(example).unwrap()),
+                "why" => line(&serde_json::from_str::<TypedLine<WhyLine>>(example).unwrap()),
+                "status" => line(&serde_json::from_str::<TypedLine<StatusLine>>(example).unwrap()),
+                "rehearsal" => line(&serde_json::from_str::<TypedLine<RehearsalSummary>>(example).unwrap()),
+                "formatted" => line(&serde_json::from_str::<TypedLine<FormattedLine>>(example).unwrap()),
                 // `json_events` compares the others.
                 _ => continue,
             };

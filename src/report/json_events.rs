@@ -3,16 +3,16 @@
 //! type `Event`.
 
 use dsl::value::Value;
-use engine::event::{Event, Fired, Outcome};
-use engine::excluded_nodes::Exceptions;
+use engine::event::{Event, FiredHook, Outcome};
+use engine::excluded_nodes::NodeExceptions;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
-use engine::problem::{Accepted, Failure};
+use engine::problem::{AcceptedFinding, Failure};
 use operations::record::cluster_name::ClusterName;
 use operations::wording::utc_time;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json, json};
 
-use super::Report;
+use super::EventPrinter;
 use super::finding::FindingLine;
 use super::json::{VERSION, line, plain};
 use super::text::node_of_hook;
@@ -23,15 +23,15 @@ pub(super) struct JsonEvents {
     /// The cluster, for the events that start and continue the run.
     pub(super) cluster: Option<ClusterName>,
     /// The exceptions so far, for the event that ends the run.
-    pub(super) except: Exceptions,
+    pub(super) except: NodeExceptions,
 }
 
-impl Report for JsonEvents {
+impl EventPrinter for JsonEvents {
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
         self.except.add(plan, event);
 
         // Copy the fields that the event has in the journal.
-        let mut object = Object::default();
+        let mut object = LineFields::default();
         object.put("v", VERSION.into());
         object.put("at", at.into());
         for (name, value) in fields(event) {
@@ -57,7 +57,7 @@ impl Report for JsonEvents {
             Event::RunFinished { outcome: Outcome::Done } if !self.except.is_empty() => {
                 object.put("except", json!(self.except))
             }
-            Event::FindingAccepted(Accepted { found: false, .. }) => object.put("found", false.into()),
+            Event::FindingAccepted(AcceptedFinding { found: false, .. }) => object.put("found", false.into()),
             _ => {}
         }
         if let Event::RunStarted | Event::RunResumed { .. } = event
@@ -75,9 +75,9 @@ impl Report for JsonEvents {
 
 /// The fields of a line, in their order.
 #[derive(Default)]
-struct Object(Map<String, Json>);
+struct LineFields(Map<String, Json>);
 
-impl Object {
+impl LineFields {
     fn put(&mut self, name: &str, value: Json) {
         self.0.insert(name.to_string(), value);
     }
@@ -114,7 +114,7 @@ impl Object {
     }
 
     /// The same for an event about a hook. Its scope and its step are what has triggered the hook.
-    fn put_field_of_hook(&mut self, plan: &Plan, event: &Event, fired: &Fired, name: &str, value: Json) {
+    fn put_field_of_hook(&mut self, plan: &Plan, event: &Event, fired: &FiredHook, name: &str, value: Json) {
         match name {
             "hook" => self.put("on", json!(plan.hooks[fired.hook as usize].text)),
             "scope" => {
@@ -176,7 +176,7 @@ fn failure(failure: &Failure) -> Json {
 
 #[cfg(test)]
 mod tests {
-    use engine::keys::Keys;
+    use engine::keys::PlanKeys;
     use expect_test::expect_file;
 
     use super::*;
@@ -237,7 +237,7 @@ mod tests {
             let (kind, place) = finding["finding"].as_str().unwrap().split_once('@').unwrap();
             *finding = json!({"kind": kind, "places": [place], "text": finding["message"]});
         }
-        Keys::new(plan).in_journal(|| serde_json::from_value(example)).unwrap()
+        PlanKeys::new(plan).in_journal(|| serde_json::from_value(example)).unwrap()
     }
 
     /// The names in the enum `Event`, each with its comment. The fields of a variant follow it.
@@ -294,7 +294,7 @@ mod tests {
             let mut row = String::new();
             for sample in samples.split(" `{") {
                 let sample = format!("{{{}", sample.trim_end().trim_end_matches('`'));
-                let line = JsonEvents { cluster: None, except: Exceptions::default() }.event(
+                let line = JsonEvents { cluster: None, except: NodeExceptions::default() }.event(
                     &plan,
                     90_000,
                     None,

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use engine::plan::{Plan, StepId};
 use operations::wording::local_time;
 use operations::{one_line, printable};
-use runtime::logs::{Entry, EntryKind};
+use runtime::logs::{EntryKind, LogEntry};
 
 use crate::style::{BOLD, DIM, RED, RESET, YELLOW};
 
@@ -26,7 +26,7 @@ impl<'p> LogText<'p> {
     }
 
     /// Returns the lines of the next entry.
-    pub(crate) fn next(&mut self, entry: &Entry) -> String {
+    pub(crate) fn next(&mut self, entry: &LogEntry) -> String {
         let step = Some((entry.step.clone(), entry.undo));
         if matches!(entry.kind, EntryKind::Gap | EntryKind::Run) || step == self.current {
             return entry_text(entry);
@@ -40,7 +40,7 @@ impl<'p> LogText<'p> {
         format!("{gap}{BOLD}== {}{RESET}{new_date}\n{}", self.heading(entry), entry_text(entry))
     }
 
-    fn heading(&self, entry: &Entry) -> String {
+    fn heading(&self, entry: &LogEntry) -> String {
         let Some(id) = entry.step.as_deref().and_then(|key| self.steps.get(key)) else {
             return "hooks and background work".to_string();
         };
@@ -51,7 +51,7 @@ impl<'p> LogText<'p> {
 }
 
 /// Returns a command with its output and its result, or a failure with its details.
-pub(crate) fn entry_text(entry: &Entry) -> String {
+pub(crate) fn entry_text(entry: &LogEntry) -> String {
     let time = format!("{DIM}{}{RESET}", local_time(entry.time, "%T"));
     let text = printable(&entry.text);
     let color = if entry.failed { RED } else { DIM };

@@ -29,7 +29,7 @@ pub(crate) mod why;
 
 use engine::event::{Event, Outcome};
 use engine::plan::Plan;
-use engine::scheduler::Mode;
+use engine::scheduler::RunMode;
 use operations::one_line;
 use operations::record::run_record::RunRecord;
 
@@ -37,10 +37,11 @@ pub(crate) use self::annotation::annotations;
 pub(crate) use self::downtime::{downtime_lines, downtime_now};
 pub(crate) use self::failures::{all_failures, failure_rows, last_failures, root_cause};
 pub(crate) use self::json::{
-    EstimateLine, Miss, VERSION, diagnostics_line, formatted_line, line, plan_line, tested_line, typed_line,
+    EstimateLine, UnmetExpectation, VERSION, diagnostics_line, formatted_line, line, plan_line, tested_line,
+    typed_line,
 };
 pub(crate) use self::node_lines::{node_lines, warning_lines};
-pub(crate) use self::page::{Live, page};
+pub(crate) use self::page::{LiveData, page};
 pub(crate) use self::pools::NodesByPool;
 pub(crate) use self::results::name_of_gate;
 pub(crate) use self::snapshot::RunSnapshot;
@@ -48,10 +49,10 @@ pub(crate) use self::status::{status_line, why_line};
 pub(crate) use self::text::{open_waits, stamp};
 pub(crate) use self::traffic::traffic_warnings;
 use crate::layout::Layout;
-use crate::style::{RESET, Style, YELLOW};
+use crate::style::{OutputStyle, RESET, YELLOW};
 
 /// Converts events to lines of text for stdout.
-pub(crate) trait Report {
+pub(crate) trait EventPrinter {
     /// Returns the lines to print for an event. `at` is the time since the start of the run in milliseconds, and
     /// `time` is the clock time, if the run has one. An empty string means that nothing is printed.
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String;
@@ -61,36 +62,36 @@ pub(crate) trait Report {
 }
 
 /// Returns the reporter that shows only the results of a run.
-pub(crate) fn short_reporter(saved: &RunRecord) -> Box<dyn Report + Send> {
-    Box::new(results::Results::new(saved))
+pub(crate) fn short_reporter(saved: &RunRecord) -> Box<dyn EventPrinter + Send> {
+    Box::new(results::ResultReporter::new(saved))
 }
 
 /// Returns the reporter for the output format. `is_replay` is true if the events are read from the journal.
 pub(crate) fn reporter(
-    style: Style,
+    style: OutputStyle,
     is_verbose: bool,
     saved: &RunRecord,
     is_replay: bool,
-) -> Box<dyn Report + Send> {
+) -> Box<dyn EventPrinter + Send> {
     match style {
-        Style::Human => Box::new(text::Text::terminal(is_replay).with_commands(is_verbose)),
-        Style::Plain => Box::new(text::Text::log(saved.exceptions()).with_commands(is_verbose)),
-        Style::Json => {
+        OutputStyle::Human => Box::new(text::TextReporter::terminal(is_replay).with_commands(is_verbose)),
+        OutputStyle::Plain => Box::new(text::TextReporter::log(saved.exceptions()).with_commands(is_verbose)),
+        OutputStyle::Json => {
             Box::new(json_events::JsonEvents { cluster: Some(saved.cluster()), except: saved.exceptions() })
         }
     }
 }
 
 /// Returns the word for the state of a run in JSON.
-pub(crate) fn mode_word(mode: Mode) -> &'static str {
+pub(crate) fn mode_word(mode: RunMode) -> &'static str {
     match mode {
-        Mode::Going => "running",
-        Mode::Stopping => "stopping",
-        Mode::RollingBack => "rolling back",
-        Mode::Paused | Mode::Finished(Outcome::Paused) => "paused",
-        Mode::Finished(Outcome::Done) => "done",
-        Mode::Finished(Outcome::Compensated) => "compensated",
-        Mode::Finished(Outcome::Failed) => "failed",
+        RunMode::Going => "running",
+        RunMode::Stopping => "stopping",
+        RunMode::RollingBack => "rolling back",
+        RunMode::Paused | RunMode::Finished(Outcome::Paused) => "paused",
+        RunMode::Finished(Outcome::Done) => "done",
+        RunMode::Finished(Outcome::Compensated) => "compensated",
+        RunMode::Finished(Outcome::Failed) => "failed",
     }
 }
 

@@ -3,12 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::program::{Effect, Role};
+use dsl::program::{ArgumentRole, Effect};
 use dsl::value::Value;
 use engine::event::Outcome;
 use engine::law;
 use engine::plan::Step;
-use engine::scheduler::{Mode, Scheduler, StepState};
+use engine::scheduler::{RunMode, Scheduler, StepState};
 use engine::version_skew::versioned;
 use indexmap::IndexMap;
 use operations::one_line;
@@ -45,7 +45,7 @@ pub(super) fn unfinished_pairs(scheduler: &Scheduler) -> Vec<String> {
 /// Describes what the playbook has switched off, and how to switch it on again. Nodes with the same commands share a line.
 pub(super) fn switched_off(scheduler: &Scheduler) -> Vec<String> {
     let plan = scheduler.plan();
-    let command = |id| plan.step(id).text_arg(Role::Command).unwrap_or(&plan.step(id).text);
+    let command = |id| plan.step(id).text_arg(ArgumentRole::Command).unwrap_or(&plan.step(id).text);
     let mut groups: IndexMap<(&str, &str), BTreeSet<String>> = IndexMap::new();
     for (start, end) in scheduler.switched_off() {
         groups.entry((command(start), command(end))).or_default().extend(plan.step(end).node.clone());
@@ -110,7 +110,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     for text in unfinished_pairs(scheduler) {
         lines.push(("unfinished", text));
     }
-    if !alive || scheduler.state().mode != Mode::Going {
+    if !alive || scheduler.state().mode != RunMode::Going {
         lines.extend(switched_off(scheduler).into_iter().map(|text| ("unfinished", text)));
     }
 
@@ -122,7 +122,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     }
 
     // Until the rollback ends, these nodes and steps only wait for their turn.
-    if scheduler.state().mode == Mode::Finished(Outcome::Failed) {
+    if scheduler.state().mode == RunMode::Finished(Outcome::Failed) {
         if !left.not_started.is_empty() {
             lines.push(("not rolled back yet", count(left.not_started.len(), "node")));
         }
@@ -237,7 +237,7 @@ fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack
 /// Returns the nodes that may still be broken although the run is done or rolled back, because it had no work on them.
 fn unready_and_unchanged(saved: &RunRecord) -> BTreeSet<String> {
     let mut nodes = BTreeSet::new();
-    if !matches!(saved.state().mode, Mode::Finished(Outcome::Done | Outcome::Compensated)) {
+    if !matches!(saved.state().mode, RunMode::Finished(Outcome::Done | Outcome::Compensated)) {
         return nodes;
     }
 
@@ -407,6 +407,6 @@ fn out_of_rotation(scheduler: &Scheduler) -> String {
 
 /// Returns the static pods that a step names.
 fn static_pods(step: &Step) -> BTreeSet<&str> {
-    let Some(Value::List(pods)) = step.arg(Role::StaticPods) else { return BTreeSet::new() };
+    let Some(Value::List(pods)) = step.arg(ArgumentRole::StaticPods) else { return BTreeSet::new() };
     pods.iter().filter_map(Value::as_text).collect()
 }

@@ -15,7 +15,7 @@ use operations::files::loader::{self, PLAYBOOK};
 use operations::files::paths::short;
 use operations::package::change::ProjectChange;
 use operations::package::{Project, root_of};
-use operations::plan::example_clusters::{self, Example};
+use operations::plan::example_clusters::{self, ExamplePlan};
 use operations::playbook::compile::{self, own_digest};
 use operations::{Result, one_line, printable};
 use runtime::local_files;
@@ -23,7 +23,7 @@ use runtime::local_files;
 use crate::report::diagnostics::draw;
 
 /// A file with the old or the new packages.
-struct Side<'p> {
+struct ComparedFile<'p> {
     project: &'p Project,
     file: &'p Path,
     checked: CheckedProgram,
@@ -40,8 +40,8 @@ pub(crate) fn compare(change: &ProjectChange, libraries: &[PathBuf]) -> Result<V
             continue;
         }
 
-        let old = Side::read(&change.old, &file, libraries);
-        let new = Side::read(&change.new, &file, libraries);
+        let old = ComparedFile::read(&change.old, &file, libraries);
+        let new = ComparedFile::read(&change.new, &file, libraries);
         let text = match (old, new) {
             (Ok(old), Ok(new)) => describe(&old, &new),
             (Err(error), _) | (_, Err(error)) => {
@@ -55,7 +55,7 @@ pub(crate) fn compare(change: &ProjectChange, libraries: &[PathBuf]) -> Result<V
     Ok(texts)
 }
 
-fn describe(old: &Side, new: &Side) -> Option<String> {
+fn describe(old: &ComparedFile, new: &ComparedFile) -> Option<String> {
     let mut text = String::new();
     let mut broken = new.errors.clone();
     broken.retain(|error| old.errors.iter().all(|known| known.message != error.message));
@@ -78,7 +78,11 @@ fn describe(old: &Side, new: &Side) -> Option<String> {
 
 /// Describes the first example cluster on which the plans differ. `examples` has the old and the new plan of each cluster.
 /// The text is empty if neither a plan nor the source has changed.
-fn describe_plans(old: &Side, new: &Side, examples: Vec<(Example, Example)>) -> String {
+fn describe_plans(
+    old: &ComparedFile,
+    new: &ComparedFile,
+    examples: Vec<(ExamplePlan, ExamplePlan)>,
+) -> String {
     for (before, after) in &examples {
         let lines = match (&before.plan, &after.plan) {
             (Ok(first), Ok(second)) => {
@@ -112,7 +116,7 @@ fn describe_plans(old: &Side, new: &Side, examples: Vec<(Example, Example)>) -> 
 }
 
 /// Returns the changes that the text of a plan does not show, for the steps that look the same in both plans.
-fn details((old, before): (&Side, &Plan), (new, after): (&Side, &Plan)) -> String {
+fn details((old, before): (&ComparedFile, &Plan), (new, after): (&ComparedFile, &Plan)) -> String {
     let steps: HashMap<&str, &Step> = before.steps.iter().map(|step| (step.key.as_str(), step)).collect();
     let mut lines = IndexSet::new();
     for step in &after.steps {
@@ -127,14 +131,14 @@ fn details((old, before): (&Side, &Plan), (new, after): (&Side, &Plan)) -> Strin
     lines.into_iter().collect()
 }
 
-impl<'p> Side<'p> {
-    fn read(project: &'p Project, file: &'p Path, libraries: &[PathBuf]) -> Result<Side<'p>> {
+impl<'p> ComparedFile<'p> {
+    fn read(project: &'p Project, file: &'p Path, libraries: &[PathBuf]) -> Result<ComparedFile<'p>> {
         let text = loader::read(&project.locate(file), PLAYBOOK)?;
         let checked = compile::check_in(project.clone(), file, &text, libraries, &[]);
         let mut errors = checked.diagnostics.clone();
         errors.extend(checked.program.iter().flat_map(example_clusters::judge));
         errors.retain(|found| found.severity == Severity::Error);
-        Ok(Side { project, file, checked, errors })
+        Ok(ComparedFile { project, file, checked, errors })
     }
 
     /// Returns what a step does, as pairs of a name and a value.

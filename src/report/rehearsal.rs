@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use engine::plan;
 use operations::plan::estimate::about;
 use operations::plan::timetable::Timetable;
-use operations::rehearsal::{End, Rehearsal, StopReason};
+use operations::rehearsal::{Rehearsal, RehearsalEnd, StopReason};
 use operations::wording::{took, without_node};
 use operations::{one_line, printable};
 use runtime::driver::millis;
 use serde::{Deserialize, Serialize};
 use sim::Shortage;
-use stdlib::drain_forecast::Impact;
+use stdlib::drain_forecast::WorkloadImpact;
 
 use crate::report::EstimateLine;
 use crate::report::plan::impact::workload_lines;
@@ -29,7 +29,7 @@ const MAX_REASON: usize = 110;
 
 /// The summary of several rehearsals, as `kup rehearse --json` prints it.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Summary {
+pub(crate) struct RehearsalSummary {
     /// The cluster that was rehearsed, for people.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) cluster: String,
@@ -42,9 +42,9 @@ pub(crate) struct Summary {
     #[serde(skip_serializing_if = "Option::is_none")]
     longest: Option<LongestRun>,
     /// The others, by their reason, the most frequent one first.
-    stopped: Vec<Stopped>,
+    stopped: Vec<StoppedRehearsals>,
     /// The rehearsals that broke a law, lost data or got stuck.
-    broken: Vec<Broken>,
+    broken: Vec<BrokenRehearsal>,
     #[serde(skip_serializing_if = "Option::is_none")]
     worst_moment: Option<WorstMoment>,
     /// The workloads with several replicas that have lost their last ready one, each with the first seed of such a rehearsal.
@@ -55,7 +55,7 @@ pub(crate) struct Summary {
     estimate: Option<EstimateLine>,
     /// The forecast for the workloads, as in the plan.
     #[serde(rename = "applications", default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) workloads: Vec<Impact>,
+    pub(crate) workloads: Vec<WorkloadImpact>,
     /// The lowest number of ready pods of each workload in the rehearsal without faults.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     lowest_without_faults: BTreeMap<String, u64>,
@@ -72,8 +72,8 @@ struct LongestRun {
 
 /// The rehearsals that did not reach their end for the same reason.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Stopped {
-    end: End,
+struct StoppedRehearsals {
+    end: RehearsalEnd,
     /// The reason. In a group of several runs, names with digits are replaced by `*`.
     reason: String,
     count: usize,
@@ -85,7 +85,7 @@ struct Stopped {
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-struct Broken {
+struct BrokenRehearsal {
     seed: u64,
     faults: Vec<String>,
     what: Vec<String>,
@@ -129,9 +129,9 @@ fn fault_names(one: &Rehearsal) -> Vec<String> {
 }
 
 /// Groups the rehearsals that did not reach their end by their reason, the most frequent one first.
-fn stopped(all: &[Rehearsal]) -> Vec<Stopped> {
-    let mut groups: BTreeMap<(End, String), Stopped> = BTreeMap::new();
-    for one in all.iter().filter(|one| !matches!(one.end, End::Finished | End::Stuck)) {
+fn stopped(all: &[Rehearsal]) -> Vec<StoppedRehearsals> {
+    let mut groups: BTreeMap<(RehearsalEnd, String), StoppedRehearsals> = BTreeMap::new();
+    for one in all.iter().filter(|one| !matches!(one.end, RehearsalEnd::Finished | RehearsalEnd::Stuck)) {
         let key = (one.end, general(&one.reason));
         if let Some(group) = groups.get_mut(&key) {
             // Only a single rehearsal keeps the details of its reason.
@@ -141,22 +141,31 @@ fn stopped(all: &[Rehearsal]) -> Vec<Stopped> {
             let reason = shortened(first_part(&one.reason.short));
             groups.insert(
                 key,
-                Stopped { end: one.end, reason, count: 1, seed: one.seed, faults: fault_names(one) },
+                StoppedRehearsals {
+                    end: one.end,
+                    reason,
+                    count: 1,
+                    seed: one.seed,
+                    faults: fault_names(one),
+                },
             );
         }
     }
 
-    let mut groups: Vec<Stopped> = groups.into_values().collect();
+    let mut groups: Vec<StoppedRehearsals> = groups.into_values().collect();
     groups.sort_by_key(|group| (Reverse(group.count), group.seed));
     groups
 }
 
-impl Summary {
+impl RehearsalSummary {
     /// Sums up rehearsals. `cluster` and `applications` stay empty.
-    pub(crate) fn new(all: &[Rehearsal], estimate: Option<EstimateLine>) -> Summary {
+    pub(crate) fn new(all: &[Rehearsal], estimate: Option<EstimateLine>) -> RehearsalSummary {
         // The time and the seed of each finished rehearsal, sorted for the median and the longest one.
-        let mut finished: Vec<(u64, u64)> =
-            all.iter().filter(|one| one.end == End::Finished).map(|one| (one.time, one.seed)).collect();
+        let mut finished: Vec<(u64, u64)> = all
+            .iter()
+            .filter(|one| one.end == RehearsalEnd::Finished)
+            .map(|one| (one.time, one.seed))
+            .collect();
         finished.sort_unstable();
 
         let mut broken = Vec::new();
@@ -164,7 +173,7 @@ impl Summary {
         for one in all {
             let what = one.mistakes();
             if !what.is_empty() {
-                broken.push(Broken { seed: one.seed, faults: fault_names(one), what });
+                broken.push(BrokenRehearsal { seed: one.seed, faults: fault_names(one), what });
             }
             for workload in &one.outages {
                 lost_last_pod.entry(workload.clone()).or_insert(one.seed);
@@ -176,7 +185,7 @@ impl Summary {
         let worst = moments.max_by_key(|(seed, worst)| (worst.severity(), Reverse(*seed)));
         let without_faults = all.iter().find(|one| one.faults.is_empty());
 
-        Summary {
+        RehearsalSummary {
             cluster: String::new(),
             prepare: all.iter().flat_map(preparations).collect(),
             rehearsals: all.len(),
@@ -207,7 +216,7 @@ impl Summary {
 
     /// Returns the seed of a rehearsal that paused for the most frequent reason.
     pub(crate) fn usual_pause(&self) -> Option<u64> {
-        self.stopped.iter().find(|group| group.end == End::Paused).map(|group| group.seed)
+        self.stopped.iter().find(|group| group.end == RehearsalEnd::Paused).map(|group| group.seed)
     }
 
     /// Returns the report for people.
@@ -221,7 +230,8 @@ impl Summary {
         };
         lines.push(format!("{:6} finished{longest}", self.finished));
 
-        for Stopped { end, reason, count, seed, faults } in self.stopped.iter().take(SHOWN_REASONS) {
+        for StoppedRehearsals { end, reason, count, seed, faults } in self.stopped.iter().take(SHOWN_REASONS)
+        {
             let faults: String = faults.iter().map(|fault| format!(", {fault}")).collect();
             let reason = printable(reason);
             let faults = one_line(&faults);
@@ -237,7 +247,7 @@ impl Summary {
             "{color}{:6}{RESET} violated a safety rule, lost data or got stuck",
             self.broken.len()
         ));
-        for Broken { seed, faults, what } in self.broken.iter().take(SHOWN_REASONS) {
+        for BrokenRehearsal { seed, faults, what } in self.broken.iter().take(SHOWN_REASONS) {
             let faults = if faults.is_empty() { "no faults".to_string() } else { faults.join(", ") };
             lines.push(format!("       seed {seed} ({faults}): {}", one_line(&what.join("; "))));
         }
@@ -250,14 +260,14 @@ impl Summary {
     }
 }
 
-fn end_in_words(end: End) -> &'static str {
+fn end_in_words(end: RehearsalEnd) -> &'static str {
     match end {
-        End::Finished => "finished",
-        End::Blocked => "blocked before the first change",
-        End::Paused => "paused",
-        End::RolledBack => "rolled back",
-        End::Failed => "failed",
-        End::Stuck => "stuck",
+        RehearsalEnd::Finished => "finished",
+        RehearsalEnd::Blocked => "blocked before the first change",
+        RehearsalEnd::Paused => "paused",
+        RehearsalEnd::RolledBack => "rolled back",
+        RehearsalEnd::Failed => "failed",
+        RehearsalEnd::Stuck => "stuck",
     }
 }
 
@@ -288,7 +298,7 @@ impl WorstMoment {
 }
 
 /// Returns the forecast of the plan, so that a reader can compare the rehearsals with it.
-pub(crate) fn forecast_lines(times: &Timetable, workloads: &[Impact]) -> String {
+pub(crate) fn forecast_lines(times: &Timetable, workloads: &[WorkloadImpact]) -> String {
     let mut lines = vec![format!("plan forecast, without faults: {}", times.with_range())];
     lines.extend(times.parts());
     lines.extend(times.not_included());
@@ -306,7 +316,8 @@ pub(crate) fn details(one: &Rehearsal) -> String {
     let mut lines: Vec<String> =
         one.faults.iter().map(|fault| format!("fault {fault}: {}", fault.kind.meaning())).collect();
 
-    let after = if one.end == End::Blocked { String::new() } else { format!(" after {}", took(one.time)) };
+    let after =
+        if one.end == RehearsalEnd::Blocked { String::new() } else { format!(" after {}", took(one.time)) };
     let reason = match one.reason.text.as_str() {
         "" => String::new(),
         text if one.reason.node.is_empty() => format!(": {}", one_line(text)),
@@ -356,7 +367,7 @@ mod tests {
 
     use super::*;
 
-    fn rehearsal(seed: u64, end: End, text: &str, node: &str) -> Rehearsal {
+    fn rehearsal(seed: u64, end: RehearsalEnd, text: &str, node: &str) -> Rehearsal {
         Rehearsal {
             seed,
             faults: if seed == 0 { Vec::new() } else { vec![Fault::parse("F26@w2").unwrap()] },
@@ -387,10 +398,11 @@ mod tests {
 
     #[test]
     fn a_summary_counts_the_ends_and_names_seeds() {
-        let mut all: Vec<Rehearsal> = (0..3).map(|seed| rehearsal(seed, End::Finished, "", "")).collect();
-        all.push(rehearsal(3, End::Paused, "drain: w1 is full", "w1"));
-        all.push(rehearsal(4, End::Paused, "drain: w2 is full", "w2"));
-        all.push(rehearsal(5, End::Paused, "reboot: w2 does not return", "w2"));
+        let mut all: Vec<Rehearsal> =
+            (0..3).map(|seed| rehearsal(seed, RehearsalEnd::Finished, "", "")).collect();
+        all.push(rehearsal(3, RehearsalEnd::Paused, "drain: w1 is full", "w1"));
+        all.push(rehearsal(4, RehearsalEnd::Paused, "drain: w2 is full", "w2"));
+        all.push(rehearsal(5, RehearsalEnd::Paused, "reboot: w2 does not return", "w2"));
         all[1].worst = Some(Shortage {
             workload: "shop/db".to_string(),
             ready: 1,
@@ -399,7 +411,7 @@ mod tests {
             lasted: Duration::from_secs(40),
             cordoned: vec!["w2".to_string()],
         });
-        let summary = Summary::new(&all, None);
+        let summary = RehearsalSummary::new(&all, None);
         assert!(summary.is_good());
         let text = summary.text();
         for line in [
@@ -413,14 +425,17 @@ mod tests {
         if let Some(moment) = &mut all[1].worst {
             moment.cordoned = (1..=500).map(|number| format!("w{number}")).collect();
         }
-        let text = Summary::new(&all, None).text();
+        let text = RehearsalSummary::new(&all, None).text();
         assert!(text.ends_with("while w1 .. w500 (500) are cordoned (seed 1)"), "{text}");
     }
 
     #[test]
     fn a_run_that_pauses_without_faults_is_a_mistake() {
-        let all = [rehearsal(0, End::Paused, "drain: no", ""), rehearsal(1, End::Stuck, "no end", "")];
-        let summary = Summary::new(&all, None);
+        let all = [
+            rehearsal(0, RehearsalEnd::Paused, "drain: no", ""),
+            rehearsal(1, RehearsalEnd::Stuck, "no end", ""),
+        ];
+        let summary = RehearsalSummary::new(&all, None);
         let seeds: Vec<u64> = summary.broken.iter().map(|one| one.seed).collect();
         assert_eq!((summary.is_good(), seeds), (false, vec![0, 1]));
         assert!(summary.text().contains("seed 1 (F26@w2): stuck: no end"));

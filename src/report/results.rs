@@ -4,9 +4,9 @@
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
-use dsl::program::Kind;
-use engine::claim::Name;
-use engine::downtime_totals::{Measured, Reading, WORKLOADS};
+use dsl::program::VerbKind;
+use engine::claim::ClaimName;
+use engine::downtime_totals::{MeasuredState, Measurement, WORKLOADS};
 use engine::event::{Event, HookEnd};
 use engine::law;
 use engine::plan::{Gate, Plan, ScopeId, Step, StepId};
@@ -22,12 +22,12 @@ use operations::record::run_record::RunRecord;
 use operations::record::summary::{RunSummary, StepResult};
 use operations::wording::{count, snapshot_place, step_label, took, without_node};
 
-use super::Report;
+use super::EventPrinter;
 use super::downtime::without_kind;
 use super::failures::{FailureRows, root_cause};
-use super::row_steps::{Form, Part, Parts, is_own_work};
-use super::rows::{Mark, Rows};
-use super::text::Text;
+use super::row_steps::{RowContent, RowPart, RowParts, is_own_work};
+use super::rows::{RowFormatter, RowMark};
+use super::text::TextReporter;
 use crate::layout::{Layout, width_of};
 use crate::style::{DIM, GREEN, RESET, YELLOW};
 
@@ -43,14 +43,14 @@ const MOST_STEPS: usize = 20;
 /// How long a failure waits for the end of the run, which would show it a second time.
 const FAILURE_DELAY_MS: u64 = 30_000;
 
-const WENT_WELL: Mark = (GREEN, "✓");
-const TROUBLE: Mark = (YELLOW, "!");
+const WENT_WELL: RowMark = (GREEN, "✓");
+const TROUBLE: RowMark = (YELLOW, "!");
 
 /// The reporter for a person who watches a run.
-pub(super) struct Results {
+pub(super) struct ResultReporter {
     scheduler: Scheduler,
     summary: RunSummary,
-    parts: Parts,
+    parts: RowParts,
     playbook_dir: PathBuf,
     /// Whether each step gets a row instead. A playbook that only checks has no other results, nor has one with a single small stage.
     shows_steps: bool,
@@ -65,7 +65,7 @@ pub(super) struct Results {
     failed: Vec<(StepId, u64)>,
 }
 
-impl Report for Results {
+impl EventPrinter for ResultReporter {
     fn fit(&mut self, layout: Layout) {
         self.layout = layout;
     }
@@ -86,22 +86,22 @@ impl Report for Results {
     }
 }
 
-impl Results {
+impl ResultReporter {
     /// Creates the reporter for a run that starts or continues.
-    pub(super) fn new(saved: &RunRecord) -> Results {
+    pub(super) fn new(saved: &RunRecord) -> ResultReporter {
         let mut summary = RunSummary::default();
         for (at, event) in &saved.recorded.events {
             summary.add(saved.plan(), *at, event);
         }
 
-        let parts = Parts::of(saved.plan(), &saved.stored.inventory);
+        let parts = RowParts::of(saved.plan(), &saved.stored.inventory);
         // The tests of all nodes share one row.
         let plan = saved.plan();
-        let is_test = |id: &StepId| plan.step(*id).kind == Kind::NodeTest;
-        let rows_of = |part: &Part| part.steps.iter().filter(|id| !is_test(id)).count();
+        let is_test = |id: &StepId| plan.step(*id).kind == VerbKind::NodeTest;
+        let rows_of = |part: &RowPart| part.steps.iter().filter(|id| !is_test(id)).count();
         let is_small =
-            matches!(&parts.all[..], [one] if one.form == Form::Stage && rows_of(one) <= MOST_STEPS);
-        Results {
+            matches!(&parts.all[..], [one] if one.form == RowContent::Stage && rows_of(one) <= MOST_STEPS);
+        ResultReporter {
             scheduler: saved.scheduler().clone(),
             summary,
             shows_steps: only_checks(saved.plan()) || is_small,
@@ -115,8 +115,8 @@ impl Results {
         }
     }
 
-    fn rows(&self) -> Rows {
-        Rows::new(self.layout, self.parts.longest_name)
+    fn rows(&self) -> RowFormatter {
+        RowFormatter::new(self.layout, self.parts.longest_name)
     }
 
     /// Returns a row for the finished nodes of each pool that the run has not completed.
@@ -136,7 +136,7 @@ impl Results {
             Event::RunFinished { .. } => return self.rows_of_open_pools(plan),
 
             Event::StepDone { step, .. } if self.shows_steps => {
-                let is_test = plan.step(*step).kind == Kind::NodeTest;
+                let is_test = plan.step(*step).kind == VerbKind::NodeTest;
                 if is_test { self.row_of_tests(*step) } else { Some(self.step_row(plan, *step)) }
             }
             Event::StepDone { step, .. } => {
@@ -186,7 +186,7 @@ impl Results {
             | Event::StepWaived { .. }
             | Event::RetryAsked { .. }
             | Event::HookEnded { end: HookEnd::Stopped(_) | HookEnd::Failed(_), .. } => {
-                Some(Text::in_rows(self.rows()).lines(plan, at, "", event))
+                Some(TextReporter::in_rows(self.rows()).lines(plan, at, "", event))
             }
             Event::NodeExcluded { .. }
             | Event::FindingAccepted(_)
@@ -236,7 +236,7 @@ impl Results {
 
     /// Returns the words of `--verbose` for an event about the whole run.
     fn sentence(&self, plan: &Plan, at: u64, event: &Event) -> String {
-        self.layout.line(Text::default().lines(plan, at, "", event).trim_start_matches('\n'))
+        self.layout.line(TextReporter::default().lines(plan, at, "", event).trim_start_matches('\n'))
     }
 
     /// Returns the whole result of a step, with its warnings.
@@ -298,7 +298,7 @@ impl Results {
     }
 
     /// Returns the row of a part: its changes, or else what it has found. Returns `None` if it has nothing to report.
-    fn result(&self, plan: &Plan, part: &Part) -> Option<String> {
+    fn result(&self, plan: &Plan, part: &RowPart) -> Option<String> {
         let state = self.scheduler.state();
         let changed = self.steps_with(part, StepResult::Changed);
         let read_only = self.read_only_steps(plan, part);
@@ -312,16 +312,18 @@ impl Results {
         }
 
         let text = match part.form {
-            Form::Pool if done < all => format!("{done} of {all} nodes: {}", self.changes(plan, reported)),
-            Form::Pool => format!("{}: {}", count(all, "node"), self.changes(plan, reported)),
+            RowContent::Pool if done < all => {
+                format!("{done} of {all} nodes: {}", self.changes(plan, reported))
+            }
+            RowContent::Pool => format!("{}: {}", count(all, "node"), self.changes(plan, reported)),
             _ if changed.is_empty() => self.findings(plan, &read_only),
-            Form::Stage if reported.iter().all(|id| plan.step(*id).only_downloads()) => {
+            RowContent::Stage if reported.iter().all(|id| plan.step(*id).only_downloads()) => {
                 format!("downloaded to {}", count(nodes_of(plan, reported), "node"))
             }
-            Form::Stage if nodes_of(plan, reported) > 1 => {
+            RowContent::Stage if nodes_of(plan, reported) > 1 => {
                 format!("{} nodes: {}", nodes_of(plan, reported), self.changes(plan, reported))
             }
-            Form::Stage | Form::Lane => self.changes(plan, reported),
+            RowContent::Stage | RowContent::Lane => self.changes(plan, reported),
         };
 
         // The time of a part that encloses others begins with its own work, and not with an earlier check or wait.
@@ -331,18 +333,18 @@ impl Results {
     }
 
     /// Returns the completed steps of a part that only read, and whose results are worth a row.
-    fn read_only_steps(&self, plan: &Plan, part: &Part) -> Vec<StepId> {
+    fn read_only_steps(&self, plan: &Plan, part: &RowPart) -> Vec<StepId> {
         let mut steps = self.steps_with(part, StepResult::Unchanged);
         steps.retain(|id| !plan.step(*id).can_change());
 
         // In and around lanes, the checks of kup only guard the work.
-        if part.encloses || part.form != Form::Stage {
-            steps.retain(|id| plan.step(*id).kind == Kind::Query);
+        if part.encloses || part.form != RowContent::Stage {
+            steps.retain(|id| plan.step(*id).kind == VerbKind::Query);
         }
         steps
     }
 
-    fn steps_with(&self, part: &Part, result: StepResult) -> Vec<StepId> {
+    fn steps_with(&self, part: &RowPart, result: StepResult) -> Vec<StepId> {
         let mut steps = part.steps.clone();
         steps.retain(|id| self.summary.steps.get(id).is_some_and(|step| step.result == result));
         steps
@@ -368,7 +370,7 @@ impl Results {
                 .steps
                 .get(id)
                 .is_some_and(|step| step.has_both_states && step.outcome.warnings().is_empty());
-            if (Name::Kubelet.is_in(ensures) || Name::KubeletInstalled.is_in(ensures)) && is_new {
+            if (ClaimName::Kubelet.is_in(ensures) || ClaimName::KubeletInstalled.is_in(ensures)) && is_new {
                 return self.outcome(*id);
             }
         }
@@ -412,7 +414,7 @@ impl Results {
             let name = one_line(&step_label(plan.step(*id)));
             outcomes.insert(match self.outcome(*id) {
                 outcome if outcome.is_empty() => name,
-                outcome if plan.step(*id).kind == Kind::Query => format!("{name}: {outcome}"),
+                outcome if plan.step(*id).kind == VerbKind::Query => format!("{name}: {outcome}"),
                 outcome => outcome,
             });
         }
@@ -440,9 +442,9 @@ impl Results {
 
         let undone = self.steps_with(part, StepResult::Undone);
         let text = match part.form {
-            Form::Lane => "rolled back".to_string(),
-            Form::Pool => format!("{} rolled back", count(nodes_of(plan, &undone), "node")),
-            Form::Stage => format!("undone: {}", Vec::from_iter(names_of(plan, &undone)).join(", ")),
+            RowContent::Lane => "rolled back".to_string(),
+            RowContent::Pool => format!("{} rolled back", count(nodes_of(plan, &undone), "node")),
+            RowContent::Stage => format!("undone: {}", Vec::from_iter(names_of(plan, &undone)).join(", ")),
         };
         let time = undone.iter().map(|id| self.summary.time_of(*id)).max().unwrap_or(0);
         Some(self.rows().short((GREEN, "↩"), &part.name, &text, &took(time)))
@@ -482,12 +484,12 @@ impl Results {
     }
 
     /// Returns the row for the first outage of an address, and for the first one of all workloads. The end of the run counts them.
-    fn outage(&mut self, Measured { of, .. }: &Measured) -> Option<String> {
+    fn outage(&mut self, Measurement { of, .. }: &Measurement) -> Option<String> {
         let [.., before, _] = self.summary.downtime.periods.get(of)?.as_slice() else { return None };
         let time = took(self.summary.downtime.length(before));
         let (subject, text) = match before.state {
-            Reading::Failed if of != WORKLOADS => (of.as_str(), format!("{of} was down for {time}")),
-            Reading::Low { ready: 0, .. } => {
+            MeasuredState::Failed if of != WORKLOADS => (of.as_str(), format!("{of} was down for {time}")),
+            MeasuredState::Low { ready: 0, .. } => {
                 (WORKLOADS, format!("{} had no ready pods for {time}", without_kind(of)))
             }
             _ => return None,

@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
 use engine::scheduler::RunState;
@@ -21,7 +21,7 @@ const NO_STAGE: &str = "run";
 
 /// The content of a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum RowContent {
     /// The steps of one lane, which usually belongs to a node.
     Lane,
     /// The lanes of the workers of one pool.
@@ -32,8 +32,8 @@ pub(crate) enum Form {
 
 /// The steps that share a row.
 #[derive(Debug)]
-pub(crate) struct Part {
-    pub(crate) form: Form,
+pub(crate) struct RowPart {
+    pub(crate) form: RowContent,
     /// The node, the pool or the stage. It is escaped.
     pub(crate) name: String,
     /// The part has ended when these scopes have.
@@ -45,8 +45,8 @@ pub(crate) struct Part {
 
 /// The parts of a plan. Each step belongs to one of them.
 #[derive(Debug)]
-pub(crate) struct Parts {
-    pub(crate) all: Vec<Part>,
+pub(crate) struct RowParts {
+    pub(crate) all: Vec<RowPart>,
     /// The width of the longest name.
     pub(crate) longest_name: usize,
     /// The index of the part of each step.
@@ -55,9 +55,9 @@ pub(crate) struct Parts {
     of_scopes: HashMap<ScopeId, usize>,
 }
 
-impl Parts {
+impl RowParts {
     /// Divides a plan into its parts. A step belongs to the part of its pool, or else of its lane, or else of its stage.
-    pub(crate) fn of(plan: &Plan, inventory: &Inventory) -> Parts {
+    pub(crate) fn of(plan: &Plan, inventory: &Inventory) -> RowParts {
         // Downloads and the checks of kup are alike on all nodes, so their lanes get no rows.
         let with_work = plan.steps.iter().filter(|step| is_own_work(step) && !step.only_downloads());
         let lanes: HashSet<ScopeId> =
@@ -65,7 +65,7 @@ impl Parts {
         let pools = pools_of_lanes(plan, inventory, &lanes);
 
         // Steps with the same key share a part. The key is the stage and the name of a pool, or else only a scope.
-        let mut parts: IndexMap<(ScopeId, &str), Part> = IndexMap::new();
+        let mut parts: IndexMap<(ScopeId, &str), RowPart> = IndexMap::new();
         let mut of_steps = Vec::new();
         let mut of_scopes: HashMap<ScopeId, usize> = HashMap::new();
         for id in plan.ids() {
@@ -73,17 +73,17 @@ impl Parts {
             let lane = lanes_around(plan, plan.step(id).scope).find(|lane| lanes.contains(lane));
             let scope = lane.or(stage).unwrap_or_default();
             let (form, key) = match pools.get(&scope) {
-                Some(pool) => (Form::Pool, (stage.unwrap_or_default(), pool.as_str())),
-                None if lane.is_some() => (Form::Lane, (scope, "")),
-                None => (Form::Stage, (scope, "")),
+                Some(pool) => (RowContent::Pool, (stage.unwrap_or_default(), pool.as_str())),
+                None if lane.is_some() => (RowContent::Lane, (scope, "")),
+                None => (RowContent::Stage, (scope, "")),
             };
 
             // The first step with a key creates its part.
             let entry = parts.entry(key);
             let index = entry.index();
             let part = entry.or_insert_with(|| {
-                let name = if form == Form::Pool { key.1 } else { name_of(plan, scope) };
-                Part { form, name: one_line(name), scopes: Vec::new(), steps: Vec::new(), encloses: false }
+                let name = if form == RowContent::Pool { key.1 } else { name_of(plan, scope) };
+                RowPart { form, name: one_line(name), scopes: Vec::new(), steps: Vec::new(), encloses: false }
             });
             if of_scopes.insert(scope, index).is_none() {
                 part.scopes.push(scope);
@@ -93,7 +93,7 @@ impl Parts {
         }
 
         // Mark the parts that have the lane of another part within them.
-        let mut all: Vec<Part> = parts.into_values().collect();
+        let mut all: Vec<RowPart> = parts.into_values().collect();
         for lane in &lanes {
             for outer in plan.around(*lane).skip(1) {
                 if let Some(index) = of_scopes.get(&outer) {
@@ -104,7 +104,7 @@ impl Parts {
 
         let with_rows = all.iter().filter(|part| part.has_row(plan));
         let longest_name = with_rows.map(|part| width_of(&part.name)).max().unwrap_or(0);
-        Parts { all, longest_name, of_steps, of_scopes }
+        RowParts { all, longest_name, of_steps, of_scopes }
     }
 
     /// Returns the index of the part of a step.
@@ -123,7 +123,7 @@ impl Parts {
     }
 }
 
-impl Part {
+impl RowPart {
     /// Returns whether it gets a row. A stage that only waits between its lanes gets none.
     fn has_row(&self, plan: &Plan) -> bool {
         !self.encloses || self.steps.iter().any(|id| is_own_work(plan.step(*id)))
@@ -142,7 +142,7 @@ pub(crate) fn is_done(plan: &Plan, state: &RunState, scope: ScopeId) -> bool {
 
 /// Returns whether a step changes something, or reads something for the user.
 pub(super) fn is_own_work(step: &Step) -> bool {
-    step.can_change() || step.kind == Kind::Query
+    step.can_change() || step.kind == VerbKind::Query
 }
 
 /// Returns the outermost lane of a node around a scope, and then the outermost lane of another value.

@@ -10,32 +10,32 @@ const WIDEST: usize = 120;
 const NARROWEST_NAME: usize = 9;
 
 /// The color and the character before a row.
-pub(crate) type Mark = (&'static str, &'static str);
+pub(crate) type RowMark = (&'static str, &'static str);
 
 /// Formats rows with the same columns.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rows {
+pub(crate) struct RowFormatter {
     /// The room for a row.
     pub(crate) layout: Layout,
     name_width: usize,
 }
 
-impl Rows {
+impl RowFormatter {
     /// Chooses the columns. A name that needs more than a quarter of the terminal moves only its own text.
-    pub(crate) fn new(layout: Layout, longest_name: usize) -> Rows {
+    pub(crate) fn new(layout: Layout, longest_name: usize) -> RowFormatter {
         let width = layout.width().min(WIDEST);
         let name_width = longest_name.min(width / 4).max(NARROWEST_NAME);
-        Rows { layout: Layout::new(width, layout.is_ascii()), name_width }
+        RowFormatter { layout: Layout::new(width, layout.is_ascii()), name_width }
     }
 
     /// Returns exactly one row, and shortens its text for this.
-    pub(crate) fn short(self, mark: Mark, name: &str, text: &str, time: &str) -> String {
+    pub(crate) fn short(self, mark: RowMark, name: &str, text: &str, time: &str) -> String {
         let time = if time.is_empty() { String::new() } else { format!("{DIM}{time}{RESET}") };
         self.layout.spread(&format!("{}{text}", self.head(mark, name)), &time)
     }
 
     /// Returns as many rows as the text needs.
-    pub(crate) fn long(self, mark: Mark, name: &str, text: &str) -> String {
+    pub(crate) fn long(self, mark: RowMark, name: &str, text: &str) -> String {
         if width_of(name) > self.name_width {
             return format!("{}\n{}", self.head(mark, name).trim_end(), self.below("", text));
         }
@@ -52,7 +52,7 @@ impl Rows {
         self.layout.width().saturating_sub(self.name_width + 4 + "  59m59s".len())
     }
 
-    fn head(self, (color, mark): Mark, name: &str) -> String {
+    fn head(self, (color, mark): RowMark, name: &str) -> String {
         format!("{color}{mark}{RESET} {}  ", padded(name, self.name_width))
     }
 }

@@ -3,8 +3,8 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use engine::plan::StepId;
-use engine::scheduler::{Mode, StepState};
-use operations::plan::estimate::{Durations, time_left};
+use engine::scheduler::{RunMode, StepState};
+use operations::plan::estimate::{StepDurations, time_left};
 use operations::record::run_record::RunRecord;
 use operations::record::state::step_state;
 use operations::record::time_spent::TimeSpent;
@@ -66,9 +66,9 @@ impl RunSnapshot<'_> {
 
     /// Estimates how long the run still takes, in milliseconds. For a paused run, this is the time after it is resumed.
     /// `durations` returns what was known about its steps when it started.
-    pub(crate) fn time_left(&self, durations: impl FnOnce() -> Durations) -> Option<u64> {
+    pub(crate) fn time_left(&self, durations: impl FnOnce() -> StepDurations) -> Option<u64> {
         let saved = self.saved;
-        if saved.state().mode != Mode::Going && !saved.is_paused() {
+        if saved.state().mode != RunMode::Going && !saved.is_paused() {
             return None;
         }
 

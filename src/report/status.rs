@@ -1,6 +1,6 @@
 //! The JSON format of `kup status` and `kup why`: the progress of a run, and why it waits.
 
-use engine::excluded_nodes::Exceptions;
+use engine::excluded_nodes::NodeExceptions;
 use engine::plan::ScopeId;
 use engine::problem::RootCause;
 use engine::scheduler::StepState;
@@ -19,7 +19,7 @@ use super::downtime::DowntimeLine;
 use super::finding::AcceptedLine;
 use super::node_lines::{self, switched_off, unfinished_pairs};
 use super::{RunSnapshot, mode_word, typed_line};
-use crate::report::why::Cause;
+use crate::report::why::WhyCause;
 
 /// The status of a run.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -33,8 +33,8 @@ pub(super) struct StatusLine {
     /// The state of the run.
     state: String,
     /// The nodes that the run has left out or lost, or that have joined during it.
-    #[serde(default, skip_serializing_if = "Exceptions::is_empty")]
-    except: Exceptions,
+    #[serde(default, skip_serializing_if = "NodeExceptions::is_empty")]
+    except: NodeExceptions,
     /// Whether a process is executing the run.
     alive: bool,
     /// When the run started, as RFC 3339.
@@ -94,7 +94,7 @@ pub(super) struct StatusLine {
     #[serde(rename = "culprits", default, skip_serializing_if = "Vec::is_empty")]
     root_causes: Vec<RootCause>,
     /// The causes of waits and failures, as in `kup why --json`.
-    causes: Vec<Cause>,
+    causes: Vec<WhyCause>,
     /// The next commands.
     next: Vec<String>,
 }
@@ -109,14 +109,14 @@ pub(super) struct WhyLine {
     /// The state of the run.
     state: String,
     /// The nodes that the run has left out or lost.
-    #[serde(default, skip_serializing_if = "Exceptions::is_empty")]
-    except: Exceptions,
+    #[serde(default, skip_serializing_if = "NodeExceptions::is_empty")]
+    except: NodeExceptions,
     /// Whether a process is executing the run.
     alive: bool,
     /// The node that was requested.
     node: Option<String>,
     /// The causes of waits and failures.
-    causes: Vec<Cause>,
+    causes: Vec<WhyCause>,
     /// The next commands.
     next: Vec<String>,
 }
@@ -219,7 +219,7 @@ pub(crate) fn status_line(
 pub(crate) fn why_line(
     of: &RunSnapshot<'_>,
     node: Option<&str>,
-    roots: Vec<Cause>,
+    roots: Vec<WhyCause>,
     next: Vec<String>,
 ) -> String {
     let causes =

@@ -1,13 +1,13 @@
 //! All events of a run as text, in two styles. With `--verbose` and in `kup show`, a person at a terminal gets a heading for each
 //! stage and a row for each step that ended, waits or failed. Pipes and CI get one line for each event.
 
-use dsl::program::{Effect, Kind};
-use engine::downtime_totals::{Measured, Reading};
-use engine::event::{Event, Fired, HookEnd, Outcome};
-use engine::excluded_nodes::Exceptions;
+use dsl::program::{Effect, VerbKind};
+use engine::downtime_totals::{MeasuredState, Measurement};
+use engine::event::{Event, FiredHook, HookEnd, Outcome};
+use engine::excluded_nodes::NodeExceptions;
 use engine::plan::{Gate, Plan, StepId};
-use engine::problem::{Accepted, Failure, Reason};
-use engine::scheduler::{self, Mode, StepState};
+use engine::problem::{AcceptedFinding, Failure, Reason};
+use engine::scheduler::{self, RunMode, StepState};
 use engine::soak::SoakPhase;
 use operations::plan::names::stage;
 use operations::record::run_record::RunRecord;
@@ -17,8 +17,8 @@ use operations::wording::{clock, local_time, said_by, took, utc_time};
 use operations::{one_line, printable};
 use stdlib::host::log_cause::{continuation, decisive_line};
 
-use super::rows::{Mark, Rows};
-use super::{Report, for_people, mode_word};
+use super::rows::{RowFormatter, RowMark};
+use super::{EventPrinter, for_people, mode_word};
 use crate::style::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
 
 /// A shorter wait without a cause needs no attention.
@@ -26,7 +26,7 @@ const ROUTINE_WAIT_MS: u64 = 30_000;
 
 /// The reporter for each step, and for logs.
 #[derive(Debug, Default)]
-pub(super) struct Text {
+pub(super) struct TextReporter {
     is_log: bool,
     /// Whether a person reads the events later, and needs their times.
     is_replay: bool,
@@ -35,12 +35,12 @@ pub(super) struct Text {
     /// The day of the last row with a time.
     day: String,
     summary: RunSummary,
-    except: Exceptions,
+    except: NodeExceptions,
     /// The columns of the rows around its own. Without them, its rows are indented below their stage.
-    rows: Option<Rows>,
+    rows: Option<RowFormatter>,
 }
 
-impl Report for Text {
+impl EventPrinter for TextReporter {
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
         let lines = self.lines(plan, at, &stamp(at, time), event);
         let Some(time) = time else { return lines };
@@ -59,25 +59,25 @@ impl Report for Text {
     }
 }
 
-impl Text {
+impl TextReporter {
     /// Creates the reporter for people.
-    pub(super) fn terminal(is_replay: bool) -> Text {
-        Text { is_replay, ..Text::default() }
+    pub(super) fn terminal(is_replay: bool) -> TextReporter {
+        TextReporter { is_replay, ..TextReporter::default() }
     }
 
     /// Creates the reporter for single events among the results of a run.
-    pub(super) fn in_rows(rows: Rows) -> Text {
-        Text { rows: Some(rows), ..Text::default() }
+    pub(super) fn in_rows(rows: RowFormatter) -> TextReporter {
+        TextReporter { rows: Some(rows), ..TextReporter::default() }
     }
 
     /// Creates the reporter for pipes and CI. `except` has the exceptions of the run so far.
-    pub(super) fn log(except: Exceptions) -> Text {
-        Text { is_log: true, except, ..Text::default() }
+    pub(super) fn log(except: NodeExceptions) -> TextReporter {
+        TextReporter { is_log: true, except, ..TextReporter::default() }
     }
 
     /// Says whether each command gets a line.
-    pub(super) fn with_commands(self, has_commands: bool) -> Text {
-        Text { has_commands, ..self }
+    pub(super) fn with_commands(self, has_commands: bool) -> TextReporter {
+        TextReporter { has_commands, ..self }
     }
 
     /// Returns the lines for an event. In a log, they begin with `stamp`.
@@ -86,7 +86,7 @@ impl Text {
         self.summary.add(plan, at, event);
         self.except.add(plan, event);
         // Most calls of `out` get both styles: first the text for a person, and then the word and the text for a log.
-        let out = Writer { plan, stamp, is_log: self.is_log, rows: self.rows };
+        let out = EventWriter { plan, stamp, is_log: self.is_log, rows: self.rows };
 
         match event {
             Event::RunStarted => out.of_run(BOLD, &plan.title, "started", &plan.title),
@@ -206,7 +206,7 @@ impl Text {
             Event::NodeExcluded { node, by, why } => {
                 painted(YELLOW, &printable(&format!("{node} is excluded: {}", said_by(by, why))))
             }
-            Event::FindingAccepted(Accepted { finding, by, why, .. }) => {
+            Event::FindingAccepted(AcceptedFinding { finding, by, why, .. }) => {
                 let title = format!("{finding} accepted by {by}: {why}");
                 out.of_run(YELLOW, &title, "accepted", &format!("{finding} by {by}: {why}"))
             }
@@ -329,7 +329,7 @@ impl Text {
             },
 
             // The summary has the workloads, and the time that was not measured.
-            Event::Measured(Measured { of, state: Reading::Failed, .. }) => {
+            Event::Measured(Measurement { of, state: MeasuredState::Failed, .. }) => {
                 let text = format!("{of} is not responding");
                 out.entry("-", (YELLOW, "!"), &painted(YELLOW, &one_line(&text)), "outage", &one_line(&text))
             }
@@ -375,12 +375,12 @@ impl Text {
                 out.line("-", "finished", &one_line(&self.except.done()))
             }
             Event::RunFinished { outcome } => {
-                out.line("-", "finished", for_people(mode_word(Mode::Finished(*outcome))))
+                out.line("-", "finished", for_people(mode_word(RunMode::Finished(*outcome))))
             }
         }
     }
 
-    fn waiting(&self, out: &Writer<'_>, step: StepId, reason: &Reason) -> String {
+    fn waiting(&self, out: &EventWriter<'_>, step: StepId, reason: &Reason) -> String {
         let waited = self.summary.time_of(step);
         // Almost each step waits for a moment. In yellow, these rows would hide the warnings.
         let is_routine = reason.causes().is_empty() && waited < ROUTINE_WAIT_MS;
@@ -391,7 +391,7 @@ impl Text {
         out.of_step(step, (color, "…"), &row, "waits", &reason)
     }
 
-    fn done(&self, out: &Writer<'_>, step: StepId, has_changed: bool) -> String {
+    fn done(&self, out: &EventWriter<'_>, step: StepId, has_changed: bool) -> String {
         let outcome = self.summary.steps.get(&step).map(|step| step.outcome.clone()).unwrap_or_default();
         let result = outcome.text();
         let warnings = outcome.warnings();
@@ -419,20 +419,20 @@ impl Text {
 
 /// Writes an event in one of the two styles. Its functions get the text for a person first, and then the word and the text for a
 /// log.
-struct Writer<'a> {
+struct EventWriter<'a> {
     plan: &'a Plan,
     stamp: &'a str,
     is_log: bool,
-    rows: Option<Rows>,
+    rows: Option<RowFormatter>,
 }
 
-impl Writer<'_> {
+impl EventWriter<'_> {
     /// Returns a line of a log.
     fn line(&self, node: &str, word: &str, text: &str) -> String {
         format!("{} {} {}", self.stamp, printable(node), joined(word, " ", text))
     }
 
-    fn entry(&self, node: &str, mark: Mark, row: &str, word: &str, text: &str) -> String {
+    fn entry(&self, node: &str, mark: RowMark, row: &str, word: &str, text: &str) -> String {
         if self.is_log {
             return self.line(node, word, text);
         }
@@ -442,13 +442,14 @@ impl Writer<'_> {
         }
     }
 
-    fn of_step(&self, id: StepId, mark: Mark, row: &str, word: &str, text: &str) -> String {
+    fn of_step(&self, id: StepId, mark: RowMark, row: &str, word: &str, text: &str) -> String {
         let step = self.plan.step(id);
 
         // A log has the whole command line where the step begins or fails.
         let repeats =
             matches!(word, "waits" | "slow" | "retries") || (self.is_log && matches!(word, "done" | "ok"));
-        let is_long = matches!(step.kind, Kind::Command | Kind::Query) && step.text.chars().count() > 120;
+        let is_long =
+            matches!(step.kind, VerbKind::Command | VerbKind::Query) && step.text.chars().count() > 120;
         let shown = if repeats && is_long { &format!("{:.60}...", step.text) } else { &step.text };
         let name = one_line(shown);
 
@@ -457,7 +458,7 @@ impl Writer<'_> {
         self.entry(step.node.as_deref().unwrap_or("-"), mark, &row, word, &text)
     }
 
-    fn of_hook(&self, fired: &Fired, mark: Mark, prefix: &str, word: &str, text: &str) -> String {
+    fn of_hook(&self, fired: &FiredHook, mark: RowMark, prefix: &str, word: &str, text: &str) -> String {
         let name = format!("on {}", one_line(&self.plan.hooks[fired.hook as usize].text));
         let node = node_of_hook(self.plan, fired).unwrap_or("-");
         let text = one_line(text);
@@ -467,7 +468,7 @@ impl Writer<'_> {
         self.entry(node, mark, &row, word, &joined(&name, ": ", &text))
     }
 
-    fn of_gate(&self, gate: Gate, mark: Mark, row: &str, word: &str, text: &str) -> String {
+    fn of_gate(&self, gate: Gate, mark: RowMark, row: &str, word: &str, text: &str) -> String {
         let key = one_line(self.plan.gate_key(gate));
         if self.is_log {
             self.line("-", word, &format!("{key}: {text}"))
@@ -480,7 +481,7 @@ impl Writer<'_> {
         if self.is_log { self.line("-", word, &one_line(text)) } else { painted(color, &printable(title)) }
     }
 
-    /// The same as [`Writer::of_run`], but a person gets an empty row before it.
+    /// The same as [`EventWriter::of_run`], but a person gets an empty row before it.
     fn new_part(&self, color: &str, title: &str, word: &str, text: &str) -> String {
         let gap = if self.is_log { "" } else { "\n" };
         format!("{gap}{}", self.of_run(color, title, word, text))
@@ -492,7 +493,7 @@ impl Writer<'_> {
 pub(crate) fn open_waits(saved: &RunRecord) -> Vec<(Gate, String)> {
     let plan = saved.plan();
     let now = saved.summary().end;
-    let out = Writer { plan, stamp: "", is_log: true, rows: None };
+    let out = EventWriter { plan, stamp: "", is_log: true, rows: None };
 
     let mut waits = Vec::new();
     for id in plan.ids() {
@@ -556,7 +557,7 @@ fn reason(failure: &Failure) -> String {
 }
 
 /// Returns the node that a hook is about.
-pub(super) fn node_of_hook<'p>(plan: &'p Plan, fired: &Fired) -> Option<&'p str> {
+pub(super) fn node_of_hook<'p>(plan: &'p Plan, fired: &FiredHook) -> Option<&'p str> {
     match fired.step {
         Some(step) => plan.step(step).node.as_deref(),
         None => plan.node_of(fired.scope),

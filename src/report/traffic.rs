@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use engine::event::Outcome;
-use engine::workloads::{NO_TRAFFIC, Traffic};
+use engine::workloads::{NO_TRAFFIC, TrafficState};
 use operations::one_line;
 use operations::record::run_record::RunRecord;
 
@@ -18,9 +18,9 @@ pub(crate) fn traffic_warnings(saved: &RunRecord) -> Vec<String> {
     for node in failed_nodes(saved) {
         let Some(traffic) = saved.state().workloads.traffic.get(&node) else { continue };
         let why = match traffic {
-            Traffic::NeededBy(service) => format!("no other node can serve {service}"),
-            Traffic::Excluded if saved.summary().cordoned.contains(&node) => continue,
-            Traffic::Excluded | Traffic::Unmanaged => {
+            TrafficState::NeededBy(service) => format!("no other node can serve {service}"),
+            TrafficState::Excluded if saved.summary().cordoned.contains(&node) => continue,
+            TrafficState::Excluded | TrafficState::Unmanaged => {
                 format!(
                     "if other nodes can serve each Service, run `kubectl label node {node} {NO_TRAFFIC}=true`, \
                      and remove the label after the repair"

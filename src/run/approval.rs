@@ -17,29 +17,29 @@ use crate::run::signal::Interrupts;
 use crate::terminal::Console;
 
 /// The way in which approvals are requested.
-pub(crate) enum Asker {
+pub(crate) enum ApprovalPrompt {
     /// The run is simulated, and its clock stops while a question is open.
-    Simulated(Terminal),
+    Simulated(ApprovalTerminal),
     /// Questions are asked one after another while the run continues.
     Concurrent(Sender<(Gate, String)>),
 }
 
 /// The terminal on which a person answers, and the run that gets the answers.
 #[derive(Clone)]
-pub(crate) struct Terminal {
+pub(crate) struct ApprovalTerminal {
     pub(crate) console: Console,
     pub(crate) inputs: mpsc::Sender<Input>,
     pub(crate) interrupts: Interrupts,
 }
 
-impl Asker {
+impl ApprovalPrompt {
     /// Creates the asker for a run. Returns `None` if there is no terminal, so that the run must pause.
-    pub(crate) fn new(terminal: Terminal, saved: &RunRecord) -> Option<Asker> {
+    pub(crate) fn new(terminal: ApprovalTerminal, saved: &RunRecord) -> Option<ApprovalPrompt> {
         if !terminal.console.can_ask() {
             return None;
         }
         if saved.is_simulated() {
-            return Some(Asker::Simulated(terminal));
+            return Some(ApprovalPrompt::Simulated(terminal));
         }
 
         let (questions, asked) = channel::<(Gate, String)>();
@@ -52,7 +52,7 @@ impl Asker {
                 }
             }
         });
-        Some(Asker::Concurrent(questions))
+        Some(ApprovalPrompt::Concurrent(questions))
     }
 
     /// Asks for approval if the event is a request for one.
@@ -61,12 +61,12 @@ impl Asker {
         let gate = *gate;
         let question = format!("approval for {cluster}:\n{question}");
         match self {
-            Asker::Simulated(terminal) => {
+            ApprovalPrompt::Simulated(terminal) => {
                 let terminal = terminal.clone();
                 // While a blocking task runs, tokio does not advance its paused clock.
                 tokio::task::spawn_blocking(move || terminal.ask(gate, &question));
             }
-            Asker::Concurrent(questions) => {
+            ApprovalPrompt::Concurrent(questions) => {
                 // Sending fails only if the thread has ended, and then the run is over.
                 let _ = questions.send((gate, question));
             }
@@ -74,7 +74,7 @@ impl Asker {
     }
 }
 
-impl Terminal {
+impl ApprovalTerminal {
     /// Asks a question and sends the answer to the run. If the terminal is closed, there is no answer. Returns
     /// whether the run still accepts inputs.
     fn ask(&self, gate: Gate, question: &str) -> bool {

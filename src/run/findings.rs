@@ -1,7 +1,7 @@
 //! Prints the issues of a plan, with or without the plan itself.
 
 use dsl::diagnostic::Diagnostic;
-use operations::advice::before_run::{WayOut, way_out};
+use operations::advice::before_run::{CommandFix, way_out};
 use operations::options::RunOptions;
 use operations::plan::issue::{Level, NoteKind, PlanIssue, Topic};
 use operations::plan::laws;
@@ -13,14 +13,14 @@ use operations::{one_line, printable};
 
 use crate::cli::Cli;
 use crate::report::plan::PlanView;
-use crate::report::plan::summary::Depth;
+use crate::report::plan::summary::PlanDepth;
 use crate::report::plan::verdict::verdict_line;
-use crate::style::{CYAN, RED, RESET, Style, YELLOW};
+use crate::style::{CYAN, OutputStyle, RED, RESET, YELLOW};
 use crate::terminal::Console;
 
 /// The command that the user has entered, with its options that [`RunOptions`] does not have.
 #[derive(Default)]
-pub(crate) struct Entered {
+pub(crate) struct EnteredCommand {
     /// `plan`, `run` or `rehearse`.
     pub(crate) name: &'static str,
     /// The options for its key, such as ` --key dev-1`.
@@ -36,16 +36,16 @@ pub(crate) fn shows_summary(console: Console) -> bool {
 }
 
 /// Prints the review of a plan.
-pub(crate) struct Printer<'a> {
+pub(crate) struct ReviewPrinter<'a> {
     pub(crate) cli: &'a Cli,
     pub(crate) request: &'a RunRequest,
     pub(crate) review: &'a PlanReview,
 }
 
-impl Printer<'_> {
+impl ReviewPrinter<'_> {
     /// Returns the plan for its texts.
     pub(crate) fn view(&self) -> PlanView<'_> {
-        let Printer { cli, request, review } = self;
+        let ReviewPrinter { cli, request, review } = self;
         PlanView {
             global: &cli.context.global,
             args: &request.args,
@@ -56,7 +56,7 @@ impl Printer<'_> {
     }
 
     /// Prints the findings for a user who does not see the plan.
-    pub(crate) fn print(&self, command: &Entered) {
+    pub(crate) fn print(&self, command: &EnteredCommand) {
         let console = self.cli.console;
         for note in self.review.issues.notes(|_| true) {
             console.note(&note);
@@ -67,11 +67,11 @@ impl Printer<'_> {
     }
 
     /// Prints the summary of the plan, and then what blocks it.
-    pub(crate) fn print_summary(&self, command: &Entered) {
+    pub(crate) fn print_summary(&self, command: &EnteredCommand) {
         let console = self.cli.console;
         let is_blocked = self.review.issues.is_blocked();
         let notes = self.review.issues.notes(|kind| kind != NoteKind::Rehearsal);
-        console.result(&self.view().text(Depth::Summary, &notes));
+        console.result(&self.view().text(PlanDepth::Summary, &notes));
         // A run begins with its own empty row.
         if is_blocked || !command.yes {
             console.result("");
@@ -82,19 +82,19 @@ impl Printer<'_> {
     }
 
     /// Prints the details of the plan, and then what blocks it.
-    pub(crate) fn print_with_plan(&self, command: &Entered, depth: Depth) {
+    pub(crate) fn print_with_plan(&self, command: &EnteredCommand, depth: PlanDepth) {
         let console = self.cli.console;
         let view = self.view();
         console.result(&view.text(depth, &self.review.issues.notes(|_| true)));
-        if console.style == Style::Plain {
+        if console.style == OutputStyle::Plain {
             console.result(&view.script_lines());
         }
         self.print_obstacles(command);
     }
 
     /// Prints what blocks the run, and the commands that help.
-    fn print_obstacles(&self, command: &Entered) {
-        let Printer { cli, request, review } = self;
+    fn print_obstacles(&self, command: &EnteredCommand) {
+        let ReviewPrinter { cli, request, review } = self;
         print_broken_laws(cli.console, request, review);
         print_budget_changes(cli, review);
         print_blockers(cli.console, review);
@@ -108,7 +108,7 @@ impl Printer<'_> {
     }
 
     /// Returns the entered command with other options. They change the plan, so after a review it is a `kup plan`.
-    fn changed_command(&self, command: &Entered, args: &RunOptions) -> String {
+    fn changed_command(&self, command: &EnteredCommand, args: &RunOptions) -> String {
         let global = &self.cli.context.global;
         if command.is_reviewed {
             args.command("plan", global)
@@ -119,11 +119,11 @@ impl Printer<'_> {
 
     /// Returns whether the run must pause, even without a fault.
     pub(crate) fn must_pause(&self) -> bool {
-        way_out(self.review, &self.request.args) != Some(WayOut::default())
+        way_out(self.review, &self.request.args) != Some(CommandFix::default())
     }
 
     /// Proposes the same command with the values and the acceptances that let its run finish, if there are such.
-    pub(crate) fn print_way_out(&self, command: &Entered) {
+    pub(crate) fn print_way_out(&self, command: &EnteredCommand) {
         let console = self.cli.console;
         let Some(way) = way_out(self.review, &self.request.args) else { return };
 
@@ -143,7 +143,7 @@ impl Printer<'_> {
         console.propose(&args.label(&self.request.args), &line);
     }
 
-    fn print_verdict(&self, command: &Entered) {
+    fn print_verdict(&self, command: &EnteredCommand) {
         let plan = &self.review.plan;
         let has_checks = plan.steps.iter().any(|step| step.preflight);
         let comes_later = command.name != "plan" && only_checks(plan);
@@ -155,7 +155,7 @@ impl Printer<'_> {
 
 /// Wraps each line of a text, if the output is a terminal.
 fn wrapped(console: Console, text: String) -> String {
-    if console.style == Style::Human { console.layout().line(&text) } else { text }
+    if console.style == OutputStyle::Human { console.layout().line(&text) } else { text }
 }
 
 fn print_broken_laws(console: Console, request: &RunRequest, review: &PlanReview) {

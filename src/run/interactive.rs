@@ -9,11 +9,11 @@ use engine::scheduler::Input;
 use operations::Exit;
 use operations::record::cluster_name::ClusterName;
 use operations::record::run_record::RunRecord;
-use operations::run::caller::{Attendance, RunCaller};
+use operations::run::caller::{RunAttendance, RunCaller};
 use tokio::sync::mpsc::Sender;
 
 use crate::cli::Cli;
-use crate::run::approval::{Asker, Terminal};
+use crate::run::approval::{ApprovalPrompt, ApprovalTerminal};
 use crate::run::output::RunOutput;
 use crate::run::signal::Interrupts;
 
@@ -23,7 +23,7 @@ struct AttendedRun {
     cluster: ClusterName,
     output: RunOutput,
     /// `None` if there is no terminal.
-    asker: Option<Asker>,
+    asker: Option<ApprovalPrompt>,
     interrupts: Interrupts,
 }
 
@@ -33,17 +33,17 @@ impl RunCaller for Cli {
         saved: &RunRecord,
         inventory: &Arc<Inventory>,
         inputs: Sender<Input>,
-    ) -> Box<dyn Attendance> {
+    ) -> Box<dyn RunAttendance> {
         let interrupts = Interrupts::new(self.console, inputs.clone());
         interrupts.listen();
-        let terminal = Terminal { console: self.console, inputs, interrupts: interrupts.clone() };
-        let asker = Asker::new(terminal, saved);
+        let terminal = ApprovalTerminal { console: self.console, inputs, interrupts: interrupts.clone() };
+        let asker = ApprovalPrompt::new(terminal, saved);
         let output = RunOutput::new(self, saved, inventory);
         Box::new(AttendedRun { cli: self.clone(), cluster: saved.cluster(), output, asker, interrupts })
     }
 }
 
-impl Attendance for AttendedRun {
+impl RunAttendance for AttendedRun {
     fn gives_approvals(&self) -> bool {
         self.asker.is_some()
     }

@@ -3,7 +3,7 @@
 use operations::one_line;
 use operations::plan::issue::Affected;
 use operations::plan::offers::{self, OpenOffer};
-use operations::plan::params::Given;
+use operations::plan::params::GivenValues;
 use operations::plan::review::PlanReview;
 use operations::wording::count;
 
@@ -33,7 +33,7 @@ impl Offers {
     }
 
     /// Returns the offers without which a plan cannot run, and those that settle its warnings.
-    pub(crate) fn open(&self, review: &PlanReview, given: &Given) -> (Vec<OpenOffer>, Vec<OpenOffer>) {
+    pub(crate) fn open(&self, review: &PlanReview, given: &GivenValues) -> (Vec<OpenOffer>, Vec<OpenOffer>) {
         let mut all = if self.may_ask { offers::open(review, given) } else { Vec::new() };
         let is_declined = |open: &OpenOffer| self.declined.contains(&open.param);
         // The run is refused, so further answers would not help.

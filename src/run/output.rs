@@ -8,7 +8,7 @@ use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
 use engine::plan::Plan;
 use engine::stop::StopCause;
-use operations::plan::estimate::Durations;
+use operations::plan::estimate::StepDurations;
 use operations::plan::verdict::{PlanIssues, only_checks};
 use operations::record::run_record::RunRecord;
 use operations::wording::{count, took};
@@ -17,11 +17,11 @@ use operations::{printable, shell_word};
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
 use crate::report::{
-    Report, downtime_lines, ending, open_waits, reporter, short_reporter, state_text, traffic_warnings,
+    EventPrinter, downtime_lines, ending, open_waits, reporter, short_reporter, state_text, traffic_warnings,
     warning_lines,
 };
 use crate::run::next_steps::{how_to_accept, print_exceptions, print_unfinished_run, print_with_nodes};
-use crate::style::{BOLD, GREEN, RED, RESET, Style, YELLOW};
+use crate::style::{BOLD, GREEN, OutputStyle, RED, RESET, YELLOW};
 use crate::terminal::Console;
 
 /// How often a real run looks for waits that have lasted long enough for a line.
@@ -30,7 +30,7 @@ const TICK: Duration = Duration::from_millis(500);
 /// Prints events as they happen, and collects the figures for the summary.
 pub(crate) struct RunOutput {
     console: Console,
-    reporter: Box<dyn Report + Send>,
+    reporter: Box<dyn EventPrinter + Send>,
     /// Whether the reporter prints only results, and fits them to the terminal.
     is_short: bool,
     /// Whether the lines of some waits are printed later than their events.
@@ -51,9 +51,9 @@ impl RunOutput {
     pub(crate) fn new(cli: &Cli, saved: &RunRecord, inventory: &Arc<Inventory>) -> RunOutput {
         let console = cli.console;
         let start = saved.summary().end;
-        let is_watched = console.style == Style::Human && !console.quiet;
+        let is_watched = console.style == OutputStyle::Human && !console.quiet;
         if is_watched {
-            let durations = || Durations::before(&cli.context, &saved.folder);
+            let durations = || StepDurations::before(&cli.context, &saved.folder);
             console.view.open(saved, inventory, console.layout(), durations);
         }
 
@@ -67,7 +67,7 @@ impl RunOutput {
 
         // A log shows a wait only if it lasts. No event may come by then, so a thread prints it. The thread ends when `running` is
         // dropped with this output.
-        let holds_waits = console.style == Style::Plain && !console.quiet;
+        let holds_waits = console.style == OutputStyle::Plain && !console.quiet;
         if holds_waits {
             console.waits.begin(open_waits(saved), console.verbose);
         }
@@ -124,16 +124,16 @@ impl RunOutput {
                 | Event::UnplannedWork { .. }
                 | Event::ApprovalAsked { .. }
         );
-        let is_hidden = console.quiet && console.style != Style::Json && !is_important;
+        let is_hidden = console.quiet && console.style != OutputStyle::Json && !is_important;
         if lines.is_empty() || is_hidden {
             return;
         }
 
         // The short reporter fits its rows to the terminal itself, and an empty row comes before its first one.
         match console.style {
-            Style::Human if self.is_short && !self.has_rows => console.result(&format!("\n{lines}")),
-            Style::Human if !self.is_short => console.result(&layout.line(&lines)),
-            Style::Human | Style::Plain | Style::Json => console.result(&lines),
+            OutputStyle::Human if self.is_short && !self.has_rows => console.result(&format!("\n{lines}")),
+            OutputStyle::Human if !self.is_short => console.result(&layout.line(&lines)),
+            OutputStyle::Human | OutputStyle::Plain | OutputStyle::Json => console.result(&lines),
         }
         self.has_rows = true;
     }
@@ -179,7 +179,7 @@ impl RunOutput {
     fn print_details(&self, saved: &RunRecord, outcome: Outcome, is_rollback: bool) {
         let console = self.console;
         let say = |text: &str| console.say(&console.layout().line(text));
-        if console.style != Style::Json && !console.is_brief() {
+        if console.style != OutputStyle::Json && !console.is_brief() {
             say(&format!("\n{}", ending::log_paragraph(saved)));
         }
 
@@ -261,12 +261,17 @@ fn explain_backups(console: Console, saved: &RunRecord) {
 }
 
 /// Prints the events of a journal, from the one with the index `first`.
-pub(crate) fn print_events(console: Console, reporter: &mut dyn Report, saved: &RunRecord, first: usize) {
+pub(crate) fn print_events(
+    console: Console,
+    reporter: &mut dyn EventPrinter,
+    saved: &RunRecord,
+    first: usize,
+) {
     let events = saved.recorded.events.iter().enumerate().skip(first);
     let lines = events
         .map(|(index, (at, event))| reporter.event(saved.plan(), *at, saved.recorded.time(index), event));
     for lines in lines.filter(|lines| !lines.is_empty()) {
-        if console.style == Style::Human {
+        if console.style == OutputStyle::Human {
             console.wrapped(&lines);
         } else {
             console.result(&lines);

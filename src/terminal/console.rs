@@ -12,7 +12,7 @@ use runtime::credentials::mask;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcgetwinsize, tcsetattr};
 
 use crate::layout::Layout;
-use crate::style::{BOLD, CYAN, RED, RESET, Style, YELLOW};
+use crate::style::{BOLD, CYAN, OutputStyle, RED, RESET, YELLOW};
 use crate::terminal::held_waits::HeldWaits;
 use crate::terminal::live_view::LiveView;
 use crate::terminal::waiting;
@@ -42,7 +42,7 @@ pub(crate) fn is_closed() -> bool {
 #[derive(Clone, Copy)]
 pub(crate) struct Console {
     /// The output format.
-    pub(crate) style: Style,
+    pub(crate) style: OutputStyle,
     /// Whether only results and errors are printed.
     pub(crate) quiet: bool,
     /// Whether a terminal gets a row for each step.
@@ -57,7 +57,7 @@ pub(crate) struct Console {
 
 impl Console {
     /// Creates the console of this process.
-    pub(crate) fn new(style: Style, quiet: bool, verbose: bool, global: &GlobalOptions) -> Console {
+    pub(crate) fn new(style: OutputStyle, quiet: bool, verbose: bool, global: &GlobalOptions) -> Console {
         LazyLock::force(&IS_TERMINAL);
         // A console lives until the process ends.
         let options = Box::leak(Box::new(global.clone()));
@@ -73,12 +73,12 @@ impl Console {
 
     /// Returns whether screens are short. A pipe gets the details of `--verbose`, because nobody can ask a log for more.
     pub(crate) fn is_brief(&self) -> bool {
-        self.style == Style::Human && !self.verbose
+        self.style == OutputStyle::Human && !self.verbose
     }
 
     /// Returns what the output can show now. A person can resize a terminal at any time.
     pub(crate) fn layout(&self) -> Layout {
-        if self.style != Style::Human {
+        if self.style != OutputStyle::Human {
             return Layout::UNLIMITED;
         }
         let columns = tcgetwinsize(io::stdout()).map_or(0, |size| usize::from(size.ws_col));
@@ -119,7 +119,7 @@ impl Console {
 
     /// Prints a result for people. The JSON output does not have it.
     pub(crate) fn result_for_people(&self, text: &str) {
-        if self.style != Style::Json {
+        if self.style != OutputStyle::Json {
             self.result(text);
         }
     }

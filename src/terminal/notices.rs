@@ -4,14 +4,14 @@ use dsl::diagnostic::Diagnostic;
 use dsl::source::Sources;
 use dsl::wording::and_more;
 use operations::wording::first_of;
-use operations::{Listener, Notice, one_line, printable};
+use operations::{Notice, NoticeListener, one_line, printable};
 use stdlib::tables::Tables;
 
 use crate::report::diagnostics::{draw, explanation, first_code};
-use crate::style::{RED, RESET, Style, YELLOW};
+use crate::style::{OutputStyle, RED, RESET, YELLOW};
 use crate::terminal::console::Console;
 
-impl Listener for Console {
+impl NoticeListener for Console {
     /// Prints a notice of an operation in words.
     #[expect(clippy::too_many_lines, reason = "one arm for each notice")]
     fn notice(&self, notice: Notice<'_>) {
@@ -214,7 +214,7 @@ impl Console {
     /// Returns diagnostics as text. Their sentences wrap at a terminal, and the quoted lines stay as they are.
     pub(crate) fn drawn(&self, sources: &Sources, found: &[Diagnostic]) -> String {
         let text = draw(sources, found);
-        if self.style != Style::Human {
+        if self.style != OutputStyle::Human {
             return text;
         }
 

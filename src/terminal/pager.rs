@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use anstream::AutoStream;
 use rustix::termios::tcgetwinsize;
 
-use crate::style::Style;
+use crate::style::OutputStyle;
 use crate::terminal::Console;
 
 /// The options of less: it ends if the text fits, shows colors, leaves the text on the screen, and ends with Ctrl-C, as kup does.
@@ -20,7 +20,7 @@ pub(crate) fn page(console: Console, text: &str) {
     let pager = std::env::var("PAGER").unwrap_or_else(|_| format!("less {LESS_OPTIONS}"));
 
     let wants_pager =
-        console.style == Style::Human && console.can_ask() && is_long && !pager.trim().is_empty();
+        console.style == OutputStyle::Human && console.can_ask() && is_long && !pager.trim().is_empty();
     if !wants_pager || !has_shown(&pager, &console.layout().symbols(text)) {
         console.result(text);
     }

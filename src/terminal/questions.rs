@@ -5,9 +5,9 @@ use std::path::Path;
 
 use dsl::program::{Param, Program};
 use dsl::value::Type;
-use engine::params::{self, GivenValue, Origin, RawValue};
+use engine::params::{self, GivenValue, RawValue, ValueOrigin};
 use operations::files::paths::absolute;
-use operations::plan::params::Given;
+use operations::plan::params::GivenValues;
 use operations::plan::request::RunRequest;
 use operations::{Error, PasswordSource, Result, one_line, printable};
 use runtime::credentials::{is_credential_name, learn_text};
@@ -67,7 +67,7 @@ pub(crate) fn choose(console: Console, question: &str, others: &[&'static str]) 
 }
 
 /// Returns the values of the parameters. Asks for missing ones if there is a terminal.
-pub(crate) fn parameters(console: Console, request: &RunRequest) -> Result<Given> {
+pub(crate) fn parameters(console: Console, request: &RunRequest) -> Result<GivenValues> {
     let mut given = request.given()?;
     ask(console, &request.program, &mut given)?;
     request.must_have_no_login(&given)?;
@@ -75,7 +75,7 @@ pub(crate) fn parameters(console: Console, request: &RunRequest) -> Result<Given
 }
 
 /// Asks for required parameters that have no value, if there is a terminal.
-fn ask(console: Console, program: &Program, given: &mut Given) -> Result<()> {
+fn ask(console: Console, program: &Program, given: &mut GivenValues) -> Result<()> {
     // If a given name matches no parameter, it may be a typo of the missing one. This is reported later.
     if given.keys().any(|name| !program.params.iter().any(|param| param.name == *name)) {
         return Ok(());
@@ -108,8 +108,11 @@ fn ask_for(console: Console, param: &Param, folder: &Path) -> Option<GivenValue>
             continue;
         }
 
-        let given =
-            GivenValue { written: RawValue::Text(text), origin: Origin::Asked, folder: folder.to_path_buf() };
+        let given = GivenValue {
+            written: RawValue::Text(text),
+            origin: ValueOrigin::Asked,
+            folder: folder.to_path_buf(),
+        };
         match given.value(&param.ty) {
             Ok(_) => return Some(given),
             Err(why) => console.alarm(&format!("{RED}invalid{RESET}: {}", printable(&why))),

@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::style::{DIM, RESET, Style};
+use crate::style::{DIM, OutputStyle, RESET};
 use crate::terminal::console::Console;
 
 /// Whether the cursor is at the end of such a row.
@@ -14,7 +14,7 @@ impl Console {
     pub(crate) fn waiting(&self, text: &str) {
         let can_erase =
             io::stderr().is_terminal() && std::env::var_os("TERM").is_some_and(|term| term != "dumb");
-        if self.style != Style::Human || self.quiet || !can_erase {
+        if self.style != OutputStyle::Human || self.quiet || !can_erase {
             return;
         }
 

@@ -283,6 +283,6 @@ mod tests {
             (failure.message.as_str(), failure.output.as_str()),
             ("swap is on; the disk is full", "note: one CoreDNS")
         );
-        assert_eq!(failure.class, engine::problem::Class::Final);
+        assert_eq!(failure.class, engine::problem::FailureClass::Final);
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use engine::problem::Failure;
 use runtime::action::Context;
 use runtime::file;
-use runtime::yaml::{self, Dialect};
+use runtime::yaml::{self, YamlDialect};
 use serde_json::Value as Json;
 
 use crate::host::{Host, failure};
@@ -81,7 +81,7 @@ pub(crate) fn missing(path: &str, hint: &str) -> Failure {
 
 /// Parses all YAML documents in a text.
 pub fn documents(text: &str) -> Result<Vec<Json>> {
-    yaml::documents(text, Dialect::Manifest)
+    yaml::documents(text, YamlDialect::Manifest)
         .map_err(|why| Failure::last(why.message).with_hint(why.hints.join("; ")))
 }
 

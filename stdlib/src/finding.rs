@@ -1,7 +1,7 @@
 //! The kinds of findings that checks report. The user can accept a finding by name: `disk-space@w3`. If a
 //! check has no names for its findings, the user accepts them all by the name of the check: `check-gpus`.
 
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::{Inventory, Node};
 use engine::plan::{Plan, Step};
 use engine::problem::{Advice, Failure, Finding};
@@ -12,14 +12,14 @@ pub struct Kind {
     /// The part before the `@`.
     pub name: String,
     /// The meaning of the part after the `@`.
-    pub place: About,
+    pub place: FindingSubject,
     /// Why the finding cannot be accepted; empty if it can.
     pub never: &'static str,
 }
 
 /// The subject of a kind of finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum About {
+pub enum FindingSubject {
     /// The cluster as a whole. The name has no `@`.
     Cluster,
     /// A node.
@@ -34,7 +34,7 @@ pub enum About {
 #[derive(Clone, Copy, Debug)]
 pub struct FindingKind {
     name: &'static str,
-    place: About,
+    place: FindingSubject,
     never: &'static str,
 }
 
@@ -42,13 +42,13 @@ pub struct FindingKind {
 pub const ALL_MACHINES: &str = "all machines";
 
 /// Stands in for a kind until a finding gets the name of its check.
-pub(crate) const UNNAMED: FindingKind = FindingKind { name: "", place: About::Cluster, never: "" };
+pub(crate) const UNNAMED: FindingKind = FindingKind { name: "", place: FindingSubject::Cluster, never: "" };
 
 macro_rules! kinds {
     ($($(#[$doc:meta])* $id:ident: $name:literal, $place:ident $(, never $never:literal)?;)*) => {
         $($(#[$doc])* pub const $id: FindingKind = FindingKind {
             name: $name,
-            place: About::$place,
+            place: FindingSubject::$place,
             never: concat!($($never)?),
         };)*
         const ALL: &[FindingKind] = &[$($id),*];
@@ -212,7 +212,9 @@ pub fn kinds<'v>(verbs: impl Iterator<Item = &'v str>) -> Vec<Kind> {
     let named =
         ALL.iter().map(|kind| Kind { name: kind.name.to_string(), place: kind.place, never: kind.never });
     let checks = verbs.filter(|verb| verb.starts_with("check "));
-    named.chain(checks.map(|verb| Kind { name: whole(verb), place: About::Cluster, never: "" })).collect()
+    named
+        .chain(checks.map(|verb| Kind { name: whole(verb), place: FindingSubject::Cluster, never: "" }))
+        .collect()
 }
 
 /// Returns whether a finding names budgets that never release a pod. Its place is one budget, or their namespace.
@@ -238,10 +240,10 @@ pub fn fails_later(finding: &Finding, plan: &Plan, inventory: &Inventory) -> boo
 
     // A snapshot or a renewal needs every member, and so does taking one out of service, unless it leaves for good.
     if finding.kind == "check-etcd" {
-        let ensures = |name: Name| wanted().any(|step| name.is_in(&step.ensures));
-        return ensures(Name::Snapshot)
+        let ensures = |name: ClaimName| wanted().any(|step| name.is_in(&step.ensures));
+        return ensures(ClaimName::Snapshot)
             || renews_certificates(plan)
-            || (drained.any(|node| node.etcd) && !ensures(Name::Deleted));
+            || (drained.any(|node| node.etcd) && !ensures(ClaimName::Deleted));
     }
 
     // A silent kubelet terminates no pod, and health waits need the whole control plane.

@@ -87,10 +87,10 @@ pub fn actions() -> Actions {
         .with_node_presence(Arc::new(inventory::presence::ApiPresence))
         .with_drain_check(Arc::new(node::drain::remaining::RemainingPods))
         .with_quarantine(Arc::new(node::drain::cordon_broken_node::CordonBrokenNode))
-        .with_background_work(Arc::new(host::background::Units))
+        .with_background_work(Arc::new(host::background::RunningUnits))
         .with_pending_changes(Arc::new(commands::pending_changes::PendingRecords))
         .with_workloads(|run| workloads::new(run, drain_forecast::foresee_preemptions))
-        .with_node_tests(new_tests, Arc::new(soak::CanarySoaker))
+        .with_node_tests(new_tests, Arc::new(soak::CanarySoakRunner))
         .with_usual_logs(health::usual_logs::find)
 }
 

@@ -18,7 +18,7 @@ pub type Result<T, E = Failure> = std::result::Result<T, E>;
 pub const PLACEHOLDER: &str = "the-secret-of-a-rehearsal";
 
 /// A problem that a check found, with its causes; `None` if everything is healthy.
-pub type Trouble = Option<Reason>;
+pub type HealthProblem = Option<Reason>;
 
 /// Returns the answer of a check that found no work, with the evidence.
 pub fn done(note: impl Into<Note>) -> Check {
@@ -130,7 +130,7 @@ pub fn count(number: impl TryInto<u64>, thing: &str) -> String {
 /// what this check still waits for, `holds` describes the state, and `result` is the result of the step.
 pub(crate) fn steady(
     passes: &Value,
-    missing: Trouble,
+    missing: HealthProblem,
     holds: &str,
     result: &str,
     again: Duration,

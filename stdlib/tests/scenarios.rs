@@ -12,7 +12,7 @@ use dsl::program::TaskBody;
 use dsl::source::{LoadError, Loader};
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use kup_stdlib as stdlib;
 use runtime::action::{Actions, Check, Context, Progress};
 use runtime::port::Ports;
@@ -109,7 +109,7 @@ impl Scenario {
         for attempt in 1.. {
             let cx = self.context(verb, node, args, attempt);
             match self.attempt(verb, &cx).await {
-                Err(failure) if failure.class != Class::Final && attempt < 4 => {
+                Err(failure) if failure.class != FailureClass::Final && attempt < 4 => {
                     self.ports.clock.sleep(Duration::from_secs(20)).await;
                     self.retried.push(failure);
                 }
@@ -287,7 +287,7 @@ fn runs_a_command_and_a_script_once() {
         scenario.run("run script", "w1", &file).await.unwrap().unwrap();
         let line = [("line", Value::Text("exit 3".into()))];
         let failure = scenario.run("run command", "w1", &line).await.unwrap_err();
-        assert_eq!((failure.class, failure.message.as_str()), (Class::Transient, "exit code 3"));
+        assert_eq!((failure.class, failure.message.as_str()), (FailureClass::Transient, "exit code 3"));
     });
 }
 
@@ -362,7 +362,7 @@ fn failures_that_need_a_fix_are_final_and_have_a_hint() {
     {
         with_fault(fault, |ended, _, _| {
             let failure = ended.unwrap_err();
-            assert_eq!(failure.class, Class::Final, "{fault}: {failure:?}");
+            assert_eq!(failure.class, FailureClass::Final, "{fault}: {failure:?}");
             assert!(failure.message.contains(message), "{fault}: {failure:?}");
             assert!(!failure.hint.is_empty(), "{fault}");
         });

@@ -2,7 +2,7 @@
 
 use engine::event::Outcome;
 use operations::options::sim::EXAMPLE_VERSION;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 
 use crate::support::Kup;
 use crate::support::simulation::{Job, SimulatedRun, shipped};
@@ -83,7 +83,7 @@ fn a_rehearsal_on_a_copy_predicts_how_long_the_next_real_run_takes() {
     let job = Job { playbook: "kubeadm-minor", given: &[("target", "v1.34.2")], shape: real };
     let program = shipped(job.playbook, "");
     let run = sim::runtime().block_on(async {
-        let store = Store::new(kup.state());
+        let store = RunStore::new(kup.state());
         let run = SimulatedRun::new(&job, &program).await;
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Done));
         run.store_command(&store, &job);

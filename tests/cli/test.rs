@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use dsl::playbook_test::Predicate;
+use dsl::playbook_test::ExpectedCondition;
 use expect_test::expect;
 
 use crate::support::simulation::Repository;
@@ -60,16 +60,16 @@ fn every_shipped_module_has_a_test() {
             assert!(!checked.tests.is_empty(), "{folder}/{name}");
             for one in checked.tests.into_iter().flat_map(|test| test.expected) {
                 match one.condition {
-                    Predicate::Planned(steps) | Predicate::StepOutcome(steps, _) => {
+                    ExpectedCondition::Planned(steps) | ExpectedCondition::StepOutcome(steps, _) => {
                         expected.extend([steps.verb])
                     }
-                    Predicate::Before(first, second) => expected.extend([first.verb, second.verb]),
+                    ExpectedCondition::Before(first, second) => expected.extend([first.verb, second.verb]),
                     // A whole plan names no verb, and what is not there is not tried.
-                    Predicate::Plan(..)
-                    | Predicate::Changes(_)
-                    | Predicate::Failure(_)
-                    | Predicate::RunOutcome(..)
-                    | Predicate::NoStep(..) => {}
+                    ExpectedCondition::Plan(..)
+                    | ExpectedCondition::Changes(_)
+                    | ExpectedCondition::Failure(_)
+                    | ExpectedCondition::RunOutcome(..)
+                    | ExpectedCondition::NoStep(..) => {}
                 }
             }
         }

@@ -142,7 +142,7 @@ fn moved(text: &str, old: Pair<'_>, new: Pair<'_>) -> String {
 
 #[test]
 fn the_examples_are_one_minor_upgrade_between_good_releases_with_support() {
-    let patches = stdlib::release::patches::Patches::known();
+    let patches = stdlib::release::patches::PatchReleases::known();
     let [from, to] = [EXAMPLE_VERSION, EXAMPLE_TARGET].map(|text| dsl::written::version(text).unwrap());
     assert_eq!(from.minor + 1, to.minor);
     for version in [from, to] {

@@ -136,7 +136,7 @@ pub(crate) fn text(output: std::io::Result<Output>) -> String {
 impl Lab {
     /// Returns the ID of the last run.
     pub(crate) fn last_run(&self) -> String {
-        let store = runtime::journal::Store::new(self.folder.path().join("state"));
+        let store = runtime::journal::RunStore::new(self.folder.path().join("state"));
         store.open(None).expect("a run").run().to_string()
     }
 
@@ -152,7 +152,7 @@ impl Lab {
         );
         let path = self.folder.path().join("kubeconfig");
         std::fs::write(&path, config).expect("a kubeconfig");
-        let options = runtime::real::Connect { kubeconfig: Some(path), ..Default::default() };
+        let options = runtime::real::ConnectOptions { kubeconfig: Some(path), ..Default::default() };
         let cluster = runtime::real::connect(&options).await.expect("the lab's API");
         let ssh = runtime::real::SshOptions { config: Some(self.ssh_config()), ..Default::default() };
         runtime::real::ports(Some(cluster), ssh)

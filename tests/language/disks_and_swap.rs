@@ -4,7 +4,7 @@ use std::path::Path;
 
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use runtime::port::Command;
 use sim::world::lock;
 use sim::{Cluster, Fault, Shape};
@@ -133,7 +133,7 @@ fn run(setup: Setup, text: &str, kill: Option<usize>) -> (End, usize) {
     sim::runtime().block_on(Box::pin(async {
         let run = SimulatedRun::on(cluster(setup).await, &JOB, &program(text)).await;
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         let point = kill.map(|written| Point::Record { written, before_the_effects: true });
         if run.begin(&store, point).await.is_none() {
             run.resume(&store, &ann(), Input::Continue { by: "ann".into() }).await;
@@ -284,7 +284,7 @@ fn a_rollback_needs_the_disk_that_it_restores_to_fstab() {
         sim::runtime().block_on(Box::pin(async {
             let run = SimulatedRun::on(cluster(setup).await, &JOB, &program(&playbook(&step, restart))).await;
             let folder = tempfile::tempdir().unwrap();
-            let store = Store::new(folder.path());
+            let store = RunStore::new(folder.path());
             assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused), "{step}");
 
             let rollback = Input::Rollback { by: "ann".into(), why: String::new() };

@@ -1,7 +1,7 @@
 //! Advice: kup proposes only real values, whatever its sentences say, and each screen has the whole fix.
 
 use engine::event::Event;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use serde_json::Value as Json;
 
 use crate::cli::run_id;
@@ -40,7 +40,7 @@ fn reword(value: &mut Json) -> usize {
 
 /// Writes the journal of the only run again, with nonsense for each hint. Returns their number.
 fn reword_journal(kup: &Kup) -> usize {
-    let folder = Store::new(kup.state()).open(None).unwrap();
+    let folder = RunStore::new(kup.state()).open(None).unwrap();
     let stored = folder.load().unwrap();
     let records = folder.read(&stored).unwrap();
     let mut events = serde_json::to_value(&records.events).unwrap();

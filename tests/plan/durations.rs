@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use dsl::program::{Effect, Kind, TaskBody};
-use operations::plan::estimate::Durations;
+use dsl::program::{Effect, TaskBody, VerbKind};
+use operations::plan::estimate::StepDurations;
 use serde_json::{Value, json};
 use stdlib::drain_forecast::Pace;
 
@@ -25,7 +25,8 @@ fn every_built_in_verb_has_a_duration() {
 
     for task in program.tasks.iter().filter(|task| matches!(task.body, TaskBody::Native)) {
         let header = &task.header;
-        let depends_on_arguments = matches!(header.kind, Kind::Command | Kind::Query | Kind::Soak);
+        let depends_on_arguments =
+            matches!(header.kind, VerbKind::Command | VerbKind::Query | VerbKind::Soak);
         let is_instant = header.preflight || header.effect == Effect::Decides;
         assert!(
             header.takes.is_some() || depends_on_arguments || is_instant,
@@ -40,7 +41,7 @@ async fn every_step_of_a_built_in_playbook_has_a_duration() {
     for job in jobs() {
         let run = SimulatedRun::new(&job, &shipped(job.playbook, "")).await;
         let plan = Arc::new(run.stored.plan.clone());
-        let durations = Durations::of_playbook(&Path::new("std").join(job.playbook));
+        let durations = StepDurations::of_playbook(&Path::new("std").join(job.playbook));
         let estimate = durations.estimate(&plan, &run.stored.inventory, None, Pace::Usual, None);
         let unknown =
             Vec::from_iter(estimate.expect(job.playbook).unknown.iter().map(|id| &plan.step(*id).text));

@@ -4,7 +4,7 @@
 use engine::event::Outcome;
 use engine::scheduler::Input;
 use operations::plan::planning::{PlanRequest, plan};
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use sim::world::lock;
 use stdlib::hosts::{self, HostEntry};
 
@@ -44,7 +44,7 @@ fn object(run: &SimulatedRun, kind: &str, name: &str) -> String {
     lock(&run.cluster.world).store.get(kind, "kube-system", name).unwrap().to_string()
 }
 
-async fn roll_back(run: &SimulatedRun, store: &Store) -> Outcome {
+async fn roll_back(run: &SimulatedRun, store: &RunStore) -> Outcome {
     run.resume(store, &ann(), Input::Rollback { by: "ann".into(), why: String::new() }).await
 }
 
@@ -63,9 +63,9 @@ fn control_plane_hosts_that_are_not_nodes_are_upgraded_first_and_never_drained()
 fn a_rollback_restores_the_hard_way_and_no_server_restarts_with_an_open_port() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = SimulatedRun::new(&BINARIES, &shipped("binaries", "")).await;
-        let observer = sim::Observer::start(&run.cluster);
+        let observer = sim::LawObserver::start(&run.cluster);
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Done));
         assert_eq!(file(&run, "cp3", "/usr/local/bin/kubectl"), "kubectl v1.34.2\n");
         assert_eq!(roll_back(&run, &store).await, Outcome::Compensated);
@@ -166,9 +166,9 @@ fn kubespray_goes_up_and_back_and_keeps_what_its_next_run_needs() {
     const RECORD: &str = "/etc/kubernetes/kubeadm-config.yaml";
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = SimulatedRun::new(&MINOR, &shipped("kubeadm-minor", "")).await;
-        let observer = sim::Observer::start(&run.cluster);
+        let observer = sim::LawObserver::start(&run.cluster);
         let dns = object(&run, "deployments", "coredns");
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Done));
         assert_eq!(file(&run, "w2", "/usr/local/bin/kubelet"), "kubelet v1.34.2\n");
@@ -211,7 +211,7 @@ fn a_download_with_a_wrong_hash_replaces_nothing() {
         let run = SimulatedRun::new(&MINOR, &shipped("kubeadm-minor", "")).await;
         let path = "/srv/k8s/v1.34.2/bin/linux/amd64/kubelet";
         lock(&run.cluster.world).nodes["w2"].files.write(path, "kubelet v1.34.2\nmore", 0o644);
-        assert_eq!(run.begin(&Store::new(root.path()), None).await, Some(Outcome::Paused));
+        assert_eq!(run.begin(&RunStore::new(root.path()), None).await, Some(Outcome::Paused));
         assert_eq!(file(&run, "w2", "/usr/local/bin/kubelet.next"), "");
         assert_eq!(file(&run, "cp1", "/usr/local/bin/kubeadm"), "kubeadm v1.33.4\n");
     });
@@ -226,7 +226,7 @@ fn an_interrupted_installation_of_files_continues_or_is_undone() {
     for change in tier::sample((1..40).step_by(3), 4) {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let run = SimulatedRun::new(&job, &program).await;
             let is_killed = run.begin(&store, Some(Point::Change(change))).await.is_none();
             let version = if is_killed && change % 2 == 0 {

@@ -2,7 +2,7 @@
 //! with Windows workers, the rollback, and the commands that a shell without POSIX receives.
 
 use runtime::port::{Command, Shells};
-use runtime::real::{Ssh, SshOptions};
+use runtime::real::{SshOptions, SshShells};
 
 use crate::cli::{changes, nodes_of, position, undone};
 use crate::support::sshd::Hosts;
@@ -150,7 +150,7 @@ fn ssh_works_with_a_shell_other_than_posix() {
     let options = SshOptions { config: Some(kup.path("ssh/config")), ..Default::default() };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let shells = Ssh::new(options);
+        let shells = SshShells::new(options);
         let shell = shells.on("win1");
         // kup returns the exit code of the program, although the shell only reports that it was not 0.
         let words = ["C:\\k\\kubelet.exe", "$(touch CANARY)", "'%PATH%'", "a b;&|`c`", "\u{2019}x\u{2018}"];

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use dsl::program::Program;
 use engine::event::{Event, Outcome};
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use sim::node::{power_off, reboot};
 use sim::world::lock;
 
@@ -17,7 +17,7 @@ const UPGRADE: Job = Job { playbook: "kubeadm-minor", given: &[("target", "v1.34
 /// Returns the times at which the steps of a node and of the whole cluster start, in a run without faults.
 async fn starts(program: &Program, node: &str) -> BTreeSet<u64> {
     let folder = tempfile::tempdir().unwrap();
-    let store = Store::new(folder.path());
+    let store = RunStore::new(folder.path());
     let world = SimulatedRun::new(&UPGRADE, program).await;
     assert_eq!(world.begin(&store, None).await, Some(Outcome::Done));
 
@@ -38,7 +38,7 @@ async fn starts(program: &Program, node: &str) -> BTreeSet<u64> {
 /// Switches a node off for a while during a run. Returns why the run has paused, if it has.
 async fn pause(program: &Program, node: &str, at: u64, absence: Duration) -> Option<String> {
     let folder = tempfile::tempdir().unwrap();
-    let store = Store::new(folder.path());
+    let store = RunStore::new(folder.path());
     let world = SimulatedRun::new(&UPGRADE, program).await;
 
     let outage = async {

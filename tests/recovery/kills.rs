@@ -14,7 +14,7 @@ use std::time::Duration;
 use dsl::program::Program;
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use runtime::lock::LockOwner;
 
 use crate::support::simulation::{End, JOIN, Job, LEAVE, Point, SimulatedRun, ann, planned, shipped};
@@ -61,7 +61,7 @@ const ADDONS: &[(&str, &str)] = &[
 fn undisturbed(job: &Job, program: &Program) -> End {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let world = SimulatedRun::new(job, program).await;
         assert_eq!(world.begin(&store, None).await.unwrap(), Outcome::Done, "{}", job.playbook);
         world.end(&store).await
@@ -72,7 +72,7 @@ fn undisturbed(job: &Job, program: &Program) -> End {
 fn twice(job: &Job, program: &Program) -> Vec<String> {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let world = SimulatedRun::new(job, program).await;
         world.begin(&store, None).await.unwrap();
         let world = world.again(job, program).await;
@@ -84,7 +84,7 @@ fn twice(job: &Job, program: &Program) -> Vec<String> {
 fn killed(job: &Job, program: &Program, point: Point) -> End {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let world = SimulatedRun::new(job, program).await;
         assert_eq!(world.begin(&store, Some(point)).await, None, "{point:?}");
         // Every second time, another user continues one hour later with a copy of the directory. This does
@@ -100,7 +100,7 @@ fn killed(job: &Job, program: &Program, point: Point) -> End {
                 std::fs::copy(root.path().join("runs").join(world.run).join(name), there.join(name)).unwrap();
             }
             world.ports.clock.sleep(Duration::from_secs(3600)).await;
-            (Store::new(elsewhere.path()), LockOwner { host: "desktop".into(), user: "bea".into() })
+            (RunStore::new(elsewhere.path()), LockOwner { host: "desktop".into(), user: "bea".into() })
         } else {
             (store, ann())
         };
@@ -217,7 +217,7 @@ fn a_downgrade_of_the_control_plane_does_not_change_etcd() {
     };
     let (before, after) = sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let world = SimulatedRun::new(job, &program).await;
         let (before, _) = world.state().await;
         assert_eq!(world.begin(&store, None).await.unwrap(), Outcome::Done);
@@ -317,7 +317,7 @@ fn a_rollback_window_leads_to_the_old_version_from_every_point_before_its_end() 
         let program = shipped(job.playbook, "");
         let (before, begins, ends) = sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let before = settled(&SimulatedRun::new(job, &program).await).await;
             let run = SimulatedRun::new(job, &program).await;
             assert_eq!(run.begin(&store, None).await, Some(Outcome::Done));
@@ -341,7 +341,7 @@ fn a_rollback_window_leads_to_the_old_version_from_every_point_before_its_end() 
         let wrong = side_by_side(&points, |written| {
             sim::runtime().block_on(async {
                 let root = tempfile::tempdir().unwrap();
-                let store = Store::new(root.path());
+                let store = RunStore::new(root.path());
                 let run = SimulatedRun::new(job, &program).await;
                 let point = Point::Record { written: *written, before_the_effects: false };
                 assert_eq!(run.begin(&store, Some(point)).await, None, "{written}");
@@ -361,7 +361,7 @@ fn a_second_run_leaves_the_rollback_window_to_the_run_that_opened_it() {
     let program = shipped(ROLLBACK_WINDOW.playbook, "");
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let before = settled(&SimulatedRun::new(&ROLLBACK_WINDOW, &program).await).await;
         let whole = SimulatedRun::new(&ROLLBACK_WINDOW, &program).await;
         assert_eq!(whole.begin(&store, None).await, Some(Outcome::Done));
@@ -374,7 +374,7 @@ fn a_second_run_leaves_the_rollback_window_to_the_run_that_opened_it() {
         };
         let written = whole.events(&store).iter().position(is_second).unwrap();
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = SimulatedRun::new(&ROLLBACK_WINDOW, &program).await;
         let point = Point::Record { written, before_the_effects: true };
         assert_eq!(run.begin(&store, Some(point)).await, None);

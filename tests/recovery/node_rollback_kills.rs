@@ -3,7 +3,7 @@
 
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use sim::Fault;
 use sim::world::lock;
 
@@ -51,7 +51,7 @@ fn the_servers_of_a_node_run_at_the_pause_although_its_new_kubelet_does_not_star
     for (shape, node) in [("3+1@v1.33.4", "cp2"), ("2+1@v1.33.4", "cp1"), ("1+1@v1.33.4", "cp1")] {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let run = upgrade(shape, node).await;
             assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused), "{shape}");
             assert_eq!(servers(&run, node), ("v1.33.4".to_string(), true), "{shape}");
@@ -70,7 +70,7 @@ fn the_servers_of_a_node_run_at_the_pause_although_its_new_kubelet_does_not_star
 fn the_restore_of_a_control_plane_node_survives_a_kill() {
     let (first, whole) = sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = upgrade(KEEPALIVED, "cp1").await;
         run.begin(&store, None).await;
         let is_restart = |event: &Event| match event {
@@ -84,7 +84,7 @@ fn the_restore_of_a_control_plane_node_survives_a_kill() {
     let wrong = side_by_side(&all, |point| {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let run = upgrade(KEEPALIVED, "cp1").await;
             assert_eq!(run.begin(&store, Some(*point)).await, None, "{point:?}");
             assert_eq!(run.resume(&store, &ann(), resume()).await, Outcome::Paused, "{point:?}");
@@ -100,7 +100,7 @@ fn the_rollback_of_a_node_survives_a_kill() {
     for (shape, node) in [(KEEPALIVED, "cp1"), ("1+2@v1.33.4", "w2")] {
         let (before, paused, whole) = sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let run = upgrade(shape, node).await;
             let (before, _) = run.state().await;
             run.begin(&store, None).await;
@@ -124,7 +124,7 @@ fn the_rollback_of_a_node_survives_a_kill() {
         let wrong = side_by_side(&all, |point| {
             sim::runtime().block_on(async {
                 let root = tempfile::tempdir().unwrap();
-                let store = Store::new(root.path());
+                let store = RunStore::new(root.path());
                 let run = upgrade(shape, node).await;
                 // The first run has read its state too. Other timing would lead to another number of evictions.
                 run.state().await;

@@ -8,8 +8,8 @@ use engine::event::{Event, Outcome};
 use engine::plan::rollback::{Omission, RollbackStep};
 use engine::plan::{Plan, StepId};
 use engine::scheduler::{Input, Scheduler};
-use runtime::journal::Store;
-use sim::Observer;
+use runtime::journal::RunStore;
+use sim::LawObserver;
 use sim::random::Random;
 use sim::world::lock;
 
@@ -301,7 +301,7 @@ fn listed(run: &SimulatedRun, events: Vec<Event>) -> Vec<RollbackStep> {
 }
 
 /// Rolls back a run, and returns what is wrong with its journal.
-async fn roll_back(run: &SimulatedRun, store: &Store, mut kill: Option<Point>) -> Vec<String> {
+async fn roll_back(run: &SimulatedRun, store: &RunStore, mut kill: Option<Point>) -> Vec<String> {
     let end = Event::RunFinished { outcome: Outcome::Compensated };
     let mut wrong = Vec::new();
     let mut reported = Vec::new();
@@ -359,9 +359,9 @@ async fn problems(text: &str, batch: usize, sequel: Sequel, kill: Option<Point>)
     }
 
     let before = state(&run).await;
-    let observer = Observer::start(&run.cluster);
+    let observer = LawObserver::start(&run.cluster);
     let folder = tempfile::tempdir().unwrap();
-    let store = Store::new(folder.path());
+    let store = RunStore::new(folder.path());
     assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused), "{text}");
 
     if sequel != Sequel::Rollback {
@@ -455,7 +455,7 @@ fn the_handler_rolls_back_a_failed_worker_after_a_kill() {
             let run = SimulatedRun::new(&JOB, &program(text)).await;
             let before = state(&run).await;
             let folder = tempfile::tempdir().unwrap();
-            let store = Store::new(folder.path());
+            let store = RunStore::new(folder.path());
             if run.begin(&store, kill).await.is_none() {
                 let outcome = run.resume(&store, &ann(), Input::Continue { by: "ann".into() }).await;
                 assert_eq!(outcome, Outcome::Paused);

@@ -11,9 +11,9 @@ use engine::scheduler::Input;
 use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::request::RunRequest;
 use operations::record::run_record::RunRecord;
-use operations::run::caller::{Attendance, RunCaller};
+use operations::run::caller::{RunAttendance, RunCaller};
 use operations::run::launch;
-use operations::{Context, Error, Exit, Listener, Notice, PasswordSource};
+use operations::{Context, Error, Exit, Notice, NoticeListener, PasswordSource};
 use sim::faults::FaultKind;
 use sim::world::lock;
 use tokio::sync::mpsc::Sender;
@@ -28,7 +28,7 @@ const BETWEEN_RUNS: Duration = Duration::from_secs(300);
 /// A caller without a person.
 struct Unattended;
 
-impl Listener for Unattended {
+impl NoticeListener for Unattended {
     fn notice(&self, _: Notice<'_>) {}
 }
 
@@ -43,12 +43,12 @@ impl PasswordSource for Unattended {
 }
 
 impl RunCaller for Unattended {
-    fn attend(&self, _: &RunRecord, _: &Arc<Inventory>, _: Sender<Input>) -> Box<dyn Attendance> {
+    fn attend(&self, _: &RunRecord, _: &Arc<Inventory>, _: Sender<Input>) -> Box<dyn RunAttendance> {
         Box::new(Unattended)
     }
 }
 
-impl Attendance for Unattended {
+impl RunAttendance for Unattended {
     fn gives_approvals(&self) -> bool {
         false
     }

@@ -6,9 +6,9 @@ use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, Patch, PatchParams};
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use serde_json::json;
-use sim::Observer;
+use sim::LawObserver;
 use sim::world::lock;
 
 use crate::plan::laws::program;
@@ -46,13 +46,13 @@ async fn set_budget(world: &SimulatedRun, pods: u32) {
 
 /// Runs a playbook until it fails, and rolls it back. In between, another person can change the cluster. Checks that new
 /// kubelets were running, and that each node was drained before it got the old one back.
-async fn roll_back(world: &SimulatedRun, store: &Store, person: impl AsyncFnOnce(&SimulatedRun)) {
+async fn roll_back(world: &SimulatedRun, store: &RunStore, person: impl AsyncFnOnce(&SimulatedRun)) {
     let before = kubelets(world);
     assert_eq!(world.begin(store, None).await, Some(Outcome::Paused));
     person(world).await;
     world.ports.clock.sleep(SETTLED).await;
     assert_ne!(kubelets(world), before);
-    let observer = Observer::start(&world.cluster);
+    let observer = LawObserver::start(&world.cluster);
     let wanted = Input::Rollback { by: "ann".into(), why: String::new() };
     assert_eq!(world.resume(store, &ann(), wanted).await, Outcome::Compensated);
     world.ports.clock.sleep(SETTLED).await;
@@ -87,7 +87,7 @@ fn a_plain_uncordon_needs_no_undo() {
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
         let world = SimulatedRun::new(&job, &program).await;
-        roll_back(&world, &Store::new(folder.path()), async |_| {}).await;
+        roll_back(&world, &RunStore::new(folder.path()), async |_| {}).await;
     });
 }
 
@@ -98,7 +98,7 @@ fn a_node_that_a_person_has_uncordoned_is_drained_again() {
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
         let world = SimulatedRun::new(&job, &program).await;
-        roll_back(&world, &Store::new(folder.path()), async |world| uncordon(world, "w1").await).await;
+        roll_back(&world, &RunStore::new(folder.path()), async |world| uncordon(world, "w1").await).await;
     });
 }
 
@@ -108,7 +108,7 @@ fn a_node_that_cannot_be_drained_keeps_its_kubelet_until_the_next_rollback() {
     let job = Job { playbook: "upgrade", given: &[], shape: DATABASE };
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         let world = SimulatedRun::new(&job, &program).await;
         roll_back(&world, &store, async |world| {
             set_budget(world, 0).await;
@@ -133,7 +133,7 @@ fn the_workers_of_kubeadm_and_os_are_drained() {
         let folder = tempfile::tempdir().unwrap();
         // The control plane has updates of its operating system, which have no undo.
         let world = SimulatedRun::new(&job, &program).await.only(&["w1", "w2", "w3"], &job, &program).await;
-        roll_back(&world, &Store::new(folder.path()), async |_| {}).await;
+        roll_back(&world, &RunStore::new(folder.path()), async |_| {}).await;
     });
 }
 
@@ -144,8 +144,8 @@ fn a_control_plane_node_is_drained_if_an_earlier_run_has_upgraded_its_static_pod
     sim::runtime().block_on(async {
         let whole = tempfile::tempdir().unwrap();
         let folder = tempfile::tempdir().unwrap();
-        let whole = Store::new(whole.path());
-        let store = Store::new(folder.path());
+        let whole = RunStore::new(whole.path());
+        let store = RunStore::new(folder.path());
         let same = SimulatedRun::new(&job, &program).await;
         assert_eq!(same.begin(&whole, None).await, Some(Outcome::Paused));
         let is_drain = |event: &Event| match event {
@@ -177,7 +177,7 @@ fn a_node_is_drained_again_for_an_undo_block_that_needs_it() {
     let job = Job { playbook: "p", given: &[], shape: OLD_WORKERS };
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         let world = SimulatedRun::new(&job, &program).await;
         assert_eq!(world.begin(&store, None).await, Some(Outcome::Paused));
         uncordon(&world, "w1").await;

@@ -11,7 +11,7 @@ use base64::prelude::BASE64_STANDARD;
 use k8s_openapi::api::core::v1::Secret;
 use kube::api::{Api, ListParams};
 use kube::client::Body;
-use runtime::journal::{RunSecrets, SecretsError, Store, WaitReport, Writer};
+use runtime::journal::{RunSecrets, RunStore, SecretWriter, SecretsError, WaitReport};
 use sim::{Cluster, Shape};
 use tower::{BoxError, service_fn};
 
@@ -81,13 +81,13 @@ impl Recorded {
         let packed =
             std::fs::read(repository().join("tests/released/0.1.0/runs/done-kubeadm.kuprun")).unwrap();
         let root = tempfile::tempdir().unwrap();
-        let folder = Store::new(root.path()).unpack(&packed).unwrap();
+        let folder = RunStore::new(root.path()).unpack(&packed).unwrap();
         let journal = journal(folder.path());
         let lines = journal.split_inclusive(|byte| *byte == b'\n').map(<[u8]>::to_vec).collect();
         Recorded { run: folder.run().to_string(), packed, lines }
     }
 
-    async fn begin(&self, line: &Line, me: &str) -> Result<Writer, SecretsError> {
+    async fn begin(&self, line: &Line, me: &str) -> Result<SecretWriter, SecretsError> {
         line.run().begin(&self.run, &self.packed, &self.lines[0], me, silent()).await
     }
 }
@@ -112,12 +112,12 @@ async fn wait(seconds: u64) {
 }
 
 /// Claims the run, and returns the journal that a new machine gets.
-async fn claimed(line: &Line, me: &str, ended: &str) -> Result<(Writer, Vec<u8>), SecretsError> {
+async fn claimed(line: &Line, me: &str, ended: &str) -> Result<(SecretWriter, Vec<u8>), SecretsError> {
     let (writer, copy) = line.run().claim(me, ended, silent()).await?.expect("a run");
     let root = tempfile::tempdir().unwrap();
-    let folder = copy.restore(&Store::new(root.path())).unwrap();
+    let folder = copy.restore(&RunStore::new(root.path())).unwrap();
     // The run can be restored again over an older copy.
-    let again = copy.restore(&Store::new(root.path())).unwrap();
+    let again = copy.restore(&RunStore::new(root.path())).unwrap();
     assert_eq!(folder.path(), again.path());
     let stored = again.load().unwrap();
     assert_eq!(again.read(&stored).unwrap().incomplete, None);
@@ -201,7 +201,7 @@ fn a_run_has_one_living_process() {
         let writer = Arc::new(recorded.begin(&line, "one").await.unwrap());
         let error = recorded.begin(&line, "two").await.err().unwrap();
         assert!(matches!(&error, SecretsError::Busy { writer, .. } if writer == "one"), "{error}");
-        tokio::spawn(Writer::keep_alive(Arc::downgrade(&writer)));
+        tokio::spawn(SecretWriter::keep_alive(Arc::downgrade(&writer)));
         let said = Arc::new(Mutex::new(Vec::new()));
         let heard = said.clone();
         let report: WaitReport = Arc::new(move |text: &str| heard.lock().unwrap().push(text.to_string()));
@@ -269,7 +269,7 @@ fn a_long_journal_has_many_small_secrets_and_each_write_sends_only_its_end() {
         }
         let (_, copy) = line.run().claim("two", "one", silent()).await.unwrap().unwrap();
         let root = tempfile::tempdir().unwrap();
-        let folder = copy.restore(&Store::new(root.path())).unwrap();
+        let folder = copy.restore(&RunStore::new(root.path())).unwrap();
         assert!(journal(folder.path()) == written);
     });
 }

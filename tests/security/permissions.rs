@@ -13,9 +13,9 @@ use engine::scheduler::{Input, Scheduler};
 use http::{Request, Response, StatusCode};
 use indexmap::IndexMap;
 use kube::client::Body;
-use operations::library::rbac::{RequiredAccess, Right, access};
+use operations::library::rbac::{ApiPermission, RequiredAccess, access};
 use runtime::driver::{self, Run};
-use runtime::journal::{Journal, Keys};
+use runtime::journal::{Journal, PlanKeys};
 use runtime::lock::Lock;
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 use runtime::readonly::read_only;
@@ -131,7 +131,7 @@ const ADDON: &str = "apiVersion: apps/v1\nkind: DaemonSet\nmetadata: { name: cni
 /// The API calls and commands of a run.
 #[derive(Default)]
 struct Asked {
-    rights: BTreeSet<Right>,
+    rights: BTreeSet<ApiPermission>,
     programs: BTreeSet<String>,
     refused: BTreeSet<String>,
     /// The units that were started and not removed yet.
@@ -284,7 +284,7 @@ async fn perform(name: &str, given: &[(&str, &str)]) -> (Outcome, Arc<Guarded>) 
             granted.notes
         );
         for resource in ["daemonsets", "deployments", "statefulsets"] {
-            let right = Right {
+            let right = ApiPermission {
                 namespace: None,
                 group: "apps".into(),
                 resource: resource.into(),
@@ -349,7 +349,7 @@ async fn perform(name: &str, given: &[(&str, &str)]) -> (Outcome, Arc<Guarded>) 
     let mut sink = |_, event: &Event| agree(event, &people);
     let run = Run {
         scheduler: &mut scheduler,
-        journal: &mut Journal::forgotten(Keys::new(&plan)),
+        journal: &mut Journal::forgotten(PlanKeys::new(&plan)),
         actions: operations::library::actions(),
         session,
     };
@@ -394,7 +394,7 @@ async fn every_playbook_runs_with_exactly_the_rights_that_kup_rbac_prints() {
 
 /// Returns the right that a request needs, or `None` if every user may send it. Source:
 /// <https://kubernetes.io/docs/reference/access-authn-authz/authorization/#determine-the-request-verb>
-fn needed_by(method: &str, uri: &str) -> Option<Right> {
+fn needed_by(method: &str, uri: &str) -> Option<ApiPermission> {
     let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
     let path =
         path.find("://").and_then(|at| path[at + 3..].find('/').map(|i| &path[at + 3 + i..])).unwrap_or(path);
@@ -428,7 +428,7 @@ fn needed_by(method: &str, uri: &str) -> Option<Right> {
         ("DELETE", Some(_)) => "delete",
         _ => "deletecollection",
     };
-    Some(Right { namespace, group: group.to_string(), resource, verb: verb.to_string() })
+    Some(ApiPermission { namespace, group: group.to_string(), resource, verb: verb.to_string() })
 }
 
 #[test]

@@ -53,7 +53,7 @@ pub(crate) fn service_hosts(cluster: &sim::Cluster) -> Option<Vec<stdlib::hosts:
         return Some(shape.hosts.into_iter().map(host).collect());
     }
     let names = shape.etcd_services();
-    let is_server = shape.components == sim::Components::HardWay && shape.external_etcd().is_none();
+    let is_server = shape.components == sim::ComponentLayout::HardWay && shape.external_etcd().is_none();
     let server = is_server.then_some(stdlib::hosts::HostRole::ControlPlane);
     let host = |name: String| stdlib::hosts::HostEntry {
         ssh: name.clone(),

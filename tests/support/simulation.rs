@@ -15,9 +15,9 @@ use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
 use engine::params::GivenValue;
 use engine::scheduler::{Input, Scheduler};
-use operations::plan::planning::{PlanRequest, Planned};
+use operations::plan::planning::{PlanRequest, ProbedPlan};
 use runtime::driver::{self, Run, RunError};
-use runtime::journal::{Journal, JournalHeader, Keys, Storage, Store, StoredPlan};
+use runtime::journal::{Journal, JournalHeader, JournalStorage, PlanKeys, RunStore, StoredPlan};
 use runtime::lock::{Lock, LockOwner};
 use runtime::port::Ports;
 use runtime::secret::{SecretSource, Secrets};
@@ -113,7 +113,7 @@ pub(crate) async fn planned(
     given: &[(&str, &str)],
     only: &[&str],
     playbook_dir: &Path,
-) -> Planned {
+) -> ProbedPlan {
     let given = given.iter().map(|(name, value)| (name.to_string(), GivenValue::set(*value))).collect();
     let hosts = service_hosts(cluster);
     let only: Vec<String> = only.iter().map(|name| name.to_string()).collect();
@@ -176,7 +176,7 @@ struct CrashingStorage {
     writes: Arc<Mutex<Vec<usize>>>,
 }
 
-impl Storage for CrashingStorage {
+impl JournalStorage for CrashingStorage {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         let records = bytes.iter().filter(|byte| **byte == b'\n').count();
         self.writes.lock().unwrap().push(records);
@@ -276,7 +276,7 @@ impl SimulatedRun {
         let folder = Path::new("/job");
         let planned = planned(&cluster, &ports, program, job.given, only, folder).await;
         let digest = operations::plan::hash::of(&planned.plan, &planned.paths);
-        let Planned { plan, session, .. } = planned;
+        let ProbedPlan { plan, session, .. } = planned;
         let playbook_dir = folder.into();
         let inventory = Inventory::clone(&session.inventory);
         let limit = ChangeLimit::default();
@@ -302,7 +302,7 @@ impl SimulatedRun {
     }
 
     /// Starts the run and kills it at a point, or runs it to its end. Returns `None` if it was killed.
-    pub(crate) async fn begin(&self, store: &Store, point: Option<Point>) -> Option<Outcome> {
+    pub(crate) async fn begin(&self, store: &RunStore, point: Option<Point>) -> Option<Outcome> {
         let folder = store.create(self.run).unwrap();
         folder.save(&self.stored).unwrap();
         let header = JournalHeader {
@@ -322,7 +322,7 @@ impl SimulatedRun {
     /// Does the same for a run that exists. `on` says how it continues. A point counts only the new records, but all changes.
     pub(crate) async fn continue_until(
         &self,
-        store: &Store,
+        store: &RunStore,
         on: Input,
         point: Option<Point>,
     ) -> Option<Outcome> {
@@ -335,7 +335,7 @@ impl SimulatedRun {
         let file = File::options().append(true).open(&path).unwrap();
         let deadly = CrashingStorage { file, left, before_the_effects, writes: self.writes.clone() };
         let recorded = folder.read(&self.stored).unwrap();
-        let keys = Keys::new(&self.stored.plan);
+        let keys = PlanKeys::new(&self.stored.plan);
         let mut journal = Journal::new(Box::new(deadly), path, keys, &recorded, false);
         let mut scheduler = Scheduler::replay(Arc::new(self.stored.plan.clone()), 7, recorded.events);
         if let Some(Point::Change(last)) = point {
@@ -357,14 +357,14 @@ impl SimulatedRun {
     }
 
     /// Continues the run from its directory. `wanted` says how, for example with a rollback.
-    pub(crate) async fn resume(&self, store: &Store, who: &LockOwner, wanted: Input) -> Outcome {
+    pub(crate) async fn resume(&self, store: &RunStore, who: &LockOwner, wanted: Input) -> Outcome {
         self.try_to_resume(store, who, wanted).await.unwrap()
     }
 
     /// The same, where the run may refuse what is wanted.
     pub(crate) async fn try_to_resume(
         &self,
-        store: &Store,
+        store: &RunStore,
         who: &LockOwner,
         wanted: Input,
     ) -> Result<Outcome, RunError> {
@@ -377,7 +377,7 @@ impl SimulatedRun {
 
     async fn drive(
         &self,
-        store: &Store,
+        store: &RunStore,
         scheduler: &mut Scheduler,
         journal: &mut Journal,
         who: &LockOwner,
@@ -419,7 +419,7 @@ impl SimulatedRun {
     }
 
     /// Returns the final state of the cluster, without details that depend on the time.
-    pub(crate) async fn end(&self, store: &Store) -> End {
+    pub(crate) async fn end(&self, store: &RunStore) -> End {
         // Waits until the cluster is stable, because a kubelet reports its version a little later.
         self.ports.clock.sleep(Duration::from_secs(300)).await;
         let (state, begun) = self.state().await;
@@ -428,7 +428,7 @@ impl SimulatedRun {
     }
 
     /// Stores the command that started the run, as `kup run` does.
-    pub(crate) fn store_command(&self, store: &Store, job: &Job) {
+    pub(crate) fn store_command(&self, store: &RunStore, job: &Job) {
         let set: Vec<String> = job.given.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let command = serde_json::json!({
             "file": format!("std/{}", job.playbook), "set": set, "set_file": [], "values": null, "path": [], "hosts": null,
@@ -439,13 +439,13 @@ impl SimulatedRun {
     }
 
     /// Returns the events of the run from its journal.
-    pub(crate) fn events(&self, store: &Store) -> Vec<Event> {
+    pub(crate) fn events(&self, store: &RunStore) -> Vec<Event> {
         let recorded = store.open(Some(self.run)).unwrap().read(&self.stored).unwrap();
         recorded.events.into_iter().map(|(_, event)| event).collect()
     }
 
     /// Returns the keys of the steps that changed something.
-    pub(crate) fn changed(&self, store: &Store) -> Vec<String> {
+    pub(crate) fn changed(&self, store: &RunStore) -> Vec<String> {
         let changed = self.events(store).into_iter().filter_map(|event| match event {
             Event::StepDone { step, changed: true, .. } => Some(self.stored.plan.step(step).key.clone()),
             _ => None,

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use dsl::value::Value;
 use engine::problem::Failure;
 use runtime::action::{Check, Context, Progress};
-use runtime::real::{ClusterClient, Connect, SshOptions};
+use runtime::real::{ClusterClient, ConnectOptions, SshOptions};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
@@ -251,7 +251,7 @@ impl Server {
 
     /// Connects to the API server as kup does.
     pub(super) async fn connect(&self) -> ClusterClient {
-        let options = Connect { kubeconfig: Some(self.path("kubeconfig")), context: None };
+        let options = ConnectOptions { kubeconfig: Some(self.path("kubeconfig")), context: None };
         runtime::real::connect(&options).await.expect("a client")
     }
 

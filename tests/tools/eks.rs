@@ -12,7 +12,7 @@ use runtime::action::{Check, Context, Progress};
 use runtime::port::{Clock, Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 use serde_json::{Value as Json, json};
 use sim::managed::eks;
-use sim::world::{Shared, lock};
+use sim::world::{SharedWorld, lock};
 
 use crate::support::tool;
 
@@ -40,7 +40,7 @@ fn cluster(shape: &str) -> sim::Cluster {
 }
 
 /// Changes how long one minute of the provider takes in the simulation.
-fn minute(world: &Shared, takes: Duration) {
+fn minute(world: &SharedWorld, takes: Duration) {
     lock(world).managed.as_mut().unwrap().minute = takes;
 }
 
@@ -245,7 +245,7 @@ impl Clock for Fast {
 
 /// Performs a verb until its end, as a run does. The first poll finds a running operation, the second one a
 /// finished one. With `forget`, the process is lost after the start.
-async fn perform(world: &Shared, cx: &Context, verb: &str, forget: bool) -> Result<String, Failure> {
+async fn perform(world: &SharedWorld, cx: &Context, verb: &str, forget: bool) -> Result<String, Failure> {
     let actions = operations::library::actions();
     let action = actions.get(verb).unwrap();
     let before = match action.check(cx).await? {
@@ -296,7 +296,7 @@ fn step(machine: Machine, args: &[(&str, &str)]) -> Context {
     super::context(ports, Path::new("."), &key, &args)
 }
 
-async fn service(world: &Shared) -> String {
+async fn service(world: &SharedWorld) -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(eks::serve(world.clone(), listener));

@@ -38,7 +38,7 @@ impl Runner {
         let text =
             file(name).replace("/var/lib/kup", &at("kept")).replace(" /fleet", &format!(" {}", at("job")));
         let text = text.replace("https://git.example/fleet", &format!("file://{}", at("origin")));
-        runtime::yaml::documents(&text, runtime::yaml::Dialect::Manifest).unwrap().remove(0)
+        runtime::yaml::documents(&text, runtime::yaml::YamlDialect::Manifest).unwrap().remove(0)
     }
 
     fn shell(&self, line: &str, state: &str) -> String {

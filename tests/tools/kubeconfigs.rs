@@ -604,7 +604,7 @@ impl Login {
     async fn new(user: &str) -> Option<Login> {
         let (kup, servers) = place()?;
         fs::write(kup.path("config"), Login::file(&servers, "c", user)).unwrap();
-        let options = runtime::real::Connect { kubeconfig: Some(kup.path("config")), context: None };
+        let options = runtime::real::ConnectOptions { kubeconfig: Some(kup.path("config")), context: None };
         let cluster = runtime::real::connect(&options).await.unwrap();
         Some(Login { client: cluster.client, kup, servers })
     }
@@ -646,7 +646,7 @@ async fn an_expired_token_is_replaced_during_a_run() {
     let kup = kup.with("counts", script);
     assert!(Command::new("chmod").arg("+x").arg(kup.path("counts")).status().unwrap().success());
     fs::write(kup.path("config"), Login::file(&servers, "c", COUNTS)).unwrap();
-    let options = runtime::real::Connect { kubeconfig: Some(kup.path("config")), context: None };
+    let options = runtime::real::ConnectOptions { kubeconfig: Some(kup.path("config")), context: None };
     let client = runtime::real::connect(&options).await.unwrap().client;
     let login = Login { kup, servers, client };
     login.only("t1");
@@ -676,7 +676,7 @@ async fn an_expired_client_certificate_is_replaced_during_a_run() {
         written(&CertificateDer::from_pem_slice(&pem).unwrap())
     };
     let first = give("user.crt");
-    let options = runtime::real::Connect { kubeconfig: Some(kup.path("config")), context: None };
+    let options = runtime::real::ConnectOptions { kubeconfig: Some(kup.path("config")), context: None };
     let client = runtime::real::connect(&options).await.unwrap().client;
     *servers.token.lock().unwrap() = first;
     client.apiserver_version().await.unwrap();

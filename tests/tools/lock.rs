@@ -148,7 +148,7 @@ async fn the_lock_is_kept_while_the_credentials_expire_and_are_renewed() {
              users: [{{ name: u, user: {{ exec: {{ apiVersion: client.authentication.k8s.io/v1, command: ./plugin, interactiveMode: Never }} }} }}]\n"
         );
         let kup = kup.with("config", config);
-        let options = runtime::real::Connect { kubeconfig: Some(kup.path("config")), context: None };
+        let options = runtime::real::ConnectOptions { kubeconfig: Some(kup.path("config")), context: None };
         let client = runtime::real::connect(&options).await.unwrap().client;
         let ports = Ports {
             kube: Some(client),

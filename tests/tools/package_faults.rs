@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::{Inventory, Node, PackageManager};
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use runtime::action::Context;
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 
@@ -278,9 +278,9 @@ enum Reaction {
 fn assert_fails(result: Result<(), Failure>, expected: Reaction, cause: &str) {
     let failure = result.unwrap_err();
     let reaction = match failure.class {
-        Class::Transient if failure.busy => Reaction::Waits,
-        Class::Transient => Reaction::Retries,
-        Class::Unknown | Class::Final => Reaction::Stops,
+        FailureClass::Transient if failure.busy => Reaction::Waits,
+        FailureClass::Transient => Reaction::Retries,
+        FailureClass::Unknown | FailureClass::Final => Reaction::Stops,
     };
     assert!(reaction == expected && failure.message.contains(cause), "{reaction:?}: {failure:?}");
 }

@@ -5,7 +5,7 @@
 use std::os::unix::fs::PermissionsExt;
 
 use runtime::port::{Command, Shells};
-use runtime::real::{Ssh, SshOptions};
+use runtime::real::{SshOptions, SshShells};
 
 use crate::support::Kup;
 use crate::support::hostile::strings;
@@ -40,7 +40,8 @@ fn every_powershell_script_is_valid_and_arguments_do_not_change_its_structure() 
     let trees = || std::fs::read_to_string(kup.path("trees")).unwrap_or_default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let shells = Ssh::new(SshOptions { config: Some(kup.path("ssh/config")), ..Default::default() });
+        let shells =
+            SshShells::new(SshOptions { config: Some(kup.path("ssh/config")), ..Default::default() });
         let shell = shells.on("win1");
         // All scripts of the same kind must have the same tree, whatever the arguments are.
         let hostile = strings(8, 7).into_iter().filter(|word| word.len() < 400);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use engine::event::Outcome;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 use sim::world::lock;
 use sim::{Cluster, Shape};
@@ -207,7 +207,7 @@ impl Shell for ConnectedNode {
 /// Runs the upgrade, and returns its outcome with the steps that have changed something.
 async fn upgrade(registry: &Registry, cluster: &Cluster) -> (Option<Outcome>, Vec<String>) {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     let mut run = SimulatedRun::on(cluster.clone(), &JOB, &shipped(JOB.playbook, "")).await;
     run.ports = registry.connect(&run.ports);
     (run.begin(&store, None).await, run.changed(&store))

@@ -1,7 +1,7 @@
 //! kup evicts no pod whose replacement the API server would refuse.
 
 use serde_json::json;
-use sim::world::Backend;
+use sim::world::ServiceBackend;
 
 use super::*;
 
@@ -13,8 +13,8 @@ async fn expired(given: Given) -> Trial {
     Trial::prepared(&shape(2, &[]), given, |_| ()).await.with_faults("F74@w1").await
 }
 
-fn set_webhook(world: &mut World, backend: Backend) {
-    let annotations = json!({ (Backend::ANNOTATION): backend });
+fn set_webhook(world: &mut World, backend: ServiceBackend) {
+    let annotations = json!({ (ServiceBackend::ANNOTATION): backend });
     patch(world, "services", "default/certs-w1", json!({ "metadata": { "annotations": annotations } }));
 }
 
@@ -100,14 +100,14 @@ async fn a_quota_that_the_eviction_does_not_free_is_a_refusal() {
 #[tokio::test(start_paused = true)]
 async fn a_policy_that_admits_only_the_pods_of_controllers_is_no_refusal() {
     let trial = expired(&[]).await;
-    trial.world(|world| set_webhook(world, Backend::OnlyControllers));
+    trial.world(|world| set_webhook(world, ServiceBackend::OnlyControllers));
     trial.expect(trial.begin().await, Outcome::Done);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_required_webhook_can_leave_the_only_worker_with_its_client() {
     let trial = Trial::new(&shape(1, &[])).await.with_faults("F74@w1").await;
-    trial.world(|world| set_webhook(world, Backend::Accepts));
+    trial.world(|world| set_webhook(world, ServiceBackend::Accepts));
     trial.expect(trial.begin().await, Outcome::Done);
     assert_eq!(trial.world(|world| ready(world, "login-w1")), 1);
 }
@@ -115,7 +115,7 @@ async fn a_required_webhook_can_leave_the_only_worker_with_its_client() {
 #[tokio::test(start_paused = true)]
 async fn a_policy_that_exempts_administrators_is_a_refusal() {
     let trial = expired(&[]).await;
-    trial.world(|world| set_webhook(world, Backend::OnlyAdministrators));
+    trial.world(|world| set_webhook(world, ServiceBackend::OnlyAdministrators));
     trial.expect(trial.begin().await, Outcome::Paused);
     assert_eq!(trial.world(|world| ready(world, "login-w1")), 1);
     trial.status_has(&["the label `team` is required"]);
@@ -124,7 +124,7 @@ async fn a_policy_that_exempts_administrators_is_a_refusal() {
 #[tokio::test(start_paused = true)]
 async fn without_impersonation_a_policy_about_the_creator_is_a_gap() {
     let mut trial = expired(&[]).await;
-    trial.world(|world| set_webhook(world, Backend::OnlyControllers));
+    trial.world(|world| set_webhook(world, ServiceBackend::OnlyControllers));
     permissions::refuse(&mut trial, &["/selfsubjectreviews"]);
     trial.expect(trial.begin().await, Outcome::Done);
     trial.status_has(&["rejects pods from kup's user", "`impersonate`"]);
@@ -132,9 +132,10 @@ async fn without_impersonation_a_policy_about_the_creator_is_a_gap() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_self_review_does_not_change_the_result() {
-    for (policy, outcome) in
-        [(Backend::OnlyAdministrators, Outcome::Paused), (Backend::OnlyControllers, Outcome::Done)]
-    {
+    for (policy, outcome) in [
+        (ServiceBackend::OnlyAdministrators, Outcome::Paused),
+        (ServiceBackend::OnlyControllers, Outcome::Done),
+    ] {
         let mut trial = expired(&[]).await;
         trial.world(|world| set_webhook(world, policy));
         permissions::refuse_if(&mut trial, http::StatusCode::SERVICE_UNAVAILABLE, |address| {

@@ -1,7 +1,7 @@
 //! A plan says which drains cannot finish and what helps, and such a drain stops no other workload.
 
 use serde_json::json;
-use stdlib::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
+use stdlib::drain_forecast::{self, AvailabilityChange, DrainForecast, DrainStep, DrainVerdict};
 
 use super::*;
 
@@ -16,7 +16,7 @@ fn with_budget(shape: String, budget: &str) -> String {
 async fn forecast(trial: &Trial) -> DrainForecast {
     let (cluster, _) = drain_forecast::read(&trial.run.cluster.ports()).await.unwrap();
     let drain = Some(DrainStep { has_rounds: true, timeout: 900_000, ..DrainStep::default() });
-    cluster.forecast(&[Turn { at: 0, node: "w1".into(), drain, is_new: false }]).remove(0)
+    cluster.forecast(&[AvailabilityChange { at: 0, node: "w1".into(), drain, is_new: false }]).remove(0)
 }
 
 #[test]

@@ -7,7 +7,7 @@ use engine::params::GivenValue;
 use engine::workloads::PlannedRoom;
 use operations::plan::hash;
 use operations::plan::planning::{self, PlanRequest};
-use sim::Observer;
+use sim::LawObserver;
 use sim::world::{ActiveFault, FaultKind};
 
 use super::*;
@@ -63,7 +63,7 @@ impl Scenario {
                 world.faults.push(sim::Fault { kind, node: "w1".into() });
             });
         }
-        let observer = Observer::start(&trial.run.cluster);
+        let observer = LawObserver::start(&trial.run.cluster);
 
         let reads = Arc::new(Mutex::new(BTreeSet::new()));
         let seen = reads.clone();
@@ -214,7 +214,7 @@ async fn plan_upgrade(
 }
 
 /// Returns what the probes have found.
-fn verdict(planned: &planning::Planned) -> Probed {
+fn verdict(planned: &planning::ProbedPlan) -> Probed {
     let failed = &planned.failed;
     let failures = failed.blockers.iter().chain(&failed.fails_now).chain(&failed.risks);
     let findings = planned.plan.steps.iter().flat_map(|step| step.work.findings());

@@ -1,7 +1,7 @@
 //! One table of situations, for each of the five places that judge a workload.
 
 use serde_json::json;
-use sim::world::Withheld;
+use sim::world::PullFailure;
 
 use super::crashes::{crash_loop, set_running};
 use super::*;
@@ -67,7 +67,7 @@ fn arise(world: &mut World, situation: Situation, victim: &Value) {
         DeadNode | ExcludedNode => sim::node::power_off(world, "w2"),
         ScaledDown => patch(world, "deployments", "shop/web", json!({ "spec": { "replicas": 2 } })),
         BrokenRollout => {
-            world.withheld_images.insert("registry.example/web:broken".into(), Withheld::Deleted);
+            world.withheld_images.insert("registry.example/web:broken".into(), PullFailure::Deleted);
             let pod = json!({ "containers": [{ "name": "web", "image": "registry.example/web:broken" }] });
             patch(world, "deployments", "shop/web", json!({ "spec": { "template": { "spec": pod } } }));
         }

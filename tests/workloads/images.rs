@@ -1,7 +1,7 @@
 //! Before the only pod of a workload leaves, another node pulls its images.
 
 use serde_json::json;
-use sim::world::Withheld;
+use sim::world::PullFailure;
 
 use super::*;
 
@@ -78,7 +78,7 @@ async fn a_pod_that_returns_to_its_node_needs_the_registry_only_if_it_always_pul
                 world.nodes["w1"].images.insert(IMAGE.to_string());
             })
             .await;
-        trial.world(|world| world.withheld_images.insert(IMAGE.to_string(), Withheld::Deleted));
+        trial.world(|world| world.withheld_images.insert(IMAGE.to_string(), PullFailure::Deleted));
         trial.expect(trial.begin().await, outcome);
         assert_eq!(trial.world(|world| ready(world, "db")), replicas, "{policy}");
     }
@@ -86,7 +86,7 @@ async fn a_pod_that_returns_to_its_node_needs_the_registry_only_if_it_always_pul
 
 #[tokio::test(start_paused = true)]
 async fn a_private_registry_is_only_a_warning() {
-    for answer in [Withheld::Private, Withheld::Hidden] {
+    for answer in [PullFailure::Private, PullFailure::Hidden] {
         let trial =
             Trial::prepared(&shape(2, &[&format!("name = \"db\", image = \"{IMAGE}\"")]), &[], |world| {
                 let spec = json!({ "imagePullSecrets": [{ "name": "registry" }] });
@@ -111,7 +111,7 @@ async fn each_image_is_pulled_once_and_only_for_an_only_pod() {
 
 #[tokio::test(start_paused = true)]
 async fn a_private_registry_gets_few_pulls_and_one_warning() {
-    for answer in [Withheld::Private, Withheld::Hidden] {
+    for answer in [PullFailure::Private, PullFailure::Hidden] {
         let workloads =
             Vec::from_iter((0..8).map(|n| format!("name = \"a{n}\", image = \"shop/a{n}:secret\"")));
         let shape = shape(2, &Vec::from_iter(workloads.iter().map(String::as_str)));
@@ -139,7 +139,7 @@ async fn not_found_proves_nothing_if_the_kubelet_has_credentials_for_that_regist
     for (registry, outcome) in [("registry.shop.io", Outcome::Done), ("quay.io", Outcome::Paused)] {
         let trial = deleted(&[]).await;
         trial.world(|world| {
-            world.withheld_images.insert(IMAGE.to_string(), Withheld::Hidden);
+            world.withheld_images.insert(IMAGE.to_string(), PullFailure::Hidden);
             for node in world.nodes.values_mut() {
                 node.files.write(
                     "/var/lib/kubelet/config.json",

@@ -48,12 +48,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::event::{Event, Outcome};
-use engine::problem::Accepted;
+use engine::problem::AcceptedFinding;
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use serde_json::Value;
 use sim::world::{World, lock};
-use sim::{Availability, Cluster, Fault, Shape};
+use sim::{AvailabilityObserver, Cluster, Fault, Shape};
 
 use crate::support::Kup;
 use crate::support::simulation::{Given, Job, Point, Repository, SimulatedRun, ann};
@@ -101,9 +101,9 @@ fn printed_command(said: &str) -> Option<String> {
 /// A run on a simulated cluster.
 struct Trial {
     kup: Kup,
-    store: Store,
+    store: RunStore,
     run: SimulatedRun,
-    availability: Availability,
+    availability: AvailabilityObserver,
 }
 
 impl Trial {
@@ -126,10 +126,10 @@ impl Trial {
         prepare(&mut lock(&cluster.world));
         // The controllers need a moment for the change.
         tokio::time::sleep(Duration::from_secs(120)).await;
-        let availability = Availability::start(&cluster);
+        let availability = AvailabilityObserver::start(&cluster);
         let job = Job { playbook: "node-reboot", given, shape: "" };
         let run = SimulatedRun::on(cluster, &job, &program).await;
-        Trial { store: Store::new(kup.state()), kup, run, availability }
+        Trial { store: RunStore::new(kup.state()), kup, run, availability }
     }
 
     /// Adds faults such as `F74@w1` after the plan, so that the run must find them.
@@ -166,7 +166,7 @@ impl Trial {
     /// Records what `kup resume --accept` does, and resumes the run.
     async fn accept(&self, finding: &str) -> Outcome {
         let accepted =
-            Accepted { finding: finding.into(), by: "ann".into(), why: "test".into(), found: false };
+            AcceptedFinding { finding: finding.into(), by: "ann".into(), why: "test".into(), found: false };
         self.record(Event::FindingAccepted(accepted));
         self.resume().await
     }

@@ -1,13 +1,15 @@
 //! Checks `at POINT where CONDITION { }`: the point, the policies, and the steps before and after it.
 
-use super::block::Around;
-use super::expr::{Frame, Here};
-use super::settings::{Ids, Reader};
+use super::block::SurroundingSteps;
+use super::expr::{ExprFrame, HereMeaning};
+use super::settings::{ParamIdSet, ParamReadFinder};
 use super::step::{one_line, word};
-use super::{Checker, Meaning};
+use super::{Checker, NameMeaning};
 use crate::ast::{self, Arg, PolicyKind};
-use crate::messages::{Problem, name_list};
-use crate::program::{Attachment, Block, Expr, ExprKind, ParamRole, Point, Program, Step, Stmt, TaskBody};
+use crate::messages::{PlaybookProblem, name_list};
+use crate::program::{
+    Attachment, AttachmentPoint, Block, Expr, ExprKind, ParamRole, Program, Step, Stmt, TaskBody,
+};
 use crate::similar_names::nearest;
 use crate::span::Span;
 use crate::value::Type;
@@ -16,16 +18,16 @@ use crate::value::Type;
 const NO_MATCH: &str = "no-match";
 
 /// The points that are neither a verb nor a stage.
-const ROLES: [(&str, Point); 4] = [
-    ("control_plane", Point::ControlPlane),
-    ("workers", Point::Workers),
-    ("outage", Point::Outage),
-    ("canary", Point::Canary),
+const ROLES: [(&str, AttachmentPoint); 4] = [
+    ("control_plane", AttachmentPoint::ControlPlane),
+    ("workers", AttachmentPoint::Workers),
+    ("outage", AttachmentPoint::Outage),
+    ("canary", AttachmentPoint::Canary),
 ];
 
 /// The lines of an `at` block, sorted by their kind.
 #[derive(Default)]
-struct Lines<'a> {
+struct AttachmentLines<'a> {
     policies: Vec<&'a ast::Policy>,
     assignments: Vec<ast::Named>,
     before: Option<&'a ast::Block>,
@@ -39,17 +41,18 @@ impl<'a> Checker<'a> {
     pub(super) fn attachment(&mut self, module: usize, written: &'a ast::At) -> Attachment {
         let point = self.point(written.point);
         let mut lines = self.lines(&point, &written.block);
-        let is_one_at_a_time = point == Point::Outage && self.take_batch_of_one(&mut lines.assignments);
+        let is_one_at_a_time =
+            point == AttachmentPoint::Outage && self.take_batch_of_one(&mut lines.assignments);
 
         // Each variable is declared just before the first part that can read it: `node`, `stage`, and then `result`.
-        let mut frame = Frame { slots: Attachment::SLOTS, ..Frame::of_extension(module) };
-        let declare = |checker: &mut Self, frame: &mut Frame<'a>, name, ty: Type, slot| {
+        let mut frame = ExprFrame { slots: Attachment::SLOTS, ..ExprFrame::of_extension(module) };
+        let declare = |checker: &mut Self, frame: &mut ExprFrame<'a>, name, ty: Type, slot| {
             checker.references.declare(slot, name, &ty, written.point, written.block.span);
             frame.locals.push(name, (ty, slot));
         };
         if point.has_node() {
             declare(self, &mut frame, "node", Type::Node, Attachment::NODE);
-            frame.here = Here::Task;
+            frame.here = HereMeaning::Task;
         }
         let filter = written.filter.as_ref().and_then(|filter| self.node_filter(&frame, &point, filter));
         let settings = lines.assignments.iter().filter_map(|named| self.assignment(&frame, named)).collect();
@@ -58,7 +61,7 @@ impl<'a> Checker<'a> {
 
         // The results of `before` stay in scope for `after`.
         let before = self.attached_steps(&mut frame, lines.before);
-        let mut temporary = Around::default();
+        let mut temporary = SurroundingSteps::default();
         for block in lines.during {
             temporary.enclose(self.during(&mut frame, block));
         }
@@ -69,8 +72,10 @@ impl<'a> Checker<'a> {
             declare(self, &mut frame, "result", ty, Attachment::RESULT);
             frame.results.insert(Attachment::RESULT);
         }
-        let mut around =
-            Around { before: Some(before), after: Some(self.attached_steps(&mut frame, lines.after)) };
+        let mut around = SurroundingSteps {
+            before: Some(before),
+            after: Some(self.attached_steps(&mut frame, lines.after)),
+        };
         around.enclose(temporary);
 
         // Messages name the attachment by its head and its file.
@@ -107,28 +112,28 @@ impl<'a> Checker<'a> {
         true
     }
 
-    fn point(&mut self, span: Span) -> Point {
+    fn point(&mut self, span: Span) -> AttachmentPoint {
         let words: Vec<&str> = self.text(span).split_whitespace().collect();
         let text = words.join(" ");
         match words[..] {
-            ["stage"] => Point::Stage(None),
-            ["stage", name] => Point::Stage(Some(name.to_string())),
+            ["stage"] => AttachmentPoint::Stage(None),
+            ["stage", name] => AttachmentPoint::Stage(Some(name.to_string())),
             _ => match ROLES.into_iter().find(|(name, _)| *name == text) {
                 Some((_, point)) => point,
                 None => {
                     let Some(id) = self.tasks.iter().position(|task| task.name == text) else {
-                        return Point::Verb(text);
+                        return AttachmentPoint::Verb(text);
                     };
-                    self.references.add(span, Meaning::Verb(id as u32));
-                    Point::Verb(self.tasks[id].name.clone())
+                    self.references.add(span, NameMeaning::Verb(id as u32));
+                    AttachmentPoint::Verb(self.tasks[id].name.clone())
                 }
             },
         }
     }
 
     /// Sorts the lines of an `at` block by their kind, and reports those that it cannot have.
-    fn lines(&mut self, point: &Point, block: &'a ast::Block) -> Lines<'a> {
-        let mut lines = Lines::default();
+    fn lines(&mut self, point: &AttachmentPoint, block: &'a ast::Block) -> AttachmentLines<'a> {
+        let mut lines = AttachmentLines::default();
         for stmt in &block.stmts {
             let first_word = self.text(stmt.span()).split_whitespace().next().unwrap_or_default();
             // The only allowed line that is not a policy is `set NAME=VALUE`.
@@ -140,7 +145,7 @@ impl<'a> Checker<'a> {
                     }
                     // A line with a syntax error was reported already.
                     None if stmt.step().is_some_and(|step| step.args.is_empty()) => {}
-                    None => self.report(Problem::StepInAttachment, stmt.span()),
+                    None => self.report(PlaybookProblem::StepInAttachment, stmt.span()),
                 }
                 continue;
             };
@@ -153,7 +158,7 @@ impl<'a> Checker<'a> {
                     false
                 }
                 PolicyKind::Allow(what, why) if self.text(*what) == NO_MATCH => {
-                    self.references.add(*what, Meaning::Law);
+                    self.references.add(*what, NameMeaning::Law);
                     let reason = self.plain(why, "the reason").unwrap_or_default();
                     lines.may_miss.replace(reason).is_some()
                 }
@@ -171,7 +176,7 @@ impl<'a> Checker<'a> {
                 | PolicyKind::Long
                 | PolicyKind::Handler(_)
                 | PolicyKind::Hosts(_) => {
-                    self.report(Problem::NotInAnAttachment(first_word), stmt.span());
+                    self.report(PlaybookProblem::NotInAnAttachment(first_word), stmt.span());
                     false
                 }
             };
@@ -183,9 +188,9 @@ impl<'a> Checker<'a> {
     }
 
     /// Only the run knows which nodes are canaries, but the plan has the policies and the values of each step.
-    fn refuse_at_canary(&mut self, point: &Point, word: &str, line: Span) {
-        if *point == Point::Canary {
-            self.report(Problem::PolicyAtCanary(word), line);
+    fn refuse_at_canary(&mut self, point: &AttachmentPoint, word: &str, line: Span) {
+        if *point == AttachmentPoint::Canary {
+            self.report(PlaybookProblem::PolicyAtCanary(word), line);
         }
     }
 
@@ -202,27 +207,32 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the condition after `where`. Returns the set with the node of the point, if the condition holds for it.
-    fn node_filter(&mut self, frame: &Frame<'a>, point: &Point, written: &ast::Expr) -> Option<Expr> {
+    fn node_filter(
+        &mut self,
+        frame: &ExprFrame<'a>,
+        point: &AttachmentPoint,
+        written: &ast::Expr,
+    ) -> Option<Expr> {
         let span = written.span;
         if !point.has_node() {
-            self.report(Problem::PointWithoutNode, span);
+            self.report(PlaybookProblem::PointWithoutNode, span);
             return None;
         }
-        let condition = self.condition(&Frame { it: true, ..frame.clone() }, written)?;
+        let condition = self.condition(&ExprFrame { it: true, ..frame.clone() }, written)?;
         let node = Expr { kind: ExprKind::Local(Attachment::NODE), ty: Type::Node, span };
         let set = Expr { kind: ExprKind::List(vec![node]), ty: Type::Nodes, span };
         Some(Expr { kind: ExprKind::Where(Box::new(set), Box::new(condition)), ty: Type::Nodes, span })
     }
 
-    fn attached_steps(&mut self, frame: &mut Frame<'a>, block: Option<&'a ast::Block>) -> Block {
+    fn attached_steps(&mut self, frame: &mut ExprFrame<'a>, block: Option<&'a ast::Block>) -> Block {
         let Some(block) = block else { return Block::default() };
         self.no_policy(block, true);
         self.statements(frame, block, 0, true)
     }
 
     /// Returns the type of the result of a point, if it is a verb that has one.
-    fn result_of(&self, point: &Point) -> Option<Type> {
-        let Point::Verb(name) = point else { return None };
+    fn result_of(&self, point: &AttachmentPoint) -> Option<Type> {
+        let AttachmentPoint::Verb(name) = point else { return None };
         let mut results = self.tasks.iter().filter(|task| task.name == *name).map(|task| &task.header.gives);
         let first = results.next()?;
         first.clone().filter(|_| results.all(|other| other == first))
@@ -241,20 +251,20 @@ impl<'a> Checker<'a> {
         let mut read_anywhere = self.read_by(program, of_scripts.map(|param| param.id).collect());
         read_anywhere.extend(self.canary_setting(program));
         for (_, name) in assigned.iter().filter(|(id, _)| !read_anywhere.contains(id)) {
-            self.report(Problem::UnreadSetting { of: "the playbook", name: self.text(*name) }, *name);
+            self.report(PlaybookProblem::UnreadSetting { of: "the playbook", name: self.text(*name) }, *name);
         }
 
         // Find the steps at the point of each attachment, and collect the settings that they read.
         let steps = own_steps(program);
         let is_node_setting =
             |id: &u32| Attachment::NODE_SETTINGS.contains(&program.param(*id).name.as_str());
-        let mut reader = Reader::new(&program.tasks);
+        let mut reader = ParamReadFinder::new(&program.tasks);
         for attachment in &program.attachments {
             // Only a plan shows whether a point drains its node, so the settings for nodes always count as read.
-            let mut read: Ids = program.run_settings.iter().copied().filter(is_node_setting).collect();
+            let mut read: ParamIdSet = program.run_settings.iter().copied().filter(is_node_setting).collect();
             let mut is_found = false;
             match &attachment.point {
-                Point::Verb(name) => {
+                AttachmentPoint::Verb(name) => {
                     for step in &steps {
                         if program.tasks[step.task.0 as usize].name == *name {
                             reader.step(step, &mut read);
@@ -262,7 +272,7 @@ impl<'a> Checker<'a> {
                         }
                     }
                 }
-                Point::Stage(name) => {
+                AttachmentPoint::Stage(name) => {
                     for stage in &program.stages {
                         // `at stage` without a name matches each stage.
                         if name.iter().all(|name| stage.name == *name) {
@@ -272,7 +282,10 @@ impl<'a> Checker<'a> {
                     }
                 }
                 // Only a plan shows which lanes match, so all loops count.
-                Point::ControlPlane | Point::Workers | Point::Outage | Point::Canary => {
+                AttachmentPoint::ControlPlane
+                | AttachmentPoint::Workers
+                | AttachmentPoint::Outage
+                | AttachmentPoint::Canary => {
                     let loops = own_blocks(program).into_iter().flat_map(|block| &block.0);
                     reader.block(&Block(loops.filter(|stmt| is_loop(stmt)).cloned().collect()), &mut read);
                     is_found = true;
@@ -295,10 +308,10 @@ impl<'a> Checker<'a> {
     fn unread_setting(&mut self, attachment: &Attachment, id: u32, span: Span) {
         let param = &self.params[id as usize];
         let of = format!("`{}`", attachment.text);
-        let mut problem = Problem::UnreadSetting { of: &of, name: &param.name }.at(span);
+        let mut problem = PlaybookProblem::UnreadSetting { of: &of, name: &param.name }.at(span);
         if param.role == Some(ParamRole::Window) {
             problem.hints = vec!["write `window \"DAYS FROM-TO ZONE\"` instead of `set`".to_string()];
-        } else if param.ty == Type::Batch && matches!(attachment.point, Point::Verb(_)) {
+        } else if param.ty == Type::Batch && matches!(attachment.point, AttachmentPoint::Verb(_)) {
             problem.hints = vec!["`batch` applies to whole nodes, so set it in `at outage`".to_string()];
         }
         self.found.push(problem);
@@ -307,8 +320,10 @@ impl<'a> Checker<'a> {
     /// Reports an attachment that matches nothing, unless this is allowed.
     fn missing_point(&mut self, program: &Program, attachment: &Attachment, calls: &[&Step]) {
         let hint = match &attachment.point {
-            Point::Stage(Some(name)) if attachment.may_miss.is_none() => missing_stage_hint(program, name),
-            Point::Verb(name) => {
+            AttachmentPoint::Stage(Some(name)) if attachment.may_miss.is_none() => {
+                missing_stage_hint(program, name)
+            }
+            AttachmentPoint::Verb(name) => {
                 let is_verb =
                     program.tasks.iter().any(|task| task.name == *name) || self.is_shipped_verb(name);
                 // `allow no-match` does not excuse a mistyped verb.
@@ -317,14 +332,21 @@ impl<'a> Checker<'a> {
                 }
                 missing_verb_hint(program, name, is_verb, calls)
             }
-            Point::Stage(_) | Point::ControlPlane | Point::Workers | Point::Outage | Point::Canary => return,
+            AttachmentPoint::Stage(_)
+            | AttachmentPoint::ControlPlane
+            | AttachmentPoint::Workers
+            | AttachmentPoint::Outage
+            | AttachmentPoint::Canary => return,
         };
 
         // A shipped playbook is named as users write it, without `.kup`.
         let playbook = self.loaded.modules[self.loaded.playbook].path.as_str();
         let playbook =
             playbook.strip_suffix(".kup").filter(|name| name.starts_with("std/")).unwrap_or(playbook);
-        self.report(Problem::NoMatch { text: &attachment.text, playbook, hint: &hint }, attachment.span);
+        self.report(
+            PlaybookProblem::NoMatch { text: &attachment.text, playbook, hint: &hint },
+            attachment.span,
+        );
     }
 }
 

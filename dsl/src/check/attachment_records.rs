@@ -1,7 +1,7 @@
 //! Gives a playbook the steps that record on the cluster which `after` of an attachment is unfinished.
 
 use super::Checker;
-use crate::program::{Attachment, Expr, ExprKind, Kind, Program, RecordingSteps, Step, TaskId};
+use crate::program::{Attachment, Expr, ExprKind, Program, RecordingSteps, Step, TaskId, VerbKind};
 
 impl Checker<'_> {
     /// Adds them to a program that has its tasks, and names the attachments that need them.
@@ -14,8 +14,8 @@ impl Checker<'_> {
         if recorded.is_empty() {
             return;
         }
-        let Some(begin) = self.record_step(program, Kind::AttachmentBegin) else { return };
-        let Some(end) = self.record_step(program, Kind::AttachmentEnd) else { return };
+        let Some(begin) = self.record_step(program, VerbKind::AttachmentBegin) else { return };
+        let Some(end) = self.record_step(program, VerbKind::AttachmentEnd) else { return };
         program.records = Some(RecordingSteps { begin, end });
 
         let mut names: Vec<String> = Vec::new();
@@ -31,7 +31,7 @@ impl Checker<'_> {
     }
 
     /// Returns a call of the shipped verb of a kind. Each argument is the slot with its position.
-    fn record_step(&self, program: &Program, kind: Kind) -> Option<Step> {
+    fn record_step(&self, program: &Program, kind: VerbKind) -> Option<Step> {
         let mut tasks = (0..).zip(&program.tasks);
         let (id, task) = tasks.find(|(_, task)| {
             task.header.kind == kind && self.loaded.is_shipped(task.span.file.0 as usize)

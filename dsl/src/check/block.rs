@@ -1,31 +1,31 @@
 //! Checks blocks: their statements, conditions and the failure handler.
 
 use crate::ast::{self, PolicyKind, Stmt as Written};
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::{
-    Block, Effect, ExprKind, If, OnFailure, ParamRole, Policy, Property, Step, Stmt, Task, TaskId,
+    Block, Effect, ExprKind, If, OnFailure, ParamRole, Policy, Step, Stmt, Task, TaskId, VerbProperty,
 };
 use crate::span::Span;
 use crate::value::Value;
 
 use super::Checker;
-use super::expr::{Frame, Here};
+use super::expr::{ExprFrame, HereMeaning};
 use super::step::one_line;
 
 /// The steps of the `before` and `after` blocks of a scope or a step, including those that `during` stands for.
 #[derive(Default)]
-pub(super) struct Around {
+pub(super) struct SurroundingSteps {
     pub(super) before: Option<Block>,
     pub(super) after: Option<Block>,
 }
 
-impl Around {
+impl SurroundingSteps {
     fn is_empty(&self) -> bool {
         self.before.is_none() && self.after.is_none()
     }
 
     /// Puts other steps between these and their scope.
-    pub(super) fn enclose(&mut self, inner: Around) {
+    pub(super) fn enclose(&mut self, inner: SurroundingSteps) {
         if let Some(before) = inner.before {
             self.before.get_or_insert_default().0.extend(before.0);
         }
@@ -52,7 +52,7 @@ impl Around {
 impl<'a> Checker<'a> {
     /// Checks the block of a scope, which contains policy and then steps. The steps of its `before` and
     /// `after` blocks become the first and the last steps.
-    pub(super) fn scope(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> (Policy, Block) {
+    pub(super) fn scope(&mut self, frame: &mut ExprFrame<'a>, block: &'a ast::Block) -> (Policy, Block) {
         let (policy, around, body) = self.scope_of(frame, block, frame.in_lane);
         (policy, around.with(body.0))
     }
@@ -61,10 +61,10 @@ impl<'a> Checker<'a> {
     /// The results of a stage stay in its frame, for later stages.
     pub(super) fn scope_of(
         &mut self,
-        frame: &mut Frame<'a>,
+        frame: &mut ExprFrame<'a>,
         block: &'a ast::Block,
         in_lane: bool,
-    ) -> (Policy, Around, Block) {
+    ) -> (Policy, SurroundingSteps, Block) {
         // Collect the policy lines. `after` is kept apart, because it is checked after the steps.
         let mut policies = Vec::new();
         let mut after = Vec::new();
@@ -75,7 +75,9 @@ impl<'a> Checker<'a> {
                 // `stage` checks it.
                 Written::Policy(ast::Policy { kind: PolicyKind::Handler(_), .. })
                     if frame.stage == Some(block.span) => {}
-                Written::Policy(policy) if has_step => self.report(Problem::PolicyNotFirst, policy.span),
+                Written::Policy(policy) if has_step => {
+                    self.report(PlaybookProblem::PolicyNotFirst, policy.span)
+                }
                 Written::Policy(policy) if matches!(policy.kind, PolicyKind::After(_)) => after.push(policy),
                 Written::Policy(policy) => policies.push(policy),
                 _ => has_step = true,
@@ -105,12 +107,16 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks a block that can contain only policy.
-    pub(super) fn only_policy(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> (Policy, Around) {
+    pub(super) fn only_policy(
+        &mut self,
+        frame: &mut ExprFrame<'a>,
+        block: &'a ast::Block,
+    ) -> (Policy, SurroundingSteps) {
         let mut policies = Vec::new();
         for stmt in &block.stmts {
             match stmt {
                 Written::Policy(policy) => policies.push(policy),
-                stmt => self.report(Problem::StepInStepBlock, stmt.span()),
+                stmt => self.report(PlaybookProblem::StepInStepBlock, stmt.span()),
             }
         }
         if policies.len() < block.stmts.len() {
@@ -130,7 +136,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the statements of a block. Its policy is already checked.
-    fn block(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block, in_order: bool) -> Block {
+    fn block(&mut self, frame: &mut ExprFrame<'a>, block: &'a ast::Block, in_order: bool) -> Block {
         let known = frame.locals.len();
         let block = self.statements(frame, block, 0, in_order);
         frame.locals.truncate(known);
@@ -141,7 +147,7 @@ impl<'a> Checker<'a> {
     /// them can use the result of another.
     pub(super) fn statements(
         &mut self,
-        frame: &mut Frame<'a>,
+        frame: &mut ExprFrame<'a>,
         block: &'a ast::Block,
         first: usize,
         in_order: bool,
@@ -183,7 +189,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks a block that is not a scope and therefore cannot have policy.
-    pub(super) fn inner(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> Block {
+    pub(super) fn inner(&mut self, frame: &mut ExprFrame<'a>, block: &'a ast::Block) -> Block {
         self.no_policy(block, true);
         self.block(frame, block, true)
     }
@@ -192,15 +198,15 @@ impl<'a> Checker<'a> {
     pub(super) fn no_policy(&mut self, block: &ast::Block, in_order: bool) {
         for policy in block.stmts.iter().filter_map(Written::policy) {
             if !(in_order && is_approval(policy)) {
-                self.report(Problem::PolicyNotAllowed, policy.span);
+                self.report(PlaybookProblem::PolicyNotAllowed, policy.span);
             }
         }
     }
 
     /// Turns an `approve` between steps into a step that only has this policy.
-    fn approval(&mut self, frame: &mut Frame<'a>, line: &'a ast::Policy) -> Option<Stmt> {
+    fn approval(&mut self, frame: &mut ExprFrame<'a>, line: &'a ast::Policy) -> Option<Stmt> {
         let (policy, _) = self.policies(frame, &[line]);
-        let waits = |task: &Task| task.header.traits.properties.contains(&Property::AwaitsApproval);
+        let waits = |task: &Task| task.header.traits.properties.contains(&VerbProperty::AwaitsApproval);
         let task = TaskId(self.tasks.iter().position(waits)? as u32);
 
         let text = one_line(self.text(line.span));
@@ -209,9 +215,9 @@ impl<'a> Checker<'a> {
 
     pub(super) fn whole_step(
         &mut self,
-        frame: &mut Frame<'a>,
+        frame: &mut ExprFrame<'a>,
         written: &'a ast::Step,
-    ) -> Option<(Step, Around)> {
+    ) -> Option<(Step, SurroundingSteps)> {
         let step = self.step(frame, written);
         let step = self.keep(step);
         self.with_block(frame, step, written)
@@ -220,17 +226,17 @@ impl<'a> Checker<'a> {
     /// Checks the block of a step, also if the step itself has an error.
     pub(super) fn with_block(
         &mut self,
-        frame: &mut Frame<'a>,
+        frame: &mut ExprFrame<'a>,
         step: Option<Step>,
         written: &'a ast::Step,
-    ) -> Option<(Step, Around)> {
+    ) -> Option<(Step, SurroundingSteps)> {
         let (policy, around) = match &written.block {
             Some(block) if step.is_some() || has_only_policy(block) => self.only_policy(frame, block),
             Some(block) => {
                 self.broken_block(frame, written.span, block);
-                (Policy::default(), Around::default())
+                (Policy::default(), SurroundingSteps::default())
             }
-            None => (Policy::default(), Around::default()),
+            None => (Policy::default(), SurroundingSteps::default()),
         };
         step.map(|step| (Step { policy, ..step }, around))
     }
@@ -241,7 +247,7 @@ impl<'a> Checker<'a> {
             if let ast::Item::Broken { head, block } = item {
                 // The lines of an `at` are not steps.
                 if !self.text(*head).starts_with("at ") {
-                    self.broken_block(&mut Frame::default(), *head, block);
+                    self.broken_block(&mut ExprFrame::default(), *head, block);
                 }
             }
         }
@@ -249,7 +255,7 @@ impl<'a> Checker<'a> {
 
     /// Checks a block whose own step could not be parsed or has an unknown verb. The words before the block can be
     /// names that it declares.
-    fn broken_block(&mut self, frame: &mut Frame<'a>, head: Span, block: &'a ast::Block) {
+    fn broken_block(&mut self, frame: &mut ExprFrame<'a>, head: Span, block: &'a ast::Block) {
         let is_part = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-');
         let mut names: Vec<&str> = self.text(head).split(|c| !is_part(c)).collect();
         names.retain(|name| self.broken_names.insert(*name));
@@ -262,9 +268,9 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks an `if`, or a `when`, which is evaluated during the run.
-    fn choice(&mut self, frame: &mut Frame<'a>, choice: &'a ast::If, is_when: bool) -> Option<Stmt> {
+    fn choice(&mut self, frame: &mut ExprFrame<'a>, choice: &'a ast::If, is_when: bool) -> Option<Stmt> {
         if choice.arms.len() > 64 {
-            self.report(Problem::TooLong, choice.arms[64].0.span);
+            self.report(PlaybookProblem::TooLong, choice.arms[64].0.span);
             return None;
         }
         let mut arms = Vec::with_capacity(choice.arms.len());
@@ -294,9 +300,9 @@ impl<'a> Checker<'a> {
         block: &'a ast::Block,
         is_of_stage: bool,
     ) -> Option<OnFailure> {
-        let mut frame = Frame { handler: true, ..Frame::of(module) };
+        let mut frame = ExprFrame { handler: true, ..ExprFrame::of(module) };
         let [Written::Step(written)] = block.stmts.as_slice() else {
-            self.report(Problem::HandlerNeedsDecision, event);
+            self.report(PlaybookProblem::HandlerNeedsDecision, event);
             // The statements can have other errors, too.
             self.block(&mut lenient(&frame, block), block, true);
             return None;
@@ -306,7 +312,7 @@ impl<'a> Checker<'a> {
         let (step, _) = self.whole_step(&mut frame, written)?;
         let task = &self.tasks[step.task.0 as usize];
         if task.header.effect != Effect::Decides {
-            self.report(Problem::HandlerNeedsDecision, written.span);
+            self.report(PlaybookProblem::HandlerNeedsDecision, written.span);
             return None;
         }
 
@@ -325,7 +331,7 @@ impl<'a> Checker<'a> {
             ("abort", _) => Some(OnFailure::Abort),
             (_, argument) => {
                 let span = argument.map_or(written.span, |(_, span)| span);
-                self.report(Problem::NotLiteral("a handler argument"), span);
+                self.report(PlaybookProblem::NotLiteral("a handler argument"), span);
                 None
             }
         }
@@ -334,9 +340,9 @@ impl<'a> Checker<'a> {
 
 /// Returns a frame for a block in a wrong place or after text that could not be parsed. It allows `here`, because
 /// the block may belong into a loop.
-fn lenient<'a>(frame: &Frame<'a>, block: &ast::Block) -> Frame<'a> {
-    let here = if frame.here == Here::Nowhere { Here::Task } else { frame.here };
-    Frame { here, body: Some(block.span), ..frame.clone() }
+fn lenient<'a>(frame: &ExprFrame<'a>, block: &ast::Block) -> ExprFrame<'a> {
+    let here = if frame.here == HereMeaning::Nowhere { HereMeaning::Task } else { frame.here };
+    ExprFrame { here, body: Some(block.span), ..frame.clone() }
 }
 
 fn is_approval(line: &ast::Policy) -> bool {

@@ -1,20 +1,20 @@
 //! Warns about mistakes in a command line: characters that web pages and word processors insert, a name of kup that is written as a
 //! variable of the shell, and whatever the shell itself cannot parse.
 
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::node_command::{declares, shell_variables};
-use crate::program::{Expr, ExprKind, Kind};
+use crate::program::{Expr, ExprKind, VerbKind};
 use crate::span::Span;
 use crate::value::{Type, Value};
 
 use super::Checker;
-use super::expr::Frame;
+use super::expr::ExprFrame;
 
 impl<'a> Checker<'a> {
     /// Checks the command lines that are written in a step.
-    pub(super) fn command_lines(&mut self, frame: &Frame<'a>, verb: u32, args: &[Expr]) {
+    pub(super) fn command_lines(&mut self, frame: &ExprFrame<'a>, verb: u32, args: &[Expr]) {
         let task = &self.tasks[verb as usize];
-        if !matches!(task.header.kind, Kind::Command | Kind::Query) {
+        if !matches!(task.header.kind, VerbKind::Command | VerbKind::Query) {
             return;
         }
 
@@ -24,13 +24,13 @@ impl<'a> Checker<'a> {
             self.odd_character(line.span);
             self.names_for_the_shell(frame, line.span);
             if let Err(why) = self.loader.command_line(&text) {
-                self.report(Problem::InvalidCommandLine(&why), line.span);
+                self.report(PlaybookProblem::InvalidCommandLine(&why), line.span);
             }
         }
     }
 
     /// Reports `$node` and `{node}`. The shell would replace the first by nothing, and keep the second.
-    fn names_for_the_shell(&mut self, frame: &Frame<'a>, line: Span) {
+    fn names_for_the_shell(&mut self, frame: &ExprFrame<'a>, line: Span) {
         let text = self.text(line);
         // kup replaces no `${ }` in a string with three quotes.
         let is_raw = text.starts_with("\"\"\"");
@@ -52,7 +52,7 @@ impl<'a> Checker<'a> {
                 // In single quotes it can be meant for another program, and `${name:-x}` expects to have no value.
                 let is_plain = written.trim_matches(['$', '{', '}']).split('.').next() == Some(name);
                 let is_empty = is_plain && text[..at.start].matches('\'').count().is_multiple_of(2);
-                self.report(Problem::NotReplaced { written, name, is_raw, is_empty }, line.range(at));
+                self.report(PlaybookProblem::NotReplaced { written, name, is_raw, is_empty }, line.range(at));
             }
         }
 
@@ -65,7 +65,12 @@ impl<'a> Checker<'a> {
             if is_alone && frame.locals.get(name).is_some_and(|(ty, _)| *ty == Type::Node) {
                 let at = at..at + length + 2;
                 self.report(
-                    Problem::NotReplaced { written: &text[at.clone()], name, is_raw, is_empty: false },
+                    PlaybookProblem::NotReplaced {
+                        written: &text[at.clone()],
+                        name,
+                        is_raw,
+                        is_empty: false,
+                    },
                     line.range(at),
                 );
             }
@@ -83,9 +88,9 @@ impl<'a> Checker<'a> {
             let begins_option =
                 || begins_word() && body[at + c.len_utf8()..].starts_with(char::is_alphanumeric);
             let problem = match c {
-                c if is_odd_space(c) => Problem::OddSpace,
-                '\u{2018}'..='\u{201e}' if begins_word() => Problem::OddQuotes,
-                '\u{2013}' | '\u{2014}' if begins_option() => Problem::OddDash,
+                c if is_odd_space(c) => PlaybookProblem::OddSpace,
+                '\u{2018}'..='\u{201e}' if begins_word() => PlaybookProblem::OddQuotes,
+                '\u{2013}' | '\u{2014}' if begins_option() => PlaybookProblem::OddDash,
                 _ => return None,
             };
             let start = text.len() - body.len() + at;

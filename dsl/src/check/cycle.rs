@@ -4,7 +4,7 @@ use crate::span::Span;
 
 /// How far the work on a node of a graph is, such as the search for cycles or the check of a task.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Progress {
+pub(super) enum VisitState {
     New,
     Started,
     Done,
@@ -16,33 +16,33 @@ pub(super) fn cycles<Edges>(nodes: usize, edges: impl Fn(usize) -> Edges) -> Vec
 where
     Edges: Iterator<Item = (usize, Span)>,
 {
-    let mut progress = vec![Progress::New; nodes];
+    let mut progress = vec![VisitState::New; nodes];
     let mut found = Vec::new();
     for start in 0..nodes {
-        if progress[start] != Progress::New {
+        if progress[start] != VisitState::New {
             continue;
         }
 
         // A depth-first search. `path` has each node on the way, with the edges that it has not followed yet.
-        progress[start] = Progress::Started;
+        progress[start] = VisitState::Started;
         let mut path = vec![(start, edges(start))];
         while let Some((node, remaining)) = path.last_mut() {
             let Some((to, span)) = remaining.next() else {
-                progress[*node] = Progress::Done;
+                progress[*node] = VisitState::Done;
                 path.pop();
                 continue;
             };
             match progress[to] {
-                Progress::New => {
-                    progress[to] = Progress::Started;
+                VisitState::New => {
+                    progress[to] = VisitState::Started;
                     path.push((to, edges(to)));
                 }
                 // The edge leads back to a node of the path.
-                Progress::Started => {
+                VisitState::Started => {
                     let cycle = path.iter().map(|(node, _)| *node).skip_while(|node| *node != to);
                     found.push((cycle.chain([to]).collect(), span));
                 }
-                Progress::Done => {}
+                VisitState::Done => {}
             }
         }
     }

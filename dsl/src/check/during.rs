@@ -2,12 +2,12 @@
 //!
 //! The block itself is the `before`. The `after` has its undos, newest first, and each of them gets its step as its own undo.
 
-use super::block::Around;
-use super::expr::Frame;
-use super::{Checker, Fallible};
+use super::block::SurroundingSteps;
+use super::expr::ExprFrame;
+use super::{CheckResult, Checker};
 use crate::ast;
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::{Block, Each, If, Policy, Step, Stmt, TaskBody};
 use crate::span::Span;
 
@@ -15,7 +15,7 @@ const SPELL_IT_OUT: &str = "write this change with `before` and `after`";
 
 impl<'a> Checker<'a> {
     /// Checks a `during` block.
-    pub(super) fn during(&mut self, frame: &mut Frame<'a>, written: &'a ast::Block) -> Around {
+    pub(super) fn during(&mut self, frame: &mut ExprFrame<'a>, written: &'a ast::Block) -> SurroundingSteps {
         let errors_before = self.found.len();
         let start = self.inner(frame, written);
         for step in
@@ -33,11 +33,11 @@ impl<'a> Checker<'a> {
                 Ok(end)
             }
         });
-        Around { after: if has_errors { None } else { self.keep(end) }, before: Some(start) }
+        SurroundingSteps { after: if has_errors { None } else { self.keep(end) }, before: Some(start) }
     }
 
     /// Returns the steps that end the changes of a block.
-    fn reversed(&mut self, block: &Block) -> Fallible<Block> {
+    fn reversed(&mut self, block: &Block) -> CheckResult<Block> {
         let mut ends = Vec::new();
         for (index, stmt) in block.0.iter().enumerate().rev() {
             match stmt {
@@ -61,13 +61,13 @@ impl<'a> Checker<'a> {
         Ok(Block(ends))
     }
 
-    fn reversed_choice(&mut self, choice: &If) -> Fallible<Option<Box<If>>> {
+    fn reversed_choice(&mut self, choice: &If) -> CheckResult<Option<Box<If>>> {
         let (then, other) = (self.reversed(&choice.then)?, self.reversed(&choice.other)?);
         let has_changes = !then.0.is_empty() || !other.0.is_empty();
         Ok(has_changes.then(|| Box::new(If { then, other, ..choice.clone() })))
     }
 
-    fn reversed_loop(&mut self, each: &Each) -> Fallible<Option<Box<Each>>> {
+    fn reversed_loop(&mut self, each: &Each) -> CheckResult<Option<Box<Each>>> {
         let body = self.reversed(&each.body)?;
         let used = body.used_slots();
         let mut results = each.body.steps().filter_map(|step| step.result.as_ref());
@@ -83,7 +83,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the `undo` block of a change as steps of the run. `repetition` undoes them.
-    fn end_of(&mut self, step: &Step, repetition: Block) -> Fallible<Vec<Stmt>> {
+    fn end_of(&mut self, step: &Step, repetition: Block) -> CheckResult<Vec<Stmt>> {
         let Some(undo) = &step.policy.undo else {
             let hint = "add `{ undo { ... } }` to the step that makes the change, or move it to `before`";
             return Err(refusal("this change has no `undo` block to end it", hint, step.span));
@@ -148,5 +148,5 @@ impl<'a> Checker<'a> {
 }
 
 fn refusal(why: &str, hint: &str, span: Span) -> Diagnostic {
-    Problem::NotReversible { why, hint }.at(span)
+    PlaybookProblem::NotReversible { why, hint }.at(span)
 }

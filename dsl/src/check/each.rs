@@ -3,18 +3,18 @@
 use std::collections::HashMap;
 
 use crate::ast;
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::{Each, Expr, OrderKey};
 use crate::value::Type;
 use crate::vocabulary::options::{BATCH, CANARY, SOAK};
 use crate::vocabulary::{fact, fact_names};
 
-use super::expr::{Frame, Here};
-use super::{Checker, Meaning};
+use super::expr::{ExprFrame, HereMeaning};
+use super::{Checker, NameMeaning};
 
 impl<'a> Checker<'a> {
     /// Checks an `each`. If its set is wrong, the block is still checked, and the result is `None`.
-    pub(super) fn each(&mut self, frame: &mut Frame<'a>, each: &'a ast::Each) -> Option<Each> {
+    pub(super) fn each(&mut self, frame: &mut ExprFrame<'a>, each: &'a ast::Each) -> Option<Each> {
         let over = self.expr(frame, &each.over, None);
         let over = self.keep(over).map(|over| match over.ty {
             Type::Node => Expr { ty: Type::Nodes, ..over },
@@ -41,7 +41,7 @@ impl<'a> Checker<'a> {
         let is_marked_broken = element.is_none() && self.broken_names.insert(variable);
         let outer_here = frame.here;
         if may_be_node {
-            frame.here = Here::Local(slot);
+            frame.here = HereMeaning::Local(slot);
         }
 
         let asks = each.asks.as_ref().and_then(|asked| self.asked(frame, asked));
@@ -86,7 +86,7 @@ impl<'a> Checker<'a> {
             Type::List(of) => Some((**of).clone()),
             Type::Optional(list) if matches!(**list, Type::List(_)) => self.element_type(each, list),
             other => {
-                let mut problem = Problem::NotIterable(&other.describe()).at(each.over.span);
+                let mut problem = PlaybookProblem::NotIterable(&other.describe()).at(each.over.span);
                 if matches!(other, Type::Record(fields) if fields.iter().any(|(name, _)| name == "nodes")) {
                     problem.hints = vec![format!("write `{}.nodes`", self.text(each.over.span))];
                 }
@@ -97,18 +97,23 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the facts after `order by`.
-    fn order_keys(&mut self, frame: &Frame<'a>, each: &ast::Each, element: Option<&Type>) -> Vec<OrderKey> {
+    fn order_keys(
+        &mut self,
+        frame: &ExprFrame<'a>,
+        each: &ast::Each,
+        element: Option<&Type>,
+    ) -> Vec<OrderKey> {
         let variable = self.text(each.name);
         let mut order = Vec::with_capacity(each.order.len());
         for (span, last) in &each.order {
             let name = self.text(*span);
             if fact(name).is_some() {
-                self.references.add(*span, Meaning::Fact);
+                self.references.add(*span, NameMeaning::Fact);
                 if element.is_some_and(|e| *e != Type::Node) {
-                    self.report(Problem::NotASet("a list"), each.over.span);
+                    self.report(PlaybookProblem::NotASet("a list"), each.over.span);
                 }
             } else {
-                let problem = Problem::UnknownFact(name).at(*span);
+                let problem = PlaybookProblem::UnknownFact(name).at(*span);
                 let problem = match self.scopes[frame.module].contains_key(name) {
                     true => problem.did_you_mean(&format!("order by {name}({variable}) last")),
                     false => problem.suggest(name, fact_names()),
@@ -121,7 +126,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the options of an `each`, and returns their values by name.
-    fn each_options(&mut self, frame: &Frame<'a>, each: &'a ast::Each) -> HashMap<&'static str, Expr> {
+    fn each_options(&mut self, frame: &ExprFrame<'a>, each: &'a ast::Each) -> HashMap<&'static str, Expr> {
         let mut options = HashMap::new();
         for (name, values) in &each.options {
             let Some(option) = self.option("each", *name) else { continue };

@@ -3,25 +3,25 @@
 use std::collections::BTreeSet;
 
 use super::settings::setting_of_slot;
-use super::{Checker, Fallible, Meaning};
+use super::{CheckResult, Checker, NameMeaning};
 use crate::ast;
 use crate::diagnostic::Diagnostic;
 use crate::given_value::parse_value;
-use crate::messages::{Problem, name_list};
-use crate::program::{Expr, ExprKind, Func, Op, Set};
+use crate::messages::{PlaybookProblem, name_list};
+use crate::program::{BuiltInNodeSet, Expr, ExprKind, Func, Op};
 use crate::quantity::quantity;
-use crate::scope::Names;
+use crate::scope::NameScope;
 use crate::span::Span;
 use crate::value::{Batch, BatchSize, CHANGED, LOCAL, Type, Value};
 use crate::vocabulary::{CONSTANTS, Function, LATER_FACTS, fact, fact_names, function_names, is_taken};
-use crate::written::Desired;
+use crate::written::WantedVersion;
 
-/// The `task` of a [`Frame`] in the header of a task. The undo step of a header is not a call from a body.
+/// The `task` of a [`ExprFrame`] in the header of a task. The undo step of a header is not a call from a body.
 pub(super) const HEADER: u32 = u32::MAX;
 
 /// The variables and the context of an expression. The default is the frame of a stage, before any loop.
 #[derive(Clone, Default)]
-pub(super) struct Frame<'a> {
+pub(super) struct ExprFrame<'a> {
     /// The module that contains the expression.
     pub(super) module: usize,
     /// Whether the expression can read the parameters of the playbook, although it is in a module.
@@ -29,7 +29,7 @@ pub(super) struct Frame<'a> {
     /// The task that contains the expression, if any, or [`HEADER`].
     pub(super) task: Option<u32>,
     /// Task parameters, loop variables and results, each with its type and slot.
-    pub(super) locals: Names<'a, (Type, u32)>,
+    pub(super) locals: NameScope<'a, (Type, u32)>,
     /// The number of slots that are in use.
     pub(super) slots: u32,
     /// The slots of results, which are known only during the run.
@@ -43,7 +43,7 @@ pub(super) struct Frame<'a> {
     /// The block of the stage that contains the expression.
     pub(super) stage: Option<Span>,
     /// The meaning of `here`.
-    pub(super) here: Here,
+    pub(super) here: HereMeaning,
     /// Whether the expression is in the condition of a `where`.
     pub(super) it: bool,
     /// Whether the expression is in a handler.
@@ -56,15 +56,15 @@ pub(super) struct Frame<'a> {
     pub(super) given: Option<Expr>,
 }
 
-impl Frame<'_> {
+impl ExprFrame<'_> {
     /// Returns the frame at the top level of a module.
     pub(super) fn of(module: usize) -> Self {
-        Frame { module, ..Frame::default() }
+        ExprFrame { module, ..ExprFrame::default() }
     }
 
     /// Returns the frame of an item with which a module changes the playbook.
     pub(super) fn of_extension(module: usize) -> Self {
-        Frame { sees_playbook: true, ..Frame::of(module) }
+        ExprFrame { sees_playbook: true, ..ExprFrame::of(module) }
     }
 
     /// Returns whether a slot has the result of an earlier stage.
@@ -75,7 +75,7 @@ impl Frame<'_> {
 
 /// The meaning of `here`.
 #[derive(Clone, Copy, Default, PartialEq)]
-pub(super) enum Here {
+pub(super) enum HereMeaning {
     /// There is no loop over nodes, so `here` is not valid.
     #[default]
     Nowhere,
@@ -85,10 +85,10 @@ pub(super) enum Here {
     Task,
 }
 
-pub(super) type Checked = Fallible<Expr>;
+pub(super) type CheckedExpr = CheckResult<Expr>;
 
 /// The operands of an operator.
-type Sides = Fallible<(Expr, Expr)>;
+type Operands = CheckResult<(Expr, Expr)>;
 
 /// Returns the value of an optional parameter that was not given.
 pub(super) fn none(ty: &Type, span: Span) -> Expr {
@@ -109,25 +109,30 @@ fn list_of(parts: Vec<Expr>, ty: Type, span: Span) -> Expr {
 
 impl<'a> Checker<'a> {
     /// Checks a condition and records its errors.
-    pub(super) fn condition(&mut self, frame: &Frame<'a>, written: &ast::Expr) -> Option<Expr> {
+    pub(super) fn condition(&mut self, frame: &ExprFrame<'a>, written: &ast::Expr) -> Option<Expr> {
         let expr = self.boolean(frame, written);
         self.keep(expr)
     }
 
-    fn boolean(&mut self, frame: &Frame<'a>, written: &ast::Expr) -> Checked {
+    fn boolean(&mut self, frame: &ExprFrame<'a>, written: &ast::Expr) -> CheckedExpr {
         let expr = self.expr(frame, written, None)?;
         match &expr.ty {
             Type::Bool => Ok(expr),
-            other => Err(Problem::NotACondition(&other.describe()).at(expr.span)),
+            other => Err(PlaybookProblem::NotACondition(&other.describe()).at(expr.span)),
         }
     }
 
     /// Checks an expression. If `want` is given, the expression is converted to this type.
-    pub(super) fn expr(&mut self, frame: &Frame<'a>, written: &ast::Expr, want: Option<&Type>) -> Checked {
+    pub(super) fn expr(
+        &mut self,
+        frame: &ExprFrame<'a>,
+        written: &ast::Expr,
+        want: Option<&Type>,
+    ) -> CheckedExpr {
         let span = written.span;
         let expr = match &written.kind {
             ast::ExprKind::Word => self.word(frame, span, want)?,
-            ast::ExprKind::Endless => return Err(Problem::TooLong.at(span)),
+            ast::ExprKind::Endless => return Err(PlaybookProblem::TooLong.at(span)),
             ast::ExprKind::Quantity => self.quantity(span, want)?,
             ast::ExprKind::Version => self.version(frame, span, want)?,
             // A path in a module means the file next to this module, if there is one.
@@ -141,7 +146,7 @@ impl<'a> Checker<'a> {
                 let parts = parts.iter().map(|p| self.expr(frame, p, None)).collect();
                 let parts = self.all(parts)?;
                 if let Some(secret) = parts.iter().find(|part| part.ty.is_secret()) {
-                    return Err(Problem::SecretInString.at(secret.span));
+                    return Err(PlaybookProblem::SecretInString.at(secret.span));
                 }
                 Expr { kind: ExprKind::Text(parts), ty: Type::Text, span }
             }
@@ -165,20 +170,20 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn quantity(&self, span: Span, want: Option<&Type>) -> Checked {
+    fn quantity(&self, span: Span, want: Option<&Type>) -> CheckedExpr {
         let text = self.text(span);
         let value = quantity(text).map_err(|why| {
             let version = format!("v{text}");
             let wanted = want.map(Type::bare).filter(|want| matches!(want, Type::Version | Type::Minor));
             let is_version = wanted.is_some_and(|want| parse_value(&version, want).is_ok());
-            Problem::invalid(text, why).at(span).replace(is_version.then_some(&version))
+            PlaybookProblem::invalid(text, why).at(span).replace(is_version.then_some(&version))
         })?;
         let ty = [Type::Share, Type::Size, Type::Duration].into_iter().find(|ty| ty.holds(&value));
         Ok(literal(value, ty.unwrap_or(Type::Number), span))
     }
 
     /// Checks `of.name`: a fact of a node, or a field of a record.
-    fn fact(&mut self, frame: &Frame<'a>, of: &ast::Expr, name: Span, span: Span) -> Checked {
+    fn fact(&mut self, frame: &ExprFrame<'a>, of: &ast::Expr, name: Span, span: Span) -> CheckedExpr {
         let of = self.expr(frame, of, None)?;
         let text = self.text(name);
         if text == CHANGED && matches!(of.kind, ExprKind::Local(slot) if frame.changes.contains(&slot)) {
@@ -190,11 +195,12 @@ impl<'a> Checker<'a> {
         }
         let is_result = matches!(of.kind, ExprKind::Local(slot) if frame.results.contains(&slot));
         if of.ty == Type::Text && (is_result || matches!(of.kind, ExprKind::Reading(_))) {
-            return Err(Problem::FieldOfString { name: self.text(of.span), field: text }.at(of.span));
+            return Err(PlaybookProblem::FieldOfString { name: self.text(of.span), field: text }.at(of.span));
         }
         self.in_time(frame, &of, "the node of a fact")?;
-        let ty = fact(text).ok_or_else(|| Problem::UnknownFact(text).at(name).suggest(text, fact_names()))?;
-        self.references.add(name, Meaning::Fact);
+        let ty = fact(text)
+            .ok_or_else(|| PlaybookProblem::UnknownFact(text).at(name).suggest(text, fact_names()))?;
+        self.references.add(name, NameMeaning::Fact);
         if *of.ty.bare() != Type::Node {
             return Err(wrong(&Type::Node, &of.ty, of.span));
         }
@@ -202,7 +208,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Resolves a bare word. The first meaning wins: a member of the wanted type, a fact, a variable, a set, a constant.
-    fn word(&mut self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Checked {
+    fn word(&mut self, frame: &ExprFrame<'a>, span: Span, want: Option<&Type>) -> CheckedExpr {
         let name = self.text(span);
         let bare_want = want.map(Type::bare);
         let wanted_element = bare_want.map(Type::element);
@@ -217,7 +223,7 @@ impl<'a> Checker<'a> {
             {
                 return Ok(self.used(variable));
             }
-            self.references.add(span, Meaning::Member);
+            self.references.add(span, NameMeaning::Member);
             return Ok(literal(Value::Word(name.to_string()), Type::Word(members.clone()), span));
         }
 
@@ -230,7 +236,7 @@ impl<'a> Checker<'a> {
             && !keeps_variable
             && let Some(ty) = fact(name)
         {
-            self.references.add(span, Meaning::Fact);
+            self.references.add(span, NameMeaning::Fact);
             let it = Expr { kind: ExprKind::It, ty: Type::Node, span };
             return Ok(Expr { kind: ExprKind::Fact(Box::new(it), name.to_string()), ty, span });
         }
@@ -238,26 +244,28 @@ impl<'a> Checker<'a> {
         if let Some(variable) = variable {
             return Ok(self.used(variable));
         }
-        if let Some(set) = Set::named(name) {
-            self.references.add(span, Meaning::Set);
+        if let Some(set) = BuiltInNodeSet::named(name) {
+            self.references.add(span, NameMeaning::Set);
             return Ok(Expr { kind: ExprKind::Set(set), ty: Type::Nodes, span });
         }
 
         if CONSTANTS.doc(name).is_some() {
-            self.references.add(span, Meaning::Constant);
+            self.references.add(span, NameMeaning::Constant);
         }
         let is_optional = matches!(want, Some(Type::Optional(_)));
         match name {
             "true" | "false" => Ok(literal(Value::Bool(name == "true"), Type::Bool, span)),
             "none" if is_optional => Ok(none(want.unwrap_or(&Type::Bool), span)),
             "local" => Ok(literal(Value::Node(LOCAL.to_string()), Type::Node, span)),
-            "here" => here(frame.here, span, is_optional).ok_or_else(|| Problem::HereOutsideEach.at(span)),
+            "here" => {
+                here(frame.here, span, is_optional).ok_or_else(|| PlaybookProblem::HereOutsideEach.at(span))
+            }
             _ => Err(self.unknown_name(frame, span, bare_want)),
         }
     }
 
     /// Returns the variable with this name, if there is one.
-    pub(super) fn variable(&self, frame: &Frame<'a>, name: &str, span: Span) -> Option<Expr> {
+    pub(super) fn variable(&self, frame: &ExprFrame<'a>, name: &str, span: Span) -> Option<Expr> {
         if let Some((ty, slot)) = frame.locals.get(name) {
             // An attachment inside the task can give the setting another value.
             let kind = setting_of_slot(&self.tasks, frame, *slot).unwrap_or(ExprKind::Local(*slot));
@@ -271,7 +279,7 @@ impl<'a> Checker<'a> {
         match variable.kind {
             ExprKind::Param(id) => {
                 self.note_use(id, variable.span);
-                self.references.add(variable.span, Meaning::Param(id));
+                self.references.add(variable.span, NameMeaning::Param(id));
                 return self.with_reading_marked(id, variable);
             }
             ExprKind::Local(slot) => self.references.add_local(variable.span, slot),
@@ -281,34 +289,40 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the type of a record's field.
-    pub(super) fn field(&mut self, fields: &[(String, Type)], name: Span) -> Fallible<Type> {
+    pub(super) fn field(&mut self, fields: &[(String, Type)], name: Span) -> CheckResult<Type> {
         let text = self.text(name);
         if let Some((_, ty)) = fields.iter().find(|(field, _)| field == text) {
-            self.references.add(name, Meaning::Field);
+            self.references.add(name, NameMeaning::Field);
             return Ok(ty.clone());
         }
         let names = || fields.iter().map(|(field, _)| field.as_str());
-        let problem = Problem::UnknownField { name: text, known: &name_list(names()) };
+        let problem = PlaybookProblem::UnknownField { name: text, known: &name_list(names()) };
         Err(problem.at(name).suggest(text, names()))
     }
 
-    fn version(&mut self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Checked {
+    fn version(&mut self, frame: &ExprFrame<'a>, span: Span, want: Option<&Type>) -> CheckedExpr {
         let text = self.text(span);
-        match Desired::read(text) {
-            Ok(Desired::Patch(version)) => {
+        match WantedVersion::read(text) {
+            Ok(WantedVersion::Patch(version)) => {
                 return Ok(literal(Value::Version(version), Type::Version, span));
             }
-            Ok(Desired::Minor(minor)) => return Ok(literal(Value::Minor(minor), Type::Minor, span)),
+            Ok(WantedVersion::Minor(minor)) => return Ok(literal(Value::Minor(minor), Type::Minor, span)),
             Err(_) => {}
         }
         if text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-')) {
             return self.word(frame, span, want);
         }
         let why = "is not a version; expected a version like `v1.34.2` or a minor version like `v1.34`";
-        Err(Problem::invalid(text, why).at(span))
+        Err(PlaybookProblem::invalid(text, why).at(span))
     }
 
-    fn list(&mut self, frame: &Frame<'a>, items: &[ast::Expr], span: Span, want: Option<&Type>) -> Checked {
+    fn list(
+        &mut self,
+        frame: &ExprFrame<'a>,
+        items: &[ast::Expr],
+        span: Span,
+        want: Option<&Type>,
+    ) -> CheckedExpr {
         match want.map(Type::bare) {
             Some(Type::Batch) => self.batch_list(frame, items, span),
             Some(Type::Nodes) => {
@@ -321,7 +335,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks a list of batch sizes, such as `[1, 10%]`.
-    fn batch_list(&mut self, frame: &Frame<'a>, items: &[ast::Expr], span: Span) -> Checked {
+    fn batch_list(&mut self, frame: &ExprFrame<'a>, items: &[ast::Expr], span: Span) -> CheckedExpr {
         let mut parts = Vec::with_capacity(items.len());
         for item in items {
             parts.push(self.expr(frame, item, None).and_then(|part| match part.ty {
@@ -331,7 +345,7 @@ impl<'a> Checker<'a> {
         }
         let parts = self.all(parts)?;
         if parts.is_empty() {
-            return Err(Problem::EmptyList.at(span));
+            return Err(PlaybookProblem::EmptyList.at(span));
         }
 
         // The sizes can be checked now only if all of them are literals.
@@ -347,11 +361,11 @@ impl<'a> Checker<'a> {
     /// Checks a list whose items have one type. If `item_type` is not given, the first valid item determines it.
     fn uniform_list(
         &mut self,
-        frame: &Frame<'a>,
+        frame: &ExprFrame<'a>,
         items: &[ast::Expr],
         span: Span,
         mut item_type: Option<Type>,
-    ) -> Checked {
+    ) -> CheckedExpr {
         let mut parts = Vec::with_capacity(items.len());
         for item in items {
             let part = self.expr(frame, item, item_type.as_ref());
@@ -364,12 +378,12 @@ impl<'a> Checker<'a> {
         }
 
         let parts = self.all(parts)?;
-        let Some(item_type) = item_type else { return Err(Problem::EmptyList.at(span)) };
+        let Some(item_type) = item_type else { return Err(PlaybookProblem::EmptyList.at(span)) };
         Ok(list_of(parts, Type::List(Box::new(item_type)), span))
     }
 
     /// Checks several values that are joined by commas.
-    pub(super) fn joined(&mut self, frame: &Frame<'a>, values: &[ast::Expr], want: &Type) -> Checked {
+    pub(super) fn joined(&mut self, frame: &ExprFrame<'a>, values: &[ast::Expr], want: &Type) -> CheckedExpr {
         let [_, second, ..] = values else { return self.expr(frame, &values[0], Some(want)) };
         if !matches!(want.bare(), Type::List(_) | Type::Batch | Type::Nodes) {
             let hint = "commas separate list items; separate arguments with a space";
@@ -379,13 +393,13 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the call of a function, such as `first(workers)`.
-    fn call(&mut self, frame: &Frame<'a>, name: Span, args: &[ast::Expr], span: Span) -> Checked {
+    fn call(&mut self, frame: &ExprFrame<'a>, name: Span, args: &[ast::Expr], span: Span) -> CheckedExpr {
         let text = self.text(name);
         let Some(func) = Func::named(text) else {
-            return Err(Problem::UnknownFunction(text).at(name).suggest(text, function_names()));
+            return Err(PlaybookProblem::UnknownFunction(text).at(name).suggest(text, function_names()));
         };
         let Function { takes, argument, result, .. } = func.entry();
-        self.references.add(name, Meaning::Function);
+        self.references.add(name, NameMeaning::Function);
         self.refuse_argument_name(func, text, args)?;
 
         // Functions with several arguments have their own checks.
@@ -404,7 +418,7 @@ impl<'a> Checker<'a> {
                 return self.label_with_default(frame, key, default, span);
             }
             (Func::Groups | Func::Contains | Func::ForNode | Func::Join, _) | (_, [] | [_, _, ..]) => {
-                return Err(Problem::WrongArguments { func: text, takes }.at(span));
+                return Err(PlaybookProblem::WrongArguments { func: text, takes }.at(span));
             }
             (_, [arg]) => arg,
         };
@@ -413,8 +427,10 @@ impl<'a> Checker<'a> {
         let mut node = None;
         if func == Func::Label && !frame.it {
             let is_optional = false;
-            node =
-                Some(here(frame.here, span, is_optional).ok_or_else(|| Problem::LabelOutsideWhere.at(span))?);
+            node = Some(
+                here(frame.here, span, is_optional)
+                    .ok_or_else(|| PlaybookProblem::LabelOutsideWhere.at(span))?,
+            );
         }
 
         // `first` and `rest` of a list get their types from this list.
@@ -435,7 +451,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Refuses the first argument with a name, unless the function has it. `text` is the name of the function.
-    fn refuse_argument_name(&self, func: Func, text: &str, args: &[ast::Expr]) -> Fallible<()> {
+    fn refuse_argument_name(&self, func: Func, text: &str, args: &[ast::Expr]) -> CheckResult<()> {
         let name = args.iter().find_map(|arg| match &arg.kind {
             ast::ExprKind::Named(name, _) => Some(*name),
             _ => None,
@@ -450,21 +466,21 @@ impl<'a> Checker<'a> {
         };
         let of = &format!("`{text}`");
         let hint = &format!("`{text}` takes {known}");
-        Err(Problem::UnknownArgument { name: self.text(name), of, hint }.at(name))
+        Err(PlaybookProblem::UnknownArgument { name: self.text(name), of, hint }.at(name))
     }
 
     /// Checks `label("key", default="value")`.
     fn label_with_default(
         &mut self,
-        frame: &Frame<'a>,
+        frame: &ExprFrame<'a>,
         key: &ast::Expr,
         default: &ast::Expr,
         span: Span,
-    ) -> Checked {
+    ) -> CheckedExpr {
         let node = if frame.it {
             Expr { kind: ExprKind::It, ty: Type::Node, span }
         } else {
-            here(frame.here, span, false).ok_or_else(|| Problem::LabelOutsideWhere.at(span))?
+            here(frame.here, span, false).ok_or_else(|| PlaybookProblem::LabelOutsideWhere.at(span))?
         };
         let key = self.expr(frame, key, Some(&Type::Text));
         let default = self.expr(frame, default, Some(&Type::Text));
@@ -476,18 +492,30 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks `join(list, "separator")`.
-    fn join(&mut self, frame: &Frame<'a>, list: &ast::Expr, separator: &ast::Expr, span: Span) -> Checked {
+    fn join(
+        &mut self,
+        frame: &ExprFrame<'a>,
+        list: &ast::Expr,
+        separator: &ast::Expr,
+        span: Span,
+    ) -> CheckedExpr {
         let list = self.set_or_list(frame, list);
         let separator = self.expr(frame, separator, Some(&Type::Text));
         let (list, separator) = self.both(list, separator)?;
         if list.ty.is_secret() {
-            return Err(Problem::SecretInString.at(list.span));
+            return Err(PlaybookProblem::SecretInString.at(list.span));
         }
         Ok(Expr { kind: ExprKind::Call(Func::Join, vec![list, separator]), ty: Type::Text, span })
     }
 
     /// Checks a call with a text and a second argument.
-    fn with_two(&mut self, frame: &Frame<'a>, func: Func, args: [&ast::Expr; 2], span: Span) -> Checked {
+    fn with_two(
+        &mut self,
+        frame: &ExprFrame<'a>,
+        func: Func,
+        args: [&ast::Expr; 2],
+        span: Span,
+    ) -> CheckedExpr {
         let wanted = if func == Func::ForNode { Type::Node } else { Type::Text };
         let first = self.expr(frame, args[0], Some(&Type::Text));
         let second = self.expr(frame, args[1], Some(&wanted));
@@ -496,7 +524,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks `nodes("a", "b")`. Only the plan knows whether these nodes exist.
-    fn named_nodes(&mut self, frame: &Frame<'a>, names: &[ast::Expr], span: Span) -> Checked {
+    fn named_nodes(&mut self, frame: &ExprFrame<'a>, names: &[ast::Expr], span: Span) -> CheckedExpr {
         let names = names.iter().map(|name| self.expr(frame, name, Some(&Type::Text))).collect();
         let nodes = Expr { kind: ExprKind::Call(Func::Nodes, self.all(names)?), ty: Type::Nodes, span };
         self.in_time(frame, &nodes, "a node name")?;
@@ -504,7 +532,12 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the default of a parameter of the playbook. As in `--set`, a node can be given by its name.
-    pub(super) fn default_value(&mut self, frame: &Frame<'a>, written: &ast::Expr, ty: &Type) -> Checked {
+    pub(super) fn default_value(
+        &mut self,
+        frame: &ExprFrame<'a>,
+        written: &ast::Expr,
+        ty: &Type,
+    ) -> CheckedExpr {
         let name = self.text(written.span);
         let span = written.span;
         let is_param =
@@ -523,9 +556,9 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks `groups(set, fact)`. The fact is read of each node, as in a `where`.
-    fn groups(&mut self, frame: &Frame<'a>, set: &ast::Expr, key: &ast::Expr, span: Span) -> Checked {
+    fn groups(&mut self, frame: &ExprFrame<'a>, set: &ast::Expr, key: &ast::Expr, span: Span) -> CheckedExpr {
         let set = self.expr(frame, set, Some(&Type::Nodes));
-        let key = self.expr(&Frame { it: true, ..frame.clone() }, key, None);
+        let key = self.expr(&ExprFrame { it: true, ..frame.clone() }, key, None);
         let (set, key) = self.both(set, key)?;
         self.in_time(frame, &set, "the set of `groups`")?;
         self.in_time(frame, &key, "the fact of `groups`")?;
@@ -535,7 +568,7 @@ impl<'a> Checker<'a> {
             let expected = "a node fact or label";
             let found = &key.ty.describe();
             let example = "groups(workers, label(\"rack\"))";
-            return Err(Problem::WrongType { expected, found, example }.at(key.span));
+            return Err(PlaybookProblem::WrongType { expected, found, example }.at(key.span));
         }
         let ty = Func::Groups.entry().result;
         Ok(Expr { kind: ExprKind::Call(Func::Groups, vec![set, key]), ty, span })
@@ -543,7 +576,7 @@ impl<'a> Checker<'a> {
 
     /// Returns the type if the expression is known to be a list. `first` and `rest` then return its elements
     /// instead of nodes.
-    fn listed(&self, frame: &Frame<'a>, written: &ast::Expr) -> Option<Type> {
+    fn listed(&self, frame: &ExprFrame<'a>, written: &ast::Expr) -> Option<Type> {
         let ty = match &written.kind {
             ast::ExprKind::Word => self.variable(frame, self.text(written.span), written.span)?.ty,
             ast::ExprKind::Call(name, args) => match (Func::named(self.text(*name))?, args.as_slice()) {
@@ -557,7 +590,13 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks `set where cond`.
-    fn filter(&mut self, frame: &Frame<'a>, set: &ast::Expr, cond: &ast::Expr, span: Span) -> Checked {
+    fn filter(
+        &mut self,
+        frame: &ExprFrame<'a>,
+        set: &ast::Expr,
+        cond: &ast::Expr,
+        span: Span,
+    ) -> CheckedExpr {
         let written = self.text(set.span);
         let variable = self.variable(frame, written.split('.').next().unwrap_or(written), set.span);
         let is_data =
@@ -571,14 +610,20 @@ impl<'a> Checker<'a> {
             }
             set => set,
         };
-        let cond = self.boolean(&Frame { it: true, ..frame.clone() }, cond);
+        let cond = self.boolean(&ExprFrame { it: true, ..frame.clone() }, cond);
         let (set, cond) = self.both(set, cond)?;
         self.in_time(frame, &set, "the set of a `where`")?;
         self.in_time(frame, &cond, "the condition of a `where`")?;
         Ok(Expr { kind: ExprKind::Where(Box::new(set), Box::new(cond)), ty: Type::Nodes, span })
     }
 
-    fn binary(&mut self, frame: &Frame<'a>, op: Op, [left, right]: [&ast::Expr; 2], span: Span) -> Checked {
+    fn binary(
+        &mut self,
+        frame: &ExprFrame<'a>,
+        op: Op,
+        [left, right]: [&ast::Expr; 2],
+        span: Span,
+    ) -> CheckedExpr {
         let (left, right) = if matches!(op, Op::And | Op::Or) {
             let (left, right) = (self.boolean(frame, left), self.boolean(frame, right));
             self.both(left, right)?
@@ -590,7 +635,7 @@ impl<'a> Checker<'a> {
         let Some(ty) = op.result(left.ty.bare(), right.ty.bare()) else {
             let is_kernel = matches!(&left.kind, ExprKind::Fact(_, fact) if fact == "kernel");
             let (left, right) = (&left.ty.describe(), &right.ty.describe());
-            let problem = Problem::WrongOperands { op: op.sign(), left, right }.at(span);
+            let problem = PlaybookProblem::WrongOperands { op: op.sign(), left, right }.at(span);
             if is_kernel {
                 return Err(problem.only_hint(
                     "`kernel` is a string; use `kernel_version` to compare with a version like `v5.13`",
@@ -602,7 +647,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks both sides of `in`.
-    fn element_and_set(&mut self, frame: &Frame<'a>, left: &ast::Expr, right: &ast::Expr) -> Sides {
+    fn element_and_set(&mut self, frame: &ExprFrame<'a>, left: &ast::Expr, right: &ast::Expr) -> Operands {
         let whole = self.text(right.span);
         let is_text = fact(whole.rsplit('.').next().unwrap_or(whole)) == Some(Type::Text)
             || self.variable(frame, whole, right.span).is_some_and(|variable| variable.ty == Type::Text);
@@ -610,7 +655,7 @@ impl<'a> Checker<'a> {
             Err(_) if is_text => {
                 let hint =
                     format!("to test for a substring, write `contains({whole}, {})`", self.text(left.span));
-                return Err(Problem::NotASet(&Type::Text.describe()).at(right.span).hint(hint));
+                return Err(PlaybookProblem::NotASet(&Type::Text.describe()).at(right.span).hint(hint));
             }
             right => right?,
         };
@@ -625,18 +670,18 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks a set or a list. Here, the name of a set means the set, even if there is a fact with the same name.
-    fn set_or_list(&mut self, frame: &Frame<'a>, written: &ast::Expr) -> Checked {
+    fn set_or_list(&mut self, frame: &ExprFrame<'a>, written: &ast::Expr) -> CheckedExpr {
         let is_list_fact = matches!(fact(self.text(written.span)), Some(Type::List(_)));
-        let expr = self.expr(&Frame { it: frame.it && is_list_fact, ..frame.clone() }, written, None)?;
+        let expr = self.expr(&ExprFrame { it: frame.it && is_list_fact, ..frame.clone() }, written, None)?;
         match &expr.ty {
             Type::Nodes | Type::List(_) => Ok(expr),
-            other => Err(Problem::NotASet(&other.describe()).at(expr.span)),
+            other => Err(PlaybookProblem::NotASet(&other.describe()).at(expr.span)),
         }
     }
 
     /// Checks both sides of an operator. The type of one side determines the meaning of a bare word on the
     /// other side.
-    fn sides(&mut self, frame: &Frame<'a>, left: &ast::Expr, right: &ast::Expr) -> Sides {
+    fn sides(&mut self, frame: &ExprFrame<'a>, left: &ast::Expr, right: &ast::Expr) -> Operands {
         let (left, right) = match self.expr(frame, left, None) {
             Ok(left) => {
                 let right = self.right_side(frame, &left, right)?;
@@ -669,7 +714,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the right side of an operator. The type of the left side determines the meaning of its words and record fields.
-    fn right_side(&mut self, frame: &Frame<'a>, left: &Expr, right: &ast::Expr) -> Checked {
+    fn right_side(&mut self, frame: &ExprFrame<'a>, left: &Expr, right: &ast::Expr) -> CheckedExpr {
         let is_none = matches!(right.kind, ast::ExprKind::Word) && self.text(right.span) == "none";
         let want = match (&left.ty, left.ty.bare()) {
             (Type::Optional(_), _) if is_none => Some(&left.ty),
@@ -686,14 +731,14 @@ impl<'a> Checker<'a> {
 }
 
 /// Returns the value of `here` in a frame, or `None` if `here` is not valid.
-pub(super) fn here(here: Here, span: Span, optional: bool) -> Option<Expr> {
+pub(super) fn here(here: HereMeaning, span: Span, optional: bool) -> Option<Expr> {
     let kind = match here {
-        Here::Local(slot) => ExprKind::Local(slot),
-        Here::Task => ExprKind::Here,
-        Here::Nowhere if optional => {
+        HereMeaning::Local(slot) => ExprKind::Local(slot),
+        HereMeaning::Task => ExprKind::Here,
+        HereMeaning::Nowhere if optional => {
             return Some(none(&Type::Optional(Box::new(Type::Node)), span));
         }
-        Here::Nowhere => return None,
+        HereMeaning::Nowhere => return None,
     };
     Some(Expr { kind, ty: Type::Node, span })
 }
@@ -721,7 +766,7 @@ fn wrong(want: &Type, found: &Type, span: Span) -> Diagnostic {
 }
 
 fn wrong_value(want: &Type, found: &str, span: Span) -> Diagnostic {
-    Problem::WrongType { expected: &want.describe(), found, example: &want.example() }.at(span)
+    PlaybookProblem::WrongType { expected: &want.describe(), found, example: &want.example() }.at(span)
 }
 
 /// Converts a count or a share to the size of a batch.
@@ -730,12 +775,12 @@ pub(crate) fn batch_size(value: &Value, span: Span) -> Result<BatchSize, Diagnos
         Value::Number(n) if *n > i64::from(u32::MAX) => "this number is too large for a batch",
         _ => "a batch must be at least 1",
     };
-    BatchSize::from_value(value).ok_or_else(|| Problem::OutOfRange(why).at(span))
+    BatchSize::from_value(value).ok_or_else(|| PlaybookProblem::OutOfRange(why).at(span))
 }
 
 /// Converts an expression to the type `want` if an implicit conversion exists. An expression that is not a
 /// literal only gets the new type, and [`crate::eval`] converts its value.
-fn fit(expr: Expr, want: &Type) -> Checked {
+fn fit(expr: Expr, want: &Type) -> CheckedExpr {
     if expr.ty == *want {
         return Ok(expr);
     }

@@ -2,17 +2,22 @@
 
 use crate::ast::{Expr, ExprKind};
 use crate::diagnostic::Diagnostic;
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::span::Span;
 use crate::vocabulary::{LATER_FACTS, fact};
 
 use super::Checker;
-use super::expr::Frame;
+use super::expr::ExprFrame;
 
 impl<'a> Checker<'a> {
     /// In a `where`, a bare name is the fact of the node. `zone == zone` compares it with itself, although a
     /// parameter or a loop variable `zone` is meant on one side; so do `zone == "${zone}"` and `label("rack") == zone`.
-    pub(super) fn hidden_by_fact(&self, frame: &Frame<'a>, left: &Expr, right: &Expr) -> Option<Diagnostic> {
+    pub(super) fn hidden_by_fact(
+        &self,
+        frame: &ExprFrame<'a>,
+        left: &Expr,
+        right: &Expr,
+    ) -> Option<Diagnostic> {
         if !frame.it {
             return None;
         }
@@ -33,7 +38,7 @@ impl<'a> Checker<'a> {
             })
         };
         let span = hides(right, left).or_else(|| hides(left, right))?;
-        Some(Problem::HiddenByFact(self.text(span)).at(span))
+        Some(PlaybookProblem::HiddenByFact(self.text(span)).at(span))
     }
 }
 

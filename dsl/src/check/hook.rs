@@ -1,15 +1,15 @@
 //! Checks hooks: their event, and that their steps do not change anything. The same applies to the task of an order.
 
 use crate::ast;
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::{Block, Effect, Hook, HookEvent, HookSubject, Stage, StageId, Step, TaskBody};
 use crate::similar_names::nearest;
 use crate::span::Span;
 use crate::value::Type;
 use crate::vocabulary::variant;
 
-use super::expr::{Frame, Here};
-use super::{Checker, Meaning};
+use super::expr::{ExprFrame, HereMeaning};
+use super::{Checker, NameMeaning};
 
 impl<'a> Checker<'a> {
     /// Checks `on EVENT { }`. Returns the hook, and the name of the stage in its event, if there is one. This name is resolved
@@ -32,7 +32,7 @@ impl<'a> Checker<'a> {
         let text = words.join(" ");
         let (Some(on), Some(when)) = (on, when) else {
             let near = similar_event(&words).map(|near| format!("on {near}"));
-            self.found.push(Problem::UnknownEvent(&text).at(event).or_did_you_mean(near.as_deref()));
+            self.found.push(PlaybookProblem::UnknownEvent(&text).at(event).or_did_you_mean(near.as_deref()));
             return None;
         };
 
@@ -51,11 +51,11 @@ impl<'a> Checker<'a> {
         when: HookEvent,
         event: Span,
         block: Span,
-    ) -> Frame<'a> {
-        let mut frame = Frame { slots: Hook::NAMES.len() as u32, ..Frame::of_extension(module) };
+    ) -> ExprFrame<'a> {
+        let mut frame = ExprFrame { slots: Hook::NAMES.len() as u32, ..ExprFrame::of_extension(module) };
         if on == HookSubject::Node {
             // `node` has the first slot.
-            frame.here = Here::Local(0);
+            frame.here = HereMeaning::Local(0);
         }
 
         let is_of_step = matches!(on, HookSubject::Step | HookSubject::Attempt);
@@ -84,7 +84,7 @@ impl<'a> Checker<'a> {
             self.unknown_stage(name, &known);
             return None;
         };
-        self.references.add(name, Meaning::Stage(at as u32));
+        self.references.add(name, NameMeaning::Stage(at as u32));
         Some(StageId(at as u32))
     }
 
@@ -92,13 +92,13 @@ impl<'a> Checker<'a> {
     fn no_changes(&mut self, block: &Block) {
         for step in block.steps() {
             if let Some(verb) = self.changes(step, 0) {
-                self.report(Problem::ChangeInHook(&verb), step.span);
+                self.report(PlaybookProblem::ChangeInHook(&verb), step.span);
             }
         }
     }
 
     /// Checks the call in `order by TASK(node) last`.
-    pub(super) fn asked(&mut self, frame: &Frame<'a>, written: &ast::Step) -> Option<Step> {
+    pub(super) fn asked(&mut self, frame: &ExprFrame<'a>, written: &ast::Step) -> Option<Step> {
         let step = self.step(frame, written);
         let step = self.keep(step)?;
         let id = step.task.0 as usize;
@@ -116,7 +116,7 @@ impl<'a> Checker<'a> {
         };
         let expected = &Type::Bool.describe();
         let example = "gives role == \"leader\"";
-        self.report(Problem::WrongType { expected, found: &found, example }, written.span);
+        self.report(PlaybookProblem::WrongType { expected, found: &found, example }, written.span);
         None
     }
 
@@ -124,7 +124,7 @@ impl<'a> Checker<'a> {
     pub(super) fn changes_in_orders(&mut self) {
         for step in std::mem::take(&mut self.orders) {
             if let Some(verb) = self.changes(&step, 0) {
-                self.report(Problem::ChangeInOrder(&verb), step.span);
+                self.report(PlaybookProblem::ChangeInOrder(&verb), step.span);
             }
         }
     }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::parse::parse;
 use crate::program::TARGET;
 use crate::source::{BadScript, LoadError, Loader, Sources};
@@ -31,7 +31,7 @@ impl Module {
 
 /// All loaded files. Module 0 is the root.
 #[derive(Default)]
-pub(super) struct Loaded {
+pub(super) struct LoadedFiles {
     /// The index of each module, by each of its paths.
     indexes: HashMap<String, usize>,
     /// The same by the identity of its file.
@@ -56,7 +56,7 @@ pub(super) struct Loaded {
 
 /// The files to load, besides those that they use.
 #[derive(Clone, Copy)]
-pub(super) struct Files<'a> {
+pub(super) struct FilesToLoad<'a> {
     pub(super) root: &'a str,
     /// The modules that are always in scope.
     pub(super) prelude: &'a [&'a str],
@@ -68,15 +68,15 @@ pub(super) struct Files<'a> {
 
 /// Loads some files and all modules that they use. If `may_try` is true, a root that is an extension is loaded with a
 /// playbook, so that it can be checked.
-pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Loaded {
-    let Files { root, prelude, implied, extensions } = files;
-    let mut loaded = Loaded { shipped: loader.shipped(), ..Loaded::default() };
+pub(super) fn load(files: FilesToLoad<'_>, loader: &dyn Loader, may_try: bool) -> LoadedFiles {
+    let FilesToLoad { root, prelude, implied, extensions } = files;
+    let mut loaded = LoadedFiles { shipped: loader.shipped(), ..LoadedFiles::default() };
     if let Err(error) = loaded.open(root, loader) {
         let problem = match error {
-            LoadError::NotUtf8 => Problem::Binary,
-            LoadError::TooLarge { bytes, limit } => Problem::TooLarge { bytes, limit },
+            LoadError::NotUtf8 => PlaybookProblem::Binary,
+            LoadError::TooLarge { bytes, limit } => PlaybookProblem::TooLarge { bytes, limit },
             LoadError::NotFound | LoadError::Io(_) => {
-                Problem::Unreadable { path: root, why: &error.to_string() }
+                PlaybookProblem::Unreadable { path: root, why: &error.to_string() }
             }
         };
         loaded.found.push(problem.of_file());
@@ -139,7 +139,7 @@ pub(super) fn shipped_verbs(loader: &dyn Loader) -> Vec<(String, &'static str)> 
     verbs
 }
 
-impl Loaded {
+impl LoadedFiles {
     /// Returns whether a module belongs to the standard library.
     pub(super) fn is_shipped(&self, module: usize) -> bool {
         let Module { path, ast, .. } = &self.modules[module];
@@ -171,7 +171,7 @@ impl Loaded {
             if self.chain.contains(&base) {
                 let names =
                     self.chain.iter().chain([&base]).map(|module| self.modules[*module].path.as_str());
-                let problem = Problem::ModuleCycle(&names.collect::<Vec<_>>().join(" -> ")).of_file();
+                let problem = PlaybookProblem::ModuleCycle(&names.collect::<Vec<_>>().join(" -> ")).of_file();
                 return self.found.push(Diagnostic { span, ..problem });
             }
             self.is_tried |= self.playbook == 0 && self.modules[0].ast.bases().next().is_none();
@@ -200,8 +200,10 @@ impl Loaded {
             LoadError::NotFound if path.starts_with("std/") => "no such built-in playbook".to_string(),
             error => error.to_string(),
         };
-        let problem =
-            Problem::UnknownPlaybook { path: span.map_or(path, |span| self.sources.slice(span)), why: &why };
+        let problem = PlaybookProblem::UnknownPlaybook {
+            path: span.map_or(path, |span| self.sources.slice(span)),
+            why: &why,
+        };
         self.found.push(Diagnostic { span, ..problem.of_file() });
     }
 
@@ -256,7 +258,7 @@ impl Loaded {
     fn add_unnamed(&mut self, paths: &[&str], loader: &dyn Loader) -> Vec<usize> {
         for path in paths {
             if let Err(why) = self.open(path, loader) {
-                self.found.push(Problem::UnknownModule { path, why: &why.to_string() }.of_file());
+                self.found.push(PlaybookProblem::UnknownModule { path, why: &why.to_string() }.of_file());
             }
         }
         paths.iter().filter_map(|path| self.indexes.get(*path).copied()).collect()
@@ -268,7 +270,7 @@ impl Loaded {
             LoadError::NotFound if path.starts_with("std/") => "no such built-in module".to_string(),
             error => error.to_string(),
         };
-        let problem = Problem::UnknownModule { path, why: &why }.at(span);
+        let problem = PlaybookProblem::UnknownModule { path, why: &why }.at(span);
         self.found.push(problem.suggest(path, self.shipped.iter().copied()));
     }
 
@@ -280,7 +282,7 @@ impl Loaded {
             let names: Vec<&str> = task.params.iter().map(|(p, _)| self.sources.slice(p.name)).collect();
             if let Err(BadScript { at, message }) = loader.script(text, &names) {
                 let span = underlined(*within, text, at);
-                let mut problem = Problem::InvalidScript(&message).at(span);
+                let mut problem = PlaybookProblem::InvalidScript(&message).at(span);
                 let name = self.sources.slice(span);
                 let is_param = |item: &ast::Item| matches!(item, ast::Item::Param(param) if self.sources.slice(param.name) == name);
                 let mut files =
@@ -294,7 +296,8 @@ impl Loaded {
                 continue;
             }
             for BadScript { at, message } in loader.unknown_functions(text) {
-                self.found.push(Problem::UnknownScriptFunction(&message).at(underlined(*within, text, at)));
+                self.found
+                    .push(PlaybookProblem::UnknownScriptFunction(&message).at(underlined(*within, text, at)));
             }
         }
     }
@@ -304,7 +307,7 @@ impl Loaded {
         let uses = |module: usize| self.modules[module].used();
         for (cycle, span) in cycles(self.modules.len(), uses) {
             let names: Vec<&str> = cycle.iter().map(|module| self.modules[*module].path.as_str()).collect();
-            self.found.push(Problem::ModuleCycle(&names.join(" -> ")).at(span));
+            self.found.push(PlaybookProblem::ModuleCycle(&names.join(" -> ")).at(span));
         }
     }
 }

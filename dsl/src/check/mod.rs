@@ -39,21 +39,21 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::ast;
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::lint::{Subject, lint};
-use crate::messages::Problem;
+use crate::lint::{LintSubject, lint};
+use crate::messages::PlaybookProblem;
 use crate::playbook_test::Test;
 use crate::program::{Param, Program, Step, Task};
 use crate::source::{Loader, Sources};
 use crate::span::{FileId, Span};
-use cycle::{Progress, cycles};
-use load::{Loaded, Module};
-use playbook_test::{Incomplete, Tested};
+use cycle::{VisitState, cycles};
+use load::{LoadedFiles, Module};
+use playbook_test::{IncompleteTest, TestedPlaybooks};
 use references::References;
-use settings::{Author, ParamIds};
+use settings::{FileAuthor, ParamIds};
 use stage::StageResult;
 
 pub(crate) use expr::batch_size;
-pub(crate) use references::{Meaning, Reference};
+pub(crate) use references::{NameMeaning, Reference};
 pub(crate) use semantic_model::{FileKind, SemanticModel};
 
 /// The result of a check.
@@ -109,10 +109,10 @@ pub struct CheckedModule {
 }
 
 /// The verbs that are in scope in a module: the tasks that have each name.
-type Verbs = FxHashMap<String, Vec<u32>>;
+type VerbsInScope = FxHashMap<String, Vec<u32>>;
 
 /// The result of checking one construct.
-type Fallible<T> = Result<T, Diagnostic>;
+type CheckResult<T> = Result<T, Diagnostic>;
 
 /// The size of a set of names that is always compared with a mistyped one.
 const SMALL_SET: usize = 500;
@@ -122,14 +122,14 @@ const MAX_COMPARISONS: usize = 100_000;
 
 /// The state of a check. The methods are in the modules for the constructs that they check.
 struct Checker<'a> {
-    loaded: &'a Loaded,
+    loaded: &'a LoadedFiles,
     loader: &'a dyn Loader,
     /// The verbs of the shipped modules, with their modules. They are read when a step has an error.
     shipped_verbs: OnceCell<Vec<(String, &'static str)>>,
     /// The shipped modules that a step needs, but that are not in its scope.
     missing_modules: BTreeSet<&'static str>,
     /// The playbooks that tests refer to. If `None`, tests are not checked.
-    tested: Option<&'a Tested>,
+    tested: Option<&'a TestedPlaybooks>,
     found: Vec<Diagnostic>,
     /// See [`Program::brackets`].
     brackets: Vec<(Span, Span)>,
@@ -139,7 +139,7 @@ struct Checker<'a> {
     /// The module and the syntax tree of each task.
     declarations: Vec<(usize, &'a ast::Task)>,
     /// The verbs that are in scope in each module.
-    scopes: Vec<Verbs>,
+    scopes: Vec<VerbsInScope>,
     /// The number of words in the longest verb.
     longest: usize,
     /// The names of all `let`s, with their first place in each file: the step's block, if it has one. Computed on demand.
@@ -164,7 +164,7 @@ struct Checker<'a> {
     read_params: FxHashSet<u32>,
     used_tasks: Vec<bool>,
     /// The progress of checking the body of each task.
-    progress: Vec<Progress>,
+    progress: Vec<VisitState>,
     /// The tasks that each task calls, with the positions of the calls.
     calls: Vec<Vec<(u32, Span)>>,
     /// Parameters whose value must be known when the plan is built: task and slot.
@@ -176,7 +176,7 @@ struct Checker<'a> {
     /// The calls after `order by`.
     orders: Vec<Step>,
     /// The tests, still without their programs.
-    tests: Vec<Incomplete>,
+    tests: Vec<IncompleteTest>,
     /// Whether the current policy belongs to the playbook itself.
     outermost: bool,
     /// Whether a policy outside the attachments sets a maintenance window.
@@ -184,7 +184,12 @@ struct Checker<'a> {
 }
 
 impl<'a> Checker<'a> {
-    fn new(loaded: &'a Loaded, loader: &'a dyn Loader, tested: Option<&'a Tested>, kind: FileKind) -> Self {
+    fn new(
+        loaded: &'a LoadedFiles,
+        loader: &'a dyn Loader,
+        tested: Option<&'a TestedPlaybooks>,
+        kind: FileKind,
+    ) -> Self {
         let broken_names = loaded.modules.iter().flat_map(|m| &m.ast.broken_names);
         Checker {
             loaded,
@@ -275,13 +280,13 @@ impl<'a> Checker<'a> {
         self.found.iter().any(|d| d.severity == Severity::Error)
     }
 
-    fn report(&mut self, problem: Problem<'_>, span: Span) {
+    fn report(&mut self, problem: PlaybookProblem<'_>, span: Span) {
         self.found.push(problem.at(span));
     }
 
     /// Reports a name that occurs a second time.
     fn duplicate(&mut self, what: &'static str, name: Span) {
-        self.report(Problem::Duplicate { what, name: self.text(name) }, name);
+        self.report(PlaybookProblem::Duplicate { what, name: self.text(name) }, name);
     }
 
     fn text(&self, span: Span) -> &'a str {
@@ -289,7 +294,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Records the meaning of a name and returns its text.
-    fn name(&mut self, span: Span, meaning: Meaning) -> &'a str {
+    fn name(&mut self, span: Span, meaning: NameMeaning) -> &'a str {
         self.references.add(span, meaning);
         self.text(span)
     }
@@ -319,12 +324,12 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the value, or records the error.
-    fn keep<T>(&mut self, result: Fallible<T>) -> Option<T> {
+    fn keep<T>(&mut self, result: CheckResult<T>) -> Option<T> {
         result.map_err(|error| self.add_error(error)).ok()
     }
 
     /// Returns both values. If both are wrong, the second error is recorded.
-    fn both<A, B>(&mut self, first: Fallible<A>, second: Fallible<B>) -> Fallible<(A, B)> {
+    fn both<A, B>(&mut self, first: CheckResult<A>, second: CheckResult<B>) -> CheckResult<(A, B)> {
         match first {
             Ok(first) => Ok((first, second?)),
             Err(why) => {
@@ -335,7 +340,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns all values. The first error is returned, and the others are recorded.
-    fn all<T>(&mut self, results: Vec<Fallible<T>>) -> Fallible<Vec<T>> {
+    fn all<T>(&mut self, results: Vec<CheckResult<T>>) -> CheckResult<Vec<T>> {
         let mut all = Vec::with_capacity(results.len());
         let mut first = None;
         for result in results {
@@ -349,12 +354,12 @@ impl<'a> Checker<'a> {
 
     /// Runs the lints, which warn about valid code that is probably a mistake.
     fn lint(&mut self, program: &Program) {
-        let Loaded { sources, modules, prelude, .. } = self.loaded;
+        let LoadedFiles { sources, modules, prelude, .. } = self.loaded;
         let always: Vec<&str> = prelude.iter().map(|module| modules[*module].path.as_str()).collect();
         for (index, module) in modules.iter().enumerate() {
             if self.is_linted(index) {
                 let file = FileId(index as u32);
-                self.found.extend(lint(&Subject {
+                self.found.extend(lint(&LintSubject {
                     sources,
                     file,
                     tree: &module.ast,
@@ -370,11 +375,11 @@ impl<'a> Checker<'a> {
     fn is_linted(&self, module: usize) -> bool {
         let is_part =
             self.loaded.chain.contains(&module) || self.loaded.modules[module].ast.changes_its_user();
-        module == 0 || (is_part && self.author(module) == Author::User)
+        module == 0 || (is_part && self.author(module) == FileAuthor::User)
     }
 
     /// Returns the text of a string literal without interpolation.
     fn plain(&mut self, text: &ast::Expr, what: &'static str) -> Option<String> {
-        self.keep(text.literal_text().ok_or_else(|| Problem::NotLiteral(what).at(text.span)))
+        self.keep(text.literal_text().ok_or_else(|| PlaybookProblem::NotLiteral(what).at(text.span)))
     }
 }

@@ -2,13 +2,13 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::block::Around;
+use super::block::SurroundingSteps;
 use super::cycle::cycles;
-use super::expr::Frame;
-use super::{Checker, Meaning};
+use super::expr::ExprFrame;
+use super::{Checker, NameMeaning};
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::{Problem, name_list};
+use crate::messages::{PlaybookProblem, name_list};
 use crate::program::{Block, Hook, Policy, Program, Stage, StageId};
 use crate::span::Span;
 
@@ -29,7 +29,7 @@ impl<'a> Checker<'a> {
         let mut attachments = Vec::new();
         let mut hosts = Vec::new();
         // The `before` and `after` blocks of the playbook itself, and the slots that they need.
-        let mut around = Around::default();
+        let mut around = SurroundingSteps::default();
         let mut around_slots = 0;
 
         // The failure handler of an extending playbook replaces that of its base.
@@ -47,7 +47,7 @@ impl<'a> Checker<'a> {
                 ast::Item::At(written) => attachments.push(self.attachment(module, written)),
                 ast::Item::Hosts(line) => {
                     self.outermost = true;
-                    let (of_line, _) = self.policies(&mut Frame::of(module), &[line]);
+                    let (of_line, _) = self.policies(&mut ExprFrame::of(module), &[line]);
                     hosts.extend(of_line.hosts);
                     self.outermost = false;
                 }
@@ -69,13 +69,13 @@ impl<'a> Checker<'a> {
                 ast::Item::Playbook { title: text, block, span } => {
                     if title.is_some() {
                         let keyword = Span { end: span.start + "playbook".len() as u32, ..*span };
-                        self.found.push(Problem::TwoPlaybooks.at(keyword));
+                        self.found.push(PlaybookProblem::TwoPlaybooks.at(keyword));
                         continue;
                     }
                     title = Some(self.plain(text, "the title").unwrap_or_default());
                     if let Some(block) = block {
                         self.outermost = true;
-                        let mut frame = Frame::of(module);
+                        let mut frame = ExprFrame::of(module);
                         (policy, around) = self.only_policy(&mut frame, block);
                         around_slots = frame.slots;
                         self.outermost = false;
@@ -122,8 +122,8 @@ impl<'a> Checker<'a> {
         match title {
             _ if is_broken || lacks_base => {}
             None if loaded.playbook > 0 => self.not_a_playbook(),
-            None => self.found.push(Problem::NoPlaybook.of_file()),
-            Some(_) if stages.is_empty() => self.found.push(Problem::NoStages.of_file()),
+            None => self.found.push(PlaybookProblem::NoPlaybook.of_file()),
+            Some(_) if stages.is_empty() => self.found.push(PlaybookProblem::NoStages.of_file()),
             Some(_) => {}
         }
     }
@@ -140,8 +140,10 @@ impl<'a> Checker<'a> {
     /// Reports that a file is based on a module.
     fn not_a_playbook(&mut self) {
         let loaded = self.loaded;
-        let problem =
-            Problem::UnknownPlaybook { path: &loaded.modules[loaded.playbook].path, why: "it is a module" };
+        let problem = PlaybookProblem::UnknownPlaybook {
+            path: &loaded.modules[loaded.playbook].path,
+            why: "it is a module",
+        };
         let span = loaded.chain.iter().rev().find_map(|module| loaded.modules[*module].ast.bases().next());
         self.found.push(Diagnostic { span, ..problem.of_file() });
     }
@@ -153,7 +155,7 @@ impl<'a> Checker<'a> {
         ids.reserve(stages.len());
         let mut stage_names: Vec<&str> = Vec::with_capacity(stages.len());
         for (i, stage) in stages.iter().enumerate() {
-            self.references.add(stage.span, Meaning::Stage(i as u32));
+            self.references.add(stage.span, NameMeaning::Stage(i as u32));
             let name = self.text(stage.span);
             if ids.contains_key(name) {
                 self.duplicate("stage", stage.span);
@@ -170,7 +172,7 @@ impl<'a> Checker<'a> {
             for span in names.unwrap_or_default() {
                 match ids.get(self.text(*span)) {
                     Some(id) => {
-                        self.references.add(*span, Meaning::Stage(id.0));
+                        self.references.add(*span, NameMeaning::Stage(id.0));
                         if !stage.after.contains(id) {
                             stage.after.push(*id);
                         }
@@ -189,7 +191,7 @@ impl<'a> Checker<'a> {
     pub(super) fn unknown_stage(&mut self, span: Span, known: &[&str]) {
         let name = self.text(span);
         if !self.broken_names.contains(name) {
-            let problem = Problem::UnknownStage { name, known: &name_list(known.iter().copied()) };
+            let problem = PlaybookProblem::UnknownStage { name, known: &name_list(known.iter().copied()) };
             self.found.push(problem.at(span).suggest(name, self.compared(known).iter().copied()));
         }
     }
@@ -201,13 +203,18 @@ impl<'a> Checker<'a> {
         };
         if let Some((cycle, _)) = cycles(stages.len(), earlier).first() {
             let names: Vec<&str> = cycle.iter().rev().map(|stage| stages[*stage].name.as_str()).collect();
-            self.found.push(Problem::StageCycle(&names.join(" -> ")).at(stages[cycle[0]].span));
+            self.found.push(PlaybookProblem::StageCycle(&names.join(" -> ")).at(stages[cycle[0]].span));
         }
     }
 }
 
 /// Turns the `before` and `after` blocks of the playbook into separate stages.
-fn stages_around(mut stages: Vec<Stage>, hooks: &mut [Hook], around: Around, slots: u32) -> Vec<Stage> {
+fn stages_around(
+    mut stages: Vec<Stage>,
+    hooks: &mut [Hook],
+    around: SurroundingSteps,
+    slots: u32,
+) -> Vec<Stage> {
     let Some(span) = stages.first().map(|stage| stage.span) else { return stages };
     let stage =
         |name: &str, body: Block, after: Vec<StageId>| Stage { after, body, slots, ..Stage::new(name, span) };

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use crate::ast::{self, Arg, Expect, TestCluster};
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::playbook_test::{
-    Expectation, ExpectedMessage, Predicate, SHAPE, SelectedArgument, StepSelector, Test, TestAnswer,
+    Expectation, ExpectedCondition, ExpectedMessage, SHAPE, SelectedArgument, StepSelector, Test, TestAnswer,
     TestJoin, TestLeave, is_http_request,
 };
 use crate::program::{Expr, ExprKind, Func, Program, Stage, Task, TaskBody, TaskParam};
@@ -19,19 +19,19 @@ use crate::value::{Type, Value};
 use crate::vocabulary::options::{AFTER, EXIT, POOL, STATUS, VERSION};
 use crate::vocabulary::variant;
 
-use super::expr::Frame;
-use super::load::{Files, Loaded, playbook_path};
+use super::expr::ExprFrame;
+use super::load::{FilesToLoad, LoadedFiles, playbook_path};
 use super::step::{one_line, word};
-use super::{CheckedProgram, Checker, FileKind, Meaning, SemanticModel};
+use super::{CheckedProgram, Checker, FileKind, NameMeaning, SemanticModel};
 
 /// Words that look like the outcome of a step. After a verb, they are arguments.
 const NOT_OUTCOMES: [&str; 7] = ["run", "runs", "started", "done", "skip", "fail", "undo"];
 
 /// The playbooks that the tests of a file refer to, by path.
-pub(super) type Tested = HashMap<String, CheckedProgram>;
+pub(super) type TestedPlaybooks = HashMap<String, CheckedProgram>;
 
 /// The subject of a test.
-enum Subject {
+enum TestSubject {
     /// The playbook in the same file.
     File,
     /// The steps of the test itself.
@@ -41,14 +41,18 @@ enum Subject {
 }
 
 /// A test whose program is not complete yet.
-pub(super) struct Incomplete {
-    subject: Subject,
+pub(super) struct IncompleteTest {
+    subject: TestSubject,
     test: Test,
 }
 
 /// Checks the playbooks that the tests of the root refer to. If the root is an extension, each of them gets it.
-pub(super) fn tested_playbooks(loaded: &Loaded, loader: &dyn Loader, prelude: &[&str]) -> Tested {
-    let mut tested = Tested::new();
+pub(super) fn tested_playbooks(
+    loaded: &LoadedFiles,
+    loader: &dyn Loader,
+    prelude: &[&str],
+) -> TestedPlaybooks {
+    let mut tested = TestedPlaybooks::new();
     let root = &loaded.modules[0];
     let own = root.ast.is_extension().then(|| root.path.clone());
     let extensions: Vec<String> = own.into_iter().chain(loader.extensions().iter().cloned()).collect();
@@ -56,7 +60,7 @@ pub(super) fn tested_playbooks(loaded: &Loaded, loader: &dyn Loader, prelude: &[
         let ast::Item::Test(test) = item else { continue };
         let Some(span) = test.lines.playbook else { continue };
         let path = playbook_path(&root.path, loaded.sources.slice(span));
-        let files = Files { root: &path, prelude, implied: &[], extensions: &extensions };
+        let files = FilesToLoad { root: &path, prelude, implied: &[], extensions: &extensions };
         let check = || SemanticModel::new(files, loader, FileKind::TestedPlaybook).into();
         tested.entry(path.clone()).or_insert_with(check);
     }
@@ -74,7 +78,7 @@ impl<'a> Checker<'a> {
             let ast::Item::Test(test) = item else { continue };
             let name = self.plain(&test.name, "a test name").unwrap_or_default();
             if names.contains(&name) {
-                self.report(Problem::Duplicate { what: "test", name: &name }, test.name.span);
+                self.report(PlaybookProblem::Duplicate { what: "test", name: &name }, test.name.span);
             }
             names.push(name.clone());
             let test = self.test(test, name, is_playbook);
@@ -83,7 +87,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks a `test`, but does not give it its program yet. `is_playbook` says whether its file is a playbook.
-    fn test(&mut self, written: &'a ast::Test, name: String, is_playbook: bool) -> Option<Incomplete> {
+    fn test(&mut self, written: &'a ast::Test, name: String, is_playbook: bool) -> Option<IncompleteTest> {
         let lines = &written.lines;
         let span = written.name.span;
         for line in &lines.repeated {
@@ -94,7 +98,7 @@ impl<'a> Checker<'a> {
         // An `expect` with a syntax error was reported already.
         let is_expect = |line: &str| line.trim_start().starts_with("expect");
         if lines.expected.is_empty() && !self.text(written.block.span).lines().any(is_expect) {
-            self.report(Problem::NothingExpected, span);
+            self.report(PlaybookProblem::NothingExpected, span);
         }
 
         let (joins, leaves) = self.joins_and_leaves(&lines.nodes);
@@ -106,10 +110,10 @@ impl<'a> Checker<'a> {
             // A test without its own steps runs a whole playbook.
             is_playbook: written.block.stmts.is_empty(),
             sources: match subject {
-                Subject::Other(_) => {
+                TestSubject::Other(_) => {
                     self.tested.and_then(|tested| Some(Arc::new(tested.get(&path)?.sources.clone())))
                 }
-                Subject::File | Subject::Steps(_) => None,
+                TestSubject::File | TestSubject::Steps(_) => None,
             },
             path,
             shape: match &lines.cluster {
@@ -134,31 +138,31 @@ impl<'a> Checker<'a> {
             set: self.set(lines, &subject, span),
             expected: lines.expected.iter().filter_map(|(e, at)| self.expected(e, *at, &subject)).collect(),
         };
-        Some(Incomplete { subject, test })
+        Some(IncompleteTest { subject, test })
     }
 
     /// Checks the steps of a test. Returns what it tests, and the path of the file that contains this.
-    fn subject(&mut self, test: &'a ast::Test, is_playbook: bool) -> Option<(Subject, String)> {
+    fn subject(&mut self, test: &'a ast::Test, is_playbook: bool) -> Option<(TestSubject, String)> {
         let stage = self.stage(0, "test", test.name.span, &test.block);
         let root = &self.root().path;
         let has_steps = !test.block.stmts.is_empty();
         let subject = match test.lines.playbook {
-            Some(span) if has_steps => Err(Problem::TwoSubjects.at(span)),
+            Some(span) if has_steps => Err(PlaybookProblem::TwoSubjects.at(span)),
             Some(span) => {
                 let path = playbook_path(root, self.text(span));
                 let checked = self.tested?.get(&path)?;
                 let broken = || {
                     let first =
                         checked.diagnostics.iter().find(|found| found.severity == Severity::Error).cloned();
-                    let why = first.unwrap_or_else(|| Problem::NoPlaybook.of_file()).message;
-                    Problem::BrokenPlaybook { path: self.text(span), why: &why }.at(span)
+                    let why = first.unwrap_or_else(|| PlaybookProblem::NoPlaybook.of_file()).message;
+                    PlaybookProblem::BrokenPlaybook { path: self.text(span), why: &why }.at(span)
                 };
                 let other = checked.program.clone().ok_or_else(broken);
-                other.map(|other| (Subject::Other(Arc::new(other)), path))
+                other.map(|other| (TestSubject::Other(Arc::new(other)), path))
             }
-            None if has_steps => Ok((Subject::Steps(Box::new(stage)), root.clone())),
-            None if is_playbook => Ok((Subject::File, root.clone())),
-            None => Err(Problem::NothingToTest.at(test.name.span)),
+            None if has_steps => Ok((TestSubject::Steps(Box::new(stage)), root.clone())),
+            None if is_playbook => Ok((TestSubject::File, root.clone())),
+            None => Err(PlaybookProblem::NothingToTest.at(test.name.span)),
         };
         self.keep(subject)
     }
@@ -170,9 +174,9 @@ impl<'a> Checker<'a> {
             let Some(name) = self.plain(host, "a hostname") else { continue };
             let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
             if names.contains(&name) {
-                self.report(Problem::Duplicate { what: "host", name: &name }, host.span);
+                self.report(PlaybookProblem::Duplicate { what: "host", name: &name }, host.span);
             } else if name.is_empty() || !name.chars().all(fits) {
-                self.report(Problem::invalid(&name, "is not a valid hostname"), host.span);
+                self.report(PlaybookProblem::invalid(&name, "is not a valid hostname"), host.span);
             }
             names.push(name);
         }
@@ -185,7 +189,10 @@ impl<'a> Checker<'a> {
         let options = self.options("answer", &answer.options);
         let exit = match options.get(EXIT.name) {
             Some(Value::Number(n)) => u8::try_from(*n).unwrap_or_else(|_| {
-                self.report(Problem::OutOfRange("the exit code must be between 0 and 255"), answer.line.span);
+                self.report(
+                    PlaybookProblem::OutOfRange("the exit code must be between 0 and 255"),
+                    answer.line.span,
+                );
                 0
             }),
             _ => 0,
@@ -197,7 +204,7 @@ impl<'a> Checker<'a> {
             }
             Some(_) => {
                 let rule = "`status` must be between 100 and 599, and only applies to a URL";
-                self.report(Problem::OutOfRange(rule), answer.line.span);
+                self.report(PlaybookProblem::OutOfRange(rule), answer.line.span);
                 0
             }
         };
@@ -233,7 +240,7 @@ impl<'a> Checker<'a> {
         let mut options = HashMap::new();
         for (name, values) in written {
             let Some(option) = self.option(line, *name) else { continue };
-            let value = self.joined(&Frame::default(), values, &option.ty);
+            let value = self.joined(&ExprFrame::default(), values, &option.ty);
             match self.keep(value) {
                 None => {}
                 Some(Expr { kind: ExprKind::Literal(value), .. }) => {
@@ -242,18 +249,18 @@ impl<'a> Checker<'a> {
                         self.duplicate("argument", *name);
                     }
                 }
-                Some(value) => self.report(Problem::NotLiteral("an option in a test"), value.span),
+                Some(value) => self.report(PlaybookProblem::NotLiteral("an option in a test"), value.span),
             }
         }
         options
     }
 
     /// Checks the parameter values of a test, and that no required parameter is missing. Returns each name with its value as text.
-    fn set(&mut self, lines: &ast::TestLines, subject: &Subject, test: Span) -> Vec<(String, String)> {
+    fn set(&mut self, lines: &ast::TestLines, subject: &TestSubject, test: Span) -> Vec<(String, String)> {
         let values = &lines.set;
         let (is_in_this_file, params) = match subject {
-            Subject::File | Subject::Steps(_) => (true, self.params.clone()),
-            Subject::Other(program) => (false, program.params.clone()),
+            TestSubject::File | TestSubject::Steps(_) => (true, self.params.clone()),
+            TestSubject::Other(program) => (false, program.params.clone()),
         };
         let params = Vec::from_iter(params.into_iter().filter(|param| param.definition.is_none()));
         let names = || params.iter().map(|p| p.name.as_str());
@@ -267,7 +274,7 @@ impl<'a> Checker<'a> {
                 continue;
             };
             if is_in_this_file {
-                self.references.add(*name, Meaning::Param(params[index].id));
+                self.references.add(*name, NameMeaning::Param(params[index].id));
             }
             let text = params[index].name.as_str();
             if set.iter().any(|(known, _)| known == text) {
@@ -278,10 +285,10 @@ impl<'a> Checker<'a> {
             // they are not checked.
             let whole = ast::span_of(written);
             if !is_of_nodes(&params[index].ty) {
-                let value = self.joined(&Frame::default(), written, &params[index].ty);
+                let value = self.joined(&ExprFrame::default(), written, &params[index].ty);
                 let Some(value) = self.keep(value) else { continue };
                 if !is_constant(&value) {
-                    self.report(Problem::NotLiteral("a parameter value in a test"), whole);
+                    self.report(PlaybookProblem::NotLiteral("a parameter value in a test"), whole);
                 }
             }
 
@@ -290,13 +297,13 @@ impl<'a> Checker<'a> {
         }
 
         // A test with steps needs only the parameters that these steps use, and a values file can have the others.
-        if matches!(subject, Subject::File | Subject::Other(_)) && lines.values.is_none() {
+        if matches!(subject, TestSubject::File | TestSubject::Other(_)) && lines.values.is_none() {
             for param in &params {
                 let is_required = param.default.is_none() && !matches!(param.ty, Type::Optional(_));
                 if is_required && !values.iter().any(|(name, _)| self.text(*name) == param.name) {
                     let ty = &param.ty.describe();
                     let example = &param.ty.example();
-                    self.report(Problem::MissingTestParam { name: &param.name, ty, example }, test);
+                    self.report(PlaybookProblem::MissingTestParam { name: &param.name, ty, example }, test);
                 }
             }
         }
@@ -304,11 +311,11 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks an `expect` line of a test.
-    fn expected(&mut self, expect: &'a Expect, span: Span, subject: &Subject) -> Option<Expectation> {
+    fn expected(&mut self, expect: &'a Expect, span: Span, subject: &TestSubject) -> Option<Expectation> {
         let condition = match expect {
-            Expect::Plan(text) => Predicate::Plan(self.plain(text, "a plan")?, text.span),
-            Expect::Changes(number) => Predicate::Changes(self.number(*number)),
-            Expect::Failure(text) => Predicate::Failure(self.plain(text, "a failure message")?),
+            Expect::Plan(text) => ExpectedCondition::Plan(self.plain(text, "a plan")?, text.span),
+            Expect::Changes(number) => ExpectedCondition::Changes(self.number(*number)),
+            Expect::Failure(text) => ExpectedCondition::Failure(self.plain(text, "a failure message")?),
             Expect::RunOutcome(word, message) => {
                 let message = match message {
                     None => ExpectedMessage::Anything,
@@ -317,31 +324,31 @@ impl<'a> Checker<'a> {
                     }
                     Some(text) => ExpectedMessage::Text(self.plain(text, "an outcome message")?),
                 };
-                Predicate::RunOutcome(variant(self.text(*word))?, message)
+                ExpectedCondition::RunOutcome(variant(self.text(*word))?, message)
             }
-            Expect::Planned(steps) => Predicate::Planned(self.selector(steps, subject)?),
+            Expect::Planned(steps) => ExpectedCondition::Planned(self.selector(steps, subject)?),
             Expect::NoStep(steps, word) => {
                 let outcome = word.and_then(|word| variant(self.text(word)));
-                Predicate::NoStep(self.selector(steps, subject)?, outcome)
+                ExpectedCondition::NoStep(self.selector(steps, subject)?, outcome)
             }
             Expect::StepOutcome(steps, word) => {
-                Predicate::StepOutcome(self.selector(steps, subject)?, variant(self.text(*word))?)
+                ExpectedCondition::StepOutcome(self.selector(steps, subject)?, variant(self.text(*word))?)
             }
             Expect::Before(first, second) => {
                 let first = self.selector(first, subject);
-                Predicate::Before(first?, self.selector(second, subject)?)
+                ExpectedCondition::Before(first?, self.selector(second, subject)?)
             }
         };
         Some(Expectation { condition, span, text: one_line(self.text(span)) })
     }
 
     /// Checks the steps that an `expect` names, such as `drain on w1`: a verb, and then arguments as a plan shows them.
-    fn selector(&mut self, steps: &'a ast::StepSelector, subject: &Subject) -> Option<StepSelector> {
+    fn selector(&mut self, steps: &'a ast::StepSelector, subject: &TestSubject) -> Option<StepSelector> {
         let args = &steps.step.args;
         let words: Vec<&str> = args.iter().map_while(|arg| Some(self.text(word(arg)?))).collect();
         let (is_in_this_file, tasks) = match subject {
-            Subject::File | Subject::Steps(_) => (true, &self.tasks),
-            Subject::Other(program) => (false, &program.tasks),
+            TestSubject::File | TestSubject::Steps(_) => (true, &self.tasks),
+            TestSubject::Other(program) => (false, &program.tasks),
         };
 
         // The longest verb wins.
@@ -354,7 +361,7 @@ impl<'a> Checker<'a> {
             let words = words.join(" ");
             let names = tasks.iter().map(|task| task.name.as_str());
             let outcomes = ["done", "paused", "undone", "failed", "refused"];
-            let problem = Problem::UnknownVerb(&words).at(steps.step.span);
+            let problem = PlaybookProblem::UnknownVerb(&words).at(steps.step.span);
             self.found.push(
                 problem.suggest(&words, names.chain(outcomes)).hint(
                     "valid outcomes are `done`, `paused`, `undone` (rolled back), `failed` or `refused`",
@@ -366,7 +373,7 @@ impl<'a> Checker<'a> {
         let task = tasks[id].clone();
         if is_in_this_file {
             let verb = args[0].span().to(args[verb_words - 1].span());
-            self.references.add(verb, Meaning::Verb(id as u32));
+            self.references.add(verb, NameMeaning::Verb(id as u32));
         }
 
         let (args, mistake) = self.selected(&task, &args[verb_words..])?;
@@ -414,7 +421,7 @@ impl<'a> Checker<'a> {
                     Some(_) | None => {
                         let expected = "`on NODE`, `ran`, `skipped`, `failed`, `undone` or `before`";
                         let found = format!("`{}`", self.text(values[0].span));
-                        self.report(Problem::expected(expected, found), arg.span());
+                        self.report(PlaybookProblem::expected(expected, found), arg.span());
                         return None;
                     }
                 },
@@ -465,7 +472,7 @@ impl<'a> Checker<'a> {
         let references_before = self.references.all.len();
         let errors_before = self.found.len();
         let used_params = self.used_params.clone();
-        let value = self.joined(&Frame::default(), values, &param.ty);
+        let value = self.joined(&ExprFrame::default(), values, &param.ty);
         self.references.all.truncate(references_before);
         self.found.truncate(errors_before);
         self.used_params = used_params;
@@ -493,7 +500,10 @@ impl<'a> Checker<'a> {
         match quantity(text) {
             Ok(Value::Number(n)) if n >= 0 => n as u64,
             _ => {
-                self.report(Problem::invalid(text, "is not a count; expected a number such as `3`"), span);
+                self.report(
+                    PlaybookProblem::invalid(text, "is not a count; expected a number such as `3`"),
+                    span,
+                );
                 0
             }
         }
@@ -511,21 +521,21 @@ fn time(options: &HashMap<&str, Value>) -> u64 {
 /// Adds the program to each test: the playbook of the file, the test's own steps with the same tasks, or
 /// another playbook.
 pub(super) fn complete(
-    tests: Vec<Incomplete>,
+    tests: Vec<IncompleteTest>,
     file: Option<&Program>,
     checker: &Checker<'_>,
     tasks: &[Task],
 ) -> Vec<Test> {
     // Clone the program only if a test needs it, because it can be large.
-    let is_tested = tests.iter().any(|test| matches!(test.subject, Subject::File));
+    let is_tested = tests.iter().any(|test| matches!(test.subject, TestSubject::File));
     let file = if is_tested { file.cloned().map(Arc::new) } else { None };
 
     let mut completed = Vec::with_capacity(tests.len());
-    for Incomplete { subject, test } in tests {
+    for IncompleteTest { subject, test } in tests {
         let program = match subject {
-            Subject::File => file.clone(),
-            Subject::Steps(stage) => Some(Arc::new(program_of_steps(checker, tasks, &test.name, *stage))),
-            Subject::Other(program) => Some(program),
+            TestSubject::File => file.clone(),
+            TestSubject::Steps(stage) => Some(Arc::new(program_of_steps(checker, tasks, &test.name, *stage))),
+            TestSubject::Other(program) => Some(program),
         };
         if let Some(program) = program {
             completed.push(Test { program, ..test });
@@ -553,19 +563,19 @@ pub(super) fn absent_verbs(test: &Test) -> Vec<Diagnostic> {
     let called: HashSet<&str> = test.program.called().map(|task| task.name.as_str()).collect();
     let absent = |expected: &Expectation| {
         let (first, second) = match &expected.condition {
-            Predicate::Planned(steps)
-            | Predicate::StepOutcome(steps, _)
-            | Predicate::NoStep(steps, Some(_)) => (steps, None),
-            Predicate::Before(first, second) => (first, Some(second)),
-            Predicate::NoStep(_, None)
-            | Predicate::Plan(..)
-            | Predicate::Changes(_)
-            | Predicate::Failure(_)
-            | Predicate::RunOutcome(..) => return None,
+            ExpectedCondition::Planned(steps)
+            | ExpectedCondition::StepOutcome(steps, _)
+            | ExpectedCondition::NoStep(steps, Some(_)) => (steps, None),
+            ExpectedCondition::Before(first, second) => (first, Some(second)),
+            ExpectedCondition::NoStep(_, None)
+            | ExpectedCondition::Plan(..)
+            | ExpectedCondition::Changes(_)
+            | ExpectedCondition::Failure(_)
+            | ExpectedCondition::RunOutcome(..) => return None,
         };
         let mut verbs = std::iter::once(first).chain(second).map(|steps| &steps.verb);
         let verb = verbs.find(|verb| !called.contains(verb.as_str()))?;
-        Some(Problem::AbsentVerb(verb).at(expected.span))
+        Some(PlaybookProblem::AbsentVerb(verb).at(expected.span))
     };
     test.expected.iter().filter_map(absent).collect()
 }

@@ -3,27 +3,31 @@
 use super::settings::setting_of_slot;
 use crate::ast::{self, PolicyKind};
 use crate::law::Law;
-use crate::maintenance_window::{Window, WindowError};
-use crate::messages::Problem;
+use crate::maintenance_window::{MaintenanceWindow, WindowError};
+use crate::messages::PlaybookProblem;
 use crate::program::{Block, Expr, ExprKind, ParamRole, Policy, Retry, Timeout, WindowPolicy};
 use crate::quantity::quantity;
 use crate::span::Span;
 use crate::value::{Type, Value};
 use crate::vocabulary::LAWS;
 
-use super::block::Around;
-use super::expr::Frame;
-use super::{Checker, Meaning};
+use super::block::SurroundingSteps;
+use super::expr::ExprFrame;
+use super::{Checker, NameMeaning};
 
 /// The default delays of `retry` without `backoff`, in milliseconds.
 const BACKOFF: (u64, u64) = (1000, 30_000);
 
 impl<'a> Checker<'a> {
     /// Checks the policy lines of one scope or step. Returns the policy, and the steps of `before` and `after`.
-    pub(super) fn policies(&mut self, frame: &mut Frame<'a>, lines: &[&'a ast::Policy]) -> (Policy, Around) {
+    pub(super) fn policies(
+        &mut self,
+        frame: &mut ExprFrame<'a>,
+        lines: &[&'a ast::Policy],
+    ) -> (Policy, SurroundingSteps) {
         let mut policy = Policy::default();
-        let mut around = Around::default();
-        let mut temporary = Around::default();
+        let mut around = SurroundingSteps::default();
+        let mut temporary = SurroundingSteps::default();
         let own_result = frame.own_result.take();
 
         for line in lines {
@@ -44,7 +48,7 @@ impl<'a> Checker<'a> {
                     false
                 }
                 PolicyKind::Handler(_) => {
-                    self.report(Problem::MisplacedHandler, line.span);
+                    self.report(PlaybookProblem::MisplacedHandler, line.span);
                     false
                 }
 
@@ -59,7 +63,7 @@ impl<'a> Checker<'a> {
                 }
                 PolicyKind::Window(text) => {
                     if frame.in_lane {
-                        self.report(Problem::WindowInLane, line.span);
+                        self.report(PlaybookProblem::WindowInLane, line.span);
                     }
                     let window = self.window(frame, text);
                     std::mem::replace(&mut policy.window, window).is_some()
@@ -89,7 +93,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the question of an `approve`. A name can have no value, and then kup does not ask.
-    fn approval_question(&mut self, frame: &Frame<'a>, question: &ast::Expr) -> Option<Expr> {
+    fn approval_question(&mut self, frame: &ExprFrame<'a>, question: &ast::Expr) -> Option<Expr> {
         let is_name = matches!(question.kind, ast::ExprKind::Word);
         let ty = if is_name { Type::Optional(Box::new(Type::Text)) } else { Type::Text };
         let question = self.expr(frame, question, Some(&ty));
@@ -100,26 +104,26 @@ impl<'a> Checker<'a> {
 
     fn add_hosts(&mut self, policy: &mut Policy, hosts: &[ast::Expr], line: Span) {
         if !self.outermost {
-            self.report(Problem::MisplacedHosts, line);
+            self.report(PlaybookProblem::MisplacedHosts, line);
         }
         for host in hosts {
             let Some(name) = self.plain(host, "a host") else { continue };
             match is_host(&name) {
                 true => policy.hosts.push(name),
-                false => self.report(Problem::InvalidHost(&name), host.span),
+                false => self.report(PlaybookProblem::InvalidHost(&name), host.span),
             }
         }
     }
 
     /// Returns the name of the law after an `allow`. Reports an unknown one.
     fn law_name(&mut self, law: Span) -> &'a str {
-        let name = match self.name(law, Meaning::Law) {
+        let name = match self.name(law, NameMeaning::Law) {
             // Plans and journals keep the name of the law.
             "no-undo" => Law::UndoOrSaySo.name(),
             name => name,
         };
         if !LAWS.contains(&name) {
-            let problem = Problem::UnknownLaw(name).at(law);
+            let problem = PlaybookProblem::UnknownLaw(name).at(law);
             self.found.push(problem.suggest(name, LAWS.iter().copied()));
         }
         name
@@ -128,11 +132,11 @@ impl<'a> Checker<'a> {
     /// Reports a line that occurs a second time. Its name is its first word.
     pub(super) fn duplicate_line(&mut self, what: &'static str, line: Span) {
         let name = self.text(line).split_whitespace().next().unwrap_or_default();
-        self.report(Problem::Duplicate { what, name }, line);
+        self.report(PlaybookProblem::Duplicate { what, name }, line);
     }
 
     /// Checks a maintenance window: a string literal, a parameter of the playbook, or `none`.
-    fn window(&mut self, frame: &Frame<'a>, text: &ast::Expr) -> Option<WindowPolicy> {
+    fn window(&mut self, frame: &ExprFrame<'a>, text: &ast::Expr) -> Option<WindowPolicy> {
         self.has_own_window |= !frame.sees_playbook && self.text(text.span) != "none";
         if matches!(text.kind, ast::ExprKind::Word) {
             let named = self.expr(frame, text, Some(&Type::Optional(Box::new(Type::Text))));
@@ -146,25 +150,25 @@ impl<'a> Checker<'a> {
             }
         }
         let window = self.plain(text, "a window that is not a parameter of the playbook")?;
-        let Err(WindowError { at, why, hint, replacement }) = Window::parse(&window) else {
+        let Err(WindowError { at, why, hint, replacement }) = MaintenanceWindow::parse(&window) else {
             return Some(WindowPolicy::Text(window));
         };
         // The offsets in the string match the source only if the source has no escapes.
         let is_exact = self.text(text.span).get(1..=window.len()) == Some(window.as_str());
         let part = if is_exact { text.span.range(at.start + 1..at.end + 1) } else { text.span };
-        let problem = Problem::InvalidWindow { why: &why, hint: &hint }.at(part);
+        let problem = PlaybookProblem::InvalidWindow { why: &why, hint: &hint }.at(part);
         self.found.push(problem.replace(replacement.as_deref().filter(|_| is_exact)));
         None
     }
 
     fn undo(
         &mut self,
-        frame: &mut Frame<'a>,
+        frame: &mut ExprFrame<'a>,
         block: &'a ast::Block,
         own_result: Option<(&'a str, Type, u32)>,
     ) -> Block {
         if block.stmts.is_empty() {
-            self.report(Problem::EmptyUndo, block.span);
+            self.report(PlaybookProblem::EmptyUndo, block.span);
         }
         self.no_interruption(block);
         self.only_planned_steps(block);
@@ -184,8 +188,8 @@ impl<'a> Checker<'a> {
     pub(super) fn no_interruption(&mut self, block: &'a ast::Block) {
         for stmt in &block.stmts {
             match stmt.policy().map(|policy| &policy.kind) {
-                Some(PolicyKind::Approve(_)) => self.report(Problem::ApproveNotAllowed, stmt.span()),
-                Some(PolicyKind::Window(_)) => self.report(Problem::WindowNotAllowed, stmt.span()),
+                Some(PolicyKind::Approve(_)) => self.report(PlaybookProblem::ApproveNotAllowed, stmt.span()),
+                Some(PolicyKind::Window(_)) => self.report(PlaybookProblem::WindowNotAllowed, stmt.span()),
                 _ => {}
             }
             let step_block = stmt.step().and_then(|step| step.block.as_ref());
@@ -196,21 +200,24 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks a timeout: a duration, or the name of a parameter or a setting.
-    fn timeout(&mut self, frame: &Frame<'a>, span: Span) -> Timeout {
+    fn timeout(&mut self, frame: &ExprFrame<'a>, span: Span) -> Timeout {
         let name = self.text(span);
         let is_duration = |id: &u32| *self.params[*id as usize].ty.bare() == Type::Duration;
         let is_setting = |slot| setting_of_slot(&self.tasks, frame, slot).is_some();
         let is_hidden = frame.locals.get(name).is_some_and(|(_, slot)| !is_setting(*slot));
         match self.param_id(frame, name).filter(is_duration).filter(|_| !is_hidden) {
             Some(id) => {
-                self.references.add(span, Meaning::Param(id));
+                self.references.add(span, NameMeaning::Param(id));
                 self.note_use(id, span);
                 self.params[id as usize].role.get_or_insert(ParamRole::Timeout);
                 Timeout::Param(id)
             }
             None if name.starts_with(char::is_alphabetic) => {
                 self.report(
-                    Problem::invalid(name, "must be a duration such as `30m`, or a duration parameter"),
+                    PlaybookProblem::invalid(
+                        name,
+                        "must be a duration such as `30m`, or a duration parameter",
+                    ),
                     span,
                 );
                 Timeout::Fixed(1)
@@ -223,11 +230,13 @@ impl<'a> Checker<'a> {
     fn duration(&mut self, span: Span) -> u64 {
         let text = self.text(span);
         let problem = match quantity(text) {
-            Ok(Value::Duration(0)) => Problem::OutOfRange("the duration must be greater than 0"),
+            Ok(Value::Duration(0)) => PlaybookProblem::OutOfRange("the duration must be greater than 0"),
             Ok(Value::Duration(ms)) => return ms,
-            Ok(Value::Number(n)) => Problem::invalid(text, format!("has no unit; write `{n}s` or `{n}m`")),
-            Ok(_) => Problem::invalid(text, "is not a duration"),
-            Err(why) => Problem::invalid(text, why),
+            Ok(Value::Number(n)) => {
+                PlaybookProblem::invalid(text, format!("has no unit; write `{n}s` or `{n}m`"))
+            }
+            Ok(_) => PlaybookProblem::invalid(text, "is not a duration"),
+            Err(why) => PlaybookProblem::invalid(text, why),
         };
         self.report(problem, span);
         1
@@ -237,8 +246,10 @@ impl<'a> Checker<'a> {
         let text = self.text(times);
         let count = match quantity(text) {
             Ok(Value::Number(n)) if n <= 1000 => Ok(n as u32),
-            Ok(Value::Number(_)) => Err(Problem::OutOfRange("a step can be retried at most 1000 times")),
-            _ => Err(Problem::invalid(text, "is not a count; write `retry 3`")),
+            Ok(Value::Number(_)) => {
+                Err(PlaybookProblem::OutOfRange("a step can be retried at most 1000 times"))
+            }
+            _ => Err(PlaybookProblem::invalid(text, "is not a count; write `retry 3`")),
         };
         let times = self.keep(count.map_err(|problem| problem.at(times))).unwrap_or(0);
         let (min, max) = backoff.map_or(BACKOFF, |(first, last)| {
@@ -247,7 +258,7 @@ impl<'a> Checker<'a> {
         });
         if let Some((first, last)) = backoff.filter(|_| min > max) {
             self.report(
-                Problem::OutOfRange("the initial delay is longer than the maximum delay"),
+                PlaybookProblem::OutOfRange("the initial delay is longer than the maximum delay"),
                 first.to(last),
             );
         }

@@ -4,7 +4,8 @@
 use super::Checker;
 use super::whole_run::changes_cluster;
 use crate::program::{
-    Claim, Effect, FIRST_WORKERS, Kind, Program, RUN_SETTINGS, Step, Stmt, TURN_OFF, Task, TaskBody, TaskId,
+    Claim, Effect, FIRST_WORKERS, Program, RUN_SETTINGS, Step, Stmt, TURN_OFF, Task, TaskBody, TaskId,
+    VerbKind,
 };
 
 impl Checker<'_> {
@@ -13,7 +14,7 @@ impl Checker<'_> {
         let is_drain = |claim: &Claim| claim.fact == "drained";
         let drains = program.called().any(|task| task.header.ensures.iter().any(is_drain));
         if (drains || waits_for_provider(program))
-            && let Some(step) = self.shipped_step(program, Kind::Recovery)
+            && let Some(step) = self.shipped_step(program, VerbKind::Recovery)
         {
             let drains_canaries = drains && has_canaries(program);
             let applies = |name: &str| match name {
@@ -32,7 +33,7 @@ impl Checker<'_> {
 
         let is_cordon = |claim: &Claim| is_drain(claim) || claim.fact == "cordoned";
         if program.called().any(|task| task.header.ends.iter().any(is_cordon)) {
-            program.node_test = self.shipped_step(program, Kind::NodeTest);
+            program.node_test = self.shipped_step(program, VerbKind::NodeTest);
         }
     }
 
@@ -48,7 +49,7 @@ impl Checker<'_> {
     }
 
     /// Returns a call of the verb of the standard library that has a kind, with its default arguments.
-    fn shipped_step(&self, program: &Program, kind: Kind) -> Option<Step> {
+    fn shipped_step(&self, program: &Program, kind: VerbKind) -> Option<Step> {
         let is_shipped = |task: &Task| self.loaded.is_shipped(task.span.file.0 as usize);
         let mut tasks = (0..).zip(&program.tasks);
         let (id, task) = tasks.find(|(_, task)| task.header.kind == kind && is_shipped(task))?;

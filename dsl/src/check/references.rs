@@ -19,12 +19,12 @@ pub(crate) struct References {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Reference {
     pub(crate) span: Span,
-    pub(crate) meaning: Meaning,
+    pub(crate) meaning: NameMeaning,
 }
 
 /// The meaning of a name. The numbers are indexes into the lists of a [`SemanticModel`](super::SemanticModel).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Meaning {
+pub(crate) enum NameMeaning {
     /// A task.
     Verb(u32),
     /// A named argument: the task and the parameter.
@@ -70,7 +70,7 @@ pub(crate) struct LocalVariable {
 
 impl References {
     /// Records the meaning of a name.
-    pub(crate) fn add(&mut self, span: Span, meaning: Meaning) {
+    pub(crate) fn add(&mut self, span: Span, meaning: NameMeaning) {
         if self.is_active {
             self.all.push(Reference { span, meaning });
         }
@@ -79,7 +79,7 @@ impl References {
     /// Records that a name refers to the variable in a slot.
     pub(crate) fn add_local(&mut self, span: Span, slot: u32) {
         if let Some(Some(local)) = self.slots.get(slot as usize).copied() {
-            self.add(span, Meaning::Local(local));
+            self.add(span, NameMeaning::Local(local));
         }
     }
 
@@ -89,7 +89,7 @@ impl References {
             return;
         }
         self.assign(slot, Some(self.locals.len() as u32));
-        self.add(span, Meaning::Local(self.locals.len() as u32));
+        self.add(span, NameMeaning::Local(self.locals.len() as u32));
         self.locals.push(LocalVariable { name: name.to_string(), ty: ty.clone(), span, within });
     }
 

@@ -1,13 +1,13 @@
 //! The result of checking a file and the modules that it uses: the program, the diagnostics, and the meaning of
 //! each name for the editor features.
 
-use super::load::{Files, Module, load, shipped_verbs};
+use super::load::{FilesToLoad, Module, load, shipped_verbs};
 use super::playbook_test::{absent_verbs, complete, tested_playbooks};
-use super::references::{LocalVariable, Meaning, Reference};
-use super::{Checker, Verbs};
+use super::references::{LocalVariable, NameMeaning, Reference};
+use super::{Checker, VerbsInScope};
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::{NO_PLAYBOOK, Problem};
+use crate::messages::{NO_PLAYBOOK, PlaybookProblem};
 use crate::playbook_test::Test;
 use crate::program::{Param, Program, Task};
 use crate::source::{Loader, Sources};
@@ -49,7 +49,7 @@ pub(crate) struct SemanticModel {
     /// The syntax tree of each task. Only [`SemanticModel::for_editor`] keeps them.
     pub(crate) declarations: Vec<ast::Task>,
     /// The verbs that are in scope in each file, by name.
-    pub(crate) scopes: Vec<Verbs>,
+    pub(crate) scopes: Vec<VerbsInScope>,
     /// The parameters and settings, by their IDs.
     pub(crate) params: Vec<Param>,
     /// The names of the stages in source order.
@@ -78,18 +78,18 @@ impl SemanticModel {
     /// Loads and checks a file. The modules in `prelude` are always in scope.
     pub(crate) fn of(root: &str, loader: &dyn Loader, prelude: &[&str], kind: FileKind) -> SemanticModel {
         let extensions = if kind == FileKind::Module { &[] } else { loader.extensions() };
-        SemanticModel::new(Files { root, prelude, implied: &[], extensions }, loader, kind)
+        SemanticModel::new(FilesToLoad { root, prelude, implied: &[], extensions }, loader, kind)
     }
 
     /// Loads and checks a file, as [`Self::of`] does. If steps need shipped modules that no `use` names, it starts again with
     /// these modules in `implied`.
-    pub(super) fn new(files: Files<'_>, loader: &dyn Loader, kind: FileKind) -> Self {
-        let Files { prelude, implied, .. } = files;
+    pub(super) fn new(files: FilesToLoad<'_>, loader: &dyn Loader, kind: FileKind) -> Self {
+        let FilesToLoad { prelude, implied, .. } = files;
         let may_be_module = matches!(kind, FileKind::Any | FileKind::InEditor);
         let mut loaded = load(files, loader, may_be_module);
         let is_module = kind == FileKind::Module;
         if !is_module && loaded.modules[0].ast.items.is_empty() && loaded.found.is_empty() {
-            loaded.found.push(Problem::Empty.of_file());
+            loaded.found.push(PlaybookProblem::Empty.of_file());
         }
 
         let mut model = SemanticModel::default();
@@ -117,7 +117,7 @@ impl SemanticModel {
 
             if checker.missing_modules.iter().any(|module| !implied.contains(module)) {
                 let implied: Vec<&str> = implied.iter().copied().chain(checker.missing_modules).collect();
-                return SemanticModel::new(Files { implied: &implied, ..files }, loader, kind);
+                return SemanticModel::new(FilesToLoad { implied: &implied, ..files }, loader, kind);
             }
             model.fill(checker);
         }
@@ -146,11 +146,11 @@ impl SemanticModel {
     fn fill(&mut self, mut checker: Checker<'_>) {
         // Record which module each `use` and each `playbook PATH` names.
         for (used, span) in checker.loaded.modules.iter().flat_map(Module::used) {
-            checker.references.add(span, Meaning::Module(used as u32));
+            checker.references.add(span, NameMeaning::Module(used as u32));
         }
         for module in &checker.loaded.modules {
             if let Some((base, span)) = module.base.zip(module.ast.bases().next()) {
-                checker.references.add(span, Meaning::Module(base as u32));
+                checker.references.add(span, NameMeaning::Module(base as u32));
             }
         }
 

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use rustc_hash::FxHashMap;
 
-use super::expr::{Frame, none};
-use super::{Checker, Meaning, cycles, task};
+use super::expr::{ExprFrame, none};
+use super::{Checker, NameMeaning, cycles, task};
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::{Problem, name_list};
+use crate::messages::{PlaybookProblem, name_list};
 use crate::program::{
     Block, Definition, Expr, ExprKind, Param, ParamRole, Policy, Program, Step, Stmt, Task, TaskBody,
     Timeout, WindowPolicy,
@@ -22,12 +22,12 @@ use crate::vocabulary::is_taken;
 pub(super) type ParamIds<'a> = FxHashMap<&'a str, u32>;
 
 /// The IDs of some parameters and settings.
-pub(super) type Ids = BTreeSet<u32>;
+pub(super) type ParamIdSet = BTreeSet<u32>;
 
 /// The author of a file. A name in an earlier kind of file hides the same name in a later one, so that a new setting of kup
 /// breaks no file of a user.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Author {
+pub(super) enum FileAuthor {
     User,
     /// A playbook or an extension that kup ships.
     Shipped,
@@ -36,13 +36,13 @@ pub(super) enum Author {
 }
 
 impl<'a> Checker<'a> {
-    pub(super) fn author(&self, module: usize) -> Author {
+    pub(super) fn author(&self, module: usize) -> FileAuthor {
         if !self.loaded.modules[module].path.starts_with("std/") {
-            Author::User
+            FileAuthor::User
         } else if self.loaded.is_shipped(module) {
-            Author::Library
+            FileAuthor::Library
         } else {
-            Author::Shipped
+            FileAuthor::Shipped
         }
     }
 
@@ -94,15 +94,15 @@ impl<'a> Checker<'a> {
             && let Some(id) = self.param_scopes[module].get(name).copied()
             && self.params[id as usize].ty == ty
         {
-            return self.references.add(param.name, Meaning::Param(id));
+            return self.references.add(param.name, NameMeaning::Param(id));
         }
         if is_taken(name) && name != "none" {
-            return self.report(Problem::ReservedName(name), param.name);
+            return self.report(PlaybookProblem::ReservedName(name), param.name);
         }
 
         let default = match &param.default {
             Some(default) => {
-                let expr = self.default_value(&Frame::of_extension(module), default, &ty);
+                let expr = self.default_value(&ExprFrame::of_extension(module), default, &ty);
                 self.keep(expr).inspect(|default| self.refuse_reading(default, "the default of a parameter"))
             }
             None if matches!(ty, Type::Optional(_)) => Some(none(&ty, param.span)),
@@ -124,7 +124,7 @@ impl<'a> Checker<'a> {
     /// Adds a name without a value to the scope of its module. `item` is its whole declaration.
     pub(super) fn add_param(&mut self, module: usize, name: Span, item: Span, ty: Type) -> &mut Param {
         let id = self.params.len() as u32;
-        let text = self.name(name, Meaning::Param(id));
+        let text = self.name(name, NameMeaning::Param(id));
         self.param_scopes[module].insert(text, id);
 
         let param = Param {
@@ -138,7 +138,7 @@ impl<'a> Checker<'a> {
             definition: None,
             set_at: None,
             is_setting: module != self.loaded.playbook,
-            is_shipped: self.author(module) != Author::User,
+            is_shipped: self.author(module) != FileAuthor::User,
         };
         self.params.push_mut(param)
     }
@@ -149,7 +149,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the parameter or setting that a name means in a frame.
-    pub(super) fn param_id(&self, frame: &Frame<'a>, name: &str) -> Option<u32> {
+    pub(super) fn param_id(&self, frame: &ExprFrame<'a>, name: &str) -> Option<u32> {
         let own = self.param_scopes[frame.module].get(name).copied();
         if frame.module == self.loaded.playbook || !(frame.sees_playbook || frame.module == 0) {
             return own;
@@ -157,7 +157,7 @@ impl<'a> Checker<'a> {
 
         let of_playbook = self.param_scopes[self.loaded.playbook].get(name).copied();
         let (Some(own), Some(of_playbook)) = (own, of_playbook) else { return own.or(of_playbook) };
-        let is_hidden = self.author(frame.module) == Author::User
+        let is_hidden = self.author(frame.module) == FileAuthor::User
             && self.hides(&self.params[of_playbook as usize], &self.params[own as usize]);
         Some(if is_hidden { of_playbook } else { own })
     }
@@ -180,7 +180,7 @@ impl<'a> Checker<'a> {
     /// Checks one `NAME=VALUE` of a `set`.
     pub(super) fn assignment(
         &mut self,
-        frame: &Frame<'a>,
+        frame: &ExprFrame<'a>,
         (name, values): &ast::Named,
     ) -> Option<(u32, Expr)> {
         let text = self.text(*name);
@@ -188,13 +188,13 @@ impl<'a> Checker<'a> {
             if !self.broken_names.contains(text) {
                 let known: Vec<&str> = self.settable().map(|param| param.name.as_str()).collect();
                 let problem =
-                    Problem::UnknownSetting { name: text, known: &name_list(known.iter().copied()) };
+                    PlaybookProblem::UnknownSetting { name: text, known: &name_list(known.iter().copied()) };
                 let problem = problem.at(*name).suggest(text, known);
                 self.found.push(problem);
             }
             return None;
         };
-        self.references.add(*name, Meaning::Param(id));
+        self.references.add(*name, NameMeaning::Param(id));
         let ty = self.params[id as usize].ty.clone();
         let value = match values.as_slice() {
             [value] => self.default_value(frame, value, &ty),
@@ -212,7 +212,7 @@ impl<'a> Checker<'a> {
         for (module, item) in loaded.items() {
             let ast::Item::Set(assignments) = item else { continue };
             for assignment @ (name, _) in assignments {
-                let Some((id, value)) = self.assignment(&Frame::of_extension(module), assignment) else {
+                let Some((id, value)) = self.assignment(&ExprFrame::of_extension(module), assignment) else {
                     continue;
                 };
                 if assigned.iter().any(|(other, span)| *other == id && span.file == name.file) {
@@ -237,7 +237,7 @@ impl<'a> Checker<'a> {
         };
         for (cycle, span) in cycles(self.params.len(), reads) {
             let names: Vec<&str> = cycle.iter().map(|id| self.params[*id].name.as_str()).collect();
-            self.found.push(Problem::CircularValue(&names.join(" -> ")).at(span));
+            self.found.push(PlaybookProblem::CircularValue(&names.join(" -> ")).at(span));
         }
     }
 
@@ -247,14 +247,17 @@ impl<'a> Checker<'a> {
     pub(super) fn add_params(&self, program: &mut Program) -> Vec<Diagnostic> {
         let is_shipped = |param: &Param| self.loaded.is_shipped(file_of(param));
         let is_of_playbook = |param: &Param| file_of(param) == self.loaded.playbook;
-        let mut read =
-            if self.params.iter().any(is_shipped) { self.read_by(program, Ids::new()) } else { Ids::new() };
+        let mut read = if self.params.iter().any(is_shipped) {
+            self.read_by(program, ParamIdSet::new())
+        } else {
+            ParamIdSet::new()
+        };
         program.implies_first_workers = self.canary_setting(program).is_some_and(|id| read.insert(id));
 
         let mut found = Vec::new();
         for param in &self.params {
             let is_needed = param.definition.is_none() && (!is_shipped(param) || read.contains(&param.id));
-            let may_be_hidden = is_needed && self.author(file_of(param)) != Author::User;
+            let may_be_hidden = is_needed && self.author(file_of(param)) != FileAuthor::User;
             let hider =
                 if may_be_hidden { self.settable().find(|other| self.hides(other, param)) } else { None };
             if is_needed && hider.is_none() {
@@ -264,10 +267,10 @@ impl<'a> Checker<'a> {
 
             program.fixed.push(param.clone());
             if let Some(hider) = hider
-                && self.author(file_of(hider)) == Author::User
+                && self.author(file_of(hider)) == FileAuthor::User
             {
                 let file = self.loaded.sources.path(param.span.file).trim_end_matches(".kup");
-                found.push(Problem::HiddenSetting { name: &param.name, file }.at(hider.span));
+                found.push(PlaybookProblem::HiddenSetting { name: &param.name, file }.at(hider.span));
             }
         }
 
@@ -280,8 +283,8 @@ impl<'a> Checker<'a> {
 
     /// Returns the parameters and settings that the steps of a program can read, also through a default. `read` has
     /// further ones to start from.
-    pub(super) fn read_by(&self, program: &Program, mut read: Ids) -> Ids {
-        let mut reader = Reader::new(&program.tasks);
+    pub(super) fn read_by(&self, program: &Program, mut read: ParamIdSet) -> ParamIdSet {
+        let mut reader = ParamReadFinder::new(&program.tasks);
         reader.policy(&program.policy, &mut read);
         for stage in &program.stages {
             reader.scope(&stage.policy, &stage.body, &mut read);
@@ -307,7 +310,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Adds the parameters and settings that the defaults of these read.
-    pub(super) fn with_defaults(&self, mut read: Ids) -> Ids {
+    pub(super) fn with_defaults(&self, mut read: ParamIdSet) -> ParamIdSet {
         let mut next: Vec<u32> = read.iter().copied().collect();
         while let Some(id) = next.pop() {
             let others = self.params[id as usize].default.iter().flat_map(Expr::params);
@@ -326,7 +329,7 @@ impl<'a> Checker<'a> {
                 let is_theirs = self.loaded.is_shipped(file_of(param));
                 let (yours, theirs) = if is_theirs { (other, param) } else { (param, other) };
                 let file = self.loaded.sources.path(theirs.span.file);
-                found.push(Problem::TwoDeclarations { name: &param.name, file }.at(yours.span));
+                found.push(PlaybookProblem::TwoDeclarations { name: &param.name, file }.at(yours.span));
             }
         }
         found
@@ -338,28 +341,28 @@ pub(super) fn file_of(param: &Param) -> usize {
     param.span.file.0 as usize
 }
 
-fn add_reads<'e>(exprs: impl IntoIterator<Item = &'e Expr>, read: &mut Ids) {
+fn add_reads<'e>(exprs: impl IntoIterator<Item = &'e Expr>, read: &mut ParamIdSet) {
     read.extend(exprs.into_iter().flat_map(Expr::params).map(|(id, _)| id));
 }
 
 /// Finds the parameters and settings that steps read, also inside the tasks that they call.
-pub(super) struct Reader<'p> {
+pub(super) struct ParamReadFinder<'p> {
     tasks: &'p [Task],
     /// The values that the body of each task reads from its caller.
-    of_tasks: FxHashMap<u32, Ids>,
+    of_tasks: FxHashMap<u32, ParamIdSet>,
 }
 
-impl<'p> Reader<'p> {
-    pub(super) fn new(tasks: &'p [Task]) -> Reader<'p> {
-        Reader { tasks, of_tasks: FxHashMap::default() }
+impl<'p> ParamReadFinder<'p> {
+    pub(super) fn new(tasks: &'p [Task]) -> ParamReadFinder<'p> {
+        ParamReadFinder { tasks, of_tasks: FxHashMap::default() }
     }
 
-    pub(super) fn scope(&mut self, policy: &Policy, body: &Block, read: &mut Ids) {
+    pub(super) fn scope(&mut self, policy: &Policy, body: &Block, read: &mut ParamIdSet) {
         self.policy(policy, read);
         self.block(body, read);
     }
 
-    fn policy(&mut self, policy: &Policy, read: &mut Ids) {
+    fn policy(&mut self, policy: &Policy, read: &mut ParamIdSet) {
         add_reads([&policy.name, &policy.approve].into_iter().filter_map(Option::as_deref), read);
         if let Some(WindowPolicy::Param(id)) = policy.window {
             read.insert(id);
@@ -370,7 +373,7 @@ impl<'p> Reader<'p> {
         policy.undo.iter().for_each(|undo| self.block(undo, read));
     }
 
-    pub(super) fn block(&mut self, block: &Block, read: &mut Ids) {
+    pub(super) fn block(&mut self, block: &Block, read: &mut ParamIdSet) {
         for stmt in &block.0 {
             match stmt {
                 Stmt::Step(step) => self.step(step, read),
@@ -387,7 +390,7 @@ impl<'p> Reader<'p> {
         }
     }
 
-    pub(super) fn step(&mut self, step: &Step, read: &mut Ids) {
+    pub(super) fn step(&mut self, step: &Step, read: &mut ParamIdSet) {
         add_reads(step.args.iter().chain(step.template_variables.iter().map(|(_, value)| value)), read);
         self.policy(&step.policy, read);
         let task = &self.tasks[step.task.0 as usize];
@@ -398,7 +401,7 @@ impl<'p> Reader<'p> {
             return;
         };
         if !self.of_tasks.contains_key(&step.task.0) {
-            let mut inside = Ids::new();
+            let mut inside = ParamIdSet::new();
             self.scope(policy, body, &mut inside);
             add_reads(gives, &mut inside);
             // For these, the body reads the arguments of the call.
@@ -410,7 +413,7 @@ impl<'p> Reader<'p> {
 }
 
 /// Returns the setting that a local variable stands for: it is a parameter of its task, with this setting as its default.
-pub(super) fn setting_of_slot(tasks: &[Task], frame: &Frame<'_>, slot: u32) -> Option<ExprKind> {
+pub(super) fn setting_of_slot(tasks: &[Task], frame: &ExprFrame<'_>, slot: u32) -> Option<ExprKind> {
     let task = tasks.get(frame.task? as usize)?;
     task.params.get(slot as usize)?.setting().map(ExprKind::Param)
 }

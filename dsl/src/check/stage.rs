@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Checker;
-use super::expr::Frame;
+use super::expr::ExprFrame;
 use super::playbook::waits_for;
 use crate::ast::{self, PolicyKind};
 use crate::program::{Stage, StageId};
@@ -27,7 +27,7 @@ impl<'a> Checker<'a> {
     pub(super) fn stage_bodies(&mut self, stages: &mut [Stage], blocks: &[&'a ast::Block]) {
         for (index, block) in blocks.iter().enumerate() {
             let id = StageId(index as u32);
-            let mut frame = Frame::of(self.loaded.playbook);
+            let mut frame = ExprFrame::of(self.loaded.playbook);
             self.inherit_results(&mut frame, stages, id, block);
             self.fill_stage(&mut stages[index], &mut frame, block);
             self.offer_results(&frame, id, block, blocks[blocks.len() - 1].span);
@@ -37,11 +37,11 @@ impl<'a> Checker<'a> {
     /// Checks a block as the only stage.
     pub(super) fn stage(&mut self, module: usize, name: &str, span: Span, block: &'a ast::Block) -> Stage {
         let mut stage = Stage::new(name, span);
-        self.fill_stage(&mut stage, &mut Frame::of(module), block);
+        self.fill_stage(&mut stage, &mut ExprFrame::of(module), block);
         stage
     }
 
-    fn fill_stage(&mut self, stage: &mut Stage, frame: &mut Frame<'a>, block: &'a ast::Block) {
+    fn fill_stage(&mut self, stage: &mut Stage, frame: &mut ExprFrame<'a>, block: &'a ast::Block) {
         frame.stage = Some(block.span);
         (stage.policy, stage.body) = self.scope(frame, block);
         stage.slots = frame.slots;
@@ -62,7 +62,13 @@ impl<'a> Checker<'a> {
     }
 
     /// Declares the results of earlier stages that a block mentions. A parameter hides them, and so does a later result.
-    fn inherit_results(&mut self, frame: &mut Frame<'a>, stages: &[Stage], id: StageId, block: &ast::Block) {
+    fn inherit_results(
+        &mut self,
+        frame: &mut ExprFrame<'a>,
+        stages: &[Stage],
+        id: StageId,
+        block: &ast::Block,
+    ) {
         if self.stage_results.is_empty() {
             return;
         }
@@ -91,7 +97,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Records the results of a checked stage for later ones. `last` is the block of the last stage.
-    fn offer_results(&mut self, frame: &Frame<'a>, stage: StageId, block: &ast::Block, last: Span) {
+    fn offer_results(&mut self, frame: &ExprFrame<'a>, stage: StageId, block: &ast::Block, last: Span) {
         for stmt in &block.stmts {
             let ast::Stmt::Let(span, ..) = stmt else { continue };
             let name = self.text(*span);

@@ -5,8 +5,8 @@ use std::borrow::Cow;
 
 use crate::ast::{self, Arg, ExprKind as Written};
 use crate::diagnostic::Diagnostic;
-use crate::lexer::{Kind, plain_line_ends, tokens};
-use crate::messages::{Problem, name_list};
+use crate::lexer::{TokenKind, plain_line_ends, tokens};
+use crate::messages::{PlaybookProblem, name_list};
 use crate::parse::{EQUALS, SEPARATE_UNIT};
 use crate::program::{Effect, Expr, ExprKind, Step, Task, TaskId, TaskParam};
 use crate::span::Span;
@@ -14,13 +14,13 @@ use crate::synonyms;
 use crate::value::Type;
 use crate::vocabulary::{LineOption, POLICIES, options_of};
 
-use super::expr::{Frame, HEADER, here};
-use super::settings::Author;
+use super::expr::{ExprFrame, HEADER, here};
+use super::settings::FileAuthor;
 use super::unknown_verb::IGNORE_ERRORS;
-use super::{Checker, Fallible, Meaning};
+use super::{CheckResult, Checker, NameMeaning};
 
 /// The written arguments of a step, in the order of the parameters.
-struct Assigned {
+struct AssignedArguments {
     given: Vec<Option<Expr>>,
     /// Whether each parameter has an argument, even a wrong one.
     tried: Vec<bool>,
@@ -31,15 +31,15 @@ struct Assigned {
 
 impl<'a> Checker<'a> {
     /// Resolves a step without the block after it.
-    pub(super) fn step(&mut self, frame: &Frame<'a>, step: &ast::Step) -> Fallible<Step> {
+    pub(super) fn step(&mut self, frame: &ExprFrame<'a>, step: &ast::Step) -> CheckResult<Step> {
         let (id, args) = self.resolve_verb(frame, step)?;
-        if frame.module == 0 || self.author(frame.module) == Author::User {
+        if frame.module == 0 || self.author(frame.module) == FileAuthor::User {
             self.templates(frame, step.span, &args);
             self.command_lines(frame, id, &args);
             self.unfilled_content(frame, id, step.span, &args);
         }
         if self.tasks[id as usize].header.effect == Effect::Decides && !frame.handler {
-            return Err(Problem::OnlyInHandlers(&self.tasks[id as usize].name).at(step.span));
+            return Err(PlaybookProblem::OnlyInHandlers(&self.tasks[id as usize].name).at(step.span));
         }
         match frame.task {
             Some(HEADER) => {}
@@ -53,7 +53,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Finds the only task whose name and parameters fit a step. Returns its ID with its arguments.
-    fn resolve_verb(&mut self, frame: &Frame<'a>, step: &ast::Step) -> Fallible<(u32, Vec<Expr>)> {
+    fn resolve_verb(&mut self, frame: &ExprFrame<'a>, step: &ast::Step) -> CheckResult<(u32, Vec<Expr>)> {
         let leading_words = step.args.iter().map_while(word).count();
         let mut fitting: Vec<(u32, Vec<Expr>)> = Vec::new();
         // The errors for the longest verb: the one to return, and the others.
@@ -86,7 +86,7 @@ impl<'a> Checker<'a> {
                     }
                     Err(_) if self.broken_tasks.contains(&id) => {
                         // The declaration of the task has an error, which is reported already.
-                        failure = Some(Problem::Consequence.at(step.span));
+                        failure = Some(PlaybookProblem::Consequence.at(step.span));
                         further_errors = Vec::new();
                     }
                     Err(why) if failure.is_none() => {
@@ -108,7 +108,7 @@ impl<'a> Checker<'a> {
         if let [(first, _), (second, _), ..] = fitting.as_slice() {
             let first = &name_with_module(&self.tasks[*first as usize]);
             let second = &name_with_module(&self.tasks[*second as usize]);
-            return Err(Problem::Ambiguous { first, second }.at(step.span));
+            return Err(PlaybookProblem::Ambiguous { first, second }.at(step.span));
         }
         if let Some(reading) = fitting.pop() {
             return Ok(reading);
@@ -127,12 +127,12 @@ impl<'a> Checker<'a> {
     fn add_call(&mut self, id: u32, step: &ast::Step, words: usize) {
         let mut typed = step.args[..words].iter().filter_map(word);
         if let Some(first) = typed.next() {
-            self.references.add(first.to(typed.next_back().unwrap_or(first)), Meaning::Verb(id));
+            self.references.add(first.to(typed.next_back().unwrap_or(first)), NameMeaning::Verb(id));
         }
         for arg in &step.args[words..] {
             let Arg::Named(name, _) = arg else { continue };
             if let Some(at) = self.tasks[id as usize].slot_of(self.text(*name)) {
-                self.references.add(*name, Meaning::Argument(id, at as u32));
+                self.references.add(*name, NameMeaning::Argument(id, at as u32));
             }
         }
     }
@@ -149,8 +149,14 @@ impl<'a> Checker<'a> {
     }
 
     /// Puts the arguments into the order of the parameters of a task.
-    fn arguments(&mut self, frame: &Frame<'a>, id: u32, args: &[Arg], step: Span) -> Fallible<Vec<Expr>> {
-        let Assigned { given, tried, misplaced, mut wrong } = self.assign(frame, id, args);
+    fn arguments(
+        &mut self,
+        frame: &ExprFrame<'a>,
+        id: u32,
+        args: &[Arg],
+        step: Span,
+    ) -> CheckResult<Vec<Expr>> {
+        let AssignedArguments { given, tried, misplaced, mut wrong } = self.assign(frame, id, args);
         let task = &self.tasks[id as usize];
         let mut complete = Vec::with_capacity(given.len());
         for ((param, given), tried) in task.params.iter().zip(given).zip(tried) {
@@ -173,7 +179,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the written arguments of a step that calls the task `id`, and finds the parameter of each.
-    fn assign(&mut self, frame: &Frame<'a>, id: u32, args: &[Arg]) -> Assigned {
+    fn assign(&mut self, frame: &ExprFrame<'a>, id: u32, args: &[Arg]) -> AssignedArguments {
         let param_count = self.tasks[id as usize].params.len();
         let positional_count = self.tasks[id as usize].params.iter().filter(|p| p.positional).count();
         let mut given: Vec<Option<Expr>> = vec![None; param_count];
@@ -193,7 +199,8 @@ impl<'a> Checker<'a> {
                 Arg::Plain(values) => {
                     let span = values[0].span;
                     if is_after_named {
-                        let problem = || self.misplaced(frame, Problem::PositionalAfterNamed.at(span));
+                        let problem =
+                            || self.misplaced(frame, PlaybookProblem::PositionalAfterNamed.at(span));
                         wrong.push(self.without_equals(id, arg, next).unwrap_or_else(problem));
                         misplaced = true;
                         break;
@@ -220,7 +227,7 @@ impl<'a> Checker<'a> {
                         continue;
                     };
                     if tried[slot] {
-                        wrong.push(Problem::Duplicate { what: "argument", name: text }.at(*name));
+                        wrong.push(PlaybookProblem::Duplicate { what: "argument", name: text }.at(*name));
                         continue;
                     }
                     if let Some(problem) = self.separate_unit(values, next) {
@@ -242,7 +249,7 @@ impl<'a> Checker<'a> {
                 Err(why) => wrong.push(self.without_equals(id, arg, next).unwrap_or(why)),
             }
         }
-        Assigned { given, tried, misplaced, wrong }
+        AssignedArguments { given, tried, misplaced, wrong }
     }
 
     /// Recognizes the name of a parameter whose value follows without a `=`: `drain grace 2m`.
@@ -252,7 +259,7 @@ impl<'a> Checker<'a> {
         let is_param = self.tasks[id as usize].slot_of(self.text(name)).is_some();
         let value = ast::span_of(values);
         let instead = format!("write `{}={}`", self.text(name), one_line(self.text(value)));
-        is_param.then(|| Problem::foreign(EQUALS, instead).at(name.to(value)))
+        is_param.then(|| PlaybookProblem::foreign(EQUALS, instead).at(name.to(value)))
     }
 
     /// Recognizes a unit that is separated from its number: `grace=10 minutes`.
@@ -260,12 +267,12 @@ impl<'a> Checker<'a> {
         let number = values.last().filter(|v| matches!(v.kind, Written::Quantity))?;
         let word = next.and_then(word)?;
         let whole = format!("{}{}", self.text(number.span), synonyms::UNITS.translate(self.text(word))?);
-        let problem = Problem::foreign(SEPARATE_UNIT, format!("write `{whole}`"));
+        let problem = PlaybookProblem::foreign(SEPARATE_UNIT, format!("write `{whole}`"));
         Some(problem.at(number.span.to(word)).replace(Some(&whole)))
     }
 
     /// Completes the report of an argument that does not belong to a step. It can be the next step on the same line.
-    fn misplaced(&self, frame: &Frame<'a>, mut problem: Diagnostic) -> Diagnostic {
+    fn misplaced(&self, frame: &ExprFrame<'a>, mut problem: Diagnostic) -> Diagnostic {
         if let Some(hint) = self.next_step(frame, problem.span.map_or("", |span| self.text(span))) {
             problem.hints = vec![hint];
         }
@@ -283,8 +290,8 @@ impl<'a> Checker<'a> {
             takes => format!("only {takes} positional arguments"),
         };
         match open.as_slice() {
-            [name] => Problem::NamedOnly { task: &task.name, name }.at(span),
-            _ => Problem::TooManyArguments { task: &task.name, takes: &takes }.at(span),
+            [name] => PlaybookProblem::NamedOnly { task: &task.name, name }.at(span),
+            _ => PlaybookProblem::TooManyArguments { task: &task.name, takes: &takes }.at(span),
         }
     }
 
@@ -296,7 +303,7 @@ impl<'a> Checker<'a> {
             self.found.push(self.unknown_argument(text, name, &format!("`{line}`"), &known));
             return None;
         };
-        self.references.add(name, Meaning::Option);
+        self.references.add(name, NameMeaning::Option);
         Some(option)
     }
 
@@ -309,13 +316,13 @@ impl<'a> Checker<'a> {
     /// Reports an argument that does not exist. `of` describes the owner of the known arguments.
     pub(super) fn unknown_argument(&self, name: &str, span: Span, of: &str, known: &[&str]) -> Diagnostic {
         if let Some(hint) = instead_of_argument(name, known) {
-            return Problem::UnknownArgument { name, of, hint: &hint }.at(span);
+            return PlaybookProblem::UnknownArgument { name, of, hint: &hint }.at(span);
         }
         let hint = match known {
             [] => format!("{of} takes no arguments"),
             _ => format!("{of} takes {}", name_list(known.iter().copied())),
         };
-        let problem = Problem::UnknownArgument { name, of, hint: &hint }.at(span);
+        let problem = PlaybookProblem::UnknownArgument { name, of, hint: &hint }.at(span);
         problem.suggest(name, self.compared(known).iter().copied())
     }
 }
@@ -349,7 +356,7 @@ pub(super) fn one_line(text: &str) -> String {
         return text.to_string();
     }
     let mut out = String::with_capacity(text.len());
-    for token in tokens(text, 0..text.len()).into_iter().filter(|token| token.kind != Kind::Comment) {
+    for token in tokens(text, 0..text.len()).into_iter().filter(|token| token.kind != TokenKind::Comment) {
         if token.space && !out.is_empty() {
             out.push(' ');
         }
@@ -359,9 +366,9 @@ pub(super) fn one_line(text: &str) -> String {
 }
 
 /// Returns the value of a parameter for which a step has no argument.
-fn default_argument(frame: &Frame<'_>, task: &Task, param: &TaskParam, step: Span) -> Fallible<Expr> {
+fn default_argument(frame: &ExprFrame<'_>, task: &Task, param: &TaskParam, step: Span) -> CheckResult<Expr> {
     let Some(default) = &param.default else {
-        let problem = Problem::MissingArgument {
+        let problem = PlaybookProblem::MissingArgument {
             name: &param.name,
             ty: &param.ty.describe(),
             task: &task.name,
@@ -374,7 +381,7 @@ fn default_argument(frame: &Frame<'_>, task: &Task, param: &TaskParam, step: Spa
     }
     let optional = matches!(param.ty, Type::Optional(_));
     let Some(mut node) = here(frame.here, step, optional) else {
-        return Err(Problem::MissingNode { name: &param.name, task: &task.name }.at(step));
+        return Err(PlaybookProblem::MissingNode { name: &param.name, task: &task.name }.at(step));
     };
     // If it is not known yet whether there is a node, the type stays optional.
     if optional && matches!(node.kind, ExprKind::Here) {

@@ -5,20 +5,20 @@
 use std::collections::HashMap;
 
 use crate::ast::{self, Item, Stmt, TaskBody};
-use crate::messages::Problem;
-use crate::program::{self, Binding, Expr, ExprKind, Role, Step, UndoClass};
+use crate::messages::PlaybookProblem;
+use crate::program::{self, ArgumentRole, Binding, Expr, ExprKind, Step, UndoClass};
 use crate::span::{FileId, Span};
 use crate::value::{CHANGED, Type};
 use crate::vocabulary::is_taken;
 
-use super::expr::Frame;
-use super::{Checker, Fallible};
+use super::expr::ExprFrame;
+use super::{CheckResult, Checker};
 
 impl<'a> Checker<'a> {
     /// Checks `let name: type = STEP`. The name is in scope in the step's `undo`, and from here to the end of the block.
     pub(super) fn binding(
         &mut self,
-        frame: &mut Frame<'a>,
+        frame: &mut ExprFrame<'a>,
         name: Span,
         declared: Option<&ast::Type>,
         written: &'a ast::Step,
@@ -39,7 +39,7 @@ impl<'a> Checker<'a> {
             frame.changes.insert(slot);
         }
         if is_taken(text) {
-            self.report(Problem::ReservedName(text), name);
+            self.report(PlaybookProblem::ReservedName(text), name);
         }
         if frame.locals.named(text).any(|(_, slot)| frame.results.contains(slot) && !frame.inherits(*slot)) {
             self.duplicate("result", name);
@@ -89,15 +89,15 @@ impl<'a> Checker<'a> {
         declared: &Type,
         name: Span,
         is_top_level: bool,
-    ) -> Fallible<Option<Type>> {
+    ) -> CheckResult<Option<Type>> {
         let task = &self.tasks[step.task.0 as usize];
-        let given = task.result().ok_or_else(|| Problem::NoResult(&task.name).at(step.span))?;
+        let given = task.result().ok_or_else(|| PlaybookProblem::NoResult(&task.name).at(step.span))?;
         let is_secret_in_plan = is_top_level && given.is_secret();
         if given == *declared && !is_secret_in_plan {
             return Ok(None);
         }
 
-        let refuse = |why: &str, hint: &str| Err(Problem::NotParsable { why, hint }.at(name));
+        let refuse = |why: &str, hint: &str| Err(PlaybookProblem::NotParsable { why, hint }.at(name));
         let has_nodes = declared.contains(&Type::Node) || declared.contains(&Type::Nodes);
         if is_secret_in_plan || declared.is_secret() {
             refuse("a result is stored, so it cannot be a secret", "use `read secret` in a stage")
@@ -122,13 +122,13 @@ impl<'a> Checker<'a> {
     /// Checks `gives EXPR`, which must be the last statement of a task.
     pub(super) fn gives_back(
         &mut self,
-        frame: &mut Frame<'a>,
+        frame: &mut ExprFrame<'a>,
         value: &ast::Expr,
         block: &ast::Block,
         is_last: bool,
     ) {
         if frame.body != Some(block.span) || !is_last {
-            self.report(Problem::MisplacedGives, value.span);
+            self.report(PlaybookProblem::MisplacedGives, value.span);
         }
         if frame.body.is_some() {
             let value = self.expr(frame, value, None);
@@ -138,10 +138,10 @@ impl<'a> Checker<'a> {
 
     /// Reports an error if an expression that is needed for building the plan depends on a result. `what`
     /// describes the construct that needs it.
-    pub(super) fn in_time(&mut self, frame: &Frame<'a>, expr: &Expr, what: &str) -> Fallible<()> {
+    pub(super) fn in_time(&mut self, frame: &ExprFrame<'a>, expr: &Expr, what: &str) -> CheckResult<()> {
         for (slot, span) in expr.slots() {
             if frame.results.contains(&slot) {
-                return Err(Problem::OnlyDuringTheRun { name: self.text(span), what }.at(span));
+                return Err(PlaybookProblem::OnlyDuringTheRun { name: self.text(span), what }.at(span));
             }
             if let Some(task) = frame.task {
                 self.early.insert((task, slot));
@@ -151,7 +151,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Does the same as [`Self::in_time`] for an optional expression, and records the error.
-    pub(super) fn must_be_in_time(&mut self, frame: &Frame<'a>, expr: Option<&Expr>, what: &str) {
+    pub(super) fn must_be_in_time(&mut self, frame: &ExprFrame<'a>, expr: Option<&Expr>, what: &str) {
         if let Some(expr) = expr {
             let result = self.in_time(frame, expr, what);
             self.keep(result);
@@ -159,7 +159,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Records the arguments of a call that depend on results, or on parameters that could be results.
-    pub(super) fn pass_on(&mut self, frame: &Frame<'a>, called: u32, args: &[Expr]) {
+    pub(super) fn pass_on(&mut self, frame: &ExprFrame<'a>, called: u32, args: &[Expr]) {
         for (at, arg) in args.iter().enumerate() {
             for (slot, span) in &arg.slots() {
                 let to = (called, at as u32);
@@ -186,7 +186,7 @@ impl<'a> Checker<'a> {
         let nodes =
             (0..).zip(&task.params).filter(|(_, param)| matches!(param.ty.bare(), Type::Node | Type::Nodes));
         let nodes = nodes.map(|(slot, _)| slot);
-        let template = task.header.traits.param(Role::Template).and_then(|name| task.slot_of(name));
+        let template = task.header.traits.param(ArgumentRole::Template).and_then(|name| task.slot_of(name));
         let early = parts.into_iter().flat_map(Expr::slots).map(|(slot, _)| slot);
         let early = early.chain(nodes).chain(template.map(|slot| slot as u32));
         self.early.extend(early.map(|slot| (id as u32, slot)));
@@ -209,26 +209,26 @@ impl<'a> Checker<'a> {
             if early.contains(&to) {
                 let task = &self.tasks[to.0 as usize];
                 let what = format!("`{}` of `{}`", task.params[to.1 as usize].name, task.name);
-                self.report(Problem::OnlyDuringTheRun { name: self.text(span), what: &what }, span);
+                self.report(PlaybookProblem::OnlyDuringTheRun { name: self.text(span), what: &what }, span);
             }
         }
     }
 
     /// Explains why a name is not in scope, if a `let` elsewhere in the file declares it.
-    pub(super) fn result_elsewhere<'n>(&self, name: &'n str, at: Span) -> Option<Problem<'n>> {
+    pub(super) fn result_elsewhere<'n>(&self, name: &'n str, at: Span) -> Option<PlaybookProblem<'n>> {
         let first = *self.lets.get_or_init(|| self.all_lets()).get(&(at.file, name))?;
         if at.start <= first.start {
-            return Some(Problem::ResultOutOfScope { name, why: "its `let` comes later" });
+            return Some(PlaybookProblem::ResultOutOfScope { name, why: "its `let` comes later" });
         }
         if at.end <= first.end {
-            return Some(Problem::ResultInOwnBlock(name));
+            return Some(PlaybookProblem::ResultInOwnBlock(name));
         }
         let why = if self.stage_results.contains_key(name) {
             "this is not a stage that waits for exactly one such `let`"
         } else {
             "its `let` is in another block or lane, or in a `when` that may be skipped"
         };
-        Some(Problem::ResultOutOfScope { name, why })
+        Some(PlaybookProblem::ResultOutOfScope { name, why })
     }
 
     fn all_lets(&self) -> HashMap<(FileId, &'a str), Span> {
@@ -253,9 +253,9 @@ impl<'a> Checker<'a> {
     pub(super) fn only_planned_steps(&mut self, block: &ast::Block) {
         for stmt in &block.stmts {
             match stmt {
-                Stmt::Let(name, ..) => self.report(Problem::NotInAnUndo("`let`"), *name),
-                Stmt::When(_) => self.report(Problem::NotInAnUndo("`when`"), stmt.span()),
-                Stmt::Gives(value) => self.report(Problem::MisplacedGives, value.span),
+                Stmt::Let(name, ..) => self.report(PlaybookProblem::NotInAnUndo("`let`"), *name),
+                Stmt::When(_) => self.report(PlaybookProblem::NotInAnUndo("`when`"), stmt.span()),
+                Stmt::Gives(value) => self.report(PlaybookProblem::MisplacedGives, value.span),
                 Stmt::Step(_) | Stmt::Each(_) | Stmt::If(_) | Stmt::Parallel(_) | Stmt::Policy(_) => {
                     stmt.blocks().into_iter().for_each(|block| self.only_planned_steps(block))
                 }

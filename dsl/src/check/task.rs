@@ -5,16 +5,18 @@ use std::sync::Arc;
 
 use crate::ast;
 use crate::lexer::plain_line_ends;
-use crate::messages::Problem;
-use crate::program::{Claim, Effect, Expr, ExprKind, Header, Role, Task, TaskBody, TaskParam, UndoClass};
+use crate::messages::PlaybookProblem;
+use crate::program::{
+    ArgumentRole, Claim, Effect, Expr, ExprKind, Task, TaskBody, TaskParam, UndoClass, VerbHeader,
+};
 use crate::quantity::quantity;
-use crate::scope::Names;
+use crate::scope::NameScope;
 use crate::span::Span;
 use crate::value::{Type, Value};
 use crate::vocabulary::{KEYWORDS, RESERVED, variant};
 
-use super::expr::{Frame, HEADER, Here, literal, none};
-use super::{Checker, Meaning, Progress, Verbs, cycles};
+use super::expr::{ExprFrame, HEADER, HereMeaning, literal, none};
+use super::{Checker, NameMeaning, VerbsInScope, VisitState, cycles};
 
 /// The clause that gives roles to parameters.
 const ARGUMENT: &str = "argument";
@@ -25,7 +27,7 @@ impl<'a> Checker<'a> {
         let modules = 0..self.loaded.modules.len();
         let own: Vec<Vec<u32>> = modules.map(|m| self.declare_module(m, root_is_module)).collect();
         self.used_tasks = vec![false; self.tasks.len()];
-        self.progress = vec![Progress::New; self.tasks.len()];
+        self.progress = vec![VisitState::New; self.tasks.len()];
         self.calls = vec![Vec::new(); self.tasks.len()];
         for m in 0..self.loaded.modules.len() {
             let scope = self.visible_verbs(m, &own);
@@ -64,7 +66,7 @@ impl<'a> Checker<'a> {
                 // An extension can name the playbook that it extends, but no other one.
                 ast::Item::Base(path) if !is_based => {
                     if !self.loaded.names_playbook(m, *path) {
-                        let mut problem = Problem::NotInAModule("playbook").at(*path);
+                        let mut problem = PlaybookProblem::NotInAModule("playbook").at(*path);
                         problem.hints =
                             vec!["remove this line to use the file with any playbook".to_string()];
                         self.found.push(problem);
@@ -80,16 +82,16 @@ impl<'a> Checker<'a> {
             };
 
             match (is_based, what) {
-                (true, "playbook") => self.report(Problem::TwoPlaybooks, span),
-                (true, _) => self.report(Problem::NotInABasedPlaybook(what), span),
-                (false, _) => self.report(Problem::NotInAModule(what), span),
+                (true, "playbook") => self.report(PlaybookProblem::TwoPlaybooks, span),
+                (true, _) => self.report(PlaybookProblem::NotInABasedPlaybook(what), span),
+                (false, _) => self.report(PlaybookProblem::NotInAModule(what), span),
             }
         }
         ids
     }
 
     /// Returns the verbs that the module `m` can call. `tasks_of` has the tasks of each module.
-    fn visible_verbs(&mut self, m: usize, tasks_of: &[Vec<u32>]) -> Verbs {
+    fn visible_verbs(&mut self, m: usize, tasks_of: &[Vec<u32>]) -> VerbsInScope {
         // A module sees itself, the prelude, the modules that it uses, and the playbook on which it is based.
         let uses = self.loaded.modules[m].used().map(|(used, _)| used).chain(self.loaded.modules[m].base);
         let mut visible: Vec<usize> =
@@ -99,12 +101,12 @@ impl<'a> Checker<'a> {
 
         // Group their tasks by name. Only two tasks of this module with one name are an error here.
         let is_own = |id: &u32| self.declarations[*id as usize].0 == m;
-        let mut scope = Verbs::default();
+        let mut scope = VerbsInScope::default();
         for id in visible.into_iter().flat_map(|v| tasks_of[v].iter()) {
             let same_name = scope.entry(self.tasks[*id as usize].name.clone()).or_default();
             if is_own(id) && same_name.iter().any(is_own) {
                 let Task { name, span, .. } = &self.tasks[*id as usize];
-                self.found.push(Problem::Duplicate { what: "task", name }.at(*span));
+                self.found.push(PlaybookProblem::Duplicate { what: "task", name }.at(*span));
             } else {
                 same_name.push(*id);
             }
@@ -126,21 +128,21 @@ impl<'a> Checker<'a> {
         let name = task.words.iter().map(|w| self.text(*w)).collect::<Vec<_>>().join(" ");
         let first = self.text(task.words[0]);
         if RESERVED.contains(&first) {
-            self.report(Problem::KeywordAsVerb(first), task.words[0]);
+            self.report(PlaybookProblem::KeywordAsVerb(first), task.words[0]);
         }
 
         let id = self.tasks.len() as u32;
         let params = self.task_params(module, id, task);
 
         self.longest = self.longest.max(task.words.len());
-        self.references.add(task.name(), Meaning::Verb(id));
+        self.references.add(task.name(), NameMeaning::Verb(id));
         self.declarations.push((module, task));
         self.tasks.push(Task {
             name,
             module: self.loaded.modules[module].path.clone(),
             doc: comments_above(self.loaded.sources.text(task.name().file), task.start as usize, "##"),
             params,
-            header: Header::default(),
+            header: VerbHeader::default(),
             body: TaskBody::Native,
             script_place: None,
             span: task.name(),
@@ -168,8 +170,8 @@ impl<'a> Checker<'a> {
                     // `here` is resolved at the call only if it is the whole default value.
                     let is_here =
                         matches!(default.kind, ast::ExprKind::Word) && self.text(default.span) == "here";
-                    let here = if is_here { Here::Task } else { Here::Nowhere };
-                    let frame = Frame { module, here, task: Some(HEADER), ..Frame::default() };
+                    let here = if is_here { HereMeaning::Task } else { HereMeaning::Nowhere };
+                    let frame = ExprFrame { module, here, task: Some(HEADER), ..ExprFrame::default() };
                     let expr = self.expr(&frame, default, Some(&ty));
                     if expr.is_err() {
                         self.broken_tasks.insert(id);
@@ -206,9 +208,9 @@ impl<'a> Checker<'a> {
     /// Returns false if the body is currently being checked, which means that the task calls itself.
     pub(super) fn body(&mut self, id: usize) -> bool {
         match self.progress[id] {
-            Progress::New => self.progress[id] = Progress::Started,
-            Progress::Started => return false,
-            Progress::Done => return true,
+            VisitState::New => self.progress[id] = VisitState::Started,
+            VisitState::Started => return false,
+            VisitState::Done => return true,
         }
 
         // The body of a caller may be only half checked. Keep its slots, and restore them at the end.
@@ -227,7 +229,7 @@ impl<'a> Checker<'a> {
                 self.tasks[id].script_place = Some(self.loaded.sources.place(*span));
             }
             ast::TaskBody::Block(block) => {
-                let mut frame = Frame { body: Some(block.span), ..self.frame(id) };
+                let mut frame = ExprFrame { body: Some(block.span), ..self.frame(id) };
                 let (policy, body) = self.scope(&mut frame, block);
                 let gives = frame.given;
                 self.tasks[id].header.gives = gives.as_ref().map(|gives| gives.ty.clone());
@@ -236,7 +238,7 @@ impl<'a> Checker<'a> {
         }
 
         self.references.slots = slots;
-        self.progress[id] = Progress::Done;
+        self.progress[id] = VisitState::Done;
         true
     }
 
@@ -258,10 +260,10 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns the frame of a task, which contains its parameters.
-    fn frame(&self, id: usize) -> Frame<'a> {
+    fn frame(&self, id: usize) -> ExprFrame<'a> {
         let (module, declaration) = self.declarations[id];
         let task = &self.tasks[id];
-        let mut locals = Names::default();
+        let mut locals = NameScope::default();
         for name in declaration.params.iter().map(|(p, _)| self.text(p.name)) {
             if let Some(slot) = task.slot_of(name)
                 && locals.get(name).is_none()
@@ -271,20 +273,20 @@ impl<'a> Checker<'a> {
         }
         let is_here = |d: &Option<Expr>| d.as_ref().is_some_and(|d| matches!(d.kind, ExprKind::Here));
         let slot = task.params.iter().position(|p| p.ty == Type::Node && is_here(&p.default));
-        let here = slot.map_or(Here::Task, |slot| Here::Local(slot as u32));
-        Frame {
+        let here = slot.map_or(HereMeaning::Task, |slot| HereMeaning::Local(slot as u32));
+        ExprFrame {
             module,
             task: Some(id as u32),
             locals,
             slots: task.params.len() as u32,
             here,
-            ..Frame::default()
+            ..ExprFrame::default()
         }
     }
 
     /// Returns the header of a native task with the clauses that contain no expressions.
-    fn plain_header(&mut self, id: usize, clauses: &[ast::Clause]) -> Header {
-        let mut header = Header { effect: self.effect(id, clauses), ..Header::default() };
+    fn plain_header(&mut self, id: usize, clauses: &[ast::Clause]) -> VerbHeader {
+        let mut header = VerbHeader { effect: self.effect(id, clauses), ..VerbHeader::default() };
         for clause in clauses {
             if let ast::Clause::Gives(word, ty) = clause {
                 if header.gives.is_some() {
@@ -312,12 +314,12 @@ impl<'a> Checker<'a> {
     fn invalid_clause(&mut self, word: Span, values: Span) {
         let word = self.text(word);
         let doc = KEYWORDS.doc(word).unwrap_or_default();
-        self.report(Problem::InvalidClause { word, doc }, values);
+        self.report(PlaybookProblem::InvalidClause { word, doc }, values);
     }
 
     /// Returns the parameters in `role(a, b)`, each with this role, or the position of the error.
-    fn roles(&self, id: usize, written: &ast::Claim) -> Result<Vec<(Role, String)>, Span> {
-        let role: Role = variant(self.text(written.fact)).ok_or(written.fact)?;
+    fn roles(&self, id: usize, written: &ast::Claim) -> Result<Vec<(ArgumentRole, String)>, Span> {
+        let role: ArgumentRole = variant(self.text(written.fact)).ok_or(written.fact)?;
         if written.of.is_empty() || written.when.is_some() {
             return Err(written.fact);
         }
@@ -352,7 +354,7 @@ impl<'a> Checker<'a> {
 
             let span = of.map_or(*word, |of| word.to(of));
             if parsed.is_none() {
-                self.report(Problem::UnknownEffect, span);
+                self.report(PlaybookProblem::UnknownEffect, span);
             } else if effect.is_some() {
                 self.duplicate("effect", span);
             }
@@ -361,13 +363,13 @@ impl<'a> Checker<'a> {
         }
 
         if effect.is_none() {
-            self.found.push(Problem::NoEffect(&self.tasks[id].name).at(self.tasks[id].span));
+            self.found.push(PlaybookProblem::NoEffect(&self.tasks[id].name).at(self.tasks[id].span));
         }
         effect.unwrap_or(Effect::Reads)
     }
 
     /// Adds a clause to a header. Returns `None` if it has the wrong values.
-    fn detail(&self, header: &mut Header, word: &str, values: &[ast::Expr]) -> Option<()> {
+    fn detail(&self, header: &mut VerbHeader, word: &str, values: &[ast::Expr]) -> Option<()> {
         let first = self.text(values[0].span);
         let texts = || values.iter().map(ast::Expr::literal_text).collect::<Option<Vec<_>>>();
         match word {
@@ -391,9 +393,9 @@ impl<'a> Checker<'a> {
     }
 
     /// Completes the header of a task with the clauses that can refer to its parameters and to other verbs.
-    fn header(&mut self, id: usize, clauses: &'a [ast::Clause]) -> Header {
+    fn header(&mut self, id: usize, clauses: &'a [ast::Clause]) -> VerbHeader {
         let mut header = self.tasks[id].header.clone();
-        let mut frame = Frame { task: Some(HEADER), ..self.frame(id) };
+        let mut frame = ExprFrame { task: Some(HEADER), ..self.frame(id) };
         let mut policies = Vec::new();
 
         for clause in clauses {
@@ -438,7 +440,7 @@ impl<'a> Checker<'a> {
         header
     }
 
-    fn claim(&mut self, frame: &Frame<'a>, claim: &ast::Claim) -> Claim {
+    fn claim(&mut self, frame: &ExprFrame<'a>, claim: &ast::Claim) -> Claim {
         let mut of = Vec::with_capacity(claim.of.len());
         for span in &claim.of {
             let name = self.text(*span);
@@ -460,7 +462,7 @@ impl<'a> Checker<'a> {
         let calls = |task: usize| self.calls[task].iter().map(|(called, span)| (*called as usize, *span));
         for (cycle, span) in cycles(self.tasks.len(), calls) {
             let names: Vec<String> = cycle.iter().map(|t| format!("`{}`", self.tasks[*t].name)).collect();
-            self.report(Problem::Recursion(&names.join(" -> ")), span);
+            self.report(PlaybookProblem::Recursion(&names.join(" -> ")), span);
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Finds the variables of a Jinja template, and reports placeholders that kup would pass on as they are: `{{ name }}` in a string, and `${name}` in the content of a file.
 
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::node_command::{declares, shell_variables};
-use crate::program::{Expr, ExprKind, Role};
+use crate::program::{ArgumentRole, Expr, ExprKind};
 use crate::span::Span;
 use crate::value::Value;
 
 use super::Checker;
-use super::expr::Frame;
-use super::settings::{Author, file_of};
+use super::expr::ExprFrame;
+use super::settings::{FileAuthor, file_of};
 
 /// Words that Go templates use alone, such as in `kubectl -o go-template`.
 const GO_WORDS: [&str; 4] = ["end", "else", "break", "continue"];
@@ -17,14 +17,14 @@ impl<'a> Checker<'a> {
     /// Returns the variables and top-level values that the template of a step can use, if it has one.
     pub(super) fn template_variables(
         &mut self,
-        frame: &Frame<'a>,
+        frame: &ExprFrame<'a>,
         verb: u32,
         args: &[Expr],
         step: Span,
     ) -> Vec<(String, Expr)> {
         let task = &self.tasks[verb as usize];
         let template =
-            task.header.traits.param(Role::Template).and_then(|name| args.get(task.slot_of(name)?));
+            task.header.traits.param(ArgumentRole::Template).and_then(|name| args.get(task.slot_of(name)?));
         if template.is_none_or(|path| path.kind == ExprKind::Literal(Value::None)) {
             return Vec::new();
         }
@@ -37,7 +37,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Checks the strings that are written in a step of the playbook. `args` also has the default values of the verb.
-    pub(super) fn templates(&mut self, frame: &Frame<'a>, step: Span, args: &[Expr]) {
+    pub(super) fn templates(&mut self, frame: &ExprFrame<'a>, step: Span, args: &[Expr]) {
         for arg in args {
             arg.any(&mut |part| {
                 if is_in(part.span, step) && matches!(part.kind, ExprKind::Literal(Value::Text(_))) {
@@ -49,7 +49,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Reports a `${name}` of the playbook in the content of a `write file` that has no values for it.
-    pub(super) fn unfilled_content(&mut self, frame: &Frame<'a>, verb: u32, step: Span, args: &[Expr]) {
+    pub(super) fn unfilled_content(&mut self, frame: &ExprFrame<'a>, verb: u32, step: Span, args: &[Expr]) {
         let task = &self.tasks[verb as usize];
         if task.name != "write file" {
             return;
@@ -80,21 +80,21 @@ impl<'a> Checker<'a> {
                 && self.is_variable_of_playbook(frame, name, arg.span)
                 && !declares(&content, name)
             {
-                return self.report(Problem::UnfilledInFile { written }, arg.span);
+                return self.report(PlaybookProblem::UnfilledInFile { written }, arg.span);
             }
         }
     }
 
     /// Returns whether the author has declared a name. Those of kup's settings, such as `url`, are also usual for the environment.
-    pub(super) fn is_variable_of_playbook(&self, frame: &Frame<'a>, name: &str, at: Span) -> bool {
+    pub(super) fn is_variable_of_playbook(&self, frame: &ExprFrame<'a>, name: &str, at: Span) -> bool {
         self.variable(frame, name, at).is_some_and(|variable| match variable.kind {
-            ExprKind::Param(id) => self.author(file_of(&self.params[id as usize])) != Author::Library,
+            ExprKind::Param(id) => self.author(file_of(&self.params[id as usize])) != FileAuthor::Library,
             _ => true,
         })
     }
 
     /// Reports each `{{ name }}` in a string that names a variable, because kup would not replace it.
-    fn templates_in(&mut self, frame: &Frame<'a>, string: Span) {
+    fn templates_in(&mut self, frame: &ExprFrame<'a>, string: Span) {
         let text = self.text(string);
         // A string with several lines has no `${ }`, so there is nothing to propose.
         if text.starts_with("\"\"\"") {
@@ -114,7 +114,7 @@ impl<'a> Checker<'a> {
                 let variable = self.variable(frame, name, place);
                 // Do not propose `${name}` for a secret, because a string cannot contain one.
                 if variable.is_some_and(|found| !found.ty.is_secret()) && !GO_WORDS.contains(&name) {
-                    self.report(Problem::TemplateInString(name), place);
+                    self.report(PlaybookProblem::TemplateInString(name), place);
                 }
             }
             before = piece;

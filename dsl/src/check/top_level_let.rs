@@ -2,10 +2,10 @@
 //! parameters that nobody can set.
 
 use super::Checker;
-use super::expr::Frame;
-use super::settings::{Ids, Reader};
+use super::expr::ExprFrame;
+use super::settings::{ParamIdSet, ParamReadFinder};
 use crate::ast::{self, Arg, LetValue, PolicyKind};
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::{Binding, Definition, Expr, ExprKind, Step};
 use crate::value::Type;
 use crate::vocabulary::is_taken;
@@ -18,7 +18,7 @@ impl<'a> Checker<'a> {
             return;
         }
         if is_taken(name) {
-            return self.report(Problem::ReservedName(name), written.name);
+            return self.report(PlaybookProblem::ReservedName(name), written.name);
         }
 
         let Some((ty, value)) = self.type_and_value(module, written) else {
@@ -37,7 +37,7 @@ impl<'a> Checker<'a> {
             Some(ty) => Some(self.ty(ty)?),
             None => None,
         };
-        let frame = Frame::of_extension(module);
+        let frame = ExprFrame::of_extension(module);
         let constant = match &written.value {
             LetValue::Constant(value) if !self.is_verb(&frame, value) => value,
             LetValue::Constant(_) | LetValue::Reading(_) => {
@@ -54,7 +54,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns whether a value is a single word that only names a task.
-    fn is_verb(&self, frame: &Frame<'a>, value: &ast::Expr) -> bool {
+    fn is_verb(&self, frame: &ExprFrame<'a>, value: &ast::Expr) -> bool {
         let word = self.text(value.span);
         let mut tasks = self.loaded.modules.iter().flat_map(|module| module.ast.tasks());
         matches!(value.kind, ast::ExprKind::Word)
@@ -82,7 +82,7 @@ impl<'a> Checker<'a> {
     }
 
     fn reading(&mut self, module: usize, id: u32, written: &'a ast::Let) -> Option<Step> {
-        let mut frame = Frame::of_extension(module);
+        let mut frame = ExprFrame::of_extension(module);
         let step = match &written.value {
             LetValue::Reading(step) => {
                 self.only_limits(step);
@@ -96,7 +96,7 @@ impl<'a> Checker<'a> {
             }
         };
         if let Some(verb) = self.changes(&step, 0) {
-            self.report(Problem::ChangeInReading(&verb), step.span);
+            self.report(PlaybookProblem::ChangeInReading(&verb), step.span);
             return None;
         }
         self.refuse_later_readings(id, &step);
@@ -113,22 +113,22 @@ impl<'a> Checker<'a> {
         for line in step.block.iter().flat_map(|block| &block.stmts).filter_map(ast::Stmt::policy) {
             if !matches!(line.kind, PolicyKind::Timeout(_) | PolicyKind::Retry(..)) {
                 let hint = "a top-level `let` accepts only `timeout` and `retry`";
-                self.found.push(Problem::PolicyNotAllowed.at(line.span).only_hint(hint));
+                self.found.push(PlaybookProblem::PolicyNotAllowed.at(line.span).only_hint(hint));
             }
         }
     }
 
     /// Reports a reading that needs itself or a later one, also inside a task.
     fn refuse_later_readings(&mut self, id: u32, step: &Step) {
-        let mut read = Ids::new();
-        Reader::new(&self.tasks).step(step, &mut read);
+        let mut read = ParamIdSet::new();
+        ParamReadFinder::new(&self.tasks).step(step, &mut read);
         let later = self.with_defaults(read).split_off(&id);
 
         if let Some(param) =
             later.iter().map(|id| &self.params[*id as usize]).find(|param| param.needs_reading())
         {
             let user = &format!("`{}`", self.params[id as usize].name);
-            self.found.push(Problem::ReadTooLate { name: &param.name, user }.at(step.span));
+            self.found.push(PlaybookProblem::ReadTooLate { name: &param.name, user }.at(step.span));
         }
     }
 
@@ -136,7 +136,7 @@ impl<'a> Checker<'a> {
     pub(super) fn refuse_reading(&mut self, value: &Expr, user: &str) {
         let mut params = value.params().into_iter().map(|(id, _)| &self.params[id as usize]);
         if let Some(param) = params.find(|param| param.needs_reading()) {
-            self.found.push(Problem::ReadTooLate { name: &param.name, user }.at(value.span));
+            self.found.push(PlaybookProblem::ReadTooLate { name: &param.name, user }.at(value.span));
         }
     }
 

@@ -1,9 +1,9 @@
 //! Resolves the types that a file writes, such as `[version]` or `a | b`.
 
-use super::{Checker, Meaning};
+use super::{Checker, NameMeaning};
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::span::Span;
 use crate::synonyms;
 use crate::value::Type;
@@ -29,7 +29,7 @@ impl Checker<'_> {
             }
             // One word is the name of a type. Several words are the members of a choice: `a | b`.
             ast::TypeKind::Words(words) if words.len() == 1 => {
-                let name = self.name(words[0], Meaning::Type);
+                let name = self.name(words[0], NameMeaning::Type);
                 self.keep(Type::named(name).ok_or_else(|| unknown_type(name, words[0])))?
             }
             ast::TypeKind::Words(words) => {
@@ -52,7 +52,7 @@ impl Checker<'_> {
 
 /// Reports an unknown type. The type of another language has one equivalent, which is the fix.
 fn unknown_type(name: &str, span: Span) -> Diagnostic {
-    let problem = Problem::UnknownType(name).at(span);
+    let problem = PlaybookProblem::UnknownType(name).at(span);
     match synonyms::TYPES.translate(name) {
         Some(equivalent) => problem.did_you_mean(equivalent).replace(Some(equivalent)),
         None => problem.suggest(name, type_names()),

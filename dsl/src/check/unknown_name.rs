@@ -1,7 +1,7 @@
 //! Reports names that are not defined, with a hint about what was probably meant.
 
 use crate::diagnostic::Diagnostic;
-use crate::messages::{Problem, alternatives};
+use crate::messages::{PlaybookProblem, alternatives};
 use crate::similar_names::starts_with_words;
 use crate::span::Span;
 use crate::synonyms;
@@ -9,29 +9,29 @@ use crate::value::Type;
 use crate::vocabulary::{POLICIES, RESERVED, fact, fact_names};
 
 use super::Checker;
-use super::expr::Frame;
+use super::expr::ExprFrame;
 
 impl<'a> Checker<'a> {
     /// Reports a name that is not defined at its position.
-    pub(super) fn unknown_name(&self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Diagnostic {
+    pub(super) fn unknown_name(&self, frame: &ExprFrame<'a>, span: Span, want: Option<&Type>) -> Diagnostic {
         let name = self.text(span);
         // If one of some words is wanted, list them.
         if let Some(Type::Word(members)) = want.map(Type::element) {
             let choices = alternatives(&members.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>());
             let problem =
-                Problem::NotAMember { word: name, members: &members.join(" | "), choices: &choices };
+                PlaybookProblem::NotAMember { word: name, members: &members.join(" | "), choices: &choices };
             return problem.at(span).suggest(name, members.iter().map(String::as_str));
         }
 
         // The name can have a meaning, but not at this place.
         if self.broken_names.contains(name) {
-            return Problem::Consequence.at(span);
+            return PlaybookProblem::Consequence.at(span);
         }
         if let Some(problem) = self.result_elsewhere(name, span) {
             return problem.at(span);
         }
         if let Some(hint) = self.meaning_elsewhere(frame, name) {
-            return Problem::UnknownName { name, hint: &hint }.at(span);
+            return PlaybookProblem::UnknownName { name, hint: &hint }.at(span);
         }
 
         // Otherwise it can be a mistyped form of a name in scope.
@@ -54,11 +54,11 @@ impl<'a> Checker<'a> {
             Some(_) | None if name.starts_with(|c: char| c.is_ascii_uppercase()) => keep_in_text(name),
             Some(_) | None => format!("declare it: `param {name}: TYPE`"),
         };
-        Problem::UnknownName { name, hint: &hint }.at(span).suggest(name, known)
+        PlaybookProblem::UnknownName { name, hint: &hint }.at(span).suggest(name, known)
     }
 
     /// Returns a hint if the name has a meaning in another place or in another language.
-    fn meaning_elsewhere(&self, frame: &Frame<'a>, name: &str) -> Option<String> {
+    fn meaning_elsewhere(&self, frame: &ExprFrame<'a>, name: &str) -> Option<String> {
         let node = frame.locals.iter().rev().find(|(_, (ty, _))| *ty == Type::Node);
         if fact(name).is_some()
             && let Some((node, ..)) = node
@@ -98,7 +98,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns a hint if a word in a step is not a value but the beginning of another step.
-    pub(super) fn next_step(&self, frame: &Frame<'a>, word: &str) -> Option<String> {
+    pub(super) fn next_step(&self, frame: &ExprFrame<'a>, word: &str) -> Option<String> {
         let is_value = frame.locals.get(word).is_some() || self.params.iter().any(|param| param.name == word);
         let is_verb = |verb: &String| starts_with_words(verb, word);
         // The defaults of tasks are checked before the scopes are built.

@@ -2,14 +2,14 @@
 
 use std::cmp::Reverse;
 
-use super::expr::Frame;
+use super::expr::ExprFrame;
 use super::load::shipped_verbs;
 use super::step::word;
-use super::{Checker, Verbs};
+use super::{Checker, VerbsInScope};
 use crate::ast::{self, Arg, ExprKind as Written};
 use crate::diagnostic::Diagnostic;
 use crate::former_names;
-use crate::messages::{Problem, name_list};
+use crate::messages::{PlaybookProblem, name_list};
 use crate::parse::program;
 use crate::similar_names::{begins_with, certain, nearest, starts_with_words};
 use crate::span::Span;
@@ -22,7 +22,7 @@ pub(super) const IGNORE_ERRORS: &str =
 
 impl<'a> Checker<'a> {
     /// Explains words that are not a verb. `leading` is the number of plain words at the start of the step.
-    pub(super) fn unknown_verb(&self, frame: &Frame<'a>, step: &ast::Step, leading: usize) -> Diagnostic {
+    pub(super) fn unknown_verb(&self, frame: &ExprFrame<'a>, step: &ast::Step, leading: usize) -> Diagnostic {
         if leading == 0 {
             return self.step_without_word(frame, step);
         }
@@ -33,13 +33,13 @@ impl<'a> Checker<'a> {
             former_names::at_start(&written).filter(|(verb, _)| verb.contains(' '))
         {
             let span = spans[0].to(spans[former.matches(' ').count()]);
-            return Problem::UnknownVerb(former).at(span).suggest(former, [current]);
+            return PlaybookProblem::UnknownVerb(former).at(span).suggest(former, [current]);
         }
         let foreign = foreign_statement(&typed, step.args.len() > leading, spans[0]);
         foreign.unwrap_or_else(|| self.mistyped_verb(frame, &typed, &spans))
     }
 
-    fn step_without_word(&self, frame: &Frame<'a>, step: &ast::Step) -> Diagnostic {
+    fn step_without_word(&self, frame: &ExprFrame<'a>, step: &ast::Step) -> Diagnostic {
         // `drain(node)`
         if let Some(Arg::Plain(values)) = step.args.first()
             && let [ast::Expr { kind: Written::Call(name, args), .. }] = values.as_slice()
@@ -48,7 +48,7 @@ impl<'a> Checker<'a> {
             let args: Vec<&str> = args.iter().map(|a| self.text(a.span)).collect();
             let whole = [&[verb], args.as_slice()].concat().join(" ");
             let instead = format!("write `{whole}`");
-            let problem = Problem::foreign("steps are called without parentheses", instead);
+            let problem = PlaybookProblem::foreign("steps are called without parentheses", instead);
             // With several arguments, it is not certain which of them need a name.
             let sure = args.len() <= 1 && self.scopes[frame.module].contains_key(verb);
             return problem.at(values[0].span).replace(sure.then_some(&whole));
@@ -57,15 +57,15 @@ impl<'a> Checker<'a> {
             Some(Arg::Plain(values)) => values[0].span,
             Some(Arg::Named(name, _)) => *name,
             // The text before the block could not be parsed.
-            None => return Problem::Consequence.at(step.span),
+            None => return PlaybookProblem::Consequence.at(step.span),
         };
         let found = format!("`{}`", self.text(span));
-        Problem::expected("a verb such as `drain`", found).at(span)
+        PlaybookProblem::expected("a verb such as `drain`", found).at(span)
     }
 
     /// Explains the first words of a step, which name no verb, and proposes what was probably meant. `spans` has the place of
     /// each word.
-    fn mistyped_verb(&self, frame: &Frame<'a>, typed: &[&str], spans: &[Span]) -> Diagnostic {
+    fn mistyped_verb(&self, frame: &ExprFrame<'a>, typed: &[&str], spans: &[Span]) -> Diagnostic {
         // Find the most similar verb. The search is left out if it would take too long.
         let scope = &self.scopes[frame.module];
         let is_compared = self.may_compare(scope.len());
@@ -79,7 +79,7 @@ impl<'a> Checker<'a> {
         // The message names the words that the similar verb would replace, or else all up to the wrong one.
         let named_words = near.map_or((good_words + 1).min(typed.len()), |near| width(typed, near));
         let span = spans[good_words.min(named_words - 1)].to(spans[named_words - 1]);
-        let unknown = |words: usize, at| Problem::UnknownVerb(&typed[..words].join(" ")).at(at);
+        let unknown = |words: usize, at| PlaybookProblem::UnknownVerb(&typed[..words].join(" ")).at(at);
 
         // The line can be a command of a program, or the consequence of another error.
         if good_words == 0
@@ -88,7 +88,7 @@ impl<'a> Checker<'a> {
             return problem.at(spans[0]);
         }
         if self.broken_names.contains(typed[0]) || (near.is_none() && self.lacks_module(frame)) {
-            return Problem::Consequence.at(span);
+            return PlaybookProblem::Consequence.at(span);
         }
 
         // The words can also be a synonym, or a verb of a shipped module.
@@ -131,7 +131,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Returns whether a verb can be in a module that could not be loaded or parsed.
-    fn lacks_module(&self, frame: &Frame<'a>) -> bool {
+    fn lacks_module(&self, frame: &ExprFrame<'a>) -> bool {
         let mut uses = self.loaded.modules[frame.module].uses.iter();
         uses.any(|(_, used)| used.is_none_or(|used| !self.loaded.modules[used].ast.broken_names.is_empty()))
     }
@@ -149,7 +149,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Records the shipped modules that have a verb with which a wrong step begins.
-    pub(super) fn note_missing_modules(&mut self, frame: &Frame<'a>, words: &str) {
+    pub(super) fn note_missing_modules(&mut self, frame: &ExprFrame<'a>, words: &str) {
         let verbs = self.verbs_out_of_scope(frame.module).filter(|(verb, _)| starts_with_words(words, verb));
         let modules: Vec<&str> = verbs.map(|(_, module)| module).collect();
         self.missing_modules.extend(modules);
@@ -157,7 +157,7 @@ impl<'a> Checker<'a> {
 
     /// Returns a verb of a shipped module that is not in scope. One with the same words is preferred. The most
     /// similar verb is returned only if `may_be_near` is true.
-    fn similar_shipped_verb(&self, frame: &Frame<'a>, typed: &[&str], may_be_near: bool) -> Option<&str> {
+    fn similar_shipped_verb(&self, frame: &ExprFrame<'a>, typed: &[&str], may_be_near: bool) -> Option<&str> {
         let prefix = |verb: &str| typed[..width(typed, verb)].join(" ");
         let is_exact = |verb: &&str| begins_with(&prefix(verb), verb) && begins_with(verb, &prefix(verb));
         let verbs = || self.verbs_out_of_scope(frame.module).map(|(verb, _)| verb);
@@ -168,7 +168,7 @@ impl<'a> Checker<'a> {
 
 /// Returns the verb for an automatic fix, if only one verb is possible, and the number of words that it
 /// replaces.
-fn certain_verb<'s>(scope: &'s Verbs, typed: &[&str]) -> Option<(&'s str, usize)> {
+fn certain_verb<'s>(scope: &'s VerbsInScope, typed: &[&str]) -> Option<(&'s str, usize)> {
     let mut sure = None;
     for verb in scope.keys() {
         let words = if begins_with(typed[0], verb) { 1 } else { verb.matches(' ').count() + 1 };
@@ -205,10 +205,11 @@ fn continuing<'v>(words: &[&str], verbs: &[&'v str]) -> Vec<&'v str> {
 }
 
 /// Recognizes a step that begins with the name of a program. There may be a verb for its command.
-fn command_of_program(scope: &Verbs, typed: &[&str]) -> Option<Problem<'static>> {
+fn command_of_program(scope: &VerbsInScope, typed: &[&str]) -> Option<PlaybookProblem<'static>> {
     let problem = program(typed[0])?;
     let mut verbs = (1..typed.len()).rev().map(|end| typed[1..=end].join(" "));
-    let with_verb = |verb| Problem::foreign("kup has a verb for this command", format!("write `{verb}`"));
+    let with_verb =
+        |verb| PlaybookProblem::foreign("kup has a verb for this command", format!("write `{verb}`"));
     Some(verbs.find(|verb| scope.contains_key(verb)).map_or(problem, with_verb))
 }
 
@@ -237,7 +238,7 @@ fn foreign_statement(typed: &[&str], has_values: bool, first: Span) -> Option<Di
         ["ignore_errors", ..] => ("failed steps cannot be ignored", IGNORE_ERRORS, None),
         _ => return None,
     };
-    Some(Problem::foreign(what, instead).at(first).replace(fix))
+    Some(PlaybookProblem::foreign(what, instead).at(first).replace(fix))
 }
 
 /// Returns how many words of a step to compare with a verb. If `_` or `-` joins the words of the verb, they are one word.

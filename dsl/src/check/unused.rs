@@ -4,7 +4,7 @@ use super::Checker;
 use super::settings::file_of;
 use crate::ast::TaskBody;
 use crate::lint::deletion;
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 
 impl Checker<'_> {
     /// Warns about declarations that are never used. It runs only if there are no errors, because the use
@@ -17,8 +17,11 @@ impl Checker<'_> {
                 && self.is_linted(file_of(param))
                 && !self.is_read_by_name(&param.name)
             {
-                let problem =
-                    if param.definition.is_some() { Problem::UnusedResult } else { Problem::UnusedParam };
+                let problem = if param.definition.is_some() {
+                    PlaybookProblem::UnusedResult
+                } else {
+                    PlaybookProblem::UnusedParam
+                };
                 self.found.push(problem(&param.name).at(param.span));
             }
         }
@@ -35,14 +38,14 @@ impl Checker<'_> {
             if self.used_tasks[i] {
                 used_modules[*module] = true;
             } else if *module == 0 {
-                self.found.push(Problem::UnusedTask(&self.tasks[i].name).at(declaration.name()));
+                self.found.push(PlaybookProblem::UnusedTask(&self.tasks[i].name).at(declaration.name()));
             }
         }
 
         for (module, span) in self.root().used() {
             if !used_modules[module] && module != 0 {
                 let deletion = deletion::module(&self.loaded.sources, &self.root().ast, span);
-                self.found.push(Problem::UnusedModule(self.text(span)).at(span).delete(deletion));
+                self.found.push(PlaybookProblem::UnusedModule(self.text(span)).at(span).delete(deletion));
             }
         }
     }

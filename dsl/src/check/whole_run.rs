@@ -2,8 +2,8 @@
 //! forget them.
 
 use super::Checker;
-use super::settings::{Author, file_of};
-use crate::program::{Effect, Kind, Param, ParamRole, Program, Task, WINDOW, WindowPolicy};
+use super::settings::{FileAuthor, file_of};
+use crate::program::{Effect, Param, ParamRole, Program, Task, VerbKind, WINDOW, WindowPolicy};
 
 impl Checker<'_> {
     /// Adds them to a program that has its tasks.
@@ -16,7 +16,7 @@ impl Checker<'_> {
 
     fn add_window(&mut self, program: &mut Program) {
         // The innermost window wins, so the playbook's windows would silently replace the setting.
-        let has_own = self.author(self.loaded.playbook) == Author::User
+        let has_own = self.author(self.loaded.playbook) == FileAuthor::User
             && (self.has_own_window || self.is_shadowed(WINDOW));
         if has_own || program.policy.window.is_some() {
             return;
@@ -30,7 +30,8 @@ impl Checker<'_> {
 
     fn add_downtime_limits(&self, program: &mut Program) {
         // These repair an outage, which a pause would prolong.
-        let repairs = program.called().any(|task| matches!(task.header.kind, Kind::Restore | Kind::Release));
+        let repairs =
+            program.called().any(|task| matches!(task.header.kind, VerbKind::Restore | VerbKind::Release));
         if repairs || !program.run_settings.is_empty() {
             return;
         }

@@ -2,10 +2,10 @@
 //! broken before each `name=value`, and then inside brackets.
 
 use super::multiline_string::indented;
-use super::output::{Output, Position};
-use super::spacing::{Role, needs_space};
-use super::token_tree::{Block, Entry, Group, Line, Piece};
-use crate::lexer::{Kind, Token};
+use super::output::{FormattedOutput, OutputPosition};
+use super::spacing::{LineRole, needs_space};
+use super::token_tree::{Block, BlockEntry, BracketGroup, Line, LinePiece};
+use crate::lexer::{Token, TokenKind};
 
 /// The maximum line width. A line can be longer only if it cannot be broken.
 const WIDTH: usize = 120;
@@ -18,9 +18,9 @@ const VALUES: usize = INDENT + "disrupts ".len();
 
 /// Writes formatted lines.
 #[derive(Default)]
-pub(super) struct Layout<'t> {
+pub(super) struct LineLayout<'t> {
     /// The output.
-    pub(super) output: Output<'t>,
+    pub(super) output: FormattedOutput<'t>,
     /// The previous token, if it is on the same line.
     before: Option<Token<'t>>,
     /// The number of open brackets.
@@ -31,13 +31,13 @@ pub(super) struct Layout<'t> {
     wide: bool,
 }
 
-impl<'t> Layout<'t> {
+impl<'t> LineLayout<'t> {
     /// Writes an item, a clause or a statement.
-    pub(super) fn line(&mut self, line: &Line<'t>, indent: usize, role: Role) {
+    pub(super) fn line(&mut self, line: &Line<'t>, indent: usize, role: LineRole) {
         self.begin(indent);
         let mut pieces = line.pieces.as_slice();
-        if matches!(role, Role::Clause | Role::Claims)
-            && let [Piece::Token(word), values @ ..] = pieces
+        if matches!(role, LineRole::Clause | LineRole::Claims)
+            && let [LinePiece::Token(word), values @ ..] = pieces
             && !values.is_empty()
         {
             self.put(*word, role);
@@ -47,7 +47,8 @@ impl<'t> Layout<'t> {
             pieces = values;
         }
         let start = self.output.position();
-        let else_below = pieces.iter().any(|p| matches!(p, Piece::Token(t) if t.is("else") && t.breaks > 0));
+        let else_below =
+            pieces.iter().any(|p| matches!(p, LinePiece::Token(t) if t.is("else") && t.breaks > 0));
         if else_below || !self.flat(pieces, role) {
             self.back(start);
             self.tall(pieces, indent, role);
@@ -58,34 +59,34 @@ impl<'t> Layout<'t> {
     }
 
     /// Writes the comments among some entries, each on a separate line.
-    pub(super) fn comments(&mut self, entries: &[Entry<'t>], indent: usize) {
+    pub(super) fn comments(&mut self, entries: &[BlockEntry<'t>], indent: usize) {
         for entry in entries {
-            if let Entry::Comment { text, .. } = entry {
+            if let BlockEntry::Comment { text, .. } = entry {
                 self.output.comment_line(indent, text);
             }
         }
     }
 
     /// Writes the contents of a block.
-    fn body(&mut self, entries: &[Entry<'t>], indent: usize) {
+    fn body(&mut self, entries: &[BlockEntry<'t>], indent: usize) {
         for (i, entry) in entries.iter().enumerate() {
             if entry.has_blank_above() && i > 0 {
                 self.output.line(0);
             }
             match entry {
-                Entry::Comment { text, .. } => self.output.comment_line(indent, text),
-                Entry::Line(line) => self.line(line, indent, Role::Plain),
+                BlockEntry::Comment { text, .. } => self.output.comment_line(indent, text),
+                BlockEntry::Line(line) => self.line(line, indent, LineRole::Plain),
             }
         }
     }
 
     /// Writes pieces on one line. Returns false if they do not fit. The output then ends with an incomplete
     /// line.
-    fn flat(&mut self, pieces: &[Piece<'t>], role: Role) -> bool {
+    fn flat(&mut self, pieces: &[LinePiece<'t>], role: LineRole) -> bool {
         for piece in pieces {
             match piece {
-                Piece::Token(token) => self.put(*token, role),
-                Piece::Group(group) => {
+                LinePiece::Token(token) => self.put(*token, role),
+                LinePiece::Group(group) => {
                     if group.commented {
                         return false;
                     }
@@ -100,12 +101,12 @@ impl<'t> Layout<'t> {
                         self.put(close, role);
                     }
                 }
-                Piece::Block(block) => {
+                LinePiece::Block(block) => {
                     if !self.flat_block(block) {
                         return false;
                     }
                 }
-                Piece::Comment(_) => return false,
+                LinePiece::Comment(_) => return false,
             }
             if self.output.column() > WIDTH && !self.wide {
                 return false;
@@ -115,7 +116,7 @@ impl<'t> Layout<'t> {
     }
 
     /// Writes a piece that cannot be broken.
-    fn whole(&mut self, piece: &Piece<'t>, role: Role) {
+    fn whole(&mut self, piece: &LinePiece<'t>, role: LineRole) {
         let wide = std::mem::replace(&mut self.wide, true);
         self.flat(std::slice::from_ref(piece), role);
         self.wide = wide;
@@ -124,10 +125,10 @@ impl<'t> Layout<'t> {
     fn flat_block(&mut self, block: &Block<'t>) -> bool {
         match block.entries.as_slice() {
             [] if block.comment_after.is_none() => self.output.push_apart("{}"),
-            [Entry::Line(line)] if block.on_one_line => {
+            [BlockEntry::Line(line)] if block.on_one_line => {
                 self.output.push_apart("{ ");
                 self.before = None;
-                if !self.flat(&line.pieces, Role::Plain) {
+                if !self.flat(&line.pieces, LineRole::Plain) {
                     return false;
                 }
                 self.output.push(" }");
@@ -139,10 +140,10 @@ impl<'t> Layout<'t> {
     }
 
     /// Writes pieces on several lines, with each block below its head.
-    fn tall(&mut self, pieces: &[Piece<'t>], indent: usize, role: Role) {
+    fn tall(&mut self, pieces: &[LinePiece<'t>], indent: usize, role: LineRole) {
         let mut rest = pieces;
         while !rest.is_empty() {
-            let end = rest.iter().position(|p| matches!(p, Piece::Block(_))).unwrap_or(rest.len());
+            let end = rest.iter().position(|p| matches!(p, LinePiece::Block(_))).unwrap_or(rest.len());
             let (head, blocks) = rest.split_at(end);
             let brace = if blocks.is_empty() { 0 } else { " {".len() };
             let position = self.output.position();
@@ -153,7 +154,7 @@ impl<'t> Layout<'t> {
                 self.broken(head, indent, role, brace);
             }
             match blocks {
-                [Piece::Block(block), more @ ..] => {
+                [LinePiece::Block(block), more @ ..] => {
                     self.tall_block(block, indent);
                     rest = more;
                 }
@@ -179,40 +180,45 @@ impl<'t> Layout<'t> {
 
     /// Writes a head that does not fit on one line. Each `name=value` starts a new line. In lists of names,
     /// each line gets as many names as fit.
-    fn broken(&mut self, head: &[Piece<'t>], indent: usize, role: Role, brace: usize) {
+    fn broken(&mut self, head: &[LinePiece<'t>], indent: usize, role: LineRole, brace: usize) {
         let deeper = match (role, self.before) {
             // Only `else` can follow a block.
             (_, Some(_)) => indent,
-            (Role::Claims, None) => VALUES,
+            (LineRole::Claims, None) => VALUES,
             (_, None) => indent + CONTINUED,
         };
+
         let mut line_ends = false;
         let mut after_bracket = false;
         for (i, piece) in head.iter().enumerate() {
             let after_comma = i > 0 && head[i - 1].is(",");
-            if let Piece::Comment(comment) = piece {
+            if let LinePiece::Comment(comment) = piece {
                 self.comment(*comment, deeper, line_ends);
                 line_ends = true;
                 continue;
             }
+
             let breaks = match role {
-                Role::Plain => {
+                LineRole::Plain => {
                     let stays = after_bracket && self.fits(until_argument(&head[i..]), role, brace);
                     i > 0 && is_argument(&head[i..]) && !stays
                 }
-                Role::Uses | Role::Claims => after_comma && !self.fits(until_comma(&head[i..]), role, 0),
-                Role::Param | Role::Task | Role::Clause => false,
+                LineRole::Uses | LineRole::Claims => {
+                    after_comma && !self.fits(until_comma(&head[i..]), role, 0)
+                }
+                LineRole::Param | LineRole::Task | LineRole::Clause => false,
             };
             if line_ends || breaks {
                 self.begin(deeper);
                 line_ends = false;
             }
+
             after_bracket = false;
             match piece {
-                Piece::Group(group) if is_breakable(group, role) => {
+                LinePiece::Group(group) if is_breakable(group, role) => {
                     let stop = |n: &usize| {
                         is_argument(&head[*n..])
-                            || matches!(&head[*n], Piece::Group(g) if is_breakable(g, role))
+                            || matches!(&head[*n], LinePiece::Group(g) if is_breakable(g, role))
                     };
                     let end = (i + 1..head.len()).find(stop).unwrap_or(head.len());
                     let left = if end == head.len() { brace } else { 0 };
@@ -223,43 +229,45 @@ impl<'t> Layout<'t> {
                         after_bracket = true;
                     }
                 }
-                Piece::Group(_) | Piece::Token(_) => self.whole(piece, role),
-                Piece::Block(_) | Piece::Comment(_) => unreachable!("a head has no blocks"),
+                LinePiece::Group(_) | LinePiece::Token(_) => self.whole(piece, role),
+                LinePiece::Block(_) | LinePiece::Comment(_) => unreachable!("a head has no blocks"),
             }
         }
     }
 
     /// Writes a group with brackets, with one line for each value.
-    fn tall_group(&mut self, group: &Group<'t>, role: Role) {
+    fn tall_group(&mut self, group: &BracketGroup<'t>, role: LineRole) {
         let indent = self.indent;
         self.put(group.open, role);
         self.depth += 1;
-        let comma = |p: &Piece<'_>| p.is(",") || p.is(";");
+        let comma = |p: &LinePiece<'_>| p.is(",") || p.is(";");
         let last = group.pieces.iter().rposition(|p| !p.is_comment());
         let is_list = (group.open.is("[") || group.open.is("{")) && group.pieces.iter().any(comma);
         let mut line_ends = true;
         for (i, piece) in group.pieces.iter().enumerate() {
             match piece {
-                Piece::Comment(comment) => {
+                LinePiece::Comment(comment) => {
                     // The first line ends with the opening bracket, and a comment can follow it.
                     let has_ended = line_ends && i > 0 && group.pieces[i - 1].is_comment();
                     self.comment(*comment, indent + INDENT, has_ended);
                     line_ends = true;
                     continue;
                 }
-                Piece::Token(token) if comma(piece) => self.put(*token, role),
-                Piece::Token(_) | Piece::Group(_) | Piece::Block(_) => {
+                LinePiece::Token(token) if comma(piece) => self.put(*token, role),
+                LinePiece::Token(_) | LinePiece::Group(_) | LinePiece::Block(_) => {
                     if line_ends {
                         self.begin(indent + INDENT);
                     }
                     match piece {
-                        Piece::Block(block) => self.tall_block(block, indent + INDENT),
-                        Piece::Group(inner)
+                        LinePiece::Block(block) => self.tall_block(block, indent + INDENT),
+                        LinePiece::Group(inner)
                             if is_breakable(inner, role) && !self.fits(&group.pieces[i..=i], role, 1) =>
                         {
                             self.tall_group(inner, role);
                         }
-                        Piece::Group(_) | Piece::Token(_) | Piece::Comment(_) => self.whole(piece, role),
+                        LinePiece::Group(_) | LinePiece::Token(_) | LinePiece::Comment(_) => {
+                            self.whole(piece, role)
+                        }
                     }
                 }
             }
@@ -286,7 +294,7 @@ impl<'t> Layout<'t> {
     }
 
     /// Returns whether pieces fit on the current line with `left` columns to spare.
-    fn fits(&mut self, pieces: &[Piece<'t>], role: Role, left: usize) -> bool {
+    fn fits(&mut self, pieces: &[LinePiece<'t>], role: LineRole, left: usize) -> bool {
         let position = self.output.position();
         let before = self.before;
         let depth = self.depth;
@@ -298,7 +306,7 @@ impl<'t> Layout<'t> {
     }
 
     /// Returns the pieces formatted on one line, or `None` if they do not fit.
-    pub(super) fn cell(&mut self, pieces: &[Piece<'t>], role: Role) -> Option<String> {
+    pub(super) fn cell(&mut self, pieces: &[LinePiece<'t>], role: LineRole) -> Option<String> {
         let start = self.output.position();
         self.begin(0);
         let from = self.output.position();
@@ -313,16 +321,16 @@ impl<'t> Layout<'t> {
         self.indent = indent;
     }
 
-    fn back(&mut self, position: Position) {
+    fn back(&mut self, position: OutputPosition) {
         self.output.back(position);
         self.before = None;
     }
 
-    fn put(&mut self, token: Token<'t>, role: Role) {
+    fn put(&mut self, token: Token<'t>, role: LineRole) {
         if self.before.is_some_and(|before| needs_space(before, token, role, self.depth)) {
             self.output.push(" ");
         }
-        match token.kind == Kind::Text && token.text.contains('\n') {
+        match token.kind == TokenKind::Text && token.text.contains('\n') {
             true => self.output.push(&indented(token.text, self.indent)),
             false => self.output.push(token.text),
         }
@@ -331,32 +339,32 @@ impl<'t> Layout<'t> {
 }
 
 /// Returns whether the pieces start with `name=`.
-fn is_argument(pieces: &[Piece<'_>]) -> bool {
-    matches!(pieces, [Piece::Token(name), Piece::Token(mark), ..]
-        if name.kind == Kind::Word && mark.kind == Kind::Mark && mark.is("=") && !mark.space)
+fn is_argument(pieces: &[LinePiece<'_>]) -> bool {
+    matches!(pieces, [LinePiece::Token(name), LinePiece::Token(mark), ..]
+        if name.kind == TokenKind::Word && mark.kind == TokenKind::Mark && mark.is("=") && !mark.space)
 }
 
 /// Returns whether a group can contain line breaks. This is the case if it has several values or a comment.
 /// The brackets of types and claims are never broken.
-fn is_breakable(group: &Group<'_>, role: Role) -> bool {
-    let breaks = |p: &Piece<'_>| match p {
-        Piece::Token(t) => t.is(",") || t.is(";"),
-        Piece::Group(inner) => is_breakable(inner, role),
-        Piece::Block(_) | Piece::Comment(_) => true,
+fn is_breakable(group: &BracketGroup<'_>, role: LineRole) -> bool {
+    let breaks = |p: &LinePiece<'_>| match p {
+        LinePiece::Token(t) => t.is(",") || t.is(";"),
+        LinePiece::Group(inner) => is_breakable(inner, role),
+        LinePiece::Block(_) | LinePiece::Comment(_) => true,
     };
-    let is_claim = matches!(role, Role::Claims | Role::Clause);
+    let is_claim = matches!(role, LineRole::Claims | LineRole::Clause);
     group.commented || (!is_claim && group.pieces.iter().any(breaks))
 }
 
 /// Returns the first piece and the pieces after it, up to the next comment or `name=value`.
-fn until_argument<'p, 't>(pieces: &'p [Piece<'t>]) -> &'p [Piece<'t>] {
+fn until_argument<'p, 't>(pieces: &'p [LinePiece<'t>]) -> &'p [LinePiece<'t>] {
     let stop = |n: &usize| is_argument(&pieces[*n..]) || pieces[*n].is_comment();
     let end = (1..pieces.len()).find(stop);
     &pieces[..end.unwrap_or(pieces.len())]
 }
 
 /// Returns the pieces up to and including the next comma.
-fn until_comma<'p, 't>(pieces: &'p [Piece<'t>]) -> &'p [Piece<'t>] {
+fn until_comma<'p, 't>(pieces: &'p [LinePiece<'t>]) -> &'p [LinePiece<'t>] {
     let end = pieces.iter().position(|p| p.is(","));
     &pieces[..end.map_or(pieces.len(), |i| i + 1)]
 }

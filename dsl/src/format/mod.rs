@@ -9,13 +9,13 @@ mod spacing;
 mod token_tree;
 
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::lexer::{Kind, tokens};
+use crate::lexer::{TokenKind, tokens};
 use crate::parse::syntax_errors;
 use crate::source::Sources;
 use crate::vocabulary::ITEMS;
-use layout::Layout;
-use spacing::Role;
-use token_tree::{Entry, Line, Piece, token_tree};
+use layout::LineLayout;
+use spacing::LineRole;
+use token_tree::{BlockEntry, Line, LinePiece, token_tree};
 
 /// The error for a text that has syntax errors and was not formatted.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub fn format(path: &str, text: &str) -> Result<String, SyntaxErrors> {
 /// Formats a text that has no syntax errors.
 pub(crate) fn format_valid(text: &str) -> String {
     let tokens = tokens(text, 0..text.len());
-    let mut layout = Layout::default();
+    let mut layout = LineLayout::default();
     items(&mut layout, &token_tree(&tokens));
     let out = layout.output.finish();
     // The result replaces the user's file, so check that nothing is missing.
@@ -56,7 +56,7 @@ fn kept(text: &str) -> impl Iterator<Item = u8> {
 }
 
 /// Writes the items of a file. A comment directly above an item belongs to it.
-fn items<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) {
+fn items<'t>(layout: &mut LineLayout<'t>, entries: &[BlockEntry<'t>]) {
     // The item that was written last, unless a comment follows it: its first word, and whether it is on one line.
     let mut before: Option<(&str, bool)> = None;
     let mut rest = entries;
@@ -68,7 +68,7 @@ fn items<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) {
         layout.comments(&rest[..comments], 0);
         rest = &rest[comments..];
         before = match rest {
-            [Entry::Line(line), ..] if comments == 0 || !line.blank_above => {
+            [BlockEntry::Line(line), ..] if comments == 0 || !line.blank_above => {
                 let word = word(line);
                 let from = layout.output.lines();
                 rest = &rest[item_lines(layout, line, rest)..];
@@ -88,25 +88,25 @@ fn items<'t>(layout: &mut Layout<'t>, entries: &[Entry<'t>]) {
 
 /// Writes `line`, which is the first entry, and returns the number of entries that belong to it. Consecutive parameters
 /// are written together, and so are a task and the clauses of its header.
-fn item_lines<'t>(layout: &mut Layout<'t>, line: &Line<'t>, entries: &[Entry<'t>]) -> usize {
+fn item_lines<'t>(layout: &mut LineLayout<'t>, line: &Line<'t>, entries: &[BlockEntry<'t>]) -> usize {
     let role = match word(line) {
         PARAM => return params(layout, line, entries),
-        "use" => Role::Uses,
-        "task" | "native" => Role::Task,
-        _ => Role::Plain,
+        "use" => LineRole::Uses,
+        "task" | "native" => LineRole::Task,
+        _ => LineRole::Plain,
     };
     layout.line(line, 0, role);
     let mut taken = 1;
     if word(line) == "native" {
         for (at, entry) in entries.iter().enumerate().skip(1) {
-            let Entry::Line(clause) = entry else { continue };
+            let BlockEntry::Line(clause) = entry else { continue };
             if !is_clause(clause) {
                 break;
             }
             // A comment belongs to the clause below it.
             layout.comments(&entries[taken..at], 2);
             let is_list = LISTS.contains(&word(clause));
-            layout.line(clause, 2, if is_list { Role::Claims } else { Role::Clause });
+            layout.line(clause, 2, if is_list { LineRole::Claims } else { LineRole::Clause });
             taken = at + 1;
         }
     }
@@ -114,12 +114,12 @@ fn item_lines<'t>(layout: &mut Layout<'t>, line: &Line<'t>, entries: &[Entry<'t>
         for entry in &entries[1..] {
             taken += 1;
             match entry {
-                Entry::Comment { text, .. } => layout.output.comment_line(2, text),
-                Entry::Line(line) if matches!(line.pieces.first(), Some(Piece::Block(_))) => {
-                    layout.line(line, 0, Role::Plain);
+                BlockEntry::Comment { text, .. } => layout.output.comment_line(2, text),
+                BlockEntry::Line(line) if matches!(line.pieces.first(), Some(LinePiece::Block(_))) => {
+                    layout.line(line, 0, LineRole::Plain);
                     break;
                 }
-                Entry::Line(claims) => layout.line(claims, 2, Role::Claims),
+                BlockEntry::Line(claims) => layout.line(claims, 2, LineRole::Claims),
             }
         }
     }
@@ -133,10 +133,10 @@ const LISTS: [&str; 8] = ["needs", "ensures", "follows", "ends", "argument", "ri
 const PARAM: &str = "param";
 
 /// Writes consecutive parameters as a table with the columns name, type and default.
-fn params<'t>(layout: &mut Layout<'t>, first: &Line<'t>, entries: &[Entry<'t>]) -> usize {
+fn params<'t>(layout: &mut LineLayout<'t>, first: &Line<'t>, entries: &[BlockEntry<'t>]) -> usize {
     let mut rows: Vec<(Vec<String>, Option<&'t str>)> = Vec::new();
     for entry in entries {
-        let Entry::Line(line) = entry else { break };
+        let BlockEntry::Line(line) = entry else { break };
         if word(line) != PARAM || (line.blank_above && !rows.is_empty()) {
             break;
         }
@@ -144,7 +144,7 @@ fn params<'t>(layout: &mut Layout<'t>, first: &Line<'t>, entries: &[Entry<'t>]) 
         rows.push((row, line.comment_after));
     }
     if rows.is_empty() {
-        layout.line(first, 0, Role::Param);
+        layout.line(first, 0, LineRole::Param);
         return 1;
     }
     let width = |rows: &[(Vec<String>, _)], cell: usize| {
@@ -170,18 +170,18 @@ fn params<'t>(layout: &mut Layout<'t>, first: &Line<'t>, entries: &[Entry<'t>]) 
 
 /// Splits a parameter into `param name:`, the type and `= default`. Returns `None` if it does not fit on one
 /// line.
-fn row<'t>(layout: &mut Layout<'t>, line: &Line<'t>) -> Option<Vec<String>> {
+fn row<'t>(layout: &mut LineLayout<'t>, line: &Line<'t>) -> Option<Vec<String>> {
     let mark = |mark: &str| line.pieces.iter().position(|p| p.is(mark));
     let colon = mark(":")? + 1;
     let equals = mark("=").unwrap_or(line.pieces.len());
-    layout.cell(&line.pieces, Role::Param).filter(|whole| !whole.contains('\n'))?;
+    layout.cell(&line.pieces, LineRole::Param).filter(|whole| !whole.contains('\n'))?;
     let cells = [&line.pieces[..colon], line.pieces.get(colon..equals)?, &line.pieces[equals..]];
-    cells.into_iter().filter(|c| !c.is_empty()).map(|c| layout.cell(c, Role::Param)).collect()
+    cells.into_iter().filter(|c| !c.is_empty()).map(|c| layout.cell(c, LineRole::Param)).collect()
 }
 
 fn word<'t>(line: &Line<'t>) -> &'t str {
     match line.pieces.first() {
-        Some(Piece::Token(token)) if token.kind == Kind::Word => token.text,
+        Some(LinePiece::Token(token)) if token.kind == TokenKind::Word => token.text,
         _ => "",
     }
 }
@@ -189,9 +189,9 @@ fn word<'t>(line: &Line<'t>) -> &'t str {
 /// Returns whether the first line of a task ends with its block or its script.
 fn has_body(line: &Line<'_>) -> bool {
     match line.pieces.last() {
-        Some(Piece::Block(_)) => true,
-        Some(Piece::Token(token)) => token.kind == Kind::Text,
-        Some(Piece::Group(_) | Piece::Comment(_)) | None => false,
+        Some(LinePiece::Block(_)) => true,
+        Some(LinePiece::Token(token)) => token.kind == TokenKind::Text,
+        Some(LinePiece::Group(_) | LinePiece::Comment(_)) | None => false,
     }
 }
 
@@ -200,8 +200,8 @@ fn is_clause(line: &Line<'_>) -> bool {
     !line.flush && !ITEMS.contains(&word(line))
 }
 
-fn is_comment(entry: &Entry<'_>) -> bool {
-    matches!(entry, Entry::Comment { .. })
+fn is_comment(entry: &BlockEntry<'_>) -> bool {
+    matches!(entry, BlockEntry::Comment { .. })
 }
 
 #[cfg(test)]

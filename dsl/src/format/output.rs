@@ -3,14 +3,14 @@
 
 /// The lines that were written so far.
 #[derive(Default)]
-pub(super) struct Output<'t> {
+pub(super) struct FormattedOutput<'t> {
     text: String,
-    lines: Vec<Line<'t>>,
+    lines: Vec<OutputLine<'t>>,
     column: usize,
 }
 
 /// A line: its range in the text, and the comment at its end.
-struct Line<'t> {
+struct OutputLine<'t> {
     start: usize,
     end: usize,
     comment: Option<&'t str>,
@@ -18,7 +18,7 @@ struct Line<'t> {
 
 /// A position in the output to which the formatter can return.
 #[derive(Clone, Copy)]
-pub(super) struct Position {
+pub(super) struct OutputPosition {
     text: usize,
     lines: usize,
     column: usize,
@@ -28,12 +28,12 @@ pub(super) struct Position {
 /// other lines to the right.
 const ALIGNED: usize = 80;
 
-impl<'t> Output<'t> {
+impl<'t> FormattedOutput<'t> {
     /// Starts a line.
     pub(super) fn line(&mut self, indent: usize) {
         let start = self.text.len();
         self.text.extend(std::iter::repeat_n(' ', indent));
-        self.lines.push(Line { start, end: self.text.len(), comment: None });
+        self.lines.push(OutputLine { start, end: self.text.len(), comment: None });
         self.column = indent;
     }
 
@@ -78,7 +78,7 @@ impl<'t> Output<'t> {
 
     /// Inserts an empty line before a line.
     pub(super) fn blank_before(&mut self, line: usize) {
-        self.lines.insert(line, Line { start: 0, end: 0, comment: None });
+        self.lines.insert(line, OutputLine { start: 0, end: 0, comment: None });
     }
 
     /// Returns the number of lines.
@@ -92,12 +92,12 @@ impl<'t> Output<'t> {
     }
 
     /// Returns the current position.
-    pub(super) fn position(&self) -> Position {
-        Position { text: self.text.len(), lines: self.lines.len(), column: self.column }
+    pub(super) fn position(&self) -> OutputPosition {
+        OutputPosition { text: self.text.len(), lines: self.lines.len(), column: self.column }
     }
 
     /// Removes everything that was written after a position.
-    pub(super) fn back(&mut self, position: Position) {
+    pub(super) fn back(&mut self, position: OutputPosition) {
         self.text.truncate(position.text);
         self.lines.truncate(position.lines);
         self.column = position.column;
@@ -107,7 +107,7 @@ impl<'t> Output<'t> {
     }
 
     /// Returns the text that was written after a position.
-    pub(super) fn since(&self, position: Position) -> &str {
+    pub(super) fn since(&self, position: OutputPosition) -> &str {
         &self.text[position.text..]
     }
 
@@ -130,7 +130,7 @@ impl<'t> Output<'t> {
         out
     }
 
-    fn width(&self, line: &Line<'_>) -> usize {
+    fn width(&self, line: &OutputLine<'_>) -> usize {
         let text = &self.text[line.start..line.end];
         text[text.rfind('\n').map_or(0, |i| i + 1)..].chars().count()
     }

@@ -1,11 +1,11 @@
 //! Decides where spaces are placed between the tokens of a line. Spaces are added or removed only where this
 //! cannot change the meaning. All other spaces are kept.
 
-use crate::lexer::{Kind, Token};
+use crate::lexer::{Token, TokenKind};
 
 /// The kind of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum LineRole {
     /// `use a, b`: can be broken after commas.
     Uses,
     /// `param name: type = value`
@@ -24,7 +24,7 @@ pub(super) enum Role {
 const OPERATORS: [&str; 7] = ["not", "and", "or", "in", "where", "if", "when"];
 
 /// Returns whether there is a space between two tokens of a line.
-pub(super) fn needs_space(before: Token<'_>, token: Token<'_>, role: Role, depth: usize) -> bool {
+pub(super) fn needs_space(before: Token<'_>, token: Token<'_>, role: LineRole, depth: usize) -> bool {
     if matches!(before.text, "(" | "[") || matches!(token.text, ")" | "]" | "," | ";") {
         return false;
     }
@@ -36,21 +36,24 @@ pub(super) fn needs_space(before: Token<'_>, token: Token<'_>, role: Role, depth
         (":", _) => return true,
         _ => {}
     }
-    if matches!(before.text, "," | ";" | "}") || before.kind == Kind::Infix || token.kind == Kind::Infix {
+    if matches!(before.text, "," | ";" | "}")
+        || before.kind == TokenKind::Infix
+        || token.kind == TokenKind::Infix
+    {
         return true;
     }
     // At this depth, `=` starts a default value. Inside further brackets, it names an argument:
     // `hops(to=target)`.
     let declares = match role {
-        Role::Param => depth == 0,
-        Role::Task => depth == 1,
-        Role::Uses | Role::Claims | Role::Clause | Role::Plain => false,
+        LineRole::Param => depth == 0,
+        LineRole::Task => depth == 1,
+        LineRole::Uses | LineRole::Claims | LineRole::Clause | LineRole::Plain => false,
     };
     if declares && (before.text == "=" || token.text == "=") {
         return true;
     }
-    let head = token.is("(") && role == Role::Task && depth == 0;
-    let after_bracket = matches!(before.text, ")" | "]") && token.kind != Kind::Mark;
-    let operand = token.kind == Kind::Text || matches!(token.text, "(" | "[" | "{");
+    let head = token.is("(") && role == LineRole::Task && depth == 0;
+    let after_bracket = matches!(before.text, ")" | "]") && token.kind != TokenKind::Mark;
+    let operand = token.kind == TokenKind::Text || matches!(token.text, "(" | "[" | "{");
     head || after_bracket || operand && OPERATORS.contains(&before.text) || token.space
 }

@@ -1,11 +1,11 @@
 //! Groups tokens into lines, bracketed groups and blocks. All brackets match, because only text without
 //! syntax errors is formatted. This module knows very few keywords, so it also works for new syntax.
 
-use crate::lexer::{Kind, Token};
+use crate::lexer::{Token, TokenKind};
 use crate::vocabulary::CLAIMS;
 
 /// An entry of a file or a block.
-pub(super) enum Entry<'t> {
+pub(super) enum BlockEntry<'t> {
     /// A comment on a separate line.
     Comment {
         /// The text with its `#`.
@@ -17,16 +17,16 @@ pub(super) enum Entry<'t> {
     Line(Line<'t>),
 }
 
-impl Entry<'_> {
+impl BlockEntry<'_> {
     pub(super) fn has_blank_above(&self) -> bool {
-        let (Entry::Comment { blank_above, .. } | Entry::Line(Line { blank_above, .. })) = self;
+        let (BlockEntry::Comment { blank_above, .. } | BlockEntry::Line(Line { blank_above, .. })) = self;
         *blank_above
     }
 }
 
 /// An item, a clause or a statement, with all lines of its blocks.
 pub(super) struct Line<'t> {
-    pub(super) pieces: Vec<Piece<'t>>,
+    pub(super) pieces: Vec<LinePiece<'t>>,
     /// The comment at the end of the line.
     pub(super) comment_after: Option<&'t str>,
     /// Whether there is an empty line above it.
@@ -36,34 +36,34 @@ pub(super) struct Line<'t> {
 }
 
 /// A part of a line. Most parts are tokens, so the others are boxed.
-pub(super) enum Piece<'t> {
+pub(super) enum LinePiece<'t> {
     /// A word, a value or a punctuation mark.
     Token(Token<'t>),
     /// A group in brackets.
-    Group(Box<Group<'t>>),
+    Group(Box<BracketGroup<'t>>),
     /// A block in braces.
     Block(Box<Block<'t>>),
     /// A comment that is not at the end of the statement.
     Comment(Token<'t>),
 }
 
-impl Piece<'_> {
+impl LinePiece<'_> {
     /// Returns whether the piece is this mark or word.
     pub(super) fn is(&self, text: &str) -> bool {
-        matches!(self, Piece::Token(token) if token.is(text))
+        matches!(self, LinePiece::Token(token) if token.is(text))
     }
 
     pub(super) fn is_comment(&self) -> bool {
-        matches!(self, Piece::Comment(_))
+        matches!(self, LinePiece::Comment(_))
     }
 }
 
 /// `( ... )`, `[ ... ]`, or the `{ ... }` of a record value or a record type
-pub(super) struct Group<'t> {
+pub(super) struct BracketGroup<'t> {
     /// The opening bracket.
     pub(super) open: Token<'t>,
     /// The pieces between the brackets, without a trailing comma.
-    pub(super) pieces: Vec<Piece<'t>>,
+    pub(super) pieces: Vec<LinePiece<'t>>,
     /// The closing bracket.
     pub(super) close: Option<Token<'t>>,
     /// Whether the group contains a comment.
@@ -74,7 +74,7 @@ pub(super) struct Group<'t> {
 pub(super) struct Block<'t> {
     /// The comment after the `{`.
     pub(super) comment_after: Option<&'t str>,
-    pub(super) entries: Vec<Entry<'t>>,
+    pub(super) entries: Vec<BlockEntry<'t>>,
     /// Whether the whole block is on one line.
     pub(super) on_one_line: bool,
     /// The `}`.
@@ -82,8 +82,8 @@ pub(super) struct Block<'t> {
 }
 
 /// Builds the tree of a file.
-pub(super) fn token_tree<'t>(tokens: &[Token<'t>]) -> Vec<Entry<'t>> {
-    let mut reader = Reader { tokens, at: 0, depth: 0 };
+pub(super) fn token_tree<'t>(tokens: &[Token<'t>]) -> Vec<BlockEntry<'t>> {
+    let mut reader = TokenReader { tokens, at: 0, depth: 0 };
     let mut entries = Vec::new();
     while reader.at < tokens.len() {
         let before = reader.at;
@@ -92,27 +92,32 @@ pub(super) fn token_tree<'t>(tokens: &[Token<'t>]) -> Vec<Entry<'t>> {
             // An unmatched `}`, which does not occur in valid text, becomes a separate line.
             let token = tokens[reader.at];
             reader.at += 1;
-            let pieces = vec![Piece::Token(token)];
-            entries.push(Entry::Line(Line { pieces, comment_after: None, blank_above: false, flush: true }));
+            let pieces = vec![LinePiece::Token(token)];
+            entries.push(BlockEntry::Line(Line {
+                pieces,
+                comment_after: None,
+                blank_above: false,
+                flush: true,
+            }));
         }
     }
     entries
 }
 
 /// Returns whether a value or a type must follow a piece of a line.
-fn is_value(last: Option<&Piece<'_>>) -> bool {
+fn is_value(last: Option<&LinePiece<'_>>) -> bool {
     let before = ["=", ":", ",", "in", "if", "when", "and", "or", "not", "where", "gives"];
-    matches!(last, Some(Piece::Token(t)) if t.kind == Kind::Infix || before.iter().any(|word| t.is(word)))
+    matches!(last, Some(LinePiece::Token(t)) if t.kind == TokenKind::Infix || before.iter().any(|word| t.is(word)))
 }
 
-struct Reader<'r, 't> {
+struct TokenReader<'r, 't> {
     tokens: &'r [Token<'t>],
     at: usize,
     /// The number of open blocks.
     depth: usize,
 }
 
-impl<'t> Reader<'_, 't> {
+impl<'t> TokenReader<'_, 't> {
     fn peek(&self) -> Option<Token<'t>> {
         self.tokens.get(self.at).copied()
     }
@@ -126,17 +131,17 @@ impl<'t> Reader<'_, 't> {
 
     /// Reads the comment at the end of the current line, if there is one.
     fn comment_after(&mut self) -> Option<&'t str> {
-        self.next_if(|token| token.kind == Kind::Comment && token.breaks == 0).map(|token| token.text)
+        self.next_if(|token| token.kind == TokenKind::Comment && token.breaks == 0).map(|token| token.text)
     }
 
     /// Reads lines up to a `}` or the end of the text.
-    fn entries(&mut self, entries: &mut Vec<Entry<'t>>) {
+    fn entries(&mut self, entries: &mut Vec<BlockEntry<'t>>) {
         while let Some(token) = self.peek().filter(|token| !token.is("}")) {
-            if token.kind == Kind::Comment {
+            if token.kind == TokenKind::Comment {
                 self.at += 1;
-                entries.push(Entry::Comment { text: token.text, blank_above: token.breaks > 1 });
+                entries.push(BlockEntry::Comment { text: token.text, blank_above: token.breaks > 1 });
             } else {
-                entries.push(Entry::Line(self.line(token)));
+                entries.push(BlockEntry::Line(self.line(token)));
             }
         }
     }
@@ -150,12 +155,12 @@ impl<'t> Reader<'_, 't> {
             flush: first.flush,
         };
         while let Some(token) = self.peek().filter(|token| !token.is("}")) {
-            if token.kind == Kind::Comment {
-                let end = self.tokens[self.at..].iter().position(|t| t.kind != Kind::Comment);
+            if token.kind == TokenKind::Comment {
+                let end = self.tokens[self.at..].iter().position(|t| t.kind != TokenKind::Comment);
                 let next = end.map(|n| self.at + n);
                 if next.is_some_and(|next| self.continues(next, &line.pieces)) {
-                    while let Some(comment) = self.next_if(|t| t.kind == Kind::Comment) {
-                        line.pieces.push(Piece::Comment(comment));
+                    while let Some(comment) = self.next_if(|t| t.kind == TokenKind::Comment) {
+                        line.pieces.push(LinePiece::Comment(comment));
                     }
                     continue;
                 }
@@ -169,12 +174,12 @@ impl<'t> Reader<'_, 't> {
             }
             let mut piece = self.piece(token, token.text == "{" && is_value(line.pieces.last()));
             if first.is("let")
-                && let Piece::Token(mark) = &mut piece
+                && let LinePiece::Token(mark) = &mut piece
                 && mark.is("=")
                 && !line.pieces.iter().any(|piece| piece.is("="))
             {
                 // This `=` assigns a result and does not name an argument.
-                mark.kind = Kind::Infix;
+                mark.kind = TokenKind::Infix;
             }
             line.pieces.push(piece);
         }
@@ -182,52 +187,52 @@ impl<'t> Reader<'_, 't> {
     }
 
     /// Returns whether the token at `next`, which is the first of its line, continues the previous line.
-    fn continues(&self, next: usize, pieces: &[Piece<'t>]) -> bool {
+    fn continues(&self, next: usize, pieces: &[LinePiece<'t>]) -> bool {
         let token = self.tokens[next];
         let argument =
-            token.kind == Kind::Word && self.tokens.get(next + 1).is_some_and(|t| t.is("=") && !t.space);
+            token.kind == TokenKind::Word && self.tokens.get(next + 1).is_some_and(|t| t.is("=") && !t.space);
         match pieces.iter().rev().find(|p| !p.is_comment()) {
-            Some(Piece::Token(last)) => last.is(",") || argument,
-            Some(Piece::Block(_)) => token.is("else"),
-            Some(Piece::Group(_)) => argument,
-            Some(Piece::Comment(_)) | None => false,
+            Some(LinePiece::Token(last)) => last.is(",") || argument,
+            Some(LinePiece::Block(_)) => token.is("else"),
+            Some(LinePiece::Group(_)) => argument,
+            Some(LinePiece::Comment(_)) | None => false,
         }
     }
 
     /// Returns whether a claim of a task begins, or the block after its claims. Each of them gets its own line.
-    fn ends_header(&self, pieces: &[Piece<'t>], token: Token<'t>) -> bool {
+    fn ends_header(&self, pieces: &[LinePiece<'t>], token: Token<'t>) -> bool {
         if self.depth != 0 {
             return false;
         }
-        let [Piece::Token(first), .., last] = pieces else { return false };
-        let is_claim = CLAIMS.contains(&token.text) && matches!(last, Piece::Group(_));
+        let [LinePiece::Token(first), .., last] = pieces else { return false };
+        let is_claim = CLAIMS.contains(&token.text) && matches!(last, LinePiece::Group(_));
         let is_block = token.is("{") && !(is_value(Some(last)) && self.begins_record(self.at + 1));
         first.is("task") && is_claim || CLAIMS.contains(&first.text) && is_block
     }
 
     /// Returns whether the opening brace before a position starts a record: a field or a closing brace follows.
     fn begins_record(&self, at: usize) -> bool {
-        let mut next = self.tokens[at..].iter().filter(|t| t.kind != Kind::Comment);
+        let mut next = self.tokens[at..].iter().filter(|t| t.kind != TokenKind::Comment);
         match (next.next(), next.next()) {
             (Some(close), _) if close.is("}") => true,
-            (Some(name), Some(mark)) => name.kind == Kind::Word && mark.is(":"),
+            (Some(name), Some(mark)) => name.kind == TokenKind::Word && mark.is(":"),
             _ => false,
         }
     }
 
     /// Reads a piece. If a value is expected, braces belong to a record.
-    fn piece(&mut self, token: Token<'t>, is_value: bool) -> Piece<'t> {
+    fn piece(&mut self, token: Token<'t>, is_value: bool) -> LinePiece<'t> {
         self.at += 1;
         match token.text {
-            "(" | "[" => Piece::Group(Box::new(self.group(token))),
-            "{" if is_value && self.begins_record(self.at) => Piece::Group(Box::new(self.group(token))),
-            "{" => Piece::Block(Box::new(self.block())),
-            _ => Piece::Token(token),
+            "(" | "[" => LinePiece::Group(Box::new(self.group(token))),
+            "{" if is_value && self.begins_record(self.at) => LinePiece::Group(Box::new(self.group(token))),
+            "{" => LinePiece::Block(Box::new(self.block())),
+            _ => LinePiece::Token(token),
         }
     }
 
-    fn group(&mut self, open: Token<'t>) -> Group<'t> {
-        let mut group = Group { open, pieces: Vec::new(), close: None, commented: false };
+    fn group(&mut self, open: Token<'t>) -> BracketGroup<'t> {
+        let mut group = BracketGroup { open, pieces: Vec::new(), close: None, commented: false };
         while let Some(token) = self.peek() {
             match token.text {
                 "}" if !group.open.is("{") => return group,
@@ -240,16 +245,16 @@ impl<'t> Reader<'_, 't> {
                     self.at += 1;
                     // Put the comma directly after its value, and the comment after the comma.
                     let end = group.pieces.iter().rposition(|p| !p.is_comment());
-                    group.pieces.insert(end.map_or(0, |i| i + 1), Piece::Token(token));
+                    group.pieces.insert(end.map_or(0, |i| i + 1), LinePiece::Token(token));
                 }
-                _ if token.kind == Kind::Comment => {
+                _ if token.kind == TokenKind::Comment => {
                     self.at += 1;
                     group.commented = true;
-                    group.pieces.push(Piece::Comment(token));
+                    group.pieces.push(LinePiece::Comment(token));
                 }
                 _ => {
                     let piece = self.piece(token, true);
-                    group.commented |= matches!(&piece, Piece::Group(inner) if inner.commented);
+                    group.commented |= matches!(&piece, LinePiece::Group(inner) if inner.commented);
                     group.pieces.push(piece);
                 }
             }

@@ -1,14 +1,14 @@
 //! Completion: proposes verbs, arguments, values, facts and keywords for a position. The best matches come
 //! first.
 
-use super::completion_context::{BlockKind, Context, POLICY, Purpose, context};
+use super::completion_context::{BlockKind, CompletionContext, POLICY, ValuePurpose, context};
 use super::{Analysis, FILE};
-use crate::check::Meaning;
-use crate::program::{Effect, Func, Param, Set, Task, TaskBody};
+use crate::check::NameMeaning;
+use crate::program::{BuiltInNodeSet, Effect, Func, Param, Task, TaskBody};
 use crate::span::Span;
 use crate::value::Type;
 use crate::vocabulary::{
-    CONSTANTS, FACTS, Fact, Function, KEYWORDS, LineOption, fact, option_doc, options_of,
+    CONSTANTS, FACTS, Function, KEYWORDS, LineOption, NodeFact, fact, option_doc, options_of,
 };
 
 /// A completion.
@@ -65,25 +65,25 @@ impl Analysis {
     pub fn complete(&self, byte: usize) -> Vec<Completion> {
         let text = self.text();
         let (context, start) = context(text, byte);
-        let mut list = List { start, all: Vec::new() };
+        let mut list = CompletionList { start, all: Vec::new() };
 
         match context {
-            Context::Nothing => {}
-            Context::Keywords(words) => list.keywords(words),
-            Context::Module => self.modules(&mut list),
-            Context::Type => {
+            CompletionContext::Nothing => {}
+            CompletionContext::Keywords(words) => list.keywords(words),
+            CompletionContext::Module => self.modules(&mut list),
+            CompletionContext::Type => {
                 for (name, ty) in Type::NAMED {
                     list.add(name, CompletionKind::Type, &ty.example(), "");
                 }
             }
 
-            Context::Stage => self.stages(&mut list),
-            Context::EarlierStage => {
+            CompletionContext::Stage => self.stages(&mut list),
+            CompletionContext::EarlierStage => {
                 self.stages(&mut list);
                 list.keywords(&["start"]);
             }
 
-            Context::Fact(of) => match of.and_then(|name| self.variable_type(name, byte)) {
+            CompletionContext::Fact(of) => match of.and_then(|name| self.variable_type(name, byte)) {
                 Some(Type::Record(fields)) => {
                     for (name, ty) in fields {
                         list.add(name, CompletionKind::Fact, &ty.to_string(), "");
@@ -92,30 +92,30 @@ impl Analysis {
                 Some(_) | None => list.facts(),
             },
 
-            Context::Statement(block) => self.statements(&mut list, block),
-            Context::Expectation => {
+            CompletionContext::Statement(block) => self.statements(&mut list, block),
+            CompletionContext::Expectation => {
                 list.keywords(&EXPECTED);
                 self.verbs(&mut list, "", may_be_step);
             }
-            Context::Point => {
+            CompletionContext::Point => {
                 list.keywords(&["outage", "canary", "control_plane", "workers", "stage"]);
                 self.verbs(&mut list, "", may_be_step);
             }
 
-            Context::Setting => {
+            CompletionContext::Setting => {
                 for param in self.model.params.iter().filter(|param| param.definition.is_none()) {
-                    let doc = self.describe(Meaning::Param(param.id), &param.name).unwrap_or_default();
+                    let doc = self.describe(NameMeaning::Param(param.id), &param.name).unwrap_or_default();
                     let label = format!("{}=", param.name);
                     list.add(&label, CompletionKind::Argument, &param.ty.to_string(), &doc);
                 }
             }
-            Context::TestOption(line) => {
+            CompletionContext::TestOption(line) => {
                 for LineOption { name, ty, doc, .. } in options_of(line) {
                     list.add(&format!("{name}="), CompletionKind::Argument, &ty.to_string(), doc);
                 }
             }
 
-            Context::Step { begin, words, verb } => {
+            CompletionContext::Step { begin, words, verb } => {
                 if verb == words.len() {
                     list.start = begin;
                     self.longer_verbs(&mut list, &format!("{} ", words.join(" ")));
@@ -128,7 +128,7 @@ impl Analysis {
                     self.arguments(&mut list, id, task, &words);
                 }
             }
-            Context::Value { purpose, in_where } => {
+            CompletionContext::Value { purpose, in_where } => {
                 let expected = self.expected_type(purpose, byte);
                 self.values(&mut list, byte, expected.as_ref(), in_where);
             }
@@ -137,7 +137,7 @@ impl Analysis {
         list.all
     }
 
-    fn statements(&self, list: &mut List, block: BlockKind) {
+    fn statements(&self, list: &mut CompletionList, block: BlockKind) {
         if block == BlockKind::Test {
             list.keywords(&TEST);
         }
@@ -158,7 +158,7 @@ impl Analysis {
         }
     }
 
-    fn stages(&self, list: &mut List) {
+    fn stages(&self, list: &mut CompletionList) {
         for stage in &self.model.stages {
             list.add(self.model.sources.slice(*stage), CompletionKind::Stage, "stage", "");
         }
@@ -173,7 +173,7 @@ impl Analysis {
         })
     }
 
-    fn verbs(&self, list: &mut List, begin: &str, fits: impl Fn(&Task) -> bool) {
+    fn verbs(&self, list: &mut CompletionList, begin: &str, fits: impl Fn(&Task) -> bool) {
         let Some(scope) = self.model.scopes.first() else { return };
         let mut verbs: Vec<_> = scope.iter().filter(|(name, _)| name.starts_with(begin)).collect();
         verbs.sort_unstable();
@@ -181,23 +181,23 @@ impl Analysis {
             let Some(task) = self.model.tasks().get(id as usize).filter(|task| fits(task)) else {
                 continue;
             };
-            let doc = self.describe(Meaning::Verb(id), name).unwrap_or_default();
+            let doc = self.describe(NameMeaning::Verb(id), name).unwrap_or_default();
             list.add(name, CompletionKind::Verb, &task.module, &doc);
         }
     }
 
     /// Proposes the verbs that begin with some words. Those of shipped modules need no `use`.
-    fn longer_verbs(&self, list: &mut List, begin: &str) {
+    fn longer_verbs(&self, list: &mut CompletionList, begin: &str) {
         self.verbs(list, begin, |_| true);
         for (name, module) in self.model.shipped_verbs.iter().filter(|(name, _)| name.starts_with(begin)) {
             list.add(name, CompletionKind::Verb, module, "");
         }
     }
 
-    fn arguments(&self, list: &mut List, id: u32, task: &Task, front: &[&str]) {
+    fn arguments(&self, list: &mut CompletionList, id: u32, task: &Task, front: &[&str]) {
         let given = |name: &str| front.windows(2).any(|pair| pair == [name, "="]);
         for (at, param) in task.params.iter().enumerate().filter(|(_, p)| !given(&p.name)) {
-            let doc = self.describe(Meaning::Argument(id, at as u32), &param.name).unwrap_or_default();
+            let doc = self.describe(NameMeaning::Argument(id, at as u32), &param.name).unwrap_or_default();
             let detail = param.ty.to_string();
             // Required arguments come first.
             let first = list.all.iter().position(|p| p.kind == CompletionKind::Argument);
@@ -209,12 +209,12 @@ impl Analysis {
     }
 
     /// Returns the expected type. `None` means that any type is accepted.
-    fn expected_type(&self, purpose: Purpose<'_>, byte: usize) -> Option<Type> {
+    fn expected_type(&self, purpose: ValuePurpose<'_>, byte: usize) -> Option<Type> {
         match purpose {
-            Purpose::Any => None,
-            Purpose::Type(ty) => Some(ty),
-            Purpose::SameAs(name) => self.variable_type(name, byte).cloned().or_else(|| fact(name)),
-            Purpose::Argument { words, verb, name } => {
+            ValuePurpose::Any => None,
+            ValuePurpose::Type(ty) => Some(ty),
+            ValuePurpose::SameAs(name) => self.variable_type(name, byte).cloned().or_else(|| fact(name)),
+            ValuePurpose::Argument { words, verb, name } => {
                 let (_, task, used) = self.verb(&words[..verb])?;
                 match name {
                     Some(name) => task.slot_of(name).map(|slot| task.params[slot].ty.clone()),
@@ -230,7 +230,7 @@ impl Analysis {
     }
 
     /// Proposes values of a type. The most likely ones come first.
-    fn values(&self, list: &mut List, byte: usize, expected: Option<&Type>, in_where: bool) {
+    fn values(&self, list: &mut CompletionList, byte: usize, expected: Option<&Type>, in_where: bool) {
         let fits = |ty: &Type| expected.is_none_or(|expected| converts(ty, expected));
         let element = expected.map(Type::innermost);
         if let Some(Type::Word(members)) = element {
@@ -247,7 +247,7 @@ impl Analysis {
             }
         }
         if fits(&Type::Nodes) {
-            for set in Set::ALL {
+            for set in BuiltInNodeSet::ALL {
                 list.add(set.name(), CompletionKind::Constant, "nodes", set.doc());
             }
         }
@@ -298,7 +298,7 @@ impl Analysis {
         self.variables(byte).into_iter().find(|(variable, ..)| *variable == name).map(|(_, ty, _)| ty)
     }
 
-    fn modules(&self, list: &mut List) {
+    fn modules(&self, list: &mut CompletionList) {
         let used: Vec<&str> =
             self.model.tree.uses().flatten().map(|path| self.model.sources.slice(*path)).collect();
         let shipped = self.model.shipped.iter();
@@ -309,12 +309,12 @@ impl Analysis {
 }
 
 /// The completions that were collected so far.
-struct List {
+struct CompletionList {
     start: usize,
     all: Vec<Completion>,
 }
 
-impl List {
+impl CompletionList {
     fn completion(&self, label: &str, kind: CompletionKind, detail: &str, doc: &str) -> Completion {
         Completion {
             label: label.to_string(),
@@ -340,7 +340,7 @@ impl List {
     }
 
     fn facts(&mut self) {
-        for Fact { name, ty, .. } in FACTS.iter() {
+        for NodeFact { name, ty, .. } in FACTS.iter() {
             self.add(name, CompletionKind::Fact, &ty.to_string(), "");
         }
     }

@@ -1,7 +1,7 @@
 //! Determines what can be typed at a position of an unfinished text. It uses the tokens of the current item
 //! before this position.
 
-use crate::lexer::{Kind, Token, tokens};
+use crate::lexer::{Token, TokenKind, tokens};
 use crate::parse;
 use crate::value::Type;
 use crate::vocabulary::{CLAIMS, CLAUSES, LAWS, options_of};
@@ -37,7 +37,7 @@ pub(super) const POLICY: [&str; 12] = [
 
 /// The kind of text that is expected at a position.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Context<'t> {
+pub(super) enum CompletionContext<'t> {
     /// Nothing can be proposed: a comment, a string or a new name.
     Nothing,
     /// The path of a module.
@@ -66,7 +66,7 @@ pub(super) enum Context<'t> {
     /// of them can belong to the verb.
     Step { begin: usize, words: Vec<&'t str>, verb: usize },
     /// A value, and whether it is in the condition of a `where`.
-    Value { purpose: Purpose<'t>, in_where: bool },
+    Value { purpose: ValuePurpose<'t>, in_where: bool },
 }
 
 /// The kind of statements that a block can contain.
@@ -90,7 +90,7 @@ pub(super) enum BlockKind {
 
 /// The purpose of a value, which determines its type.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Purpose<'t> {
+pub(super) enum ValuePurpose<'t> {
     /// Any type is accepted.
     Any,
     /// A value of this type.
@@ -102,35 +102,35 @@ pub(super) enum Purpose<'t> {
 }
 
 /// Returns what can be typed at an offset, and the offset at which the current word starts.
-pub(super) fn context(text: &str, byte: usize) -> (Context<'_>, usize) {
+pub(super) fn context(text: &str, byte: usize) -> (CompletionContext<'_>, usize) {
     let byte = text.floor_char_boundary(byte.min(text.len()));
     let begin = item_start(text, byte);
     let mut all = tokens(text, begin..byte);
     let mut start = byte;
     if let Some(last) = all.last().copied().filter(|last| !text[last.end()..byte].contains('\n')) {
         match last.kind {
-            Kind::Comment => return (Context::Nothing, byte),
+            TokenKind::Comment => return (CompletionContext::Nothing, byte),
             // `${` starts an expression. Everything else in a string is text.
-            Kind::OpenText => {
+            TokenKind::OpenText => {
                 let Some(at) = last.text.rfind("${").filter(|at| !last.text[*at..].contains('}')) else {
-                    return (Context::Nothing, byte);
+                    return (CompletionContext::Nothing, byte);
                 };
                 let mut inner = tokens(text, last.start + at + 2..byte);
-                let typed = inner.pop_if(|t| t.kind == Kind::Word && t.end() == byte);
-                return (expression(&inner, Purpose::Any), typed.map_or(byte, |t| t.start));
+                let typed = inner.pop_if(|t| t.kind == TokenKind::Word && t.end() == byte);
+                return (expression(&inner, ValuePurpose::Any), typed.map_or(byte, |t| t.start));
             }
-            Kind::Word | Kind::Quantity if last.end() == byte => {
+            TokenKind::Word | TokenKind::Quantity if last.end() == byte => {
                 start = last.start;
                 all.pop();
             }
-            Kind::Word | Kind::Quantity | Kind::Text | Kind::Infix | Kind::Mark => {}
+            TokenKind::Word | TokenKind::Quantity | TokenKind::Text | TokenKind::Infix | TokenKind::Mark => {}
         }
     }
     let is_new_line = all.last().is_some_and(|last| text[last.end()..start].contains('\n'));
-    all.retain(|t| t.kind != Kind::Comment);
+    all.retain(|t| t.kind != TokenKind::Comment);
     let context = context_after(text, begin, &all, start, is_new_line);
     // A path can contain characters that are separate tokens.
-    if context == Context::Module {
+    if context == CompletionContext::Module {
         let path = |c: char| c.is_ascii_alphanumeric() || "_-./".contains(c);
         start = text[..byte].trim_end_matches(path).len();
     }
@@ -160,7 +160,7 @@ fn context_after<'t>(
     all: &[Token<'t>],
     start: usize,
     is_new_line: bool,
-) -> Context<'t> {
+) -> CompletionContext<'t> {
     // The first words of the open blocks, and the start of the current statement.
     let mut heads = Vec::new();
     let mut from = 0;
@@ -170,7 +170,7 @@ fn context_after<'t>(
 
     for (i, token) in all.iter().enumerate() {
         // A line that starts with `name=` continues the statement.
-        let is_argument = token.kind == Kind::Word && all.get(i + 1).is_some_and(|next| next.is("="));
+        let is_argument = token.kind == TokenKind::Word && all.get(i + 1).is_some_and(|next| next.is("="));
         if token.breaks > 0 && brackets == 0 && !is_argument {
             from = i;
         }
@@ -211,11 +211,11 @@ fn context_after<'t>(
     let line: &[Token<'t>] = if is_new_line && brackets == 0 { &[] } else { &all[from..] };
     match heads.last() {
         None => item(text, begin, line, start),
-        Some(&"at") if heads.len() == 1 && line.is_empty() => Context::Keywords(&ATTACHED),
-        Some(&"at") if heads.len() == 1 && line.len() == 1 && line[0].is("set") => Context::Setting,
+        Some(&"at") if heads.len() == 1 && line.is_empty() => CompletionContext::Keywords(&ATTACHED),
+        Some(&"at") if heads.len() == 1 && line.len() == 1 && line[0].is("set") => CompletionContext::Setting,
         // The record type that a native task returns.
-        Some(&"gives") if line.last().is_some_and(|last| last.is(":")) => Context::Type,
-        Some(&"gives") => Context::Nothing,
+        Some(&"gives") if line.last().is_some_and(|last| last.is(":")) => CompletionContext::Type,
+        Some(&"gives") => CompletionContext::Nothing,
         Some(head) => statement(line, block_kind(head, heads.len())),
     }
 }
@@ -226,7 +226,7 @@ fn begins_record(before: &[Token<'_>]) -> bool {
 }
 
 /// Returns what can be typed in a record: a new field name, or the value of a field.
-fn field<'t>(record: &[Token<'t>]) -> Context<'t> {
+fn field<'t>(record: &[Token<'t>]) -> CompletionContext<'t> {
     // Commas inside brackets do not separate fields.
     let mut depth = 0usize;
     let mut colon = None;
@@ -239,7 +239,7 @@ fn field<'t>(record: &[Token<'t>]) -> Context<'t> {
             _ => {}
         }
     }
-    colon.map_or(Context::Nothing, |colon| expression(&record[colon + 1..], Purpose::Any))
+    colon.map_or(CompletionContext::Nothing, |colon| expression(&record[colon + 1..], ValuePurpose::Any))
 }
 
 fn block_kind(head: &str, depth: usize) -> BlockKind {
@@ -257,47 +257,48 @@ fn words<'t>(line: &[Token<'t>]) -> Vec<&'t str> {
     line.iter().map(|token| token.text).collect()
 }
 
-fn item<'t>(text: &'t str, begin: usize, line: &[Token<'t>], start: usize) -> Context<'t> {
+fn item<'t>(text: &'t str, begin: usize, line: &[Token<'t>], start: usize) -> CompletionContext<'t> {
     let words = words(line);
     let Some((first, rest)) = words.split_first() else {
         let head = &text[begin..start];
         return match !text[..start].ends_with('\n') && start > 0 {
-            true if head.starts_with("native") => Context::Keywords(CLAUSES),
-            true if head.starts_with("task") && !head.contains('{') => Context::Keywords(&CLAIMS),
-            _ => Context::Keywords(&ITEMS),
+            true if head.starts_with("native") => CompletionContext::Keywords(CLAUSES),
+            true if head.starts_with("task") && !head.contains('{') => CompletionContext::Keywords(&CLAIMS),
+            _ => CompletionContext::Keywords(&ITEMS),
         };
     };
     match (*first, rest) {
-        ("use", _) => Context::Module,
+        ("use", _) => CompletionContext::Module,
         ("let", _) => binding(line),
-        ("set", []) => Context::Setting,
-        ("at", []) => Context::Point,
-        ("at", ["stage"]) => Context::Stage,
+        ("set", []) => CompletionContext::Setting,
+        ("at", []) => CompletionContext::Point,
+        ("at", ["stage"]) => CompletionContext::Stage,
         ("at", rest) => match rest.iter().position(|word| *word == "where") {
-            Some(at) => expression(&line[at + 1..], Purpose::Any),
-            None => Context::Keywords(&["where"]),
+            Some(at) => expression(&line[at + 1..], ValuePurpose::Any),
+            None => CompletionContext::Keywords(&["where"]),
         },
-        ("on", []) => Context::Keywords(&["failure", "run", "stage", "node", "step", "attempt"]),
-        ("on", ["stage"]) => Context::Stage,
+        ("on", []) => CompletionContext::Keywords(&["failure", "run", "stage", "node", "step", "attempt"]),
+        ("on", ["stage"]) => CompletionContext::Stage,
         ("on", ["run" | "node" | "step" | "attempt"] | ["stage", _]) => {
-            Context::Keywords(&["started", "done", "failed", "waiting"])
+            CompletionContext::Keywords(&["started", "done", "failed", "waiting"])
         }
-        ("stage", rest) if rest.contains(&"after") => Context::EarlierStage,
-        ("stage", [_]) => Context::Keywords(&["after"]),
-        ("native", []) => Context::Keywords(&["task"]),
-        ("task", [.., ")"]) => Context::Keywords(&CLAIMS),
+        ("stage", rest) if rest.contains(&"after") => CompletionContext::EarlierStage,
+        ("stage", [_]) => CompletionContext::Keywords(&["after"]),
+        ("native", []) => CompletionContext::Keywords(&["task"]),
+        ("task", [.., ")"]) => CompletionContext::Keywords(&CLAIMS),
         ("param" | "task" | "native", _) => {
             match words.iter().rposition(|w| matches!(*w, ":" | "=" | "," | ";" | "(")) {
-                Some(at) if words[at] == ":" => Context::Type,
+                Some(at) if words[at] == ":" => CompletionContext::Type,
                 Some(at) if words[at] == "=" && at + 1 == words.len() => {
                     let colon = words[..at].iter().rposition(|w| *w == ":").map_or(at, |colon| colon + 1);
-                    let purpose = written_type(&words[colon..at]).map_or(Purpose::Any, Purpose::Type);
-                    Context::Value { purpose, in_where: false }
+                    let purpose =
+                        written_type(&words[colon..at]).map_or(ValuePurpose::Any, ValuePurpose::Type);
+                    CompletionContext::Value { purpose, in_where: false }
                 }
-                _ => Context::Nothing,
+                _ => CompletionContext::Nothing,
             }
         }
-        _ => Context::Nothing,
+        _ => CompletionContext::Nothing,
     }
 }
 
@@ -308,121 +309,125 @@ fn written_type(words: &[&str]) -> Option<Type> {
     if let [one] = names.as_slice() { Type::named(one) } else { Some(Type::Word(names)) }
 }
 
-fn statement<'t>(line: &[Token<'t>], block: BlockKind) -> Context<'t> {
+fn statement<'t>(line: &[Token<'t>], block: BlockKind) -> CompletionContext<'t> {
     let words = words(line);
     match words.as_slice() {
-        [] => Context::Statement(block),
+        [] => CompletionContext::Statement(block),
         ["expect", ..] if block == BlockKind::Test => expectation(&line[1..]),
-        ["set"] if block == BlockKind::Test => Context::Setting,
-        ["on"] if block == BlockKind::Test => Context::Keywords(&["sim(", "hosts("]),
-        ["playbook"] if block == BlockKind::Test => Context::Module,
-        ["on" | "set" | "fault" | "playbook", ..] if block == BlockKind::Test => Context::Nothing,
+        ["set"] if block == BlockKind::Test => CompletionContext::Setting,
+        ["on"] if block == BlockKind::Test => CompletionContext::Keywords(&["sim(", "hosts("]),
+        ["playbook"] if block == BlockKind::Test => CompletionContext::Module,
+        ["on" | "set" | "fault" | "playbook", ..] if block == BlockKind::Test => CompletionContext::Nothing,
         ["answer" | "join" | "leave", ..] if block == BlockKind::Test => test_line(&words),
         ["each", ..] => each(line, &words),
         ["let", ..] => binding(line),
-        ["on"] => Context::Keywords(&["failure"]),
-        ["else"] => Context::Keywords(&["if", "when"]),
-        ["else", "if" | "when", ..] => expression(&line[2..], Purpose::Any),
-        ["if" | "when" | "gives", ..] => expression(&line[1..], Purpose::Any),
-        ["allow"] => Context::Keywords(&LAWS),
-        ["retry", _] => Context::Keywords(&["backoff"]),
-        [first, ..] if POLICY.contains(first) || *first == "parallel" => Context::Nothing,
+        ["on"] => CompletionContext::Keywords(&["failure"]),
+        ["else"] => CompletionContext::Keywords(&["if", "when"]),
+        ["else", "if" | "when", ..] => expression(&line[2..], ValuePurpose::Any),
+        ["if" | "when" | "gives", ..] => expression(&line[1..], ValuePurpose::Any),
+        ["allow"] => CompletionContext::Keywords(&LAWS),
+        ["retry", _] => CompletionContext::Keywords(&["backoff"]),
+        [first, ..] if POLICY.contains(first) || *first == "parallel" => CompletionContext::Nothing,
         _ => step(line),
     }
 }
 
 /// Returns what can be typed in a `let`.
-fn binding<'t>(line: &[Token<'t>]) -> Context<'t> {
+fn binding<'t>(line: &[Token<'t>]) -> CompletionContext<'t> {
     match line.iter().position(|token| token.is("=")).map(|equals| &line[equals + 1..]) {
-        Some([]) => Context::Statement(BlockKind::Result),
+        Some([]) => CompletionContext::Statement(BlockKind::Result),
         Some(value) => step(value),
-        None if line.last().is_some_and(|last| last.is(":") || last.is("[")) => Context::Type,
-        None => Context::Nothing,
+        None if line.last().is_some_and(|last| last.is(":") || last.is("[")) => CompletionContext::Type,
+        None => CompletionContext::Nothing,
     }
 }
 
 /// Returns what can be typed after the first word of `answer`, `join` or `leave`.
-fn test_line<'t>(words: &[&'t str]) -> Context<'t> {
+fn test_line<'t>(words: &[&'t str]) -> CompletionContext<'t> {
     match words {
-        [_] | [.., "=" | "on" | "with"] => Context::Nothing,
-        ["answer", ..] if !words.contains(&"with") => Context::Keywords(&["on", "with"]),
-        _ => Context::TestOption(words[0]),
+        [_] | [.., "=" | "on" | "with"] => CompletionContext::Nothing,
+        ["answer", ..] if !words.contains(&"with") => CompletionContext::Keywords(&["on", "with"]),
+        _ => CompletionContext::TestOption(words[0]),
     }
 }
 
 /// Returns what can be typed after `expect`: the outcome of the run, or a verb, its node and the outcome of
 /// the step.
-fn expectation<'t>(line: &[Token<'t>]) -> Context<'t> {
+fn expectation<'t>(line: &[Token<'t>]) -> CompletionContext<'t> {
     match words(line).as_slice() {
-        [] => Context::Expectation,
+        [] => CompletionContext::Expectation,
         ["done" | "paused" | "undone" | "failed" | "refused" | "failure" | "plan"] | [.., "on"] => {
-            Context::Nothing
+            CompletionContext::Nothing
         }
-        [.., "on", _] => Context::Keywords(&["ran", "skipped", "failed", "undone", "before"]),
-        [.., "before"] | ["no"] => Context::Statement(BlockKind::Steps),
+        [.., "on", _] => CompletionContext::Keywords(&["ran", "skipped", "failed", "undone", "before"]),
+        [.., "before"] | ["no"] => CompletionContext::Statement(BlockKind::Steps),
         _ => step(line),
     }
 }
 
-fn each<'t>(line: &[Token<'t>], words: &[&'t str]) -> Context<'t> {
+fn each<'t>(line: &[Token<'t>], words: &[&'t str]) -> CompletionContext<'t> {
     let last = words[words.len() - 1];
     let Some(at) = words.iter().position(|w| *w == "in") else {
-        return if words.len() == 2 { Context::Keywords(&["in"]) } else { Context::Nothing };
+        return if words.len() == 2 {
+            CompletionContext::Keywords(&["in"])
+        } else {
+            CompletionContext::Nothing
+        };
     };
     if last == "order" {
-        return Context::Keywords(&["by"]);
+        return CompletionContext::Keywords(&["by"]);
     }
     if let Some(by) = words.iter().rposition(|w| *w == "by")
         && !words[by..].contains(&"=")
     {
         return match last {
-            "by" | "," => Context::Fact(None),
-            "(" => expression(&line[by + 1..], Purpose::Any),
-            _ => Context::Keywords(&["last", "batch=", "canary=", "soak="]),
+            "by" | "," => CompletionContext::Fact(None),
+            "(" => expression(&line[by + 1..], ValuePurpose::Any),
+            _ => CompletionContext::Keywords(&["last", "batch=", "canary=", "soak="]),
         };
     }
     if let Some(equals) = words.iter().rposition(|w| *w == "=") {
         let option = options_of("each").find(|option| option.name == words[equals - 1]);
         let ty = option.map_or(Type::Duration, |option| option.ty.clone());
         return match equals + 1 == words.len() || needs_operand(last) {
-            true => expression(&line[equals + 1..], Purpose::Type(ty)),
-            false => Context::Keywords(&AFTER_SET),
+            true => expression(&line[equals + 1..], ValuePurpose::Type(ty)),
+            false => CompletionContext::Keywords(&AFTER_SET),
         };
     }
     if at + 1 == words.len() || needs_operand(last) {
-        return expression(&line[at + 1..], Purpose::Type(Type::Nodes));
+        return expression(&line[at + 1..], ValuePurpose::Type(Type::Nodes));
     }
     match words.contains(&"where") {
-        true => Context::Keywords(&["and", "or", "order", "batch=", "canary=", "soak="]),
-        false => Context::Keywords(&AFTER_SET),
+        true => CompletionContext::Keywords(&["and", "or", "order", "batch=", "canary=", "soak="]),
+        false => CompletionContext::Keywords(&AFTER_SET),
     }
 }
 
-fn step<'t>(line: &[Token<'t>]) -> Context<'t> {
+fn step<'t>(line: &[Token<'t>]) -> CompletionContext<'t> {
     let words = words(line);
     let last = words[words.len() - 1];
-    let plain = line.iter().take_while(|t| t.kind == Kind::Word).count();
+    let plain = line.iter().take_while(|t| t.kind == TokenKind::Word).count();
     // The name of the first argument is not part of the verb.
     let first = words.iter().position(|w| *w == "=");
     let verb = first.map_or(plain, |equals| plain.min(equals.saturating_sub(1)));
     match words.iter().rposition(|w| *w == "=") {
         Some(equals) if equals + 1 == words.len() || needs_operand(last) => {
             let name = equals.checked_sub(1).map(|at| words[at]);
-            expression(&line[equals + 1..], Purpose::Argument { words, verb, name })
+            expression(&line[equals + 1..], ValuePurpose::Argument { words, verb, name })
         }
         None if needs_operand(last) => {
-            expression(&line[verb..], Purpose::Argument { words, verb, name: None })
+            expression(&line[verb..], ValuePurpose::Argument { words, verb, name: None })
         }
-        _ => Context::Step { begin: line[0].start, words, verb },
+        _ => CompletionContext::Step { begin: line[0].start, words, verb },
     }
 }
 
 /// Returns what can be typed at the end of an expression.
-fn expression<'t>(line: &[Token<'t>], purpose: Purpose<'t>) -> Context<'t> {
+fn expression<'t>(line: &[Token<'t>], purpose: ValuePurpose<'t>) -> CompletionContext<'t> {
     let words = words(line);
     let last = words.last().copied();
     if last == Some(".") {
-        return Context::Fact(words.len().checked_sub(2).map(|of| words[of]));
+        return CompletionContext::Fact(words.len().checked_sub(2).map(|of| words[of]));
     }
     // An open parenthesis after a word is a function call.
     let mut open = Vec::new();
@@ -437,18 +442,20 @@ fn expression<'t>(line: &[Token<'t>], purpose: Purpose<'t>) -> Context<'t> {
     }
     let call = open.last().filter(|at| words[**at] == "(").and_then(|at| at.checked_sub(1));
     let purpose = match (call.map(|at| words[at]), words.as_slice()) {
-        (_, [.., left, "==" | "!="]) => Purpose::SameAs(left),
-        (Some("groups"), [.., ","]) => return Context::Fact(None),
-        (Some("first" | "rest" | "count" | "pools" | "zones" | "groups"), _) => Purpose::Type(Type::Nodes),
-        (Some("minor"), _) => Purpose::Type(Type::Version),
-        (Some("label"), _) => return Context::Nothing,
-        (_, [.., "where" | "and" | "or" | "not" | "<" | ">" | "<=" | ">="]) => Purpose::Any,
+        (_, [.., left, "==" | "!="]) => ValuePurpose::SameAs(left),
+        (Some("groups"), [.., ","]) => return CompletionContext::Fact(None),
+        (Some("first" | "rest" | "count" | "pools" | "zones" | "groups"), _) => {
+            ValuePurpose::Type(Type::Nodes)
+        }
+        (Some("minor"), _) => ValuePurpose::Type(Type::Version),
+        (Some("label"), _) => return CompletionContext::Nothing,
+        (_, [.., "where" | "and" | "or" | "not" | "<" | ">" | "<=" | ">="]) => ValuePurpose::Any,
         _ => purpose,
     };
-    if purpose == Purpose::Any && last.is_some_and(|last| !needs_operand(last)) {
-        return Context::Keywords(&["and", "or", "in", "where"]);
+    if purpose == ValuePurpose::Any && last.is_some_and(|last| !needs_operand(last)) {
+        return CompletionContext::Keywords(&["and", "or", "in", "where"]);
     }
-    Context::Value { purpose, in_where: words.contains(&"where") }
+    CompletionContext::Value { purpose, in_where: words.contains(&"where") }
 }
 
 /// Returns whether an operand must follow this word.

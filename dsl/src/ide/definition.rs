@@ -1,7 +1,7 @@
 //! Finds the declaration of a name, and the references to it.
 
 use super::Analysis;
-use crate::check::{Meaning, Reference};
+use crate::check::{NameMeaning, Reference};
 use crate::span::{FileId, Span};
 
 impl Analysis {
@@ -30,24 +30,24 @@ impl Analysis {
     }
 
     /// Returns the position of a declaration.
-    pub(super) fn declaration(&self, of: Meaning) -> Option<Span> {
+    pub(super) fn declaration(&self, of: NameMeaning) -> Option<Span> {
         let model = &self.model;
         match of {
-            Meaning::Verb(id) => Some(model.declarations.get(id as usize)?.name()),
-            Meaning::Argument(id, param) => Some(model.task_param(id, param)?.name),
-            Meaning::Param(id) => Some(model.params.get(id as usize)?.span),
-            Meaning::Local(id) => Some(model.locals.get(id as usize)?.span),
-            Meaning::Stage(id) => model.stages.get(id as usize).copied(),
-            Meaning::Module(file) => Some(Span { file: FileId(file), start: 0, end: 0 }),
-            Meaning::Member
-            | Meaning::Fact
-            | Meaning::Field
-            | Meaning::Set
-            | Meaning::Constant
-            | Meaning::Function
-            | Meaning::Option
-            | Meaning::Law
-            | Meaning::Type => None,
+            NameMeaning::Verb(id) => Some(model.declarations.get(id as usize)?.name()),
+            NameMeaning::Argument(id, param) => Some(model.task_param(id, param)?.name),
+            NameMeaning::Param(id) => Some(model.params.get(id as usize)?.span),
+            NameMeaning::Local(id) => Some(model.locals.get(id as usize)?.span),
+            NameMeaning::Stage(id) => model.stages.get(id as usize).copied(),
+            NameMeaning::Module(file) => Some(Span { file: FileId(file), start: 0, end: 0 }),
+            NameMeaning::Member
+            | NameMeaning::Fact
+            | NameMeaning::Field
+            | NameMeaning::Set
+            | NameMeaning::Constant
+            | NameMeaning::Function
+            | NameMeaning::Option
+            | NameMeaning::Law
+            | NameMeaning::Type => None,
         }
     }
 }

@@ -2,8 +2,8 @@
 //! unknown.
 
 use super::{Analysis, FILE};
-use crate::check::Meaning;
-use crate::lexer::{Kind, is_version, tokens};
+use crate::check::NameMeaning;
+use crate::lexer::{TokenKind, is_version, tokens};
 use crate::vocabulary::KEYWORDS;
 
 /// A part of the text with its class.
@@ -89,7 +89,7 @@ impl Analysis {
                 if start < at {
                     continue;
                 }
-                if matches!(token.kind, Kind::Text | Kind::OpenText) && at < start {
+                if matches!(token.kind, TokenKind::Text | TokenKind::OpenText) && at < start {
                     paint(at, start, TokenClass::String, false);
                 }
                 let is_declaration = self.declaration(reference.meaning) == Some(reference.span);
@@ -98,12 +98,12 @@ impl Analysis {
                 done = end;
             }
             let class = match token.kind {
-                Kind::Text | Kind::OpenText => TokenClass::String,
-                Kind::Comment => TokenClass::Comment,
-                Kind::Quantity => TokenClass::Number,
-                Kind::Word if is_version(token.text) => TokenClass::Number,
-                Kind::Word if KEYWORDS.doc(token.text).is_some() => TokenClass::Keyword,
-                Kind::Word | Kind::Infix | Kind::Mark => continue,
+                TokenKind::Text | TokenKind::OpenText => TokenClass::String,
+                TokenKind::Comment => TokenClass::Comment,
+                TokenKind::Quantity => TokenClass::Number,
+                TokenKind::Word if is_version(token.text) => TokenClass::Number,
+                TokenKind::Word if KEYWORDS.doc(token.text).is_some() => TokenClass::Keyword,
+                TokenKind::Word | TokenKind::Infix | TokenKind::Mark => continue,
             };
             if at < token.end() {
                 paint(at, token.end(), class, false);
@@ -113,14 +113,16 @@ impl Analysis {
     }
 }
 
-fn class(meaning: Meaning) -> TokenClass {
+fn class(meaning: NameMeaning) -> TokenClass {
     match meaning {
-        Meaning::Verb(_) | Meaning::Function => TokenClass::Function,
-        Meaning::Argument(..) | Meaning::Option => TokenClass::Parameter,
-        Meaning::Param(_) | Meaning::Local(_) => TokenClass::Variable,
-        Meaning::Stage(_) | Meaning::Module(_) => TokenClass::Namespace,
-        Meaning::Member | Meaning::Set | Meaning::Constant | Meaning::Law => TokenClass::EnumMember,
-        Meaning::Fact | Meaning::Field => TokenClass::Property,
-        Meaning::Type => TokenClass::Type,
+        NameMeaning::Verb(_) | NameMeaning::Function => TokenClass::Function,
+        NameMeaning::Argument(..) | NameMeaning::Option => TokenClass::Parameter,
+        NameMeaning::Param(_) | NameMeaning::Local(_) => TokenClass::Variable,
+        NameMeaning::Stage(_) | NameMeaning::Module(_) => TokenClass::Namespace,
+        NameMeaning::Member | NameMeaning::Set | NameMeaning::Constant | NameMeaning::Law => {
+            TokenClass::EnumMember
+        }
+        NameMeaning::Fact | NameMeaning::Field => TokenClass::Property,
+        NameMeaning::Type => TokenClass::Type,
     }
 }

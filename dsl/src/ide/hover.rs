@@ -3,9 +3,9 @@
 use super::completion_context::item_start;
 use super::{Analysis, FILE};
 use crate::ast;
-use crate::check::{Meaning, SemanticModel};
+use crate::check::{NameMeaning, SemanticModel};
 use crate::lexer::tokens;
-use crate::program::{Func, Set};
+use crate::program::{BuiltInNodeSet, Func};
 use crate::span::{FileId, Span};
 use crate::value::Type;
 use crate::vocabulary::{CONSTANTS, KEYWORDS, fact, fact_example, option_doc};
@@ -28,20 +28,21 @@ impl Analysis {
     }
 
     /// Describes a meaning in Markdown.
-    pub(super) fn describe(&self, meaning: Meaning, word: &str) -> Option<String> {
+    pub(super) fn describe(&self, meaning: NameMeaning, word: &str) -> Option<String> {
         let model = &self.model;
         Some(match meaning {
-            Meaning::Verb(id) => {
+            NameMeaning::Verb(id) => {
                 let task = model.tasks().get(id as usize)?;
                 let doc = if task.doc.is_empty() { String::new() } else { format!("\n{}\n", task.doc) };
                 let header = header(model, model.declarations.get(id as usize)?);
                 format!("{}{doc}\n*{}*", code(&header), task.module)
             }
-            Meaning::Argument(id, at) => {
+            NameMeaning::Argument(id, at) => {
                 let written = model.sources.slice(model.task_param(id, at)?.span);
                 format!("{}\nof `{}`", code(written), model.tasks().get(id as usize)?.name)
             }
-            Meaning::Param(id) => {
+
+            NameMeaning::Param(id) => {
                 let param = model.params.get(id as usize)?;
                 let line = model.sources.text(param.span.file)[param.span.end as usize..]
                     .lines()
@@ -52,29 +53,32 @@ impl Analysis {
                 let keyword = if param.definition.is_some() { "let" } else { "param" };
                 format!("{}{doc}", code(&format!("{keyword} {}{rest}", param.name)))
             }
-            Meaning::Local(id) => {
+            NameMeaning::Local(id) => {
                 let local = model.locals.get(id as usize)?;
                 code(&format!("{}: {}", local.name, local.ty))
             }
-            Meaning::Stage(_) => code(&format!("stage {word}")),
-            Meaning::Module(file) => {
+            NameMeaning::Stage(_) => code(&format!("stage {word}")),
+            NameMeaning::Module(file) => {
                 let path = model.sources.path(FileId(file));
                 let own = model.tasks().iter().filter(|task| task.module == path);
                 let lines: Vec<String> =
                     own.map(|task| format!("- `{}`: {}\n", task.name, first_sentence(&task.doc))).collect();
                 format!("verbs in `{path}`:\n\n{}", lines.concat())
             }
-            Meaning::Fact => {
+
+            NameMeaning::Fact => {
                 let fact = code(&format!("{word}: {}", fact(word)?));
                 format!("{fact}\na node fact, read at plan time{}", fact_example(word))
             }
-            Meaning::Set => format!("{}\n{}", code(&format!("{word}: nodes")), Set::named(word)?.doc()),
-            Meaning::Constant => CONSTANTS.doc(word)?.to_string(),
-            Meaning::Function => Func::named(word)?.entry().doc.to_string(),
-            Meaning::Option => option_doc(word)?.to_string(),
-            Meaning::Type => format!("a type, for example `{}`", Type::named(word)?.example()),
-            Meaning::Law => "a law that is disabled here".to_string(),
-            Meaning::Member | Meaning::Field => return None,
+            NameMeaning::Set => {
+                format!("{}\n{}", code(&format!("{word}: nodes")), BuiltInNodeSet::named(word)?.doc())
+            }
+            NameMeaning::Constant => CONSTANTS.doc(word)?.to_string(),
+            NameMeaning::Function => Func::named(word)?.entry().doc.to_string(),
+            NameMeaning::Option => option_doc(word)?.to_string(),
+            NameMeaning::Type => format!("a type, for example `{}`", Type::named(word)?.example()),
+            NameMeaning::Law => "a law that is disabled here".to_string(),
+            NameMeaning::Member | NameMeaning::Field => return None,
         })
     }
 

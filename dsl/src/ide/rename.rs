@@ -2,7 +2,7 @@
 //! have the same meaning as before.
 
 use super::{Analysis, FILE};
-use crate::check::{Meaning, SemanticModel};
+use crate::check::{NameMeaning, SemanticModel};
 use crate::diagnostic::Severity;
 use crate::parse::is_name;
 use crate::source::{LoadError, Loader};
@@ -28,14 +28,14 @@ impl Analysis {
             return refuse(format!("`{word}` is declared in `{path}`, and other playbooks may use it"));
         }
         let is_of_task = match reference.meaning {
-            Meaning::Verb(_) | Meaning::Argument(..) => true,
-            Meaning::Local(_) => {
+            NameMeaning::Verb(_) | NameMeaning::Argument(..) => true,
+            NameMeaning::Local(_) => {
                 self.model.tree.tasks().flat_map(|task| &task.params).any(|(param, _)| param.name == declared)
             }
             _ => false,
         };
         match reference.meaning {
-            Meaning::Module(_) => refuse(format!("`{word}` is a file")),
+            NameMeaning::Module(_) => refuse(format!("`{word}` is a file")),
             _ if is_of_task && !self.model.is_playbook => {
                 refuse(format!("this file is a module, and other playbooks may use `{word}`"))
             }
@@ -47,7 +47,7 @@ impl Analysis {
     pub fn rename(&self, byte: usize, name: &str, loader: &dyn Loader) -> Result<Vec<Span>, RenameError> {
         let refuse = |why: String| Err(RenameError(why));
         let span = self.renamable(byte)?;
-        let verb = self.reference(byte).is_some_and(|r| matches!(r.meaning, Meaning::Verb(_)));
+        let verb = self.reference(byte).is_some_and(|r| matches!(r.meaning, NameMeaning::Verb(_)));
         let good = if verb { name.split(' ').all(is_name) } else { is_name(name) };
         if !good {
             return refuse(format!("`{name}` is not a valid name; use letters, digits, `_` and `-`"));
@@ -67,9 +67,9 @@ impl Analysis {
             done = place.end as usize;
         }
         text.push_str(&old[done..]);
-        let renamed = Renamed { root: &self.root, text: &text, loader };
+        let renamed = RenamedRootLoader { root: &self.root, text: &text, loader };
         let new = SemanticModel::for_editor(&self.root, &renamed, self.prelude);
-        let meanings = |model: &SemanticModel| -> Vec<Meaning> {
+        let meanings = |model: &SemanticModel| -> Vec<NameMeaning> {
             model.references.iter().filter(|r| r.span.file == FILE).map(|r| r.meaning).collect()
         };
         let errors = |model: &SemanticModel| {
@@ -83,13 +83,13 @@ impl Analysis {
 }
 
 /// A loader that returns a different text for the root.
-struct Renamed<'t> {
+struct RenamedRootLoader<'t> {
     root: &'t str,
     text: &'t str,
     loader: &'t dyn Loader,
 }
 
-impl Loader for Renamed<'_> {
+impl Loader for RenamedRootLoader<'_> {
     fn load(&self, path: &str) -> Result<String, LoadError> {
         if path == self.root { Ok(self.text.to_string()) } else { self.loader.load(path) }
     }

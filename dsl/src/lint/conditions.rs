@@ -2,15 +2,15 @@
 
 use std::collections::HashSet;
 
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::{Expr, ExprKind, Func, Op, Stmt};
 use crate::value::Value;
 
 use super::visit::stmts;
-use super::{Lints, Subject};
+use super::{LintSubject, LintWarnings};
 
 /// K1006: a constant condition, which is always true or always false.
-pub(super) fn constant_condition(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn constant_condition(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     stmts(subject, &mut |stmt, _| {
         let cond = match stmt {
             Stmt::If(choice) | Stmt::When(choice) => &choice.cond,
@@ -21,11 +21,11 @@ pub(super) fn constant_condition(subject: &Subject<'_>, found: &mut Lints) {
             Stmt::Step(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => return,
         };
         if !depends(cond) {
-            found.push(Problem::ConstantCondition.at(cond.span));
+            found.push(PlaybookProblem::ConstantCondition.at(cond.span));
         }
         cond.any(&mut |part| {
             if let Some(text) = impossible_runtime(part) {
-                found.push(Problem::ImpossibleRuntime(text).at(part.span));
+                found.push(PlaybookProblem::ImpossibleRuntime(text).at(part.span));
             }
             false
         });
@@ -76,7 +76,7 @@ fn depends(expr: &Expr) -> bool {
 
 /// K1020: a `when` that does not depend on any result. Its value is known before the run, so it should be an
 /// `if`.
-pub(super) fn when_without_result(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn when_without_result(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     // In a task, a parameter can hold a result, so only stages are checked.
     for stage in &subject.program.stages {
         let mut results: HashSet<u32> = stage.inherited.iter().map(|(slot, _)| *slot).collect();
@@ -88,7 +88,7 @@ pub(super) fn when_without_result(subject: &Subject<'_>, found: &mut Lints) {
                     if depends(&choice.cond)
                         && !choice.cond.slots().iter().any(|(slot, _)| results.contains(slot)) =>
                 {
-                    found.push(Problem::WhenWithoutResult.at(choice.cond.span));
+                    found.push(PlaybookProblem::WhenWithoutResult.at(choice.cond.span));
                 }
                 Stmt::Each(_) | Stmt::If(_) | Stmt::When(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => {}
             }

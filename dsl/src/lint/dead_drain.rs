@@ -1,11 +1,11 @@
 //! K1022: a `drain` whose `uncordon` comes before any other step.
 
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::{Block, Claim, Effect, Expr, ExprKind, Step, Stmt, Task};
 
-use super::{Lints, Subject};
+use super::{LintSubject, LintWarnings};
 
-pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn check(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     // An `undo` block can call a task, and then runs all its steps. So only stages are checked.
     for stage in &subject.program.stages {
         check_block(subject, &stage.body, found);
@@ -19,7 +19,7 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
 }
 
 /// Reports the drains of a block for which no step can be the reason.
-fn check_block(subject: &Subject<'_>, block: &Block, found: &mut Lints) {
+fn check_block(subject: &LintSubject<'_>, block: &Block, found: &mut LintWarnings) {
     // The drains for which no step has been the reason yet, with their verbs.
     let mut unused: Vec<(&Step, &Task)> = Vec::new();
     for stmt in &block.0 {
@@ -39,7 +39,9 @@ fn check_block(subject: &Subject<'_>, block: &Block, found: &mut Lints) {
         if !header.ends.is_empty() && header.needs.is_empty() {
             for &(drain, drain_verb) in &unused {
                 if ends((step, verb), (drain, drain_verb)) {
-                    found.push(Problem::DeadDrain { name: &drain_verb.name, end: &verb.name }.at(drain.span));
+                    found.push(
+                        PlaybookProblem::DeadDrain { name: &drain_verb.name, end: &verb.name }.at(drain.span),
+                    );
                 }
             }
         }

@@ -3,19 +3,19 @@
 use std::collections::HashMap;
 
 use crate::ast::{self, Item, PolicyKind};
-use crate::messages::Problem;
-use crate::program::{Block, Kind, Stmt, TaskBody, WindowPolicy};
+use crate::messages::PlaybookProblem;
+use crate::program::{Block, Stmt, TaskBody, VerbKind, WindowPolicy};
 use crate::value::LOCAL;
 
-use super::visit::{Owner, blocks, stmts};
-use super::{Lints, Subject};
+use super::visit::{BlockOwner, blocks, stmts};
+use super::{LintSubject, LintWarnings};
 
 const HANDLER: &str = "in `on failure`";
 const HOOK: &str = "in a hook";
 const UNDO: &str = "in an `undo` block";
 
 /// Reports the policy lines that the block around them ignores.
-pub(super) fn in_block(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn in_block(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     let mut places = HashMap::new();
     for item in &subject.tree.items {
         let Item::On { event, block } = item else { continue };
@@ -46,18 +46,18 @@ pub(super) fn in_block(subject: &Subject<'_>, found: &mut Lints) {
                 (_, HANDLER)
                 | (PolicyKind::Undo(_) | PolicyKind::Name(_), HOOK | UNDO)
                 | (PolicyKind::Long, HOOK) => place,
-                _ if matches!(owner, Owner::Step) => continue,
+                _ if matches!(owner, BlockOwner::Step) => continue,
                 (PolicyKind::Undo(_) | PolicyKind::Name(_) | PolicyKind::Long, _) => "on a whole block",
                 _ => continue,
             };
             let word = subject.text(line.span).split([' ', '{', '"']).next().unwrap_or_default();
-            found.push(Problem::DeadPolicy(word, place).at(line.span));
+            found.push(PlaybookProblem::DeadPolicy(word, place).at(line.span));
         }
     });
 }
 
 /// Reports the policies that do not apply to the verb of their step.
-pub(super) fn on_step(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn on_step(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     subject.program.hooks.iter().for_each(|hook| skipped_gates(subject, &hook.body, HOOK, found));
     stmts(subject, &mut |stmt, around| {
         let Stmt::Step(step) = stmt else { return };
@@ -65,23 +65,25 @@ pub(super) fn on_step(subject: &Subject<'_>, found: &mut Lints) {
         step.policy.undo.iter().for_each(|undo| skipped_gates(subject, undo, UNDO, found));
 
         let is_remote = || step.args.iter().all(|arg| subject.text(arg.span) != LOCAL);
-        if step.policy.long && !(task.header.long || task.header.kind == Kind::Command && is_remote()) {
-            found.push(Problem::DeadPolicy("long", "except on a command that changes a node").at(step.span));
+        if step.policy.long && !(task.header.long || task.header.kind == VerbKind::Command && is_remote()) {
+            found.push(
+                PlaybookProblem::DeadPolicy("long", "except on a command that changes a node").at(step.span),
+            );
         }
         if matches!(step.policy.window, Some(WindowPolicy::Text(_))) && !subject.program.can_change(stmt) {
-            found.push(Problem::DeadPolicy("window", "on a step that changes nothing").at(step.span));
+            found.push(PlaybookProblem::DeadPolicy("window", "on a step that changes nothing").at(step.span));
         }
         let inherited =
             around.policies.iter().rev().find_map(|policy| policy.retry).filter(|retry| retry.times > 0);
         let posts = matches!(&task.body, TaskBody::Script(text) if text.contains("http_post("));
         if posts && inherited.is_some() && step.policy.retry.is_none() && !around.in_task {
-            found.push(Problem::InheritedRetry(&task.name).at(step.span));
+            found.push(PlaybookProblem::InheritedRetry(&task.name).at(step.span));
         }
     });
 }
 
 /// Reports the calls of tasks with an approval or a window in a block that waits for neither.
-fn skipped_gates(subject: &Subject<'_>, block: &Block, place: &str, found: &mut Lints) {
+fn skipped_gates(subject: &LintSubject<'_>, block: &Block, place: &str, found: &mut LintWarnings) {
     for call in block.steps() {
         let TaskBody::Steps { policy, body, .. } = &subject.program.tasks[call.task.0 as usize].body else {
             continue;
@@ -90,7 +92,7 @@ fn skipped_gates(subject: &Subject<'_>, block: &Block, place: &str, found: &mut 
         if policies()
             .any(|policy| policy.approve.is_some() || matches!(policy.window, Some(WindowPolicy::Text(_))))
         {
-            found.push(Problem::SkippedGate(place).at(call.span));
+            found.push(PlaybookProblem::SkippedGate(place).at(call.span));
         }
     }
 }

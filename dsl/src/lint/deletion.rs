@@ -7,7 +7,7 @@ use crate::ast::{self, PolicyKind, Stmt};
 use crate::source::Sources;
 use crate::span::Span;
 
-use super::Subject;
+use super::LintSubject;
 use super::visit::blocks;
 
 /// Returns the span, or `None` if it contains a comment.
@@ -16,7 +16,7 @@ pub(super) fn without_comment(sources: &Sources, at: Span) -> Option<Span> {
 }
 
 /// Returns the span of `name=value`, including the blanks before it.
-pub(super) fn argument(subject: &Subject<'_>, name: &str, value: Span) -> Option<Span> {
+pub(super) fn argument(subject: &LintSubject<'_>, name: &str, value: Span) -> Option<Span> {
     let before = &subject.sources.text(value.file)[..value.start as usize];
     let before = before.strip_suffix('=')?.strip_suffix(name)?;
     let blank = before.len() - before.trim_end_matches([' ', '\t']).len();
@@ -29,7 +29,7 @@ pub(super) struct StepBlocks<'t>(HashMap<Span, &'t ast::Block>);
 
 impl<'t> StepBlocks<'t> {
     /// Collects the blocks.
-    pub(super) fn of(subject: &Subject<'t>) -> StepBlocks<'t> {
+    pub(super) fn of(subject: &LintSubject<'t>) -> StepBlocks<'t> {
         let mut all = HashMap::new();
         blocks(subject.tree, &mut |_, block| {
             for step in block.stmts.iter().filter_map(Stmt::step) {
@@ -40,7 +40,7 @@ impl<'t> StepBlocks<'t> {
     }
 
     /// Returns the span of the `retry` of a step: the whole block if it contains nothing else, or the line.
-    pub(super) fn retry(&self, subject: &Subject<'_>, step: Span) -> Option<Span> {
+    pub(super) fn retry(&self, subject: &LintSubject<'_>, step: Span) -> Option<Span> {
         let block = self.0.get(&step)?;
         let mut policies = block.stmts.iter().filter_map(Stmt::policy);
         let at = policies.rfind(|policy| matches!(policy.kind, PolicyKind::Retry(..)))?.span;

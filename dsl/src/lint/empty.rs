@@ -1,15 +1,15 @@
 //! Lints about blocks and texts that contain too little.
 
 use crate::ast::{Expr, Item, PolicyKind, Stmt};
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::ExprKind;
 use crate::value::Value;
 
-use super::visit::{Owner, blocks, policy_lines, steps};
-use super::{Lints, Subject};
+use super::visit::{BlockOwner, blocks, policy_lines, steps};
+use super::{LintSubject, LintWarnings};
 
 /// K1005: a block without steps.
-pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn empty_block(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     blocks(subject.tree, &mut |owner, block| {
         let has_step = block.stmts.iter().any(|stmt| !matches!(stmt, Stmt::Policy(_)));
         let asks = block
@@ -20,66 +20,66 @@ pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Lints) {
         let (span, what) = match owner {
             // These blocks contain policy. A handler or an undo without a step is an error, not a warning.
             // A policy can be a comment, until the user needs it.
-            Owner::Playbook if subject.text(block.span).contains('#') => return,
-            Owner::Playbook | Owner::Step if block.stmts.is_empty() => {
-                found.push(Problem::EmptyBlock.at(block.span));
+            BlockOwner::Playbook if subject.text(block.span).contains('#') => return,
+            BlockOwner::Playbook | BlockOwner::Step if block.stmts.is_empty() => {
+                found.push(PlaybookProblem::EmptyBlock.at(block.span));
                 return;
             }
-            Owner::Playbook | Owner::Step | Owner::Undo | Owner::Handler => return,
+            BlockOwner::Playbook | BlockOwner::Step | BlockOwner::Undo | BlockOwner::Handler => return,
             _ if has_step => return,
-            Owner::If(_) | Owner::When(_) | Owner::Else if asks => return,
-            Owner::Stage(name) => (name, format!("the stage `{}`", subject.text(name))),
-            Owner::Task(name) => (name, format!("the task `{}`", subject.text(name))),
-            Owner::Each(each) => (each.span, "this `each`".to_string()),
-            Owner::If(cond) => (cond, "this `if`".to_string()),
-            Owner::When(cond) => (cond, "this `when`".to_string()),
-            Owner::Else => (block.span, "this `else`".to_string()),
-            Owner::Parallel => (block.span, "this `parallel`".to_string()),
+            BlockOwner::If(_) | BlockOwner::When(_) | BlockOwner::Else if asks => return,
+            BlockOwner::Stage(name) => (name, format!("the stage `{}`", subject.text(name))),
+            BlockOwner::Task(name) => (name, format!("the task `{}`", subject.text(name))),
+            BlockOwner::Each(each) => (each.span, "this `each`".to_string()),
+            BlockOwner::If(cond) => (cond, "this `if`".to_string()),
+            BlockOwner::When(cond) => (cond, "this `when`".to_string()),
+            BlockOwner::Else => (block.span, "this `else`".to_string()),
+            BlockOwner::Parallel => (block.span, "this `parallel`".to_string()),
         };
-        found.push(Problem::BlockWithoutStep(&what).at(span));
+        found.push(PlaybookProblem::BlockWithoutStep(&what).at(span));
     });
     empty_command_line(subject, found);
 }
 
 /// Reports the steps whose command line is blank.
-fn empty_command_line(subject: &Subject<'_>, found: &mut Lints) {
+fn empty_command_line(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     steps(subject, &mut |step, task, _| {
         if task.has_command_line()
             && let ExprKind::Literal(Value::Text(text)) = &step.args[0].kind
             && text.trim().is_empty()
         {
-            found.push(Problem::EmptyCommandLine.at(step.args[0].span));
+            found.push(PlaybookProblem::EmptyCommandLine.at(step.args[0].span));
         }
     });
 }
 
 /// K1013: a `parallel` block with only one statement.
-pub(super) fn single_parallel(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn single_parallel(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     blocks(subject.tree, &mut |owner, block| {
-        if matches!(owner, Owner::Parallel)
+        if matches!(owner, BlockOwner::Parallel)
             && let [Stmt::Step(_) | Stmt::Let(..) | Stmt::Each(_)] = block.stmts.as_slice()
         {
-            found.push(Problem::SingleParallel.at(block.span));
+            found.push(PlaybookProblem::SingleParallel.at(block.span));
         }
     });
 }
 
 /// K1015: an empty title, reason or approval question.
-pub(super) fn empty_message(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn empty_message(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     let is_empty = |text: &Expr| text.literal_text().is_some_and(|text| text.trim().is_empty());
     for item in &subject.tree.items {
         if let Item::Playbook { title, .. } = item
             && is_empty(title)
         {
-            found.push(Problem::EmptyTitle.at(title.span));
+            found.push(PlaybookProblem::EmptyTitle.at(title.span));
         }
     }
     policy_lines(subject.tree, &mut |policy| match &policy.kind {
         PolicyKind::Allow(law, reason) if is_empty(reason) => {
-            found.push(Problem::EmptyReason(subject.text(*law)).at(reason.span));
+            found.push(PlaybookProblem::EmptyReason(subject.text(*law)).at(reason.span));
         }
         PolicyKind::Approve(question) if is_empty(question) => {
-            found.push(Problem::EmptyQuestion.at(question.span));
+            found.push(PlaybookProblem::EmptyQuestion.at(question.span));
         }
         _ => {}
     });

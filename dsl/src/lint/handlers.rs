@@ -2,26 +2,28 @@
 
 use crate::ast::Item;
 use crate::law::Law;
-use crate::messages::Problem;
-use crate::program::{HookEvent, HookSubject, OnFailure, Role, Step, Stmt, Task, TaskBody, UndoClass};
+use crate::messages::PlaybookProblem;
+use crate::program::{
+    ArgumentRole, HookEvent, HookSubject, OnFailure, Step, Stmt, Task, TaskBody, UndoClass,
+};
 
 use super::visit::reached;
-use super::{Lints, Subject};
+use super::{LintSubject, LintWarnings};
 
 /// K1011: a handler above a stage, where it looks like a part of the sequence.
-pub(super) fn handler_before_stage(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn handler_before_stage(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     let items = &subject.tree.items;
     let last = items.iter().rposition(|item| matches!(item, Item::Stage { .. }));
     for item in &items[..last.unwrap_or(0)] {
         if let Item::On { event, .. } = item {
-            found.push(Problem::HandlerBeforeStage(subject.text(*event)).at(*event));
+            found.push(PlaybookProblem::HandlerBeforeStage(subject.text(*event)).at(*event));
         }
     }
 }
 
 /// K1018: a hook that never does anything, because its event never occurs or because it has no steps. Also a hook for
 /// the end of a run that misses a failure, because `on failure` ends the run in the other way.
-pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn dead_hook(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     let program = subject.program;
     let pauses = matches!(program.on_failure, OnFailure::Pause(_) | OnFailure::Continue(_));
     let stage_handlers = || program.stages.iter().filter_map(|stage| stage.on_failure.as_ref());
@@ -31,19 +33,19 @@ pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut Lints) {
         let text = words.join(" ");
         let problem = match words.as_slice() {
             ["failure"] => continue,
-            _ if block.stmts.is_empty() => Problem::EmptyHook(&text),
-            ["node", ..] if !has_loop(subject) => Problem::NodeHookWithoutLoop(&text),
+            _ if block.stmts.is_empty() => PlaybookProblem::EmptyHook(&text),
+            ["node", ..] if !has_loop(subject) => PlaybookProblem::NodeHookWithoutLoop(&text),
             // An author who reacts to the other failures in another hook may want this one only for its own event.
             ["run", "failed"] if has_hook_for_failures(subject, "waiting") => continue,
             ["run", "failed"] if stage_handlers().any(|handler| *handler == OnFailure::Abort) => continue,
             ["run", "waiting"] if stage_handlers().any(|handler| *handler != OnFailure::Abort) => continue,
-            ["run", "failed"] if pauses => Problem::FailedHookOfPausedRun,
+            ["run", "failed"] if pauses => PlaybookProblem::FailedHookOfPausedRun,
             ["run", "failed"] if subject.program.on_failure == OnFailure::Rollback => {
                 let Some(verb) = point_of_no_return(subject) else { continue };
-                Problem::FailedHookPastNoReturn(verb)
+                PlaybookProblem::FailedHookPastNoReturn(verb)
             }
             ["run", "waiting"] if !pauses && !has_hook_for_failures(subject, "failed") => {
-                Problem::WaitingHookOfFailedRun
+                PlaybookProblem::WaitingHookOfFailedRun
             }
             _ => continue,
         };
@@ -52,7 +54,7 @@ pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut Lints) {
 }
 
 /// K1018: a script in a hook for a failure or a pause that needs a node, which the event may not have.
-pub(super) fn lost_alert(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn lost_alert(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     for hook in &subject.program.hooks {
         if !matches!(hook.when, HookEvent::Failed | HookEvent::Waiting) {
             continue;
@@ -61,7 +63,9 @@ pub(super) fn lost_alert(subject: &Subject<'_>, found: &mut Lints) {
         for (_, task) in reached(subject, vec![&hook.body]) {
             let TaskBody::Script(script) = &task.body else { continue };
             if hook.on != HookSubject::Node && task.slot_of("node").is_none() && needs_node(script) {
-                found.push(Problem::AlertNeedsNode { event: &hook.text, task: &task.name }.at(hook.span));
+                found.push(
+                    PlaybookProblem::AlertNeedsNode { event: &hook.text, task: &task.name }.at(hook.span),
+                );
             }
         }
     }
@@ -76,7 +80,7 @@ fn needs_node(script: &str) -> bool {
 }
 
 /// Returns whether a stage or a task has an `each`.
-fn has_loop(subject: &Subject<'_>) -> bool {
+fn has_loop(subject: &LintSubject<'_>) -> bool {
     let stages = subject.program.stages.iter().map(|stage| &stage.body);
     let tasks = subject.program.tasks.iter().filter_map(|task| match &task.body {
         TaskBody::Steps { body, .. } => Some(body),
@@ -86,9 +90,9 @@ fn has_loop(subject: &Subject<'_>) -> bool {
 }
 
 /// Returns a verb whose change has no undo, after which a failure pauses the run instead of rolling it back.
-fn point_of_no_return<'p>(subject: &Subject<'p>) -> Option<&'p str> {
+fn point_of_no_return<'p>(subject: &LintSubject<'p>) -> Option<&'p str> {
     let is_one_way = |(step, task): &(&Step, &Task)| {
-        let kept = task.header.traits.param(Role::KeptFiles).and_then(|name| task.slot_of(name));
+        let kept = task.header.traits.param(ArgumentRole::KeptFiles).and_then(|name| task.slot_of(name));
         let keeps_files = kept.is_some_and(|slot| subject.text(step.args[slot].span) != "[]");
         let has_undo = step.policy.undo.is_some() || keeps_files || step.policy.allows(Law::UndoOrSaySo);
         !has_undo && matches!(task.header.undo.last(), Some((UndoClass::OneWay(_), _)))
@@ -101,7 +105,7 @@ fn point_of_no_return<'p>(subject: &Subject<'p>) -> Option<&'p str> {
 }
 
 /// Returns whether the file has a hook for each failed step, or for a run that ends in this state.
-fn has_hook_for_failures(subject: &Subject<'_>, state: &str) -> bool {
+fn has_hook_for_failures(subject: &LintSubject<'_>, state: &str) -> bool {
     for item in &subject.tree.items {
         let Item::On { event, .. } = item else { continue };
         let words: Vec<&str> = subject.text(*event).split_whitespace().collect();

@@ -1,17 +1,17 @@
 //! Lints about the options of an `each`.
 
 use crate::law::Law;
-use crate::messages::Problem;
-use crate::program::{Block, Effect, Expr, ExprKind, Func, Op, Set, Task, TaskBody};
+use crate::messages::PlaybookProblem;
+use crate::program::{Block, BuiltInNodeSet, Effect, Expr, ExprKind, Func, Op, Task, TaskBody};
 use crate::value::{Batch, BatchSize, Type, Value};
 
 use super::visit::loops;
-use super::{Lints, Subject, deletion};
+use super::{LintSubject, LintWarnings, deletion};
 
 const ALL_NODES: BatchSize = BatchSize::Share(10_000);
 
 /// K1002: a `batch` that takes all nodes out of service at the same time.
-pub(super) fn batch_of_all(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn batch_of_all(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     loops(subject, &mut |each, _| {
         let Some(batch) = &each.batch else { return };
         let ExprKind::Literal(Value::Batch(Batch(sizes))) = &batch.kind else { return };
@@ -20,7 +20,7 @@ pub(super) fn batch_of_all(subject: &Subject<'_>, found: &mut Lints) {
             && disrupts(&subject.program.tasks, &each.body)
         {
             let nodes = if sizes[0] == ALL_NODES { "all of these nodes" } else { "all remaining nodes" };
-            found.push(Problem::BatchOfAll(nodes).at(batch.span));
+            found.push(PlaybookProblem::BatchOfAll(nodes).at(batch.span));
         }
     });
 }
@@ -39,7 +39,7 @@ fn disrupts(tasks: &[Task], block: &Block) -> bool {
 }
 
 /// K1003: a `batch` over control plane nodes or members of etcd. It has no effect, because they always run one at a time.
-pub(super) fn control_plane_batch(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn control_plane_batch(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     loops(subject, &mut |each, around| {
         let Some(batch) = &each.batch else { return };
         let mut policies = around.policies.iter().copied().chain([&each.policy]);
@@ -47,7 +47,7 @@ pub(super) fn control_plane_batch(subject: &Subject<'_>, found: &mut Lints) {
         // In a task, the caller can disable the law.
         if let Some(servers) = only_servers(&each.over).filter(|_| !around.in_task && !is_allowed) {
             let deletion = deletion::argument(subject, "batch", batch.span);
-            found.push(Problem::BatchOfServers(servers).at(batch.span).delete(deletion));
+            found.push(PlaybookProblem::BatchOfServers(servers).at(batch.span).delete(deletion));
         }
     });
 }
@@ -55,8 +55,8 @@ pub(super) fn control_plane_batch(subject: &Subject<'_>, found: &mut Lints) {
 /// Returns what a set contains, if these are only control plane nodes or members of etcd.
 fn only_servers(set: &Expr) -> Option<&'static str> {
     match &set.kind {
-        ExprKind::Set(Set::ControlPlane) => Some("control plane nodes"),
-        ExprKind::Set(Set::Etcd) => Some("etcd members"),
+        ExprKind::Set(BuiltInNodeSet::ControlPlane) => Some("control plane nodes"),
+        ExprKind::Set(BuiltInNodeSet::Etcd) => Some("etcd members"),
         ExprKind::Where(of, _) | ExprKind::Binary(Op::Sub, of, _) => only_servers(of),
         ExprKind::Call(Func::Rest | Func::First, of) => only_servers(of.first()?),
         ExprKind::Binary(Op::Add, left, right) => only_servers(right).and(only_servers(left)),
@@ -65,12 +65,12 @@ fn only_servers(set: &Expr) -> Option<&'static str> {
 }
 
 /// K1007: a `soak` or a `canary` without effect, because there are no canary lanes.
-pub(super) fn soak_without_canary(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn soak_without_canary(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     loops(subject, &mut |each, _| match (&each.canary, &each.soak) {
-        (None, Some(soak)) => found.push(Problem::SoakWithoutCanary.at(soak.span)),
+        (None, Some(soak)) => found.push(PlaybookProblem::SoakWithoutCanary.at(soak.span)),
         (Some(canary), _) if matches!(canary.kind, ExprKind::Literal(Value::Number(0))) => {
             let deletion = deletion::argument(subject, "canary", canary.span);
-            found.push(Problem::ZeroCanary.at(canary.span).delete(deletion));
+            found.push(PlaybookProblem::ZeroCanary.at(canary.span).delete(deletion));
         }
         (Some(_) | None, _) => {}
     });

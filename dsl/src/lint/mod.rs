@@ -31,7 +31,7 @@ use crate::source::Sources;
 use crate::span::{FileId, Span};
 
 /// A function that finds one kind of mistake.
-type Lint = fn(&Subject<'_>, &mut Lints);
+type Lint = fn(&LintSubject<'_>, &mut LintWarnings);
 
 /// All lints, in the order of their codes. Add new lints here.
 const LINTS: &[Lint] = &[
@@ -66,7 +66,7 @@ const LINTS: &[Lint] = &[
 
 /// The playbook or module to check, as a syntax tree and as a checked program. Lints report only problems in
 /// this file.
-pub(crate) struct Subject<'a> {
+pub(crate) struct LintSubject<'a> {
     /// The source texts.
     pub(crate) sources: &'a Sources,
     /// The file.
@@ -80,11 +80,11 @@ pub(crate) struct Subject<'a> {
 }
 
 /// The warnings that the lints have found so far.
-type Lints = Vec<Diagnostic>;
+type LintWarnings = Vec<Diagnostic>;
 
 /// Runs all lints.
-pub(crate) fn lint(subject: &Subject<'_>) -> Vec<Diagnostic> {
-    let mut found = Lints::new();
+pub(crate) fn lint(subject: &LintSubject<'_>) -> Vec<Diagnostic> {
+    let mut found = LintWarnings::new();
     for lint in LINTS {
         lint(subject, &mut found);
     }
@@ -95,7 +95,7 @@ pub(crate) fn lint(subject: &Subject<'_>) -> Vec<Diagnostic> {
     found
 }
 
-impl Subject<'_> {
+impl LintSubject<'_> {
     fn text(&self, span: Span) -> &str {
         self.sources.slice(span)
     }

@@ -2,17 +2,17 @@
 
 use crate::ast::PolicyKind;
 use crate::law::Law;
-use crate::messages::Problem;
-use crate::program::{Effect, ExprKind, Role, Stmt, TaskBody, Timeout, UndoClass};
+use crate::messages::PlaybookProblem;
+use crate::program::{ArgumentRole, Effect, ExprKind, Stmt, TaskBody, Timeout, UndoClass};
 use crate::span::Span;
 use crate::value::{Value, duration};
 
 use super::deletion::{StepBlocks, without_comment};
 use super::visit::{policy_lines, steps};
-use super::{Lints, Subject};
+use super::{LintSubject, LintWarnings};
 
 /// K1004: a step whose timeout is shorter than the grace period of the pods.
-pub(super) fn timeout_below_grace(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn timeout_below_grace(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     steps(subject, &mut |step, task, around| {
         if !task.is_native() {
             return;
@@ -39,25 +39,25 @@ pub(super) fn timeout_below_grace(subject: &Subject<'_>, found: &mut Lints) {
         if timeout < grace {
             let timeout = &duration(timeout);
             let grace = &duration(grace);
-            found.push(Problem::TimeoutBelowGrace { timeout, grace }.at(step.args[at].span));
+            found.push(PlaybookProblem::TimeoutBelowGrace { timeout, grace }.at(step.args[at].span));
         }
     });
 }
 
 /// K1008: a step that could run forever, because neither the verb nor an enclosing scope has a timeout.
-pub(super) fn missing_timeout(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn missing_timeout(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     steps(subject, &mut |step, task, around| {
         let mut policies = around.policies.iter().copied().chain([&step.policy, &task.header.policy]);
         let is_native = task.is_native() && task.header.effect != Effect::Decides;
         // In a task, the caller can set the timeout.
         if is_native && !around.in_task && policies.all(|policy| policy.timeout.is_none()) {
-            found.push(Problem::MissingTimeout(&task.name).at(step.span));
+            found.push(PlaybookProblem::MissingTimeout(&task.name).at(step.span));
         }
     });
 }
 
 /// K1009: a `retry` for a long verb that cannot be undone and whose header declares no retries.
-pub(super) fn unsafe_retry(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn unsafe_retry(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     let blocks = StepBlocks::of(subject);
     steps(subject, &mut |step, task, _| {
         let header = &task.header;
@@ -66,19 +66,19 @@ pub(super) fn unsafe_retry(subject: &Subject<'_>, found: &mut Lints) {
         let is_repeatable = header.policy.retry.is_some() || step.policy.undo.is_some();
         if task.is_native() && is_retried && is_one_way && header.long && !is_repeatable {
             let deletion = blocks.retry(subject, step.span);
-            found.push(Problem::UnsafeRetry(&task.name).at(step.span).delete(deletion));
+            found.push(PlaybookProblem::UnsafeRetry(&task.name).at(step.span).delete(deletion));
         }
     });
 }
 
 /// K1010: a `retry 0` that has no effect, or that has a `backoff` although there is no second attempt.
-pub(super) fn zero_retry(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn zero_retry(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     policy_lines(subject.tree, &mut |policy| {
         if let PolicyKind::Retry(times, Some((from, to))) = policy.kind
             && subject.text(times) == "0"
         {
             let deletion = without_comment(subject.sources, Span { start: times.end, ..policy.span });
-            found.push(Problem::BackoffWithoutRetry.at(from.to(to)).delete(deletion));
+            found.push(PlaybookProblem::BackoffWithoutRetry.at(from.to(to)).delete(deletion));
         }
     });
     let blocks = StepBlocks::of(subject);
@@ -86,31 +86,31 @@ pub(super) fn zero_retry(subject: &Subject<'_>, found: &mut Lints) {
         let is_zero = step.policy.retry.is_some_and(|retry| retry.times == 0);
         let mut others = around.policies.iter().copied().chain([&task.header.policy]);
         if is_zero && task.is_native() && !around.in_task && others.all(|policy| policy.retry.is_none()) {
-            found.push(Problem::ZeroRetry.at(step.span).delete(blocks.retry(subject, step.span)));
+            found.push(PlaybookProblem::ZeroRetry.at(step.span).delete(blocks.retry(subject, step.span)));
         }
     });
 }
 
 /// K1012: an `undo` that never runs, because its step changes nothing or calls a task made of steps, which
 /// have their own undo.
-pub(super) fn dead_undo(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn dead_undo(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     steps(subject, &mut |step, task, _| {
         let Some(undo) = &step.policy.undo else { return };
         if let Some((law, _)) = step.policy.allow.iter().find(|(law, _)| law == Law::UndoOrSaySo.name()) {
-            found.push(Problem::UndoAndAllow(law).at(step.span));
+            found.push(PlaybookProblem::UndoAndAllow(law).at(step.span));
         }
         // A rollback repeats a wait that is its own undo.
         let is_own_undo = matches!(undo.0.as_slice(), [Stmt::Step(same)] if same.task == step.task && step.text.ends_with(&same.text));
-        let can_wait =
-            matches!(task.body, TaskBody::Script(_)) || task.header.traits.param(Role::Interval).is_some();
+        let can_wait = matches!(task.body, TaskBody::Script(_))
+            || task.header.traits.param(ArgumentRole::Interval).is_some();
         if is_own_undo && can_wait {
             return;
         }
         let problem = match &task.body {
-            TaskBody::Steps { .. } => Problem::UndoOfSteps(&task.name),
-            TaskBody::Script(_) => Problem::UndoOfScript(&task.name),
+            TaskBody::Steps { .. } => PlaybookProblem::UndoOfSteps(&task.name),
+            TaskBody::Script(_) => PlaybookProblem::UndoOfScript(&task.name),
             TaskBody::Native if task.header.effect != Effect::Reads => return,
-            TaskBody::Native => Problem::UndoWithoutChange(&task.name),
+            TaskBody::Native => PlaybookProblem::UndoWithoutChange(&task.name),
         };
         found.push(problem.at(step.span));
     });

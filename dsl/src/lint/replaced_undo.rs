@@ -1,11 +1,11 @@
 //! K1028: an `undo` block that replaces the undo of a built-in verb, and does not revert the change itself.
 
-use crate::messages::Problem;
-use crate::program::{Claim, Kind, Step, Task, UndoClass};
+use crate::messages::PlaybookProblem;
+use crate::program::{Claim, Step, Task, UndoClass, VerbKind};
 use crate::value::Type;
 
 use super::visit::{reached, steps};
-use super::{Lints, Subject};
+use super::{LintSubject, LintWarnings};
 
 /// The words with which a command replaces or removes the file at its end.
 const WRITES: &str = "> cp install ln mv rm rsync sed tee";
@@ -17,7 +17,7 @@ const REVERTS: &str =
 /// The words with which a command reverts a service.
 const SWITCHES: &str = "disable enable start stop";
 
-pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn check(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     steps(subject, &mut |step, task, _| {
         // `during` gives an empty block to the steps that need no undo.
         let Some(block) = step.policy.undo.as_ref().filter(|block| !block.0.is_empty()) else { return };
@@ -32,13 +32,13 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
             reverts(&undo.text, verb, task, if is_direct { &names } else { &[] })
         });
         if !restores {
-            found.push(Problem::ReplacedUndo(&task.name).at(step.span));
+            found.push(PlaybookProblem::ReplacedUndo(&task.name).at(step.span));
         }
     });
 }
 
 /// Returns the file, the packages, the service or the key that a step changes, as written.
-fn names<'s>(subject: &'s Subject<'_>, step: &Step, task: &Task) -> Vec<&'s str> {
+fn names<'s>(subject: &'s LintSubject<'_>, step: &Step, task: &Task) -> Vec<&'s str> {
     let first = task.params.first().filter(|param| param.positional);
     let is_named = first.is_some_and(|param| matches!(param.ty.element(), Type::Text | Type::Word(_)));
     if is_named { words(subject.text(step.args[0].span)) } else { Vec::new() }
@@ -47,12 +47,12 @@ fn names<'s>(subject: &'s Subject<'_>, step: &Step, task: &Task) -> Vec<&'s str>
 /// Returns whether a step of an `undo` block, with this text and verb, reverts what `task` does to these names.
 fn reverts(text: &str, verb: &Task, task: &Task, names: &[&str]) -> bool {
     let mentions = |words: &[&str]| names.iter().all(|name| words.contains(name));
-    let is_file = task.header.kind == Kind::File;
-    if verb.has_command_line() && verb.header.kind == Kind::Command {
+    let is_file = task.header.kind == VerbKind::File;
+    if verb.has_command_line() && verb.header.kind == VerbKind::Command {
         let line = text.split(" on=").next().unwrap_or(text);
         return line.split([';', '&', '|']).map(words).any(|words| {
             let (known, operands) = match task.header.kind {
-                Kind::File => (WRITES, words.len().saturating_sub(1)),
+                VerbKind::File => (WRITES, words.len().saturating_sub(1)),
                 _ if task.name.ends_with("service") => (SWITCHES, 0),
                 _ => (REVERTS, 0),
             };
@@ -61,7 +61,7 @@ fn reverts(text: &str, verb: &Task, task: &Task, names: &[&str]) -> bool {
     }
 
     let overlap = |a: &[Claim], b: &[Claim]| a.iter().any(|a| b.iter().any(|b| a.fact == b.fact));
-    let is_alike = verb.name == task.name || (is_file && verb.header.kind == Kind::File);
+    let is_alike = verb.name == task.name || (is_file && verb.header.kind == VerbKind::File);
     (is_alike && mentions(&words(text)))
         || overlap(&verb.header.ends, &task.header.ensures)
         || overlap(&verb.header.ensures, &task.header.ends)

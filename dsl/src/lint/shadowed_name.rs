@@ -1,16 +1,16 @@
 //! K1001: a loop variable or a result that hides another name, or a task parameter that hides a set.
 
 use crate::ast::{self, Item};
-use crate::messages::Problem;
-use crate::program::Set;
-use crate::scope::Names;
+use crate::messages::PlaybookProblem;
+use crate::program::BuiltInNodeSet;
+use crate::scope::NameScope;
 use crate::span::Span;
 
-use super::{Lints, Subject};
+use super::{LintSubject, LintWarnings};
 
-pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
-    let mut scope = Names::default();
-    for set in Set::ALL {
+pub(super) fn check(subject: &LintSubject<'_>, found: &mut LintWarnings) {
+    let mut scope = NameScope::default();
+    for set in BuiltInNodeSet::ALL {
         scope.push(set.name(), "the set");
     }
     let sets = scope.clone();
@@ -40,7 +40,12 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
     }
 }
 
-fn within<'s>(subject: &'s Subject<'_>, block: &ast::Block, scope: &mut Names<'s, &str>, found: &mut Lints) {
+fn within<'s>(
+    subject: &'s LintSubject<'_>,
+    block: &ast::Block,
+    scope: &mut NameScope<'s, &str>,
+    found: &mut LintWarnings,
+) {
     let outside = scope.len();
     for stmt in &block.stmts {
         let known = scope.len();
@@ -64,10 +69,10 @@ fn within<'s>(subject: &'s Subject<'_>, block: &ast::Block, scope: &mut Names<'s
     scope.truncate(outside);
 }
 
-fn report(subject: &Subject<'_>, span: Span, scope: &Names<'_, &str>, found: &mut Lints) {
+fn report(subject: &LintSubject<'_>, span: Span, scope: &NameScope<'_, &str>, found: &mut LintWarnings) {
     let name = subject.text(span);
     if let Some(what) = scope.get(name) {
-        found.push(Problem::HiddenName { name, what }.at(span));
+        found.push(PlaybookProblem::HiddenName { name, what }.at(span));
     }
 }
 

@@ -1,22 +1,22 @@
 //! The lint for invisible whitespace that changes the value of a multi-line string.
 
 use crate::lexer::tokens;
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::span::Span;
 
-use super::{Lints, Subject};
+use super::{LintSubject, LintWarnings};
 
 const QUOTES: &str = "\"\"\"";
 
 /// K1027: only whitespace follows the opening quotes. There is no automatic fix, because it could change a deployed file.
-pub(super) fn check(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn check(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     let text = subject.sources.text(subject.file);
     let mut is_script = false;
     for token in tokens(text, 0..text.len()) {
         if !is_script && has_trailing_space(token.text) {
             let start = token.start as u32;
             let quotes = Span { file: subject.file, start, end: start + QUOTES.len() as u32 };
-            found.push(Problem::SpaceAfterQuotes.at(quotes));
+            found.push(PlaybookProblem::SpaceAfterQuotes.at(quotes));
         }
         // Rhai ignores indentation.
         is_script = token.is("script");

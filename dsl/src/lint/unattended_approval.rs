@@ -4,28 +4,28 @@
 use std::collections::HashSet;
 
 use crate::diagnostic::Diagnostic;
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::{Block, Expr, Policy, Program, Stmt, TaskBody, TaskId};
 
 /// Returns a warning at the first approval of a playbook that is run with `--yes`. `asks` is the part of the
 /// message that says how often the playbook asks, for example `asks once`.
 pub fn unattended(program: &Program, asks: &str) -> Option<Diagnostic> {
-    let mut search = Search { program, seen: HashSet::new() };
+    let mut search = ApprovalSearch { program, seen: HashSet::new() };
     let mut stages = program.stages.iter();
     let asked = || stages.find_map(|stage| search.scope(&stage.policy, &stage.body));
     let attached = program.attachments.iter().find_map(|attachment| attachment.policy.approve.as_deref());
     let question = program.policy.approve.as_deref().or(attached).or_else(asked)?;
-    Some(Problem::UnattendedApproval(asks).at(question.span))
+    Some(PlaybookProblem::UnattendedApproval(asks).at(question.span))
 }
 
 /// Searches the stages, and the tasks that they call, for the first approval in the order of the steps.
-struct Search<'p> {
+struct ApprovalSearch<'p> {
     program: &'p Program,
     /// The tasks that were already searched and do not ask for approval.
     seen: HashSet<TaskId>,
 }
 
-impl<'p> Search<'p> {
+impl<'p> ApprovalSearch<'p> {
     fn scope(&mut self, policy: &'p Policy, block: &'p Block) -> Option<&'p Expr> {
         policy.approve.as_deref().or_else(|| self.block(block))
     }

@@ -2,23 +2,23 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::program::{ExprKind, Policy, Task, TaskBody};
 use crate::span::Span;
 use crate::value::Type;
 
 use super::visit::{bodies, loops, used_slots};
-use super::{Lints, Subject, deletion};
+use super::{LintSubject, LintWarnings, deletion};
 
 /// K1014: a `use` of a module that is already in scope.
-pub(super) fn redundant_use(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn redundant_use(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     let mut seen: Vec<&str> = Vec::new();
     for span in subject.tree.uses().flatten() {
         let path = subject.text(*span);
         let problem = if subject.always.contains(&path) {
-            Problem::UseOfPrelude(path)
+            PlaybookProblem::UseOfPrelude(path)
         } else if seen.contains(&path) {
-            Problem::SecondUse(path)
+            PlaybookProblem::SecondUse(path)
         } else {
             seen.push(path);
             continue;
@@ -28,7 +28,7 @@ pub(super) fn redundant_use(subject: &Subject<'_>, found: &mut Lints) {
 }
 
 /// K1016: a loop over a list whose steps never use the loop variable, so all lanes do the same.
-pub(super) fn unused_loop_variable(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn unused_loop_variable(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     loops(subject, &mut |each, _| {
         // If the elements are nodes, the steps use the node of the lane even without naming it.
         let Type::List(of) = &each.over.ty else { return };
@@ -36,13 +36,13 @@ pub(super) fn unused_loop_variable(subject: &Subject<'_>, found: &mut Lints) {
             return;
         }
         if !used_slots(&each.policy, &each.body, []).contains(&each.slot) {
-            found.push(Problem::UnusedLoopVariable(&each.name).at(each.span));
+            found.push(PlaybookProblem::UnusedLoopVariable(&each.name).at(each.span));
         }
     });
 }
 
 /// K1017: a task parameter that the steps of the task never use.
-pub(super) fn unused_task_param(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn unused_task_param(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     let tasks: HashMap<Span, &Task> = subject.program.tasks.iter().map(|task| (task.span, task)).collect();
     for declaration in subject.tree.tasks() {
         let Some(task) = tasks.get(&declaration.name()) else { continue };
@@ -57,14 +57,14 @@ pub(super) fn unused_task_param(subject: &Subject<'_>, found: &mut Lints) {
             // The steps inside read the argument as a setting.
             let is_setting = task.params[slot].setting().is_some();
             if !is_here && !is_setting && !body.0.is_empty() && !used.contains(&(slot as u32)) {
-                found.push(Problem::UnusedTaskParam { task: &task.name, name }.at(param.name));
+                found.push(PlaybookProblem::UnusedTaskParam { task: &task.name, name }.at(param.name));
             }
         }
     }
 }
 
 /// K1019: a result that is never used.
-pub(super) fn unused_result(subject: &Subject<'_>, found: &mut Lints) {
+pub(super) fn unused_result(subject: &LintSubject<'_>, found: &mut LintWarnings) {
     let inherited = subject.program.stages.iter().flat_map(|stage| &stage.inherited);
     let inherited: HashSet<Span> = inherited.map(|(_, name)| *name).collect();
     for (body, gives) in bodies(subject) {
@@ -77,7 +77,7 @@ pub(super) fn unused_result(subject: &Subject<'_>, found: &mut Lints) {
             // A declared type checks the output, also if nothing uses it.
             if !used.contains(&result.slot) && !inherited.contains(&result.span) && result.parsed_as.is_none()
             {
-                found.push(Problem::UnusedResult(&result.name).at(result.span));
+                found.push(PlaybookProblem::UnusedResult(&result.name).at(result.span));
             }
         }
     }

@@ -7,11 +7,11 @@ use crate::ast;
 use crate::program::{Block, Each, Expr, Policy, Step, Stmt, Task, TaskBody};
 use crate::span::Span;
 
-use super::Subject;
+use super::LintSubject;
 
 /// The construct that a block belongs to.
 #[derive(Clone, Copy)]
-pub(super) enum Owner<'t> {
+pub(super) enum BlockOwner<'t> {
     /// The playbook. Its block contains only policy.
     Playbook,
     /// A stage, with the span of its name.
@@ -37,15 +37,15 @@ pub(super) enum Owner<'t> {
 }
 
 /// Visits all blocks of a syntax tree. Outer blocks are visited first.
-pub(super) fn blocks<'t>(tree: &'t ast::File, visit: &mut dyn FnMut(Owner<'t>, &'t ast::Block)) {
+pub(super) fn blocks<'t>(tree: &'t ast::File, visit: &mut dyn FnMut(BlockOwner<'t>, &'t ast::Block)) {
     for item in &tree.items {
         match item {
-            ast::Item::Playbook { block: Some(block), .. } => within(Owner::Playbook, block, visit),
-            ast::Item::Stage { name, block, .. } => within(Owner::Stage(*name), block, visit),
-            ast::Item::On { block, .. } => within(Owner::Handler, block, visit),
-            ast::Item::At(at) => within(Owner::Step, &at.block, visit),
+            ast::Item::Playbook { block: Some(block), .. } => within(BlockOwner::Playbook, block, visit),
+            ast::Item::Stage { name, block, .. } => within(BlockOwner::Stage(*name), block, visit),
+            ast::Item::On { block, .. } => within(BlockOwner::Handler, block, visit),
+            ast::Item::At(at) => within(BlockOwner::Step, &at.block, visit),
             ast::Item::Task(task) => match &task.body {
-                ast::TaskBody::Block(block) => within(Owner::Task(task.name()), block, visit),
+                ast::TaskBody::Block(block) => within(BlockOwner::Task(task.name()), block, visit),
                 ast::TaskBody::Native | ast::TaskBody::Script(_) => {}
             },
             ast::Item::Playbook { block: None, .. }
@@ -66,25 +66,29 @@ pub(super) fn policy_lines(tree: &ast::File, visit: &mut dyn FnMut(&ast::Policy)
     blocks(tree, &mut |_, block| block.stmts.iter().filter_map(ast::Stmt::policy).for_each(&mut *visit));
 }
 
-fn within<'t>(owner: Owner<'t>, block: &'t ast::Block, visit: &mut dyn FnMut(Owner<'t>, &'t ast::Block)) {
+fn within<'t>(
+    owner: BlockOwner<'t>,
+    block: &'t ast::Block,
+    visit: &mut dyn FnMut(BlockOwner<'t>, &'t ast::Block),
+) {
     visit(owner, block);
     for stmt in &block.stmts {
         if let Some(block) = stmt.step().and_then(|step| step.block.as_ref()) {
-            within(Owner::Step, block, visit);
+            within(BlockOwner::Step, block, visit);
         }
         match stmt {
-            ast::Stmt::Each(each) => within(Owner::Each(each), &each.block, visit),
+            ast::Stmt::Each(each) => within(BlockOwner::Each(each), &each.block, visit),
             ast::Stmt::If(choice) | ast::Stmt::When(choice) => {
                 let is_when = matches!(stmt, ast::Stmt::When(_));
                 for (cond, block) in &choice.arms {
-                    let owner = if is_when { Owner::When(cond.span) } else { Owner::If(cond.span) };
+                    let owner = if is_when { BlockOwner::When(cond.span) } else { BlockOwner::If(cond.span) };
                     within(owner, block, visit);
                 }
                 if let Some(block) = &choice.other {
-                    within(Owner::Else, block, visit);
+                    within(BlockOwner::Else, block, visit);
                 }
             }
-            ast::Stmt::Parallel(block) => within(Owner::Parallel, block, visit),
+            ast::Stmt::Parallel(block) => within(BlockOwner::Parallel, block, visit),
             ast::Stmt::Step(_) | ast::Stmt::Let(..) | ast::Stmt::Gives(_) => {}
             ast::Stmt::Policy(policy) => {
                 if let ast::PolicyKind::Undo(block)
@@ -92,9 +96,9 @@ fn within<'t>(owner: Owner<'t>, block: &'t ast::Block, visit: &mut dyn FnMut(Own
                 | ast::PolicyKind::During(block)
                 | ast::PolicyKind::After(block) = &policy.kind
                 {
-                    within(Owner::Undo, block, visit);
+                    within(BlockOwner::Undo, block, visit);
                 } else if let ast::PolicyKind::Handler(block) = &policy.kind {
-                    within(Owner::Handler, block, visit);
+                    within(BlockOwner::Handler, block, visit);
                 }
             }
         }
@@ -103,7 +107,7 @@ fn within<'t>(owner: Owner<'t>, block: &'t ast::Block, visit: &mut dyn FnMut(Own
 
 /// The context of a statement.
 #[derive(Clone)]
-pub(super) struct Around<'p> {
+pub(super) struct StatementContext<'p> {
     /// The policies of the enclosing scopes, starting with the outermost one.
     pub(super) policies: Vec<&'p Policy>,
     /// Whether the statement is in a task or an attachment. The policy around its place then applies as well.
@@ -111,8 +115,8 @@ pub(super) struct Around<'p> {
 }
 
 /// Visits all statements in the stages, attachments and tasks. Outer statements are visited first.
-pub(super) fn stmts<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Stmt, &Around<'p>)) {
-    let mut around = Around { policies: vec![&subject.program.policy], in_task: false };
+pub(super) fn stmts<'p>(subject: &LintSubject<'p>, visit: &mut dyn FnMut(&'p Stmt, &StatementContext<'p>)) {
+    let mut around = StatementContext { policies: vec![&subject.program.policy], in_task: false };
     for stage in &subject.program.stages {
         around.policies.push(&stage.policy);
         through(&stage.body, &mut around, visit);
@@ -120,19 +124,19 @@ pub(super) fn stmts<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Stmt, &
     }
     for attachment in &subject.program.attachments {
         for block in [&attachment.before, &attachment.after] {
-            through(block, &mut Around { policies: Vec::new(), in_task: true }, visit);
+            through(block, &mut StatementContext { policies: Vec::new(), in_task: true }, visit);
         }
     }
     for task in subject.program.tasks.iter().filter(|t| t.span.file == subject.file) {
         if let TaskBody::Steps { policy, body, .. } = &task.body {
-            through(body, &mut Around { policies: vec![policy], in_task: true }, visit);
+            through(body, &mut StatementContext { policies: vec![policy], in_task: true }, visit);
         }
     }
 }
 
 /// Returns the blocks of the stages and tasks of the file, each with the result of its task. A slot belongs to the same variable
 /// in the whole block.
-pub(super) fn bodies<'p>(subject: &Subject<'p>) -> impl Iterator<Item = (&'p Block, Option<&'p Expr>)> {
+pub(super) fn bodies<'p>(subject: &LintSubject<'p>) -> impl Iterator<Item = (&'p Block, Option<&'p Expr>)> {
     let file = subject.file;
     let tasks = subject.program.tasks.iter().filter(move |task| task.span.file == file);
     let tasks = tasks.filter_map(|task| match &task.body {
@@ -143,7 +147,10 @@ pub(super) fn bodies<'p>(subject: &Subject<'p>) -> impl Iterator<Item = (&'p Blo
 }
 
 /// Visits all steps with the tasks that they call.
-pub(super) fn steps<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Step, &'p Task, &Around<'p>)) {
+pub(super) fn steps<'p>(
+    subject: &LintSubject<'p>,
+    visit: &mut dyn FnMut(&'p Step, &'p Task, &StatementContext<'p>),
+) {
     stmts(subject, &mut |stmt, around| {
         if let Stmt::Step(step) = stmt {
             visit(step, &subject.program.tasks[step.task.0 as usize], around);
@@ -152,7 +159,10 @@ pub(super) fn steps<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Step, &
 }
 
 /// Returns the verbs and scripts that some blocks call, also through tasks, but not in `undo` blocks.
-pub(super) fn reached<'p>(subject: &Subject<'p>, mut blocks: Vec<&'p Block>) -> Vec<(&'p Step, &'p Task)> {
+pub(super) fn reached<'p>(
+    subject: &LintSubject<'p>,
+    mut blocks: Vec<&'p Block>,
+) -> Vec<(&'p Step, &'p Task)> {
     let mut seen = HashSet::new();
     let mut found = Vec::new();
     while let Some(block) = blocks.pop() {
@@ -168,7 +178,7 @@ pub(super) fn reached<'p>(subject: &Subject<'p>, mut blocks: Vec<&'p Block>) -> 
 }
 
 /// Visits all loops.
-pub(super) fn loops<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Each, &Around<'p>)) {
+pub(super) fn loops<'p>(subject: &LintSubject<'p>, visit: &mut dyn FnMut(&'p Each, &StatementContext<'p>)) {
     stmts(subject, &mut |stmt, around| {
         if let Stmt::Each(each) = stmt {
             visit(each, around);
@@ -176,7 +186,11 @@ pub(super) fn loops<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Each, &
     });
 }
 
-fn through<'p>(block: &'p Block, around: &mut Around<'p>, visit: &mut dyn FnMut(&'p Stmt, &Around<'p>)) {
+fn through<'p>(
+    block: &'p Block,
+    around: &mut StatementContext<'p>,
+    visit: &mut dyn FnMut(&'p Stmt, &StatementContext<'p>),
+) {
     for stmt in &block.0 {
         visit(stmt, around);
         let known = around.policies.len();
@@ -184,7 +198,11 @@ fn through<'p>(block: &'p Block, around: &mut Around<'p>, visit: &mut dyn FnMut(
             Stmt::Step(step) => {
                 if let Some(undo) = &step.policy.undo {
                     // The policy of the enclosing scopes does not apply to undo steps.
-                    through(undo, &mut Around { policies: Vec::new(), in_task: around.in_task }, visit);
+                    through(
+                        undo,
+                        &mut StatementContext { policies: Vec::new(), in_task: around.in_task },
+                        visit,
+                    );
                 }
             }
             Stmt::Each(each) => around.policies.push(&each.policy),

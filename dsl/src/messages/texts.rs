@@ -1,21 +1,21 @@
-//! The code, the message, the label and the hint of each [`Problem`]. A message is a lowercase fragment without
+//! The code, the message, the label and the hint of each [`PlaybookProblem`]. A message is a lowercase fragment without
 //! a final period. The label is printed next to the underlined text.
 
-use super::{END_OF_LINE, Problem, error, warning};
+use super::{END_OF_LINE, PlaybookProblem, error, warning};
 use crate::code;
 use crate::diagnostic::Diagnostic;
 use crate::value::joined;
 use crate::vocabulary::{LAWS, fact, fact_names, function_names, type_names};
 
-impl Problem<'_> {
+impl PlaybookProblem<'_> {
     /// Creates a diagnostic about the whole file.
     #[expect(clippy::too_many_lines, reason = "one arm for each problem")]
     pub(crate) fn of_file(self) -> Diagnostic {
         match self {
-            Problem::Consequence => error("", "this is a consequence of another error"),
+            PlaybookProblem::Consequence => error("", "this is a consequence of another error"),
 
             // K01: syntax
-            Problem::Expected { expected, found } => {
+            PlaybookProblem::Expected { expected, found } => {
                 let problem = error(code::K0101, format!("expected {expected}, found {found}"))
                     .label(format!("expected {expected}"));
                 if expected == "`{`" && found == END_OF_LINE {
@@ -24,74 +24,74 @@ impl Problem<'_> {
                     problem
                 }
             }
-            Problem::MissingClose => error(code::K0102, "unclosed `{`")
+            PlaybookProblem::MissingClose => error(code::K0102, "unclosed `{`")
                 .label("this block is never closed")
                 .hint("add a `}` where the block ends"),
-            Problem::StrayClose => error(code::K0103, "unmatched `}`")
+            PlaybookProblem::StrayClose => error(code::K0103, "unmatched `}`")
                 .label("no block is open here")
                 .hint("remove it, or add the `{` that is missing above"),
-            Problem::UnclosedString => error(code::K0104, "unterminated string")
+            PlaybookProblem::UnclosedString => error(code::K0104, "unterminated string")
                 .label("this string is never closed")
                 .hint("add a closing `\"` on this line, or use `\"\"\"` for a multi-line string"),
-            Problem::StepAtTopLevel(word) => {
+            PlaybookProblem::StepAtTopLevel(word) => {
                 error(code::K0105, format!("step `{word}` is not allowed at the top level of a file"))
                     .label("not inside a stage")
                     .hint("move it into a stage: `stage NAME { ... }`")
             }
-            Problem::UnknownItem(word) => {
+            PlaybookProblem::UnknownItem(word) => {
                 error(code::K0105, format!("unknown item `{word}`")).label("not a top-level keyword").hint(
                     "a file can contain `use`, `playbook`, `param`, `let`, `stage`, `task`, `on`, `at`, `set`, \
                      `hosts` and `test`",
                 )
             }
-            Problem::UnknownClause(word) => error(code::K0106, format!("unknown clause `{word}`"))
+            PlaybookProblem::UnknownClause(word) => error(code::K0106, format!("unknown clause `{word}`"))
                 .label("not a clause of a native task")
                 .hint(
                     "the clauses are reads, changes, disrupts, decides, needs, ensures, follows, \
                      ends, gives, prepares, preflight, undo, long, timeout, retry, kind, argument, \
                      property, takes, rights, root, note and source",
                 ),
-            Problem::InvalidClause { word, doc } => error(code::K0106, format!("invalid value for `{word}`"))
+            PlaybookProblem::InvalidClause { word, doc } => error(code::K0106, format!("invalid value for `{word}`"))
                 .label("invalid value")
                 .hint(format!("`{word}`: {doc}")),
-            Problem::NotAClaim(word) => {
+            PlaybookProblem::NotAClaim(word) => {
                 error(code::K0106, format!("the `{word}` clause is not allowed on a task with steps"))
                     .label("not allowed here")
                     .hint("only needs, ensures and ends are allowed; kup infers the rest from the steps")
             }
-            Problem::InvalidQuantity { text, why } => {
+            PlaybookProblem::InvalidQuantity { text, why } => {
                 error(code::K0107, format!("`{text}` {why}")).label("invalid value")
             }
-            Problem::TooDeep => error(code::K0108, "brackets are nested too deeply")
+            PlaybookProblem::TooDeep => error(code::K0108, "brackets are nested too deeply")
                 .label("nesting limit exceeded")
                 .hint("move the inner part into a task"),
-            Problem::TooLong => error(code::K0109, "this expression is too long")
+            PlaybookProblem::TooLong => error(code::K0109, "this expression is too long")
                 .label("too many parts")
                 .hint("split it into smaller parts"),
-            Problem::UnknownEscape(text) => error(code::K0110, format!("unknown escape `\\{text}`"))
+            PlaybookProblem::UnknownEscape(text) => error(code::K0110, format!("unknown escape `\\{text}`"))
                 .label("a backslash starts an escape")
                 .hint("valid escapes are `\\n`, `\\t`, `\\\"`, `\\\\` and `\\$`"),
-            Problem::InvalidInterpolation(text) => {
+            PlaybookProblem::InvalidInterpolation(text) => {
                 error(code::K0111, format!("invalid interpolation `{text}`"))
                     .label("`${` starts an expression")
                     .hint("write `${name}`, or `\\$` for a dollar sign")
             }
-            Problem::ForeignSyntax { what, instead } => {
+            PlaybookProblem::ForeignSyntax { what, instead } => {
                 error(code::K0112, what).label("not kup syntax").hint(instead)
             }
-            Problem::OddSpace => warning(code::K0112, "this character is not an ASCII space")
+            PlaybookProblem::OddSpace => warning(code::K0112, "this character is not an ASCII space")
                 .label("the shell treats this as an ordinary character")
                 .hint("replace it with an ASCII space, or remove it"),
-            Problem::OddQuotes => warning(code::K0112, "these are typographic quotes")
+            PlaybookProblem::OddQuotes => warning(code::K0112, "these are typographic quotes")
                 .label("the shell treats this as an ordinary character")
                 .hint("use straight quotes: `'`"),
-            Problem::OddDash => warning(code::K0112, "this dash is not an ASCII hyphen")
+            PlaybookProblem::OddDash => warning(code::K0112, "this dash is not an ASCII hyphen")
                 .label("the shell treats this as an ordinary character")
                 .hint("write `-` or `--`"),
-            Problem::TemplateInString(name) => warning(code::K0112, "`{{ }}` is not interpolated in strings")
+            PlaybookProblem::TemplateInString(name) => warning(code::K0112, "`{{ }}` is not interpolated in strings")
                 .label("not kup syntax")
                 .hint(format!("write `${{{name}}}`")),
-            Problem::NotReplaced { written, name, is_raw, is_empty } => {
+            PlaybookProblem::NotReplaced { written, name, is_raw, is_empty } => {
                 let place = if is_raw { " in a `\"` string; `\"\"\"` strings are raw" } else { "" };
                 let text = format!("`{written}` is not interpolated in this command");
                 let is_field = written.starts_with(&format!("${{{name}."));
@@ -105,46 +105,46 @@ impl Problem<'_> {
                 }
                 warning(code::K0112, text).label("passed to the shell unchanged").hint(hint)
             }
-            Problem::UnfilledInFile { written } => {
+            PlaybookProblem::UnfilledInFile { written } => {
                 let name = written.trim_matches(['$', '{', '}']);
                 error(code::K0112, format!("the file would contain `{written}` instead of its value"))
                     .label("written unchanged")
                     .hint(format!("add `values=\"{name}={written}\"`, or `secrets=` for a secret"))
                     .hint("if the file needs this very text, add `values=[]`")
             }
-            Problem::Binary => {
+            PlaybookProblem::Binary => {
                 error(code::K0113, "this is not a text file").hint("pass the path to a `.kup` file")
             }
-            Problem::TooLarge { bytes, limit } => {
+            PlaybookProblem::TooLarge { bytes, limit } => {
                 error(code::K0114, format!("the file is too large ({bytes} bytes; the limit is {limit})"))
             }
-            Problem::Empty => error(code::K0115, "the file is empty")
+            PlaybookProblem::Empty => error(code::K0115, "the file is empty")
                 .hint("start with `playbook \"what it does\"` and a `stage`"),
-            Problem::Unreadable { path, why } => error(code::K0116, format!("cannot read `{path}`: {why}"))
+            PlaybookProblem::Unreadable { path, why } => error(code::K0116, format!("cannot read `{path}`: {why}"))
                 .hint("check the path and the file's permissions"),
 
             // K02: names
-            Problem::UnknownVerb(verb) => error(code::K0201, format!("unknown verb `{verb}`"))
+            PlaybookProblem::UnknownVerb(verb) => error(code::K0201, format!("unknown verb `{verb}`"))
                 .label("no such verb")
                 .hint("`kup doc verbs` lists all verbs; `use` imports a module's verbs"),
-            Problem::UnknownName { name, hint } => {
+            PlaybookProblem::UnknownName { name, hint } => {
                 error(code::K0202, format!("unknown name `{name}`")).label("not defined here").hint(hint)
             }
-            Problem::UnknownArgument { name, of, hint } => {
+            PlaybookProblem::UnknownArgument { name, of, hint } => {
                 error(code::K0203, format!("{of} has no argument `{name}`"))
                     .label("unknown argument")
                     .hint(hint)
             }
-            Problem::UnknownType(name) => {
+            PlaybookProblem::UnknownType(name) => {
                 error(code::K0204, format!("unknown type `{name}`")).label("not a type").hint(format!(
                     "valid types are {}, `a | b`, `[T]`, `{{ name: T }}` and `T?`",
                     joined(type_names(), str::to_string)
                 ))
             }
-            Problem::UnknownStage { name, known } => error(code::K0205, format!("unknown stage `{name}`"))
+            PlaybookProblem::UnknownStage { name, known } => error(code::K0205, format!("unknown stage `{name}`"))
                 .label("no such stage")
                 .hint(format!("the stages are {known}")),
-            Problem::UnknownModule { path, why } => {
+            PlaybookProblem::UnknownModule { path, why } => {
                 let problem = error(code::K0206, format!("cannot import `{path}`: {why}"))
                     .label("failed to load this module");
                 if path.starts_with("lib/") {
@@ -160,46 +160,46 @@ impl Problem<'_> {
                     problem
                 }
             }
-            Problem::UnknownNode(name) => error(code::K0603, format!("unknown node `{name}`"))
+            PlaybookProblem::UnknownNode(name) => error(code::K0603, format!("unknown node `{name}`"))
                 .label("not in the inventory")
                 .hint("`kup plan` lists the nodes"),
-            Problem::UnknownFact(name) => error(code::K0207, format!("unknown fact `{name}`"))
+            PlaybookProblem::UnknownFact(name) => error(code::K0207, format!("unknown fact `{name}`"))
                 .label("not a node fact")
                 .hint(format!("the facts are {}", joined(fact_names(), str::to_string))),
-            Problem::UnknownFunction(name) => error(code::K0208, format!("unknown function `{name}`"))
+            PlaybookProblem::UnknownFunction(name) => error(code::K0208, format!("unknown function `{name}`"))
                 .label("not a function")
                 .hint(format!("the functions are {}", joined(function_names(), str::to_string))),
-            Problem::UnknownLaw(name) => error(code::K0209, format!("unknown law `{name}`"))
+            PlaybookProblem::UnknownLaw(name) => error(code::K0209, format!("unknown law `{name}`"))
                 .label("not a law")
                 .hint(format!("the laws are {}", joined(LAWS.iter().copied(), str::to_string))),
-            Problem::UnknownField { name, known } => {
+            PlaybookProblem::UnknownField { name, known } => {
                 error(code::K0218, format!("this record has no field `{name}`"))
                     .label("unknown field")
                     .hint(format!("available fields are {known}"))
             }
-            Problem::UnknownEvent(event) => {
+            PlaybookProblem::UnknownEvent(event) => {
                 error(code::K0210, format!("unknown event `{event}`")).label("not an event").hint(
                     "write `failure`, or `run`, `stage NAME`, `node`, `step` or `attempt` followed by \
                      `started`, `done`, `failed` or `waiting`",
                 )
             }
-            Problem::Duplicate { what, name } => {
+            PlaybookProblem::Duplicate { what, name } => {
                 error(code::K0211, format!("duplicate {what} `{name}`")).label("repeated here")
             }
-            Problem::Ambiguous { first, second } => {
+            PlaybookProblem::Ambiguous { first, second } => {
                 error(code::K0212, format!("ambiguous step: it could be {first} or {second}"))
                     .label("both verbs match")
                     .hint("rename one of the tasks, or remove one of the imports")
             }
-            Problem::KeywordAsVerb(word) => {
+            PlaybookProblem::KeywordAsVerb(word) => {
                 error(code::K0213, format!("a verb cannot start with the keyword `{word}`"))
                     .label("reserved keyword")
                     .hint("start the verb with a different word")
             }
-            Problem::ReservedName(name) => error(code::K0214, format!("`{name}` is a reserved name"))
+            PlaybookProblem::ReservedName(name) => error(code::K0214, format!("`{name}` is a reserved name"))
                 .label("cannot be redefined")
                 .hint("choose another name"),
-            Problem::UnusedParam(name) => {
+            PlaybookProblem::UnusedParam(name) => {
                 let problem = warning(code::K0215, format!("unused parameter `{name}`")).label("never used");
                 if fact(name).is_some() {
                     problem.hint(format!(
@@ -210,20 +210,20 @@ impl Problem<'_> {
                     problem.hint("use it, or remove it")
                 }
             }
-            Problem::UnusedTask(name) => warning(code::K0216, format!("unused task `{name}`"))
+            PlaybookProblem::UnusedTask(name) => warning(code::K0216, format!("unused task `{name}`"))
                 .label("never used")
                 .hint("use it, or remove it"),
-            Problem::UnusedModule(path) => warning(code::K0217, format!("unused module `{path}`"))
+            PlaybookProblem::UnusedModule(path) => warning(code::K0217, format!("unused module `{path}`"))
                 .label("never used")
                 .hint("use it, or remove it"),
-            Problem::HiddenByFact(name) => {
+            PlaybookProblem::HiddenByFact(name) => {
                 error(code::K0219, format!("in a `where`, `{name}` always refers to the node fact"))
                     .label("the fact, not the parameter or variable")
                     .hint(format!("rename the parameter, for example to `only_{name}`"))
             }
 
             // K03: types
-            Problem::WrongType { expected, found, example } => {
+            PlaybookProblem::WrongType { expected, found, example } => {
                 let problem = error(code::K0301, format!("expected {expected}, found {found}"))
                     .label(format!("expected {expected}"));
                 if expected == "a version" && found == "a minor version" {
@@ -234,17 +234,17 @@ impl Problem<'_> {
                     problem.hint(format!("try a value such as `{example}`"))
                 }
             }
-            Problem::NotAMember { word, members, choices } => {
+            PlaybookProblem::NotAMember { word, members, choices } => {
                 error(code::K0302, format!("`{word}` is not one of `{members}`"))
                     .label("invalid value")
                     .hint(format!("choose one of {choices}"))
             }
-            Problem::MissingArgument { name, ty, task, example } => {
+            PlaybookProblem::MissingArgument { name, ty, task, example } => {
                 error(code::K0303, format!("`{task}` requires `{name}` ({ty})"))
                     .label(format!("`{name}` is missing"))
                     .hint(format!("add `{name}={example}`"))
             }
-            Problem::MissingNode { name, task } => {
+            PlaybookProblem::MissingNode { name, task } => {
                 let problem =
                     error(code::K0303, format!("`{task}` requires `{name}` outside an `each` over nodes"))
                         .label("no node in scope");
@@ -258,18 +258,18 @@ impl Problem<'_> {
                     ))
                 }
             }
-            Problem::TooManyArguments { task, takes } => {
+            PlaybookProblem::TooManyArguments { task, takes } => {
                 error(code::K0304, format!("`{task}` takes {takes}")).label("unexpected argument")
             }
-            Problem::PositionalAfterNamed => error(code::K0305, "positional argument after a named argument")
+            PlaybookProblem::PositionalAfterNamed => error(code::K0305, "positional argument after a named argument")
                 .label("positional argument")
                 .hint("move it before the first `name=value`; separate list items with commas"),
-            Problem::NamedOnly { task, name } => {
+            PlaybookProblem::NamedOnly { task, name } => {
                 error(code::K0306, format!("argument `{name}` of `{task}` must be passed by name"))
                     .label("name required")
                     .hint(format!("write `{name}=...`"))
             }
-            Problem::WrongOperands { op, left, right } => {
+            PlaybookProblem::WrongOperands { op, left, right } => {
                 let problem = error(code::K0307, format!("cannot apply `{op}` to {left} and {right}"))
                     .label("incompatible types");
                 if matches!(op, "==" | "!=") && lacks_conversion(left, right) {
@@ -280,7 +280,7 @@ impl Problem<'_> {
                     problem
                 }
             }
-            Problem::NotACondition(found) => {
+            PlaybookProblem::NotACondition(found) => {
                 let problem =
                     error(code::K0308, format!("expected a condition, found {found}")).label("not a bool");
                 if found.starts_with("a record") {
@@ -291,26 +291,26 @@ impl Problem<'_> {
                     problem.hint("add a comparison: `==`, `!=`, `<`, `in`")
                 }
             }
-            Problem::NotASet(found) => error(code::K0309, format!("expected a set of nodes, found {found}"))
+            PlaybookProblem::NotASet(found) => error(code::K0309, format!("expected a set of nodes, found {found}"))
                 .label("not a set of nodes"),
-            Problem::HereOutsideEach => {
+            PlaybookProblem::HereOutsideEach => {
                 error(code::K0310, "`here` is only available inside an `each` over nodes")
                     .label("no node in scope")
                     .hint("use it inside `each node in ... { }`, or name a node")
             }
-            Problem::OutOfRange(why) => error(code::K0311, why).label("out of range"),
-            Problem::WrongArguments { func, takes } => {
+            PlaybookProblem::OutOfRange(why) => error(code::K0311, why).label("out of range"),
+            PlaybookProblem::WrongArguments { func, takes } => {
                 error(code::K0312, format!("`{func}` takes {takes}")).label("wrong number of arguments")
             }
-            Problem::NotIterable(found) => error(code::K0313, format!("`each` cannot iterate over {found}"))
+            PlaybookProblem::NotIterable(found) => error(code::K0313, format!("`each` cannot iterate over {found}"))
                 .label("not a set or a list")
                 .hint("use a set such as `workers`, or a list such as `[a, b]`"),
-            Problem::LabelOutsideWhere => {
+            PlaybookProblem::LabelOutsideWhere => {
                 error(code::K0314, "`label` is only available inside a `where` or an `each`")
                     .label("no node in scope")
                     .hint("write `nodes where label(\"pool\") == \"gpu\"`")
             }
-            Problem::SecretInString => {
+            PlaybookProblem::SecretInString => {
                 error(code::K0319, "cannot interpolate a secret, because strings appear in plans and logs")
                     .label("this is a secret")
                     .hint("pass it to a verb: `run command \"...\" stdin=token`")
@@ -318,65 +318,65 @@ impl Problem<'_> {
                         "in a file, write `\\${TOKEN}`, and add `secrets={ name: \"TOKEN\", value: token }`",
                     )
             }
-            Problem::NoUpgradePath(why) => error(code::K0318, format!("no upgrade path: {why}"))
+            PlaybookProblem::NoUpgradePath(why) => error(code::K0318, format!("no upgrade path: {why}"))
                 .label("no upgrade path to this version")
                 .hint("check the versions: `kubectl get nodes`, `kubectl version`"),
-            Problem::MissingField { name, ty, example } => {
+            PlaybookProblem::MissingField { name, ty, example } => {
                 error(code::K0320, format!("missing field `{name}` ({ty})"))
                     .label(format!("`{name}` is missing"))
                     .hint(format!("add `{name}: {example}`"))
             }
-            Problem::EmptyList => error(code::K0315, "the list is empty").label("no elements"),
-            Problem::EmptySet => {
+            PlaybookProblem::EmptyList => error(code::K0315, "the list is empty").label("no elements"),
+            PlaybookProblem::EmptySet => {
                 error(code::K0316, "this set of nodes is empty").label("matches no node in this cluster")
             }
-            Problem::NotLiteral(what) => {
+            PlaybookProblem::NotLiteral(what) => {
                 error(code::K0317, format!("{what} must be a literal")).label("not a literal")
             }
 
             // K04: structure
-            Problem::NoPlaybook => {
+            PlaybookProblem::NoPlaybook => {
                 error(code::K0401, "this file has no `playbook`, so it is a module and cannot run")
                     .hint("add `playbook \"what it does\"` before the stages")
             }
-            Problem::TwoPlaybooks => error(code::K0402, "a file can have only one `playbook`")
+            PlaybookProblem::TwoPlaybooks => error(code::K0402, "a file can have only one `playbook`")
                 .label("second `playbook`")
                 .hint("remove one, or split the file"),
-            Problem::NotInAModule(word) => error(code::K0403, format!("`{word}` is not allowed in a module"))
+            PlaybookProblem::NotInAModule(word) => error(code::K0403, format!("`{word}` is not allowed in a module"))
                 .label("allowed only in a playbook")
                 .hint("a module has no title, stages or `on failure`; add steps with `at stage NAME`"),
-            Problem::PolicyNotFirst => error(code::K0404, "policies must come first in their block")
+            PlaybookProblem::PolicyNotFirst => error(code::K0404, "policies must come first in their block")
                 .label("this comes after a step")
                 .hint("move it before the first step"),
-            Problem::PolicyNotAllowed => error(code::K0416, "policies are not allowed in this block")
+            PlaybookProblem::PolicyNotAllowed => error(code::K0416, "policies are not allowed in this block")
                 .label("it has no effect here")
                 .hint("move it to a stage, task, `each` or step block"),
-            Problem::StepInStepBlock => {
+            PlaybookProblem::StepInStepBlock => {
                 error(code::K0405, "a step cannot contain steps").label("nested step").hint(
                     "a step's block can only contain policies: timeout, retry, undo, name, \
                      long, allow, approve, window, before, after",
                 )
             }
-            Problem::Recursion(cycle) => {
+            PlaybookProblem::Recursion(cycle) => {
                 error(code::K0406, format!("recursive task: {cycle}")).label("this closes the cycle")
             }
-            Problem::ModuleCycle(cycle) => error(code::K0407, format!("cyclic module import: {cycle}"))
+            PlaybookProblem::ModuleCycle(cycle) => error(code::K0407, format!("cyclic module import: {cycle}"))
                 .label("this closes the cycle")
                 .hint("move the shared tasks into a third file"),
-            Problem::StageCycle(cycle) => error(code::K0408, format!("cyclic stage dependency: {cycle}"))
+            PlaybookProblem::StageCycle(cycle) => error(code::K0408, format!("cyclic stage dependency: {cycle}"))
                 .label("waits for itself")
                 .hint("order the stages with `after`"),
-            Problem::OnlyInHandlers(verb) => {
+            PlaybookProblem::OnlyInHandlers(verb) => {
                 error(code::K0409, format!("`{verb}` is only allowed in `on failure`"))
                     .label("not in a failure handler")
                     .hint("move it into `on failure { ... }`")
             }
-            Problem::HandlerNeedsDecision => {
+            PlaybookProblem::HandlerNeedsDecision => {
                 error(code::K0410, "`on failure` must contain exactly one action")
                     .label("expected a single action")
                     .hint("write one of `pause \"...\"`, `rollback`, `abort`, `continue failures=N`")
             }
-            Problem::NoEffect(verb) => {
+            PlaybookProblem::NoEffect(verb) => {
                 error(code::K0411, format!("the native task `{verb}` does not declare its effect"))
                     .label("no effect clause")
                     .hint(
@@ -384,15 +384,15 @@ impl Problem<'_> {
                      or `decides`",
                     )
             }
-            Problem::UnknownEffect => error(code::K0412, "unknown effect").label("not an effect").hint(
+            PlaybookProblem::UnknownEffect => error(code::K0412, "unknown effect").label("not an effect").hint(
                 "write `reads`, `changes node`, `changes cluster`, `changes here`, `disrupts \
                      node` or `decides`",
             ),
-            Problem::NoStages => {
+            PlaybookProblem::NoStages => {
                 error(code::K0414, "the playbook has no stages").hint("add `stage NAME { ... }`")
             }
-            Problem::EmptyUndo => error(code::K0415, "empty `undo` block").label("expected a step"),
-            Problem::OnlyDuringTheRun { name, what } => {
+            PlaybookProblem::EmptyUndo => error(code::K0415, "empty `undo` block").label("expected a step"),
+            PlaybookProblem::OnlyDuringTheRun { name, what } => {
                 let problem = error(
                     code::K0417,
                     format!("`{name}` is only known at run time, but {what} must be known at plan time"),
@@ -406,123 +406,123 @@ impl Problem<'_> {
                     problem.hint("results can only be used in arguments, strings and `when`")
                 }
             }
-            Problem::ResultOutOfScope { name, why } => {
+            PlaybookProblem::ResultOutOfScope { name, why } => {
                 error(code::K0418, format!("result `{name}` is not in scope: {why}"))
                     .label("not in scope")
                     .hint("a result is in scope to the end of its block, and a stage's result also in the stages that wait for it")
             }
-            Problem::ResultInOwnBlock(name) => {
+            PlaybookProblem::ResultInOwnBlock(name) => {
                 error(code::K0418, format!("in its own step's block, result `{name}` is available only in `undo`"))
                     .label("not in scope")
                     .hint("use it in the step's `undo`, or in a later step")
             }
-            Problem::MisplacedHandler => error(code::K0416, "`on failure` is not allowed in this block")
+            PlaybookProblem::MisplacedHandler => error(code::K0416, "`on failure` is not allowed in this block")
                 .label("not directly in a stage")
                 .hint("move it into the stage's own block, or to the top level of the file"),
-            Problem::FieldOfString { name, field } => {
+            PlaybookProblem::FieldOfString { name, field } => {
                 error(code::K0426, format!("`{name}` is a string, so it has no field `{field}`"))
                     .label("a string")
                     .hint(format!("to parse JSON, declare its fields: `let {name}: {{ {field}: string }} = ...`"))
             }
-            Problem::NotParsable { why, hint } => error(code::K0426, why).label("this result").hint(hint),
-            Problem::NotReversible { why, hint } => error(code::K0427, why).label("in `during`").hint(hint),
-            Problem::ChangeInReading(verb) => {
+            PlaybookProblem::NotParsable { why, hint } => error(code::K0426, why).label("this result").hint(hint),
+            PlaybookProblem::NotReversible { why, hint } => error(code::K0427, why).label("in `during`").hint(hint),
+            PlaybookProblem::ChangeInReading(verb) => {
                 error(code::K0428, format!("a top-level `let` runs for the plan, but `{verb}` makes changes"))
                     .label("not read-only")
                     .hint("use `read command`, or move the `let` into a stage")
             }
-            Problem::ReadTooLate { name, user } => {
+            PlaybookProblem::ReadTooLate { name, user } => {
                 error(code::K0428, format!("{user} is needed before `{name}` is read"))
                     .label("not read yet")
                     .hint("only steps and later `let` items can use a value that is read")
             }
-            Problem::NoResult(verb) => error(code::K0419, format!("`{verb}` does not return a result"))
+            PlaybookProblem::NoResult(verb) => error(code::K0419, format!("`{verb}` does not return a result"))
                 .label("nothing to bind")
                 .hint("remove `let`; `kup doc VERB` shows what a verb returns"),
-            Problem::MisplacedGives => {
+            PlaybookProblem::MisplacedGives => {
                 error(code::K0425, "`gives` must be the last line of a task, outside any nested block")
                     .label("not at the end of a task")
                     .hint("move it to the last line of the task: `gives { count: todo.count }`")
             }
-            Problem::NotInAnUndo(what) => error(code::K0420, format!("{what} is not allowed in an `undo`"))
+            PlaybookProblem::NotInAnUndo(what) => error(code::K0420, format!("{what} is not allowed in an `undo`"))
                 .label("only steps are allowed here")
                 .hint("move it before the step that has this `undo`"),
-            Problem::ApproveNotAllowed => {
+            PlaybookProblem::ApproveNotAllowed => {
                 error(code::K0421, "approvals are not allowed in an `undo`, a handler or a hook")
                     .label("not allowed here")
                     .hint("move it to the step that makes the change")
             }
-            Problem::InvalidWindow { why, hint } => {
+            PlaybookProblem::InvalidWindow { why, hint } => {
                 error(code::K0422, why).label("not a maintenance window").hint(hint)
             }
-            Problem::WindowInLane => {
+            PlaybookProblem::WindowInLane => {
                 error(code::K0423, "a window cannot apply partway through a node's steps")
                     .label("inside a node's lane")
                     .hint("move it to the top of the `each`, stage or playbook block")
             }
-            Problem::WindowNotAllowed => {
+            PlaybookProblem::WindowNotAllowed => {
                 error(code::K0424, "windows are not allowed in an `undo`, a handler or a hook")
                     .label("not allowed here")
                     .hint("move it to the top of a stage or `each` block")
             }
 
             // K05: tests
-            Problem::NothingToTest => {
+            PlaybookProblem::NothingToTest => {
                 error(code::K0501, "this test has no steps, and the file has no playbook")
                     .label("nothing to test")
                     .hint("add steps, or `playbook ./FILE`")
             }
-            Problem::NothingExpected => error(code::K0502, "this test has no `expect`")
+            PlaybookProblem::NothingExpected => error(code::K0502, "this test has no `expect`")
                 .label("nothing is checked")
                 .hint("add an expectation such as `expect done`"),
-            Problem::TwoSubjects => error(code::K0503, "a test cannot have both steps and a playbook")
+            PlaybookProblem::TwoSubjects => error(code::K0503, "a test cannot have both steps and a playbook")
                 .label("the test already has steps")
                 .hint("split it into two tests"),
-            Problem::BrokenPlaybook { path, why } => {
+            PlaybookProblem::BrokenPlaybook { path, why } => {
                 error(code::K0504, format!("cannot test `{path}`: {why}"))
                     .label("this playbook has errors")
                     .hint(format!("run `kup check {path}`"))
             }
-            Problem::MissingTestParam { name, ty, example } => {
+            PlaybookProblem::MissingTestParam { name, ty, example } => {
                 error(code::K0505, format!("the playbook requires `{name}` ({ty})"))
                     .label(format!("does not set `{name}`"))
                     .hint(format!("add `set {name}={example}`"))
             }
-            Problem::AbsentVerb(verb) => warning(code::K0506, format!("the test has no step `{verb}`"))
+            PlaybookProblem::AbsentVerb(verb) => warning(code::K0506, format!("the test has no step `{verb}`"))
                 .label("no such step")
                 .hint(format!("to assert that there is no such step, write `expect no {verb}`")),
 
             // K07: scripts and hooks
-            Problem::InvalidScript(why) => {
+            PlaybookProblem::InvalidScript(why) => {
                 error(code::K0701, format!("invalid script: {why}")).label("in this script")
             }
-            Problem::InvalidHost(text) => {
+            PlaybookProblem::InvalidHost(text) => {
                 error(code::K0702, format!("invalid host `{text}`")).label("expected a hostname").hint(
                     "write a hostname with an optional port: \
                      `prometheus.example:9090`",
                 )
             }
-            Problem::MisplacedHosts => error(code::K0703, "`hosts` applies to the whole playbook")
+            PlaybookProblem::MisplacedHosts => error(code::K0703, "`hosts` applies to the whole playbook")
                 .label("not in the playbook block")
                 .hint("move it to the playbook block: `playbook \"...\" { hosts ... }`"),
-            Problem::ChangeInHook(verb) => {
+            PlaybookProblem::ChangeInHook(verb) => {
                 error(code::K0704, format!("hooks are read-only, but `{verb}` makes changes"))
                     .label("not read-only")
                     .hint("move the step into a stage, `before { }` or `after { }`")
             }
-            Problem::ChangeInOrder(verb) => {
+            PlaybookProblem::ChangeInOrder(verb) => {
                 error(code::K0704, format!("`order by` tasks are read-only, but `{verb}` makes changes"))
                     .label("not read-only")
                     .hint("kup calls this task again before each lane, so it must be read-only")
             }
 
             // K09: settings and attachments
-            Problem::NoMatch { text, playbook, hint } => {
+            PlaybookProblem::NoMatch { text, playbook, hint } => {
                 error(code::K0901, format!("`{text}` matches nothing in {playbook}"))
                     .label("no such point")
                     .hint(hint)
             }
-            Problem::PointWithoutNode => {
+            PlaybookProblem::PointWithoutNode => {
                 error(code::K0903, "`where` is not allowed here, because this point has no node")
                     .label("node condition")
                     .hint(
@@ -530,16 +530,16 @@ impl Problem<'_> {
                      \"web\"`",
                     )
             }
-            Problem::NotInAnAttachment(word) => {
+            PlaybookProblem::NotInAnAttachment(word) => {
                 error(code::K0904, format!("`{word}` is not allowed in `at`")).label("not allowed here").hint(
                     "an `at` block can contain `before`, `after`, `during`, `timeout`, `retry`, `approve`, `window`, \
                      `set` and `allow no-match`",
                 )
             }
-            Problem::StepInAttachment => error(code::K0904, "a step in `at` must be in `before` or `after`")
+            PlaybookProblem::StepInAttachment => error(code::K0904, "a step in `at` must be in `before` or `after`")
                 .label("not in `before` or `after`")
                 .hint("wrap it in `before { ... }` or `after { ... }`"),
-            Problem::PolicyAtCanary(word) => {
+            PlaybookProblem::PolicyAtCanary(word) => {
                 let problem = error(
                     code::K0904,
                     format!(
@@ -553,7 +553,7 @@ impl Problem<'_> {
                     problem.hint("move it to `at outage` or `at workers`")
                 }
             }
-            Problem::UnknownSetting { name, known } => {
+            PlaybookProblem::UnknownSetting { name, known } => {
                 let problem = error(code::K0905, format!("unknown parameter or setting `{name}`"))
                     .label("not declared");
                 if known.is_empty() {
@@ -562,71 +562,71 @@ impl Problem<'_> {
                     problem.hint(format!("available names are {known}"))
                 }
             }
-            Problem::UnreadSetting { of, name } => {
+            PlaybookProblem::UnreadSetting { of, name } => {
                 error(code::K0905, format!("no step in {of} uses `{name}`"))
                     .label("this would have no effect")
                     .hint("remove it, or set it at a point whose steps use it")
             }
-            Problem::TwoDeclarations { name, file } => {
+            PlaybookProblem::TwoDeclarations { name, file } => {
                 error(code::K0906, format!("`{name}` is also declared in {file}"))
                     .label("declared again here")
                     .hint("rename it, or remove this line to use the existing one")
             }
-            Problem::NotInABasedPlaybook(word) => {
+            PlaybookProblem::NotInABasedPlaybook(word) => {
                 error(code::K0907, format!("`{word}` is not allowed in a playbook that extends another"))
                     .label("defined by the base playbook")
                     .hint("add steps with `at stage NAME { after { ... } }`")
             }
-            Problem::UnknownPlaybook { path, why } => {
+            PlaybookProblem::UnknownPlaybook { path, why } => {
                 error(code::K0908, format!("cannot extend `{path}`: {why}"))
                     .label("not a playbook")
                     .hint("`kup doc playbooks` lists the built-in playbooks; local paths start with `./`")
             }
-            Problem::CircularValue(cycle) => {
+            PlaybookProblem::CircularValue(cycle) => {
                 error(code::K0909, format!("a parameter's value depends on itself: {cycle}"))
                     .label("this closes the cycle")
                     .hint("give one of them a value that does not depend on the others")
             }
 
             // K10: lints
-            Problem::HiddenName { name, what } => {
+            PlaybookProblem::HiddenName { name, what } => {
                 warning(code::K1001, format!("`{name}` shadows {what} `{name}`"))
                     .label("name already in use")
                     .hint("rename one of them")
             }
-            Problem::BatchOfAll(nodes) => {
+            PlaybookProblem::BatchOfAll(nodes) => {
                 warning(code::K1002, format!("this takes {nodes} out of service at the same time"))
                     .label("no node stays in service")
                     .hint("use a smaller batch, such as `batch=10%`")
             }
-            Problem::BatchOfServers(nodes) => {
+            PlaybookProblem::BatchOfServers(nodes) => {
                 warning(code::K1003, format!("{nodes} always run one at a time, so `batch` has no effect"))
                     .label("no effect")
                     .hint("remove `batch`")
             }
-            Problem::TimeoutBelowGrace { timeout, grace } => warning(
+            PlaybookProblem::TimeoutBelowGrace { timeout, grace } => warning(
                 code::K1004,
                 format!("the step times out after {timeout}, but pods may take {grace} to terminate"),
             )
             .label(format!("longer than {timeout}"))
             .hint("increase `timeout`, or reduce `grace`"),
-            Problem::EmptyBlock => {
+            PlaybookProblem::EmptyBlock => {
                 warning(code::K1005, "this block is empty").label("empty").hint("remove it, or add a policy")
             }
-            Problem::BlockWithoutStep(what) => warning(code::K1005, format!("{what} has no steps"))
+            PlaybookProblem::BlockWithoutStep(what) => warning(code::K1005, format!("{what} has no steps"))
                 .label("empty")
                 .hint("remove it, or add a step"),
-            Problem::EmptyCommandLine => {
+            PlaybookProblem::EmptyCommandLine => {
                 warning(code::K1005, "the command is empty, so the step does nothing")
                     .label("no command")
                     .hint("add a command, or remove the step")
             }
-            Problem::ConstantCondition => {
+            PlaybookProblem::ConstantCondition => {
                 warning(code::K1006, "this condition is always true or always false")
                     .label("constant condition")
                     .hint("compare a parameter, a fact or the loop variable, or remove the condition")
             }
-            Problem::ImpossibleRuntime(text) => {
+            PlaybookProblem::ImpossibleRuntime(text) => {
                 warning(code::K1006, format!("`runtime` includes the version, so it never equals `{text}`"))
                     .label("constant condition")
                     .hint(
@@ -634,53 +634,53 @@ impl Problem<'_> {
                      `runtime_version`",
                     )
             }
-            Problem::SoakWithoutCanary => warning(code::K1007, "`soak` has no effect without a canary")
+            PlaybookProblem::SoakWithoutCanary => warning(code::K1007, "`soak` has no effect without a canary")
                 .label("no effect")
                 .hint("add `canary=1`, or end the block with the step `soak TIME` to wait after each lane"),
-            Problem::ZeroCanary => warning(code::K1007, "`canary=0` has no effect")
+            PlaybookProblem::ZeroCanary => warning(code::K1007, "`canary=0` has no effect")
                 .label("no effect")
                 .hint("write `canary=1`, or remove it"),
-            Problem::MissingTimeout(verb) => warning(code::K1008, format!("`{verb}` has no timeout"))
+            PlaybookProblem::MissingTimeout(verb) => warning(code::K1008, format!("`{verb}` has no timeout"))
                 .label("may run forever")
                 .hint("add `{ timeout 10m }`, or a `timeout` clause to the verb's header"),
-            Problem::UnsafeRetry(verb) => {
+            PlaybookProblem::UnsafeRetry(verb) => {
                 warning(code::K1009, format!("`{verb}` cannot be undone and is not safe to retry"))
                     .label("not safe to repeat")
                     .hint("remove `retry`, so that a failure pauses the run")
             }
-            Problem::BackoffWithoutRetry => warning(code::K1010, "`backoff` has no effect with `retry 0`")
+            PlaybookProblem::BackoffWithoutRetry => warning(code::K1010, "`backoff` has no effect with `retry 0`")
                 .label("no effect")
                 .hint("remove `backoff`, or increase the number of retries"),
-            Problem::ZeroRetry => warning(code::K1010, "`retry 0` is already the default for this step")
+            PlaybookProblem::ZeroRetry => warning(code::K1010, "`retry 0` is already the default for this step")
                 .label("no effect")
                 .hint("remove `retry 0`, or increase the number of retries"),
-            Problem::HandlerBeforeStage(event) => warning(
+            PlaybookProblem::HandlerBeforeStage(event) => warning(
                 code::K1011,
                 format!("`on {event}` applies to the whole playbook, but stages follow it"),
             )
             .label("there are stages below")
             .hint("move it after the last stage"),
-            Problem::UndoAndAllow(law) => {
+            PlaybookProblem::UndoAndAllow(law) => {
                 warning(code::K1012, format!("the step has an `undo`, so `allow {law}` has no effect"))
                     .label("has both")
                     .hint("remove the `undo` or the `allow`")
             }
-            Problem::UndoOfSteps(verb) => {
+            PlaybookProblem::UndoOfSteps(verb) => {
                 warning(code::K1012, format!("`{verb}` is undone step by step, so this `undo` never runs"))
                     .label("its `undo` never runs")
                     .hint("move the `undo` block to the step that it reverts")
             }
-            Problem::UndoWithoutChange(verb) => {
+            PlaybookProblem::UndoWithoutChange(verb) => {
                 warning(code::K1012, format!("`{verb}` changes nothing, so there is nothing to undo"))
                     .label("its `undo` never runs")
                     .hint("move the `undo` block to the step that it reverts")
             }
-            Problem::UndoOfScript(verb) => {
+            PlaybookProblem::UndoOfScript(verb) => {
                 warning(code::K1012, format!("`{verb}` is a script, so this `undo` never runs"))
                     .label("kup treats scripts as read-only")
                     .hint("make the change with `run command \"curl ...\" on=local`, and move the `undo` there")
             }
-            Problem::ReplacedUndo(verb) => {
+            PlaybookProblem::ReplacedUndo(verb) => {
                 warning(code::K1028, format!("this step's `undo` block replaces the built-in undo of `{verb}`"))
                     .label("a rollback runs only the block, and keeps this change")
                     .hint(
@@ -688,48 +688,48 @@ impl Problem<'_> {
                          its undo: `run command \"LINE\" { undo { run command \"LINE\" } }`",
                     )
             }
-            Problem::SingleParallel => warning(code::K1013, "this `parallel` has only one step")
+            PlaybookProblem::SingleParallel => warning(code::K1013, "this `parallel` has only one step")
                 .label("only one step")
                 .hint("add a step that can run at the same time, or remove `parallel`"),
-            Problem::UseOfPrelude(path) => {
+            PlaybookProblem::UseOfPrelude(path) => {
                 warning(code::K1014, format!("`{path}` is imported automatically"))
                     .label("no effect")
                     .hint("remove it")
             }
-            Problem::SecondUse(path) => warning(code::K1014, format!("`{path}` is already imported"))
+            PlaybookProblem::SecondUse(path) => warning(code::K1014, format!("`{path}` is already imported"))
                 .label("no effect")
                 .hint("remove it"),
-            Problem::EmptyTitle => warning(code::K1015, "the title is empty")
+            PlaybookProblem::EmptyTitle => warning(code::K1015, "the title is empty")
                 .label("empty")
                 .hint("describe what the playbook does"),
-            Problem::EmptyReason(law) => {
+            PlaybookProblem::EmptyReason(law) => {
                 warning(code::K1015, format!("`{law}` is disabled without a reason"))
                     .label("empty")
                     .hint("add a reason; it appears in the plan and the report")
             }
-            Problem::EmptyQuestion => warning(code::K1015, "this question is empty")
+            PlaybookProblem::EmptyQuestion => warning(code::K1015, "this question is empty")
                 .label("empty")
                 .hint("say what the approver should check"),
-            Problem::UnusedLoopVariable(name) => {
+            PlaybookProblem::UnusedLoopVariable(name) => {
                 warning(code::K1016, format!("unused loop variable `{name}`"))
                     .label("every lane runs the same steps")
                     .hint("use the loop variable, or remove the loop")
             }
-            Problem::UnusedTaskParam { task, name } => {
+            PlaybookProblem::UnusedTaskParam { task, name } => {
                 warning(code::K1017, format!("`{task}` never uses its parameter `{name}`"))
                     .label("never used")
                     .hint("use it, or remove it")
             }
-            Problem::EmptyHook(event) => warning(code::K1018, format!("`on {event}` has no steps"))
+            PlaybookProblem::EmptyHook(event) => warning(code::K1018, format!("`on {event}` has no steps"))
                 .label("empty")
                 .hint("add a step, or remove the hook"),
-            Problem::NodeHookWithoutLoop(event) => warning(
+            PlaybookProblem::NodeHookWithoutLoop(event) => warning(
                 code::K1018,
                 format!("`on {event}` never fires, because there is no `each` over nodes"),
             )
             .label("never fires")
             .hint("write `on step`, or move the steps into `each node in ... { }`"),
-            Problem::FailedHookOfPausedRun => warning(
+            PlaybookProblem::FailedHookOfPausedRun => warning(
                 code::K1018,
                 "`on run failed` does not fire when a step fails, because the run pauses instead",
             )
@@ -738,35 +738,35 @@ impl Problem<'_> {
                 "write `on run waiting`; `on run failed` fires only after `kup rollback`, or after `kup \
                  abort` on a run that is not paused",
             ),
-            Problem::FailedHookPastNoReturn(verb) => warning(
+            PlaybookProblem::FailedHookPastNoReturn(verb) => warning(
                 code::K1018,
                 format!("`on run failed` does not fire once `{verb}` has run, because the run pauses instead"),
             )
             .label("not triggered past the point of no return")
             .hint("add `on run waiting` with the same steps"),
-            Problem::WaitingHookOfFailedRun => {
+            PlaybookProblem::WaitingHookOfFailedRun => {
                 warning(code::K1018, "`on run waiting` does not fire when a failure rolls back or aborts the run")
                     .label("only triggered by a pause")
                     .hint("add `on run failed` with the same steps")
             }
-            Problem::AlertNeedsNode { event, task } => {
+            PlaybookProblem::AlertNeedsNode { event, task } => {
                 warning(code::K1018, format!("`{task}` fails if `on {event}` fires without a node"))
                     .label("its script reads a field of `node`")
                     .hint("write `node?.name` in the script, or test `node == ()` first")
             }
-            Problem::UnusedResult(name) => warning(code::K1019, format!("unused result `{name}`"))
+            PlaybookProblem::UnusedResult(name) => warning(code::K1019, format!("unused result `{name}`"))
                 .label("never used")
                 .hint("use it, or remove the `let`"),
-            Problem::WhenWithoutResult => warning(code::K1020, "this condition is known at plan time")
+            PlaybookProblem::WhenWithoutResult => warning(code::K1020, "this condition is known at plan time")
                 .label("uses no step result")
                 .hint("use `if`, so that the plan contains only the steps that run"),
-            Problem::UnattendedApproval(asks) => warning(
+            PlaybookProblem::UnattendedApproval(asks) => warning(
                 code::K1021,
                 format!("the playbook {asks} during the run, and `--yes` does not cover approvals"),
             )
             .label("asked during the run")
             .hint("stay at the terminal, or answer a paused run with `kup approve`"),
-            Problem::DeadDrain { name, end } => warning(
+            PlaybookProblem::DeadDrain { name, end } => warning(
                 code::K1022,
                 format!("`{name}` only evicts the pods, because no step runs before `{end}`"),
             )
@@ -775,7 +775,7 @@ impl Problem<'_> {
                 "move the steps that need it in between; to only evict pods, add a check such as `check \
                  nodes ready`",
             ),
-            Problem::MissingResult(name) => warning(
+            PlaybookProblem::MissingResult(name) => warning(
                 code::K1023,
                 format!(
                     "`{name}` has no value if `unless=` skips this command, so steps that use it will fail"
@@ -783,27 +783,27 @@ impl Problem<'_> {
             )
             .label("may be unset")
             .hint("get the value with `read command`, and guard the steps that use it with `when`"),
-            Problem::HiddenSetting { name, file } => {
+            PlaybookProblem::HiddenSetting { name, file } => {
                 warning(code::K1024, format!("`{name}` shadows the setting `{name}` in {file}"))
                     .label(format!("`--set {name}=...` changes only this parameter, not the setting"))
                     .hint("rename it, or remove this line to use the setting")
             }
-            Problem::InvalidCommandLine(why) => warning(code::K1025, "shell syntax error in this command")
+            PlaybookProblem::InvalidCommandLine(why) => warning(code::K1025, "shell syntax error in this command")
                 .label("this would fail at run time")
                 .hint(format!("`sh -n` reports: {why}")),
-            Problem::DeadPolicy(word, place) => warning(code::K1029, format!("`{word}` has no effect {place}"))
+            PlaybookProblem::DeadPolicy(word, place) => warning(code::K1029, format!("`{word}` has no effect {place}"))
                 .label("no effect")
                 .hint("remove it, or move it to a step in a stage that makes a change"),
-            Problem::SkippedGate(place) => warning(code::K1029, format!("kup skips approvals and windows {place}"))
+            PlaybookProblem::SkippedGate(place) => warning(code::K1029, format!("kup skips approvals and windows {place}"))
                 .label("this task has one")
                 .hint("move `approve` or `window` from the task to its calls in stages"),
-            Problem::InheritedRetry(verb) => warning(code::K1029, format!("an outer `retry` does not repeat `{verb}`"))
+            PlaybookProblem::InheritedRetry(verb) => warning(code::K1029, format!("an outer `retry` does not repeat `{verb}`"))
                 .label("it sends a POST request")
                 .hint("add `{ retry 3 }` to this step, or `{ retry 0 }` to send it once"),
-            Problem::SpaceAfterQuotes => warning(code::K1027, "trailing whitespace after `\"\"\"`")
+            PlaybookProblem::SpaceAfterQuotes => warning(code::K1027, "trailing whitespace after `\"\"\"`")
                 .label("the string starts with a blank line, and keeps its indentation")
                 .hint("remove the whitespace at the end of this line"),
-            Problem::UnknownScriptFunction(message) => warning(code::K1026, message.to_string())
+            PlaybookProblem::UnknownScriptFunction(message) => warning(code::K1026, message.to_string())
                 .label("the script fails when it gets here")
                 .hint("see `kup doc language` for the functions that scripts can call"),
         }

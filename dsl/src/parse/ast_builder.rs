@@ -17,7 +17,7 @@ use crate::ast::{
 };
 use crate::diagnostic::Diagnostic;
 use crate::lexer::{is_version, plain_line_ends, unindented_lines};
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::span::{FileId, Span};
 
 /// The operators from lowest to highest precedence.
@@ -39,7 +39,7 @@ const MAX_PARTS: usize = 400;
 
 /// Parses a part of a file that starts at `offset`. `input` is its text for the parser.
 pub(super) fn part(file: FileId, text: &str, input: &str, offset: usize) -> (File, Vec<Diagnostic>) {
-    let mut builder = Builder::new(file, text, offset);
+    let mut builder = AstBuilder::new(file, text, offset);
     let mut pairs = Grammar::parse(Rule::file, input).expect("the rule `file` accepts every text");
     let pairs = next(&mut pairs).into_inner();
     let mut items = Vec::with_capacity(pairs.len());
@@ -67,12 +67,12 @@ pub(super) fn part(file: FileId, text: &str, input: &str, offset: usize) -> (Fil
 pub(crate) fn parse_expr(text: &str) -> Option<Expr> {
     part_starts(FileId(0), text).ok()?;
     let pair = Grammar::parse(Rule::single_expr, text).ok()?.next()?.into_inner().next()?;
-    let mut builder = Builder::new(FileId(0), text, 0);
+    let mut builder = AstBuilder::new(FileId(0), text, 0);
     let expr = builder.expr(pair);
     builder.found.is_empty().then_some(expr)
 }
 
-pub(super) struct Builder<'t> {
+pub(super) struct AstBuilder<'t> {
     pub(super) file: FileId,
     /// The parsed text as it is in the file. See [`super::marks::hide`].
     pub(super) source: &'t str,
@@ -91,9 +91,17 @@ pub(super) fn next<'i>(pairs: &mut Pairs<'i, Rule>) -> Pair<'i, Rule> {
     pairs.next().expect("the grammar puts a pair here")
 }
 
-impl<'t> Builder<'t> {
-    fn new(file: FileId, source: &'t str, offset: usize) -> Builder<'t> {
-        Builder { file, source, offset, missing: None, found: Vec::new(), broken_names: Vec::new(), parts: 0 }
+impl<'t> AstBuilder<'t> {
+    fn new(file: FileId, source: &'t str, offset: usize) -> AstBuilder<'t> {
+        AstBuilder {
+            file,
+            source,
+            offset,
+            missing: None,
+            found: Vec::new(),
+            broken_names: Vec::new(),
+            parts: 0,
+        }
     }
 
     /// Returns the text of an invalid pair as it is in the file.
@@ -303,7 +311,7 @@ impl<'t> Builder<'t> {
     pub(super) fn missing_close(&mut self, at: Span, block: Span) {
         if self.missing.replace(at.start) != Some(at.start) {
             let open = Span { end: block.start + 1, ..block };
-            self.found.push(Problem::MissingClose.at(open));
+            self.found.push(PlaybookProblem::MissingClose.at(open));
         }
     }
 
@@ -479,7 +487,7 @@ impl<'t> Builder<'t> {
         self.parts += inner.len();
 
         // Only one closure can borrow this builder. The others only compute spans, so a second one serves them.
-        let second_builder = Builder::new(self.file, self.source, self.offset);
+        let second_builder = AstBuilder::new(self.file, self.source, self.offset);
         let expr = PRECEDENCE
             .map_primary(|pair| self.atom(pair))
             .map_prefix(|op, right: Expr| {
@@ -606,7 +614,7 @@ impl<'t> Builder<'t> {
     /// Reports `${{ name }}`, which is the syntax of CI systems.
     fn report_template(&mut self, name: &str, place: Span) {
         let instead = format!("write `${{{name}}}`");
-        let problem = Problem::foreign(NO_TEMPLATES, instead).at(place);
+        let problem = PlaybookProblem::foreign(NO_TEMPLATES, instead).at(place);
         self.found.push(problem.fix(place, format!("${{{name}}}")));
     }
 
@@ -618,7 +626,7 @@ impl<'t> Builder<'t> {
             '"' | '\\' | '$' => Some(escaped),
             other => {
                 let place = self.span(at, at + 1 + other.len_utf8());
-                self.found.push(Problem::UnknownEscape(&other.escape_debug().to_string()).at(place));
+                self.found.push(PlaybookProblem::UnknownEscape(&other.escape_debug().to_string()).at(place));
                 None
             }
         }
@@ -636,14 +644,14 @@ impl<'t> Builder<'t> {
         let inner = &*with_plain_quotes(closed.unwrap_or(&written[2..]));
         // Too many nested brackets would overflow the stack of the parser.
         if part_starts(self.file, inner).is_err() {
-            self.found.push(Problem::TooDeep.at(place));
+            self.found.push(PlaybookProblem::TooDeep.at(place));
             return None;
         }
         // The grammar would read the rest as a comment.
         if closed.is_some() && inner.contains('#') {
             let instead =
                 "write `${bare(target)}` for a version without its `v`, or `\\${` for a shell variable";
-            self.found.push(Problem::foreign("`#` is not supported in `${ }`", instead).at(place));
+            self.found.push(PlaybookProblem::foreign("`#` is not supported in `${ }`", instead).at(place));
             return None;
         }
 
@@ -663,7 +671,7 @@ impl<'t> Builder<'t> {
         // The syntax of another language has a better message.
         self.found.push(match foreign {
             Some(foreign) => foreign.diagnostic(Span { start: start as u32, ..place }),
-            None => Problem::InvalidInterpolation(written).at(place),
+            None => PlaybookProblem::InvalidInterpolation(written).at(place),
         });
         None
     }

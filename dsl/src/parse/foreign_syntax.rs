@@ -5,23 +5,23 @@ use std::iter;
 use std::ops::Range;
 
 use super::syntax_error::{first_word, is_line_end, is_word};
-use crate::diagnostic::{Diagnostic, Patch};
-use crate::lexer::{Kind, first};
-use crate::messages::Problem;
+use crate::diagnostic::{Diagnostic, SourcePatch};
+use crate::lexer::{TokenKind, first};
+use crate::messages::PlaybookProblem;
 use crate::span::Span;
 use crate::synonyms;
 use crate::vocabulary::{ITEMS, POLICIES};
 
 /// Foreign syntax with its position, and a fix if it is certain.
 pub(super) struct ForeignSyntax {
-    problem: Problem<'static>,
+    problem: PlaybookProblem<'static>,
     at: Range<usize>,
     fix: Option<(Range<usize>, String)>,
 }
 
 impl ForeignSyntax {
     fn new(what: &'static str, instead: impl Into<String>, at: Range<usize>) -> ForeignSyntax {
-        ForeignSyntax { problem: Problem::foreign(what, instead), at, fix: None }
+        ForeignSyntax { problem: PlaybookProblem::foreign(what, instead), at, fix: None }
     }
 
     /// Adds a fix that replaces the reported text.
@@ -41,7 +41,7 @@ impl ForeignSyntax {
 
     /// Converts it to a diagnostic. `origin` is the span of the examined text.
     pub(super) fn diagnostic(self, origin: Span) -> Diagnostic {
-        let patch = self.fix.map(|(at, with)| Box::new(Patch { span: origin.range(at), with }));
+        let patch = self.fix.map(|(at, with)| Box::new(SourcePatch { span: origin.range(at), with }));
         Diagnostic { patch, ..self.problem.at(origin.range(self.at)) }
     }
 }
@@ -65,30 +65,43 @@ const PROGRAMS: [&str; 9] =
     ["apt", "apt-get", "crictl", "ctr", "dnf", "etcdctl", "kubectl", "systemctl", "yum"];
 
 /// Explains how to run a program, if a step starts with the name of a program.
-pub(crate) fn program(step: &str) -> Option<Problem<'static>> {
+pub(crate) fn program(step: &str) -> Option<PlaybookProblem<'static>> {
     let name = PROGRAMS.into_iter().find(|name| *name == first_word(step))?;
     let place = if name == "kubectl" { " on=local" } else { "" };
     let instead = format!("write `run command \"{name} ...\"{place}`, or `read command` if it is read-only");
-    Some(Problem::foreign("a shell command is not a step", instead))
+    Some(PlaybookProblem::foreign("a shell command is not a step", instead))
 }
 
 /// Recognizes foreign syntax at the position `at`, where parsing failed.
 pub(super) fn recognize(text: &str, at: usize) -> Option<ForeignSyntax> {
-    let place = Place::new(text, at);
-    let signs = [Place::comment, Place::anywhere, Place::quotes, Place::letter, Place::minus, Place::sign];
-    let forms = [Place::equals, Place::option, Place::several_defaults, Place::order, Place::word];
+    let place = ErrorPosition::new(text, at);
+    let signs = [
+        ErrorPosition::comment,
+        ErrorPosition::anywhere,
+        ErrorPosition::quotes,
+        ErrorPosition::letter,
+        ErrorPosition::minus,
+        ErrorPosition::sign,
+    ];
+    let forms = [
+        ErrorPosition::equals,
+        ErrorPosition::option,
+        ErrorPosition::several_defaults,
+        ErrorPosition::order,
+        ErrorPosition::word,
+    ];
     signs.iter().chain(&forms).find_map(|recognize| recognize(&place))
 }
 
 /// Recognizes foreign syntax in an expression of a string, where parsing failed at `at`.
 pub(super) fn in_interpolation(text: &str, at: usize) -> Option<ForeignSyntax> {
-    let place = Place::new(text, at);
+    let place = ErrorPosition::new(text, at);
     let sign = || if text[at..].starts_with(['&', '|', '!', '$']) { place.sign() } else { None };
     place.letter().or_else(|| place.minus()).or_else(sign)
 }
 
 /// The position where parsing failed, with the text around it.
-struct Place<'t> {
+struct ErrorPosition<'t> {
     text: &'t str,
     at: usize,
     /// The text from this position on.
@@ -99,11 +112,11 @@ struct Place<'t> {
     last: &'t str,
 }
 
-impl<'t> Place<'t> {
-    fn new(text: &'t str, at: usize) -> Place<'t> {
+impl<'t> ErrorPosition<'t> {
+    fn new(text: &'t str, at: usize) -> ErrorPosition<'t> {
         let before = text[..at].trim_end_matches([' ', '\t']);
         let last = &before[before.trim_end_matches(is_word).len()..];
-        Place { text, at, rest: &text[at..], before, last }
+        ErrorPosition { text, at, rest: &text[at..], before, last }
     }
 
     /// Reports the next `width` bytes.
@@ -150,9 +163,13 @@ impl<'t> Place<'t> {
     /// Recognizes a string that is not closed, that stands at a wrong place, or that has single quotes.
     fn quotes(&self) -> Option<ForeignSyntax> {
         let Self { rest, at, .. } = *self;
-        if rest.starts_with('"') && first(rest, None).0 == Kind::OpenText {
+        if rest.starts_with('"') && first(rest, None).0 == TokenKind::OpenText {
             let end = rest.lines().next().map_or(1, |l| l.trim_end().len());
-            return Some(ForeignSyntax { problem: Problem::UnclosedString, at: at..at + end, fix: None });
+            return Some(ForeignSyntax {
+                problem: PlaybookProblem::UnclosedString,
+                at: at..at + end,
+                fix: None,
+            });
         }
 
         // A correct string can stand at a place that takes none.
@@ -371,7 +388,7 @@ impl<'t> Place<'t> {
         if name.is_empty() || first_word(self.text) != "each" {
             return None;
         }
-        let place = Place::new(self.text, self.after_blanks(self.at + name.len()));
+        let place = ErrorPosition::new(self.text, self.after_blanks(self.at + name.len()));
         let sign = SIGNS.into_iter().find(|sign| place.rest.starts_with(sign))?;
         Some(place.wrong_sign(sign))
     }
@@ -474,7 +491,7 @@ pub(super) fn outside(line: &str) -> impl Iterator<Item = usize> {
         end += length;
         Some((kind, start))
     });
-    let is_text = |kind| matches!(kind, Kind::Text | Kind::OpenText | Kind::Comment);
+    let is_text = |kind| matches!(kind, TokenKind::Text | TokenKind::OpenText | TokenKind::Comment);
     tokens.filter(move |(kind, _)| !is_text(*kind)).map(|(_, start)| start)
 }
 

@@ -2,11 +2,11 @@
 
 use std::borrow::Cow;
 
-use crate::lexer::{Kind, first};
+use crate::lexer::{TokenKind, first};
 
 /// Finds the brackets that are neither in a string nor in a comment. If a quote is not closed on its line, also
 /// finds the further quotes on this line.
-pub(super) struct Marks<'t> {
+pub(super) struct BracketScanner<'t> {
     text: &'t str,
     at: usize,
     /// The end of the last line with a quote that is not closed. All further quotes on this line are escaped, so
@@ -14,13 +14,13 @@ pub(super) struct Marks<'t> {
     open_line: usize,
 }
 
-impl<'t> Marks<'t> {
-    pub(super) fn new(text: &'t str) -> Marks<'t> {
-        Marks { text, at: 0, open_line: 0 }
+impl<'t> BracketScanner<'t> {
+    pub(super) fn new(text: &'t str) -> BracketScanner<'t> {
+        BracketScanner { text, at: 0, open_line: 0 }
     }
 }
 
-impl Iterator for Marks<'_> {
+impl Iterator for BracketScanner<'_> {
     /// The offset of a bracket or a quote, and the character itself.
     type Item = (usize, u8);
 
@@ -35,7 +35,7 @@ impl Iterator for Marks<'_> {
                     let rest = &self.text[at..];
                     let (kind, length) = first(rest, None);
                     // After a quote that is never closed, the rest of the text is not part of a string.
-                    if kind != Kind::OpenText {
+                    if kind != TokenKind::OpenText {
                         self.at = at + length;
                     } else if !rest.starts_with("\"\"\"") {
                         self.open_line = at + length;
@@ -50,7 +50,8 @@ impl Iterator for Marks<'_> {
 
 /// Returns a text for the parser, with the same offsets. See [`hide`].
 pub(super) fn parser_input(text: &str) -> Cow<'_, str> {
-    let quotes: Vec<usize> = Marks::new(text).filter(|(_, mark)| *mark == b'"').map(|(at, _)| at).collect();
+    let quotes: Vec<usize> =
+        BracketScanner::new(text).filter(|(_, mark)| *mark == b'"').map(|(at, _)| at).collect();
     hide(text, &quotes)
 }
 
@@ -74,7 +75,8 @@ mod tests {
     #[test]
     fn quotes_are_hidden_only_after_a_quote_that_is_not_closed() {
         let text = "f(\")\") \"]\\\"} # (\\\"\n{\"}\\\"\" }";
-        let marks: Vec<(usize, char)> = Marks::new(text).map(|(at, mark)| (at, char::from(mark))).collect();
+        let marks: Vec<(usize, char)> =
+            BracketScanner::new(text).map(|(at, mark)| (at, char::from(mark))).collect();
         assert_eq!(marks, [(1, '('), (5, ')'), (8, ']'), (10, '"'), (11, '}'), (19, '{'), (26, '}')]);
         assert_eq!(parser_input(text), "f(\")\") \"]\\'} # (\\\"\n{\"}\\\"\" }");
         assert!(matches!(parser_input("x \"\\\"\" \"\"\"\n\"\" {}"), Cow::Borrowed(_)));

@@ -19,11 +19,11 @@ pub(crate) use syntax_error::{starts_item, starts_outer_item};
 
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::messages::Problem;
+use crate::messages::PlaybookProblem;
 use crate::source::LIMIT;
 use crate::span::{FileId, Span};
 use ast_builder::part;
-use marks::{Marks, hide};
+use marks::{BracketScanner, hide};
 
 /// The parser that pest generates from the grammar.
 #[derive(pest_derive::Parser)]
@@ -96,10 +96,10 @@ fn parse_parts<T: Send>(file: FileId, text: &str, keep: fn((ast::File, Vec<Diagn
 /// alone or as a part of a longer text.
 fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Diagnostic> {
     if text.len() > LIMIT {
-        return Err(Problem::TooLarge { bytes: text.len() as u64, limit: LIMIT as u64 }.of_file());
+        return Err(PlaybookProblem::TooLarge { bytes: text.len() as u64, limit: LIMIT as u64 }.of_file());
     }
     if text.contains('\0') {
-        return Err(Problem::Binary.of_file());
+        return Err(PlaybookProblem::Binary.of_file());
     }
 
     // A `)` does not close a block, so braces are counted separately.
@@ -107,10 +107,10 @@ fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Dia
     let mut other_brackets = 0usize;
     let mut starts = vec![0];
     let mut quotes = Vec::new();
-    for (at, mark) in Marks::new(text) {
+    for (at, mark) in BracketScanner::new(text) {
         match mark {
             b'(' | b'[' | b'{' if braces + other_brackets == MAX_DEPTH => {
-                return Err(Problem::TooDeep.at(Span { file, start: at as u32, end: at as u32 + 1 }));
+                return Err(PlaybookProblem::TooDeep.at(Span { file, start: at as u32, end: at as u32 + 1 }));
             }
             b'{' => braces += 1,
             b'(' | b'[' => other_brackets += 1,

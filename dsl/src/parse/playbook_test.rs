@@ -2,11 +2,11 @@
 
 use pest::iterators::{Pair, Pairs};
 
-use super::ast_builder::{Builder, next};
+use super::ast_builder::{AstBuilder, next};
 use super::{Rule, syntax_error};
 use crate::ast::{Block, Expect, NodeEvent, StepSelector, Test, TestAnswer, TestCluster, TestLines};
 
-impl Builder<'_> {
+impl AstBuilder<'_> {
     /// Builds a test from its name and its block.
     pub(super) fn test(&mut self, mut inner: Pairs<'_, Rule>) -> Test {
         let name = self.atom(next(&mut inner));

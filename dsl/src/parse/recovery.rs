@@ -3,20 +3,20 @@
 use pest::Parser;
 use pest::iterators::Pair;
 
-use super::ast_builder::Builder;
+use super::ast_builder::AstBuilder;
 use super::foreign_syntax::outside;
-use super::marks::{Marks, parser_input};
+use super::marks::{BracketScanner, parser_input};
 use super::syntax_error::{begins_item, first_word};
 use super::{Grammar, Rule};
 use crate::ast::{Block, Item, Step, Stmt};
 use crate::code;
-use crate::lexer::{Kind, first, tokens};
+use crate::lexer::{TokenKind, first, tokens};
 use crate::span::Span;
 
 /// Statements that are not allowed at the top level of a file.
 const STATEMENTS: [&str; 4] = ["each", "if", "when", "parallel"];
 
-impl<'t> Builder<'t> {
+impl<'t> AstBuilder<'t> {
     /// Parses the blocks of a broken statement, which begins at an offset of the parsed text.
     pub(super) fn recovered_stmts(&mut self, text: &'t str, at: usize) -> Vec<Stmt> {
         let blocks = self.blocks(text, at);
@@ -36,7 +36,7 @@ impl<'t> Builder<'t> {
     /// the text before it.
     fn blocks(&mut self, text: &'t str, at: usize) -> Vec<(Span, Block)> {
         let mut blocks = Vec::new();
-        let mut marks = Marks::new(text);
+        let mut marks = BracketScanner::new(text);
         let mut start = 0;
         let mut line_end = 0;
         loop {
@@ -95,7 +95,7 @@ impl<'t> Builder<'t> {
 }
 
 /// Returns the end of the block that starts at an offset, if it is closed.
-fn closing(marks: &mut Marks<'_>, open: usize) -> Option<usize> {
+fn closing(marks: &mut BracketScanner<'_>, open: usize) -> Option<usize> {
     marks.find(|(at, _)| *at >= open).filter(|(at, _)| *at == open)?;
     let mut depth = 1;
     let close = marks.find(|(_, mark)| {
@@ -125,7 +125,7 @@ fn opening(text: &str, length: usize) -> Option<usize> {
         // The next line can be part of a string that begins on this line.
         let is_text = tokens(line, 0..line.len()).last().is_some_and(|last| {
             let (kind, length) = first(&text[last.start..], None);
-            kind == Kind::Text && last.start + length > line.len()
+            kind == TokenKind::Text && last.start + length > line.len()
         });
         (next.starts_with("{\n") && !is_text).then(|| text.len() - next.len())
     })

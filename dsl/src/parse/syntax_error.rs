@@ -9,7 +9,7 @@ use super::foreign_syntax::recognize;
 use super::marks::parser_input;
 use super::{Grammar, Rule};
 use crate::diagnostic::Diagnostic;
-use crate::messages::{END_OF_LINE, Problem};
+use crate::messages::{END_OF_LINE, PlaybookProblem};
 use crate::similar_names::nearest;
 use crate::span::Span;
 use crate::synonyms;
@@ -43,7 +43,7 @@ pub(crate) fn starts_outer_item(line: &str) -> bool {
 /// Explains text at the top level of a file that cannot be parsed.
 pub(super) fn item(text: &str, span: Span) -> Diagnostic {
     if text.starts_with('}') {
-        return Problem::StrayClose.at(span.range(0..1));
+        return PlaybookProblem::StrayClose.at(span.range(0..1));
     }
     let word = first_word(text);
     if ITEMS.contains(&word) || starts_outer_item(text) {
@@ -56,12 +56,12 @@ pub(super) fn item(text: &str, span: Span) -> Diagnostic {
         return foreign.diagnostic(span);
     }
     if word.is_empty() {
-        return Problem::expected("an item such as `stage`", found(text, 0))
+        return PlaybookProblem::expected("an item such as `stage`", found(text, 0))
             .at(span.range(0..token(text, 0)));
     }
 
     // Find the keyword that was probably meant.
-    let problem = Problem::UnknownItem(word).at(span.range(0..word.len()));
+    let problem = PlaybookProblem::UnknownItem(word).at(span.range(0..word.len()));
     if let Some(item) = separated(word) {
         let is_certain = item == "on failure" && line[word.len()..].trim_start().starts_with('{');
         let replacement = if is_certain { Some(item.as_str()) } else { None };
@@ -73,7 +73,7 @@ pub(super) fn item(text: &str, span: Span) -> Diagnostic {
         (None, Some(item)) => problem.did_you_mean(item),
         // A word before a colon is probably a key of YAML, and not a mistyped keyword.
         _ if line[word.len()..].starts_with(':') => problem,
-        (None, None) if is_stmt(text) => Problem::StepAtTopLevel(word).at(span.range(0..word.len())),
+        (None, None) if is_stmt(text) => PlaybookProblem::StepAtTopLevel(word).at(span.range(0..word.len())),
         (Some(_) | None, _) => problem.suggest(word, ITEMS),
     }
 }
@@ -122,7 +122,7 @@ pub(super) fn stmt(text: &str, span: Span) -> Diagnostic {
         _ if ITEMS.contains(&word) => format!("`{word}`, which is allowed only at the top level of a file"),
         _ => return explain(Rule::stmt, text, span),
     };
-    Problem::expected("a step", found).at(span.range(0..word.len()))
+    PlaybookProblem::expected("a step", found).at(span.range(0..word.len()))
 }
 
 /// Explains text in a test that cannot be parsed.
@@ -142,7 +142,7 @@ pub(super) fn clause(text: &str, span: Span) -> Diagnostic {
         return explain(Rule::clause, text, span);
     }
     let end = token(text, 0);
-    Problem::UnknownClause(&text[..end]).at(span.range(0..end)).suggest(word, CLAUSES.iter().copied())
+    PlaybookProblem::UnknownClause(&text[..end]).at(span.range(0..end)).suggest(word, CLAUSES.iter().copied())
 }
 
 /// Explains a line between the head and the block of a task that is not a claim. `at` is where the block is missing.
@@ -151,7 +151,7 @@ fn not_a_claim(text: &str, at: usize, span: Span) -> Option<Diagnostic> {
     let line = text[start..].lines().next().filter(|_| first_word(text) == "task")?;
     let word = first_word(line);
     if CLAIMS.contains(&word) {
-        let problem = Problem::expected("an indented line", format!("`{word}`"));
+        let problem = PlaybookProblem::expected("an indented line", format!("`{word}`"));
         let problem = problem.at(span.range(start..start + word.len()));
         return Some(problem.hint("write each claim on a separate line, and indent it"));
     }
@@ -159,7 +159,7 @@ fn not_a_claim(text: &str, at: usize, span: Span) -> Option<Diagnostic> {
     let is_clause =
         matches!(word, "reads" | "changes" | "disrupts" | "decides" | "follows" | "prepares" | "preflight")
             || (line.contains('(') && nearest(word, CLAIMS).is_some());
-    let problem = Problem::NotAClaim(word).at(span.range(start..start + word.len()));
+    let problem = PlaybookProblem::NotAClaim(word).at(span.range(start..start + word.len()));
     is_clause.then(|| problem.suggest(word, CLAIMS))
 }
 
@@ -198,7 +198,7 @@ fn explain(rule: Rule, text: &str, span: Span) -> Diagnostic {
     let is_at_line_end = is_line_end(text, at);
     let start = if is_at_line_end { text[..at].trim_end_matches([' ', '\t']).len() } else { at };
     let end = if is_at_line_end { start } else { token(text, at) };
-    let problem = Problem::expected(describe_rules(&expected), found(text, at));
+    let problem = PlaybookProblem::expected(describe_rules(&expected), found(text, at));
     let problem = problem.at(span.range(start..end));
     if follows_inner_quote(text, at) {
         return problem.hint("inside a string, write `\\\"` for a quote");

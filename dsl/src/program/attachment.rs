@@ -7,7 +7,7 @@ use crate::span::Span;
 #[derive(Clone, Debug)]
 pub struct Attachment {
     /// The places that it matches.
-    pub point: Point,
+    pub point: AttachmentPoint,
     /// A set that contains the node of the point if the condition after `where` holds, and is empty otherwise.
     pub filter: Option<Expr>,
     /// The policies that replace those of the point.
@@ -51,7 +51,7 @@ pub struct RecordingSteps {
 
 /// The places that an attachment matches.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Point {
+pub enum AttachmentPoint {
     /// Each call of the verb or task with this name.
     Verb(String),
     /// The stage with this name, or each stage.
@@ -66,12 +66,12 @@ pub enum Point {
     Canary,
 }
 
-impl Point {
+impl AttachmentPoint {
     /// Returns whether the point can have a node.
     pub fn has_node(&self) -> bool {
         match self {
-            Point::Verb(_) | Point::Outage | Point::Canary => true,
-            Point::Stage(_) | Point::ControlPlane | Point::Workers => false,
+            AttachmentPoint::Verb(_) | AttachmentPoint::Outage | AttachmentPoint::Canary => true,
+            AttachmentPoint::Stage(_) | AttachmentPoint::ControlPlane | AttachmentPoint::Workers => false,
         }
     }
 }

@@ -19,7 +19,7 @@ pub struct Expr {
 
 /// The part of a variable that an expression reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Read {
+pub enum VariableRead {
     /// Only `.changed`.
     Changed,
     /// The whole value, or another field.
@@ -28,16 +28,16 @@ pub enum Read {
 
 impl Expr {
     /// Returns each use of a local or of a result.
-    pub fn variables(&self) -> Vec<(&ExprKind, Read)> {
+    pub fn variables(&self) -> Vec<(&ExprKind, VariableRead)> {
         let mut variables = Vec::new();
-        let mut read = Read::Value;
+        let mut read = VariableRead::Value;
         self.any(&mut |part| {
             if matches!(part.kind, ExprKind::Local(_) | ExprKind::Result(..)) {
                 variables.push((&part.kind, read));
             }
             // The operand of a field is the next part.
             let is_changed = matches!(&part.kind, ExprKind::Field(_, field) if field == CHANGED);
-            read = if is_changed { Read::Changed } else { Read::Value };
+            read = if is_changed { VariableRead::Changed } else { VariableRead::Value };
             false
         });
         variables
@@ -124,7 +124,7 @@ pub enum ExprKind {
     Here,
     /// A set of the inventory.
     #[serde(skip)]
-    Set(Set),
+    Set(BuiltInNodeSet),
     /// A fact of a node: `node.zone`.
     #[serde(skip)]
     Fact(Box<Expr>, String),
@@ -150,7 +150,7 @@ pub enum ExprKind {
 
 /// The node sets that every inventory has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Set {
+pub enum BuiltInNodeSet {
     /// All nodes.
     Nodes,
     /// Nodes with an API server.

@@ -7,41 +7,41 @@ use crate::value::Type;
 
 /// The `argument` and `property` clauses of a header.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Traits {
+pub struct VerbTraits {
     /// The parameters that have a role.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub roles: Vec<(Role, String)>,
+    pub roles: Vec<(ArgumentRole, String)>,
     /// The properties of the verb.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub properties: Vec<Property>,
+    pub properties: Vec<VerbProperty>,
 }
 
-impl Traits {
+impl VerbTraits {
     /// Returns whether the header declares nothing.
     pub fn is_empty(&self) -> bool {
         self.roles.is_empty() && self.properties.is_empty()
     }
 
     /// Returns the names of the parameters with a role.
-    pub fn params(&self, role: Role) -> impl Iterator<Item = &str> {
+    pub fn params(&self, role: ArgumentRole) -> impl Iterator<Item = &str> {
         self.roles.iter().filter(move |(own, _)| *own == role).map(|(_, name)| name.as_str())
     }
 
     /// Returns the name of the first parameter with a role.
-    pub fn param(&self, role: Role) -> Option<&str> {
+    pub fn param(&self, role: ArgumentRole) -> Option<&str> {
         self.params(role).next()
     }
 
     /// Returns whether a shell runs the value of a parameter.
     pub fn is_command_line(&self, name: &str) -> bool {
-        self.params(Role::Command).chain(self.params(Role::Guard)).any(|param| param == name)
+        self.params(ArgumentRole::Command).chain(self.params(ArgumentRole::Guard)).any(|param| param == name)
     }
 }
 
 /// The meaning of an argument, as in `argument command(line)`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Role {
+pub enum ArgumentRole {
     /// The user's command line.
     Command,
     /// The user's script file.
@@ -96,7 +96,7 @@ pub enum Role {
     Emptydir,
 }
 
-impl Role {
+impl ArgumentRole {
     /// Returns whether a parameter of this type can have the role.
     pub(crate) fn accepts(self, ty: &Type) -> bool {
         let ty = ty.bare();
@@ -105,28 +105,32 @@ impl Role {
             _ => false,
         };
         match self {
-            Role::Command
-            | Role::Replaced
-            | Role::Guard
-            | Role::File
-            | Role::Service
-            | Role::Object
-            | Role::Namespace
-            | Role::Key
-            | Role::RuntimePackage
-            | Role::Patches => *ty == Type::Text,
-            Role::Script | Role::Template | Role::KubeletConfiguration => *ty == Type::Path,
-            Role::Content => *ty.element() == Type::Text,
-            Role::KeptFiles => matches!(ty, Type::List(of) if **of == Type::Text),
-            Role::Sensitive | Role::Running | Role::Force | Role::Tests => *ty == Type::Bool,
-            Role::Interval => *ty == Type::Duration,
-            Role::StaticPods | Role::Packages => {
+            ArgumentRole::Command
+            | ArgumentRole::Replaced
+            | ArgumentRole::Guard
+            | ArgumentRole::File
+            | ArgumentRole::Service
+            | ArgumentRole::Object
+            | ArgumentRole::Namespace
+            | ArgumentRole::Key
+            | ArgumentRole::RuntimePackage
+            | ArgumentRole::Patches => *ty == Type::Text,
+            ArgumentRole::Script | ArgumentRole::Template | ArgumentRole::KubeletConfiguration => {
+                *ty == Type::Path
+            }
+            ArgumentRole::Content => *ty.element() == Type::Text,
+            ArgumentRole::KeptFiles => matches!(ty, Type::List(of) if **of == Type::Text),
+            ArgumentRole::Sensitive | ArgumentRole::Running | ArgumentRole::Force | ArgumentRole::Tests => {
+                *ty == Type::Bool
+            }
+            ArgumentRole::Interval => *ty == Type::Duration,
+            ArgumentRole::StaticPods | ArgumentRole::Packages => {
                 matches!(ty, Type::List(of) if matches!(**of, Type::Word(_)))
             }
-            Role::IfStopped => has_words(&["skip"]),
-            Role::HealthScope => has_words(&["node", "control_plane", "cluster"]),
-            Role::Downgrade => has_words(&["only"]),
-            Role::Emptydir => has_words(&["refuse"]),
+            ArgumentRole::IfStopped => has_words(&["skip"]),
+            ArgumentRole::HealthScope => has_words(&["node", "control_plane", "cluster"]),
+            ArgumentRole::Downgrade => has_words(&["only"]),
+            ArgumentRole::Emptydir => has_words(&["refuse"]),
         }
     }
 }
@@ -134,7 +138,7 @@ impl Role {
 /// A fact about a verb that checks and forecasts need, as in `property restarts_runtime`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Property {
+pub enum VerbProperty {
     /// It restarts the container runtime, or may do so.
     RestartsRuntime,
     /// It installs packages that the plan cannot list.

@@ -7,7 +7,7 @@ use expect_test::{Expect, expect};
 use super::{check, run, steps};
 use crate::eval::{ClusterFacts, Env, eval};
 use crate::playbook_test::TestAnswer;
-use crate::program::{Expr, ExprKind, OnFailure, Program, Set, Stmt, TaskBody};
+use crate::program::{BuiltInNodeSet, Expr, ExprKind, OnFailure, Program, Stmt, TaskBody};
 use crate::value::{Type, Value, Version};
 
 fn program(text: &str) -> Program {
@@ -20,12 +20,12 @@ fn program(text: &str) -> Program {
 struct Cluster;
 
 impl ClusterFacts for Cluster {
-    fn set(&self, set: Set) -> Vec<String> {
+    fn set(&self, set: BuiltInNodeSet) -> Vec<String> {
         let names: &[&str] = match set {
-            Set::Nodes => &["cp1", "cp2", "w1", "w2", "w3"],
-            Set::ControlPlane => &["cp1", "cp2"],
-            Set::Workers => &["w1", "w2", "w3"],
-            Set::Etcd => &["cp1"],
+            BuiltInNodeSet::Nodes => &["cp1", "cp2", "w1", "w2", "w3"],
+            BuiltInNodeSet::ControlPlane => &["cp1", "cp2"],
+            BuiltInNodeSet::Workers => &["w1", "w2", "w3"],
+            BuiltInNodeSet::Etcd => &["cp1"],
         };
         names.iter().map(|n| (*n).to_string()).collect()
     }

@@ -5,46 +5,46 @@ use std::sync::LazyLock;
 use crate::value::Type;
 
 /// A fact of a node.
-pub(crate) struct Fact {
+pub(crate) struct NodeFact {
     pub name: &'static str,
     pub ty: Type,
     example: Option<&'static str>,
 }
 
 /// All facts, with an example if the values are not obvious.
-pub(crate) static FACTS: LazyLock<Vec<Fact>> = LazyLock::new(|| {
+pub(crate) static FACTS: LazyLock<Vec<NodeFact>> = LazyLock::new(|| {
     let one_of = |words: &[&str]| Type::Word(words.iter().map(ToString::to_string).collect());
     vec![
-        Fact { name: "name", ty: Type::Text, example: None },
-        Fact { name: "role", ty: one_of(&["control_plane", "etcd", "worker"]), example: None },
-        Fact { name: "control_plane", ty: Type::Bool, example: None },
-        Fact { name: "etcd", ty: Type::Bool, example: None },
-        Fact { name: "stacked", ty: Type::Bool, example: None },
-        Fact { name: "worker", ty: Type::Bool, example: None },
-        Fact {
+        NodeFact { name: "name", ty: Type::Text, example: None },
+        NodeFact { name: "role", ty: one_of(&["control_plane", "etcd", "worker"]), example: None },
+        NodeFact { name: "control_plane", ty: Type::Bool, example: None },
+        NodeFact { name: "etcd", ty: Type::Bool, example: None },
+        NodeFact { name: "stacked", ty: Type::Bool, example: None },
+        NodeFact { name: "worker", ty: Type::Bool, example: None },
+        NodeFact {
             name: "taints",
             ty: Type::List(Box::new(Type::Text)),
             example: Some("nvidia.com/gpu=present:NoSchedule"),
         },
-        Fact { name: "gpu", ty: Type::Number, example: None },
-        Fact { name: "zone", ty: Type::Text, example: Some("eu-central-1a") },
-        Fact { name: "pool", ty: Type::Text, example: Some("web") },
-        Fact { name: "os", ty: Type::Text, example: Some("Ubuntu 24.04.2 LTS") },
-        Fact { name: "arch", ty: Type::Text, example: Some("amd64") },
-        Fact { name: "kernel", ty: Type::Text, example: Some("6.8.0-60-generic") },
-        Fact { name: "cgroup", ty: one_of(&["v1", "v2"]), example: None },
-        Fact { name: "runtime", ty: Type::Text, example: Some("containerd://1.7.27") },
-        Fact { name: "runtime_version", ty: Type::Version, example: Some("v1.7.27") },
-        Fact { name: "ready", ty: Type::Bool, example: None },
-        Fact { name: "schedulable", ty: Type::Bool, example: None },
-        Fact { name: "kubelet", ty: Type::Version, example: None },
-        Fact { name: "apiserver", ty: Type::Version, example: None },
-        Fact { name: "package_manager", ty: Type::Text, example: Some("apt") },
-        Fact { name: "windows", ty: Type::Bool, example: None },
-        Fact { name: "kernel_version", ty: Type::Version, example: Some("v6.8.0") },
-        Fact { name: "internal_ip", ty: Type::Text, example: Some("10.0.0.11") },
-        Fact { name: "external_ip", ty: Type::Text, example: Some("203.0.113.11") },
-        Fact { name: "kubeadm", ty: Type::Bool, example: None },
+        NodeFact { name: "gpu", ty: Type::Number, example: None },
+        NodeFact { name: "zone", ty: Type::Text, example: Some("eu-central-1a") },
+        NodeFact { name: "pool", ty: Type::Text, example: Some("web") },
+        NodeFact { name: "os", ty: Type::Text, example: Some("Ubuntu 24.04.2 LTS") },
+        NodeFact { name: "arch", ty: Type::Text, example: Some("amd64") },
+        NodeFact { name: "kernel", ty: Type::Text, example: Some("6.8.0-60-generic") },
+        NodeFact { name: "cgroup", ty: one_of(&["v1", "v2"]), example: None },
+        NodeFact { name: "runtime", ty: Type::Text, example: Some("containerd://1.7.27") },
+        NodeFact { name: "runtime_version", ty: Type::Version, example: Some("v1.7.27") },
+        NodeFact { name: "ready", ty: Type::Bool, example: None },
+        NodeFact { name: "schedulable", ty: Type::Bool, example: None },
+        NodeFact { name: "kubelet", ty: Type::Version, example: None },
+        NodeFact { name: "apiserver", ty: Type::Version, example: None },
+        NodeFact { name: "package_manager", ty: Type::Text, example: Some("apt") },
+        NodeFact { name: "windows", ty: Type::Bool, example: None },
+        NodeFact { name: "kernel_version", ty: Type::Version, example: Some("v6.8.0") },
+        NodeFact { name: "internal_ip", ty: Type::Text, example: Some("10.0.0.11") },
+        NodeFact { name: "external_ip", ty: Type::Text, example: Some("203.0.113.11") },
+        NodeFact { name: "kubeadm", ty: Type::Bool, example: None },
     ]
 });
 

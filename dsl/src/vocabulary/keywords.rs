@@ -1,9 +1,9 @@
 //! The keywords and constants of the language, in the order of the reference. Descriptions are Markdown.
 
 /// Words, each with a text about it.
-pub(crate) struct Table(pub &'static [(&'static str, &'static str)]);
+pub(crate) struct WordTable(pub &'static [(&'static str, &'static str)]);
 
-impl Table {
+impl WordTable {
     /// Returns the words.
     pub(crate) fn names(&self) -> impl Iterator<Item = &str> + Clone {
         self.0.iter().map(|(name, _)| *name)
@@ -59,7 +59,7 @@ pub(crate) const RESERVED: &[&str] = &[
 ];
 
 /// All keywords, with their descriptions.
-pub(crate) static KEYWORDS: Table = Table(&[
+pub(crate) static KEYWORDS: WordTable = WordTable(&[
     ("use", "imports verbs from modules: `use std/etcd, ./announce`"),
     (
         "playbook",
@@ -203,7 +203,7 @@ pub(crate) static KEYWORDS: Table = Table(&[
 ]);
 
 /// The constants, with their descriptions.
-pub(crate) static CONSTANTS: Table = Table(&[
+pub(crate) static CONSTANTS: WordTable = WordTable(&[
     ("true", "a bool"),
     ("false", "a bool"),
     ("none", "`none`: no value"),
@@ -212,7 +212,7 @@ pub(crate) static CONSTANTS: Table = Table(&[
 ]);
 
 /// The lines of policy that a step can have, each with an example for hints.
-pub(crate) static POLICIES: Table = Table(&[
+pub(crate) static POLICIES: WordTable = WordTable(&[
     ("timeout", "timeout 5m"),
     ("retry", "retry 3"),
     ("backoff", "retry 3 backoff 5s..1m"),
@@ -228,7 +228,7 @@ pub(crate) static POLICIES: Table = Table(&[
 ]);
 
 /// The lines of a test that can also begin a step, each with an example for hints.
-pub(crate) static TEST_LINES: Table = Table(&[
+pub(crate) static TEST_LINES: WordTable = WordTable(&[
     ("answer", "answer \"cat /version\" on w1 with \"2.3.0\""),
     ("accept", "accept \"disk-space@w2\" why=\"known\""),
     ("values", "values \"./prod.toml\""),

@@ -1,33 +1,34 @@
 //! The names and descriptions of the sets of nodes that every inventory has.
 
-use crate::program::Set;
+use crate::program::BuiltInNodeSet;
 
-impl Set {
+impl BuiltInNodeSet {
     /// All sets, in the order of the reference.
-    pub(crate) const ALL: [Set; 4] = [Set::Nodes, Set::ControlPlane, Set::Workers, Set::Etcd];
+    pub(crate) const ALL: [BuiltInNodeSet; 4] =
+        [BuiltInNodeSet::Nodes, BuiltInNodeSet::ControlPlane, BuiltInNodeSet::Workers, BuiltInNodeSet::Etcd];
 
     /// Returns the set with this name.
-    pub(crate) fn named(name: &str) -> Option<Set> {
-        Set::ALL.into_iter().find(|known| known.name() == name)
+    pub(crate) fn named(name: &str) -> Option<BuiltInNodeSet> {
+        BuiltInNodeSet::ALL.into_iter().find(|known| known.name() == name)
     }
 
     /// Returns the name, as in a playbook.
     pub fn name(self) -> &'static str {
         match self {
-            Set::Nodes => "nodes",
-            Set::ControlPlane => "control_plane",
-            Set::Workers => "workers",
-            Set::Etcd => "etcd",
+            BuiltInNodeSet::Nodes => "nodes",
+            BuiltInNodeSet::ControlPlane => "control_plane",
+            BuiltInNodeSet::Workers => "workers",
+            BuiltInNodeSet::Etcd => "etcd",
         }
     }
 
     /// Returns the description.
     pub(crate) fn doc(self) -> &'static str {
         match self {
-            Set::Nodes => "all nodes",
-            Set::ControlPlane => "nodes with an API server",
-            Set::Workers => "nodes without an API server",
-            Set::Etcd => "nodes with an etcd member",
+            BuiltInNodeSet::Nodes => "all nodes",
+            BuiltInNodeSet::ControlPlane => "nodes with an API server",
+            BuiltInNodeSet::Workers => "nodes without an API server",
+            BuiltInNodeSet::Etcd => "nodes with an etcd member",
         }
     }
 }

@@ -4,7 +4,8 @@
 use std::collections::HashSet;
 
 use dsl::program::{
-    Block, Effect, ExprKind, Kind, OnFailure, Program, Role, Step, Stmt, Task, TaskBody, is_node_param,
+    ArgumentRole, Block, Effect, ExprKind, OnFailure, Program, Step, Stmt, Task, TaskBody, VerbKind,
+    is_node_param,
 };
 use dsl::value::{LOCAL, Value};
 
@@ -42,7 +43,7 @@ fn reads(law: Law, program: &Program, task: &Task, call: &Step) -> bool {
         Law::ControlPlaneFirst | Law::NoSkew | Law::OneMinorAtATime => !header.ensures.is_empty(),
         Law::SnapshotFirst | Law::DrainFirst | Law::NeedsFirst => !header.needs.is_empty(),
         Law::OneControlPlaneAtATime | Law::Budget => {
-            let is_command = matches!(header.kind, Kind::Command | Kind::Setup | Kind::Restart)
+            let is_command = matches!(header.kind, VerbKind::Command | VerbKind::Setup | VerbKind::Restart)
                 || may_write_manifest(task, call);
             !header.ensures.is_empty()
                 || header.effect == Effect::DisruptsNode
@@ -57,10 +58,10 @@ fn reads(law: Law, program: &Program, task: &Task, call: &Step) -> bool {
 
 /// Returns whether a call can write the manifest of a static pod.
 fn may_write_manifest(task: &Task, call: &Step) -> bool {
-    let file = task.header.traits.param(Role::File);
+    let file = task.header.traits.param(ArgumentRole::File);
     let mut paths = task.params.iter().zip(&call.args).filter(|(param, _)| Some(param.name.as_str()) == file);
     let is_other = |path: &ExprKind| matches!(path, ExprKind::Literal(Value::Text(path)) if !path.starts_with(MANIFESTS));
-    task.header.kind == Kind::File && !paths.all(|(_, path)| is_other(&path.kind))
+    task.header.kind == VerbKind::File && !paths.all(|(_, path)| is_other(&path.kind))
 }
 
 /// Returns whether a call certainly works on the local host, and not on a node.

@@ -7,7 +7,7 @@ use indexmap::IndexSet;
 use crate::plan::Branch;
 
 /// The number of a condition that is decided during the run, and its value.
-pub(super) type Decision = (usize, bool);
+pub(super) type ConditionDecision = (usize, bool);
 
 /// The number of decisions up to which [`Conditions::add`] searches for hidden contradictions.
 const MOST_DECISIONS: usize = 24;
@@ -21,19 +21,19 @@ enum Condition {
     /// A comparison or another expression, and the steps whose results it uses. Several steps can have the same name.
     Single(String, Vec<u32>),
     /// It is true if at least one of these decisions is made.
-    Any([Decision; 2]),
+    Any([ConditionDecision; 2]),
 }
 
 impl Conditions {
     /// Returns the decision with which a branch runs.
-    pub(super) fn of(&mut self, branch: &Branch) -> Decision {
+    pub(super) fn of(&mut self, branch: &Branch) -> ConditionDecision {
         let (when, is) = self.read(&branch.cond);
         (when, is == branch.is)
     }
 
     /// Returns the decision with which an expression is true. Expressions that say the same in other words get the same one.
-    fn read(&mut self, cond: &Expr) -> Decision {
-        let not = |(when, is): Decision| (when, !is);
+    fn read(&mut self, cond: &Expr) -> ConditionDecision {
+        let not = |(when, is): ConditionDecision| (when, !is);
         let ExprKind::Binary(op, a, b) = &cond.kind else {
             let ExprKind::Not(inner) = &cond.kind else { return (self.single(cond), true) };
             return not(self.read(inner));
@@ -62,18 +62,18 @@ impl Conditions {
         self.0.insert_full(Condition::Single(display(cond), steps)).0
     }
 
-    fn any(&mut self, mut parts: [Decision; 2]) -> usize {
+    fn any(&mut self, mut parts: [ConditionDecision; 2]) -> usize {
         parts.sort_unstable();
         self.0.insert_full(Condition::Any(parts)).0
     }
 
     /// Returns the two decisions of which a condition needs at least one, if it has such parts.
-    fn parts(&self, when: usize) -> Option<[Decision; 2]> {
+    fn parts(&self, when: usize) -> Option<[ConditionDecision; 2]> {
         if let Condition::Any(parts) = self.0[when] { Some(parts) } else { None }
     }
 
     /// Returns the value of a condition after some decisions, or `None` if they leave it open.
-    pub(super) fn value(&self, when: usize, made: &[Decision]) -> Option<bool> {
+    pub(super) fn value(&self, when: usize, made: &[ConditionDecision]) -> Option<bool> {
         if let Some((_, is)) = made.iter().find(|(known, _)| *known == when) {
             return Some(*is);
         }
@@ -86,12 +86,20 @@ impl Conditions {
     }
 
     /// Adds a decision and what follows from it. Returns `None` if no schedule has all these decisions.
-    pub(super) fn add(&self, made: Vec<Decision>, decision: Decision) -> Option<Vec<Decision>> {
+    pub(super) fn add(
+        &self,
+        made: Vec<ConditionDecision>,
+        decision: ConditionDecision,
+    ) -> Option<Vec<ConditionDecision>> {
         self.follow(made, decision).filter(|made| self.is_possible(made))
     }
 
     /// Adds a decision and what directly follows from it, unless it contradicts another one.
-    fn follow(&self, mut made: Vec<Decision>, decision: Decision) -> Option<Vec<Decision>> {
+    fn follow(
+        &self,
+        mut made: Vec<ConditionDecision>,
+        decision: ConditionDecision,
+    ) -> Option<Vec<ConditionDecision>> {
         let (when, is) = decision;
         if let Some(known) = self.value(when, &made) {
             return (known == is).then_some(made);
@@ -104,7 +112,7 @@ impl Conditions {
     }
 
     /// Returns whether each condition that is true can have a part that is true. Tries the open parts with both values.
-    fn is_possible(&self, made: &[Decision]) -> bool {
+    fn is_possible(&self, made: &[ConditionDecision]) -> bool {
         let mut open = None;
         for (when, _) in made.iter().filter(|(_, is)| *is) {
             let Some(parts) = self.parts(*when) else { continue };

@@ -3,11 +3,11 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
 
-use super::facts::Fact;
-use super::{Judge, Law, is_command};
-use crate::claim::Name;
+use super::facts::StepFact;
+use super::{Law, LawChecker, is_command};
+use crate::claim::ClaimName;
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{deleted, kept_out, rejoined};
 use crate::plan::{Gate, Plan, ScopeId, StepId};
@@ -55,27 +55,28 @@ pub(super) fn servers(inventory: &Inventory) -> [(HashSet<&str>, &'static str); 
     [(names(|node| node.control_plane), "control plane nodes"), (names(|node| node.etcd), "etcd members")]
 }
 
-pub(super) fn judge(judge: &mut Judge<'_>) {
-    let leaves = |fact: &&Fact<'_>| fact.name.is_departure() && !fact.is_done;
-    let departures: Vec<&Fact<'_>> = judge.facts.ensured.iter().filter(leaves).collect();
+pub(super) fn judge(checker: &mut LawChecker<'_>) {
+    let leaves = |fact: &&StepFact<'_>| fact.name.is_departure() && !fact.is_done;
+    let departures: Vec<&StepFact<'_>> = checker.facts.ensured.iter().filter(leaves).collect();
     if departures.is_empty() {
         return;
     }
-    judge_workers(judge, &departures);
-    let known = judge.found.len();
-    for (servers, what) in servers(judge.inventory) {
+    judge_workers(checker, &departures);
+    let known = checker.found.len();
+    for (servers, what) in servers(checker.inventory) {
         // Both groups have mostly the same nodes.
-        if judge.found.len() == known {
-            judge_majority(judge, &departures, &servers, what);
+        if checker.found.len() == known {
+            judge_majority(checker, &departures, &servers, what);
         }
     }
 }
 
 /// Reports a plan that drains the last worker although no step before can have added a new one.
-fn judge_workers(judge: &mut Judge<'_>, departures: &[&Fact<'_>]) {
-    let plan = judge.plan;
-    let room = room(judge.inventory);
-    let deletions = departures.iter().filter(|fact| fact.name == Name::Deleted && room.contains(fact.of));
+fn judge_workers(checker: &mut LawChecker<'_>, departures: &[&StepFact<'_>]) {
+    let plan = checker.plan;
+    let room = room(checker.inventory);
+    let deletions =
+        departures.iter().filter(|fact| fact.name == ClaimName::Deleted && room.contains(fact.of));
     let deletions: HashMap<&str, StepId> = deletions.map(|fact| (fact.of, fact.step)).collect();
     let Some((node, last)) = deletions.iter().max_by_key(|(_, step)| **step) else { return };
     // A single worker can be replaced, as it can reboot.
@@ -84,28 +85,28 @@ fn judge_workers(judge: &mut Judge<'_>, departures: &[&Fact<'_>]) {
     }
     let drains = |id: &StepId| plan.step(*id).work.is_wanted() && kept_out(plan.step(*id)) == Some(*node);
     let step = plan.ids().take(last.0 as usize).filter(drains).last().unwrap_or(*last);
-    if may_be_replaced(judge, node, step) || !judge.is_new(step, Law::Budget) {
+    if may_be_replaced(checker, node, step) || !checker.is_new(step, Law::Budget) {
         return;
     }
     let others = deletions.values().copied().filter(|other| other != last).max();
     let text = format!("the playbook deletes all {} schedulable workers and adds no new ones", room.len());
     let fix = "check which nodes the `each` selects; to move to new workers, create them first and wait for them with \
                `wait until`";
-    judge.report(Law::Budget, step, &[others.as_slice(), &[step, *last]].concat(), text, fix);
+    checker.report(Law::Budget, step, &[others.as_slice(), &[step, *last]].concat(), text, fix);
 }
 
 /// Returns whether the plan deletes a worker, and a command or a person can add new ones before a step. The run then looks
 /// whether they are ready.
-pub(super) fn may_be_replaced(judge: &Judge<'_>, worker: &str, step: StepId) -> bool {
-    let plan = judge.plan;
-    let room = room(judge.inventory);
+pub(super) fn may_be_replaced(checker: &LawChecker<'_>, worker: &str, step: StepId) -> bool {
+    let plan = checker.plan;
+    let room = room(checker.inventory);
     let may_add = |id: StepId| {
         let other = plan.step(id);
         let is_elsewhere = other.node.as_deref().is_none_or(|node| !room.contains(node));
-        let is_own = is_command(other) || other.arg(Role::Command).is_some();
+        let is_own = is_command(other) || other.arg(ArgumentRole::Command).is_some();
         other.work.is_wanted()
             && (rejoined(other).is_some() || (is_own && is_elsewhere))
-            && !judge.order.is_before(step, id)
+            && !checker.order.is_before(step, id)
     };
     let is_deleted = plan.steps.iter().any(|step| deleted(step) == Some(worker));
     let asks = plan.approvals.keys().any(|gate| *gate != Gate::Scope(ScopeId(0)));
@@ -114,11 +115,17 @@ pub(super) fn may_be_replaced(judge: &Judge<'_>, worker: &str, step: StepId) -> 
 
 /// Reports steps after which fewer than a majority of the servers are left. Also reports a server that goes out of service
 /// while so many have left that the others need it.
-fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &HashSet<&str>, what: &str) {
+fn judge_majority(
+    checker: &mut LawChecker<'_>,
+    departures: &[&StepFact<'_>],
+    servers: &HashSet<&str>,
+    what: &str,
+) {
     const LAW: Law = Law::OneControlPlaneAtATime;
-    let plan = judge.plan;
+    let plan = checker.plan;
     let all = servers.len();
-    let departures: Vec<&&Fact<'_>> = departures.iter().filter(|fact| servers.contains(fact.of)).collect();
+    let departures: Vec<&&StepFact<'_>> =
+        departures.iter().filter(|fact| servers.contains(fact.of)).collect();
     // The verbs refuse to remove the only server.
     if departures.is_empty() || all < 2 {
         return;
@@ -134,16 +141,17 @@ fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &Has
         }
     }
 
-    for fact in judge.facts.ensured.iter().filter(|fact| servers.contains(fact.of) && !fact.is_done) {
+    for fact in checker.facts.ensured.iter().filter(|fact| servers.contains(fact.of) && !fact.is_done) {
         let id = fact.step;
         let leaves = fact.name.is_departure();
-        let is_outage = fact.name == Name::Interrupted && fact.disrupts && rejoined(plan.step(id)).is_none();
-        if !(leaves || is_outage) || !judge.is_new(id, LAW) {
+        let is_outage =
+            fact.name == ClaimName::Interrupted && fact.disrupts && rejoined(plan.step(id)).is_none();
+        if !(leaves || is_outage) || !checker.is_new(id, LAW) {
             continue;
         }
 
         // The other servers that can be away at this step, and the number that stays in service during it.
-        let gone = gone_at(judge, fact, &departures, &joins);
+        let gone = gone_at(checker, fact, &departures, &joins);
         let left = all - gone.len() - 1;
         let is_broken = match (leaves, gone.len()) {
             // One of two servers can be replaced.
@@ -154,27 +162,27 @@ fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &Has
             (false, _) => left + 1 < FEWEST_WITH_SPARE,
         };
         if is_broken {
-            let start = judge.can_run(id);
+            let start = checker.can_run(id);
             let text = format!("{start}, leaving only {left} of {all} {what} in service");
             let fix = "add `join node` to the `each` that removes the node, as std/node-replace does; a new node with \
                        a different name must join before the run";
-            return judge.report(LAW, id, &[gone, vec![id]].concat(), text, fix);
+            return checker.report(LAW, id, &[gone, vec![id]].concat(), text, fix);
         }
     }
 }
 
 /// Returns the departure of each other server that can be away at the step of a fact.
 fn gone_at(
-    judge: &Judge<'_>,
-    fact: &Fact<'_>,
-    departures: &[&&Fact<'_>],
+    checker: &LawChecker<'_>,
+    fact: &StepFact<'_>,
+    departures: &[&&StepFact<'_>],
     joins: &[(&str, StepId)],
 ) -> Vec<StepId> {
     let id = fact.step;
-    let order = judge.order;
+    let order = checker.order;
     // Lanes that run one at a time can have an order that only the run knows.
     let is_earlier = |a: StepId| {
-        order.is_before(a, id) || (!order.is_before(id, a) && judge.side_by_side(a, id).is_none())
+        order.is_before(a, id) || (!order.is_before(id, a) && checker.side_by_side(a, id).is_none())
     };
 
     let mut nodes = HashSet::new();

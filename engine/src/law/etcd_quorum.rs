@@ -5,9 +5,9 @@ use std::cmp::Reverse;
 
 use dsl::program::Effect;
 
-use super::live::{Conflict, LiveCluster};
+use super::live::{LawConflict, LiveCluster};
 use super::{Law, interrupted, is_command};
-use crate::claim::Name;
+use crate::claim::ClaimName;
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{kept_out, rotated_out, started, stopped, taken_out};
 use crate::plan::{Plan, Step, Undo};
@@ -51,7 +51,7 @@ pub fn is_server(node: &Node) -> bool {
 
 /// Returns the node that a step takes out of service or out of etcd. A start of static pods only returns a node to service.
 pub(super) fn taken_away(step: &Step) -> Option<&str> {
-    let node = taken_out(step).or_else(|| Name::Left.subject_in(&step.ensures));
+    let node = taken_out(step).or_else(|| ClaimName::Left.subject_in(&step.ensures));
     node.filter(|_| started(step).is_none() && !step.allows(Law::OneControlPlaneAtATime))
 }
 
@@ -59,7 +59,7 @@ pub(super) fn taken_away(step: &Step) -> Option<&str> {
 /// switch off the node of its lane.
 pub(super) fn commanded(step: &Step) -> Option<&str> {
     let is_verb = step.effect == Effect::DisruptsNode || taken_away(step).is_some();
-    let of_lane = Name::Changed.subject_in(&step.ensures).filter(|_| is_command(step));
+    let of_lane = ClaimName::Changed.subject_in(&step.ensures).filter(|_| is_command(step));
     interrupted(step).or(of_lane).filter(|_| !is_verb && !step.allows(Law::OneControlPlaneAtATime))
 }
 
@@ -75,7 +75,7 @@ pub(super) fn interrupted_by_undo(step: &Step) -> Option<&str> {
         && !returns_node
         && !step.allows(Law::OneControlPlaneAtATime);
     // The undo of an installation starts the old kubelet, which restarts the static pods.
-    interrupted(step).or(Name::KubeletInstalled.subject_in(&step.ensures)).filter(|_| counts)
+    interrupted(step).or(ClaimName::KubeletInstalled.subject_in(&step.ensures)).filter(|_| counts)
 }
 
 /// Returns whether a plan has a step that can take a server away, and must first ask the others.
@@ -91,7 +91,7 @@ pub(super) fn etcd_quorum_conflict(
     node: &str,
     cluster: &LiveCluster,
     is_ignored: &dyn Fn(&str) -> bool,
-) -> Option<Conflict> {
+) -> Option<LawConflict> {
     let own = cluster.servers().find(|server| server.node == node)?;
     // How much this server has lost already. `None` is less than any problem.
     let lost = own.problem.as_ref().map(|problem| problem.severity).filter(|severity| match severity {
@@ -111,7 +111,7 @@ pub(super) fn etcd_quorum_conflict(
     let (other, problem) = worse.min_by_key(|(_, problem)| Reverse(problem.severity))?;
 
     let fix = format!("repair {other}, then run `kup resume`");
-    Some(Conflict::new(
+    Some(LawConflict::new(
         Law::OneControlPlaneAtATime,
         problem.reason.clone().blaming(RootCause::node(other)),
         fix,
@@ -119,7 +119,7 @@ pub(super) fn etcd_quorum_conflict(
 }
 
 /// Returns the conflict of a step on a server if kup could not ask the others at all.
-pub(crate) fn unanswered() -> Conflict {
+pub(crate) fn unanswered() -> LawConflict {
     let fix = "check connectivity with `kup run std/validate`, then run `kup resume`".to_string();
-    Conflict::new(Law::OneControlPlaneAtATime, "the other control plane nodes did not respond", fix)
+    LawConflict::new(Law::OneControlPlaneAtATime, "the other control plane nodes did not respond", fix)
 }

@@ -7,9 +7,10 @@ use petgraph::algo::toposort;
 use super::{server_names, undo_needs_drained};
 use crate::inventory::Inventory;
 use crate::plan::rollback::{
-    Planner, Replays, RollbackAnalysis, RollbackStep, RunProgress, StepProgress, Undos, is_needless_restart,
+    Replays, RollbackAnalysis, RollbackPlanner, RollbackStep, RunProgress, StepProgress, StepsToUndo,
+    is_needless_restart,
 };
-use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Undo, Vertex, Work, service};
+use crate::plan::{ExpectedWork, Plan, ScopeId, ScopeKind, StepId, Undo, Vertex, service};
 
 /// Returns the rollback of the whole run.
 pub fn expected_rollback(plan: &Plan, inventory: &Inventory) -> Vec<RollbackStep> {
@@ -87,7 +88,7 @@ fn rollback_after(
 ) -> Vec<RollbackStep> {
     let mut run =
         ExpectedRun { plan, places: changes.iter().copied().zip(1..).collect(), cordoned: HashSet::new() };
-    let mut undos = Undos::default();
+    let mut undos = StepsToUndo::default();
     for id in changes.iter().copied() {
         let step = plan.step(id);
         run.cordoned.extend(service::kept_out(step));
@@ -103,7 +104,7 @@ fn rollback_after(
     }
 
     let (analysis, servers) = (RollbackAnalysis::of(plan), server_names(inventory));
-    Planner { plan, analysis: &analysis, progress: &run, servers: &servers, part }
+    RollbackPlanner { plan, analysis: &analysis, progress: &run, servers: &servers, part }
         .steps(&undos, Replays::default())
 }
 
@@ -122,7 +123,8 @@ impl RunProgress for ExpectedRun<'_> {
             place: self.places.get(&id).copied().unwrap_or(0),
             has_found_work: self.places.contains_key(&id),
             has_passed: true,
-            is_skipped: is_ruled_out || matches!(step.work, Work::NotNeeded(_) | Work::Unused(_)),
+            is_skipped: is_ruled_out
+                || matches!(step.work, ExpectedWork::NotNeeded(_) | ExpectedWork::Unused(_)),
             ..StepProgress::default()
         }
     }

@@ -14,12 +14,12 @@ use super::etcd_quorum::{
     self, ServerProblem, ServerSeverity, commanded, etcd_quorum_conflict, interrupted_by_undo, taken_away,
 };
 use super::versions::{own_version, server_version};
-use crate::claim::Name;
+use crate::claim::ClaimName;
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{deleted, kept_out, rejoined, started, stopped, taken_out, upgraded_server};
-use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, Work};
+use crate::plan::{ExpectedWork, Plan, ScopeKind, Step, StepId, Undo};
 use crate::problem::{Reason, RootCause};
-use crate::version_skew::{Kind, components};
+use crate::version_skew::{ComponentKind, components};
 
 /// The state of the cluster at one moment of a run, as far as the laws need it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub struct LiveServer {
 
 /// The facts about the nodes of a run that the laws have before they look at the cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Guard {
+pub(crate) struct LawGuard {
     plan: Arc<Plan>,
     /// The control plane nodes, and the hosts with a member of etcd.
     servers: HashSet<String>,
@@ -73,8 +73,8 @@ pub(crate) struct Guard {
     restores: bool,
 }
 
-impl Guard {
-    pub(crate) fn new(plan: &Arc<Plan>, inventory: &Inventory) -> Guard {
+impl LawGuard {
+    pub(crate) fn new(plan: &Arc<Plan>, inventory: &Inventory) -> LawGuard {
         let servers = inventory.nodes.values().filter(|node| etcd_quorum::is_server(node));
         let wanted = || plan.steps.iter().filter(|step| step.work.is_wanted());
         let is_worker = |name: &&str| inventory.nodes.get(*name).is_some_and(|node| !node.control_plane);
@@ -85,12 +85,12 @@ impl Guard {
             leaving.clear();
         }
         let stops_or_starts = |id: &StepId| stopped(plan.step(*id)).or(started(plan.step(*id))).is_some();
-        Guard {
+        LawGuard {
             plan: plan.clone(),
             servers: servers.map(|node| node.name.clone()).collect(),
             leaving,
             stops_and_starts: plan.ids().filter(stops_or_starts).collect(),
-            restores: plan.steps.iter().any(|step| step.kind == program::Kind::Restore),
+            restores: plan.steps.iter().any(|step| step.kind == program::VerbKind::Restore),
         }
     }
 
@@ -141,7 +141,7 @@ impl Guard {
     }
 
     /// Returns the conflict of a command of the user with another server that is out of service.
-    pub(crate) fn command(&self, id: StepId, step: &Step, cluster: &LiveCluster) -> Option<Conflict> {
+    pub(crate) fn command(&self, id: StepId, step: &Step, cluster: &LiveCluster) -> Option<LawConflict> {
         let plan = &self.plan;
         let node = commanded(step).filter(|node| self.is_server(node))?;
         // A repair often needs a command on a healthy node first. A loop over both nodes is not such a repair.
@@ -168,7 +168,7 @@ impl Guard {
         cluster: &LiveCluster,
         is_new: bool,
         is_out: &dyn Fn(&str) -> bool,
-    ) -> Option<Conflict> {
+    ) -> Option<LawConflict> {
         let node = self.emptied(step).filter(|node| cluster.room.contains(*node))?;
         let stays =
             |other: &String| other != node && !is_out(other) && (is_new || !self.leaving.contains(other));
@@ -177,7 +177,7 @@ impl Guard {
         }
         let fix = "add a worker, then run `kup resume`; if the pods can stay Pending, add `allow budget \"reason\"` and start a new run";
         let reason = format!("{node} is the last schedulable worker, and no replacement is Ready");
-        Some(Conflict::new(Law::Budget, reason, fix.to_string()))
+        Some(LawConflict::new(Law::Budget, reason, fix.to_string()))
     }
 }
 
@@ -208,7 +208,7 @@ impl LiveCluster {
 }
 
 /// The workers that count when a step takes another one out of service.
-pub(crate) struct Places<'a> {
+pub(crate) struct WorkerPlaces<'a> {
     /// How many may be out of service in the `each` of the step. `None` if it is in no `each`.
     pub(crate) batch: Option<usize>,
     /// How many of them the run has taken out of service, including the one of the step.
@@ -219,7 +219,7 @@ pub(crate) struct Places<'a> {
 
 /// The reason why a step must not start its work now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Conflict {
+pub(crate) struct LawConflict {
     pub(crate) law: Law,
     /// The problem, with the name of the node and the law, and its causes.
     pub(crate) reason: Reason,
@@ -229,13 +229,13 @@ pub(crate) struct Conflict {
     pub(crate) server: Option<String>,
 }
 
-impl Conflict {
-    pub(super) fn new(law: Law, reason: impl Into<Reason>, fix: String) -> Conflict {
+impl LawConflict {
+    pub(super) fn new(law: Law, reason: impl Into<Reason>, fix: String) -> LawConflict {
         let with_law = |index, part: &str| match index {
             0 => format!("{part} (safety rule {})", law.name()),
             _ => part.to_string(),
         };
-        Conflict { law, reason: reason.into().map(with_law), fix, server: None }
+        LawConflict { law, reason: reason.into().map(with_law), fix, server: None }
     }
 }
 
@@ -243,7 +243,7 @@ impl Conflict {
 pub(crate) fn drains(plan: &Plan) -> HashMap<String, Vec<StepId>> {
     let mut drains: HashMap<String, Vec<StepId>> = HashMap::new();
     for id in plan.ids() {
-        for node in Name::Drained.subjects_in(&plan.step(id).ensures) {
+        for node in ClaimName::Drained.subjects_in(&plan.step(id).ensures) {
             drains.entry(node.to_string()).or_default().push(id);
         }
     }
@@ -257,7 +257,7 @@ pub(crate) fn is_repeatable(drain: &Step) -> bool {
 
 /// Returns the node that must be drained before a step, and before its undo.
 pub fn needs_drained(step: &Step) -> Option<&str> {
-    let node = Name::Drained.subject_in(&step.needs);
+    let node = ClaimName::Drained.subject_in(&step.needs);
     node.filter(|_| !step.allows(Law::DrainFirst) && !keeps_kubelet_minor(step))
 }
 
@@ -265,15 +265,15 @@ pub fn needs_drained(step: &Step) -> Option<&str> {
 pub(crate) fn undo_needs_drained(step: &Step) -> Option<&str> {
     needs_drained(step).or_else(|| {
         let is_lifted = step.lifted_laws().any(|(law, _)| law == Law::DrainFirst.name());
-        let before_drain = step.undo_claims().take_while(|claims| !Name::Drained.is_in(&claims.ensures));
-        before_drain.filter(|_| !is_lifted).find_map(|claims| Name::Drained.subject_in(&claims.needs))
+        let before_drain = step.undo_claims().take_while(|claims| !ClaimName::Drained.is_in(&claims.ensures));
+        before_drain.filter(|_| !is_lifted).find_map(|claims| ClaimName::Drained.subject_in(&claims.needs))
     })
 }
 
 /// Returns whether a step only installs another patch release of a kubelet, which needs no drain.
 fn keeps_kubelet_minor(step: &Step) -> bool {
-    let Work::Change { current, desired } = &step.work else { return false };
-    Name::KubeletInstalled.is_in(&step.ensures)
+    let ExpectedWork::Change { current, desired } = &step.work else { return false };
+    ClaimName::KubeletInstalled.is_in(&step.ensures)
         && minor(current).is_some_and(|current| Some(current) == minor(desired))
 }
 
@@ -289,7 +289,7 @@ pub(super) fn depends_on_cluster(step: &Step) -> bool {
 
 /// Returns the conflict of a step with the servers of the cluster. `found` are the states before and after the step, as its
 /// check has found them.
-pub(crate) fn conflict(step: &Step, found: (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
+pub(crate) fn conflict(step: &Step, found: (&str, &str), cluster: &LiveCluster) -> Option<LawConflict> {
     let outage = taken_away(step).and_then(|node| etcd_quorum_conflict(step, node, cluster, &|_| false));
     outage.or_else(|| forward_skew(step, found, cluster)).or_else(|| {
         let from = minor(found.0)?;
@@ -306,7 +306,11 @@ pub(crate) fn restored_minor(step: &Step, before: Option<u32>) -> Option<u32> {
 }
 
 /// Returns the conflict of a verb that undoes its own step with the cluster. `before` is the minor version that the step has found.
-pub(crate) fn own_undo_conflict(step: &Step, before: Option<u32>, cluster: &LiveCluster) -> Option<Conflict> {
+pub(crate) fn own_undo_conflict(
+    step: &Step,
+    before: Option<u32>,
+    cluster: &LiveCluster,
+) -> Option<LawConflict> {
     let outage =
         interrupted_by_undo(step).and_then(|node| etcd_quorum_conflict(step, node, cluster, &|_| false));
     outage.or_else(|| {
@@ -316,20 +320,20 @@ pub(crate) fn own_undo_conflict(step: &Step, before: Option<u32>, cluster: &Live
 }
 
 /// Returns the conflict of a step in an `undo` block with the cluster.
-pub(crate) fn undo_block_conflict(step: &Step, cluster: &LiveCluster) -> Option<Conflict> {
+pub(crate) fn undo_block_conflict(step: &Step, cluster: &LiveCluster) -> Option<LawConflict> {
     conflict(step, ("", ""), cluster).or_else(|| newer_kubelet(step, own_version(step)?, cluster))
 }
 
 /// Returns the conflict of a step or an undo that takes an API server back to a version that is older than the kubelet of a worker.
-fn newer_kubelet(step: &Step, to: u32, cluster: &LiveCluster) -> Option<Conflict> {
-    let server = Name::ApiServer.subject_in(&step.ensures).filter(|_| !step.allows(Law::NoSkew))?;
+fn newer_kubelet(step: &Step, to: u32, cluster: &LiveCluster) -> Option<LawConflict> {
+    let server = ClaimName::ApiServer.subject_in(&step.ensures).filter(|_| !step.allows(Law::NoSkew))?;
     let (worker, kubelet) = cluster.newest_kubelet.as_ref().filter(|(_, kubelet)| *kubelet > to)?;
     let reason = format!(
         "{} would move to v1.{to}, but the kubelet on {worker} runs v1.{kubelet}",
-        Kind::ApiServer.describe(server)
+        ComponentKind::ApiServer.describe(server)
     );
     let fix = format!("downgrade {worker} to v1.{to} with std/rollback-worker, then run `kup resume`");
-    Some(Conflict::new(Law::NoSkew, reason, fix))
+    Some(LawConflict::new(Law::NoSkew, reason, fix))
 }
 
 /// Returns whether the kubelet of a worker must still go back, because a plan gives the API servers an older version.
@@ -338,41 +342,44 @@ pub fn must_go_back(plan: &Plan, worker: &Node, has_ended: &dyn Fn(StepId) -> bo
     let Some(kubelet) = &worker.kubelet else { return false };
     let lowers_server = |step: &Step| {
         let is_older = own_version(step).is_some_and(|to| to < kubelet.minor);
-        is_older && step.changes() && Name::ApiServer.is_in(&step.ensures) && !step.allows(Law::NoSkew)
+        is_older && step.changes() && ClaimName::ApiServer.is_in(&step.ensures) && !step.allows(Law::NoSkew)
     };
     let is_open = |id: StepId| {
         let step = plan.step(id);
-        let is_own = step.ensures.iter().any(|claim| claim.is(Name::Kubelet, &worker.name));
+        let is_own = step.ensures.iter().any(|claim| claim.is(ClaimName::Kubelet, &worker.name));
         is_own && step.changes() && !has_ended(id)
     };
     plan.steps.iter().any(lowers_server) && plan.ids().any(is_open)
 }
 
 /// Returns the conflict of a step with the versions of the API servers. Its check has found the states before and after it.
-fn forward_skew(step: &Step, (current, desired): (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
+fn forward_skew(step: &Step, (current, desired): (&str, &str), cluster: &LiveCluster) -> Option<LawConflict> {
     skew(step, minor(current), minor(desired).or_else(|| own_version(step))?, cluster)
 }
 
 /// Returns the conflict with an API server that has another version than planned, if a step changes the minor version of its
 /// components `from` one `to` another.
-fn skew(step: &Step, from: Option<u32>, to: u32, cluster: &LiveCluster) -> Option<Conflict> {
+fn skew(step: &Step, from: Option<u32>, to: u32, cluster: &LiveCluster) -> Option<LawConflict> {
     for (kind, of) in components(&step.ensures) {
         let is_server = cluster.control_plane.iter().any(|server| server.node == of);
         // A server of k3s or RKE2 gets its kubelet and its API server at the same time.
-        let is_combined = step.ensures.iter().any(|claim| claim.is(Name::ApiServer, of));
+        let is_combined = step.ensures.iter().any(|claim| claim.is(ClaimName::ApiServer, of));
 
         for server in &cluster.control_plane {
             let Some(version) = server.version.as_ref().map(|version| version.minor) else { continue };
             let is_own = server.node == of;
             // On a control plane node, a kubelet uses the API server of that node.
-            if kind == Kind::Kubelet && is_server && (!is_own || is_combined) {
+            if kind == ComponentKind::Kubelet && is_server && (!is_own || is_combined) {
                 continue;
             }
 
             let law = match kind {
-                Kind::ApiServer if is_own => Law::OneMinorAtATime,
-                Kind::Kubelet if to > version && !is_server => Law::ControlPlaneFirst,
-                Kind::ApiServer | Kind::Controllers | Kind::Kubelet | Kind::KubeProxy => Law::NoSkew,
+                ComponentKind::ApiServer if is_own => Law::OneMinorAtATime,
+                ComponentKind::Kubelet if to > version && !is_server => Law::ControlPlaneFirst,
+                ComponentKind::ApiServer
+                | ComponentKind::Controllers
+                | ComponentKind::Kubelet
+                | ComponentKind::KubeProxy => Law::NoSkew,
             };
             // A step may reduce a skew that exists before it.
             let accepted = from.map_or(0, |from| kind.skew(from, version));
@@ -385,7 +392,7 @@ fn skew(step: &Step, from: Option<u32>, to: u32, cluster: &LiveCluster) -> Optio
 }
 
 /// Describes the conflict of a component that would get the minor version `to` with a server that runs `version`.
-fn skew_conflict(law: Law, component: &str, to: u32, server: &LiveServer, version: u32) -> Conflict {
+fn skew_conflict(law: Law, component: &str, to: u32, server: &LiveServer, version: u32) -> LawConflict {
     let node = &server.node;
     // Without a connection to its kubelet, the API can show an old version.
     let problem =
@@ -394,7 +401,7 @@ fn skew_conflict(law: Law, component: &str, to: u32, server: &LiveServer, versio
         format!("{component} would move to v1.{to}, but the API server on {node} runs v1.{version}{problem}");
     let reason = Reason::from(reason).blaming(RootCause::node(node));
     let fix = format!("find out what changed {node} and fix it, then run `kup resume`");
-    Conflict { server: Some(node.clone()), ..Conflict::new(law, reason, fix) }
+    LawConflict { server: Some(node.clone()), ..LawConflict::new(law, reason, fix) }
 }
 
 /// Returns the later steps that cannot start if a step is skipped, because an API server then keeps its version.
@@ -410,9 +417,9 @@ pub fn held_without(plan: &Plan, inventory: &Inventory, skipped: StepId) -> Vec<
     let is_held = |id: &StepId| {
         let step = plan.step(*id);
         let found = match &step.work {
-            Work::Change { current, desired } => (current.as_str(), desired.as_str()),
-            Work::Runs => ("", ""),
-            Work::Done(_) | Work::Unused(_) | Work::NotNeeded(_) => return false,
+            ExpectedWork::Change { current, desired } => (current.as_str(), desired.as_str()),
+            ExpectedWork::Runs => ("", ""),
+            ExpectedWork::Done(_) | ExpectedWork::Unused(_) | ExpectedWork::NotNeeded(_) => return false,
         };
         *id > skipped && forward_skew(step, found, &cluster).is_some()
     };
@@ -420,9 +427,9 @@ pub fn held_without(plan: &Plan, inventory: &Inventory, skipped: StepId) -> Vec<
 }
 
 /// Returns the conflict with workers that have failed and use places of the batch. Without an `each`, there is one place.
-pub(crate) fn full_batch(step: &Step, places: &Places<'_>) -> Option<Conflict> {
+pub(crate) fn full_batch(step: &Step, places: &WorkerPlaces<'_>) -> Option<LawConflict> {
     const LAW: Law = Law::Budget;
-    let Places { batch, taken, failed } = places;
+    let WorkerPlaces { batch, taken, failed } = places;
     if step.allows(LAW) || taken + failed.len() <= batch.unwrap_or(1) {
         return None;
     }
@@ -438,5 +445,5 @@ pub(crate) fn full_batch(step: &Step, places: &Places<'_>) -> Option<Conflict> {
     let reason = Reason::from(format!("{who}, and {limit}")).blaming(RootCause::node(*first));
     let fix =
         format!("repair {first} and run `kup resume`, or exclude it with `kup resume --without {first}`");
-    Some(Conflict::new(LAW, reason, fix))
+    Some(LawConflict::new(LAW, reason, fix))
 }

@@ -28,7 +28,7 @@ mod versions;
 use std::collections::HashSet;
 
 pub use dsl::law::Law;
-use dsl::program::{Effect, Kind, OnFailure};
+use dsl::program::{Effect, OnFailure, VerbKind};
 use dsl::span::Span;
 
 pub use self::applies::applies_to;
@@ -36,17 +36,17 @@ pub use self::departures::{all_workers_leave, has_only_tainted_workers};
 pub(crate) use self::etcd_quorum::unanswered;
 pub use self::etcd_quorum::{ServerProblem, ServerSeverity, is_server, takes_server_away};
 pub use self::expected_rollback::{expected_rollback, expected_stage_rollbacks, expected_worker_rollback};
-use self::facts::Facts;
+use self::facts::PlanFacts;
 pub(crate) use self::live::{
-    Conflict, Guard, Places, conflict, drains, full_batch, is_repeatable, minor, own_undo_conflict,
-    restored_minor, undo_block_conflict, undo_needs_drained,
+    LawConflict, LawGuard, WorkerPlaces, conflict, drains, full_batch, is_repeatable, minor,
+    own_undo_conflict, restored_minor, undo_block_conflict, undo_needs_drained,
 };
 pub use self::live::{LiveCluster, LiveServer, held_without, must_go_back, needs_drained};
-use self::order::Order;
+use self::order::StepOrder;
 pub use self::out_of_service::OutOfService;
-use self::outages::Outages;
-use self::versions::Versions;
-use crate::claim::Name;
+use self::outages::OutageSteps;
+use self::versions::ComponentVersions;
+use crate::claim::ClaimName;
 use crate::inventory::Inventory;
 pub(crate) use crate::plan::rollback::commands::MANIFESTS;
 pub use crate::plan::service::{
@@ -74,9 +74,9 @@ pub struct Violation {
 /// Returns the laws that some schedule of the plan breaks, in the order of the plan. There is at most one violation for
 /// each line of the playbook and law.
 pub fn violations(plan: &Plan, inventory: &Inventory) -> Vec<Violation> {
-    let order = &Order::new(plan);
-    let facts = &Facts::new(plan);
-    let mut judge = Judge {
+    let order = &StepOrder::new(plan);
+    let facts = &PlanFacts::new(plan);
+    let mut checker = LawChecker {
         plan,
         inventory,
         order,
@@ -86,25 +86,25 @@ pub fn violations(plan: &Plan, inventory: &Inventory) -> Vec<Violation> {
         has_overlap: false,
     };
 
-    let versions = Versions::new(&judge);
-    versions.judge_hops(&mut judge);
-    versions.judge_skew(&mut judge);
+    let versions = ComponentVersions::new(&checker);
+    versions.judge_hops(&mut checker);
+    versions.judge_skew(&mut checker);
 
-    let outages = Outages::new(&judge);
-    outages.judge_control_plane(&mut judge);
-    outages.judge_batches(&mut judge);
-    outages.judge_room(&mut judge);
+    let outages = OutageSteps::new(&checker);
+    outages.judge_control_plane(&mut checker);
+    outages.judge_batches(&mut checker);
+    outages.judge_room(&mut checker);
 
-    needs::judge(&mut judge, &versions);
-    needs::judge_reboots(&mut judge);
-    needs::judge_restores(&mut judge);
-    departures::judge(&mut judge);
+    needs::judge(&mut checker, &versions);
+    needs::judge_reboots(&mut checker);
+    needs::judge_restores(&mut checker);
+    departures::judge(&mut checker);
 
-    rollback::judge(&mut judge, &versions);
-    judge.judge_undo();
+    rollback::judge(&mut checker, &versions);
+    checker.judge_undo();
 
-    judge.found.sort_by_key(|violation| (violation.step, violation.law));
-    judge.found
+    checker.found.sort_by_key(|violation| (violation.step, violation.law));
+    checker.found
 }
 
 /// Returns the steps that kup cannot judge: commands and scripts that change nodes. There is one for each line of the
@@ -121,7 +121,7 @@ pub(crate) fn server_names(inventory: &Inventory) -> HashSet<String> {
 }
 
 fn is_command(step: &Step) -> bool {
-    step.kind == Kind::Command
+    step.kind == VerbKind::Command
 }
 
 /// Returns the node on which a step can interrupt a service: it disrupts the node, runs a command on it, or writes the manifest
@@ -129,7 +129,7 @@ fn is_command(step: &Step) -> bool {
 pub fn interrupted(step: &Step) -> Option<&str> {
     // The kubelet restarts a static pod when its manifest changes.
     let writes_manifest = step.written_file().is_some_and(|path| path.starts_with(MANIFESTS));
-    let changes_services = matches!(step.kind, Kind::Command | Kind::Setup | Kind::Restart);
+    let changes_services = matches!(step.kind, VerbKind::Command | VerbKind::Setup | VerbKind::Restart);
     let interrupts = step.effect == Effect::DisruptsNode || changes_services || writes_manifest;
     step.node.as_deref().filter(|_| interrupts)
 }
@@ -145,12 +145,12 @@ fn can_run(step: &Step) -> String {
     format!("`{}` can run{on}", step.short_text())
 }
 
-/// The plan that is judged, and the violations found so far.
-struct Judge<'p> {
+/// The plan that is checked, and the violations found so far.
+struct LawChecker<'p> {
     plan: &'p Plan,
     inventory: &'p Inventory,
-    order: &'p Order<'p>,
-    facts: &'p Facts<'p>,
+    order: &'p StepOrder<'p>,
+    facts: &'p PlanFacts<'p>,
     found: Vec<Violation>,
     /// The lines of the violations, with the laws.
     broken: HashSet<(Span, Law)>,
@@ -158,7 +158,7 @@ struct Judge<'p> {
     has_overlap: bool,
 }
 
-impl Judge<'_> {
+impl LawChecker<'_> {
     /// Returns whether a violation at a step counts. The playbook can allow it, and each line is reported once.
     fn is_new(&self, id: StepId, law: Law) -> bool {
         let step = self.plan.step(id);
@@ -193,7 +193,7 @@ impl Judge<'_> {
 
     /// Returns the innermost block that contains two steps, if they can run at the same time.
     fn side_by_side(&self, a: StepId, b: StepId) -> Option<&ScopeKind> {
-        let Judge { plan, order, .. } = *self;
+        let LawChecker { plan, order, .. } = *self;
         if a == b || order.is_before(a, b) || order.is_before(b, a) {
             return None;
         }
@@ -210,7 +210,7 @@ impl Judge<'_> {
             // An attached step must not close the way back of the playbook without a word.
             // A control plane upgrade cannot have an undo, and the plan shows this point of no return.
             let upgrades_server =
-                Name::Applied.is_in(&step.ensures) || service::upgraded_server(step).is_some();
+                ClaimName::Applied.is_in(&step.ensures) || service::upgraded_server(step).is_some();
             let rolls_back = self.plan.on_failure == OnFailure::Rollback
                 || self.plan.stage_with_rollback(step.scope).is_some();
             let counts = (rolls_back && !upgrades_server) || self.plan.is_attached(id);

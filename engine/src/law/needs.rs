@@ -3,13 +3,13 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::{Effect, Kind, Role};
+use dsl::program::{ArgumentRole, Effect, VerbKind};
 use dsl::value::Value;
 
-use super::facts::{Fact, Facts};
-use super::versions::Versions;
-use super::{Judge, Law, is_command};
-use crate::claim::Name;
+use super::facts::{PlanFacts, StepFact};
+use super::versions::ComponentVersions;
+use super::{Law, LawChecker, is_command};
+use crate::claim::ClaimName;
 use crate::plan::service::{kept_out, returned, started, stopped};
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
 
@@ -19,7 +19,7 @@ pub(super) const RESTORE_FIX: &str = "a restore replaces the data of every etcd 
 
 /// The steps that ensure or end a claim.
 #[derive(Default)]
-pub(super) struct History {
+pub(super) struct ClaimHistory {
     /// Whether the claim is true before the run.
     pub(super) holds: bool,
     pub(super) ensured: Vec<StepId>,
@@ -27,8 +27,8 @@ pub(super) struct History {
 }
 
 /// Reports steps whose needs are not met in every schedule.
-pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
-    let Judge { plan, inventory, facts, .. } = *judge;
+pub(super) fn judge(checker: &mut LawChecker<'_>, versions: &ComponentVersions<'_>) {
+    let LawChecker { plan, inventory, facts, .. } = *checker;
     let claims = claims(plan, facts);
     if claims.is_empty() {
         return;
@@ -41,20 +41,20 @@ pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
         let id = need.step;
         let Some(law) = law_of(need.name) else { continue };
         let Some(claim) = claims.get(need.claim) else { continue };
-        if !judge.is_new(id, law) || (law == Law::SnapshotFirst && !has_etcd) {
+        if !checker.is_new(id, law) || (law == Law::SnapshotFirst && !has_etcd) {
             continue;
         }
 
         // `ended` has the step that can end the claim too early. It is empty if the claim is just not ensured.
-        let Some(ended) = breach(judge, id, claim) else { continue };
+        let Some(ended) = breach(checker, id, claim) else { continue };
         // Another patch release of the kubelet needs no drain.
         if law == Law::DrainFirst && is_in_place(plan.step(id), id, need.of, versions) {
             continue;
         }
 
         // The law `budget` has already reported two `each` blocks that work on the same node.
-        let beside = ended.first().and_then(|end| judge.side_by_side(id, *end));
-        if beside.is_some() && law == Law::DrainFirst && judge.has_overlap {
+        let beside = ended.first().and_then(|end| checker.side_by_side(id, *end));
+        if beside.is_some() && law == Law::DrainFirst && checker.has_overlap {
             continue;
         }
 
@@ -68,10 +68,10 @@ pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
         }
 
         let before = task.map_or("this step".to_string(), |task| format!("`{task}`"));
-        let (when, fix) = describe(judge, need, ended.is_empty(), &before);
-        let fix = unusual_fix(judge, need, claim, &ended).unwrap_or(fix);
-        let text = format!("{} {when}", judge.can_run(id));
-        judge.report(law, id, &[ended, vec![id]].concat(), text, &fix);
+        let (when, fix) = describe(checker, need, ended.is_empty(), &before);
+        let fix = unusual_fix(checker, need, claim, &ended).unwrap_or(fix);
+        let text = format!("{} {when}", checker.can_run(id));
+        checker.report(law, id, &[ended, vec![id]].concat(), text, &fix);
     }
 }
 
@@ -86,16 +86,21 @@ fn task_around(plan: &Plan, id: StepId) -> Option<&str> {
 
 /// Describes when a step can run, and how to fix it. Either no step ensures the need before, or another one ends it.
 /// `before` is the step or the task that has the need.
-fn describe(judge: &Judge<'_>, need: &Fact<'_>, is_missing: bool, before: &str) -> (String, String) {
+fn describe(
+    checker: &LawChecker<'_>,
+    need: &StepFact<'_>,
+    is_missing: bool,
+    before: &str,
+) -> (String, String) {
     let claim = need.claim;
     match (need.name, is_missing) {
-        (Name::Snapshot, _) => {
-            ("before an etcd snapshot has been taken".to_string(), snapshot_fix(judge.plan, need.step))
+        (ClaimName::Snapshot, _) => {
+            ("before an etcd snapshot has been taken".to_string(), snapshot_fix(checker.plan, need.step))
         }
-        (Name::Drained, true) => {
-            ("before the node is drained".to_string(), drain_fix(judge.plan, need, before))
+        (ClaimName::Drained, true) => {
+            ("before the node is drained".to_string(), drain_fix(checker.plan, need, before))
         }
-        (Name::Drained, false) => {
+        (ClaimName::Drained, false) => {
             ("after the node is uncordoned".to_string(), "uncordon the node after this step".to_string())
         }
         (_, true) => (
@@ -110,7 +115,7 @@ fn describe(judge: &Judge<'_>, need: &Fact<'_>, is_missing: bool, before: &str) 
 }
 
 /// Returns how to drain a node before the step or the task `before`.
-fn drain_fix(plan: &Plan, need: &Fact<'_>, before: &str) -> String {
+fn drain_fix(plan: &Plan, need: &StepFact<'_>, before: &str) -> String {
     let (earlier, later) = plan.steps.split_at(need.step.0 as usize);
     let mut fix = format!("add `drain` before {before}");
     if !later.iter().any(|other| returned(other) == Some(need.of)) {
@@ -146,28 +151,33 @@ fn snapshot_fix(plan: &Plan, id: StepId) -> String {
 }
 
 /// Returns how to fix a need if the plan already has the right steps, but not in every schedule.
-fn unusual_fix(judge: &Judge<'_>, need: &Fact<'_>, claim: &History, ended: &[StepId]) -> Option<String> {
+fn unusual_fix(
+    checker: &LawChecker<'_>,
+    need: &StepFact<'_>,
+    claim: &ClaimHistory,
+    ended: &[StepId],
+) -> Option<String> {
     let id = need.step;
-    let order = judge.order;
+    let order = checker.order;
     if let Some(end) = ended.first() {
-        return (!order.is_before(*end, id)).then(|| order_fix(judge, id, *end));
+        return (!order.is_before(*end, id)).then(|| order_fix(checker, id, *end));
     }
     // Such a step can have no work, because nothing after it needs it.
-    let ensures = |other: &StepId| judge.plan.step(*other).ensures.iter().any(|fact| *fact == need.claim);
-    let is_beside = |other: &StepId| judge.side_by_side(*other, id).is_some();
-    if let Some(beside) = judge.plan.ids().filter(ensures).find(is_beside) {
-        return Some(order_fix(judge, beside, id));
+    let ensures = |other: &StepId| checker.plan.step(*other).ensures.iter().any(|fact| *fact == need.claim);
+    let is_beside = |other: &StepId| checker.side_by_side(*other, id).is_some();
+    if let Some(beside) = checker.plan.ids().filter(ensures).find(is_beside) {
+        return Some(order_fix(checker, beside, id));
     }
     let made = order.decisions([id])?;
     let is_open = |other: &&StepId| order.is_before(**other, id) && order.runs(**other, &made).is_none();
-    let open = judge.plan.step(*claim.ensured.iter().find(is_open)?);
+    let open = checker.plan.step(*claim.ensured.iter().find(is_open)?);
     Some(format!("`{}` is in a `when`, so it may not run; move this step into the same `when`", open.action))
 }
 
 /// Returns how to let a step wait for another one that runs at the same time.
-fn order_fix(judge: &Judge<'_>, first: StepId, second: StepId) -> String {
-    let [a, b] = [first, second].map(|id| judge.plan.step(id).short_text());
-    match judge.side_by_side(first, second) {
+fn order_fix(checker: &LawChecker<'_>, first: StepId, second: StepId) -> String {
+    let [a, b] = [first, second].map(|id| checker.plan.step(id).short_text());
+    match checker.side_by_side(first, second) {
         Some(ScopeKind::Parallel) => format!(
             "steps in a `parallel` block run concurrently; move one of them out, so that `{b}` runs after `{a}`"
         ),
@@ -179,14 +189,14 @@ fn order_fix(judge: &Judge<'_>, first: StepId, second: StepId) -> String {
 }
 
 /// Reports reboots that can interrupt another change of their node.
-pub(super) fn judge_reboots(judge: &mut Judge<'_>) {
-    let Judge { plan, facts, .. } = *judge;
+pub(super) fn judge_reboots(checker: &mut LawChecker<'_>) {
+    let LawChecker { plan, facts, .. } = *checker;
     let mut reboots: HashMap<&str, Vec<StepId>> = HashMap::new();
-    for fact in facts.ensured.iter().filter(|fact| fact.name == Name::Kernel && !fact.is_done) {
+    for fact in facts.ensured.iter().filter(|fact| fact.name == ClaimName::Kernel && !fact.is_done) {
         reboots.entry(fact.of).or_default().push(fact.step);
     }
     // An overlap that is already reported breaks many lines, and one report is enough.
-    if reboots.is_empty() || judge.has_overlap {
+    if reboots.is_empty() || checker.has_overlap {
         return;
     }
 
@@ -201,30 +211,30 @@ pub(super) fn judge_reboots(judge: &mut Judge<'_>) {
 
         let reboots_of_node = step.node.as_deref().and_then(|node| reboots.get(node));
         for reboot in reboots_of_node.into_iter().flatten().copied() {
-            if judge.side_by_side(id, reboot).is_some() && judge.is_new(reboot, Law::DrainFirst) {
-                judge.has_overlap = true;
+            if checker.side_by_side(id, reboot).is_some() && checker.is_new(reboot, Law::DrainFirst) {
+                checker.has_overlap = true;
                 let text =
-                    format!("{} during `{}` and interrupt it", judge.can_run(reboot), step.short_text());
-                judge.report(Law::DrainFirst, reboot, &[id, reboot], text, &order_fix(judge, id, reboot));
+                    format!("{} during `{}` and interrupt it", checker.can_run(reboot), step.short_text());
+                checker.report(Law::DrainFirst, reboot, &[id, reboot], text, &order_fix(checker, id, reboot));
             }
         }
     }
 }
 
 /// Reports a restore of etcd while a member or its API server still runs. etcd would then have two histories.
-pub(super) fn judge_restores(judge: &mut Judge<'_>) {
-    let Judge { plan, inventory, facts, .. } = *judge;
-    let is_restore = |fact: &&Fact<'_>| {
-        fact.name == Name::Interrupted
+pub(super) fn judge_restores(checker: &mut LawChecker<'_>) {
+    let LawChecker { plan, inventory, facts, .. } = *checker;
+    let is_restore = |fact: &&StepFact<'_>| {
+        fact.name == ClaimName::Interrupted
             && fact.disrupts
             && !fact.is_done
-            && plan.step(fact.step).kind == Kind::Restore
+            && plan.step(fact.step).kind == VerbKind::Restore
             && inventory.nodes.get(fact.of).is_some_and(|node| node.etcd)
     };
 
     for id in facts.ensured.iter().filter(is_restore).map(|fact| fact.step) {
-        let is_earlier = |fact: &&Fact<'_>| fact.is_done || judge.order.is_before(fact.step, id);
-        let earlier: Vec<&Fact<'_>> = facts.ensured.iter().filter(is_earlier).collect();
+        let is_earlier = |fact: &&StepFact<'_>| fact.is_done || checker.order.is_before(fact.step, id);
+        let earlier: Vec<&StepFact<'_>> = facts.ensured.iter().filter(is_earlier).collect();
 
         // Without an API, the user may have stopped the cluster before the run.
         let members = inventory.nodes.values().filter(|node| node.etcd && node.ready);
@@ -233,16 +243,16 @@ pub(super) fn judge_restores(judge: &mut Judge<'_>) {
             ["etcd"].into_iter().chain(server).map(move |pod| (node.name.as_str(), pod))
         });
         if let Some((node, pod)) = pods.find(|(node, pod)| still_runs(plan, &earlier, node, pod))
-            && judge.is_new(id, Law::NeedsFirst)
+            && checker.is_new(id, Law::NeedsFirst)
         {
-            let text = format!("{} while {pod} is still running on {node}", judge.can_run(id));
-            judge.report(Law::NeedsFirst, id, &[id], text, RESTORE_FIX);
+            let text = format!("{} while {pod} is still running on {node}", checker.can_run(id));
+            checker.report(Law::NeedsFirst, id, &[id], text, RESTORE_FIX);
         }
     }
 }
 
 /// Returns whether a static pod of a node still runs after the steps with the `earlier` facts.
-fn still_runs(plan: &Plan, earlier: &[&Fact<'_>], node: &str, pod: &str) -> bool {
+fn still_runs(plan: &Plan, earlier: &[&StepFact<'_>], node: &str, pod: &str) -> bool {
     for fact in earlier.iter().rev().filter(|fact| fact.of == node) {
         let step = plan.step(fact.step);
         // A command of the user can also stop it.
@@ -254,17 +264,17 @@ fn still_runs(plan: &Plan, earlier: &[&Fact<'_>], node: &str, pod: &str) -> bool
 }
 
 fn names_pod(step: &Step, pod: &str) -> bool {
-    let Some(Value::List(pods)) = step.arg(Role::StaticPods) else { return false };
+    let Some(Value::List(pods)) = step.arg(ArgumentRole::StaticPods) else { return false };
     pods.iter().any(|one| one.to_string() == pod)
 }
 
 /// Returns the law that protects a need.
-pub(super) fn law_of(need: Name) -> Option<Law> {
+pub(super) fn law_of(need: ClaimName) -> Option<Law> {
     match need {
-        Name::Drained => Some(Law::DrainFirst),
-        Name::Snapshot => Some(Law::SnapshotFirst),
+        ClaimName::Drained => Some(Law::DrainFirst),
+        ClaimName::Snapshot => Some(Law::SnapshotFirst),
         // The workloads can be compared with those that an earlier run has noted.
-        Name::Workloads | Name::Interrupted => None,
+        ClaimName::Workloads | ClaimName::Interrupted => None,
         // All other claims are like those that users define.
         _ => Some(Law::NeedsFirst),
     }
@@ -272,8 +282,8 @@ pub(super) fn law_of(need: Name) -> Option<Law> {
 
 /// Returns the history of each claim that a step needs: whether it holds at the start, and which steps ensure and end
 /// it.
-fn claims<'p>(plan: &'p Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
-    let mut claims: HashMap<&str, History> = HashMap::with_capacity(facts.needed.len());
+fn claims<'p>(plan: &'p Plan, facts: &PlanFacts<'p>) -> HashMap<&'p str, ClaimHistory> {
+    let mut claims: HashMap<&str, ClaimHistory> = HashMap::with_capacity(facts.needed.len());
     for need in facts.needed.iter().filter(|need| law_of(need.name).is_some()) {
         claims.entry(need.claim).or_default();
     }
@@ -288,7 +298,7 @@ fn claims<'p>(plan: &'p Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
     // Almost every step ensures something, but most plans only need drains and snapshots.
     let has_other_needs = facts.needed.iter().any(|need| law_of(need.name) == Some(Law::NeedsFirst));
     let can_be_needed =
-        |fact: &&Fact<'_>| law_of(fact.name).is_some_and(|law| has_other_needs || law != Law::NeedsFirst);
+        |fact: &&StepFact<'_>| law_of(fact.name).is_some_and(|law| has_other_needs || law != Law::NeedsFirst);
     for fact in facts.ensured.iter().filter(can_be_needed) {
         let Some(history) = claims.get_mut(fact.claim) else { continue };
         if fact.is_done {
@@ -306,15 +316,15 @@ fn claims<'p>(plan: &'p Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
 
 /// Returns whether a step only installs or starts another patch release of the kubelet. This needs no drain:
 /// <https://kubernetes.io/releases/version-skew-policy/#kubelet-1>. The step has the id `id`, or is in the `undo` block there.
-pub(super) fn is_in_place(step: &Step, id: StepId, node: &str, versions: &Versions<'_>) -> bool {
-    step.ensures.iter().chain(&step.follows).any(|claim| claim.is(Name::KubeletInstalled, node))
+pub(super) fn is_in_place(step: &Step, id: StepId, node: &str, versions: &ComponentVersions<'_>) -> bool {
+    step.ensures.iter().chain(&step.follows).any(|claim| claim.is(ClaimName::KubeletInstalled, node))
         && versions.keeps_kubelet_minor(id, node)
 }
 
 /// Returns `None` if a claim holds before a step in every schedule. Otherwise returns the last step that can end it
 /// before, if there is one.
-pub(super) fn breach(judge: &Judge<'_>, id: StepId, claim: &History) -> Option<Vec<StepId>> {
-    let order = judge.order;
+pub(super) fn breach(checker: &LawChecker<'_>, id: StepId, claim: &ClaimHistory) -> Option<Vec<StepId>> {
+    let order = checker.order;
     let made = order.decisions([id])?;
     let mut ended: Vec<StepId> =
         claim.ended.iter().copied().filter(|end| *end != id && !order.is_before(id, *end)).collect();

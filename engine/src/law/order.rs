@@ -7,29 +7,29 @@
 use std::cell::OnceCell;
 use std::ops::Range;
 
-use super::conditions::{Conditions, Decision};
+use super::conditions::{ConditionDecision, Conditions};
 use crate::plan::{Plan, ScopeId, ScopeKind, StepId};
 
-/// The maximum number of open decisions that [`Order::always`] tries with both values.
+/// The maximum number of open decisions that [`StepOrder::always`] tries with both values.
 const MOST_DECISIONS: usize = 8;
 
-pub(super) struct Order<'p> {
+pub(super) struct StepOrder<'p> {
     plan: &'p Plan,
     /// Computed on demand, because many plans need no order.
-    places: OnceCell<Places>,
+    places: OnceCell<StepPositions>,
 }
 
-struct Places {
-    steps: Vec<Place>,
+struct StepPositions {
+    steps: Vec<StepPosition>,
     /// By scope, the stages before a stage in the order of their ids. Computed on demand.
     before: Vec<OnceCell<Vec<ScopeId>>>,
     /// The decisions with which the steps of each scope run. `None` if they never run.
-    decisions: Vec<Option<Vec<Decision>>>,
+    decisions: Vec<Option<Vec<ConditionDecision>>>,
     conditions: Conditions,
 }
 
-/// The place of a step. The id of a step is its position in the order of the text.
-struct Place {
+/// The position of a step. The id of a step is its index in the order of the text.
+struct StepPosition {
     stage: ScopeId,
     scope: ScopeId,
     /// The position if the branches of each `parallel` run in reverse order.
@@ -37,12 +37,12 @@ struct Place {
     has_work: bool,
 }
 
-impl Places {
+impl StepPositions {
     /// Finds the stage and the position of each step, and the decisions of `when` under which each scope runs.
-    fn new(plan: &Plan) -> Places {
+    fn new(plan: &Plan) -> StepPositions {
         let mut conditions = Conditions::default();
         let mut stages: Vec<ScopeId> = Vec::with_capacity(plan.scopes.len());
-        let mut decisions: Vec<Option<Vec<Decision>>> = Vec::with_capacity(plan.scopes.len());
+        let mut decisions: Vec<Option<Vec<ConditionDecision>>> = Vec::with_capacity(plan.scopes.len());
 
         // A parent comes before its children.
         for (id, scope) in plan.scope_ids().zip(&plan.scopes) {
@@ -55,7 +55,8 @@ impl Places {
             stages.push(stage);
 
             // A scope runs with the decisions of its parent, and a branch also with its own.
-            let mut made: Option<Vec<Decision>> = parent.map_or(Some(Vec::new()), |p| decisions[p].clone());
+            let mut made: Option<Vec<ConditionDecision>> =
+                parent.map_or(Some(Vec::new()), |p| decisions[p].clone());
             if let ScopeKind::When(branch) = &scope.kind {
                 match branch.known() {
                     Some(true) => {}
@@ -70,28 +71,33 @@ impl Places {
         }
 
         // `reverse` then fills in the positions for the schedule in which each `parallel` runs backward.
-        let mut steps: Vec<Place> = Vec::with_capacity(plan.steps.len());
+        let mut steps: Vec<StepPosition> = Vec::with_capacity(plan.steps.len());
         for step in &plan.steps {
             let stage = stages[step.scope.0 as usize];
-            steps.push(Place { stage, scope: step.scope, reverse: 0, has_work: step.work.is_wanted() });
+            steps.push(StepPosition {
+                stage,
+                scope: step.scope,
+                reverse: 0,
+                has_work: step.work.is_wanted(),
+            });
         }
         reverse(plan, &mut steps);
-        Places { steps, before: vec![OnceCell::new(); plan.scopes.len()], decisions, conditions }
+        StepPositions { steps, before: vec![OnceCell::new(); plan.scopes.len()], decisions, conditions }
     }
 }
 
-impl<'p> Order<'p> {
-    pub(super) fn new(plan: &'p Plan) -> Order<'p> {
-        Order { plan, places: OnceCell::new() }
+impl<'p> StepOrder<'p> {
+    pub(super) fn new(plan: &'p Plan) -> StepOrder<'p> {
+        StepOrder { plan, places: OnceCell::new() }
     }
 
-    fn places(&self) -> &Places {
-        self.places.get_or_init(|| Places::new(self.plan))
+    fn places(&self) -> &StepPositions {
+        self.places.get_or_init(|| StepPositions::new(self.plan))
     }
 
     /// Returns whether one step is completed before another one starts, in every schedule.
     pub(super) fn is_before(&self, a: StepId, b: StepId) -> bool {
-        let Places { steps, before, .. } = self.places();
+        let StepPositions { steps, before, .. } = self.places();
         let (first, second) = (&steps[a.0 as usize], &steps[b.0 as usize]);
         if first.stage == second.stage {
             return a < b && first.reverse < second.reverse;
@@ -105,7 +111,10 @@ impl<'p> Order<'p> {
     }
 
     /// Returns the decisions with which all these steps run, or `None` if no schedule contains all of them.
-    pub(super) fn decisions(&self, steps: impl IntoIterator<Item = StepId>) -> Option<Vec<Decision>> {
+    pub(super) fn decisions(
+        &self,
+        steps: impl IntoIterator<Item = StepId>,
+    ) -> Option<Vec<ConditionDecision>> {
         let mut all = Vec::new();
         for id in steps {
             for decision in self.of(id)? {
@@ -116,8 +125,8 @@ impl<'p> Order<'p> {
     }
 
     /// Returns whether a step has work, or `None` if this depends on other decisions.
-    pub(super) fn runs(&self, id: StepId, made: &[Decision]) -> Option<bool> {
-        let Places { steps, conditions, .. } = self.places();
+    pub(super) fn runs(&self, id: StepId, made: &[ConditionDecision]) -> Option<bool> {
+        let StepPositions { steps, conditions, .. } = self.places();
         let Some(needed) = self.of(id).filter(|_| steps[id.0 as usize].has_work) else { return Some(false) };
         let mut is_certain = true;
         for (when, is) in needed {
@@ -134,9 +143,9 @@ impl<'p> Order<'p> {
     /// decisions. If it is then false, the open decisions of `steps` are tried with both values.
     pub(super) fn always(
         &self,
-        made: &[Decision],
+        made: &[ConditionDecision],
         steps: impl FnOnce() -> Vec<StepId>,
-        claim: &dyn Fn(&[Decision]) -> bool,
+        claim: &dyn Fn(&[ConditionDecision]) -> bool,
     ) -> bool {
         // In most plans, the claim is true and needs no list of steps.
         claim(made) || self.always_decided(made, &steps(), MOST_DECISIONS, claim)
@@ -145,10 +154,10 @@ impl<'p> Order<'p> {
     /// Returns whether a claim is true with both values of each open decision of the steps. Tries at most `most` of them.
     fn always_decided(
         &self,
-        made: &[Decision],
+        made: &[ConditionDecision],
         steps: &[StepId],
         most: usize,
-        claim: &dyn Fn(&[Decision]) -> bool,
+        claim: &dyn Fn(&[ConditionDecision]) -> bool,
     ) -> bool {
         let conditions = &self.places().conditions;
         let is_open = |when: &usize| conditions.value(*when, made).is_none();
@@ -161,15 +170,15 @@ impl<'p> Order<'p> {
         })
     }
 
-    fn of(&self, id: StepId) -> Option<&Vec<Decision>> {
-        let Places { steps, decisions, .. } = self.places();
+    fn of(&self, id: StepId) -> Option<&Vec<ConditionDecision>> {
+        let StepPositions { steps, decisions, .. } = self.places();
         decisions[steps[id.0 as usize].scope.0 as usize].as_ref()
     }
 }
 
 /// The steps in a scope. They follow one another in the order of the text, and also in reverse order.
 #[derive(Clone, Copy)]
-struct Block {
+struct StepRange {
     /// The ids of the steps, `first..end`.
     first: u32,
     end: u32,
@@ -179,7 +188,7 @@ struct Block {
     canaries: Option<u32>,
 }
 
-impl Block {
+impl StepRange {
     /// Returns the position of a child with the steps `first..end` in reverse order.
     fn position(&self, first: u32, end: u32) -> u32 {
         let steps_before = match self.canaries {
@@ -192,11 +201,12 @@ impl Block {
 }
 
 /// Computes the position of each step if the branches of each `parallel` run in reverse order.
-fn reverse(plan: &Plan, steps: &mut [Place]) {
-    let block = |steps: Range<u32>| Block { first: steps.start, end: steps.end, reverse: 0, canaries: None };
-    let mut blocks: Vec<Block> = plan.step_ranges().into_iter().map(block).collect();
+fn reverse(plan: &Plan, steps: &mut [StepPosition]) {
+    let block =
+        |steps: Range<u32>| StepRange { first: steps.start, end: steps.end, reverse: 0, canaries: None };
+    let mut blocks: Vec<StepRange> = plan.step_ranges().into_iter().map(block).collect();
     for (i, scope) in plan.scopes.iter().enumerate() {
-        let Block { first, end, .. } = blocks[i];
+        let StepRange { first, end, .. } = blocks[i];
         if end == 0 {
             continue; // an empty scope
         }

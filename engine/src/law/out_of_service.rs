@@ -12,20 +12,20 @@ use crate::problem::Awaited;
 /// The nodes that are or were out of service.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OutOfService {
-    nodes: BTreeMap<String, Outage>,
+    nodes: BTreeMap<String, NodeOutage>,
     returned: BTreeSet<String>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-struct Outage {
+struct NodeOutage {
     /// When it began, in milliseconds since the start of the run.
     since: u64,
-    cause: Cause,
+    cause: OutageCause,
 }
 
 /// Why a node is out of service.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Cause {
+enum OutageCause {
     /// This step disrupts the node. The outage ends with the step.
     Disruption(StepId),
     /// Another step, or an undo, drains the node again. This drain has no separate events, so it may be incomplete.
@@ -49,10 +49,10 @@ impl OutOfService {
             Event::UndoStarted { step, .. } => {
                 self.start(plan, at, *step);
                 // The undo of an `uncordon` drains the node again.
-                self.take_out(returned(plan.step(*step)), at, Cause::AnotherDrain);
+                self.take_out(returned(plan.step(*step)), at, OutageCause::AnotherDrain);
             }
             Event::StepWaiting { step, reason, .. } if reason.awaited == Some(Awaited::AnotherDrain) => {
-                self.take_out(undo_needs_drained(plan.step(*step)), at, Cause::AnotherDrain);
+                self.take_out(undo_needs_drained(plan.step(*step)), at, OutageCause::AnotherDrain);
             }
 
             Event::StepDone { step, .. } => {
@@ -137,13 +137,13 @@ impl OutOfService {
 
     /// Returns whether the run has cordoned or drained a node, and has not returned it since.
     pub fn is_kept_out(&self, node: &str) -> bool {
-        self.nodes.get(node).is_some_and(|outage| !matches!(outage.cause, Cause::Disruption(_)))
+        self.nodes.get(node).is_some_and(|outage| !matches!(outage.cause, OutageCause::Disruption(_)))
     }
 
     /// Returns whether a step of the run has cordoned or drained a node that has not returned since. A repeated drain does not
     /// count, because it may be incomplete.
     pub fn is_drained(&self, node: &str) -> bool {
-        self.nodes.get(node).is_some_and(|outage| outage.cause == Cause::Drain)
+        self.nodes.get(node).is_some_and(|outage| outage.cause == OutageCause::Drain)
     }
 
     /// Returns whether a node was out of service, and is back.
@@ -166,15 +166,15 @@ impl OutOfService {
     /// Takes out the node of a step that starts its work or its undo.
     fn start(&mut self, plan: &Plan, at: u64, id: StepId) {
         let step = plan.step(id);
-        let cause = if kept_out(step).is_some() { Cause::Drain } else { Cause::Disruption(id) };
+        let cause = if kept_out(step).is_some() { OutageCause::Drain } else { OutageCause::Disruption(id) };
         self.take_out(taken_out(step), at, cause);
     }
 
-    fn take_out(&mut self, node: Option<&str>, at: u64, cause: Cause) {
+    fn take_out(&mut self, node: Option<&str>, at: u64, cause: OutageCause) {
         let Some(node) = node else { return };
-        let outage = self.nodes.entry(node.to_string()).or_insert(Outage { since: at, cause });
+        let outage = self.nodes.entry(node.to_string()).or_insert(NodeOutage { since: at, cause });
         // A cordoned node does not return at the end of a disruption.
-        if outage.cause != Cause::Drain && !matches!(cause, Cause::Disruption(_)) {
+        if outage.cause != OutageCause::Drain && !matches!(cause, OutageCause::Disruption(_)) {
             outage.cause = cause;
         }
         self.returned.remove(node);
@@ -189,7 +189,7 @@ impl OutOfService {
     /// Brings back the node of a step that has only disrupted it.
     fn end(&mut self, plan: &Plan, id: StepId) {
         let Some(node) = taken_out(plan.step(id)) else { return };
-        if self.nodes.get(node).is_some_and(|outage| outage.cause == Cause::Disruption(id)) {
+        if self.nodes.get(node).is_some_and(|outage| outage.cause == OutageCause::Disruption(id)) {
             self.bring_back(node);
         }
     }

@@ -5,15 +5,15 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::wording::and_more;
 
-use super::conditions::Decision;
+use super::conditions::ConditionDecision;
 use super::departures::{may_be_replaced, room};
-use super::facts::Fact;
-use super::order::Order;
-use super::{Judge, Law, Violation};
-use crate::claim::{Absence, Name};
+use super::facts::StepFact;
+use super::order::StepOrder;
+use super::{Law, LawChecker, Violation};
+use crate::claim::{ClaimName, LastingOutage};
 use crate::inventory::Node;
 use crate::plan::{Lanes, Plan, ScopeId, ScopeKind, StepId};
 
@@ -22,32 +22,32 @@ const MOST_LINES: usize = 5;
 
 /// A step that takes a node out of service.
 #[derive(Clone, Copy)]
-struct Outage<'p> {
+struct OutageStep<'p> {
     step: StepId,
     node: &'p str,
     /// Whether the node stays out of service after the step.
     stays: bool,
     /// Which kind of step returns a node that stays out of service.
-    absence: Absence,
+    absence: LastingOutage,
 }
 
 /// The steps that take nodes out of service, and those that return them.
-pub(super) struct Outages<'p> {
+pub(super) struct OutageSteps<'p> {
     plan: &'p Plan,
-    order: &'p Order<'p>,
-    control_plane: Vec<Outage<'p>>,
+    order: &'p StepOrder<'p>,
+    control_plane: Vec<OutageStep<'p>>,
     /// The outages of all nodes and hosts with a member of etcd, which could lose its quorum.
-    etcd: Vec<Outage<'p>>,
-    workers: Vec<Outage<'p>>,
+    etcd: Vec<OutageStep<'p>>,
+    workers: Vec<OutageStep<'p>>,
     /// The steps that end each kind of absence of each node.
-    returns: HashMap<(&'p str, Absence), Vec<StepId>>,
+    returns: HashMap<(&'p str, LastingOutage), Vec<StepId>>,
 }
 
 /// The number of workers that each scope takes out of service.
 #[derive(Default)]
-struct Counts<'p> {
+struct OutageCounts<'p> {
     /// The outages that count, because the playbook does not allow them.
-    outages: Vec<Outage<'p>>,
+    outages: Vec<OutageStep<'p>>,
     /// The workers that are still out of service after a lane.
     left: HashMap<ScopeId, HashSet<&'p str>>,
     /// The lanes of a node that also take other nodes out of service.
@@ -58,33 +58,36 @@ struct Counts<'p> {
 
 /// Returns whether the plan restores etcd on a node.
 fn is_restored(plan: &Plan, node: &str) -> bool {
-    plan.steps.iter().any(|step| step.kind == Kind::Restore && step.node.as_deref() == Some(node))
+    plan.steps.iter().any(|step| step.kind == VerbKind::Restore && step.node.as_deref() == Some(node))
 }
 
-impl<'p> Outages<'p> {
+impl<'p> OutageSteps<'p> {
     /// Collects the steps that take a node out of service, separately for the control plane, etcd and the workers.
-    pub(super) fn new(judge: &Judge<'p>) -> Outages<'p> {
-        let Judge { plan, inventory, order, facts, .. } = *judge;
+    pub(super) fn new(checker: &LawChecker<'p>) -> OutageSteps<'p> {
+        let LawChecker { plan, inventory, order, facts, .. } = *checker;
         let mut control_plane = Vec::new();
         let mut etcd = Vec::new();
         let mut workers = Vec::new();
-        let returns = Outages::returns(&facts.ended);
+        let returns = OutageSteps::returns(&facts.ended);
 
         // The last fact with its node. This saves a lookup, because the next one is mostly about the same node.
-        let mut last: Option<(&Fact<'p>, Option<&Node>)> = None;
+        let mut last: Option<(&StepFact<'p>, Option<&Node>)> = None;
         // A command can also drain another node than the one on which it runs.
         for fact in facts.ensured.iter().filter(|fact| !fact.is_done) {
             // The start of its static pods returns a node to service.
-            if returns.get(&(fact.of, Absence::Stopped)).is_some_and(|starts| starts.contains(&fact.step)) {
+            if returns
+                .get(&(fact.of, LastingOutage::Stopped))
+                .is_some_and(|starts| starts.contains(&fact.step))
+            {
                 continue;
             }
 
             // A node `stays` out of service until a later step returns it. A restore of etcd needs all members stopped,
             // so such a stop does not count.
-            let is_stop = fact.name == Name::Stopped && !is_restored(plan, fact.of);
-            let stays = is_stop || matches!(fact.name, Name::Drained | Name::OutOfRotation);
+            let is_stop = fact.name == ClaimName::Stopped && !is_restored(plan, fact.of);
+            let stays = is_stop || matches!(fact.name, ClaimName::Drained | ClaimName::OutOfRotation);
             // The etcd member of a node does not answer while a step changes it.
-            if !stays && !matches!(fact.name, Name::EtcdMember | Name::Interrupted) {
+            if !stays && !matches!(fact.name, ClaimName::EtcdMember | ClaimName::Interrupted) {
                 continue;
             }
 
@@ -100,9 +103,9 @@ impl<'p> Outages<'p> {
             // The kind of absence matters only if the node stays out of service.
             let absence = match fact.name.absence() {
                 Some(absence) if stays => absence,
-                _ => Absence::Cordoned,
+                _ => LastingOutage::Cordoned,
             };
-            let outage = Outage { step: fact.step, node: fact.of, stays, absence };
+            let outage = OutageStep { step: fact.step, node: fact.of, stays, absence };
             let is_worker = node.is_worker();
             // Any command can restart a part of the control plane, but on a worker it counts only if it takes the node out.
             if is_worker && fact.is_command && !fact.disrupts && !stays {
@@ -117,11 +120,11 @@ impl<'p> Outages<'p> {
                 workers.push(outage);
             }
         }
-        Outages { plan, order, control_plane, etcd, workers, returns }
+        OutageSteps { plan, order, control_plane, etcd, workers, returns }
     }
 
     /// Returns the steps that end each kind of absence of each node.
-    fn returns(ended: &[Fact<'p>]) -> HashMap<(&'p str, Absence), Vec<StepId>> {
+    fn returns(ended: &[StepFact<'p>]) -> HashMap<(&'p str, LastingOutage), Vec<StepId>> {
         let mut returns: HashMap<_, Vec<StepId>> = HashMap::with_capacity(ended.len());
         for fact in ended {
             if let Some(absence) = fact.name.absence() {
@@ -133,15 +136,21 @@ impl<'p> Outages<'p> {
 
     /// Reports control plane nodes that can be out of service at the same time as another one, and the same for the
     /// members of etcd.
-    pub(super) fn judge_control_plane(&self, judge: &mut Judge<'_>) {
+    pub(super) fn judge_control_plane(&self, checker: &mut LawChecker<'_>) {
         const FIX: &str =
             "run the steps one after the other, for example in one `each` over both nodes with `batch=1`";
-        self.judge_one_at_a_time(&self.control_plane, Law::OneControlPlaneAtATime, FIX, judge);
-        self.judge_one_at_a_time(&self.etcd, Law::OneControlPlaneAtATime, FIX, judge);
+        self.judge_one_at_a_time(&self.control_plane, Law::OneControlPlaneAtATime, FIX, checker);
+        self.judge_one_at_a_time(&self.etcd, Law::OneControlPlaneAtATime, FIX, checker);
     }
 
     /// Reports nodes that can be out of service at the same time as another one.
-    fn judge_one_at_a_time(&self, outages: &[Outage<'p>], law: Law, fix: &str, judge: &mut Judge<'_>) {
+    fn judge_one_at_a_time(
+        &self,
+        outages: &[OutageStep<'p>],
+        law: Law,
+        fix: &str,
+        checker: &mut LawChecker<'_>,
+    ) {
         let is_one_node = outages.windows(2).all(|pair| pair[0].node == pair[1].node);
         if is_one_node || self.is_sequence(outages) {
             return;
@@ -149,7 +158,7 @@ impl<'p> Outages<'p> {
 
         // The steps of one block on one node have the same order with all other steps, so one of them is enough.
         let mut blocks = HashSet::new();
-        let mut others: Vec<&Outage<'p>> = Vec::new();
+        let mut others: Vec<&OutageStep<'p>> = Vec::new();
         for outage in outages {
             let step = self.plan.step(outage.step);
             if !step.allows(law) && (outage.stays || blocks.insert((step.scope, outage.node))) {
@@ -158,8 +167,8 @@ impl<'p> Outages<'p> {
         }
 
         // For each outage, look for one of another node that can last during its step.
-        for Outage { step, node, .. } in outages {
-            if !judge.is_new(*step, law) {
+        for OutageStep { step, node, .. } in outages {
+            if !checker.is_new(*step, law) {
                 continue;
             }
             let mut others = others.iter().filter(|other| other.node != *node);
@@ -167,28 +176,28 @@ impl<'p> Outages<'p> {
 
             // The steps can already follow one another, and the other node does not return between them.
             let follows =
-                judge.order.is_before(other.step, *step) || self.own_turn(other.step, *step).is_some();
+                checker.order.is_before(other.step, *step) || self.own_turn(other.step, *step).is_some();
             let node = other.node;
             let fix = match (follows, other.absence) {
                 (false, _) => fix,
-                (true, Absence::Cordoned) => {
+                (true, LastingOutage::Cordoned) => {
                     &format!("uncordon {node} before this step, in the `each` that drains it")
                 }
-                (true, Absence::Stopped) => {
+                (true, LastingOutage::Stopped) => {
                     &format!("start the static pods on {node} before this step, in the same `each`")
                 }
-                (true, Absence::OutOfRotation) => {
+                (true, LastingOutage::OutOfRotation) => {
                     &format!("add `return to service` for {node} before this step, in the same `each`")
                 }
             };
-            let text = format!("{} while {node} is out of service", judge.can_run(*step));
-            judge.report(law, *step, &[other.step, *step], text, fix);
+            let text = format!("{} while {node} is out of service", checker.can_run(*step));
+            checker.report(law, *step, &[other.step, *step], text, fix);
         }
     }
 
     /// Returns whether each node certainly returns before the next one leaves. This is quick to find out, and true for
     /// most plans.
-    fn is_sequence(&self, outages: &[Outage<'p>]) -> bool {
+    fn is_sequence(&self, outages: &[OutageStep<'p>]) -> bool {
         // The outages of the current node.
         let mut first = 0;
         for (i, next) in outages.iter().enumerate().skip(1) {
@@ -196,7 +205,7 @@ impl<'p> Outages<'p> {
                 return false;
             }
             if outages[first].node != next.node {
-                let is_over = |outage: &Outage<'p>| {
+                let is_over = |outage: &OutageStep<'p>| {
                     let made = self.order.decisions([outage.step]);
                     let is_earlier = |id: StepId| self.order.is_before(id, next.step);
                     !outage.stays || made.is_none_or(|made| self.has_returned(outage, &made, &is_earlier))
@@ -211,7 +220,7 @@ impl<'p> Outages<'p> {
     }
 
     /// Returns whether the node of an outage can be out of service while another step runs.
-    fn can_last(&self, outage: &Outage<'p>, during: StepId) -> bool {
+    fn can_last(&self, outage: &OutageStep<'p>, during: StepId) -> bool {
         let is_earlier = self.order.is_before(outage.step, during);
         if self.order.is_before(during, outage.step) || (is_earlier && !outage.stays) {
             return false;
@@ -232,7 +241,12 @@ impl<'p> Outages<'p> {
     }
 
     /// Returns whether the node of an outage certainly returns by one of the steps for which `counts` returns true.
-    fn has_returned(&self, outage: &Outage<'p>, made: &[Decision], counts: &dyn Fn(StepId) -> bool) -> bool {
+    fn has_returned(
+        &self,
+        outage: &OutageStep<'p>,
+        made: &[ConditionDecision],
+        counts: &dyn Fn(StepId) -> bool,
+    ) -> bool {
         let Some(returns) = self.returns.get(&(outage.node, outage.absence)) else { return false };
         let counts = |id: &StepId| self.order.is_before(outage.step, *id) && counts(*id);
         let steps = || returns.iter().copied().filter(counts).collect();
@@ -242,37 +256,38 @@ impl<'p> Outages<'p> {
     }
 
     /// Reports a drain whose pods have no place, because the playbook has cordoned all other nodes that can take pods.
-    pub(super) fn judge_room(&self, judge: &mut Judge<'p>) {
-        let facts = judge.facts;
+    pub(super) fn judge_room(&self, checker: &mut LawChecker<'p>) {
+        let facts = checker.facts;
         let with_work =
-            |name: Name| facts.ensured.iter().filter(move |fact| fact.name == name && !fact.is_done);
-        let mut cordons: HashMap<&str, Vec<Outage<'p>>> = HashMap::new();
-        for fact in with_work(Name::Cordoned) {
-            let cordon = Outage { step: fact.step, node: fact.of, stays: true, absence: Absence::Cordoned };
+            |name: ClaimName| facts.ensured.iter().filter(move |fact| fact.name == name && !fact.is_done);
+        let mut cordons: HashMap<&str, Vec<OutageStep<'p>>> = HashMap::new();
+        for fact in with_work(ClaimName::Cordoned) {
+            let cordon =
+                OutageStep { step: fact.step, node: fact.of, stays: true, absence: LastingOutage::Cordoned };
             cordons.entry(fact.of).or_default().push(cordon);
         }
         if cordons.is_empty() {
             return;
         }
 
-        let room = room(judge.inventory);
-        for drain in with_work(Name::Drained).filter(|fact| room.contains(fact.of)) {
+        let room = room(checker.inventory);
+        for drain in with_work(ClaimName::Drained).filter(|fact| room.contains(fact.of)) {
             let others = room.iter().filter(|node| **node != drain.of);
             // `None` if one of the other workers can still take pods.
             let steps: Option<Vec<StepId>> =
                 others.map(|node| self.lasting_cordon(cordons.get(node)?, drain.step)).collect();
             let Some(last) = steps.and_then(|steps| steps.into_iter().max()) else { continue };
 
-            if judge.is_new(drain.step, Law::Budget) && !may_be_replaced(judge, drain.of, drain.step) {
-                let text = format!("{} while all other workers are cordoned", judge.can_run(drain.step));
+            if checker.is_new(drain.step, Law::Budget) && !may_be_replaced(checker, drain.of, drain.step) {
+                let text = format!("{} while all other workers are cordoned", checker.can_run(drain.step));
                 let fix = "leave one worker uncordoned, so that evicted pods can be rescheduled";
-                judge.report(Law::Budget, drain.step, &[last, drain.step], text, fix);
+                checker.report(Law::Budget, drain.step, &[last, drain.step], text, fix);
             }
         }
     }
 
     /// Returns the first of the cordons of a node that comes before a drain, and can last until it.
-    fn lasting_cordon(&self, cordons: &[Outage<'p>], drain: StepId) -> Option<StepId> {
+    fn lasting_cordon(&self, cordons: &[OutageStep<'p>], drain: StepId) -> Option<StepId> {
         for cordon in cordons {
             if self.order.is_before(cordon.step, drain) && self.can_last(cordon, drain) {
                 return Some(cordon.step);
@@ -282,9 +297,9 @@ impl<'p> Outages<'p> {
     }
 
     /// Reports `each` blocks that can take more workers out of service than their batches allow.
-    pub(super) fn judge_batches(&self, judge: &mut Judge<'_>) {
-        let is_judged = |outage: &&Outage<'p>| !self.plan.step(outage.step).allows(Law::Budget);
-        let outages: Vec<Outage<'p>> = self.workers.iter().filter(is_judged).copied().collect();
+    pub(super) fn judge_batches(&self, checker: &mut LawChecker<'_>) {
+        let is_judged = |outage: &&OutageStep<'p>| !self.plan.step(outage.step).allows(Law::Budget);
+        let outages: Vec<OutageStep<'p>> = self.workers.iter().filter(is_judged).copied().collect();
         if outages.is_empty() {
             return;
         }
@@ -293,17 +308,17 @@ impl<'p> Outages<'p> {
             if let Some(lanes) = self.plan.lanes(id)
                 && counts.of_each(lanes) > counts.allowed(lanes)
             {
-                self.report_each(id, lanes, &counts, judge);
+                self.report_each(id, lanes, &counts, checker);
             }
         }
-        self.judge_overlaps(&counts, judge);
-        self.judge_without_batch(&counts, judge);
+        self.judge_overlaps(&counts, checker);
+        self.judge_without_batch(&counts, checker);
     }
 
     /// Reports workers that can be out of service at the same time although no `batch` allows it. The steps outside of an
     /// `each` can take one worker out of service at a time, and so can the steps of one lane.
-    fn judge_without_batch(&self, counts: &Counts<'p>, judge: &mut Judge<'_>) {
-        let mut blocks: BTreeMap<Option<ScopeId>, Vec<Outage<'p>>> = BTreeMap::new();
+    fn judge_without_batch(&self, counts: &OutageCounts<'p>, checker: &mut LawChecker<'_>) {
+        let mut blocks: BTreeMap<Option<ScopeId>, Vec<OutageStep<'p>>> = BTreeMap::new();
         for outage in &counts.outages {
             let lane = self.plan.lane_of(self.plan.step(outage.step).scope);
             if lane.is_none_or(|lane| counts.mixed.contains(&lane)) {
@@ -312,14 +327,15 @@ impl<'p> Outages<'p> {
         }
         for block in blocks.values() {
             let fix = "run the steps one after the other; if both workers may be out of service together, use an `each` over them with a `batch`";
-            self.judge_one_at_a_time(block, Law::Budget, fix, judge);
+            self.judge_one_at_a_time(block, Law::Budget, fix, checker);
         }
     }
 
     /// Counts for each scope how many workers it can take out of service at the same time.
-    fn count(&self, outages: Vec<Outage<'p>>) -> Counts<'p> {
+    fn count(&self, outages: Vec<OutageStep<'p>>) -> OutageCounts<'p> {
         let plan = self.plan;
-        let mut counts = Counts { outages, most: vec![0; plan.scopes.len()], ..Counts::default() };
+        let mut counts =
+            OutageCounts { outages, most: vec![0; plan.scopes.len()], ..OutageCounts::default() };
 
         // The workers that the steps directly in a scope take out of service.
         let mut direct: Vec<(ScopeId, &str)> = Vec::with_capacity(counts.outages.len());
@@ -378,14 +394,20 @@ impl<'p> Outages<'p> {
     }
 
     /// Returns whether the node of an outage certainly returns in a lane.
-    fn returns_in(&self, outage: &Outage<'p>, lane: ScopeId) -> bool {
+    fn returns_in(&self, outage: &OutageStep<'p>, lane: ScopeId) -> bool {
         let is_inside = |id: StepId| self.plan.is_in(self.plan.step(id).scope, lane);
         let made = self.order.decisions([outage.step]);
         made.is_none_or(|made| self.has_returned(outage, &made, &is_inside))
     }
 
     /// Reports an `each` that can take more workers out of service than its batches allow, with an example.
-    fn report_each(&self, id: ScopeId, lanes: &Lanes, counts: &Counts<'p>, judge: &mut Judge<'_>) {
+    fn report_each(
+        &self,
+        id: ScopeId,
+        lanes: &Lanes,
+        counts: &OutageCounts<'p>,
+        checker: &mut LawChecker<'_>,
+    ) {
         let most = counts.of_each(lanes);
         let allowed = counts.allowed(lanes);
         let leaves_workers_out = lanes.lanes.iter().any(|lane| counts.left.contains_key(lane));
@@ -404,11 +426,11 @@ impl<'p> Outages<'p> {
             }
         }
         let Some(first) = steps.first().copied() else { return };
-        if !judge.is_new(first, Law::Budget) {
+        if !checker.is_new(first, Law::Budget) {
             return;
         }
 
-        let mut schedule = judge.schedule(&steps[..steps.len().min(MOST_LINES)]);
+        let mut schedule = checker.schedule(&steps[..steps.len().min(MOST_LINES)]);
         schedule.extend(and_more(steps.len(), MOST_LINES));
         let fix = if leaves_workers_out {
             "add `uncordon` after each worker's last step, in the `each` that drains it; for a worker that \
@@ -418,17 +440,17 @@ impl<'p> Outages<'p> {
         };
         let text =
             format!("{most} workers can be out of service at the same time, but `batch` allows {allowed}");
-        judge.add(Violation { law: Law::Budget, step: first, text, schedule, fix: fix.to_string() });
+        checker.add(Violation { law: Law::Budget, step: first, text, schedule, fix: fix.to_string() });
     }
 
     /// Returns the innermost `each` that contains the step of an outage.
-    fn each_around(&self, outage: &Outage<'_>) -> Option<(ScopeId, &'p Lanes)> {
+    fn each_around(&self, outage: &OutageStep<'_>) -> Option<(ScopeId, &'p Lanes)> {
         self.plan.around(self.plan.step(outage.step).scope).find_map(|id| Some((id, self.plan.lanes(id)?)))
     }
 
     /// Reports two `each` blocks that can take the same worker out of service. Their batches then do not limit how many
     /// of these workers are out of service.
-    fn judge_overlaps(&self, counts: &Counts<'p>, judge: &mut Judge<'_>) {
+    fn judge_overlaps(&self, counts: &OutageCounts<'p>, checker: &mut LawChecker<'_>) {
         // A single block cannot overlap with another one.
         let mut around =
             counts.outages.iter().filter_map(|outage| self.each_around(outage)).map(|(each, _)| each);
@@ -451,7 +473,7 @@ impl<'p> Outages<'p> {
                 let Some(other_lanes) = self.plan.lanes(other) else { continue };
                 let is_ordered =
                     self.order.is_before(step, outage.step) || self.order.is_before(outage.step, step);
-                if is_ordered || !judge.is_new(outage.step, Law::Budget) {
+                if is_ordered || !checker.is_new(outage.step, Law::Budget) {
                     continue;
                 }
                 let can_both_run = self.order.decisions([step, outage.step]).is_some();
@@ -462,18 +484,18 @@ impl<'p> Outages<'p> {
                     continue;
                 }
 
-                judge.has_overlap = true;
+                checker.has_overlap = true;
                 let node = outage.node;
                 let text = format!("two `each` blocks can change {node} and other workers at the same time");
                 let fix = "give the blocks different nodes, or make one wait for the other, so that `batch` limits both";
-                judge.report(Law::Budget, outage.step, &[step, outage.step], text, fix);
+                checker.report(Law::Budget, outage.step, &[step, outage.step], text, fix);
             }
             known.push((each, outage.step));
         }
     }
 }
 
-impl Counts<'_> {
+impl OutageCounts<'_> {
     /// Returns how many workers the lanes of an `each` can take out of service at the same time.
     fn of_each(&self, lanes: &Lanes) -> usize {
         let lane = |lane: &ScopeId| {

@@ -8,23 +8,23 @@ use dsl::program::{self, Effect};
 
 use super::departures::{room, servers};
 use super::expected_rollback::{in_rollback_order, stages_with_rollback, undoable, undoable_in};
-use super::needs::{History, RESTORE_FIX, breach, is_in_place, law_of};
-use super::versions::{Versions, own_version};
+use super::needs::{ClaimHistory, RESTORE_FIX, breach, is_in_place, law_of};
+use super::versions::{ComponentVersions, own_version};
 use super::{
-    Judge, Law, Violation, can_run, drains, interrupted, is_command, is_repeatable, line, needs_drained,
+    Law, LawChecker, Violation, can_run, drains, interrupted, is_command, is_repeatable, line, needs_drained,
 };
-use crate::claim::{Absence, Claim, Name};
+use crate::claim::{Claim, ClaimName, LastingOutage};
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{cordoned, kept_out, rejoined, stopped, taken_out};
-use crate::plan::{Lanes, Plan, Step, StepId, Undo, UndoClaims, UndoStep, Work};
-use crate::version_skew::{Kind, components};
+use crate::plan::{ExpectedWork, Lanes, Plan, Step, StepId, Undo, UndoClaims, UndoStep};
+use crate::version_skew::{ComponentKind, components};
 
-pub(super) fn judge<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>) {
-    let Judge { plan, inventory, .. } = *judge;
+pub(super) fn judge<'p>(checker: &mut LawChecker<'p>, versions: &ComponentVersions<'p>) {
+    let LawChecker { plan, inventory, .. } = *checker;
     if !plan.steps.iter().any(|step| step.changes() && needs_judging(step, inventory)) {
         return;
     }
-    judge_rollback(judge, versions, &[], &undoable(plan));
+    judge_rollback(checker, versions, &[], &undoable(plan));
 
     for stage in stages_with_rollback(plan) {
         let earlier = plan.stages_before(stage);
@@ -32,25 +32,30 @@ pub(super) fn judge<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>) {
             step.changes() && plan.stage_of(step.scope).is_some_and(|own| earlier.contains(&own))
         };
         let kept: Vec<StepId> = plan.ids().filter(|id| stays(plan.step(*id))).collect();
-        judge_rollback(judge, versions, &kept, &undoable_in(plan, stage));
+        judge_rollback(checker, versions, &kept, &undoable_in(plan, stage));
     }
 }
 
 /// Judges the rollback of some changes. The `kept` ones have come before them, and stay.
-fn judge_rollback<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, kept: &[StepId], steps: &[StepId]) {
-    judge_needs(judge, versions, steps);
+fn judge_rollback<'p>(
+    checker: &mut LawChecker<'p>,
+    versions: &ComponentVersions<'p>,
+    kept: &[StepId],
+    steps: &[StepId],
+) {
+    judge_needs(checker, versions, steps);
 
-    let undos = in_rollback_order(judge.plan, judge.inventory, steps);
+    let undos = in_rollback_order(checker.plan, checker.inventory, steps);
     let run = [kept, steps].concat();
-    judge_outages(judge, &run, &undos);
-    judge_departures(judge, &undos);
-    judge_versions(judge, versions, &run, &undos);
+    judge_outages(checker, &run, &undos);
+    judge_departures(checker, &undos);
+    judge_versions(checker, versions, &run, &undos);
 }
 
 /// Returns whether the undo of a step can do something else than restore the state before it.
 fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
     let is_server = |name: &String| inventory.nodes.get(name).is_some_and(super::is_server);
-    let is_new = |claim: &Claim| !step.ends.contains(claim) && claim.name != Name::Changed;
+    let is_new = |claim: &Claim| !step.ends.contains(claim) && claim.name != ClaimName::Changed;
     let differs = |claims: &UndoClaims| {
         !claims.needs.is_empty() || !claims.ends.is_empty() || claims.ensures.iter().any(is_new)
     };
@@ -79,7 +84,7 @@ fn effect_on(ensures: &[Claim], ends: &[Claim], is_it: &dyn Fn(&Claim) -> bool) 
 /// Returns whether kup does not know what a step of an `undo` block changes. It then believes that the block restores the
 /// state before its step.
 fn is_unknown(effect: Effect, ensures: &[Claim], ends: &[Claim]) -> bool {
-    effect != Effect::Reads && ends.is_empty() && ensures.iter().all(|claim| claim.name == Name::Changed)
+    effect != Effect::Reads && ends.is_empty() && ensures.iter().all(|claim| claim.name == ClaimName::Changed)
 }
 
 /// Returns whether a claim holds after the undo of a step, or `None` if the undo does not change this.
@@ -91,9 +96,9 @@ fn after_undo(step: &Step, is_it: &dyn Fn(&Claim) -> bool) -> Option<bool> {
 }
 
 /// Reports a violation at a step of an `undo` block, unless the playbook allows it there.
-fn report(judge: &mut Judge<'_>, undo: &Step, violation: Violation) {
-    if !undo.allows(violation.law) && judge.is_new(violation.step, violation.law) {
-        judge.add(Violation { text: format!("during a rollback, {}", violation.text), ..violation });
+fn report(checker: &mut LawChecker<'_>, undo: &Step, violation: Violation) {
+    if !undo.allows(violation.law) && checker.is_new(violation.step, violation.law) {
+        checker.add(Violation { text: format!("during a rollback, {}", violation.text), ..violation });
     }
 }
 
@@ -102,8 +107,8 @@ fn undo_line(step: &Step) -> String {
 }
 
 /// Reports steps of `undo` blocks whose needs may not be met.
-fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepId]) {
-    let Judge { plan, inventory, .. } = *judge;
+fn judge_needs(checker: &mut LawChecker<'_>, versions: &ComponentVersions<'_>, undoable: &[StepId]) {
+    let LawChecker { plan, inventory, .. } = *checker;
     let undoable: HashSet<StepId> = undoable.iter().copied().collect();
     let drains = drains(plan);
     let mentions = mentions(plan);
@@ -115,7 +120,7 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
         for (i, undo) in block.iter().enumerate() {
             // The undo of a step that needs a drained node needs one, too.
             let inherited = step.needs.iter().filter(|need| {
-                needs_drained(step).is_some_and(|node| need.is(Name::Drained, node))
+                needs_drained(step).is_some_and(|node| need.is(ClaimName::Drained, node))
                     && is_unknown(undo.effect, &undo.ensures, &undo.ends)
             });
             for need in undo.needs.iter().chain(inherited) {
@@ -123,17 +128,18 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                 let of = need.subject();
                 let Some(law) = law_of(name) else { continue };
                 // Without a known etcd member there is nothing to save, and a patch release needs no drain.
-                if !judge.is_new(id, law)
-                    || (name == Name::Snapshot && !has_etcd)
-                    || (name == Name::Drained && is_patch(undo, id, of, inventory, versions))
+                if !checker.is_new(id, law)
+                    || (name == ClaimName::Snapshot && !has_etcd)
+                    || (name == ClaimName::Drained && is_patch(undo, id, of, inventory, versions))
                 {
                     continue;
                 }
 
                 // A rollback can repeat the drain of the node by itself.
                 let mut drains = drains.get(of).into_iter().flatten();
-                let repeats_drain = name == Name::Drained && drains.any(|id| is_repeatable(plan.step(*id)));
-                let need = Need { claim: need, steps: &mentions[need], repeats_drain };
+                let repeats_drain =
+                    name == ClaimName::Drained && drains.any(|id| is_repeatable(plan.step(*id)));
+                let need = UndoNeed { claim: need, steps: &mentions[need], repeats_drain };
 
                 // An earlier step of the block decides about the need. Without one, the state at the start of the undo does.
                 let is_it = |claim: &Claim| claim == need.claim;
@@ -145,7 +151,7 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                     // The earlier step ensures the claim.
                     Some((true, _)) => continue,
                     Some((false, other)) => (Some(undo_line(other)), false),
-                    None => match need.breach(judge, id, &undoable) {
+                    None => match need.breach(checker, id, &undoable) {
                         Some(end) => (end.map(|end| line(plan.step(end))), end.is_some()),
                         None => continue,
                     },
@@ -155,14 +161,20 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                     describe(name, need.claim, cause.is_some(), is_ended_by_step && repeats_drain);
                 let schedule = [line(step)].into_iter().chain(cause).chain([undo_line(undo)]).collect();
                 let text = format!("{} {text}", can_run(undo));
-                report(judge, undo, Violation { law, step: id, text, schedule, fix });
+                report(checker, undo, Violation { law, step: id, text, schedule, fix });
             }
         }
     }
 }
 
 /// Returns whether a step of the `undo` block of `id` keeps the minor version of a node's kubelet. It then needs no drain.
-fn is_patch(undo: &Step, id: StepId, node: &str, inventory: &Inventory, versions: &Versions<'_>) -> bool {
+fn is_patch(
+    undo: &Step,
+    id: StepId,
+    node: &str,
+    inventory: &Inventory,
+    versions: &ComponentVersions<'_>,
+) -> bool {
     let kubelet = inventory.nodes.get(node).and_then(|node| node.kubelet.as_ref());
     let keeps_minor =
         own_version(undo).is_none_or(|minor| Some(minor) == kubelet.map(|version| version.minor));
@@ -193,13 +205,13 @@ fn mentions(plan: &Plan) -> HashMap<&Claim, Vec<StepId>> {
 }
 
 /// Describes a need that is not met, and how to fix it. `is_ended` says whether a step ends it.
-fn describe(name: Name, claim: &str, is_ended: bool, is_uncordoned: bool) -> (String, String) {
+fn describe(name: ClaimName, claim: &str, is_ended: bool, is_uncordoned: bool) -> (String, String) {
     match (name, is_ended) {
-        (Name::Drained, true) if is_uncordoned => (
+        (ClaimName::Drained, true) if is_uncordoned => (
             "after the node is uncordoned".to_string(),
             "write `uncordon { undo { drain } }`, so that a rollback drains the node again".to_string(),
         ),
-        (Name::Drained, _) => (
+        (ClaimName::Drained, _) => (
             "while the node is not drained".to_string(),
             "in the `undo` block, add `drain` before this step and `uncordon` after it".to_string(),
         ),
@@ -215,7 +227,7 @@ fn describe(name: Name, claim: &str, is_ended: bool, is_uncordoned: bool) -> (St
 }
 
 /// A claim that an `undo` block needs.
-struct Need<'a> {
+struct UndoNeed<'a> {
     claim: &'a Claim,
     /// The steps that mention it.
     steps: &'a [StepId],
@@ -223,21 +235,26 @@ struct Need<'a> {
     repeats_drain: bool,
 }
 
-impl Need<'_> {
+impl UndoNeed<'_> {
     /// Returns whether the claim holds after the undo of a step, or `None` if the undo does not change this.
     fn after_undo(&self, step: &Step) -> Option<bool> {
         after_undo(step, &|claim| claim == self.claim).or_else(|| self.is_repeated(step).then_some(true))
     }
 
     fn is_repeated(&self, step: &Step) -> bool {
-        let is_own = needs_drained(step).is_some_and(|node| self.claim.is(Name::Drained, node));
+        let is_own = needs_drained(step).is_some_and(|node| self.claim.is(ClaimName::Drained, node));
         self.repeats_drain && is_own && matches!(step.undo, Undo::Itself | Undo::Steps(_))
     }
 
     /// Returns `None` if the claim holds whenever the undo of a step starts. Otherwise returns the step that has ended it, if
     /// there is one.
-    fn breach(&self, judge: &Judge<'_>, id: StepId, undoable: &HashSet<StepId>) -> Option<Option<StepId>> {
-        let step = judge.plan.step(id);
+    fn breach(
+        &self,
+        checker: &LawChecker<'_>,
+        id: StepId,
+        undoable: &HashSet<StepId>,
+    ) -> Option<Option<StepId>> {
+        let step = checker.plan.step(id);
         if self.is_repeated(step) {
             return None;
         }
@@ -247,7 +264,7 @@ impl Need<'_> {
             Some(true) => {}
             Some(false) => return Some(None),
             None => {
-                if let Some(ended) = breach(judge, id, &self.history(judge.plan)) {
+                if let Some(ended) = breach(checker, id, &self.history(checker.plan)) {
                     // The forward laws report a need of the step itself.
                     if step.needs.contains(self.claim) {
                         return None;
@@ -257,7 +274,7 @@ impl Need<'_> {
             }
         }
 
-        self.ended_in_rollback(judge, id, undoable).map(Some)
+        self.ended_in_rollback(checker, id, undoable).map(Some)
     }
 
     /// Returns whether the claim holds after a step, or `None` if the step does not change this.
@@ -266,12 +283,12 @@ impl Need<'_> {
     }
 
     /// Returns the steps that ensure and end the claim in the run.
-    fn history(&self, plan: &Plan) -> History {
-        let mut history = History::default();
+    fn history(&self, plan: &Plan) -> ClaimHistory {
+        let mut history = ClaimHistory::default();
         for id in self.steps.iter().copied() {
             let step = plan.step(id);
             let Some(holds) = self.after_step(step) else { continue };
-            history.holds |= holds && matches!(step.work, Work::Done(_));
+            history.holds |= holds && matches!(step.work, ExpectedWork::Done(_));
             if step.work.is_wanted() {
                 let steps = if holds { &mut history.ensured } else { &mut history.ended };
                 steps.push(id);
@@ -281,8 +298,13 @@ impl Need<'_> {
     }
 
     /// Returns a step after `id` whose undo leaves the claim ended, while no undo between the two ensures it again.
-    fn ended_in_rollback(&self, judge: &Judge<'_>, id: StepId, undoable: &HashSet<StepId>) -> Option<StepId> {
-        let Judge { plan, order, .. } = *judge;
+    fn ended_in_rollback(
+        &self,
+        checker: &LawChecker<'_>,
+        id: StepId,
+        undoable: &HashSet<StepId>,
+    ) -> Option<StepId> {
+        let LawChecker { plan, order, .. } = *checker;
         let later = || {
             self.steps.iter().copied().filter(|other| undoable.contains(other) && order.is_before(id, *other))
         };
@@ -308,14 +330,14 @@ impl Need<'_> {
 }
 
 /// A node, and how it is out of service.
-type Outage<'p> = (&'p str, Absence);
+type RollbackOutage<'p> = (&'p str, LastingOutage);
 
-fn outage(claim: &Claim) -> Option<Outage<'_>> {
+fn outage(claim: &Claim) -> Option<RollbackOutage<'_>> {
     Some((claim.subject(), claim.name.absence()?))
 }
 
 /// Why a node is out of service in a rollback.
-struct Cause {
+struct OutageCause {
     line: String,
     /// Whether the node was in service at this point of the run.
     is_extra: bool,
@@ -324,17 +346,17 @@ struct Cause {
 /// The outages at the start of a rollback.
 struct RunOutages<'p> {
     /// The outages that the run itself has begun and not ended.
-    forward: HashSet<Outage<'p>>,
+    forward: HashSet<RollbackOutage<'p>>,
     /// The outages that each step changes, with their states before it.
-    changed: HashMap<StepId, Vec<(Outage<'p>, bool)>>,
+    changed: HashMap<StepId, Vec<(RollbackOutage<'p>, bool)>>,
     /// All outages, with their causes.
-    out: BTreeMap<Outage<'p>, Cause>,
+    out: BTreeMap<RollbackOutage<'p>, OutageCause>,
 }
 
 /// Reports undos that take a node out of service while the rollback has left others so. It follows the rollback step by
 /// step: `out` has the outages of the rollback, and `forward` those that the run had at the same point.
-fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId], undos: &[StepId]) {
-    let plan = judge.plan;
+fn judge_outages(checker: &mut LawChecker<'_>, undoable: &[StepId], undos: &[StepId]) {
+    let plan = checker.plan;
     let RunOutages { mut forward, changed, mut out } = run_outages(plan, undoable);
     for (id, step) in undos.iter().map(|id| (*id, plan.step(*id))) {
         // Go back to the outages that the run had before this step.
@@ -342,25 +364,25 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId], undos: &[StepId]) {
         forward.extend(changed.iter().filter(|(_, was_out)| *was_out).map(|(outage, _)| *outage));
         // A verb that undoes its own step can interrupt the node again, unless that step has begun an outage.
         if step.undo == Undo::Itself && changed.iter().all(|(_, was_out)| *was_out) {
-            judge_outage(judge, id, step, &out);
+            judge_outage(checker, id, step, &out);
         }
 
         // Follow the steps of its `undo` block.
-        let mut touched: Vec<Outage<'_>> = changed.iter().map(|(outage, _)| *outage).collect();
+        let mut touched: Vec<RollbackOutage<'_>> = changed.iter().map(|(outage, _)| *outage).collect();
         let block = step.undo_block();
-        let restores = block.iter().any(|undo| undo.kind == program::Kind::Restore);
+        let restores = block.iter().any(|undo| undo.kind == program::VerbKind::Restore);
         for (undo, claims) in block.iter().zip(step.undo_claims()) {
             for ended in claims.ends.iter().filter_map(outage) {
                 out.remove(&ended);
             }
             // A restore needs all members stopped. A command of the user can also stop them.
             if !restores {
-                judge_outage(judge, id, undo, &out);
-            } else if undo.kind == program::Kind::Restore && !block.iter().any(is_command) {
-                judge_restore(judge, id, undo, &out);
+                judge_outage(checker, id, undo, &out);
+            } else if undo.kind == program::VerbKind::Restore && !block.iter().any(is_command) {
+                judge_restore(checker, id, undo, &out);
             }
             for begun in claims.ensures.iter().filter_map(outage) {
-                out.insert(begun, Cause { line: undo_line(undo), is_extra: !forward.contains(&begun) });
+                out.insert(begun, OutageCause { line: undo_line(undo), is_extra: !forward.contains(&begun) });
                 touched.push(begun);
             }
         }
@@ -370,7 +392,7 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId], undos: &[StepId]) {
             match after_undo(step, &|claim| outage(claim) == Some(one)) {
                 // The node is out of service after the undo.
                 Some(true) => {
-                    out.entry(one).or_insert(Cause { line: undo_line(step), is_extra: false });
+                    out.entry(one).or_insert(OutageCause { line: undo_line(step), is_extra: false });
                 }
                 Some(false) => drop(out.remove(&one)),
                 None => {}
@@ -389,9 +411,9 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId], undos: &[StepId]) {
 
 /// Follows the steps of a run up to the start of its rollback.
 fn run_outages<'p>(plan: &'p Plan, undoable: &[StepId]) -> RunOutages<'p> {
-    let mut forward: HashSet<Outage<'_>> = HashSet::new();
-    let mut changed: HashMap<StepId, Vec<(Outage<'_>, bool)>> = HashMap::new();
-    let mut out: BTreeMap<Outage<'_>, Cause> = BTreeMap::new();
+    let mut forward: HashSet<RollbackOutage<'_>> = HashSet::new();
+    let mut changed: HashMap<StepId, Vec<(RollbackOutage<'_>, bool)>> = HashMap::new();
+    let mut out: BTreeMap<RollbackOutage<'_>, OutageCause> = BTreeMap::new();
     for (id, step) in undoable.iter().map(|id| (*id, plan.step(*id))) {
         for ended in step.ends.iter().filter_map(outage) {
             forward.remove(&ended);
@@ -400,7 +422,7 @@ fn run_outages<'p>(plan: &'p Plan, undoable: &[StepId]) -> RunOutages<'p> {
         }
         for begun in step.ensures.iter().filter_map(outage) {
             if forward.insert(begun) {
-                out.insert(begun, Cause { line: line(step), is_extra: false });
+                out.insert(begun, OutageCause { line: line(step), is_extra: false });
                 changed.entry(id).or_default().push((begun, false));
             }
         }
@@ -409,19 +431,29 @@ fn run_outages<'p>(plan: &'p Plan, undoable: &[StepId]) -> RunOutages<'p> {
 }
 
 /// Reports an undo that restores etcd while a member still runs.
-fn judge_restore(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<Outage<'_>, Cause>) {
-    let runs = |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), Absence::Stopped));
-    if let Some(member) = judge.inventory.nodes.values().find(runs) {
+fn judge_restore(
+    checker: &mut LawChecker<'_>,
+    id: StepId,
+    undo: &Step,
+    out: &BTreeMap<RollbackOutage<'_>, OutageCause>,
+) {
+    let runs = |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), LastingOutage::Stopped));
+    if let Some(member) = checker.inventory.nodes.values().find(runs) {
         let text = format!("{} while etcd is still running on {}", can_run(undo), member.name);
         let schedule = vec![undo_line(undo)];
         let fix = RESTORE_FIX.to_string();
-        report(judge, undo, Violation { law: Law::NeedsFirst, step: id, text, schedule, fix });
+        report(checker, undo, Violation { law: Law::NeedsFirst, step: id, text, schedule, fix });
     }
 }
 
 /// Judges one step of a rollback. `id` is the step that it undoes, and `out` are the nodes that are out of service.
-fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<Outage<'_>, Cause>) {
-    let Judge { plan, inventory, .. } = *judge;
+fn judge_outage(
+    checker: &mut LawChecker<'_>,
+    id: StepId,
+    undo: &Step,
+    out: &BTreeMap<RollbackOutage<'_>, OutageCause>,
+) {
+    let LawChecker { plan, inventory, .. } = *checker;
     let step = plan.step(id);
     let Some(node) = taken_out(undo).or_else(|| interrupted(undo)).and_then(|name| inventory.nodes.get(name))
     else {
@@ -454,13 +486,13 @@ fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<O
 
     let other = &other.name;
     let fix = match (cause.is_extra, absence) {
-        (true, Absence::OutOfRotation) => {
+        (true, LastingOutage::OutOfRotation) => {
             format!("add `return to service` to the `undo` block that takes {other} out of service")
         }
-        (true, Absence::Stopped) => {
+        (true, LastingOutage::Stopped) => {
             format!("add `start static pods` to the `undo` block that stops them on {other}")
         }
-        (true, Absence::Cordoned) => {
+        (true, LastingOutage::Cordoned) => {
             format!("add `uncordon` to the `undo` block that leaves {other} drained")
         }
         (false, _) => {
@@ -471,12 +503,12 @@ fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<O
     };
     let text = format!("{} while {other} is out of service", can_run(undo));
     let schedule = vec![cause.line.clone(), undo_line(undo)];
-    report(judge, undo, Violation { law, step: id, text, schedule, fix });
+    report(checker, undo, Violation { law, step: id, text, schedule, fix });
 }
 
 /// Reports `undo` blocks that remove a majority of the servers, or all workers.
-fn judge_departures(judge: &mut Judge<'_>, undos: &[StepId]) {
-    let Judge { plan, inventory, .. } = *judge;
+fn judge_departures(checker: &mut LawChecker<'_>, undos: &[StepId]) {
+    let LawChecker { plan, inventory, .. } = *checker;
     // Each group has its size at the start, the size that is too small, and the nodes that are left.
     let [control_plane, etcd] = servers(inventory)
         .map(|(names, what)| (names.len(), names.len() / 2, names, Law::OneControlPlaneAtATime, what));
@@ -493,7 +525,7 @@ fn judge_departures(judge: &mut Judge<'_>, undos: &[StepId]) {
                     let text = format!("{}, leaving too few {what}", can_run(undo));
                     let fix = "add `join node` to the same `undo` block".to_string();
                     let schedule = vec![undo_line(undo)];
-                    report(judge, undo, Violation { law: *law, step: id, text, schedule, fix });
+                    report(checker, undo, Violation { law: *law, step: id, text, schedule, fix });
                 }
             }
         }
@@ -501,10 +533,14 @@ fn judge_departures(judge: &mut Judge<'_>, undos: &[StepId]) {
 }
 
 /// The minor versions of the components. Those with an unknown version are missing.
-type Minors<'p> = BTreeMap<(Kind, &'p str), u32>;
+type ComponentMinors<'p> = BTreeMap<(ComponentKind, &'p str), u32>;
 
 /// Sets the minor version of a component, and returns the one before.
-fn set<'p>(minors: &mut Minors<'p>, component: (Kind, &'p str), minor: Option<u32>) -> Option<u32> {
+fn set<'p>(
+    minors: &mut ComponentMinors<'p>,
+    component: (ComponentKind, &'p str),
+    minor: Option<u32>,
+) -> Option<u32> {
     match minor {
         Some(minor) => minors.insert(component, minor),
         None => minors.remove(&component),
@@ -512,17 +548,22 @@ fn set<'p>(minors: &mut Minors<'p>, component: (Kind, &'p str), minor: Option<u3
 }
 
 /// Brings back the versions before a step.
-fn restore<'p>(minors: &mut Minors<'p>, before: &mut Vec<((Kind, &'p str), Option<u32>)>) {
+fn restore<'p>(minors: &mut ComponentMinors<'p>, before: &mut Vec<((ComponentKind, &'p str), Option<u32>)>) {
     while let Some((component, minor)) = before.pop() {
         set(minors, component, minor);
     }
 }
 
 /// Reports steps of `undo` blocks that bring a version which does not fit the other components.
-fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: &[StepId], undos: &[StepId]) {
-    let Judge { plan, inventory, .. } = *judge;
+fn judge_versions<'p>(
+    checker: &mut LawChecker<'p>,
+    versions: &ComponentVersions<'p>,
+    undoable: &[StepId],
+    undos: &[StepId],
+) {
+    let LawChecker { plan, inventory, .. } = *checker;
     // `minors` begins with the versions before the run, and `changes` with those that each step brings.
-    let mut minors = Minors::new();
+    let mut minors = ComponentMinors::new();
     let mut changes: HashMap<StepId, Vec<_>> = HashMap::new();
     for (step, component, minor) in versions.history() {
         match step {
@@ -542,7 +583,7 @@ fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: 
     for (id, step) in undos.iter().map(|id| (*id, plan.step(*id))) {
         let mut before = changes.remove(&id).unwrap_or_default();
         for (undo, claims) in step.undo_block().iter().zip(step.undo_claims()) {
-            let components: Vec<(Kind, &str)> = components(&claims.ensures)
+            let components: Vec<(ComponentKind, &str)> = components(&claims.ensures)
                 .flat_map(|(kind, of)| versions.targets(kind, of).into_iter().map(move |node| (kind, node)))
                 .collect();
             let Some(to) = own_version(undo) else {
@@ -562,7 +603,7 @@ fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: 
                                last, by one minor version";
                     let schedule = vec![line(step), undo_line(undo)];
                     let fix = fix.to_string();
-                    report(judge, undo, Violation { law, step: id, text, schedule, fix });
+                    report(checker, undo, Violation { law, step: id, text, schedule, fix });
                 }
             }
         }
@@ -573,12 +614,12 @@ fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: 
 /// Returns the law that the change of a component to another minor version breaks, and the problem.
 fn misfit(
     inventory: &Inventory,
-    minors: &Minors<'_>,
-    (kind, node): (Kind, &str),
+    minors: &ComponentMinors<'_>,
+    (kind, node): (ComponentKind, &str),
     from: Option<u32>,
     to: u32,
 ) -> Option<(Law, String)> {
-    let is_server = kind == Kind::ApiServer;
+    let is_server = kind == ComponentKind::ApiServer;
     if let Some(from) = from
         && is_server
         && from.abs_diff(to) > 1
@@ -589,7 +630,7 @@ fn misfit(
 
     // Compare an API server with all components, and any other component only with the API servers. These come first in
     // the map.
-    let others = minors.iter().take_while(|((other, _), _)| is_server || *other == Kind::ApiServer);
+    let others = minors.iter().take_while(|((other, _), _)| is_server || *other == ComponentKind::ApiServer);
     for ((other_kind, other), minor) in others {
         if (*other_kind, *other) == (kind, node) {
             continue;
@@ -599,7 +640,7 @@ fn misfit(
         let ((client_kind, client), server) =
             if is_server { ((*other_kind, *other), node) } else { ((kind, node), *other) };
         // On a control plane node, a kubelet uses the API server of that node.
-        let has_own_server = client_kind == Kind::Kubelet
+        let has_own_server = client_kind == ComponentKind::Kubelet
             && inventory.nodes.get(client).is_some_and(|node| node.control_plane);
         if has_own_server && client != server {
             continue;

@@ -10,14 +10,14 @@ use std::collections::HashMap;
 use dsl::value::{Type, Value, Version};
 use indexmap::IndexMap;
 
-use super::conditions::Decision;
-use super::facts::Fact;
-use super::order::Order;
-use super::{Judge, Law, is_command};
-use crate::claim::Name;
+use super::conditions::ConditionDecision;
+use super::facts::StepFact;
+use super::order::StepOrder;
+use super::{Law, LawChecker, is_command};
+use crate::claim::ClaimName;
 use crate::inventory::{Inventory, Node};
-use crate::plan::{Step, StepId, Work};
-use crate::version_skew::{CLUSTER, Kind, components, is_combined};
+use crate::plan::{ExpectedWork, Step, StepId};
+use crate::version_skew::{CLUSTER, ComponentKind, components, is_combined};
 
 /// A step that changes the version of a component.
 #[derive(Clone, Copy)]
@@ -31,16 +31,16 @@ struct VersionChange {
 
 /// A claim about the version of a component.
 struct VersionClaim<'p> {
-    kind: Kind,
-    fact: &'p Fact<'p>,
+    kind: ComponentKind,
+    fact: &'p StepFact<'p>,
     /// The version in the arguments of the step.
     own: Option<u32>,
 }
 
 /// A component with the minor versions that it has during the run.
 struct Component<'p> {
-    order: &'p Order<'p>,
-    kind: Kind,
+    order: &'p StepOrder<'p>,
+    kind: ComponentKind,
     node: &'p str,
     /// Whether it is the kubelet of a worker.
     is_worker: bool,
@@ -69,7 +69,12 @@ impl Component<'_> {
     }
 
     /// Returns whether one of the steps for which `is_done` returns true has certainly replaced a state.
-    fn has_left(&self, state: Option<StepId>, made: &[Decision], is_done: &dyn Fn(StepId) -> bool) -> bool {
+    fn has_left(
+        &self,
+        state: Option<StepId>,
+        made: &[ConditionDecision],
+        is_done: &dyn Fn(StepId) -> bool,
+    ) -> bool {
         let order = self.order;
         let is_later = |id: StepId| state.is_none_or(|state| order.is_before(state, id));
         let has_run = |id: StepId| is_done(id) && order.runs(id, made) == Some(true);
@@ -100,18 +105,22 @@ impl Component<'_> {
 }
 
 /// The components and their versions. Empty if no step changes a version.
-pub(super) struct Versions<'p> {
+pub(super) struct ComponentVersions<'p> {
     inventory: &'p Inventory,
-    order: &'p Order<'p>,
-    components: IndexMap<(Kind, &'p str), Component<'p>>,
+    order: &'p StepOrder<'p>,
+    components: IndexMap<(ComponentKind, &'p str), Component<'p>>,
 }
 
-impl<'p> Versions<'p> {
-    pub(super) fn new(judge: &Judge<'p>) -> Versions<'p> {
-        let Judge { plan, inventory, order, facts, .. } = *judge;
-        let mut versions = Versions { inventory, order, components: IndexMap::new() };
-        let claim = |fact: &'p Fact<'p>| {
-            Some(VersionClaim { kind: Kind::of(fact.name)?, fact, own: own_version(plan.step(fact.step)) })
+impl<'p> ComponentVersions<'p> {
+    pub(super) fn new(checker: &LawChecker<'p>) -> ComponentVersions<'p> {
+        let LawChecker { plan, inventory, order, facts, .. } = *checker;
+        let mut versions = ComponentVersions { inventory, order, components: IndexMap::new() };
+        let claim = |fact: &'p StepFact<'p>| {
+            Some(VersionClaim {
+                kind: ComponentKind::of(fact.name)?,
+                fact,
+                own: own_version(plan.step(fact.step)),
+            })
         };
         let changes: Vec<VersionClaim<'p>> = facts.ensured.iter().filter_map(claim).collect();
         let mut undone =
@@ -120,7 +129,7 @@ impl<'p> Versions<'p> {
             return versions;
         }
         versions.add_components();
-        versions.add_changes(judge, changes);
+        versions.add_changes(checker, changes);
         versions.add_restarts(&facts.ensured);
         versions
     }
@@ -130,53 +139,53 @@ impl<'p> Versions<'p> {
         let inventory = self.inventory;
         self.components.reserve(inventory.nodes.len());
         for node in inventory.nodes.values() {
-            self.component(Kind::Kubelet, &node.name);
+            self.component(ComponentKind::Kubelet, &node.name);
             if node.control_plane {
-                self.component(Kind::ApiServer, &node.name);
+                self.component(ComponentKind::ApiServer, &node.name);
             }
         }
         if inventory.nodes.values().all(|node| !node.control_plane) {
-            self.component(Kind::ApiServer, CLUSTER);
+            self.component(ComponentKind::ApiServer, CLUSTER);
         }
         // kubeadm keeps kube-proxy on the version of the control plane, so it must go back before the API servers.
         if inventory.nodes.values().any(|node| node.apiserver.is_some()) {
-            self.component(Kind::KubeProxy, CLUSTER);
+            self.component(ComponentKind::KubeProxy, CLUSTER);
         }
     }
 
     /// Adds each claim about a version to its components.
-    fn add_changes(&mut self, judge: &Judge<'p>, changes: Vec<VersionClaim<'p>>) {
-        let installed = installed(judge, &changes);
+    fn add_changes(&mut self, checker: &LawChecker<'p>, changes: Vec<VersionClaim<'p>>) {
+        let installed = installed(checker, &changes);
         for VersionClaim { kind, fact, own } in changes {
             let id = fact.step;
-            let step = judge.plan.step(id);
-            let is_installed = fact.name == Name::KubeletInstalled;
+            let step = checker.plan.step(id);
+            let is_installed = fact.name == ClaimName::KubeletInstalled;
             let own = own.map(|version| VersionChange { step: id, version, is_certain: !is_installed });
             for node in self.targets(kind, fact.of) {
                 let component = self.component(kind, node);
                 match (&step.work, own) {
                     // An older kubelet may be installed, and the newer one still run.
-                    (Work::Done(_), Some(found)) if is_installed => {
+                    (ExpectedWork::Done(_), Some(found)) if is_installed => {
                         component.start = component.start.max(Some(found.version));
                     }
                     // A probe has found this version.
-                    (Work::Done(_), Some(found)) => component.start = Some(found.version),
-                    (Work::Done(_), None) => {}
+                    (ExpectedWork::Done(_), Some(found)) => component.start = Some(found.version),
+                    (ExpectedWork::Done(_), None) => {}
                     _ if is_open(step) => component.is_open = true,
                     _ if fact.is_command => component.unknown.push(id),
-                    _ => component.changes.extend(own.or_else(|| followed(judge, id, &installed))),
+                    _ => component.changes.extend(own.or_else(|| followed(checker, id, &installed))),
                 }
             }
         }
     }
 
     /// Adds the steps that can restart a kubelet.
-    fn add_restarts(&mut self, ensured: &[Fact<'p>]) {
+    fn add_restarts(&mut self, ensured: &[StepFact<'p>]) {
         for fact in ensured {
             // kup does not know what a command does, and many playbooks restart the kubelet with one.
-            let is_command = fact.name == Name::Interrupted && fact.is_command;
-            if (is_command || fact.name == Name::KubeletRestarted)
-                && let Some(kubelet) = self.components.get_mut(&(Kind::Kubelet, fact.of))
+            let is_command = fact.name == ClaimName::Interrupted && fact.is_command;
+            if (is_command || fact.name == ClaimName::KubeletRestarted)
+                && let Some(kubelet) = self.components.get_mut(&(ComponentKind::Kubelet, fact.of))
             {
                 kubelet.restarts.push(fact.step);
             }
@@ -184,11 +193,11 @@ impl<'p> Versions<'p> {
     }
 
     /// Returns a component, and adds it if necessary.
-    fn component(&mut self, kind: Kind, node: &'p str) -> &mut Component<'p> {
-        let Versions { inventory, order, .. } = *self;
+    fn component(&mut self, kind: ComponentKind, node: &'p str) -> &mut Component<'p> {
+        let ComponentVersions { inventory, order, .. } = *self;
         self.components.entry((kind, node)).or_insert_with(|| {
             let of = inventory.nodes.get(node);
-            let is_worker = kind == Kind::Kubelet && of.is_none_or(|node| !node.control_plane);
+            let is_worker = kind == ComponentKind::Kubelet && of.is_none_or(|node| !node.control_plane);
             let start = first_version(kind, of, inventory).map(|version| version.minor);
             Component {
                 order,
@@ -205,20 +214,22 @@ impl<'p> Versions<'p> {
     }
 
     /// Returns the nodes whose components a claim is about: a node, the nodes of a group, or the whole cluster.
-    pub(super) fn targets(&self, kind: Kind, of: &'p str) -> Vec<&'p str> {
+    pub(super) fn targets(&self, kind: ComponentKind, of: &'p str) -> Vec<&'p str> {
         let nodes = self.inventory.nodes.values();
         match kind {
             _ if self.inventory.nodes.contains_key(of) => vec![of],
-            Kind::Kubelet => nodes.filter(|node| node.group() == of).map(|node| node.name.as_str()).collect(),
-            Kind::ApiServer => self.servers().iter().map(|server| server.node).collect(),
-            Kind::Controllers | Kind::KubeProxy => vec![CLUSTER],
+            ComponentKind::Kubelet => {
+                nodes.filter(|node| node.group() == of).map(|node| node.name.as_str()).collect()
+            }
+            ComponentKind::ApiServer => self.servers().iter().map(|server| server.node).collect(),
+            ComponentKind::Controllers | ComponentKind::KubeProxy => vec![CLUSTER],
         }
     }
 
     /// Returns the minor version of each component before the run, and after each step that changes it. `None` is unknown.
     pub(super) fn history(
         &self,
-    ) -> impl Iterator<Item = (Option<StepId>, (Kind, &'p str), Option<u32>)> + '_ {
+    ) -> impl Iterator<Item = (Option<StepId>, (ComponentKind, &'p str), Option<u32>)> + '_ {
         self.components.iter().filter(|(_, component)| !component.is_open).flat_map(|(key, component)| {
             let known = component.states().map(|(step, version)| (step, *key, Some(version)));
             known.chain(component.unknown.iter().map(|step| (Some(*step), *key, None)))
@@ -226,13 +237,14 @@ impl<'p> Versions<'p> {
     }
 
     fn servers(&self) -> Vec<&Component<'p>> {
-        self.components.values().filter(|component| component.kind == Kind::ApiServer).collect()
+        self.components.values().filter(|component| component.kind == ComponentKind::ApiServer).collect()
     }
 
     /// Returns whether the kubelet of a node certainly keeps its minor version until a step is completed.
     pub(super) fn keeps_kubelet_minor(&self, id: StepId, node: &str) -> bool {
         let running = self.inventory.nodes.get(node).and_then(|node| node.kubelet.as_ref());
-        let (Some(running), Some(kubelet)) = (running, self.components.get(&(Kind::Kubelet, node))) else {
+        let (Some(running), Some(kubelet)) = (running, self.components.get(&(ComponentKind::Kubelet, node)))
+        else {
             return false;
         };
         let is_later = |state: Option<StepId>| state.is_some_and(|change| self.order.is_before(id, change));
@@ -241,28 +253,28 @@ impl<'p> Versions<'p> {
     }
 
     /// Reports components that can be too new or too old for an API server.
-    pub(super) fn judge_skew(&self, judge: &mut Judge<'_>) {
+    pub(super) fn judge_skew(&self, checker: &mut LawChecker<'_>) {
         let servers = self.servers();
         for component in self.components.values() {
             // kubeadm upgrades one control plane node after the other, each with its kubelet.
-            let has_own_server = component.kind == Kind::Kubelet && !component.is_worker;
+            let has_own_server = component.kind == ComponentKind::Kubelet && !component.is_worker;
             for server in &servers {
                 let is_same = (component.kind, component.node) == (server.kind, server.node);
                 if is_same || (has_own_server && component.node != server.node) {
                     continue;
                 }
-                judge_pair(component, server, judge);
+                judge_pair(component, server, checker);
             }
         }
     }
 
     /// Reports API servers that can skip a minor version.
-    pub(super) fn judge_hops(&self, judge: &mut Judge<'_>) {
+    pub(super) fn judge_hops(&self, checker: &mut LawChecker<'_>) {
         for server in self.servers() {
             for VersionChange { step, version: to, .. } in server.changes.iter().copied() {
                 for (state, from) in server.states() {
                     if from.abs_diff(to) < 2
-                        || !judge.is_new(step, Law::OneMinorAtATime)
+                        || !checker.is_new(step, Law::OneMinorAtATime)
                         || !server.can_follow(state, step)
                     {
                         continue;
@@ -274,7 +286,7 @@ impl<'p> Versions<'p> {
                     let text = format!("{} can jump from v1.{from} to v1.{to}", server.describe());
                     let fix = format!("move all API servers to v1.{next} first{example}");
                     let steps = [state.as_slice(), &[step]].concat();
-                    judge.report(Law::OneMinorAtATime, step, &steps, text, &fix);
+                    checker.report(Law::OneMinorAtATime, step, &steps, text, &fix);
                 }
             }
         }
@@ -282,7 +294,7 @@ impl<'p> Versions<'p> {
 }
 
 /// Reports a component that can be too new or too old for an API server.
-fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Judge<'_>) {
+fn judge_pair(component: &Component<'_>, server: &Component<'_>, checker: &mut LawChecker<'_>) {
     // A run may reduce a skew that exists before it.
     let accepted =
         component.start.zip(server.start).map_or(0, |(minor, server)| component.kind.skew(minor, server));
@@ -301,9 +313,10 @@ fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Jud
             let is_upgrade = is_newer && component.is_worker && state.is_some();
             let law = if is_upgrade { Law::ControlPlaneFirst } else { Law::NoSkew };
             // An API server that skips a minor version is always too new for the others.
-            let skips_minor = component.kind == Kind::ApiServer && !judge.is_new(step, Law::OneMinorAtATime);
+            let skips_minor =
+                component.kind == ComponentKind::ApiServer && !checker.is_new(step, Law::OneMinorAtATime);
             let states = [(component, state), (server, server_state)];
-            if skips_minor || !judge.is_new(step, law) || !can_meet(states, judge.order) {
+            if skips_minor || !checker.is_new(step, law) || !can_meet(states, checker.order) {
                 continue;
             }
 
@@ -316,44 +329,44 @@ fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Jud
                 |step: &Step| is_command(step) && step.node.as_deref() == Some(server.node);
             if is_newer
                 && server.steps().next().is_none()
-                && judge.plan.steps.iter().any(is_command_on_server)
+                && checker.plan.steps.iter().any(is_command_on_server)
             {
                 fix = format!(
                     "if your own command upgrades {other}, wrap it in a task with `ensures apiserver(node)`; otherwise {fix}"
                 );
             }
             let text = format!("{this} can be on v1.{minor} while {other} is on v1.{server_minor}");
-            judge.report(law, step, &[state.as_slice(), server_state.as_slice()].concat(), text, &fix);
+            checker.report(law, step, &[state.as_slice(), server_state.as_slice()].concat(), text, &fix);
         }
     }
 }
 
 /// Returns whether two components can be in these states at the same time.
-fn can_meet(states: [(&Component<'_>, Option<StepId>); 2], order: &Order<'_>) -> bool {
+fn can_meet(states: [(&Component<'_>, Option<StepId>); 2], order: &StepOrder<'_>) -> bool {
     let [(a, state_of_a), (b, state_of_b)] = states;
     let Some(made) = order.decisions(state_of_a.into_iter().chain(state_of_b)) else { return false };
     let is_done = |id: StepId, state: Option<StepId>| {
         state.is_some_and(|state| state == id || order.is_before(id, state))
     };
-    let is_over = |made: &[Decision]| {
+    let is_over = |made: &[ConditionDecision]| {
         a.has_left(state_of_a, made, &|id| is_done(id, state_of_b))
             || b.has_left(state_of_b, made, &|id| is_done(id, state_of_a))
     };
     !order.always(&made, || a.steps().chain(b.steps()).collect(), &is_over)
 }
 
-fn fix(kind: Kind, is_newer: bool, goes_back: bool) -> &'static str {
+fn fix(kind: ComponentKind, is_newer: bool, goes_back: bool) -> &'static str {
     match (kind, is_newer) {
-        (Kind::KubeProxy, _) if goes_back => {
+        (ComponentKind::KubeProxy, _) if goes_back => {
             "in a downgrade, change kube-proxy before the API servers: `set kube-proxy version to=...`"
         }
         _ if goes_back => {
             "in a downgrade, change the API servers last, after all kubelets have restarted; to skip completed hops, use `hops(to=...)`"
         }
-        (Kind::Kubelet, false) => {
+        (ComponentKind::Kubelet, false) => {
             "upgrade the kubelets first, because they can be at most three minor versions older"
         }
-        (Kind::ApiServer, _) => {
+        (ComponentKind::ApiServer, _) => {
             "upgrade all API servers to the same minor version before starting the next one"
         }
         _ => "upgrade all API servers first; in a downgrade, change them last",
@@ -375,21 +388,21 @@ fn is_open(step: &Step) -> bool {
 }
 
 /// The steps that install a version, each with its minor version, by the claims that they ensure.
-type Installed<'p> = HashMap<&'p str, Vec<(StepId, u32)>>;
+type InstallSteps<'p> = HashMap<&'p str, Vec<(StepId, u32)>>;
 
 /// Returns the versions that steps install, by the claims that steps without a version can follow.
-fn installed<'p>(judge: &Judge<'p>, changes: &[VersionClaim<'p>]) -> Installed<'p> {
-    let Judge { plan, facts, .. } = *judge;
+fn installed<'p>(checker: &LawChecker<'p>, changes: &[VersionClaim<'p>]) -> InstallSteps<'p> {
+    let LawChecker { plan, facts, .. } = *checker;
     // The names of these claims, with the bracket. There are few of them, so most facts need no search in a map.
     let mut names: Vec<&str> = Vec::new();
     let without = changes.iter().filter(|claim| claim.own.is_none());
     for followed in without.flat_map(|claim| &plan.step(claim.fact.step).follows) {
         let name = followed.split_inclusive('(').next().unwrap_or_default();
-        if followed.name != Name::KubeletConfigured && !names.contains(&name) {
+        if followed.name != ClaimName::KubeletConfigured && !names.contains(&name) {
             names.push(name);
         }
     }
-    let mut installed = Installed::with_capacity(changes.len());
+    let mut installed = InstallSteps::with_capacity(changes.len());
     for fact in facts.ensured.iter().filter(|fact| names.iter().any(|name| fact.claim.starts_with(*name))) {
         if let Some(version) = own_version(plan.step(fact.step)) {
             installed.entry(fact.claim).or_default().push((fact.step, version));
@@ -400,13 +413,13 @@ fn installed<'p>(judge: &Judge<'p>, changes: &[VersionClaim<'p>]) -> Installed<'
 
 /// Returns the change by a step without a version. It brings the version of the last installation before it, or the one
 /// that a probe has found on the node.
-fn followed(judge: &Judge<'_>, id: StepId, installed: &Installed<'_>) -> Option<VersionChange> {
-    let step = judge.plan.step(id);
-    let order = judge.order;
+fn followed(checker: &LawChecker<'_>, id: StepId, installed: &InstallSteps<'_>) -> Option<VersionChange> {
+    let step = checker.plan.step(id);
+    let order = checker.order;
     let change = |version: u32, is_certain: bool| VersionChange { step: id, version, is_certain };
     // The first claim decides: `kubeadm upgrade node` brings the version of `kubeadm upgrade apply`, and not that of the
     // installed kubeadm. If the plan has no `apply`, the probe knows the version. `kup check` has no probes.
-    let is_probed = matches!(step.work, Work::Change { .. });
+    let is_probed = matches!(step.work, ExpectedWork::Change { .. });
     let mut claims = step.follows.iter().take(if is_probed { 1 } else { usize::MAX });
     if let Some(all) = claims.find_map(|claim| installed.get(&**claim)) {
         if let Some((_, version)) = all.iter().rev().find(|(other, _)| order.is_before(*other, id)) {
@@ -417,17 +430,27 @@ fn followed(judge: &Judge<'_>, id: StepId, installed: &Installed<'_>) -> Option<
             return Some(change(*version, false));
         }
     }
-    let Work::Change { desired, .. } = &step.work else { return None };
+    let ExpectedWork::Change { desired, .. } = &step.work else { return None };
     desired.parse::<Version>().ok().map(|version| change(version.minor, true))
 }
 
 /// Returns the version of a component before the run.
-fn first_version<'i>(kind: Kind, node: Option<&'i Node>, inventory: &'i Inventory) -> Option<&'i Version> {
+fn first_version<'i>(
+    kind: ComponentKind,
+    node: Option<&'i Node>,
+    inventory: &'i Inventory,
+) -> Option<&'i Version> {
     match (kind, node) {
-        (Kind::Kubelet | Kind::KubeProxy, Some(node)) => node.kubelet.as_ref(),
-        (Kind::ApiServer | Kind::Controllers, Some(node)) => server_version(node, inventory),
-        (Kind::KubeProxy, None) => inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).max(),
-        (Kind::ApiServer | Kind::Controllers | Kind::Kubelet, None) => inventory.version.as_ref(),
+        (ComponentKind::Kubelet | ComponentKind::KubeProxy, Some(node)) => node.kubelet.as_ref(),
+        (ComponentKind::ApiServer | ComponentKind::Controllers, Some(node)) => {
+            server_version(node, inventory)
+        }
+        (ComponentKind::KubeProxy, None) => {
+            inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).max()
+        }
+        (ComponentKind::ApiServer | ComponentKind::Controllers | ComponentKind::Kubelet, None) => {
+            inventory.version.as_ref()
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 use serde::{Deserialize, Serialize};
 
 use super::scope::key_part;
-use super::{Gate, Lanes, Plan, Question, Scope, ScopeKind, Step, Undo, UndoStep, Vertex};
+use super::{Gate, Lanes, OrderQuestion, Plan, Scope, ScopeKind, Step, Undo, UndoStep, Vertex};
 use crate::hash::Sha256;
 
 /// The files on the local machine that the steps of a plan read, as they were when the plan was made.
@@ -75,7 +75,7 @@ pub fn digest(plan: &Plan) -> String {
 
 /// Does the same with the paths as they were written, so that another checkout has the same digest.
 pub fn portable_digest(plan: &Plan, paths: &WrittenPaths) -> String {
-    let mut text = Text { paths: paths.clone(), ..Text::default() };
+    let mut text = TextHasher { paths: paths.clone(), ..TextHasher::default() };
     // This text takes everything, so writing to it never fails.
     let _ = describe(plan, &mut text);
     text.flush();
@@ -84,14 +84,14 @@ pub fn portable_digest(plan: &Plan, paths: &WrittenPaths) -> String {
 
 /// The hash of a text that is written in small parts.
 #[derive(Default)]
-struct Text {
+struct TextHasher {
     hash: Sha256,
     /// The end of the text, which is not hashed yet. A hash is faster if it gets many parts at once.
     end: String,
     paths: WrittenPaths,
 }
 
-impl Text {
+impl TextHasher {
     fn flush(&mut self) {
         self.hash.update(self.paths.restore(&self.end).as_bytes());
         self.end.clear();
@@ -114,7 +114,7 @@ impl Text {
     }
 }
 
-impl Write for Text {
+impl Write for TextHasher {
     fn write_str(&mut self, part: &str) -> fmt::Result {
         // A path never spans two lines.
         if self.end.len() > 4096 && self.end.ends_with('\n') {
@@ -126,7 +126,7 @@ impl Write for Text {
 }
 
 /// Writes the canonical text of a plan, from which its digest is computed.
-fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
+fn describe(plan: &Plan, text: &mut TextHasher) -> fmt::Result {
     write!(text, "plan 1 {:?}", plan.on_failure)?;
     describe_arguments(&plan.params, text)?;
     writeln!(text)?;
@@ -166,7 +166,7 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
 }
 
 /// Describes the scripts, files, tables, gates and hosts that the steps use.
-fn describe_inputs(plan: &Plan, text: &mut Text) -> fmt::Result {
+fn describe_inputs(plan: &Plan, text: &mut TextHasher) -> fmt::Result {
     for (name, value) in &plan.readings {
         write!(text, "read {name:?} ")?;
         describe_value(value, text)?;
@@ -195,7 +195,7 @@ fn describe_inputs(plan: &Plan, text: &mut Text) -> fmt::Result {
     Ok(())
 }
 
-fn describe_scope(scope: &Scope, text: &mut Text) -> fmt::Result {
+fn describe_scope(scope: &Scope, text: &mut TextHasher) -> fmt::Result {
     write!(text, "scope {:?} {:?} ", scope.key, scope.parent.map(|parent| parent.0))?;
     match &scope.kind {
         ScopeKind::Playbook => write!(text, "playbook")?,
@@ -212,7 +212,7 @@ fn describe_scope(scope: &Scope, text: &mut Text) -> fmt::Result {
     writeln!(text)
 }
 
-fn describe_each(lanes: &Lanes, text: &mut Text) -> fmt::Result {
+fn describe_each(lanes: &Lanes, text: &mut TextHasher) -> fmt::Result {
     let ids: Vec<u32> = lanes.lanes.iter().map(|lane| lane.0).collect();
     write!(text, "each {ids:?} {:?} {} {}", lanes.batches, lanes.canary, lanes.soak)?;
 
@@ -237,7 +237,7 @@ fn describe_each(lanes: &Lanes, text: &mut Text) -> fmt::Result {
     Ok(())
 }
 
-fn describe_gates(plan: &Plan, text: &mut Text) -> fmt::Result {
+fn describe_gates(plan: &Plan, text: &mut TextHasher) -> fmt::Result {
     for (what, gates) in [("approve", &plan.approvals), ("window", &plan.windows)] {
         for (gate, about) in gates {
             let (kind, id) = match gate {
@@ -253,7 +253,7 @@ fn describe_gates(plan: &Plan, text: &mut Text) -> fmt::Result {
     Ok(())
 }
 
-fn describe_edges(plan: &Plan, text: &mut Text) -> fmt::Result {
+fn describe_edges(plan: &Plan, text: &mut TextHasher) -> fmt::Result {
     let name = |vertex| match plan.graph[vertex] {
         Vertex::Step(id) => (0, id.0),
         Vertex::Open(id) => (1, id.0),
@@ -273,7 +273,7 @@ fn describe_edges(plan: &Plan, text: &mut Text) -> fmt::Result {
     Ok(())
 }
 
-fn describe_step(step: &Step, text: &mut Text) -> fmt::Result {
+fn describe_step(step: &Step, text: &mut TextHasher) -> fmt::Result {
     let Step { key, action, node, effect, long, timeout, retry, needs, ensures, follows, .. } = step;
     write!(
         text,
@@ -295,13 +295,13 @@ fn describe_step(step: &Step, text: &mut Text) -> fmt::Result {
     writeln!(text)
 }
 
-fn describe_question(question: &Question, text: &mut Text) -> fmt::Result {
+fn describe_question(question: &OrderQuestion, text: &mut TextHasher) -> fmt::Result {
     question.steps.iter().try_for_each(|step| describe_single("asks", step, text))?;
     describe_expression(&question.answer, text)
 }
 
 /// Describes a step that is not part of the graph.
-fn describe_single(word: &str, step: &UndoStep, text: &mut Text) -> fmt::Result {
+fn describe_single(word: &str, step: &UndoStep, text: &mut TextHasher) -> fmt::Result {
     let UndoStep { action, node, long, timeout, retry, .. } = step;
     write!(text, " {word} {action:?} {node:?} long={long} timeout={timeout} {retry:?}")?;
     describe_arguments(&step.args, text)?;
@@ -309,7 +309,7 @@ fn describe_single(word: &str, step: &UndoStep, text: &mut Text) -> fmt::Result 
 }
 
 /// Describes arguments, sorted by name.
-fn describe_arguments(args: &IndexMap<String, Value>, text: &mut Text) -> fmt::Result {
+fn describe_arguments(args: &IndexMap<String, Value>, text: &mut TextHasher) -> fmt::Result {
     let mut args: Vec<_> = args.iter().collect();
     args.sort_unstable_by_key(|(name, _)| *name);
     for (name, value) in args {
@@ -320,7 +320,7 @@ fn describe_arguments(args: &IndexMap<String, Value>, text: &mut Text) -> fmt::R
 }
 
 /// Describes the arguments that depend on earlier results, sorted by name.
-fn describe_later(later: &IndexMap<String, Expr>, text: &mut Text) -> fmt::Result {
+fn describe_later(later: &IndexMap<String, Expr>, text: &mut TextHasher) -> fmt::Result {
     let mut later: Vec<_> = later.iter().collect();
     later.sort_unstable_by_key(|(name, _)| *name);
     for (name, expr) in later {
@@ -332,14 +332,14 @@ fn describe_later(later: &IndexMap<String, Expr>, text: &mut Text) -> fmt::Resul
 
 /// Describes an expression together with the steps whose results it uses, because several steps can have the same
 /// name.
-fn describe_expression(expr: &Expr, text: &mut Text) -> fmt::Result {
+fn describe_expression(expr: &Expr, text: &mut TextHasher) -> fmt::Result {
     let mut steps = Vec::new();
     needed_results(expr, &mut steps);
     write!(text, " {:?} {steps:?}", display(expr))
 }
 
 /// Describes a value. Two different values never give the same text.
-fn describe_value(value: &Value, text: &mut Text) -> fmt::Result {
+fn describe_value(value: &Value, text: &mut TextHasher) -> fmt::Result {
     match value {
         Value::None => write!(text, "none"),
         Value::Bool(b) => write!(text, "{b}"),
@@ -379,7 +379,7 @@ mod tests {
     #[test]
     fn a_vertex_has_the_text_of_a_pair() {
         for vertex in [(0, 0), (1, 9), (2, 10), (0, 1_050), (2, u32::MAX)] {
-            let mut text = Text::default();
+            let mut text = TextHasher::default();
             text.push_vertex(vertex);
             assert_eq!(text.end, format!("{vertex:?}"));
         }

@@ -19,18 +19,18 @@ mod wrapped_lanes;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 
-use self::attached::Blocks;
+use self::attached::AttachedBlocks;
 use self::on_change::OnChange;
-use self::order::{Order, Sweep, number};
-use self::reopened::Places;
+use self::order::{FactSweep, PlanOrder, number};
+use self::reopened::ChangeTargets;
 pub(crate) use self::unplanned::unplanned_steps;
 pub use self::wrapped_lanes::WrappedLane;
 use super::step::changes_node;
-use super::{Plan, Step, StepId, Work};
+use super::{ExpectedWork, Plan, Step, StepId};
 use crate::check::{self, Check};
-use crate::claim::{ANY, Claim, Name};
+use crate::claim::{ANY, Claim, ClaimName};
 use crate::problem::Failure;
 
 /// The result of probing one step: the answer of the action. It is an error if the action could not be asked, or
@@ -44,7 +44,7 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
     // The lists of this function have one entry for each step.
     let mut branches: Vec<InBranch> = plan.steps.iter().map(|step| InBranch::of(plan, step)).collect();
     let usable = usable_probes(probes, &branches);
-    let order = Order::of(plan);
+    let order = PlanOrder::of(plan);
     let previous = repeats::previous(plan, &order);
 
     // Skip the steps that would bring an older version than the cluster has.
@@ -55,7 +55,7 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
 
     // Find the steps that have work if each undecided `when` runs its steps. `counts` marks those that can run at all: no
     // `when` skips them, and they are in no attached block that is needless.
-    let mut expectation = Expectation::new(
+    let mut expectation = WorkExpectation::new(
         plan,
         &order,
         usable.iter().map(|probe| is_done(*probe)).collect(),
@@ -101,16 +101,16 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
     for id in order.steps.iter().copied() {
         let i = id.0 as usize;
         let mut work = match &branches[i] {
-            InBranch::Skipped(why) => Work::NotNeeded(why.clone()),
-            InBranch::Unused(why) => Work::Unused(why.to_string()),
+            InBranch::Skipped(why) => ExpectedWork::NotNeeded(why.clone()),
+            InBranch::Unused(why) => ExpectedWork::Unused(why.to_string()),
             InBranch::Runs | InBranch::Undecided => work_of(plan.step(id), usable[i], wanted[i]),
         };
         if let Some(previous) = previous[i] {
             start_from(&mut work, &plan.step(previous).work);
         }
         // A check that comes after a change runs again during the run.
-        if is_after_change[i] && matches!(work, Work::Done(_)) {
-            work = Work::Runs;
+        if is_after_change[i] && matches!(work, ExpectedWork::Done(_)) {
+            work = ExpectedWork::Runs;
         }
 
         let is_certain = certain[i] && !may_follow(plan.step(id), usable[i]);
@@ -147,8 +147,12 @@ fn usable_probes<'a>(
 }
 
 /// Does the same as [`repeats::checks_after_changes`], with the rules for attached steps.
-fn late_checks(expectation: &Expectation<'_>, wanted: &[bool], counts: &[bool]) -> (Vec<bool>, Vec<bool>) {
-    let Expectation { plan, order, blocks, .. } = expectation;
+fn late_checks(
+    expectation: &WorkExpectation<'_>,
+    wanted: &[bool],
+    counts: &[bool],
+) -> (Vec<bool>, Vec<bool>) {
+    let WorkExpectation { plan, order, blocks, .. } = expectation;
     let (mut later, too_early) = repeats::checks_after_changes(plan, order, &blocks.without_attached(wanted));
     if !plan.attached.is_empty() {
         // Only an attached check can wait for an attached change. A check of the playbook still blocks the run.
@@ -158,13 +162,13 @@ fn late_checks(expectation: &Expectation<'_>, wanted: &[bool], counts: &[bool]) 
             .for_each(|i| later[i] = after_any[i] || !counts[i]);
     }
     for (step, is_later) in plan.steps.iter().zip(&mut later) {
-        *is_later &= step.kind != Kind::Condition;
+        *is_later &= step.kind != VerbKind::Condition;
     }
     (later, too_early)
 }
 
 /// Marks the branches that wait for a change which the plan does not expect. One branch can trigger another.
-fn mark_idle(branches: &mut [InBranch], expectation: &Expectation<'_>, purposes: &[bool]) {
+fn mark_idle(branches: &mut [InBranch], expectation: &WorkExpectation<'_>, purposes: &[bool]) {
     let on_change = OnChange::of(expectation.plan);
     let wanted_of = |counts: &[bool]| expectation.wanted_with_reopened(counts, purposes).0;
     let mut idle = on_change.idle(&vec![false; branches.len()]);
@@ -185,7 +189,7 @@ fn mark_idle(branches: &mut [InBranch], expectation: &Expectation<'_>, purposes:
 }
 
 /// Records why the steps of attached blocks do not run.
-fn mark_unused(branches: &mut [InBranch], blocks: &Blocks<'_>, in_plan: &[bool], counts: &[bool]) {
+fn mark_unused(branches: &mut [InBranch], blocks: &AttachedBlocks<'_>, in_plan: &[bool], counts: &[bool]) {
     for (block, steps) in blocks.all() {
         for i in steps.filter(|i| in_plan[*i] && !counts[*i]) {
             branches[i] = InBranch::Unused(match blocks.can_change(block) {
@@ -198,9 +202,9 @@ fn mark_unused(branches: &mut [InBranch], blocks: &Blocks<'_>, in_plan: &[bool],
 }
 
 /// Lets the change of a repeated step start from the state that its previous occurrence leaves.
-fn start_from(work: &mut Work, previous: &Work) {
-    if let Work::Change { current, desired } = work
-        && let Work::Change { desired: left, .. } = previous
+fn start_from(work: &mut ExpectedWork, previous: &ExpectedWork) {
+    if let ExpectedWork::Change { current, desired } = work
+        && let ExpectedWork::Change { desired: left, .. } = previous
         && !left.is_empty()
         && *left != *desired
     {
@@ -236,7 +240,7 @@ impl InBranch {
 
     fn of(plan: &Plan, step: &Step) -> InBranch {
         // The inventory can already show that a step is not needed.
-        if let Work::NotNeeded(why) = &step.work {
+        if let ExpectedWork::NotNeeded(why) = &step.work {
             return InBranch::Skipped(why.clone());
         }
         let mut result = InBranch::Runs;
@@ -263,7 +267,7 @@ fn prepares_node(step: &Step) -> bool {
 /// Returns whether the step has work only if an earlier step has work. A wait always runs, because the cluster can have a
 /// problem that the run has not caused.
 fn only_follows(step: &Step) -> bool {
-    step.effect == Effect::Reads && !step.follows.is_empty() && step.kind != Kind::Wait
+    step.effect == Effect::Reads && !step.follows.is_empty() && step.kind != VerbKind::Wait
 }
 
 /// Returns whether an earlier change may create work for a step, but need not. `reboot`, for example, follows any change of
@@ -278,36 +282,38 @@ fn is_done(probe: Option<&ProbeResult>) -> bool {
 }
 
 /// Returns the work of a step from its probe, and from whether it is expected to have work.
-fn work_of(step: &Step, probe: Option<&ProbeResult>, wanted: bool) -> Work {
+fn work_of(step: &Step, probe: Option<&ProbeResult>, wanted: bool) -> ExpectedWork {
     let found = match probe {
         Some(Ok(Check::Needs { current, desired, .. })) if step.effect != Effect::Reads => {
-            Work::Change { current: current.clone(), desired: desired.clone() }
+            ExpectedWork::Change { current: current.clone(), desired: desired.clone() }
         }
-        Some(Ok(Check::Done(note))) => Work::Done(note.clone()),
-        _ => Work::Runs,
+        Some(Ok(Check::Done(note))) => ExpectedWork::Done(note.clone()),
+        _ => ExpectedWork::Runs,
     };
 
     match (wanted, found) {
-        (true, Work::Done(_)) if only_follows(step) => Work::Runs,
+        (true, ExpectedWork::Done(_)) if only_follows(step) => ExpectedWork::Runs,
         // The note says why there may be no work.
-        (true, Work::Done(note)) if may_follow(step, probe) => {
-            Work::Change { current: note.to_string(), desired: String::new() }
+        (true, ExpectedWork::Done(note)) if may_follow(step, probe) => {
+            ExpectedWork::Change { current: note.to_string(), desired: String::new() }
         }
         // The probe sees no work yet, but an earlier step will create some.
-        (true, Work::Done(_)) => Work::Change { current: String::new(), desired: String::new() },
+        (true, ExpectedWork::Done(_)) => {
+            ExpectedWork::Change { current: String::new(), desired: String::new() }
+        }
         (true, found) => found,
-        (false, Work::Done(note)) if !only_follows(step) => Work::Done(note),
+        (false, ExpectedWork::Done(note)) if !only_follows(step) => ExpectedWork::Done(note),
         (false, _) if step.prepares => {
             let own: Vec<&str> = own_claims(step).map(|claim| &**claim).collect();
-            Work::Unused(format!("no later step needs {}", own.join(" or ")))
+            ExpectedWork::Unused(format!("no later step needs {}", own.join(" or ")))
         }
-        (false, _) => Work::Unused(format!("no earlier step {}", changes(&step.follows))),
+        (false, _) => ExpectedWork::Unused(format!("no earlier step {}", changes(&step.follows))),
     }
 }
 
 /// Returns whether a fact only records that a node was changed. Such a fact does not prepare the node.
 fn is_change(claim: &Claim) -> bool {
-    claim.name == Name::Changed
+    claim.name == ClaimName::Changed
 }
 
 /// Returns the facts that a step ensures, without those that only record a change.
@@ -318,18 +324,18 @@ fn own_claims(step: &Step) -> impl Iterator<Item = &Claim> {
 /// Describes the change that a skipped step would have followed: `changes w1`, or `ensures applied(cluster)`.
 fn changes(follows: &[Claim]) -> String {
     match follows {
-        [one] if one.is(Name::Changed, ANY) => "changes anything".to_string(),
+        [one] if one.is(ClaimName::Changed, ANY) => "changes anything".to_string(),
         [one] if is_change(one) => format!("changes {}", one.subject()),
         all => format!("ensures {}", all.iter().map(Claim::to_string).collect::<Vec<_>>().join(" or ")),
     }
 }
 
 /// Finds the steps that have work.
-struct Expectation<'a> {
+struct WorkExpectation<'a> {
     plan: &'a Plan,
-    order: &'a Order,
-    facts: Facts<'a>,
-    blocks: Blocks<'a>,
+    order: &'a PlanOrder,
+    facts: FactNumbers<'a>,
+    blocks: AttachedBlocks<'a>,
     /// For each step, whether its probe has found its work done.
     is_done: Vec<bool>,
     /// For each step, the previous step that brings the same thing to another version.
@@ -340,13 +346,13 @@ struct Expectation<'a> {
     reopen_nothing: Vec<usize>,
 }
 
-impl<'a> Expectation<'a> {
-    fn new(plan: &'a Plan, order: &'a Order, is_done: Vec<bool>, previous: Vec<Option<StepId>>) -> Self {
-        Expectation {
+impl<'a> WorkExpectation<'a> {
+    fn new(plan: &'a Plan, order: &'a PlanOrder, is_done: Vec<bool>, previous: Vec<Option<StepId>>) -> Self {
+        WorkExpectation {
             plan,
             order,
-            facts: Facts::of(plan),
-            blocks: Blocks::of(plan),
+            facts: FactNumbers::of(plan),
+            blocks: AttachedBlocks::of(plan),
             is_done,
             previous,
             without_followers: HashSet::new(),
@@ -358,7 +364,7 @@ impl<'a> Expectation<'a> {
     /// step may undo. Only the steps in `counts` are considered.
     fn wanted_with_reopened(&self, counts: &[bool], purposes: &[bool]) -> (Vec<bool>, bool) {
         let mut wanted = self.wanted(counts, purposes, &[]);
-        let Some(places) = Places::of(self.plan, self.by_own_probe(counts, true)) else {
+        let Some(places) = ChangeTargets::of(self.plan, self.by_own_probe(counts, true)) else {
             return (wanted, false);
         };
         let places = places.ignoring(&self.reopen_nothing);
@@ -449,13 +455,13 @@ impl<'a> Expectation<'a> {
         }
     }
 
-    fn sweep(&self, backward: bool) -> Sweep<'_> {
-        Sweep::new(self.plan, self.order, backward, self.facts.of_any.len())
+    fn sweep(&self, backward: bool) -> FactSweep<'_> {
+        FactSweep::new(self.plan, self.order, backward, self.facts.of_any.len())
     }
 }
 
 /// The facts of a plan, by their numbers in a sweep.
-struct Facts<'p> {
+struct FactNumbers<'p> {
     plan: &'p Plan,
     /// The facts that the steps need, ensure, follow and end, step by step.
     all: Vec<usize>,
@@ -477,8 +483,8 @@ struct StepFacts<'f> {
     ends: &'f [usize],
 }
 
-impl<'p> Facts<'p> {
-    fn of(plan: &'p Plan) -> Facts<'p> {
+impl<'p> FactNumbers<'p> {
+    fn of(plan: &'p Plan) -> FactNumbers<'p> {
         let mut numbers: HashMap<&Claim, usize> = HashMap::new();
         let mut of_node: HashMap<&str, HashSet<usize>> = HashMap::new();
         let mut all = Vec::new();
@@ -498,7 +504,7 @@ impl<'p> Facts<'p> {
         for (fact, number) in numbers {
             of_any[number] = any.get(fact.parts().0).copied();
         }
-        Facts { plan, all, first, of_any, anything: any.get("changed").copied(), of_node }
+        FactNumbers { plan, all, first, of_any, anything: any.get("changed").copied(), of_node }
     }
 
     fn of_step(&self, id: StepId) -> StepFacts<'_> {

@@ -1,9 +1,9 @@
 //! An `emptydir=refuse` that the user has written is stronger than an accepted loss of data. The default is not.
 
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
 
 use super::{Plan, Step};
-use crate::problem::Accepted;
+use crate::problem::AcceptedFinding;
 
 pub(super) const REFUSE: &str = "refuse";
 
@@ -15,7 +15,7 @@ pub const KEEPS_EMPTYDIRS: &str = "emptydir=refuse";
 
 impl Plan {
     /// Returns the names of the accepted findings that count for a step. `later` are those that were accepted during the run.
-    pub fn accepted_for(&self, step: &Step, later: &[Accepted]) -> Vec<String> {
+    pub fn accepted_for(&self, step: &Step, later: &[AcceptedFinding]) -> Vec<String> {
         let mut names: Vec<String> =
             self.accepted.iter().chain(later).map(|one| one.finding.clone()).collect();
         if names.iter().any(|name| name.starts_with(DATA_LOSS)) && self.keeps_emptydirs(step) {
@@ -39,9 +39,10 @@ impl Plan {
 
 /// Returns the setting for emptyDirs, if a step refuses to delete them. The undo of a step can be a drain too.
 pub(super) fn refusing_setting(step: &Step) -> Option<&str> {
-    if step.text_arg(Role::Emptydir) == Some(REFUSE) {
-        return step.traits.param(Role::Emptydir);
+    if step.text_arg(ArgumentRole::Emptydir) == Some(REFUSE) {
+        return step.traits.param(ArgumentRole::Emptydir);
     }
-    let drain = step.undo.steps().iter().find(|undo| undo.text_arg(Role::Emptydir) == Some(REFUSE))?;
-    drain.traits.param(Role::Emptydir)
+    let drain =
+        step.undo.steps().iter().find(|undo| undo.text_arg(ArgumentRole::Emptydir) == Some(REFUSE))?;
+    drain.traits.param(ArgumentRole::Emptydir)
 }

@@ -19,7 +19,8 @@ pub fn flowchart(plan: &Plan, mask: &dyn Fn(&str) -> String) -> String {
     for step in plan.steps.iter().filter(|step| step.changes()) {
         plan.around(step.scope).for_each(|scope| has_change[scope.0 as usize] = true);
     }
-    let mut chart = Chart { plan, mask, children: plan.children(), has_change, lines: Vec::new(), depth: 1 };
+    let mut chart =
+        Flowchart { plan, mask, children: plan.children(), has_change, lines: Vec::new(), depth: 1 };
 
     for stage in plan.stages() {
         chart.frame(stage, &plan.scope(stage).key, stage);
@@ -32,7 +33,7 @@ pub fn flowchart(plan: &Plan, mask: &dyn Fn(&str) -> String) -> String {
     format!("flowchart TB\n  {NO_WRAPPING}\n{}", chart.lines.join("\n"))
 }
 
-struct Chart<'p> {
+struct Flowchart<'p> {
     plan: &'p Plan,
     mask: &'p dyn Fn(&str) -> String,
     children: Vec<Vec<Vertex>>,
@@ -43,14 +44,14 @@ struct Chart<'p> {
 }
 
 /// A part of a block.
-enum Part {
+enum BlockPart {
     /// A step, or a task that is shown as one.
     Line(String),
     /// A block with a title. `content` is the scope itself, or one lane of a loop.
     Frame { scope: ScopeId, title: String, content: ScopeId },
 }
 
-impl Chart<'_> {
+impl Flowchart<'_> {
     /// Draws a titled frame around the parts of `content`. Consecutive steps share a box.
     fn frame(&mut self, scope: ScopeId, title: &str, content: ScopeId) {
         let parts = self.parts(content);
@@ -64,9 +65,11 @@ impl Chart<'_> {
         self.line("direction TB".to_string());
 
         let mut previous: Option<String> = None;
-        let share_box = |a: &Part, b: &Part| !is_parallel && matches!((a, b), (Part::Line(_), Part::Line(_)));
+        let share_box = |a: &BlockPart, b: &BlockPart| {
+            !is_parallel && matches!((a, b), (BlockPart::Line(_), BlockPart::Line(_)))
+        };
         for (index, group) in parts.chunk_by(share_box).enumerate() {
-            let id = if let [Part::Frame { scope, title, content }] = group {
+            let id = if let [BlockPart::Frame { scope, title, content }] = group {
                 self.frame(*scope, title, *content);
                 format!("s{}", scope.0)
             } else {
@@ -83,25 +86,25 @@ impl Chart<'_> {
         self.line("end".to_string());
     }
 
-    fn parts(&self, block: ScopeId) -> Vec<Part> {
+    fn parts(&self, block: ScopeId) -> Vec<BlockPart> {
         let mut parts = Vec::new();
         for child in &self.children[block.0 as usize] {
             let scope = match *child {
                 Vertex::Step(id) => {
-                    parts.push(Part::Line(self.plan.step(id).short_text()));
+                    parts.push(BlockPart::Line(self.plan.step(id).short_text()));
                     continue;
                 }
                 Vertex::Open(scope) | Vertex::Close(scope) => scope,
             };
 
-            let frame = |title: String| Part::Frame { scope, title, content: scope };
+            let frame = |title: String| BlockPart::Frame { scope, title, content: scope };
             parts.extend(match &self.plan.scope(scope).kind {
                 ScopeKind::Each(lanes) => self.one_lane(scope, lanes),
                 ScopeKind::When(branch) if branch.is => Some(frame(format!("when {}", branch.text))),
                 ScopeKind::When(_) => Some(frame("else".to_string())),
                 ScopeKind::Parallel => Some(frame("parallel".to_string())),
                 ScopeKind::Task(name) if self.is_spelled_out(scope) => Some(frame(name.clone())),
-                ScopeKind::Task(name) => Some(Part::Line(name.clone())),
+                ScopeKind::Task(name) => Some(BlockPart::Line(name.clone())),
                 ScopeKind::Playbook | ScopeKind::Stage(_) | ScopeKind::Lane { .. } => None,
             });
         }
@@ -116,7 +119,7 @@ impl Chart<'_> {
     }
 
     /// Returns a loop as its first lane with a change.
-    fn one_lane(&self, scope: ScopeId, lanes: &Lanes) -> Option<Part> {
+    fn one_lane(&self, scope: ScopeId, lanes: &Lanes) -> Option<BlockPart> {
         let content =
             *lanes.lanes.iter().find(|lane| self.has_change[lane.0 as usize]).or(lanes.lanes.first())?;
         let element = |lane: &ScopeId| match &self.plan.scope(*lane).kind {
@@ -128,14 +131,14 @@ impl Chart<'_> {
         if lanes.lanes.len() > 1 {
             title += &format!(", {}", show::order(lanes));
         }
-        Some(Part::Frame { scope, title, content })
+        Some(BlockPart::Frame { scope, title, content })
     }
 
     /// Returns the text of a box.
-    fn steps(&self, group: &[Part]) -> String {
+    fn steps(&self, group: &[BlockPart]) -> String {
         let mut lines = Vec::new();
         for part in group.iter().take(MAX_LINES) {
-            if let Part::Line(text) = part {
+            if let BlockPart::Line(text) = part {
                 lines.push(self.label(text));
             }
         }

@@ -52,8 +52,8 @@ use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 use serde::{Deserialize, Serialize};
 
-use crate::claim::{Claim, Name};
-use crate::problem::Accepted;
+use crate::claim::{Claim, ClaimName};
+use crate::problem::AcceptedFinding;
 use crate::workloads::WorkloadSettings;
 
 pub use self::attachments::{AttachedBlock, IdleLine, OwnValue, PlanAttachment, own_values};
@@ -69,17 +69,17 @@ pub(crate) use self::expected_work::unplanned_steps;
 pub use self::expected_work::{ProbeResult, WrappedLane, expect_work};
 pub use self::explicit_refusal::KEEPS_EMPTYDIRS;
 pub use self::flowchart::flowchart;
-pub use self::new_settings::{Edits, NewSettings, PlanPair};
+pub use self::new_settings::{NewSettings, PlanEdits, PlanPair};
 pub use self::placeholders::{fill, fill_line};
-pub(crate) use self::pool_limits::Limits;
+pub(crate) use self::pool_limits::LaneLimits;
 pub use self::pool_limits::{LaneGroup, LanePool, PoolLimits};
 pub(crate) use self::question::eval_with_results;
-pub use self::question::{Question, parse_result};
+pub use self::question::{OrderQuestion, parse_result};
 pub use self::result_uses::ResultUse;
 pub use self::scope::{Lanes, Scope, ScopeKind};
 pub use self::show::{at_a_time, legend, names, one_way_reasons, params, show, show_steps, stage_orders};
-pub use self::step::{ScriptGate, Step, Undo, UndoStep, Work};
-pub(crate) use self::step_pairs::{Pair, Pairs};
+pub use self::step::{ExpectedWork, ScriptGate, Step, Undo, UndoStep};
+pub(crate) use self::step_pairs::{StepPair, StepPairs};
 pub use self::triggers::Trigger;
 pub use self::undo::{UndoClaims, WrittenLimits};
 
@@ -136,7 +136,7 @@ pub struct Plan {
     pub script_places: BTreeMap<String, String>,
     /// The usual durations of verbs, by name. They do not change the plan's digest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub takes: BTreeMap<String, Takes>,
+    pub takes: BTreeMap<String, UsualDuration>,
     /// The hosts that scripts may connect to, for example `hooks.slack.com` or `prometheus:9090`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<String>,
@@ -148,7 +148,7 @@ pub struct Plan {
     pub hooks: Vec<PlanHook>,
     /// The findings of checks that a person has accepted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub accepted: Vec<Accepted>,
+    pub accepted: Vec<AcceptedFinding>,
     /// The facts that a preparation ensures and that hold before the run, for example `drained(w1)`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub holds: Vec<Claim>,
@@ -233,7 +233,7 @@ pub struct Plan {
 
 /// The usual duration of a verb according to its header, in milliseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Takes {
+pub struct UsualDuration {
     /// The duration without a node, or on a node that is not a control plane node.
     pub usually: u64,
     /// The duration on a control plane node.
@@ -347,7 +347,7 @@ impl Plan {
     }
 
     /// Returns who accepted a finding and why, or `None` if it was not accepted.
-    pub fn acceptance(&self, finding: &str) -> Option<&Accepted> {
+    pub fn acceptance(&self, finding: &str) -> Option<&AcceptedFinding> {
         self.accepted.iter().find(|accepted| accepted.finding == finding)
     }
 
@@ -358,7 +358,7 @@ impl Plan {
 
     /// Returns whether the plan is a backup: it saves a snapshot, and otherwise only reads.
     pub fn only_saves_snapshots(&self) -> bool {
-        let saves = |step: &Step| Name::Snapshot.is_in(&step.ensures) && !step.is_custom();
+        let saves = |step: &Step| ClaimName::Snapshot.is_in(&step.ensures) && !step.is_custom();
         self.steps.iter().any(saves) && self.steps.iter().all(|step| saves(step) || !step.can_change())
     }
 
@@ -535,7 +535,7 @@ impl Plan {
     }
 
     /// Returns what the run asks before it opens a lane.
-    pub fn question(&self, lane: ScopeId) -> Option<&Question> {
+    pub fn question(&self, lane: ScopeId) -> Option<&OrderQuestion> {
         let lanes = self.lanes(self.each_of(lane)?)?;
         lanes.questions.get(lanes.lanes.iter().position(|id| *id == lane)?)
     }

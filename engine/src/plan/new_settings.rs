@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::value::Value;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use super::{Plan, ScopeKind, Step, StepId, Undo, digest};
 use crate::default_fields::omits;
-use crate::params::Origin;
+use crate::params::ValueOrigin;
 use crate::workloads::WorkloadSettings;
 
 /// The decision of a user to change settings, as the journal has it.
@@ -28,13 +28,13 @@ pub struct NewSettings {
     pub was: BTreeMap<String, String>,
     /// The effect on the plan. With it, a later process needs no playbook.
     #[serde(default)]
-    pub edits: Edits,
+    pub edits: PlanEdits,
 }
 
 /// The differences between two plans with the same steps.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Edits {
+pub struct PlanEdits {
     params: IndexMap<String, Value>,
     steps: Vec<StepEdit>,
     #[serde(rename = "applications", skip_serializing_if = "Option::is_none")]
@@ -48,13 +48,13 @@ struct StepEdit {
     /// The index in their `undo` blocks, if the change is there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     undo: Option<usize>,
-    set: Field,
+    set: StepField,
 }
 
 /// A part of a step, with its value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Field {
+enum StepField {
     Argument { name: String, value: Value },
     Timeout(u64),
     Text(String),
@@ -82,14 +82,14 @@ impl NewSettings {
     }
 }
 
-impl Edits {
+impl PlanEdits {
     /// Returns the edits that give the new values to the stored plan of a run, or why these values need another plan.
-    pub fn find(plans: &PlanPair<'_>, stored: &Plan) -> Result<Edits, String> {
+    pub fn find(plans: &PlanPair<'_>, stored: &Plan) -> Result<PlanEdits, String> {
         let PlanPair { old, new, .. } = *plans;
         must_have_same_steps(old, new)?;
         must_have_same_pace(old, new)?;
 
-        let own = Edits::between(plans, old)?;
+        let own = PlanEdits::between(plans, old)?;
         let mut edited = old.clone();
         own.apply(&mut edited);
         if digest(&edited) != digest(new) {
@@ -97,7 +97,7 @@ impl Edits {
         }
 
         // An older kup can have made the stored plan, so its steps can have other places.
-        let mut edits = Edits::between(plans, stored)?;
+        let mut edits = PlanEdits::between(plans, stored)?;
         if let Some(settings) = &mut edits.workloads {
             let known = &stored.workloads;
             // An earlier change can have removed the values of some nodes.
@@ -110,7 +110,7 @@ impl Edits {
     }
 
     /// Returns the differences between the plans, for the steps of `target` that have the same keys.
-    fn between(plans: &PlanPair<'_>, target: &Plan) -> Result<Edits, String> {
+    fn between(plans: &PlanPair<'_>, target: &Plan) -> Result<PlanEdits, String> {
         let PlanPair { old, new, .. } = *plans;
         let ids: HashMap<&str, StepId> = target.ids().map(|id| (target.step(id).key.as_str(), id)).collect();
         let mut shared: IndexMap<String, StepEdit> = IndexMap::new();
@@ -133,7 +133,7 @@ impl Edits {
         params.retain(|name, value| old.params.get(name) != Some(value));
         let workloads = (new.workloads != old.workloads)
             .then(|| WorkloadSettings { gates: target.workloads.gates.clone(), ..new.workloads.clone() });
-        Ok(Edits { params, steps: shared.into_values().collect(), workloads })
+        Ok(PlanEdits { params, steps: shared.into_values().collect(), workloads })
     }
 
     /// Returns whether the edits change the watch of the workloads, or a step that is still open.
@@ -145,7 +145,7 @@ impl Edits {
     pub(crate) fn apply(&self, plan: &mut Plan) {
         for (name, value) in &self.params {
             plan.params.insert(name.clone(), value.clone());
-            plan.origins.insert(name.clone(), Origin::Set.to_string());
+            plan.origins.insert(name.clone(), ValueOrigin::Set.to_string());
         }
         if let Some(settings) = &self.workloads {
             plan.workloads = settings.clone();
@@ -171,9 +171,11 @@ impl StepEdit {
             (Some(_), _) => return,
         };
         match &self.set {
-            Field::Argument { name, value } => drop(Arc::make_mut(args).insert(name.clone(), value.clone())),
-            Field::Timeout(new) => *timeout = *new,
-            Field::Text(new) => text.clone_from(new),
+            StepField::Argument { name, value } => {
+                drop(Arc::make_mut(args).insert(name.clone(), value.clone()))
+            }
+            StepField::Timeout(new) => *timeout = *new,
+            StepField::Text(new) => text.clone_from(new),
         }
     }
 }
@@ -218,7 +220,7 @@ fn changed_fields(
     before: &Step,
     after: &Step,
     only_own_settings: bool,
-) -> Result<Vec<(Option<usize>, Field)>, String> {
+) -> Result<Vec<(Option<usize>, StepField)>, String> {
     // Pair the old and the new form of the step, and of each step in its `undo` block.
     let mut calls = vec![(None, before.clone(), after.clone())];
     for (index, (old, new)) in before.undo_block().into_iter().zip(after.undo_block()).enumerate() {
@@ -232,13 +234,13 @@ fn changed_fields(
             if let Some(what) = fixed_part(&old, name, value, only_own_settings) {
                 return Err(format!("it changes {what} of `{}`", old.key));
             }
-            fields.push((undo, Field::Argument { name: name.clone(), value: value.clone() }));
+            fields.push((undo, StepField::Argument { name: name.clone(), value: value.clone() }));
         }
         if old.timeout != new.timeout {
-            fields.push((undo, Field::Timeout(new.timeout)));
+            fields.push((undo, StepField::Timeout(new.timeout)));
         }
         if old.text != new.text {
-            fields.push((undo, Field::Text(new.text.clone())));
+            fields.push((undo, StepField::Text(new.text.clone())));
         }
     }
     Ok(fields)
@@ -253,7 +255,7 @@ fn fixed_part(step: &Step, name: &str, new: &Value, only_own_settings: bool) -> 
     if let Some(what) = fixed_value(new).or_else(|| fixed_value(step.args.get(name)?)) {
         return Some(what);
     }
-    if step.kind == Kind::Soak {
+    if step.kind == VerbKind::Soak {
         return Some("the duration");
     }
     let is_free = !step.is_custom() && (only_own_settings || step.prepares);
@@ -280,7 +282,7 @@ fn fixed_value(value: &Value) -> Option<&'static str> {
 }
 
 /// Returns whether a stored step calls the same verb as a planned one, and has the argument that an edit changes.
-fn has_field(stored: &Step, planned: &Step, undo: Option<usize>, field: &Field) -> bool {
+fn has_field(stored: &Step, planned: &Step, undo: Option<usize>, field: &StepField) -> bool {
     let call = |step: &Step| match undo {
         None => Some((step.action.clone(), step.args.clone())),
         Some(index) => step.undo.steps().get(index).map(|undo| (undo.action.clone(), undo.args.clone())),
@@ -289,7 +291,7 @@ fn has_field(stored: &Step, planned: &Step, undo: Option<usize>, field: &Field) 
         return false;
     };
     match field {
-        Field::Argument { name, .. } => action == planned_action && args.contains_key(name),
-        Field::Timeout(_) | Field::Text(_) => action == planned_action,
+        StepField::Argument { name, .. } => action == planned_action && args.contains_key(name),
+        StepField::Timeout(_) | StepField::Text(_) => action == planned_action,
     }
 }

@@ -77,7 +77,7 @@ impl Plan {
 
 #[cfg(test)]
 mod tests {
-    use dsl::program::{Block, Each, Expr, Set, Stmt};
+    use dsl::program::{Block, BuiltInNodeSet, Each, Expr, Stmt};
     use dsl::value::{Type, Value};
 
     use crate::plan::tests::*;
@@ -94,7 +94,7 @@ mod tests {
     }
 
     fn lanes(body: Vec<Stmt>) -> Each {
-        each(set(Set::Workers), body)
+        each(set(BuiltInNodeSet::Workers), body)
     }
 
     fn of(lanes: Each) -> Vec<String> {

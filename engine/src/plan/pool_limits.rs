@@ -49,7 +49,7 @@ impl LaneGroup {
 
 /// The limits of a lane. Lanes with the same limits wait in the same queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Limits {
+pub(crate) struct LaneLimits {
     /// The index in [`PoolLimits::all`].
     pub(crate) pool: Option<usize>,
     /// The indexes in [`PoolLimits::groups`].
@@ -60,16 +60,16 @@ pub(crate) struct Limits {
 
 impl Plan {
     /// Returns the lanes of an `each` by their limits.
-    pub(crate) fn lanes_by_limits(&self, each: &Lanes) -> IndexMap<Limits, Vec<ScopeId>> {
+    pub(crate) fn lanes_by_limits(&self, each: &Lanes) -> IndexMap<LaneLimits, Vec<ScopeId>> {
         let PoolLimits { all, groups, has_own_windows, .. } = &each.pools;
         let mut pools = HashMap::new();
         for (index, pool) in all.iter().enumerate() {
             pools.extend(pool.lanes.iter().map(|lane| (*lane, index)));
         }
 
-        let mut lanes: IndexMap<Limits, Vec<ScopeId>> = IndexMap::new();
+        let mut lanes: IndexMap<LaneLimits, Vec<ScopeId>> = IndexMap::new();
         for lane in &each.lanes {
-            let limits = Limits {
+            let limits = LaneLimits {
                 pool: pools.get(lane).copied(),
                 groups: (0..groups.len())
                     .filter(|at| groups[*at].lanes.binary_search(lane).is_ok())

@@ -3,7 +3,7 @@
 
 use dsl::eval::{ClusterFacts, Env, eval};
 use dsl::output::parse_output;
-use dsl::program::{Expr, Set};
+use dsl::program::{BuiltInNodeSet, Expr};
 use dsl::value::{Type, Value, Version};
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +12,7 @@ use crate::problem::Failure;
 
 /// Read-only steps, and the value that follows from their results. If it is true for a lane, the lane comes last.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Question {
+pub struct OrderQuestion {
     /// The name of the task, for display.
     pub task: String,
     /// The steps to run. They only read, and none of them needs the result of another.
@@ -24,7 +24,7 @@ pub struct Question {
     pub parsed_as: Vec<(usize, Type)>,
 }
 
-impl Question {
+impl OrderQuestion {
     /// Returns the answer for the results of the steps.
     pub fn answer(&self, mut results: Vec<Value>) -> Result<Value, Failure> {
         for (index, ty) in &self.parsed_as {
@@ -54,19 +54,19 @@ pub(crate) fn eval_with_results(
     result: impl Fn(u32) -> Option<Value>,
     changed: impl Fn(u32) -> Option<bool>,
 ) -> Result<Value, Failure> {
-    let facts = Results { result, changed };
+    let facts = StepResults { result, changed };
     let env = Env { params: &[], locals: &[], later: &[], here: None, it: None, facts: &facts };
     eval(expr, &env).map_err(|wrong| Failure::last(wrong.message))
 }
 
 /// The facts that are available during a run: only the results of steps.
-struct Results<R, C> {
+struct StepResults<R, C> {
     result: R,
     changed: C,
 }
 
-impl<R: Fn(u32) -> Option<Value>, C: Fn(u32) -> Option<bool>> ClusterFacts for Results<R, C> {
-    fn set(&self, _: Set) -> Vec<String> {
+impl<R: Fn(u32) -> Option<Value>, C: Fn(u32) -> Option<bool>> ClusterFacts for StepResults<R, C> {
+    fn set(&self, _: BuiltInNodeSet) -> Vec<String> {
         Vec::new()
     }
 

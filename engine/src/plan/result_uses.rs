@@ -1,6 +1,6 @@
 //! What later steps do with a result. This decides whether an empty or masked one can do damage.
 
-use dsl::program::{Effect, Expr, ExprKind, Kind, Read, Role, Traits};
+use dsl::program::{ArgumentRole, Effect, Expr, ExprKind, VariableRead, VerbKind, VerbTraits};
 use dsl::value::{Type, Value};
 use indexmap::IndexMap;
 
@@ -26,7 +26,7 @@ impl Plan {
 
         // In reverse, because a command can pass a result on to a file.
         for (index, step) in self.steps.iter().enumerate().rev() {
-            if step.kind == Kind::Condition || step.effect == Effect::Decides {
+            if step.kind == VerbKind::Condition || step.effect == Effect::Decides {
                 continue;
             }
             let mut inputs = inputs_of(&step.later, &step.traits, uses[index] == ResultUse::Content);
@@ -60,13 +60,17 @@ impl Plan {
 }
 
 /// Returns the steps whose results are in these arguments, and whether each one is written to a file or a field.
-fn inputs_of(args: &IndexMap<String, Expr>, traits: &Traits, is_output_written: bool) -> Vec<(u32, bool)> {
-    let writes = traits.param(Role::File).is_some() || traits.param(Role::Key).is_some();
+fn inputs_of(
+    args: &IndexMap<String, Expr>,
+    traits: &VerbTraits,
+    is_output_written: bool,
+) -> Vec<(u32, bool)> {
+    let writes = traits.param(ArgumentRole::File).is_some() || traits.param(ArgumentRole::Key).is_some();
     let mut inputs = Vec::new();
     for (name, expr) in args.iter().filter(|(_, expr)| expr.ty != Type::Bool) {
-        let is_content = writes && traits.params(Role::Content).any(|param| param == name);
+        let is_content = writes && traits.params(ArgumentRole::Content).any(|param| param == name);
         for (variable, read) in expr.variables() {
-            if let (ExprKind::Result(source, _), Read::Value) = (variable, read) {
+            if let (ExprKind::Result(source, _), VariableRead::Value) = (variable, read) {
                 inputs.push((*source, is_content || is_output_written));
             }
         }

@@ -3,7 +3,7 @@
 use petgraph::stable_graph::NodeIndex;
 use serde::{Deserialize, Serialize};
 
-use super::{Branch, PoolLimits, Question, ScopeId};
+use super::{Branch, OrderQuestion, PoolLimits, ScopeId};
 
 /// A block of the playbook.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -77,7 +77,7 @@ pub struct Lanes {
     /// The questions of the run about each lane, in the same order. Lanes with the answer yes come last. Empty if the plan
     /// decides the order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub questions: Vec<Question>,
+    pub questions: Vec<OrderQuestion>,
     /// The limits for the pools of the nodes.
     #[serde(default, skip_serializing_if = "PoolLimits::is_empty")]
     pub pools: PoolLimits,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use dsl::program::{Expr, ExprKind, Kind};
+use dsl::program::{Expr, ExprKind, VerbKind};
 use petgraph::stable_graph::{NodeIndex, StableDiGraph};
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 use serde::de::Error;
@@ -84,8 +84,8 @@ pub(super) fn read_gates<'de, D: Deserializer<'de>>(deserializer: D) -> Result<G
     Ok(all.into_iter().map(|condition| (condition.before, condition.question)).collect())
 }
 
-pub(super) fn is_ordinary(kind: &Kind) -> bool {
-    *kind == Kind::Ordinary
+pub(super) fn is_ordinary(kind: &VerbKind) -> bool {
+    *kind == VerbKind::Ordinary
 }
 
 impl Plan {

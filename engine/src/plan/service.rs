@@ -4,7 +4,7 @@
 use dsl::program::Effect;
 
 use super::Step;
-use crate::claim::{Claim, Name};
+use crate::claim::{Claim, ClaimName};
 
 /// Returns the node that a step takes out of service.
 pub fn taken_out(step: &Step) -> Option<&str> {
@@ -23,27 +23,27 @@ pub fn returned(step: &Step) -> Option<&str> {
 
 /// Returns the node whose static pods a step stops.
 pub fn stopped(step: &Step) -> Option<&str> {
-    Name::Stopped.subject_in(&step.ensures)
+    ClaimName::Stopped.subject_in(&step.ensures)
 }
 
 /// Returns the node whose static pods a step starts, or that it deletes.
 pub fn started(step: &Step) -> Option<&str> {
-    Name::Stopped.subject_in(&step.ends)
+    ClaimName::Stopped.subject_in(&step.ends)
 }
 
 /// Returns the node whose clients a step sends to the other API servers.
 pub fn rotated_out(step: &Step) -> Option<&str> {
-    Name::OutOfRotation.subject_in(&step.ensures)
+    ClaimName::OutOfRotation.subject_in(&step.ensures)
 }
 
 /// Returns the node that gets its clients back from a step.
 pub fn rotated_in(step: &Step) -> Option<&str> {
-    Name::OutOfRotation.subject_in(&step.ends)
+    ClaimName::OutOfRotation.subject_in(&step.ends)
 }
 
 /// Returns the node whose API server gets another version from a step.
 pub fn upgraded_server(step: &Step) -> Option<&str> {
-    Name::ApiServer.subject_in(&step.ensures)
+    ClaimName::ApiServer.subject_in(&step.ensures)
 }
 
 /// Returns the node that is cordoned or drained according to some claims.
@@ -53,10 +53,10 @@ pub(crate) fn cordoned(claims: &[Claim]) -> Option<&str> {
 
 /// Returns the node that a step deletes.
 pub(crate) fn deleted(step: &Step) -> Option<&str> {
-    Name::Deleted.subject_in(&step.ensures)
+    ClaimName::Deleted.subject_in(&step.ensures)
 }
 
 /// Returns the deleted node that a step brings back into the cluster.
 pub(crate) fn rejoined(step: &Step) -> Option<&str> {
-    Name::Deleted.subject_in(&step.follows).filter(|_| step.effect == Effect::DisruptsNode)
+    ClaimName::Deleted.subject_in(&step.follows).filter(|_| step.effect == Effect::DisruptsNode)
 }

@@ -8,10 +8,12 @@ use dsl::program::HookSubject;
 use dsl::value::{Value, Version};
 use indexmap::{IndexMap, IndexSet};
 
-use super::{Gate, Lanes, Plan, PlanAttachment, PlanHook, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
+use super::{
+    ExpectedWork, Gate, Lanes, Plan, PlanAttachment, PlanHook, ScopeId, ScopeKind, Step, StepId, Vertex,
+};
 use crate::inventory::Inventory;
-use crate::params::Origin;
-use crate::problem::Accepted;
+use crate::params::ValueOrigin;
+use crate::problem::AcceptedFinding;
 
 /// Returns the plan as `expect plan` compares it. Users keep this text in their tests, so its words must stay.
 pub fn show(plan: &Plan, inventory: &Inventory) -> String {
@@ -29,7 +31,7 @@ pub fn show_steps(plan: &Plan, inventory: &Inventory, details: &dyn Fn(StepId) -
     if !params.is_empty() {
         line(&mut out, 1, &params);
     }
-    for Accepted { finding, by, why, found } in &plan.accepted {
+    for AcceptedFinding { finding, by, why, found } in &plan.accepted {
         let idle = if *found { "" } else { "; no check reports it now" };
         line(&mut out, 1, &format!("accepted: {finding} by {by}: {why}{idle}"));
     }
@@ -109,7 +111,7 @@ pub fn params(plan: &Plan) -> String {
         Some(origin) => format!("{name}={} ({origin})", value.brief()),
         None => format!("{name}={}", value.brief()),
     };
-    let default = Origin::Default.to_string();
+    let default = ValueOrigin::Default.to_string();
     let given = plan.params.iter().filter(|(name, _)| plan.origins.get(*name) != Some(&default));
     let read = plan.readings.iter().map(|(name, value)| format!("{name}={} (read)", value.brief()));
     given.map(of).chain(read).collect::<Vec<_>>().join("  ")
@@ -151,7 +153,7 @@ fn aligned<const N: usize>(rows: &[[String; N]]) -> impl Iterator<Item = String>
 
 /// The steps of one node.
 #[derive(Clone, Default)]
-struct Tally<'p> {
+struct NodeTally<'p> {
     all: usize,
     work: usize,
     maybe: usize,
@@ -163,7 +165,7 @@ struct Tally<'p> {
 fn nodes(out: &mut String, plan: &Plan, inventory: &Inventory) {
     let tallies = tally_steps(plan, inventory);
     let mut rows: Vec<(Vec<&str>, [String; 3])> = Vec::new();
-    for (node, Tally { all, work, maybe, target }) in inventory.nodes.values().zip(&tallies) {
+    for (node, NodeTally { all, work, maybe, target }) in inventory.nodes.values().zip(&tallies) {
         let steps = match (all, maybe) {
             (0, _) => continue,
             (_, 0) => format!("{work} of {all}"),
@@ -199,8 +201,8 @@ fn nodes(out: &mut String, plan: &Plan, inventory: &Inventory) {
 }
 
 /// Counts the steps of each node, in the order of the inventory.
-fn tally_steps<'p>(plan: &'p Plan, inventory: &Inventory) -> Vec<Tally<'p>> {
-    let mut tallies = vec![Tally::default(); inventory.nodes.len()];
+fn tally_steps<'p>(plan: &'p Plan, inventory: &Inventory) -> Vec<NodeTally<'p>> {
+    let mut tallies = vec![NodeTally::default(); inventory.nodes.len()];
     for step in &plan.steps {
         let Some(index) = step.node.as_ref().and_then(|name| inventory.nodes.get_index_of(name)) else {
             continue;
@@ -462,12 +464,12 @@ const MARKS: [(&str, &str); 6] = [
 /// Returns the mark of a step.
 fn mark(step: &Step) -> &'static str {
     match &step.work {
-        Work::Runs | Work::Change { .. } if step.maybe => "~",
-        Work::Runs => "?",
-        Work::Change { .. } => "+",
-        Work::Done(note) if !note.warnings().is_empty() => "!",
-        Work::Done(_) => "=",
-        Work::Unused(_) | Work::NotNeeded(_) => "-",
+        ExpectedWork::Runs | ExpectedWork::Change { .. } if step.maybe => "~",
+        ExpectedWork::Runs => "?",
+        ExpectedWork::Change { .. } => "+",
+        ExpectedWork::Done(note) if !note.warnings().is_empty() => "!",
+        ExpectedWork::Done(_) => "=",
+        ExpectedWork::Unused(_) | ExpectedWork::NotNeeded(_) => "-",
     }
 }
 
@@ -489,14 +491,14 @@ pub fn legend(plan: &Plan) -> String {
 /// Returns the rows of a step. Each warning gets a separate row. `fails_now` is true for a check that fails before the run.
 fn step(step: &Step, fails_now: bool) -> Vec<[String; 2]> {
     let note = match &step.work {
-        Work::Runs if fails_now => "currently fails; checked again at this point".to_string(),
-        Work::Runs => String::new(),
-        Work::Change { current, desired } => {
+        ExpectedWork::Runs if fails_now => "currently fails; checked again at this point".to_string(),
+        ExpectedWork::Runs => String::new(),
+        ExpectedWork::Change { current, desired } => {
             let arrow = if desired.is_empty() { String::new() } else { format!("-> {desired}") };
             format!("{current} {arrow}").trim().to_string()
         }
-        Work::Done(note) => note.text().to_string(),
-        Work::Unused(note) | Work::NotNeeded(note) => note.clone(),
+        ExpectedWork::Done(note) => note.text().to_string(),
+        ExpectedWork::Unused(note) | ExpectedWork::NotNeeded(note) => note.clone(),
     };
     let first = [format!("{} {}", mark(step), step.text), note];
     let warnings = step.work.warnings().iter().map(|warning| [String::new(), format!("warning: {warning}")]);
@@ -536,8 +538,8 @@ fn summary(out: &mut String, plan: &Plan) {
         maybe => format!("{maybe} possible, "),
     };
     let checks = count(|s| s.work.is_wanted() && !s.changes() && !s.maybe);
-    let done = count(|s| matches!(s.work, Work::Done(_)));
-    let skipped = count(|s| matches!(s.work, Work::Unused(_) | Work::NotNeeded(_)));
+    let done = count(|s| matches!(s.work, ExpectedWork::Done(_)));
+    let skipped = count(|s| matches!(s.work, ExpectedWork::Unused(_) | ExpectedWork::NotNeeded(_)));
     let counts =
         format!("{changes} {plural}, {maybe}{checks} to check, {done} already done, {skipped} not needed");
     line(out, 0, &counts);

@@ -3,7 +3,7 @@
 use dsl::program::OnFailure;
 
 use super::{Plan, ScopeId};
-use crate::params::Origin;
+use crate::params::ValueOrigin;
 
 impl Plan {
     /// Gives spare places to each `each` that takes the default of `batch`. Needs [`Plan::origins`].
@@ -30,6 +30,6 @@ impl Plan {
 
     /// Returns whether the user or the playbook has given a value to a setting.
     pub fn is_set(&self, setting: &str) -> bool {
-        self.origins.get(setting).is_some_and(|origin| *origin != Origin::Default.to_string())
+        self.origins.get(setting).is_some_and(|origin| *origin != ValueOrigin::Default.to_string())
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dsl::law::Law;
-use dsl::program::{Effect, Expr, Kind, Retry, Role, Traits};
+use dsl::program::{ArgumentRole, Effect, Expr, Retry, VerbKind, VerbTraits};
 use dsl::span::Span;
 use dsl::value::{Type, Value};
 use indexmap::IndexMap;
@@ -11,7 +11,7 @@ use petgraph::stable_graph::NodeIndex;
 use serde::{Deserialize, Serialize};
 
 use super::{ScopeId, StepId, UndoClaims, serialize};
-use crate::claim::{Claim, Name};
+use crate::claim::{Claim, ClaimName};
 use crate::problem::{Finding, Note};
 
 /// One verb on one node, with all its values.
@@ -24,10 +24,10 @@ pub struct Step {
     pub action: String,
     /// The special role of the verb, if it has one. The hash of the plan does not contain it.
     #[serde(default, skip_serializing_if = "serialize::is_ordinary")]
-    pub kind: Kind,
+    pub kind: VerbKind,
     /// The roles of the arguments, and the properties of the verb. The hash of the plan does not contain them.
-    #[serde(default, skip_serializing_if = "Traits::is_empty")]
-    pub traits: Arc<Traits>,
+    #[serde(default, skip_serializing_if = "VerbTraits::is_empty")]
+    pub traits: Arc<VerbTraits>,
     /// The step for display, for example `kubeadm upgrade apply to=v1.34.2`, or the text of its `name`.
     pub text: String,
     /// The node that the step works on, if any.
@@ -76,7 +76,7 @@ pub struct Step {
     /// Whether the result of the check already counts when the plan is made.
     pub preflight: bool,
     /// Whether the step has work, as far as the plan knows.
-    pub work: Work,
+    pub work: ExpectedWork,
     /// Whether this depends on facts that are known only during the run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub maybe: bool,
@@ -105,7 +105,7 @@ impl Step {
 
     /// Returns whether the step is a change whose work was done when the plan was made.
     pub fn was_done(&self) -> bool {
-        self.can_change() && matches!(self.work, Work::Done(_))
+        self.can_change() && matches!(self.work, ExpectedWork::Done(_))
     }
 
     /// Returns whether the step changes a node or the cluster, and not only the local host.
@@ -128,13 +128,13 @@ impl Step {
 
     /// Returns whether the step drains a node if it has work.
     pub fn drains(&self) -> bool {
-        Name::Drained.is_in(&self.ensures)
+        ClaimName::Drained.is_in(&self.ensures)
     }
 
     /// Returns the node group whose kubelets the step upgrades, if a provider does this. The name can also be that of a node, for
     /// which the user runs a command on the local machine.
     pub fn upgraded_group(&self) -> Option<&str> {
-        if self.node.is_some() { None } else { Name::Kubelet.subject_in(&self.ensures) }
+        if self.node.is_some() { None } else { ClaimName::Kubelet.subject_in(&self.ensures) }
     }
 
     /// Returns the text without the named arguments, for example `helm upgrade cilium cilium/cilium`.
@@ -155,17 +155,17 @@ impl Step {
     /// Returns whether only the user knows the purpose of the step: it runs a command or a script, writes a file, or sets up a
     /// package or a service.
     pub fn is_custom(&self) -> bool {
-        matches!(self.kind, Kind::Command | Kind::File | Kind::Setup)
+        matches!(self.kind, VerbKind::Command | VerbKind::File | VerbKind::Setup)
     }
 
     /// Returns the namespace and the object that the step changes instead of its Node, if they are known before the run.
     pub(crate) fn named_object(&self) -> Option<String> {
-        Some(format!("{}/{}", self.arg(Role::Namespace)?, self.text_arg(Role::Object)?))
+        Some(format!("{}/{}", self.arg(ArgumentRole::Namespace)?, self.text_arg(ArgumentRole::Object)?))
     }
 
     /// Returns the path of the file that the step writes, if it is known before the run.
     pub fn written_file(&self) -> Option<&str> {
-        self.text_arg(Role::File)
+        self.text_arg(ArgumentRole::File)
     }
 }
 
@@ -182,7 +182,7 @@ pub enum ScriptGate {
 /// The result of probing a step before the run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Work {
+pub enum ExpectedWork {
     /// The step runs, because it only reads or could not be probed.
     Runs,
     /// The step has work.
@@ -202,20 +202,20 @@ pub enum Work {
     NotNeeded(String),
 }
 
-impl Work {
+impl ExpectedWork {
     /// Returns the warnings of a check that found no work.
     pub fn warnings(&self) -> &[String] {
-        if let Work::Done(note) = self { note.warnings() } else { &[] }
+        if let ExpectedWork::Done(note) = self { note.warnings() } else { &[] }
     }
 
     /// Returns the same warnings as data.
     pub fn findings(&self) -> &[Finding] {
-        if let Work::Done(note) = self { note.findings() } else { &[] }
+        if let ExpectedWork::Done(note) = self { note.findings() } else { &[] }
     }
 
     /// Returns whether the step will run.
     pub fn is_wanted(&self) -> bool {
-        matches!(self, Work::Runs | Work::Change { .. })
+        matches!(self, ExpectedWork::Runs | ExpectedWork::Change { .. })
     }
 }
 
@@ -246,8 +246,8 @@ pub struct UndoStep {
     /// The name of the action.
     pub action: String,
     /// The roles of the arguments, and the properties of the verb. The hash of the plan does not contain them.
-    #[serde(default, skip_serializing_if = "Traits::is_empty")]
-    pub traits: Arc<Traits>,
+    #[serde(default, skip_serializing_if = "VerbTraits::is_empty")]
+    pub traits: Arc<VerbTraits>,
     /// The step for display.
     pub text: String,
     /// The arguments by parameter. Arguments that depend on earlier results are `none`.

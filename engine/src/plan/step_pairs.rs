@@ -3,7 +3,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
@@ -12,19 +12,19 @@ use super::{Plan, ScopeId, Step, StepId, service};
 
 /// A step, and the later one that ends its effect.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pair {
+pub(crate) struct StepPair {
     pub(crate) start: StepId,
     pub(crate) end: StepId,
 }
 
 /// The pairs of a plan by [`Plan::owner`]. Those without a node have the empty name.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pairs(HashMap<String, Vec<Pair>>);
+pub(crate) struct StepPairs(HashMap<String, Vec<StepPair>>);
 
-impl Pairs {
-    pub(crate) fn of(plan: &Plan) -> Pairs {
-        let index = Index::of(plan);
-        let mut all: HashMap<String, Vec<Pair>> = HashMap::new();
+impl StepPairs {
+    pub(crate) fn of(plan: &Plan) -> StepPairs {
+        let index = PairEndIndex::of(plan);
+        let mut all: HashMap<String, Vec<StepPair>> = HashMap::new();
         let mut ends = HashSet::new();
         for start in plan.ids().filter(|id| plan.step(*id).can_change()) {
             if ends.contains(&start) {
@@ -33,13 +33,13 @@ impl Pairs {
             for end in index.ends(start) {
                 ends.insert(end);
                 let node = plan.owner(start).unwrap_or_default();
-                all.entry(node.to_string()).or_default().push(Pair { start, end });
+                all.entry(node.to_string()).or_default().push(StepPair { start, end });
             }
         }
-        Pairs(all)
+        StepPairs(all)
     }
 
-    pub(crate) fn all(&self) -> impl Iterator<Item = &Pair> {
+    pub(crate) fn all(&self) -> impl Iterator<Item = &StepPair> {
         self.0.values().flatten()
     }
 
@@ -50,7 +50,7 @@ impl Pairs {
     }
 
     /// Returns the pairs around a step: those of its node, and those of the whole run.
-    pub(crate) fn around(&self, plan: &Plan, id: StepId) -> Vec<Pair> {
+    pub(crate) fn around(&self, plan: &Plan, id: StepId) -> Vec<StepPair> {
         let mut pairs = Vec::new();
         for node in plan.owner(id).into_iter().chain([""]) {
             let all = self.0.get(node).into_iter().flatten().copied();
@@ -63,7 +63,7 @@ impl Pairs {
 
 /// The action that ends a pair.
 #[derive(PartialEq, Eq, Hash)]
-enum Key<'p> {
+enum PairKey<'p> {
     /// It is in the `after` block that belongs to this `before` block.
     After(ScopeId),
     Uncordons(&'p str),
@@ -77,27 +77,27 @@ enum Key<'p> {
 }
 
 /// The possible ends of pairs in plan order, so that a long lane stays fast.
-struct Index<'p> {
+struct PairEndIndex<'p> {
     plan: &'p Plan,
     /// The changes by [`Plan::owner`] and key.
-    changes: HashMap<(Option<&'p str>, Key<'p>), Vec<StepId>>,
+    changes: HashMap<(Option<&'p str>, PairKey<'p>), Vec<StepId>>,
     drains: Vec<StepId>,
     uncordons: Vec<StepId>,
 }
 
-impl<'p> Index<'p> {
-    fn of(plan: &'p Plan) -> Index<'p> {
+impl<'p> PairEndIndex<'p> {
+    fn of(plan: &'p Plan) -> PairEndIndex<'p> {
         let mut changes: HashMap<_, Vec<StepId>> = HashMap::new();
         for id in plan.ids().filter(|id| plan.step(*id).can_change()) {
             let step = plan.step(id);
             let mut keys = vec![
-                plan.attached_block(step.scope).and_then(|block| block.before).map(Key::After),
-                service::returned(step).map(Key::Uncordons),
-                service::rotated_in(step).map(Key::RotatesIn),
+                plan.attached_block(step.scope).and_then(|block| block.before).map(PairKey::After),
+                service::returned(step).map(PairKey::Uncordons),
+                service::rotated_in(step).map(PairKey::RotatesIn),
                 target(step),
             ];
-            if step.kind == Kind::Command {
-                keys.extend([Some(Key::Line(line(&step.args))), Some(program(plan, id))]);
+            if step.kind == VerbKind::Command {
+                keys.extend([Some(PairKey::Line(line(&step.args))), Some(program(plan, id))]);
             }
             for key in keys.into_iter().flatten() {
                 changes.entry((plan.owner(id), key)).or_default().push(id);
@@ -106,7 +106,7 @@ impl<'p> Index<'p> {
 
         let drains = plan.ids().filter(|id| service::kept_out(plan.step(*id)).is_some()).collect();
         let uncordons = plan.ids().filter(|id| service::returned(plan.step(*id)).is_some()).collect();
-        Index { plan, changes, drains, uncordons }
+        PairEndIndex { plan, changes, drains, uncordons }
     }
 
     /// Returns the later steps that end the effect of a step. Only the `after` of an attachment can have several.
@@ -114,7 +114,7 @@ impl<'p> Index<'p> {
         if self.plan.attached_point(start).is_some()
             && let Some(before) = self.plan.attached_block(self.plan.step(start).scope)
         {
-            return self.later(start, Key::After(before.scope)).to_vec();
+            return self.later(start, PairKey::After(before.scope)).to_vec();
         }
         Vec::from_iter(self.end(start))
     }
@@ -123,17 +123,17 @@ impl<'p> Index<'p> {
         let plan = self.plan;
         let first = plan.step(start);
         if let Some(node) = service::kept_out(first) {
-            return self.later(start, Key::Uncordons(node)).first().copied();
+            return self.later(start, PairKey::Uncordons(node)).first().copied();
         }
         if let Some(node) = service::rotated_out(first) {
-            return self.later(start, Key::RotatesIn(node)).first().copied();
+            return self.later(start, PairKey::RotatesIn(node)).first().copied();
         }
 
         let has_other_args = |id: &StepId| {
             let last = plan.step(*id);
             first.action == last.action && first.node == last.node && first.args != last.args
         };
-        if first.kind != Kind::Command {
+        if first.kind != VerbKind::Command {
             return self.later(start, target(first)?).iter().copied().find(has_other_args);
         }
 
@@ -142,7 +142,7 @@ impl<'p> Index<'p> {
         if undo.action != first.action {
             return None;
         }
-        let mut same_line = self.later(start, Key::Line(line(&undo.args))).iter().copied();
+        let mut same_line = self.later(start, PairKey::Line(line(&undo.args))).iter().copied();
         let exact = same_line.find(|id| has_other_args(id) && does_the_same(undo, plan.step(*id)));
         let similar = self.similar_after_drain(start).iter().copied().find(has_other_args);
         exact.into_iter().chain(similar).min()
@@ -156,7 +156,7 @@ impl<'p> Index<'p> {
     }
 
     /// Returns the later changes for the node of a step that have a key.
-    fn later(&self, start: StepId, key: Key<'p>) -> &[StepId] {
+    fn later(&self, start: StepId, key: PairKey<'p>) -> &[StepId] {
         let Some(steps) = self.changes.get(&(self.plan.owner(start), key)) else { return &[] };
         after(steps, start)
     }
@@ -166,12 +166,12 @@ fn after(sorted: &[StepId], id: StepId) -> &[StepId] {
     &sorted[sorted.partition_point(|other| *other <= id)..]
 }
 
-fn target(step: &Step) -> Option<Key<'_>> {
-    if step.arg(Role::Running).is_none() && step.arg(Role::Key).is_none() {
+fn target(step: &Step) -> Option<PairKey<'_>> {
+    if step.arg(ArgumentRole::Running).is_none() && step.arg(ArgumentRole::Key).is_none() {
         return None;
     }
-    Some(Key::Target(
-        [Role::Service, Role::Key, Role::Object, Role::Namespace]
+    Some(PairKey::Target(
+        [ArgumentRole::Service, ArgumentRole::Key, ArgumentRole::Object, ArgumentRole::Namespace]
             .map(|role| step.arg(role).map(Value::to_string)),
     ))
 }
@@ -181,8 +181,8 @@ fn line(args: &IndexMap<String, Value>) -> String {
     args.values().next().map(Value::to_string).unwrap_or_default()
 }
 
-fn program(plan: &Plan, id: StepId) -> Key<'_> {
+fn program(plan: &Plan, id: StepId) -> PairKey<'_> {
     let line = line(&plan.step(id).args);
     let first_word = line.split_whitespace().next().unwrap_or_default();
-    Key::Program(plan.lane_or_stage(id), first_word.to_string())
+    PairKey::Program(plan.lane_or_stage(id), first_word.to_string())
 }

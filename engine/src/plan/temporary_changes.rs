@@ -4,10 +4,10 @@
 use std::collections::{BTreeMap, HashMap};
 
 use dsl::partial_eval::display;
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
 use dsl::span::Span;
 
-use super::{Pairs, Plan, Step, StepId};
+use super::{Plan, Step, StepId, StepPairs};
 use crate::shell::{UNKNOWN_VALUE, commands_in};
 
 /// The arguments that switch something off, each with the one that switches it on again.
@@ -35,7 +35,7 @@ impl Plan {
             self.step(*id).can_change() && !is_drain && !self.is_attached(*id)
         };
         let mut ends: BTreeMap<StepId, Vec<StepId>> = BTreeMap::new();
-        for pair in Pairs::of(self).all().filter(|pair| is_own(&pair.start)) {
+        for pair in StepPairs::of(self).all().filter(|pair| is_own(&pair.start)) {
             ends.entry(pair.start).or_default().push(pair.end);
         }
 
@@ -93,9 +93,9 @@ impl Plan {
 
 /// Returns the command line of a step. A result in it looks like a variable.
 fn line(step: &Step) -> String {
-    match step.traits.param(Role::Command).and_then(|name| step.later.get(name)) {
+    match step.traits.param(ArgumentRole::Command).and_then(|name| step.later.get(name)) {
         Some(template) => display(template).trim_matches('"').to_string(),
-        None => step.text_arg(Role::Command).unwrap_or_default().to_string(),
+        None => step.text_arg(ArgumentRole::Command).unwrap_or_default().to_string(),
     }
 }
 

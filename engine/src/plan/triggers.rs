@@ -1,6 +1,6 @@
 //! The changes that stay pending until their lane has succeeded, and the steps that they trigger through `NAME.changed`.
 
-use dsl::program::{Expr, ExprKind, Read, Role};
+use dsl::program::{ArgumentRole, Expr, ExprKind, VariableRead};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +36,7 @@ impl Trigger {
 impl Step {
     /// Returns the steps of the `undo` block that the playbook has written, without the one that restores kept files.
     pub fn written_undos(&self) -> impl Iterator<Item = &UndoStep> {
-        let kept = self.arg(Role::KeptFiles);
+        let kept = self.arg(ArgumentRole::KeptFiles);
         self.undo.steps().iter().filter(move |undo| kept.is_none() || undo.args.values().next() != kept)
     }
 
@@ -45,7 +45,7 @@ impl Step {
         if self.node.is_none() {
             return Vec::new();
         }
-        if let Some(Value::List(kept)) = self.arg(Role::KeptFiles) {
+        if let Some(Value::List(kept)) = self.arg(ArgumentRole::KeptFiles) {
             return kept.iter().filter_map(|path| path.as_text()).collect();
         }
         Vec::from_iter(self.written_file().filter(|_| self.undo == Undo::Itself))
@@ -132,9 +132,9 @@ impl Plan {
         if a.node != b.node || !restores_by_itself(a) || !restores_by_itself(b) {
             return false;
         }
-        if a.arg(Role::Key).is_some() {
+        if a.arg(ArgumentRole::Key).is_some() {
             return a.action == b.action
-                && a.arg(Role::Key) == b.arg(Role::Key)
+                && a.arg(ArgumentRole::Key) == b.arg(ArgumentRole::Key)
                 && a.named_object() == b.named_object()
                 && self.subject(first) == self.subject(second);
         }
@@ -156,7 +156,7 @@ impl Plan {
 }
 
 /// Returns the steps whose results an expression reads.
-pub(super) fn results(expr: &Expr) -> Vec<(StepId, Read)> {
+pub(super) fn results(expr: &Expr) -> Vec<(StepId, VariableRead)> {
     let mut results = Vec::new();
     for (variable, read) in expr.variables() {
         if let ExprKind::Result(step, _) = variable {
@@ -169,7 +169,7 @@ pub(super) fn results(expr: &Expr) -> Vec<(StepId, Read)> {
 /// Returns whether the undo of a step restores a saved state, and needs no results of the run.
 fn restores_by_itself(step: &Step) -> bool {
     if let Undo::Steps(steps) = &step.undo {
-        return step.arg(Role::KeptFiles).is_some() && steps.iter().all(|undo| undo.later.is_empty());
+        return step.arg(ArgumentRole::KeptFiles).is_some() && steps.iter().all(|undo| undo.later.is_empty());
     }
     step.undo == Undo::Itself
 }

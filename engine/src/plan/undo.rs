@@ -1,18 +1,18 @@
 //! The undo of a step: its claims, and what a rollback repeats around it.
 
-use dsl::program::{Effect, Kind, Read, Retry, Role};
+use dsl::program::{ArgumentRole, Effect, Retry, VariableRead, VerbKind};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use super::triggers::results;
-use super::{Pairs, Plan, Step, StepId, Undo, UndoStep, Work};
-use crate::claim::{Claim, Name};
+use super::{ExpectedWork, Plan, Step, StepId, StepPairs, Undo, UndoStep};
+use crate::claim::{Claim, ClaimName};
 
 /// The claims of a step in an `undo` block or a hook, and the policies that the playbook writes for it. [`Step`] describes the fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct UndoClaims {
     #[serde(default, skip_serializing_if = "super::serialize::is_ordinary")]
-    pub(crate) kind: Kind,
+    pub(crate) kind: VerbKind,
     pub(crate) effect: Effect,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) needs: Vec<Claim>,
@@ -67,7 +67,7 @@ impl Step {
             retry: undo.retry,
             undo: Undo::Nothing,
             undo_after: Vec::new(),
-            work: Work::Runs,
+            work: ExpectedWork::Runs,
             kind,
             effect,
             needs,
@@ -94,7 +94,7 @@ impl Plan {
     /// Returns whether the `undo` block of a step uses the step's own result.
     pub(crate) fn undo_needs_own_result(&self, id: StepId) -> bool {
         let inputs = self.step(id).undo.steps().iter().flat_map(|undo| undo.later.values());
-        inputs.flat_map(results).any(|used| used == (id, Read::Value))
+        inputs.flat_map(results).any(|used| used == (id, VariableRead::Value))
     }
 
     /// Returns whether the undo of a step needs the drain and the waits of its lane. kup's other verbs verify their own undos.
@@ -108,18 +108,19 @@ impl Plan {
 impl Step {
     /// Returns the number of steps at the start of the undo that only restore the files that a command keeps.
     pub(crate) fn restoring_steps(&self) -> usize {
-        usize::from(self.kind == Kind::Command && !saved_paths(self).is_empty())
+        usize::from(self.kind == VerbKind::Command && !saved_paths(self).is_empty())
     }
 
     /// Returns whether the step waits for a node or the cluster to be healthy. Old plans have no kind for it.
     pub(crate) fn is_health_wait(&self) -> bool {
-        self.effect == Effect::Reads && self.text_arg(Role::HealthScope).is_some()
+        self.effect == Effect::Reads && self.text_arg(ArgumentRole::HealthScope).is_some()
     }
 
     /// Returns whether the step waits for a state, with a verb, with a script or by repeating a command.
     pub fn is_wait(&self) -> bool {
-        let polls = self.kind == Kind::Query && (self.arg(Role::Interval).is_some() || self.own_retry);
-        let waits = self.kind == Kind::Wait || self.is_health_wait() || self.script_gate.is_some();
+        let polls =
+            self.kind == VerbKind::Query && (self.arg(ArgumentRole::Interval).is_some() || self.own_retry);
+        let waits = self.kind == VerbKind::Wait || self.is_health_wait() || self.script_gate.is_some();
         self.undo == Undo::Nothing && (waits || polls)
     }
 }
@@ -127,22 +128,22 @@ impl Step {
 /// Returns whether only the user knows what a step affects.
 pub(super) fn is_users(plan: &Plan, step: &Step) -> bool {
     let restarts_service =
-        step.kind == Kind::Restart && step.follows.iter().all(|claim| claim.name == Name::Changed);
+        step.kind == VerbKind::Restart && step.follows.iter().all(|claim| claim.name == ClaimName::Changed);
     let is_script = step.can_change() && plan.scripts.contains_key(&step.action);
-    step.is_custom() || step.kind == Kind::Object || restarts_service || is_script
+    step.is_custom() || step.kind == VerbKind::Object || restarts_service || is_script
 }
 
 /// Returns the paths that a step backs up, each up to its first wildcard.
 pub(super) fn saved_paths(step: &Step) -> Vec<&str> {
     let mut paths = Vec::from_iter(step.written_file());
-    if let Some(Value::List(kept)) = step.arg(Role::KeptFiles) {
+    if let Some(Value::List(kept)) = step.arg(ArgumentRole::KeptFiles) {
         paths.extend(kept.iter().filter_map(|path| path.as_text()?.split(['*', '?', '[']).next()));
     }
     paths
 }
 
 /// Returns whether a step is a user's change that neither applies nor surrounds others.
-pub(super) fn is_plain_change(plan: &Plan, pairs: &Pairs, id: StepId) -> bool {
+pub(super) fn is_plain_change(plan: &Plan, pairs: &StepPairs, id: StepId) -> bool {
     plan.needs_replay(id) && plan.step(id).undo_after.is_empty() && !pairs.contains(plan, id)
 }
 
@@ -151,7 +152,8 @@ pub(super) fn has_undo(step: &Step) -> bool {
 }
 
 pub(super) fn does_the_same(undo: &UndoStep, step: &Step) -> bool {
-    let incidental = [Role::Force, Role::IfStopped, Role::Guard, Role::Sensitive];
+    let incidental =
+        [ArgumentRole::Force, ArgumentRole::IfStopped, ArgumentRole::Guard, ArgumentRole::Sensitive];
     let is_incidental = |name: &str| incidental.iter().any(|role| step.traits.param(*role) == Some(name));
     let is_same =
         |(name, value): (&String, &Value)| is_incidental(name) || undo.args.get(name) == Some(value);
@@ -169,6 +171,6 @@ impl UndoStep {
 
     /// Returns the node that the step drains.
     pub fn drained_node(&self) -> Option<&str> {
-        Name::Drained.subject_in(&self.claims.as_ref()?.ensures)
+        ClaimName::Drained.subject_in(&self.claims.as_ref()?.ensures)
     }
 }

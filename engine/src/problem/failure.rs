@@ -12,7 +12,7 @@ use crate::default_fields::omits;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
     /// Whether a retry can help.
-    pub class: Class,
+    pub class: FailureClass,
     /// The cause, as a fragment that can follow "failed:".
     pub message: String,
     /// The causes at the end of the message. See [`Failure::reason`].
@@ -63,7 +63,7 @@ pub struct Failure {
 /// Whether a retry can help. A step with an unknown outcome is never retried blindly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Class {
+pub enum FailureClass {
     /// The problem may disappear without help, so the step can be retried.
     Transient,
     /// It is unknown whether the change was made. The step must be probed before a decision.
@@ -82,7 +82,7 @@ impl Failure {
     /// Creates a failure that may disappear without help.
     pub fn transient(message: impl Into<String>) -> Failure {
         Failure {
-            class: Class::Transient,
+            class: FailureClass::Transient,
             message: message.into(),
             causes: Box::default(),
             output: String::new(),
@@ -108,17 +108,17 @@ impl Failure {
 
     /// Returns whether the only cause is a shared resource that is locked or down.
     pub fn is_busy(&self) -> bool {
-        self.busy && self.class == Class::Transient
+        self.busy && self.class == FailureClass::Transient
     }
 
     /// Creates a failure after which it is unknown whether the change was made.
     pub fn unknown(message: impl Into<String>) -> Failure {
-        Failure { class: Class::Unknown, ..Failure::transient(message) }
+        Failure { class: FailureClass::Unknown, ..Failure::transient(message) }
     }
 
     /// Creates a failure that a retry cannot fix.
     pub fn last(message: impl Into<String>) -> Failure {
-        Failure { class: Class::Final, ..Failure::transient(message) }
+        Failure { class: FailureClass::Final, ..Failure::transient(message) }
     }
 
     /// Adds the end of a command's output.

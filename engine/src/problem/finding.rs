@@ -28,7 +28,7 @@ pub struct Finding {
 
 /// A finding that a person has accepted for one run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Accepted {
+pub struct AcceptedFinding {
     /// The name of the finding, with at most one place: `disk-space@w3`.
     pub finding: String,
     /// The user who accepted it.
@@ -93,7 +93,7 @@ impl Failure {
     /// others otherwise.
     pub fn without<'a>(
         self,
-        mut accepted: impl FnMut(&str) -> Option<&'a Accepted>,
+        mut accepted: impl FnMut(&str) -> Option<&'a AcceptedFinding>,
     ) -> Result<Note, Failure> {
         let mut notes = Vec::new();
         let mut rest = Vec::new();
@@ -102,7 +102,7 @@ impl Failure {
             for place in &finding.places {
                 let known =
                     if finding.never.is_empty() { accepted(&named(&finding.kind, place)) } else { None };
-                let Some(Accepted { finding: name, by, why, .. }) = known else {
+                let Some(AcceptedFinding { finding: name, by, why, .. }) = known else {
                     open.push(place.clone());
                     continue;
                 };
@@ -149,13 +149,13 @@ mod tests {
     }
 
     fn judged(findings: Vec<Finding>, accepted: &[&str]) -> Result<Note, String> {
-        let accepted = accepted.iter().map(|name| Accepted {
+        let accepted = accepted.iter().map(|name| AcceptedFinding {
             finding: name.to_string(),
             by: "ana".into(),
             why: "cleaned tonight".into(),
             found: false,
         });
-        let accepted: Vec<Accepted> = accepted.collect();
+        let accepted: Vec<AcceptedFinding> = accepted.collect();
         let failure = Failure::of(findings).without(|name| accepted.iter().find(|one| one.finding == name));
         failure.map_err(|failure| {
             let names: Vec<String> = failure.findings.iter().map(Finding::name).collect();
@@ -190,8 +190,12 @@ mod tests {
         let found = [("swap", "w1"), ("swap", "w2"), ("clock", "w1")];
         let failure = Failure::of(found.map(|(kind, place)| finding(kind, &[place], place)).into());
         assert_eq!(failure.hint, "look at swap; look at clock");
-        let accepted =
-            Accepted { finding: "clock@w1".into(), by: "ana".into(), why: "a test".into(), found: false };
+        let accepted = AcceptedFinding {
+            finding: "clock@w1".into(),
+            by: "ana".into(),
+            why: "a test".into(),
+            found: false,
+        };
         let rest = failure.without(|name| Some(&accepted).filter(|one| one.finding == name)).unwrap_err();
         assert_eq!((rest.message.as_str(), &*rest.hint), ("w1: w1; w2: w2", "look at swap"));
     }
@@ -200,8 +204,12 @@ mod tests {
     fn an_accepted_check_keeps_its_warnings() {
         let failure = Failure::of(vec![finding("swap", &["w1"], "swap is on")]);
         let failure = Failure { warnings: [Finding::plain("w2: old kernel")].into(), ..failure };
-        let accepted =
-            Accepted { finding: "swap@w1".into(), by: "ana".into(), why: "a test".into(), found: false };
+        let accepted = AcceptedFinding {
+            finding: "swap@w1".into(),
+            by: "ana".into(),
+            why: "a test".into(),
+            found: false,
+        };
 
         let note = failure.without(|_| Some(&accepted)).unwrap();
 

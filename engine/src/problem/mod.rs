@@ -16,8 +16,8 @@ mod remedy;
 pub mod root_cause;
 
 pub use self::advice::{Advice, as_fix};
-pub use self::failure::{Class, Failure};
-pub use self::finding::{Accepted, Finding, named};
+pub use self::failure::{Failure, FailureClass};
+pub use self::finding::{AcceptedFinding, Finding, named};
 pub use self::reason::{Awaited, Note, Reason};
-pub use self::remedy::{Remedy, Values, accepting};
+pub use self::remedy::{ParamValues, Remedy, accepting};
 pub use self::root_cause::RootCause;

@@ -5,7 +5,7 @@ use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use super::advice::as_hint;
-use super::{Advice, Class, Failure, Finding, RootCause};
+use super::{Advice, Failure, FailureClass, Finding, RootCause};
 use crate::text::like_text;
 
 /// The words before each cause in a sentence.
@@ -140,7 +140,7 @@ impl Failure {
     /// Returns whether a node does not answer, and can still come back.
     pub fn is_absence(&self) -> bool {
         let is_away = self.cause.as_ref().is_some_and(|cause| cause.is_down && cause.waiting_helps);
-        is_away && self.class != Class::Final
+        is_away && self.class != FailureClass::Final
     }
 
     /// Returns whether the step waits for the end of an outage. Its attempts then do not count.

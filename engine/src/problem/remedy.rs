@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::text::shell_word;
 
 /// The names of parameters, with their values as `--set` takes them.
-pub type Values = IndexMap<String, String>;
+pub type ParamValues = IndexMap<String, String>;
 
 /// One thing that a user can do. All its values are real ones: an example is only a text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,8 +27,8 @@ pub enum Remedy {
         /// Its name, such as `std/release`.
         playbook: String,
         /// The values of its parameters.
-        #[serde(default, skip_serializing_if = "Values::is_empty")]
-        set: Values,
+        #[serde(default, skip_serializing_if = "ParamValues::is_empty")]
+        set: ParamValues,
         /// The nodes to leave out.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         without: Vec<String>,
@@ -41,8 +41,8 @@ pub enum Remedy {
     /// Continue the run.
     Resume {
         /// The new values of its settings.
-        #[serde(default, skip_serializing_if = "Values::is_empty")]
-        set: Values,
+        #[serde(default, skip_serializing_if = "ParamValues::is_empty")]
+        set: ParamValues,
         /// The nodes to leave out.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         without: Vec<String>,
@@ -116,7 +116,7 @@ impl Remedy {
 
     /// Continues the run as it is.
     pub fn resume() -> Remedy {
-        Remedy::Resume { set: Values::new(), without: Vec::new(), accept: Vec::new() }
+        Remedy::Resume { set: ParamValues::new(), without: Vec::new(), accept: Vec::new() }
     }
 
     /// Returns the command line, or for `Set` the option. `run` is the ID of the run, or empty for the last one.
@@ -127,7 +127,7 @@ impl Remedy {
         };
 
         let mut options: Vec<(&str, String)> = Vec::new();
-        let pairs = |set: &Values| {
+        let pairs = |set: &ParamValues| {
             Vec::from_iter(set.iter().map(|(name, value)| ("--set", format!("{name}={value}"))))
         };
         let each = |option: &'static str, all: &[String]| {
@@ -206,8 +206,11 @@ mod tests {
 
     #[test]
     fn each_remedy_has_a_line_for_a_shell() {
-        let without =
-            Remedy::Resume { set: Values::new(), without: vec!["w2".into()], accept: vec!["swap@w1".into()] };
+        let without = Remedy::Resume {
+            set: ParamValues::new(),
+            without: vec!["w2".into()],
+            accept: vec!["swap@w1".into()],
+        };
         let skip = Remedy::Skip { step: "workers/w1/drain".into(), why: "done by hand".into() };
         let lines = [
             (

@@ -2,23 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::state::RunState;
-use super::{Call, Operation, Scheduler, StepState};
+use super::{ActionCall, Operation, Scheduler, StepState};
 use crate::check::{UnfinishedChange, is_pending};
-use crate::claim::Name;
+use crate::claim::ClaimName;
 use crate::law;
 use crate::plan::{Plan, ScopeId, StepId};
 use crate::problem::Failure;
 
 /// A change that this run has taken over from an unfinished one.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Adopted {
+pub struct AdoptedChange {
     /// The step that has adopted the change.
     pub step: StepId,
     /// That step's call.
-    pub call: Call,
+    pub call: ActionCall,
     /// The record of the change.
     pub change: UnfinishedChange,
     /// Names a step that the user may have to repeat after the undo.
@@ -29,9 +29,9 @@ pub struct Adopted {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AdoptedUndos {
     /// The changes that this run has adopted.
-    pub changes: Vec<Adopted>,
+    pub changes: Vec<AdoptedChange>,
     /// Other steps for the same file or field. An unfinished run may have reached them, although this one has not.
-    pub other_editors: Vec<(StepId, Call)>,
+    pub other_editors: Vec<(StepId, ActionCall)>,
 }
 
 impl Scheduler {
@@ -96,21 +96,25 @@ impl Scheduler {
             editors.into_iter().partition(|step| *step != id && self.can_undo(*step));
 
         // The rollback of one lane cannot wait for other stages, unless they have overwritten the change anyway.
-        let is_overwritten = self.has_own_change(id) && self.plan.step(id).kind != Kind::Command;
+        let is_overwritten = self.has_own_change(id) && self.plan.step(id).kind != VerbKind::Command;
         if !state.rollback_started && !is_overwritten {
             open.retain(|step| self.plan.lane_or_stage(*step) == self.plan.lane_or_stage(id));
         }
 
-        let call_of = |step: StepId| -> Result<Call, Failure> {
+        let call_of = |step: StepId| -> Result<ActionCall, Failure> {
             let call = self.calls(&Operation::Probe(step, 0), is_line)?.remove(0);
-            Ok(Call { again: state.step(id).again, repairs_node: state.node_rollback.is_some(), ..call })
+            Ok(ActionCall {
+                again: state.step(id).again,
+                repairs_node: state.node_rollback.is_some(),
+                ..call
+            })
         };
         for step in finished {
             for change in &state.step(step).adopted {
                 let is_due = step == id || self.covers_change(id, change);
                 if is_due && !open.iter().any(|other| self.covers_change(*other, change)) {
                     let warning = self.warning_after_undo(step, id, &change.run);
-                    undos.changes.push(Adopted {
+                    undos.changes.push(AdoptedChange {
                         step,
                         call: call_of(step)?,
                         change: change.clone(),
@@ -166,14 +170,14 @@ impl Scheduler {
     fn missed_restart(&self, source: StepId) -> Option<StepId> {
         let is_later_restart = |id: &StepId| {
             let step = self.plan.step(*id);
-            (*id > source && step.kind == Kind::Restart) || step.undo_after.contains(&source)
+            (*id > source && step.kind == VerbKind::Restart) || step.undo_after.contains(&source)
         };
         let restarts = self.plan.steps_beside(source).filter(is_later_restart);
         let trigger = self.plan.trigger(source)?;
         let restarts = restarts.chain(trigger.later_restarts.iter().copied());
         let dependents = trigger.dependents.iter().copied();
         let commands =
-            dependents.filter(|id| matches!(self.plan.step(*id).kind, Kind::Restart | Kind::Command));
+            dependents.filter(|id| matches!(self.plan.step(*id).kind, VerbKind::Restart | VerbKind::Command));
         restarts
             .chain(commands)
             .find(|id| self.state.step(*id).state == StepState::Waiting && !self.can_undo(*id))
@@ -200,7 +204,7 @@ impl RunState {
         // The rollback can make up for a drain. Any other missing step may be what makes the restart safe.
         let drain = plan.drain_around(id).filter(|drain| {
             let step = plan.step(*drain);
-            law::is_repeatable(step) && Name::Drained.is_in(&step.ensures) && step.later.is_empty()
+            law::is_repeatable(step) && ClaimName::Drained.is_in(&step.ensures) && step.later.is_empty()
         });
         let editors = plan.editors(source);
         for other in plan.steps_beside(id).filter(|other| *other < id && Some(*other) != drain) {

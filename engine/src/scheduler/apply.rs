@@ -76,13 +76,13 @@ use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 
 use super::state::{
-    LateStep, Mode, OpenHook, POSTPONER, Phase, RunState, ScopeRecord, StepRecord, StepState,
+    AttemptPhase, LateStep, OpenHook, POSTPONER, RunMode, RunState, ScopeRecord, StepRecord, StepState,
 };
-use crate::event::{Event, Fired, HookEnd};
+use crate::event::{Event, FiredHook, HookEnd};
 use crate::excluded_nodes::KUP;
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
 use crate::problem::{Failure, Reason};
-use crate::retry::Tries;
+use crate::retry::FailedAttempts;
 use crate::soak::SoakPhase;
 use crate::{check, law};
 
@@ -103,12 +103,12 @@ impl RunState {
         match event {
             Event::RunStarted => self.started = true,
             Event::RunResumed { .. } => self.resume(plan),
-            Event::RunPaused { .. } => self.mode = Mode::Paused,
-            Event::Stopping { .. } => self.mode = Mode::Stopping,
+            Event::RunPaused { .. } => self.mode = RunMode::Paused,
+            Event::Stopping { .. } => self.mode = RunMode::Stopping,
             Event::RollbackStarted { .. } => {
                 self.rollback_started = true;
                 self.replays.start(plan);
-                self.mode = Mode::RollingBack;
+                self.mode = RunMode::RollingBack;
                 self.node_rollback = None;
                 self.stage_rollback = None;
                 self.step_rollback = None;
@@ -117,18 +117,18 @@ impl RunState {
             }
             Event::NodeRollbackStarted { scope, .. } => {
                 self.node_rollback = Some(*scope);
-                self.mode = Mode::Stopping;
+                self.mode = RunMode::Stopping;
                 self.close_gates();
             }
             Event::StepRollbackStarted { step, .. } => {
                 self.step_rollback = Some(*step);
-                self.mode = Mode::Stopping;
+                self.mode = RunMode::Stopping;
                 self.close_gates();
             }
             Event::StageRollbackStarted { scope, .. } => {
                 self.stage_rollback = Some(*scope);
                 self.replays.start(plan);
-                self.mode = Mode::Stopping;
+                self.mode = RunMode::Stopping;
                 self.close_gates();
             }
             Event::StageRolledBack { scope } => self.note_stage_rolled_back(plan, *scope),
@@ -146,7 +146,7 @@ impl RunState {
                 self.close_gates();
             }
             Event::RunFinished { outcome } => {
-                self.mode = Mode::Finished(*outcome);
+                self.mode = RunMode::Finished(*outcome);
                 self.step_rollback =
                     self.step_rollback.filter(|id| self.step(*id).state == StepState::Undoing);
             }
@@ -177,7 +177,7 @@ impl RunState {
             Event::PreparationNeeded { step, first, .. } => return self.run_first(first, *step),
             Event::WorkFound { step, now: found, before, .. } => self.work_found(plan, *step, found, before),
             Event::WorkBegan { step, handle, .. } => {
-                let record = self.set(*step, StepState::Running { phase: Phase::Following });
+                let record = self.set(*step, StepState::Running { phase: AttemptPhase::Following });
                 record.handle = Some(handle.clone());
                 record.reason = Reason::default();
             }
@@ -279,7 +279,7 @@ impl RunState {
     /// Prepares the state for a resumed run: forgets the failures, waits and times that were valid only before the
     /// pause.
     fn resume(&mut self, plan: &Plan) {
-        self.mode = if self.rollback_started { Mode::RollingBack } else { Mode::Going };
+        self.mode = if self.rollback_started { RunMode::RollingBack } else { RunMode::Going };
         self.failed_in_a_row = 0;
         self.close_gates();
         if let Some(stage) = self.rolled_back_stage.take() {
@@ -308,8 +308,8 @@ impl RunState {
             // The work may have started again before kup ended, so the user must decide once more.
             record.again &= !matches!(record.state, StepState::Running { .. } | StepState::Undoing);
             // If kup ended while it was starting the work, the outcome is unknown, so the step is probed again.
-            if record.state == (StepState::Running { phase: Phase::Starting }) {
-                record.state = StepState::Running { phase: Phase::Probing };
+            if record.state == (StepState::Running { phase: AttemptPhase::Starting }) {
+                record.state = StepState::Running { phase: AttemptPhase::Probing };
             }
         }
     }
@@ -330,7 +330,7 @@ impl RunState {
             self.repeated_checks.insert(step);
         }
 
-        let record = self.set(step, StepState::Running { phase: Phase::Probing });
+        let record = self.set(step, StepState::Running { phase: AttemptPhase::Probing });
         record.attempt = attempt;
         record.handle = None;
         record.failed = false;
@@ -344,7 +344,7 @@ impl RunState {
         }
         // Only an attempt after a backoff continues the count of the retries.
         if !matches!(was, StepState::BackingOff { .. }) {
-            record.tries = Tries::since(attempt);
+            record.tries = FailedAttempts::since(attempt);
         }
         // During an outage, the step still waits for the same reason.
         if record.tries.outages == 0 {
@@ -374,7 +374,7 @@ impl RunState {
             self.passed_checks.clear();
         }
 
-        let record = self.set(step, StepState::Running { phase: Phase::Starting });
+        let record = self.set(step, StepState::Running { phase: AttemptPhase::Starting });
         record.starts += 1;
         record.undo_round = record.undo_attempt;
         if record.undo_state.as_ref().is_none_or(check::is_pending) {
@@ -408,7 +408,7 @@ impl RunState {
         value: &Value,
     ) -> Vec<Vertex> {
         // The text of a successful check is a message and not a result, because the work was already done.
-        let was_probed = self.step(step).state == StepState::Running { phase: Phase::Probing };
+        let was_probed = self.step(step).state == StepState::Running { phase: AttemptPhase::Probing };
         self.failed_in_a_row = 0;
         self.end(now, step, StepState::Done);
 
@@ -434,7 +434,7 @@ impl RunState {
             self.scope_mut(lane).failed = true;
         }
 
-        if self.mode == Mode::Going
+        if self.mode == RunMode::Going
             && (RunState::overrides_handler(plan, step, failure) || self.pauses_after(plan, step))
         {
             self.stops.add_failure(plan.step(step));
@@ -564,7 +564,7 @@ impl RunState {
     }
 
     /// Records the end of a hook. A `started` or `done` gate that stopped the run stays open, so it runs again on resume.
-    fn hook_ended(&mut self, plan: &Plan, fired: Fired, end: &HookEnd) {
+    fn hook_ended(&mut self, plan: &Plan, fired: FiredHook, end: &HookEnd) {
         let has_refused =
             matches!(end, HookEnd::Stopped(_)) && plan.hooks[fired.hook as usize].is_about_progress();
         match self.hooks.get_mut(&fired.number) {
@@ -578,7 +578,7 @@ impl RunState {
     }
 
     /// Forgets the open hooks about progress that has become void.
-    pub(super) fn drop_hooks(&mut self, plan: &Plan, is_void: impl Fn(Fired) -> bool) {
+    pub(super) fn drop_hooks(&mut self, plan: &Plan, is_void: impl Fn(FiredHook) -> bool) {
         self.hooks.retain(|_, open| {
             !plan.hooks[open.fired.hook as usize].is_about_progress() || !is_void(open.fired)
         });

@@ -4,7 +4,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
-use dsl::program::{Expr, Kind, Role, Traits};
+use dsl::program::{ArgumentRole, Expr, VerbKind, VerbTraits};
 use dsl::value::Value;
 use indexmap::IndexMap;
 
@@ -19,7 +19,7 @@ type Arguments = Arc<IndexMap<String, Value>>;
 
 /// The input of an action for one call.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Call {
+pub struct ActionCall {
     /// The name for everything that the action leaves on its node. A resumed run finds it again. If the work was undone
     /// and is done again, the name is a new one.
     pub key: String,
@@ -53,7 +53,7 @@ impl Scheduler {
         &self,
         operation: &Operation,
         is_line: &dyn Fn(&str, &str) -> bool,
-    ) -> Result<Vec<Call>, Failure> {
+    ) -> Result<Vec<ActionCall>, Failure> {
         let follows = match operation {
             Operation::CompareCluster(change) => Some(*change),
             Operation::Soak(task) => Some(task.step),
@@ -61,7 +61,7 @@ impl Scheduler {
         };
         if let Some(step) = follows {
             let accepted = self.plan.accepted_for(self.plan.step(step), &self.state.accepted);
-            return Ok(vec![Call { accepted, ..Call::default() }]);
+            return Ok(vec![ActionCall { accepted, ..ActionCall::default() }]);
         }
         // For example, a hook receives the data of its event and no arguments of a step.
         let Some(id) = operation.step() else { return Ok(Vec::new()) };
@@ -95,7 +95,7 @@ impl Scheduler {
         // Collect the facts about the run that all these calls get.
         let is_undo = matches!(operation, Operation::Undo { .. });
         // The steps of an undo come after the change that they undo.
-        let has_new_settings = is_undo || (step.kind == Kind::Restart && self.has_changed_node_of(id));
+        let has_new_settings = is_undo || (step.kind == VerbKind::Restart && self.has_changed_node_of(id));
         let is_probe = matches!(operation, Operation::Probe(..));
         let claimed_drained = if is_probe { self.claimed_drained(id) } else { None };
         let is_repeated = self.state.repeated_checks.contains(&id) && step.node.is_none();
@@ -109,7 +109,7 @@ impl Scheduler {
             if is_undo && step.is_health_wait() {
                 narrow_scope(&mut args, traits, step.node.is_some());
             }
-            calls.push(Call {
+            calls.push(ActionCall {
                 key,
                 args,
                 again: record.again,
@@ -230,10 +230,10 @@ impl Scheduler {
 }
 
 /// Narrows a wait for the whole cluster, which can stay unhealthy until a rollback has reached its last node.
-fn narrow_scope(args: &mut Arguments, traits: &Traits, has_node: bool) {
-    if roles::text(args, traits, Role::HealthScope) == Some("cluster") {
+fn narrow_scope(args: &mut Arguments, traits: &VerbTraits, has_node: bool) {
+    if roles::text(args, traits, ArgumentRole::HealthScope) == Some("cluster") {
         let scope = if has_node { "node" } else { "control_plane" };
-        roles::set(args, traits, Role::HealthScope, Value::Word(scope.to_string()));
+        roles::set(args, traits, ArgumentRole::HealthScope, Value::Word(scope.to_string()));
     }
 }
 

@@ -7,13 +7,13 @@ use dsl::program::Effect;
 
 use super::Scheduler;
 use crate::check;
-use crate::claim::{ANY, Name};
+use crate::claim::{ANY, ClaimName};
 use crate::event::Event;
 use crate::plan::{Plan, Step, StepId};
 
 /// The changes of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Changes {
+pub(super) struct ChangesOfRun {
     /// The first step that has changed each node.
     first: BTreeMap<String, StepId>,
     /// The number of steps of the user that had work.
@@ -26,14 +26,14 @@ pub(super) struct Changes {
     removed: BTreeSet<String>,
 }
 
-impl Changes {
+impl ChangesOfRun {
     /// Adds an event of the run.
     pub(super) fn add(&mut self, plan: &Plan, event: &Event) {
         // A step that has found work may change its node from now on.
         if let Event::WorkFound { step, before, .. } = event {
             let spares_node = plan.step(*step).only_downloads() || check::is_outside_of_node(before);
             if !spares_node && !plan.around_finished_lanes.contains(step) {
-                for node in Name::Changed.subjects_in(&plan.step(*step).ensures) {
+                for node in ClaimName::Changed.subjects_in(&plan.step(*step).ensures) {
                     self.first.entry(node.to_string()).or_insert(*step);
                 }
             }
@@ -52,7 +52,7 @@ impl Changes {
 
         // A change that follows the deletion of a node lets it join again.
         if step.changes() {
-            for node in Name::Deleted.subjects_in(&step.follows) {
+            for node in ClaimName::Deleted.subjects_in(&step.follows) {
                 self.removed.remove(node);
             }
         }
@@ -65,7 +65,7 @@ impl Changes {
 fn changed_by_user(plan: &Plan, id: StepId) -> Option<&str> {
     let step = plan.step(id);
     // Verbs that change settings claim it, and wait for the result themselves.
-    if !step.is_custom() || Name::KubeletConfigured.is_in(&step.ensures) {
+    if !step.is_custom() || ClaimName::KubeletConfigured.is_in(&step.ensures) {
         return None;
     }
     plan.subject(id)
@@ -73,7 +73,7 @@ fn changed_by_user(plan: &Plan, id: StepId) -> Option<&str> {
 
 /// Returns whether a step only reads, and does this after changes of a node. `*` stands for any node.
 fn follows_change_of(step: &Step, node: &str) -> bool {
-    step.effect == Effect::Reads && step.follows.iter().any(|claim| claim.is(Name::Changed, node))
+    step.effect == Effect::Reads && step.follows.iter().any(|claim| claim.is(ClaimName::Changed, node))
 }
 
 impl Scheduler {

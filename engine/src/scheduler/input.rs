@@ -2,12 +2,12 @@
 
 use dsl::value::Value;
 
-use crate::check::{Check, Returned};
-use crate::event::{Event, Fired, HookEnd};
+use crate::check::{Check, WorkResult};
+use crate::event::{Event, FiredHook, HookEnd};
 use crate::law::LiveCluster;
 use crate::plan::{Gate, NewSettings, ScopeId, StepId};
-use crate::problem::{Accepted, Failure, Reason};
-use crate::soak::Report;
+use crate::problem::{AcceptedFinding, Failure, Reason};
+use crate::soak::SoakReport;
 use crate::stop::StopCause;
 
 /// An input: what the driver reports to the scheduler, or what a user asks for.
@@ -42,7 +42,7 @@ pub enum Input {
         by: Vec<String>,
     },
     /// The attempt succeeded; the value is its result.
-    Done(StepId, u32, Returned),
+    Done(StepId, u32, WorkResult),
     /// The attempt failed.
     Failed(StepId, u32, Failure),
     /// The attempt failed, and its node is no longer in the cluster.
@@ -56,9 +56,9 @@ pub enum Input {
     /// The undo of a drain has not started, because its node is not healthy.
     StaysCordoned(StepId, u32, Failure),
     /// A hook waits for something.
-    HookWaiting(Fired, String),
+    HookWaiting(FiredHook, String),
     /// A hook has ended.
-    HookEnded(Fired, HookEnd),
+    HookEnded(FiredHook, HookEnd),
     /// A user lets a paused run continue without the gates that have stopped it.
     SkipGates {
         /// The event of their hooks, such as `node done`.
@@ -147,7 +147,7 @@ pub enum Input {
         why: String,
     },
     /// Accept a finding of a check, so that it no longer fails the run.
-    Accept(Accepted),
+    Accept(AcceptedFinding),
     /// Change settings for the rest of the run. The run must be paused or interrupted.
     ChangeSettings(Box<NewSettings>),
     /// The probe of a finished step has found work. The run must be paused or interrupted.
@@ -184,7 +184,7 @@ pub enum Input {
     /// The answer to `CompareCluster`: why the run must pause, if the cluster has regressed or cannot be read.
     ClusterCompared(Option<String>),
     /// An answer to `Soak`.
-    Soaked(Box<Report>),
+    Soaked(Box<SoakReport>),
     /// The driver has noted or measured something of the workloads. The event goes into the journal.
     Observed(Box<Event>),
     /// An address has failed for longer than the user allows. The text is the reason for the pause.

@@ -32,21 +32,23 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use crate::event::Event;
 use crate::inventory::Inventory;
-use crate::law::{self, Guard};
+use crate::law::{self, LawGuard};
 use crate::plan::rollback::RollbackAnalysis;
 use crate::plan::{Gate, Plan, ScopeId, StepId};
 
-pub use self::adoption::{Adopted, AdoptedUndos};
-pub use self::calls::Call;
-use self::decide::{ActiveRun, LaneSteps, Trigger, WindowState};
+pub use self::adoption::{AdoptedChange, AdoptedUndos};
+pub use self::calls::ActionCall;
+use self::decide::{ActiveRun, HookTrigger, LaneSteps, WindowState};
 pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT, Hold};
 pub use self::input::Input;
 pub use self::operation::{HealthCheck, Operation, UnfinishedWork};
-pub use self::state::{Mode, OpenHook, POSTPONER, Phase, RunState, ScopeRecord, StepRecord, StepState};
+pub use self::state::{
+    AttemptPhase, OpenHook, POSTPONER, RunMode, RunState, ScopeRecord, StepRecord, StepState,
+};
 
 /// The scheduler of one plan. The driver must make all events durable before it performs the operations.
 #[derive(Clone, Debug, Default)]
@@ -70,9 +72,9 @@ pub struct Scheduler {
     /// The hooks that cannot stop the run, by their index in the plan.
     reporting_hooks: HashSet<u32>,
     /// The latest event that calls for hooks, until they have all started.
-    latest_trigger: Option<Trigger>,
+    latest_trigger: Option<HookTrigger>,
     /// The facts about the nodes, for the laws. `None` if the driver cannot read the state of the cluster.
-    guard: Option<Guard>,
+    guard: Option<LawGuard>,
     /// The nodes, for the laws about unplanned work.
     inventory: Option<Arc<Inventory>>,
     /// The control plane nodes and the hosts of etcd. A run without an API can have them too.
@@ -111,7 +113,7 @@ impl Scheduler {
             windows: plan.needed_windows(),
             drains: law::drains(&plan),
             lane_steps: decide::lane_steps(&plan),
-            soaks: plan.ids().filter(|id| plan.step(*id).kind == Kind::Soak).collect(),
+            soaks: plan.ids().filter(|id| plan.step(*id).kind == VerbKind::Soak).collect(),
             plan,
             ..Scheduler::default()
         }
@@ -146,7 +148,7 @@ impl Scheduler {
 
     /// Declares that the driver can read the state of the cluster. Steps that would break a law then wait.
     pub fn enforce_laws(&mut self, inventory: &Inventory) {
-        self.guard = Some(Guard::new(&self.plan, inventory));
+        self.guard = Some(LawGuard::new(&self.plan, inventory));
     }
 
     /// Creates the scheduler of a run from its journal: its events, each with the time at which it happened.

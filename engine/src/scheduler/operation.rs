@@ -5,9 +5,9 @@ use std::sync::Arc;
 use dsl::value::Value;
 use indexmap::IndexMap;
 
-use crate::event::Fired;
+use crate::event::FiredHook;
 use crate::plan::{ScopeId, StepId};
-use crate::soak::Task;
+use crate::soak::SoakTask;
 
 /// An operation for the driver. Each answer names its attempt, and answers of older attempts are ignored.
 #[derive(Clone, Debug, PartialEq)]
@@ -92,11 +92,11 @@ pub enum Operation {
     /// Compare the cluster with its baseline after the run's last change. Answer: `ClusterCompared`, always.
     CompareCluster(StepId),
     /// Perform a part of a canary soak, until the run stops. Answers: `Soaked`, for each wait and for the result.
-    Soak(Box<Task>),
+    Soak(Box<SoakTask>),
     /// Run a hook. Answers: `HookWaiting`, then `HookEnded`.
     Hook {
         /// Which hook, and for which scope or step.
-        fired: Fired,
+        fired: FiredHook,
         /// The reason of the event, or an empty string.
         reason: String,
         /// The output of the step that triggered the hook, or an empty string.

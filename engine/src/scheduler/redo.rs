@@ -1,10 +1,10 @@
 //! Records the steps that must run again, because a step was undone after its successors had started. They keep their place
 //! in the graph, where they count as passed. `decide/redo.rs` gives them their order.
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 
-use super::state::{Phase, RunState, StepState};
-use crate::claim::Name;
+use super::state::{AttemptPhase, RunState, StepState};
+use crate::claim::ClaimName;
 use crate::plan::{Plan, StepId, Undo, rollback, service};
 use crate::version_skew::versioned;
 
@@ -42,14 +42,14 @@ impl RunState {
     pub(super) fn note_lost_work(&mut self, plan: &Plan, lost: StepId) {
         self.add_redo(plan, lost);
         let record = self.set(lost, StepState::Waiting);
-        if plan.step(lost).kind == Kind::Restart {
+        if plan.step(lost).kind == VerbKind::Restart {
             record.round = record.attempt;
         }
 
         // A law may hold a kubelet until this API server is back, which waits for all attempts.
-        if Name::ApiServer.is_in(&plan.step(lost).ensures) {
+        if ClaimName::ApiServer.is_in(&plan.step(lost).ensures) {
             for id in plan.ids().filter(|id| *id > lost && versioned(plan.step(*id)).next().is_some()) {
-                if self.step(id).state == (StepState::Running { phase: Phase::Probing }) {
+                if self.step(id).state == (StepState::Running { phase: AttemptPhase::Probing }) {
                     self.end_attempt(plan, id);
                 }
             }
@@ -127,7 +127,7 @@ impl RunState {
         let restart = plan.step(id);
         let is_in_lane = |change: &StepId| plan.lane_or_stage(*change) == plan.lane_or_stage(id);
         let is_for_other_lanes = plan.repeats_in_rollback(id) && !restart.undo_after.iter().any(is_in_lane);
-        (is_for_other_lanes && restart.kind != Kind::Command) || self.is_needless_restart(plan, id)
+        (is_for_other_lanes && restart.kind != VerbKind::Command) || self.is_needless_restart(plan, id)
     }
 
     /// Lets a step that has succeeded run again, such as the restart after an installation.

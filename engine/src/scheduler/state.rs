@@ -2,25 +2,25 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use dsl::program::{Effect, Kind, OnFailure};
+use dsl::program::{Effect, OnFailure, VerbKind};
 use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 
-use super::changes::Changes;
+use super::changes::ChangesOfRun;
 use super::early_returns::EarlyReturns;
-use super::suspect_nodes::Suspects;
+use super::suspect_nodes::SuspectNodes;
 use crate::check::UnfinishedChange;
-use crate::event::{Fired, Outcome};
-use crate::excluded_nodes::Exceptions;
+use crate::event::{FiredHook, Outcome};
+use crate::excluded_nodes::NodeExceptions;
 use crate::law::OutOfService;
 use crate::node_test::NodeTestNotes;
 use crate::plan::rollback::Replays;
-use crate::plan::{Gate, Lanes, Limits, Plan, ScopeId, StepId};
-use crate::problem::{Accepted, Failure, Reason};
-use crate::retry::Tries;
+use crate::plan::{Gate, LaneLimits, Lanes, Plan, ScopeId, StepId};
+use crate::problem::{AcceptedFinding, Failure, Reason};
+use crate::retry::FailedAttempts;
 use crate::soak::SoakNotes;
-use crate::stop::Stops;
+use crate::stop::StopRequests;
 use crate::workloads::WorkloadNotes;
 
 /// The name in the journal for a skip of the downloads of a worker that does not answer.
@@ -30,7 +30,7 @@ pub const POSTPONER: &str = "`on failure`";
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RunState {
     /// The mode of the run as a whole.
-    pub mode: Mode,
+    pub mode: RunMode,
     /// Whether the run has started.
     pub started: bool,
     /// Whether a user ended the run for good.
@@ -46,7 +46,7 @@ pub struct RunState {
     /// The add-on whose rollback has started and has not ended.
     pub step_rollback: Option<StepId>,
     /// The requests to pause, roll back or abort the run.
-    pub stops: Stops,
+    pub stops: StopRequests,
     /// The number of running steps.
     pub running: usize,
     /// The number of steps that wait for their next attempt.
@@ -60,9 +60,9 @@ pub struct RunState {
     /// The nodes that a user excluded from the rest of the run.
     pub excluded_nodes: Vec<String>,
     /// The nodes that the run has left out or lost since its start.
-    pub exceptions: Exceptions,
+    pub exceptions: NodeExceptions,
     /// The findings that were accepted after the run had started.
-    pub accepted: Vec<Accepted>,
+    pub accepted: Vec<AcceptedFinding>,
     /// How healthy the workloads were before the drains.
     pub workloads: WorkloadNotes,
     /// The facts of the nodes before their first change.
@@ -74,7 +74,7 @@ pub struct RunState {
     /// The nodes that the run has taken out of service.
     pub(super) out_of_service: OutOfService,
     /// The lanes of each `each`, in one queue for each of its pools.
-    pub(super) queues: BTreeMap<ScopeId, Vec<Queue>>,
+    pub(super) queues: BTreeMap<ScopeId, Vec<LaneQueue>>,
     /// The workers that did not answer during their downloads. They count as failed, and their later lanes come last.
     pub(super) postponed: BTreeSet<String>,
     /// The nodes for which a step or an undo has waited in vain, and on which no step has found work since.
@@ -94,9 +94,9 @@ pub struct RunState {
     /// The restarts and waits that a rollback must repeat.
     pub(super) replays: Replays,
     /// The nodes that looked healthy, but could not run pods.
-    pub(super) suspects: Suspects,
+    pub(super) suspects: SuspectNodes,
     /// The changes so far that matter to later steps.
-    pub(super) changes: Changes,
+    pub(super) changes: ChangesOfRun,
     /// The number of failed attempts of all steps since a step last succeeded or the run was resumed.
     pub(super) failed_in_a_row: usize,
     /// The checks that passed since the run last changed the cluster, oldest first, with the time. The time
@@ -128,19 +128,19 @@ pub(super) struct LateStep {
 
 /// The lanes of an `each` that have the same limits.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Queue {
+pub(super) struct LaneQueue {
     pub(super) waiting: BTreeSet<ScopeId>,
     pub(super) open: BTreeSet<ScopeId>,
     /// The number of those that have succeeded, and count as canaries and for the batch.
     pub(super) counted: usize,
-    pub(super) limits: Limits,
+    pub(super) limits: LaneLimits,
 }
 
 /// A hook that was started and has not let the run continue yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OpenHook {
     /// Which hook, and for which scope or step.
-    pub fired: Fired,
+    pub fired: FiredHook,
     /// The reason of the event, or an empty string.
     pub reason: String,
     /// The output of the step that triggered the hook, or an empty string.
@@ -160,7 +160,7 @@ impl OpenHook {
 
 /// The mode of the run as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mode {
+pub enum RunMode {
     /// Steps run as planned.
     #[default]
     Going,
@@ -183,7 +183,7 @@ pub enum StepState {
     /// An attempt is in progress.
     Running {
         /// The phase of the attempt.
-        phase: Phase,
+        phase: AttemptPhase,
     },
     /// An attempt failed, and the next one will follow.
     BackingOff {
@@ -220,7 +220,7 @@ impl StepState {
 
 /// The phase of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
+pub enum AttemptPhase {
     /// The action checks whether there is work.
     Probing,
     /// The action starts the work.
@@ -264,7 +264,7 @@ pub struct StepRecord {
     /// The handle of work that continues in the background.
     pub handle: Option<Value>,
     /// The failed attempts since the retries were last counted from the start.
-    pub(super) tries: Tries,
+    pub(super) tries: FailedAttempts,
     /// The number of the last attempt to undo the step.
     pub(super) undo_attempt: u32,
     /// The number of attempts to undo the step before it last started again after an undo; 0 if it never did. Older files of the
@@ -364,7 +364,11 @@ impl RunState {
             let Some(each) = plan.lanes(id) else { continue };
             let mut of_each = Vec::new();
             for (limits, lanes) in plan.lanes_by_limits(each) {
-                of_each.push(Queue { waiting: lanes.into_iter().collect(), limits, ..Queue::default() });
+                of_each.push(LaneQueue {
+                    waiting: lanes.into_iter().collect(),
+                    limits,
+                    ..LaneQueue::default()
+                });
             }
             queues.insert(id, of_each);
         }
@@ -389,7 +393,7 @@ impl RunState {
 
     /// Returns whether the run has succeeded or was rolled back, so that nothing can follow.
     pub(super) fn is_over(&self) -> bool {
-        matches!(self.mode, Mode::Finished(Outcome::Done | Outcome::Compensated))
+        matches!(self.mode, RunMode::Finished(Outcome::Done | Outcome::Compensated))
     }
 
     /// Returns whether the run can go forward, now or after `kup resume`. A run that a user has ended for good can only be
@@ -447,7 +451,7 @@ impl RunState {
     pub(super) fn overrides_handler(plan: &Plan, failed: StepId, failure: &Failure) -> bool {
         let step = plan.step(failed);
         let is_own_check =
-            step.effect == Effect::Reads && step.kind != Kind::Recovery && !failure.is_regression;
+            step.effect == Effect::Reads && step.kind != VerbKind::Recovery && !failure.is_regression;
         let ends_run = matches!(plan.on_failure_in(step.scope), OnFailure::Rollback | OnFailure::Abort);
         failure.pauses && !(is_own_check && ends_run)
     }

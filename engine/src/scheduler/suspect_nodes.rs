@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use crate::event::Event;
 use crate::law::OutOfService;
@@ -12,10 +12,10 @@ use crate::problem::Failure;
 
 /// These nodes, by name.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Suspects(BTreeMap<String, Suspect>);
+pub(super) struct SuspectNodes(BTreeMap<String, SuspectNode>);
 
 #[derive(Clone, Debug, PartialEq)]
-struct Suspect {
+struct SuspectNode {
     cause: String,
     /// The step that has failed because of the node.
     step: Option<StepId>,
@@ -23,7 +23,7 @@ struct Suspect {
     is_reported: bool,
 }
 
-impl Suspects {
+impl SuspectNodes {
     /// Adds an event of the run.
     pub(super) fn add(&mut self, plan: &Plan, out: &OutOfService, event: &Event) {
         match event {
@@ -37,7 +37,8 @@ impl Suspects {
                 }
             }
             Event::NodeCordoned { node, why } => {
-                self.0.insert(node.clone(), Suspect { cause: why.clone(), step: None, is_reported: false });
+                self.0
+                    .insert(node.clone(), SuspectNode { cause: why.clone(), step: None, is_reported: false });
             }
             Event::StepDone { step, .. } => self.0.retain(|_, suspect| suspect.step != Some(*step)),
             Event::RunResumed { .. } => self.0.retain(|_, suspect| !suspect.is_reported),
@@ -51,11 +52,11 @@ impl Suspects {
         let Some(node) = lasting.and_then(|root_cause| root_cause.as_node()) else { return };
 
         // A command on the node, or a check with findings, can fail for reasons that no pod notices.
-        let is_elsewhere = plan.subject(step) != Some(node) || plan.step(step).kind == Kind::Recovery;
+        let is_elsewhere = plan.subject(step) != Some(node) || plan.step(step).kind == VerbKind::Recovery;
         let is_about_pods = is_elsewhere && (failure.findings.is_empty() || failure.pauses);
         if is_about_pods && out.has_returned(node) {
             let cause = failure.reason().causes().last().unwrap_or(&failure.message).clone();
-            self.0.insert(node.to_string(), Suspect { cause, step: Some(step), is_reported: false });
+            self.0.insert(node.to_string(), SuspectNode { cause, step: Some(step), is_reported: false });
         }
     }
 

@@ -4,7 +4,7 @@ pub mod syntax;
 
 use std::collections::HashMap;
 
-use self::syntax::{Link, ShellPart, VARIABLE, parse};
+use self::syntax::{CommandLink, ShellPart, VARIABLE, parse};
 
 /// The commands whose arguments set variables.
 const DECLARATIONS: [&str; 3] = ["export", "local", "readonly"];
@@ -92,7 +92,7 @@ pub(crate) struct SimpleCommand {
 /// Returns each command that a text can run, whatever its conditions are. This includes the commands in `sh -c LINE` and in
 /// `$(...)`. `args` are the values of `$1` and so on.
 pub(crate) fn simple_commands(text: &str, args: &[String]) -> Vec<SimpleCommand> {
-    let mut walk = Walk::default();
+    let mut walk = CommandWalker::default();
     for (index, arg) in args.iter().enumerate() {
         walk.variables.insert((index + 1).to_string(), vec![arg.clone()]);
         walk.variables.entry("@".to_string()).or_default().push(arg.clone());
@@ -109,13 +109,13 @@ pub fn commands_in(text: &str) -> Vec<Vec<String>> {
 }
 
 #[derive(Default)]
-struct Walk {
+struct CommandWalker {
     commands: Vec<SimpleCommand>,
     /// The values that each variable can have.
     variables: HashMap<String, Vec<String>>,
 }
 
-impl Walk {
+impl CommandWalker {
     /// Adds the commands of a text. Returns `None` if they are nested too deeply.
     fn text(&mut self, text: &str, level: usize) -> Option<()> {
         (level <= MOST_LEVELS).then_some(())?;
@@ -163,7 +163,7 @@ impl Walk {
             return Some(());
         }
 
-        let piped = self.commands[..first].last().filter(|_| part.link == Link::Pipe);
+        let piped = self.commands[..first].last().filter(|_| part.link == CommandLink::Pipe);
         let input =
             part.input.clone().or(piped.map(|last| format!("{} {}", last.words.join(" "), last.input)));
         let program = if program.starts_with('/') { name_of(program) } else { program };

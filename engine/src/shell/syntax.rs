@@ -18,7 +18,7 @@ pub const FUNCTION: &str = "function";
 
 /// How a command depends on the one before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Link {
+pub enum CommandLink {
     /// `;`, `&` or a new line.
     #[default]
     Next,
@@ -30,14 +30,14 @@ pub enum Link {
     Pipe,
 }
 
-impl Link {
+impl CommandLink {
     /// Returns whether the shell skips a command with this link. The arguments describe the command before it.
     pub fn skips(self, has_succeeded: bool, was_skipped: bool) -> bool {
         match self {
-            Link::Next => false,
-            Link::And => !has_succeeded,
-            Link::Or => has_succeeded,
-            Link::Pipe => was_skipped,
+            CommandLink::Next => false,
+            CommandLink::And => !has_succeeded,
+            CommandLink::Or => has_succeeded,
+            CommandLink::Pipe => was_skipped,
         }
     }
 }
@@ -46,7 +46,7 @@ impl Link {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ShellPart {
     /// How it depends on the previous command.
-    pub link: Link,
+    pub link: CommandLink,
     /// The keyword, unless this is a command.
     pub keyword: Option<&'static str>,
     /// The binary and its arguments, without quotes.
@@ -61,7 +61,7 @@ pub struct ShellPart {
 
 /// The meaning of the next word.
 #[derive(Clone, Copy, Default)]
-enum Role {
+enum WordRole {
     #[default]
     Word,
     File {
@@ -74,11 +74,11 @@ enum Role {
 }
 
 #[derive(Default)]
-struct Parser {
+struct ShellParser {
     parts: Vec<ShellPart>,
     part: ShellPart,
     word: Option<String>,
-    role: Role,
+    role: WordRole,
     line: usize,
     /// The here-document that begins after this line: the index of its command, and the word that ends it.
     document: Option<(usize, String)>,
@@ -88,33 +88,39 @@ struct Parser {
 
 /// Returns the commands and keywords of a text, in order.
 pub fn parse(text: &str) -> Vec<ShellPart> {
-    let mut parser = Parser::default();
+    let mut parser = ShellParser::default();
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
         parser.read(c, &mut chars);
     }
-    parser.end_part(Link::Next);
+    parser.end_part(CommandLink::Next);
     parser.parts
 }
 
-impl Parser {
+impl ShellParser {
     fn read(&mut self, c: char, chars: &mut Peekable<Chars<'_>>) {
         let mut follows = |wanted: char| chars.next_if_eq(&wanted).is_some();
         match c {
             ' ' | '\t' | '\r' => self.end_word(),
-            ';' => self.end_part(Link::Next),
-            '&' if follows('&') => self.end_part(Link::And),
-            '&' if follows('>') => self.redirect(Role::Ignored),
-            '&' => self.end_part(Link::Next),
-            '|' => self.end_part(if follows('|') { Link::Or } else { Link::Pipe }),
+            ';' => self.end_part(CommandLink::Next),
+            '&' if follows('&') => self.end_part(CommandLink::And),
+            '&' if follows('>') => self.redirect(WordRole::Ignored),
+            '&' => self.end_part(CommandLink::Next),
+            '|' => self.end_part(if follows('|') { CommandLink::Or } else { CommandLink::Pipe }),
             '>' => {
                 let appends = follows('>');
                 let is_stream = follows('&');
                 let is_error =
                     self.word.take_if(|word| word == "1" || word == "2").is_some_and(|fd| fd == "2");
-                self.redirect(if is_error || is_stream { Role::Ignored } else { Role::File { appends } });
+                self.redirect(if is_error || is_stream {
+                    WordRole::Ignored
+                } else {
+                    WordRole::File { appends }
+                });
             }
-            '<' => self.redirect(if follows('<') && !follows('<') { Role::End } else { Role::Ignored }),
+            '<' => {
+                self.redirect(if follows('<') && !follows('<') { WordRole::End } else { WordRole::Ignored })
+            }
             '(' if follows(')') => {
                 self.word = None;
                 self.part.words = Vec::new();
@@ -123,7 +129,7 @@ impl Parser {
             '(' | ')' => {
                 self.end_word();
                 if !self.part.words.is_empty() {
-                    self.end_part(Link::Next);
+                    self.end_part(CommandLink::Next);
                 }
                 self.word = Some(c.to_string());
                 self.end_word();
@@ -173,7 +179,7 @@ impl Parser {
         self.word.get_or_insert_default().push_str(&format!("{VARIABLE}{name}{VARIABLE}"));
     }
 
-    fn redirect(&mut self, role: Role) {
+    fn redirect(&mut self, role: WordRole) {
         self.end_word();
         self.role = role;
     }
@@ -182,37 +188,39 @@ impl Parser {
         let Some(word) = self.word.take() else { return };
         let keyword = KEYWORDS.into_iter().find(|keyword| *keyword == word && self.part.words.is_empty());
         match (std::mem::take(&mut self.role), keyword) {
-            (Role::Word, Some(keyword)) => {
+            (WordRole::Word, Some(keyword)) => {
                 let is_body = keyword == "{" && std::mem::take(&mut self.is_function);
                 self.part.keyword = Some(if is_body { FUNCTION } else { keyword });
                 self.parts.push(std::mem::take(&mut self.part));
             }
-            (Role::Word, None) if self.part.words.is_empty() => {
+            (WordRole::Word, None) if self.part.words.is_empty() => {
                 self.part.words = vec![word];
                 self.part.line = self.line;
             }
-            (Role::Word, None) => self.part.words.push(word),
-            (Role::File { appends }, _) => self.part.file = Some((word, appends)),
-            (Role::End, _) => self.document = Some((self.parts.len(), word.trim_start_matches('-').into())),
-            (Role::Ignored, _) => {}
+            (WordRole::Word, None) => self.part.words.push(word),
+            (WordRole::File { appends }, _) => self.part.file = Some((word, appends)),
+            (WordRole::End, _) => {
+                self.document = Some((self.parts.len(), word.trim_start_matches('-').into()))
+            }
+            (WordRole::Ignored, _) => {}
         }
     }
 
     /// Ends a command. `link` belongs to the next one.
-    fn end_part(&mut self, link: Link) {
+    fn end_part(&mut self, link: CommandLink) {
         self.end_word();
         if !self.part.words.is_empty() {
             self.parts.push(std::mem::take(&mut self.part));
         }
         // A line can end with `&&`.
-        if link != Link::Next {
+        if link != CommandLink::Next {
             self.part.link = link;
         }
         self.part.file = None;
     }
 
     fn end_line(&mut self, chars: &mut Peekable<Chars<'_>>) {
-        self.end_part(Link::Next);
+        self.end_part(CommandLink::Next);
         self.line += 1;
         let Some((index, end)) = self.document.take() else { return };
         let mut input = String::new();

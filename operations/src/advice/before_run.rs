@@ -2,7 +2,7 @@
 //! kup proposes none.
 
 use engine::plan::Plan;
-use engine::problem::{Advice, Remedy, Values};
+use engine::problem::{Advice, ParamValues, Remedy};
 use indexmap::IndexSet;
 use stdlib::finding::fails_later;
 
@@ -14,18 +14,18 @@ use crate::plan::review::PlanReview;
 
 /// The changes of a command with which its plan can run.
 #[derive(Debug, Default, PartialEq)]
-pub struct WayOut {
+pub struct CommandFix {
     /// The new values of parameters.
-    pub set: Values,
+    pub set: ParamValues,
     /// The findings to accept, because no value settles them.
     pub accept: Vec<String>,
 }
 
-impl WayOut {
+impl CommandFix {
     /// Returns the changes that stand for a yes to some offers.
-    pub fn of_offers(offers: &[OpenOffer]) -> WayOut {
+    pub fn of_offers(offers: &[OpenOffer]) -> CommandFix {
         let with_value = offers.iter().filter(|offer| offer.findings.is_empty());
-        WayOut {
+        CommandFix {
             set: with_value.map(|offer| (offer.param.clone(), offer.value.clone())).collect(),
             accept: offers.iter().flat_map(|offer| offer.findings.clone()).collect(),
         }
@@ -42,12 +42,12 @@ impl WayOut {
 }
 
 /// Returns what a plan with its forecast needs. That is nothing if it is ready, and `None` if a person must do something first.
-pub fn way_out(review: &PlanReview, args: &RunOptions) -> Option<WayOut> {
+pub fn way_out(review: &PlanReview, args: &RunOptions) -> Option<CommandFix> {
     if review.issues.is_blocked_by_law() {
         return None;
     }
 
-    let mut set = Values::new();
+    let mut set = ParamValues::new();
     let mut settles = |advice: &Advice| {
         let values = new_values(advice, &review.plan, Some(args));
         let has_values = !values.is_empty();
@@ -78,13 +78,13 @@ pub fn way_out(review: &PlanReview, args: &RunOptions) -> Option<WayOut> {
     if !emptydirs.is_empty() && !review.plan.is_set("emptydir") && set.shift_remove("emptydir").is_some() {
         accept.extend(emptydirs);
     }
-    Some(WayOut { set, accept: accept.into_iter().collect() })
+    Some(CommandFix { set, accept: accept.into_iter().collect() })
 }
 
 /// Returns the values of some advice that differ from those of a plan. A new run of the same playbook counts as its values.
-pub(super) fn new_values(advice: &Advice, plan: &Plan, args: Option<&RunOptions>) -> Values {
+pub(super) fn new_values(advice: &Advice, plan: &Plan, args: Option<&RunOptions>) -> ParamValues {
     let file = args.and_then(|args| args.file.as_deref()?.file_stem()?.to_str());
-    let mut values = Values::new();
+    let mut values = ParamValues::new();
     for remedy in advice.remedies() {
         match remedy {
             Remedy::Set { param, value, .. } => drop(values.insert(param.clone(), value.clone())),

@@ -1,14 +1,14 @@
 //! Proposes the next commands for a run that has stopped. Each run stores the command that started it, so that kup can propose
 //! the same command with other values.
 
-use dsl::program::Kind;
-use engine::claim::Name;
+use dsl::program::VerbKind;
+use engine::claim::ClaimName;
 use engine::event::Outcome;
 use engine::law;
 use engine::plan::{Gate, StepId};
 use engine::problem::root_cause::RootCauseKind;
-use engine::problem::{Remedy, Values};
-use engine::scheduler::{Mode, StepState};
+use engine::problem::{ParamValues, Remedy};
+use engine::scheduler::{RunMode, StepState};
 use stdlib::finding::{self, NODE_TEST};
 use stdlib::name_to_accept;
 
@@ -90,13 +90,13 @@ pub fn accepting(saved: &RunRecord) -> Option<Proposal> {
         return None;
     }
 
-    Some(Proposal::new(Remedy::Resume { set: Values::new(), without: Vec::new(), accept }, ""))
+    Some(Proposal::new(Remedy::Resume { set: ParamValues::new(), without: Vec::new(), accept }, ""))
 }
 
 /// Returns the next commands for a run: first the one for nodes that joined during the run, because a check may need it,
 /// and then the one that continues the run. `alive` is true if a process works on the run, or waits for an answer.
 pub fn proposals(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
-    if alive && saved.state().mode != Mode::Finished(Outcome::Paused) {
+    if alive && saved.state().mode != RunMode::Finished(Outcome::Paused) {
         return Vec::new();
     }
     let mut commands = by_own_state(cx, saved);
@@ -156,18 +156,18 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     let purpose = if state.rollback_started { "retry the rollback" } else { "roll back the whole run" };
     let rollback = can_roll_back.then(|| Proposal::new(Remedy::Rollback { node: None }, purpose));
     match state.mode {
-        Mode::Finished(Outcome::Done) => {
+        RunMode::Finished(Outcome::Done) => {
             commands.extend(for_other_nodes(cx, saved));
             commands.extend(for_excluded_nodes(cx, saved));
         }
-        Mode::Finished(Outcome::Compensated) => {}
-        Mode::RollingBack => commands.push(resume),
-        Mode::Finished(Outcome::Failed) if state.can_go_forward() => {
+        RunMode::Finished(Outcome::Compensated) => {}
+        RunMode::RollingBack => commands.push(resume),
+        RunMode::Finished(Outcome::Failed) if state.can_go_forward() => {
             commands.push(resume);
             commands.extend(node_rollbacks(saved));
             commands.extend(rollback);
         }
-        Mode::Finished(Outcome::Failed) => {
+        RunMode::Finished(Outcome::Failed) => {
             if saved.is_aborted() {
                 commands.extend(new_run(saved));
             }
@@ -184,7 +184,7 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
                 commands.extend(release::proposal(saved));
             }
         }
-        Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
+        RunMode::Going | RunMode::Paused | RunMode::Stopping | RunMode::Finished(Outcome::Paused) => {
             commands.extend(root_causes::worker_downgrade(saved));
             commands.extend(ways_forward(saved));
             if state.stage_rollback.is_some() && !needs_decision {
@@ -268,7 +268,7 @@ pub(crate) fn node_rollback(node: &str) -> Proposal {
 fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     let state = saved.state();
     let mut commands = if state.open_approvals.is_empty() { vec![resume(saved)] } else { vec![approval()] };
-    if state.mode == Mode::Finished(Outcome::Paused) {
+    if state.mode == RunMode::Finished(Outcome::Paused) {
         commands.extend(with_other_settings(saved));
     }
     commands.extend(addons::skips(saved));
@@ -279,8 +279,10 @@ fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
         commands.extend(skip_of_last_wait(saved));
     } else if state.can_go_forward() {
         let purpose = format!("continue without {}", first_of(&without));
-        commands
-            .push(Proposal::new(Remedy::Resume { set: Values::new(), without, accept: Vec::new() }, purpose));
+        commands.push(Proposal::new(
+            Remedy::Resume { set: ParamValues::new(), without, accept: Vec::new() },
+            purpose,
+        ));
     }
     commands
 }
@@ -305,7 +307,7 @@ fn skip_of_last_wait(saved: &RunRecord) -> Option<Proposal> {
 /// starts a new one.
 fn with_other_settings(saved: &RunRecord) -> Option<Proposal> {
     let options = saved.run_options();
-    let mut set = Values::new();
+    let mut set = ParamValues::new();
     for (_, failed) in saved.summary().failures() {
         set.extend(new_values(&failed.failure.hint, saved.scheduler().plan(), options.as_ref()));
     }
@@ -340,7 +342,7 @@ fn new_run(saved: &RunRecord) -> Option<Proposal> {
     let plan = &saved.stored.plan;
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
     // soak if more minor versions follow, and these need their own way back.
-    let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == Kind::Soak).peekable();
+    let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == VerbKind::Soak).peekable();
     let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
     if is_last && plan.has_rollback_window() {
         args.set_value("rollback_window", "0s");
@@ -351,7 +353,7 @@ fn new_run(saved: &RunRecord) -> Option<Proposal> {
 /// Returns whether a run replaces nodes, and all new machines have joined. The same command would remove them again.
 fn has_replaced_its_nodes(saved: &RunRecord) -> bool {
     let plan = saved.plan();
-    let is_join = |id: &StepId| Name::Deleted.subject_in(&plan.step(*id).follows).is_some();
+    let is_join = |id: &StepId| ClaimName::Deleted.subject_in(&plan.step(*id).follows).is_some();
     let mut joins = plan.ids().filter(is_join).peekable();
     joins.peek().is_some() && joins.all(|id| saved.state().step(id).state == StepState::Done)
 }

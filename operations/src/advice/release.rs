@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use dsl::program::{Kind, WINDOW};
+use dsl::program::{VerbKind, WINDOW};
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 
@@ -21,7 +21,7 @@ pub(super) fn proposal(saved: &RunRecord) -> Option<Proposal> {
         let step = plan.step(id);
         let record = saved.state().step(id);
         let can_take =
-            (step.touches_cluster() && !step.only_downloads()) || step.kind == Kind::AttachmentBegin;
+            (step.touches_cluster() && !step.only_downloads()) || step.kind == VerbKind::AttachmentBegin;
         can_take && record.undo_state.is_some() && record.state != StepState::Undone
     };
     if !plan.ids().any(has_changed) {
@@ -34,7 +34,7 @@ pub(super) fn proposal(saved: &RunRecord) -> Option<Proposal> {
 /// `leftovers` begins.
 pub(crate) fn command(saved: &RunRecord, leftovers: &[String]) -> Option<Proposal> {
     // Such a run has its own proposals: a new run after an abort, and one for the nodes that it has left out.
-    if saved.plan().steps.iter().any(|step| step.kind == Kind::Release) {
+    if saved.plan().steps.iter().any(|step| step.kind == VerbKind::Release) {
         return None;
     }
 

@@ -1,8 +1,8 @@
 //! The work that remains after a run for the nodes that it has excluded, lost or left behind, or that have joined, and the command for it.
 
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::event::Outcome;
-use engine::excluded_nodes::Exception;
+use engine::excluded_nodes::NodeException;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 use engine::version_skew::versioned;
@@ -20,7 +20,7 @@ use crate::{Context, one_line, shell_word};
 
 /// Returns the command for the nodes that a finished run has left out.
 pub(super) fn for_excluded_nodes(cx: &Context, saved: &RunRecord) -> Option<Proposal> {
-    only_for(cx, saved, exceptions(saved, Exception::Excluded))
+    only_for(cx, saved, exceptions(saved, NodeException::Excluded))
 }
 
 /// Returns the command that finishes an upgrade that `--only` has limited.
@@ -88,7 +88,7 @@ pub(super) fn only_for(cx: &Context, saved: &RunRecord, nodes: Vec<String>) -> O
 /// Returns the lines that say what remains to do for the exceptions of a run.
 pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
     let is_done = saved.outcome() == Some(Outcome::Done);
-    let mut finished = saved.exceptions().nodes(Exception::Excluded);
+    let mut finished = saved.exceptions().nodes(NodeException::Excluded);
     let open = not_included_later(cx, saved, finished.clone());
     finished.retain(|node| !open.contains(node));
 
@@ -117,7 +117,7 @@ pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
     }
 
     // This is not a next command, because it fails while the node is not in the cluster.
-    let lost = exceptions(saved, Exception::Lost);
+    let lost = exceptions(saved, NodeException::Lost);
     if is_done && let Some(command) = only_for(cx, saved, lost.clone()) {
         let joins = if lost.len() == 1 { "the lost node rejoins" } else { "the lost nodes rejoin" };
         lines.push(format!("if {joins}: {}", command.line(saved)));
@@ -145,9 +145,9 @@ pub(super) fn deleted_nodes(saved: &RunRecord) -> Vec<&str> {
     for id in plan.ids() {
         let step = plan.step(id);
         if is_done(id) {
-            deleted.extend(Name::Deleted.subject_in(&step.ensures));
+            deleted.extend(ClaimName::Deleted.subject_in(&step.ensures));
         } else if step.changes() {
-            waiting.extend(Name::Deleted.subject_in(&step.follows));
+            waiting.extend(ClaimName::Deleted.subject_in(&step.follows));
         }
     }
     deleted.retain(|node| waiting.contains(node));
@@ -155,7 +155,7 @@ pub(super) fn deleted_nodes(saved: &RunRecord) -> Vec<&str> {
 }
 
 /// Returns the nodes with an exception. If one has joined the cluster again, the command for joined nodes includes it.
-fn exceptions(saved: &RunRecord, kind: Exception) -> Vec<String> {
+fn exceptions(saved: &RunRecord, kind: NodeException) -> Vec<String> {
     let mut nodes = saved.exceptions().nodes(kind);
     nodes.retain(|node| !saved.summary().joined.contains(node));
     nodes

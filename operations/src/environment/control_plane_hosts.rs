@@ -6,7 +6,7 @@ use runtime::address::Address;
 use runtime::failed_read::OrLog;
 use runtime::port::WITHOUT_API;
 use runtime::real::{self, SshOptions};
-use stdlib::etcd::origin::Origin;
+use stdlib::etcd::origin::SnapshotOrigin;
 use stdlib::host::Host;
 use stdlib::hosts::{HostEntry, HostRole, ssh_list};
 use stdlib::inventory;
@@ -58,7 +58,8 @@ pub(crate) async fn without_api(
     let server = endpoint.as_ref().map(|endpoint| Address(&endpoint.server).without_login());
     let mut recorded = Vec::new();
     for file in files {
-        let origin = Origin::beside(&Host::local(&real::ports(None, SshOptions::default())), file).await;
+        let origin =
+            SnapshotOrigin::beside(&Host::local(&real::ports(None, SshOptions::default())), file).await;
         // The members of another cluster's snapshot would lead the command to that cluster.
         if let Some(origin) =
             origin.or_log().flatten().filter(|origin| server.is_some() && origin.server == server)

@@ -21,7 +21,7 @@ use stdlib::hosts::{self, HostEntry};
 use stdlib::inventory::{InventoryError, hosts_at};
 use tokio::runtime::Runtime;
 
-use self::reachability::{Required, must_reach_nodes};
+use self::reachability::{RequiredNodes, must_reach_nodes};
 use self::same_machines::{follow_addresses, must_be_same_cluster, must_be_same_machines};
 use self::simulation::{Simulation, runs_on_cluster};
 use self::sudo::NodePassword;
@@ -43,7 +43,7 @@ pub enum Environment {
         /// The content of the hosts file, if one was given.
         hosts: Option<Vec<HostEntry>>,
         /// Whether the run needs the API server.
-        api: Api,
+        api: ApiNeed,
         /// The nodes with a separate sudo password.
         passwords: Vec<NodePassword>,
     },
@@ -53,7 +53,7 @@ pub enum Environment {
 
 /// Whether a run needs the API server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Api {
+pub enum ApiNeed {
     /// The API server must be reachable.
     Required,
     /// The API server must be reachable if there is a kubeconfig.
@@ -79,9 +79,9 @@ impl Environment {
             return Err(Error::usage("`--no-cluster` accepts either `--hosts` or `--ssh`, not both"));
         }
         let api = match (args.no_cluster, &hosts) {
-            (true, _) => Api::Unused,
-            (false, Some(_)) => Api::IfConfigured,
-            (false, None) => Api::Required,
+            (true, _) => ApiNeed::Unused,
+            (false, Some(_)) => ApiNeed::IfConfigured,
+            (false, None) => ApiNeed::Required,
         };
         let passwords = hosts.iter().flatten();
         let passwords = passwords.filter_map(|host| Some((host.ssh.clone(), host.sudo_password.clone()?)));
@@ -95,7 +95,7 @@ impl Environment {
         }
         let inventory = &saved.stored.inventory;
         // A run on hosts without a cluster needs no connection.
-        let api = if inventory.cluster.is_empty() { Api::Unused } else { Api::MayBeDown };
+        let api = if inventory.cluster.is_empty() { ApiNeed::Unused } else { ApiNeed::MayBeDown };
         let passwords = inventory.nodes.values();
         let passwords = passwords.filter_map(|node| Some((node.ssh.clone(), node.sudo_password.clone()?)));
         Ok(Environment::Real { hosts: None, api, passwords: passwords.collect() })
@@ -207,19 +207,19 @@ impl Environment {
         let listener = cx.listener.clone();
         let warn = Arc::new(move |text: &str| listener.notice(Notice::SshWarning { text }));
         let ssh = SshOptions { config: cx.global.ssh_config.clone(), sockets, passwords, warn: Some(warn) };
-        if api == Api::Unused {
+        if api == ApiNeed::Unused {
             return Ok((real::ports(None, ssh), None));
         }
         let is_chosen = cx.global.kubeconfig.is_some() || cx.global.context.is_some();
         let cluster = match real::connect(&cx.global.connection()).await {
             Ok(cluster) => {
                 match cluster.reach().await {
-                    Err(ConnectError::Unreachable { .. }) if api == Api::MayBeDown => {}
+                    Err(ConnectError::Unreachable { .. }) if api == ApiNeed::MayBeDown => {}
                     reached => drop(reached.map_err(|e| control_plane_hosts::complete(cx, unusable(e)))?),
                 }
                 Some(cluster)
             }
-            Err(ConnectError::Missing(_)) if api == Api::IfConfigured && !is_chosen => None,
+            Err(ConnectError::Missing(_)) if api == ApiNeed::IfConfigured && !is_chosen => None,
             Err(e) => return Err(unusable(e)),
         };
         let ports = real::ports(cluster.clone(), ssh);
@@ -246,7 +246,7 @@ impl Environment {
         cx: &Context,
         saved: &mut RunRecord,
         inputs: &[Input],
-        required: &Required,
+        required: &RequiredNodes,
     ) -> Result<Ports> {
         let asks_for_undo = |input: &Input| {
             matches!(input, Input::Rollback { .. } | Input::RollbackNode { .. } | Input::RollbackStep { .. })

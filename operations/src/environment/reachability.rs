@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 const SHOWN: usize = 5;
 
 /// The nodes that must answer. A refused login or host key is always an error.
-pub enum Required {
+pub enum RequiredNodes {
     /// One node is enough, because the run can wait for the others, and its playbook says what follows a failure.
     AnyNode,
     /// All nodes with something to undo must answer.
@@ -37,7 +37,7 @@ pub enum Required {
 }
 
 /// A node that kup cannot reach.
-struct Unreached<'r> {
+struct UnreachedNode<'r> {
     node: &'r Node,
     obstacle: SshFault,
     reason: String,
@@ -50,7 +50,7 @@ pub(crate) async fn must_reach_nodes(
     ports: &Ports,
     saved: &RunRecord,
     undoes: bool,
-    required: &Required,
+    required: &RequiredNodes,
 ) -> Result<()> {
     let places = if undoes { places_of_undos(saved) } else { places_of_steps(saved) };
     let (needed, others): (Vec<&Node>, Vec<&Node>) =
@@ -65,27 +65,27 @@ pub(crate) async fn must_reach_nodes(
             unreached = unreached_others;
         }
     }
-    unreached.retain(|Unreached { node, obstacle, .. }| match required {
+    unreached.retain(|UnreachedNode { node, obstacle, .. }| match required {
         _ if obstacle.is_refusal() => true,
-        Required::AllNodes { .. } | Required::Node(_) => !is_restarting(saved, node),
-        Required::AnyNode => {
+        RequiredNodes::AllNodes { .. } | RequiredNodes::Node(_) => !is_restarting(saved, node),
+        RequiredNodes::AnyNode => {
             has_no_access && !is_restarting(saved, node) && !may_be_switched_off(saved, node)
         }
     });
     let gone = join_all(unreached.iter().map(|unreached| has_left(ports, saved, unreached.node))).await;
-    let unreached: Vec<Unreached> =
+    let unreached: Vec<UnreachedNode> =
         unreached.into_iter().zip(gone).filter(|(_, is_gone)| !is_gone).map(|(node, _)| node).collect();
-    let is_whole_rollback = undoes && !matches!(required, Required::Node(_));
+    let is_whole_rollback = undoes && !matches!(required, RequiredNodes::Node(_));
     if unreached.is_empty() { Ok(()) } else { Err(error(saved, is_whole_rollback, &unreached)) }
 }
 
 /// Returns the nodes to which kup has logged in before, and that the run still has.
-fn nodes_with_ssh<'r>(saved: &'r RunRecord, required: &Required) -> impl Iterator<Item = &'r Node> {
+fn nodes_with_ssh<'r>(saved: &'r RunRecord, required: &RequiredNodes) -> impl Iterator<Item = &'r Node> {
     let mut ignored = saved.excluded();
     match required {
-        Required::AnyNode => {}
-        Required::AllNodes { except } => ignored.extend_from_slice(except),
-        Required::Node(node) => {
+        RequiredNodes::AnyNode => {}
+        RequiredNodes::AllNodes { except } => ignored.extend_from_slice(except),
+        RequiredNodes::Node(node) => {
             ignored = saved.stored.inventory.nodes.keys().filter(|other| *other != node).cloned().collect();
         }
     }
@@ -131,15 +131,19 @@ fn place<'p>(
 }
 
 /// Runs a command that changes nothing on each node. Returns the nodes on which it does not start.
-async fn unreached_of<'r>(ports: &Ports, nodes: &[&'r Node]) -> Vec<Unreached<'r>> {
+async fn unreached_of<'r>(ports: &Ports, nodes: &[&'r Node]) -> Vec<UnreachedNode<'r>> {
     let ask = async |node: &'r Node| {
         let command = Command::read([if node.windows { "hostname.exe" } else { "true" }]);
-        let no_answer =
-            |reason: String| Unreached { node, obstacle: SshFault::NoAnswer, reason, by_hand: String::new() };
+        let no_answer = |reason: String| UnreachedNode {
+            node,
+            obstacle: SshFault::NoAnswer,
+            reason,
+            by_hand: String::new(),
+        };
         match tokio::time::timeout(TIMEOUT, ports.shells.on(&node.ssh).run(&command)).await {
             Ok(Ok(_)) => None,
             Ok(Err(ShellError::Unreachable { obstacle, reason, by_hand, .. })) => {
-                Some(Unreached { node, obstacle, reason, by_hand })
+                Some(UnreachedNode { node, obstacle, reason, by_hand })
             }
             Ok(Err(error @ (ShellError::Lost { .. } | ShellError::Refused(_)))) => {
                 Some(no_answer(error.to_string()))
@@ -178,8 +182,8 @@ async fn has_left(ports: &Ports, saved: &RunRecord, node: &Node) -> bool {
 }
 
 /// Returns the error for at least one node.
-fn error(saved: &RunRecord, undoes: bool, unreached: &[Unreached]) -> Error {
-    let line = |Unreached { node, reason, .. }: &Unreached| {
+fn error(saved: &RunRecord, undoes: bool, unreached: &[UnreachedNode]) -> Error {
+    let line = |UnreachedNode { node, reason, .. }: &UnreachedNode| {
         one_line(&format!("cannot reach {}: {reason}", node.name))
     };
     let mut lines: Vec<String> = unreached.iter().take(SHOWN).map(line).collect();

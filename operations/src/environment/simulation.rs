@@ -12,14 +12,14 @@ use std::time::Duration;
 
 use dsl::value::Value;
 use engine::plan::Plan;
-use runtime::journal::{JournalError, RunDir, Store};
+use runtime::journal::{JournalError, RunDir, RunStore};
 use runtime::port::Ports;
 use serde::{Deserialize, Serialize};
 use sim::faults::FaultKind;
-use sim::{Answer, Cluster, Components, Fault, Join, Leave, Shape};
+use sim::{Answer, Cluster, ComponentLayout, Fault, Join, Leave, Shape};
 use stdlib::hosts::{HostEntry, HostRole};
 
-use self::history::History;
+use self::history::SimulationHistory;
 use self::shape::{must_have_node, parse_fault, parse_shape};
 use crate::error::reason;
 use crate::options::RunOptions;
@@ -44,12 +44,12 @@ pub struct Simulation {
     /// The cluster of the run, after its start.
     started: OnceLock<Cluster>,
     /// The runs on the cluster. A new cluster gets them when its first run is saved. A clone shares them, and their lock.
-    history: Arc<OnceLock<Arc<History>>>,
+    history: Arc<OnceLock<Arc<SimulationHistory>>>,
 }
 
-/// The first line of the file. The other lines belong to [`History`].
+/// The first line of the file. The other lines belong to [`SimulationHistory`].
 #[derive(Serialize, Deserialize)]
-struct Line {
+struct HeaderLine {
     kup: String,
     v: u32,
     by: String,
@@ -227,7 +227,7 @@ impl Simulation {
 
     /// Returns the hosts file of a shape. It also has the control plane hosts that are not nodes.
     pub(crate) fn hosts_of(shape: &Shape) -> Vec<HostEntry> {
-        let is_outside = shape.components == Components::HardWay;
+        let is_outside = shape.components == ComponentLayout::HardWay;
         let servers = shape.control_plane_names().into_iter().filter(|_| is_outside);
         let etcd = shape.etcd_services().into_iter().map(|name| (name, Some(HostRole::Etcd)));
         let plain = shape.hosts.iter().map(|name| (name.clone(), None));
@@ -243,7 +243,7 @@ impl Simulation {
 
     /// Stores the parameters in the folder of a new run.
     pub(crate) fn save(&self, folder: &RunDir) -> Result<()> {
-        let line = Line {
+        let line = HeaderLine {
             kup: "simulation".to_string(),
             v: VERSION,
             by: env!("CARGO_PKG_VERSION").to_string(),
@@ -258,7 +258,7 @@ impl Simulation {
         let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
         file.and_then(|mut file| file.write_all(format!("{text}\n").as_bytes()))
             .map_err(|source| JournalError::NotStarted { path, source })?;
-        self.history.get_or_init(|| History::new(folder.clone())).lock()
+        self.history.get_or_init(|| SimulationHistory::new(folder.clone())).lock()
     }
 
     /// Loads the parameters from the folder of a run.
@@ -282,13 +282,13 @@ impl Simulation {
             let why = format!("it has format version {}, but this kup reads version {VERSION}", line["v"]);
             return Err(unreadable(&why));
         }
-        let line: Line = serde_json::from_value(line).map_err(|e| unreadable(&e.to_string()))?;
+        let line: HeaderLine = serde_json::from_value(line).map_err(|e| unreadable(&e.to_string()))?;
         let faults = line.faults.iter().map(|fault| Fault::parse(fault)).collect::<Result<_, _>>();
         let mut faults: Vec<Fault> = faults.map_err(|why| unreadable(&why))?;
         // This machine crashes only once, and the cluster is rebuilt without this crash.
         faults.retain(|fault| fault.kind != FaultKind::Crash);
         let first = line.first_run.map_or_else(|| Ok(folder.clone()), |run| other_run(folder, &run))?;
-        let history = Arc::new(History::new(first).into());
+        let history = Arc::new(SimulationHistory::new(first).into());
         Ok(Simulation {
             shape: line.shape,
             seed: line.seed,
@@ -322,7 +322,7 @@ pub fn faulty_nodes(saved: &RunRecord) -> Vec<String> {
 
 /// Returns the folder of another run on the same simulated cluster.
 fn other_run(folder: &RunDir, run: &str) -> Result<RunDir> {
-    store_of(folder).and_then(|root| Store::new(root).get(run)).ok_or_else(|| {
+    store_of(folder).and_then(|root| RunStore::new(root).get(run)).ok_or_else(|| {
         let message =
             format!("the simulated cluster for run {} depends on run {run}, which is missing", folder.run());
         Error::environment(message)

@@ -9,7 +9,7 @@ use dsl::value::Secret;
 use engine::inventory::Node;
 use indexmap::IndexMap;
 use runtime::port::Ports;
-use runtime::real::{LocalSecrets, Passwords};
+use runtime::real::{LocalSecrets, SudoPasswords};
 use runtime::secret::SecretSource;
 use stdlib::sudo::{self, NodeWithoutRoot};
 
@@ -20,7 +20,7 @@ use crate::{Context, Error, Exit, Notice, Result, shell_word};
 const MAX_TRIES: usize = 3;
 
 /// The passwords that the user has typed, so that kup can see later which of them were wrong.
-static TYPED: Mutex<Vec<Passwords>> = Mutex::new(Vec::new());
+static TYPED: Mutex<Vec<SudoPasswords>> = Mutex::new(Vec::new());
 
 /// The nodes whose sudo has refused this command.
 static REFUSED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
@@ -29,7 +29,7 @@ static REFUSED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 pub type NodePassword = (String, Secret);
 
 /// Reads the common password from the options, and the separate passwords from the hosts file.
-pub(crate) async fn passwords(cx: &Context, of_nodes: &[NodePassword]) -> Result<Passwords> {
+pub(crate) async fn passwords(cx: &Context, of_nodes: &[NodePassword]) -> Result<SudoPasswords> {
     let here = LocalSecrets { playbook_dir: absolute(Path::new("."))? };
     let read = async |secret: &Secret, of: &str| {
         let read = here.read(secret).await.and_then(|text| match text.contains(['\n', '\r']) {
@@ -47,7 +47,7 @@ pub(crate) async fn passwords(cx: &Context, of_nodes: &[NodePassword]) -> Result
         (None, true) => Some(cx.passwords.sudo_password()?),
         (None, false) => None,
     };
-    let mut passwords = Passwords::new(common);
+    let mut passwords = SudoPasswords::new(common);
     for (ssh, secret) in of_nodes {
         passwords.insert(ssh, read(secret, &format!(" on {ssh}")).await?);
     }

@@ -134,7 +134,7 @@ impl Shell for ToolEnv {
 
 #[cfg(test)]
 mod tests {
-    use runtime::real::{Connect, LocalHost, connect};
+    use runtime::real::{ConnectOptions, LocalHost, connect};
 
     use super::*;
 
@@ -163,7 +163,8 @@ mod tests {
         let folder = root.path().join("state/contexts");
         for (context, expected) in [(Some("blue"), "blue"), (None, "red")] {
             fs::write(&config, CONFIG).unwrap();
-            let options = Connect { kubeconfig: Some(config.clone()), context: context.map(String::from) };
+            let options =
+                ConnectOptions { kubeconfig: Some(config.clone()), context: context.map(String::from) };
             let cluster = connect(&options).await.unwrap();
             let shells = with_cluster(Arc::new(Machines), cluster, Some(folder.clone()));
             let said = async |line: &str, on: Arc<dyn Shell>| {
@@ -196,7 +197,7 @@ mod tests {
         let text = r#"{ "current-context": "a", "contexts": [{ "name": "a", "context": { "cluster": "a" } }],
             "clusters": [{ "name": "a", "cluster": { "server": "http://127.0.0.1:1" } }] }"#;
         fs::write(&config, text).unwrap();
-        let options = Connect { kubeconfig: Some(config.clone()), context: None };
+        let options = ConnectOptions { kubeconfig: Some(config.clone()), context: None };
         let shells = with_cluster(Arc::new(Machines), connect(&options).await.unwrap(), None);
         let said = shells.here().run(&Command::read(["sh", "-c", "echo $KUBECONFIG"])).await.unwrap();
         assert_eq!(said.stdout, format!("{}\n", config.display()));

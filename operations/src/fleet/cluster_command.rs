@@ -11,15 +11,15 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 
-use engine::scheduler::Mode;
+use engine::scheduler::RunMode;
 use engine::stop::StopCause;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 
 use crate::fleet::progress::awaits_window;
-use crate::fleet::waves::Caller;
-use crate::record::control_socket::{Request, send};
+use crate::fleet::waves::FleetCaller;
+use crate::record::control_socket::{ControlRequest, send};
 use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::signals::Signals;
@@ -48,7 +48,7 @@ pub(super) struct ClusterCommand {
     pub(super) key: String,
     /// Whether the run pauses instead of waiting for a window. A simulated run waits in virtual time.
     pub(super) pauses_for_windows: bool,
-    pub(super) caller: Caller,
+    pub(super) caller: FleetCaller,
 }
 
 impl ClusterCommand {
@@ -88,7 +88,9 @@ impl ClusterCommand {
             if delay == FIRST_DELAY {
                 self.cx.report(Notice::ClusterBusy { cluster: &self.cluster });
             }
-            if is_stopping || self.caller == Caller::Schedule || timeout(delay, signals.next()).await.is_ok()
+            if is_stopping
+                || self.caller == FleetCaller::Schedule
+                || timeout(delay, signals.next()).await.is_ok()
             {
                 return Ok((Exit::Paused.code(), self.error_since(start)));
             }
@@ -101,7 +103,7 @@ impl ClusterCommand {
         loop {
             tokio::time::sleep(WINDOW_INTERVAL).await;
             // A paused run still names the window of its last process.
-            let waits = |run: &RunRecord| run.state().mode == Mode::Going && awaits_window(run);
+            let waits = |run: &RunRecord| run.state().mode == RunMode::Going && awaits_window(run);
             if let Some(run) = key::open(&self.cx, &self.key).ok().flatten().filter(waits) {
                 return run;
             }
@@ -130,7 +132,7 @@ impl ClusterCommand {
 /// Asks a run to pause until its window opens.
 fn pause_for_window(run: &RunRecord) -> Result<()> {
     let by = "the closed window".to_string();
-    send(run, &[Request::Pause { by, why: String::new(), cause: StopCause::Window }])
+    send(run, &[ControlRequest::Pause { by, why: String::new(), cause: StopCause::Window }])
 }
 
 /// Reads the first error in the log of a process. Before its run has a journal, a process leaves only this text.

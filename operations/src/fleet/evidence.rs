@@ -8,10 +8,10 @@
 //! only its pods have the clusters' credentials.
 
 use serde::{Deserialize, Serialize};
-use stdlib::workloads::snapshot::{Baseline, Snapshot};
+use stdlib::workloads::snapshot::{RecordedWorkloads, WorkloadSnapshot};
 
 use super::file::{Fleet, FleetCluster};
-use super::goals::{Seen, no_answer};
+use super::goals::{ReportedState, no_answer};
 use super::read_cluster;
 use crate::plan::accept::IF_IT_EXISTS;
 use crate::record::key;
@@ -21,22 +21,22 @@ use crate::{Context, Result};
 /// The fleet's record of a cluster's health after one run.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Evidence {
+pub(super) struct HealthEvidence {
     pub(super) cluster: String,
     /// The key of the run.
     pub(super) key: String,
     /// The workloads before the run, until the cluster has passed.
-    baseline: Option<Baseline>,
+    baseline: Option<RecordedWorkloads>,
     /// Whether it has passed the end of its soak. A workload that breaks later holds no wave.
     has_soaked: bool,
     /// Why it failed the last check.
     pub(super) failure: Option<String>,
 }
 
-impl Evidence {
+impl HealthEvidence {
     /// Returns the evidence of a cluster that kup has not looked at.
-    pub(super) fn new(fleet: &Fleet, cluster: &FleetCluster) -> Evidence {
-        Evidence { cluster: cluster.name.clone(), key: fleet.key(cluster), ..Evidence::default() }
+    pub(super) fn new(fleet: &Fleet, cluster: &FleetCluster) -> HealthEvidence {
+        HealthEvidence { cluster: cluster.name.clone(), key: fleet.key(cluster), ..HealthEvidence::default() }
     }
 
     /// Reads the baseline of a cluster. `last` is its latest evidence, which can be that of an older version.
@@ -44,17 +44,17 @@ impl Evidence {
         cx: &Context,
         fleet: &Fleet,
         cluster: &FleetCluster,
-        last: Option<Evidence>,
-    ) -> Evidence {
-        let new = Evidence::new(fleet, cluster);
+        last: Option<HealthEvidence>,
+    ) -> HealthEvidence {
+        let new = HealthEvidence::new(fleet, cluster);
         let last = last.unwrap_or_default();
         if last.key == new.key && last.baseline.is_some() && last.failure.is_none() {
             return last;
         }
 
         // A failed read only makes the later check stricter.
-        let now = read_cluster(cx, fleet, cluster, Snapshot::read).await.ok();
-        Evidence { baseline: now.map(|now| now.baseline(last.baseline.as_ref())), ..new }
+        let now = read_cluster(cx, fleet, cluster, WorkloadSnapshot::read).await.ok();
+        HealthEvidence { baseline: now.map(|now| now.baseline(last.baseline.as_ref())), ..new }
     }
 
     /// Returns whether the cluster has yet to pass.
@@ -69,11 +69,11 @@ impl Evidence {
         fleet: &Fleet,
         cluster: &FleetCluster,
         soaks: bool,
-    ) -> Evidence {
+    ) -> HealthEvidence {
         match self.problem(cx, fleet, cluster, soaks).await {
-            Ok(None) => Evidence { baseline: None, has_soaked: soaks, failure: None, ..self },
-            Ok(failure) => Evidence { failure, ..self },
-            Err(error) => Evidence { failure: Some(no_answer(&error.message)), ..self },
+            Ok(None) => HealthEvidence { baseline: None, has_soaked: soaks, failure: None, ..self },
+            Ok(failure) => HealthEvidence { failure, ..self },
+            Err(error) => HealthEvidence { failure: Some(no_answer(&error.message)), ..self },
         }
     }
 
@@ -84,7 +84,7 @@ impl Evidence {
         cluster: &FleetCluster,
         soaks: bool,
     ) -> Result<Option<String>> {
-        let seen = Seen::read(cx, fleet, cluster).await?;
+        let seen = ReportedState::read(cx, fleet, cluster).await?;
         if !soaks || self.has_soaked {
             return Ok(None);
         }
@@ -94,7 +94,7 @@ impl Evidence {
             return Ok(Some(why));
         }
 
-        let now = read_cluster(cx, fleet, cluster, Snapshot::read).await?;
+        let now = read_cluster(cx, fleet, cluster, WorkloadSnapshot::read).await?;
         let mut accepted = fleet.run_args(cluster).accept;
         let in_file = cluster.values.accepted.iter().filter(|one| one.expiry().is_none());
         accepted.extend(in_file.flat_map(|one| one.findings().unwrap_or_default()));

@@ -9,7 +9,7 @@ use toml::Spanned;
 
 use super::file::Fleet;
 use super::jobs;
-use super::record::{Line, Record};
+use super::record::{FleetRecord, RecordLine};
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// Opens the gate of the wave at a position.
@@ -30,12 +30,12 @@ pub fn open(cx: &Context, fleet: &Fleet, position: usize) -> Result<()> {
         fs::write(&fleet.file, file::encoded_like(&bytes, &new)).map_err(|e| failed("write", e))?;
         cx.report(Notice::GateWritten { file: &fleet.file, version });
     }
-    Record::read(cx, fleet)?.add(Line::opened(wave))
+    FleetRecord::read(cx, fleet)?.add(RecordLine::opened(wave))
 }
 
 /// Where the fields of the waves are in the file.
 #[derive(Deserialize)]
-struct Positions {
+struct FieldPositions {
     wave: Vec<WavePositions>,
 }
 
@@ -50,7 +50,7 @@ struct WavePositions {
 ///
 /// This does not use `toml_edit`, which drops each `\r` when it writes: all lines of a file from Windows would change.
 fn with_open(old: &str, wave: usize, version: &Version) -> Option<String> {
-    let positions: Positions = toml::from_str(old).ok()?;
+    let positions: FieldPositions = toml::from_str(old).ok()?;
     let WavePositions { name, open } = positions.wave.get(wave)?;
     let mut new = old.to_string();
     if let Some(open) = open {

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use stdlib::inventory;
 
 use super::file::{Fleet, FleetCluster};
-use super::progress::{ClusterLine, ClusterStage, command, of_cluster};
-use super::record::{Line, Process, Record};
-use super::target::{Chosen, Today, WindowText};
+use super::progress::{ClusterLine, ClusterProgress, command, of_cluster};
+use super::record::{ClusterProcess, FleetRecord, RecordLine};
+use super::target::{ChosenVersion, ResolvedTarget, WindowText};
 use super::{read_cluster, side_by_side};
 use crate::record::cluster_summary::ClusterSummary;
 use crate::record::key;
@@ -22,7 +22,7 @@ use crate::{Context, Error, Exit, Result};
 
 /// The next action for a cluster of a fleet that has a `target`.
 #[derive(Clone, Debug)]
-pub(super) struct Goal {
+pub(super) struct ClusterGoal {
     /// The version of its run.
     pub(super) version: Version,
     /// The parameters of its run, for `--set`.
@@ -31,7 +31,7 @@ pub(super) struct Goal {
     pub(super) settled: Option<ClusterLine>,
 }
 
-impl Goal {
+impl ClusterGoal {
     /// Returns the window in the parameters.
     fn window(&self) -> Option<WindowText> {
         self.set.iter().find_map(|pair| pair.strip_prefix("window="))?.to_string().try_into().ok()
@@ -40,7 +40,7 @@ impl Goal {
 
 /// How a cluster differs from the `target`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Drift {
+pub struct ClusterDrift {
     /// The oldest version of its API servers and kubelets, if it answers.
     pub version: Option<Version>,
     /// The version that the `target` means today.
@@ -55,7 +55,7 @@ pub struct Drift {
 }
 
 /// The state that a cluster reports.
-pub(super) struct Seen {
+pub(super) struct ReportedState {
     /// The oldest version of its API servers and kubelets.
     version: Version,
     /// The nodes that are not ready.
@@ -64,40 +64,40 @@ pub(super) struct Seen {
 }
 
 /// All that kup knows about a cluster.
-struct Facts {
+struct KnownClusterFacts {
     /// The error says why the cluster does not answer.
-    seen: Result<Seen, String>,
+    seen: Result<ReportedState, String>,
     /// Its last process, and the state after it.
-    last: Option<(Goal, ClusterLine)>,
+    last: Option<(ClusterGoal, ClusterLine)>,
     /// Whether that process has begun a run.
     has_run: bool,
 }
 
 /// Gives each wave its version and each cluster its goal. Returns the lines that `kup fleet apply` adds to the record.
-pub(super) fn assign(cx: &Context, fleet: &mut Fleet, today: &Today) -> Result<Vec<Line>> {
-    let record = Record::read(cx, fleet)?;
+pub(super) fn assign(cx: &Context, fleet: &mut Fleet, resolved: &ResolvedTarget) -> Result<Vec<RecordLine>> {
+    let record = FleetRecord::read(cx, fleet)?;
     let clusters: Vec<&FleetCluster> = fleet.clusters().collect();
-    let facts = side_by_side(&clusters, |_, cluster| Facts::read(cx, fleet, &record, cluster));
-    let mut chosen = today.chosen.clone();
+    let facts = side_by_side(&clusters, |_, cluster| KnownClusterFacts::read(cx, fleet, &record, cluster));
+    let mut chosen = resolved.chosen.clone();
     let mut later = facts.as_slice();
     let mut lines = Vec::new();
     for i in 0..fleet.waves.len() {
         let own;
         (own, later) = later.split_at(fleet.waves[i].clusters.len());
-        if let Some(version) = begun_version(own, today).filter(|version| **version < chosen.version) {
+        if let Some(version) = begun_version(own, resolved).filter(|version| **version < chosen.version) {
             let reason = format!("{version} was chosen when wave `{}` started", fleet.waves[i].name);
-            chosen = Chosen { version: version.clone(), reason };
+            chosen = ChosenVersion { version: version.clone(), reason };
         }
         let is_canary = later.iter().any(|facts| facts.is_older_than(&chosen.version));
-        let wave = WaveGoal { cx, fleet, today, version: &chosen.version, is_canary, later };
+        let wave = WaveGoal { cx, fleet, resolved, version: &chosen.version, is_canary, later };
         let mut clusters = fleet.waves[i].clusters.clone();
         for (cluster, facts) in clusters.iter_mut().zip(own) {
             let goal =
-                facts.unfinished(cx, fleet, cluster, today).unwrap_or_else(|| wave.goal(cluster, facts));
+                facts.unfinished(cx, fleet, cluster, resolved).unwrap_or_else(|| wave.goal(cluster, facts));
             // A run that has begun keeps its window.
             cluster.window = goal.window().or(cluster.window.take());
             cluster.goal = Some(goal);
-            cluster.drift = Some(facts.drift(today));
+            cluster.drift = Some(facts.drift(resolved));
             lines.extend(is_canary.then(|| begin_soak(fleet, cluster)).flatten());
         }
         fleet.waves[i].clusters = clusters;
@@ -107,90 +107,95 @@ pub(super) fn assign(cx: &Context, fleet: &mut Fleet, today: &Today) -> Result<V
 }
 
 /// Returns the version of a wave that is in the middle of its upgrade, unless that version is now known as bad.
-fn begun_version<'f>(wave: &'f [Facts], today: &Today) -> Option<&'f Version> {
+fn begun_version<'f>(wave: &'f [KnownClusterFacts], resolved: &ResolvedTarget) -> Option<&'f Version> {
     let runs = wave.iter().filter(|facts| facts.has_run).filter_map(|facts| facts.last.as_ref());
     let begun = runs.map(|(goal, _)| &goal.version).max()?;
-    let has_work = |facts: &Facts| match &facts.last {
+    let has_work = |facts: &KnownClusterFacts| match &facts.last {
         // Failed clusters do not count. Within `may_fail`, one of them would keep the others at this version for ever.
         Some((goal, line)) if goal.version == *begun => {
-            matches!(line.state, ClusterStage::Waiting | ClusterStage::Running | ClusterStage::Paused)
+            matches!(
+                line.state,
+                ClusterProgress::Waiting | ClusterProgress::Running | ClusterProgress::Paused
+            )
         }
         Some(_) | None => facts.is_older_than(begun),
     };
-    (wave.iter().any(has_work) && today.patches.why_bad(begun).is_none()).then_some(begun)
+    (wave.iter().any(has_work) && resolved.patches.why_bad(begun).is_none()).then_some(begun)
 }
 
 /// Starts the soak of a cluster that has its version without a run, for example after an upgrade by hand. Returns the line
 /// that remembers this time.
-fn begin_soak(fleet: &Fleet, cluster: &mut FleetCluster) -> Option<Line> {
-    let process = Process { exit: Some(Exit::Done.code()), ..Process::started(fleet, cluster) };
+fn begin_soak(fleet: &Fleet, cluster: &mut FleetCluster) -> Option<RecordLine> {
+    let process = ClusterProcess { exit: Some(Exit::Done.code()), ..ClusterProcess::started(fleet, cluster) };
     let line = cluster.goal.as_mut()?.settled.as_mut()?;
-    if line.state != ClusterStage::Done || line.done.is_some() {
+    if line.state != ClusterProgress::Done || line.done.is_some() {
         return None;
     }
     line.done = Some(process.at);
-    Some(Line::Process(process))
+    Some(RecordLine::Process(process))
 }
 
 /// The properties that the clusters of a wave share.
 struct WaveGoal<'f> {
     cx: &'f Context,
     fleet: &'f Fleet,
-    today: &'f Today,
+    resolved: &'f ResolvedTarget,
     version: &'f Version,
     /// Whether a later wave still needs this version.
     is_canary: bool,
     /// The clusters of the later waves.
-    later: &'f [Facts],
+    later: &'f [KnownClusterFacts],
 }
 
 impl WaveGoal<'_> {
     /// Returns the goal of a cluster without an unfinished run.
-    fn goal(&self, cluster: &FleetCluster, facts: &Facts) -> Goal {
+    fn goal(&self, cluster: &FleetCluster, facts: &KnownClusterFacts) -> ClusterGoal {
         let mut set = self.fleet.set_of(cluster);
         set.push(format!("target={}", self.version));
         let window = cluster
             .window
             .as_ref()
-            .filter(|_| self.today.takes_window && !set.iter().any(|pair| pair.starts_with("window=")));
+            .filter(|_| self.resolved.takes_window && !set.iter().any(|pair| pair.starts_with("window=")));
         set.extend(window.map(|window| format!("window={}", window.0)));
-        Goal { version: self.version.clone(), set, settled: self.settled(cluster, facts) }
+        ClusterGoal { version: self.version.clone(), set, settled: self.settled(cluster, facts) }
     }
 
     /// Returns the state of a cluster, or `None` if it needs a run.
-    fn settled(&self, cluster: &FleetCluster, facts: &Facts) -> Option<ClusterLine> {
+    fn settled(&self, cluster: &FleetCluster, facts: &KnownClusterFacts) -> Option<ClusterLine> {
         let line = |state, why: String| ClusterLine { why, ..ClusterLine::new(cluster, state) };
         let seen = match &facts.seen {
             Ok(seen) => seen,
-            Err(why) if self.has_upgraded(facts) => return Some(line(ClusterStage::Failed, no_answer(why))),
-            Err(why) => return Some(line(ClusterStage::Unreachable, why.clone())),
+            Err(why) if self.has_upgraded(facts) => {
+                return Some(line(ClusterProgress::Failed, no_answer(why)));
+            }
+            Err(why) => return Some(line(ClusterProgress::Unreachable, why.clone())),
         };
         let done = facts.done_with(self.version);
         if let Some(why) = seen.downgrade(self.version) {
             // A person may have gone back on purpose, so kup does not repeat the upgrade.
             let next = vec![command(self.cx, self.fleet, &format!("apply --again {}", cluster.name))];
-            let failed = ClusterLine { next, needs_new_run: true, ..line(ClusterStage::Failed, why) };
+            let failed = ClusterLine { next, needs_new_run: true, ..line(ClusterProgress::Failed, why) };
             return done.is_some().then_some(failed);
         }
         if self.is_canary
             && let Some(why) = seen.not_ready()
         {
-            return Some(line(ClusterStage::Failed, why));
+            return Some(line(ClusterProgress::Failed, why));
         }
         let version = &seen.version;
-        let why = match self.today.patches.why_bad(version) {
+        let why = match self.resolved.patches.why_bad(version) {
             Some(why) => format!("{version} {why}"),
-            None if version.release() > self.today.chosen.version => {
+            None if version.release() > self.resolved.chosen.version => {
                 "it is newer than the target".to_string()
             }
             None => String::new(),
         };
-        Some(ClusterLine { done, ..line(ClusterStage::Done, why) })
+        Some(ClusterLine { done, ..line(ClusterProgress::Done, why) })
     }
 
     /// Returns whether a cluster has reached the wave's version, or an older one that a later wave still lacks. A newer patch
     /// must not excuse a dead canary.
-    fn has_upgraded(&self, facts: &Facts) -> bool {
+    fn has_upgraded(&self, facts: &KnownClusterFacts) -> bool {
         let Some((goal, line)) = &facts.last else { return false };
         let is_new = goal.version >= *self.version
             || self.later.iter().any(|other| other.is_older_than(&goal.version));
@@ -198,8 +203,8 @@ impl WaveGoal<'_> {
     }
 }
 
-impl Facts {
-    fn read(cx: &Context, fleet: &Fleet, record: &Record, cluster: &FleetCluster) -> Facts {
+impl KnownClusterFacts {
+    fn read(cx: &Context, fleet: &Fleet, record: &FleetRecord, cluster: &FleetCluster) -> KnownClusterFacts {
         let then = FleetCluster { goal: record.last_goal(cluster), ..cluster.clone() };
         let has_run = then.goal.is_some() && key::journal(cx, &fleet.key(&then)).is_some();
         let last = then.goal.clone().map(|goal| (goal, of_cluster(cx, fleet, record, &then, false)));
@@ -208,12 +213,12 @@ impl Facts {
         if cluster.access.sim.is_some()
             && let Ok(seen) = &mut seen
             && let Some((goal, line)) = &last
-            && line.state == ClusterStage::Done
+            && line.state == ClusterProgress::Done
         {
             seen.version = goal.version.clone().max(seen.version.clone());
             seen.mixed = None;
         }
-        Facts { seen, last, has_run }
+        KnownClusterFacts { seen, last, has_run }
     }
 
     fn is_older_than(&self, version: &Version) -> bool {
@@ -226,10 +231,17 @@ impl Facts {
     }
 
     /// Returns the goal of a run that is not done. It keeps its version and its parameters, whatever the file says now.
-    fn unfinished(&self, cx: &Context, fleet: &Fleet, cluster: &FleetCluster, today: &Today) -> Option<Goal> {
-        let is_over = |line: &ClusterLine| matches!(line.state, ClusterStage::Done | ClusterStage::Waiting);
+    fn unfinished(
+        &self,
+        cx: &Context,
+        fleet: &Fleet,
+        cluster: &FleetCluster,
+        resolved: &ResolvedTarget,
+    ) -> Option<ClusterGoal> {
+        let is_over =
+            |line: &ClusterLine| matches!(line.state, ClusterProgress::Done | ClusterProgress::Waiting);
         let (goal, line) = self.last.clone().filter(|(_, line)| self.has_run && !is_over(line))?;
-        let Some(why) = today.patches.why_bad(&goal.version) else { return Some(goal) };
+        let Some(why) = resolved.patches.why_bad(&goal.version) else { return Some(goal) };
         // The person who has marked the release as bad has seen this failure.
         if line.needs_new_run {
             return None;
@@ -237,22 +249,23 @@ impl Facts {
         let key = fleet.key(&FleetCluster { goal: Some(goal.clone()), ..cluster.clone() });
         let next = vec![cx.global.complete(&format!("kup status {key}"))];
         let why = format!("{} {why}, so its run must be resumed or aborted manually", goal.version);
-        Some(Goal { settled: Some(ClusterLine { why, next, is_parked: false, ..line }), ..goal })
+        Some(ClusterGoal { settled: Some(ClusterLine { why, next, is_parked: false, ..line }), ..goal })
     }
 
-    fn drift(&self, today: &Today) -> Drift {
-        let target = today.chosen.version.clone();
-        let released = &today.patches.released;
+    fn drift(&self, resolved: &ResolvedTarget) -> ClusterDrift {
+        let target = resolved.chosen.version.clone();
+        let released = &resolved.patches.released;
         let version = self.seen.as_ref().ok().map(|seen| seen.version.clone());
         let since = version.as_ref().and_then(|own| {
-            let is_lacking =
-                |other: &Version| own < other && *other <= target && today.patches.why_bad(other).is_none();
+            let is_lacking = |other: &Version| {
+                own < other && *other <= target && resolved.patches.why_bad(other).is_none()
+            };
             let (_, day) = released.iter().find(|(other, _)| is_lacking(other))?;
             // The next minor can be older than the patch of the cluster.
             Some(*day.max(released.get(&own.release()).unwrap_or(day)))
         });
         let mixed = self.seen.as_ref().ok().and_then(|seen| seen.mixed.clone());
-        Drift { mixed, behind: version.as_ref().map(|own| *own < target), version, target, since }
+        ClusterDrift { mixed, behind: version.as_ref().map(|own| *own < target), version, target, since }
     }
 }
 
@@ -261,16 +274,18 @@ pub(super) fn no_answer(cause: &str) -> String {
     format!("kup cannot check it after its upgrade: {cause}")
 }
 
-/// Does the same as [`Seen::read`], outside a runtime.
-fn look(cx: &Context, fleet: &Fleet, cluster: &FleetCluster) -> Result<Seen> {
+/// Does the same as [`ReportedState::read`], outside a runtime.
+fn look(cx: &Context, fleet: &Fleet, cluster: &FleetCluster) -> Result<ReportedState> {
     let runtime = if cluster.access.sim.is_some() { sim::runtime() } else { super::runtime()? };
-    runtime.block_on(Seen::read(cx, fleet, cluster))
+    runtime.block_on(ReportedState::read(cx, fleet, cluster))
 }
 
-impl Seen {
+impl ReportedState {
     /// Asks a cluster for its versions.
-    pub(super) async fn read(cx: &Context, fleet: &Fleet, cluster: &FleetCluster) -> Result<Seen> {
-        Seen::of(&read_cluster(cx, fleet, cluster, async |kube| inventory::cluster(kube).await).await?)
+    pub(super) async fn read(cx: &Context, fleet: &Fleet, cluster: &FleetCluster) -> Result<ReportedState> {
+        ReportedState::of(
+            &read_cluster(cx, fleet, cluster, async |kube| inventory::cluster(kube).await).await?,
+        )
     }
 
     /// Describes a node that is older than the version which its cluster had reached.
@@ -284,7 +299,7 @@ impl Seen {
         (!self.not_ready.is_empty()).then(|| format!("NotReady nodes: {}", first_of(&self.not_ready)))
     }
 
-    fn of(inventory: &Inventory) -> Result<Seen> {
+    fn of(inventory: &Inventory) -> Result<ReportedState> {
         let nodes = || inventory.nodes.values();
         if let Some(node) = nodes().find(|node| node.kubelet.is_none()) {
             return Err(Error::environment(format!("node `{}` reports no version", node.name)));
@@ -292,6 +307,6 @@ impl Seen {
         let oldest = nodes().flat_map(|node| &node.kubelet).chain(&inventory.version).min();
         let version = oldest.cloned().ok_or_else(|| Error::environment("it reports no version"))?;
         let not_ready = nodes().filter(|node| !node.ready).map(|node| node.name.clone()).collect();
-        Ok(Seen { version, not_ready, mixed: ClusterSummary::of(inventory).if_mixed() })
+        Ok(ReportedState { version, not_ready, mixed: ClusterSummary::of(inventory).if_mixed() })
     }
 }

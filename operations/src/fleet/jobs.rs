@@ -7,13 +7,13 @@ use k8s_openapi::api::batch::v1::Job;
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::api::{ApiResource, DynamicObject, GroupVersionKind, ListParams, Patch, PatchParams, Resource};
 use runtime::api_time;
-use runtime::yaml::{self, Dialect};
+use runtime::yaml::{self, YamlDialect};
 use serde_json::json;
 
 use super::file::{Fleet, FleetCluster, Jobs, Wave};
-use super::progress::{ClusterLine, ClusterStage, Known, command};
+use super::progress::{ClusterLine, ClusterProgress, WaveFacts, command};
 use super::side_by_side;
-use crate::environment::{Api, Environment};
+use crate::environment::{ApiNeed, Environment};
 use crate::identity::whoami;
 use crate::options::GlobalOptions;
 use crate::record::key;
@@ -54,7 +54,7 @@ pub(super) fn clusters(wave: &Wave) -> String {
 fn ask<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>, T>(
     cx: &Context,
     jobs: &Jobs,
-    api: Api,
+    api: ApiNeed,
     request: impl AsyncFnOnce(kube::Api<K>) -> Result<T, kube::Error>,
 ) -> Result<Option<T>> {
     let environment = Environment::Real { hosts: None, api, passwords: Vec::new() };
@@ -74,7 +74,7 @@ fn ask<K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>, T>(
 /// Returns the names of the Secrets with the credentials, if the user can list them.
 pub(super) fn secrets(cx: &Context, jobs: &Jobs) -> Option<HashSet<String>> {
     let all = async |all: kube::Api<Secret>| all.list_metadata(&ListParams::default()).await;
-    let found = ask(cx, jobs, Api::IfConfigured, all).ok()??;
+    let found = ask(cx, jobs, ApiNeed::IfConfigured, all).ok()??;
     Some(found.into_iter().filter_map(|secret| secret.metadata.name).collect())
 }
 
@@ -82,7 +82,7 @@ pub(super) fn secrets(cx: &Context, jobs: &Jobs) -> Option<HashSet<String>> {
 type WaveJobs = Vec<Option<Job>>;
 
 /// Reads the Jobs of all waves. Without a kubeconfig, returns `None`, unless the API is required.
-pub(super) fn list(cx: &Context, fleet: &Fleet, jobs: &Jobs, api: Api) -> Result<Option<WaveJobs>> {
+pub(super) fn list(cx: &Context, fleet: &Fleet, jobs: &Jobs, api: ApiNeed) -> Result<Option<WaveJobs>> {
     let params = ListParams::default().labels(&format!("{FLEET}={}", fleet.name));
     let all = async |all: kube::Api<Job>| all.list(&params).await;
     let Some(found) = ask(cx, jobs, api, all)? else { return Ok(None) };
@@ -127,8 +127,8 @@ pub(super) fn again(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Ve
 }
 
 /// Reads how far the waves are.
-pub(super) fn read(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<Vec<Known>> {
-    let found = list(cx, fleet, jobs, Api::Required)?.unwrap_or_default();
+pub(super) fn read(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<Vec<WaveFacts>> {
+    let found = list(cx, fleet, jobs, ApiNeed::Required)?.unwrap_or_default();
     // The journals are in the management cluster too.
     let global = GlobalOptions { journal: Some(journals(jobs)), ..cx.global.clone() };
     let of_runs = cx.with_options(global);
@@ -146,7 +146,7 @@ fn failed_pods(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<
     let of_wave = format!("job-name={}", name(fleet, wave));
     let params = ListParams::default().labels(&of_wave).fields("status.phase=Failed");
     let failed = async |all: kube::Api<Pod>| all.list(&params).await;
-    let mut pods = ask(cx, jobs, Api::Required, failed)?.map(|found| found.items).unwrap_or_default();
+    let mut pods = ask(cx, jobs, ApiNeed::Required, failed)?.map(|found| found.items).unwrap_or_default();
     pods.sort_by_key(|pod| pod.metadata.creation_timestamp.as_ref().map(|time| time.0));
     let message = |pod: Pod| {
         let number = pod.metadata.annotations?.remove(NUMBER)?;
@@ -158,7 +158,7 @@ fn failed_pods(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Result<
 }
 
 /// Reads how far a wave is. The Job knows which clusters have ended, and the journals know the others.
-fn of_job(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> Result<Known> {
+fn of_job(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> Result<WaveFacts> {
     let status = job.status.clone().unwrap_or_default();
     let is_open = job.spec.as_ref().is_some_and(|spec| spec.suspend != Some(true));
     let conditions = status.conditions.iter().flatten();
@@ -169,12 +169,12 @@ fn of_job(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> R
     let has_failures = is_open && status.failed.unwrap_or_default() > 0;
     let failed_pods = if has_failures { failed_pods(cx, fleet, jobs, wave)? } else { HashMap::new() };
     let of_cluster = |i: usize, cluster: &FleetCluster| {
-        let line = ClusterLine::new(cluster, ClusterStage::Waiting);
+        let line = ClusterLine::new(cluster, ClusterProgress::Waiting);
         if contains(status.completed_indexes.as_deref(), i) {
             // The Job does not know the exceptions. The run may have been deleted since.
             return Ok(match key::open(cx, &fleet.key(cluster)) {
                 Ok(Some(run)) if run.is_done_with_exceptions() => line.with_run(cx, &run),
-                Ok(_) | Err(_) => ClusterLine { state: ClusterStage::Done, ..line },
+                Ok(_) | Err(_) => ClusterLine { state: ClusterProgress::Done, ..line },
             });
         }
         let has_failed = contains(status.failed_indexes.as_deref(), i);
@@ -186,14 +186,14 @@ fn of_job(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> R
         let line = match (key::open(cx, &fleet.key(cluster))?, failed_pods.get(&i.to_string())) {
             (Some(run), _) => line.with_run(cx, &run),
             // The run could not begin, for example because a check blocks it. The Job tries it again for some time.
-            (None, Some(why)) => line.stopped(ClusterStage::Paused, why, logs.clone()),
+            (None, Some(why)) => line.stopped(ClusterProgress::Paused, why, logs.clone()),
             (None, None) => line,
         };
         if !has_failed {
             return Ok(line);
         }
         let next = if line.next.is_empty() { logs } else { line.next };
-        Ok(ClusterLine { state: ClusterStage::Failed, next, ..line })
+        Ok(ClusterLine { state: ClusterProgress::Failed, next, ..line })
     };
     let mut clusters = side_by_side(&wave.clusters, of_cluster).into_iter().collect::<Result<Vec<_>>>()?;
     for (line, cluster) in clusters.iter_mut().zip(&wave.clusters).filter(|(line, _)| line.needs_new_run) {
@@ -203,7 +203,7 @@ fn of_job(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> R
         let command = format!("kubectl delete secret --namespace {journals} --selector kup.dev/key={key}");
         line.next.insert(0, command);
     }
-    Ok(Known { is_open, done, clusters })
+    Ok(WaveFacts { is_open, done, clusters })
 }
 
 /// Returns whether a list of numbers contains one: `0-2,5`.
@@ -217,9 +217,9 @@ fn contains(indexes: Option<&str>, wanted: usize) -> bool {
 
 /// Applies the manifests of a fleet. It leaves out the Jobs that exist, so that it cannot close one.
 pub fn create(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
-    let existing = list(cx, fleet, jobs, Api::Required)?.unwrap_or_default();
+    let existing = list(cx, fleet, jobs, ApiNeed::Required)?.unwrap_or_default();
     let exists = |name: &str| existing.iter().flatten().any(|job| job.metadata.name.as_deref() == Some(name));
-    let objects = yaml::documents(&super::manifests(cx, fleet)?, Dialect::Manifest);
+    let objects = yaml::documents(&super::manifests(cx, fleet)?, YamlDialect::Manifest);
     let objects = objects.map_err(|_| Error::new(Exit::Bug, "the fleet's manifests are invalid"))?;
     let create = async |all: kube::Api<Job>| {
         let client = all.into_client();
@@ -238,7 +238,7 @@ pub fn create(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<()> {
         }
         Ok(())
     };
-    ask(cx, jobs, Api::Required, create).map(drop)
+    ask(cx, jobs, ApiNeed::Required, create).map(drop)
 }
 
 /// Opens the Job of a wave.
@@ -248,7 +248,7 @@ pub(super) fn open(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Res
     let patch = json!({"metadata": {"annotations": {OPENED: opened}}, "spec": {"suspend": false}});
     let params = PatchParams { field_manager: Some(MANAGER.to_string()), ..PatchParams::default() };
     let open = async |all: kube::Api<Job>| all.patch(&name, &params, &Patch::Merge(&patch)).await;
-    ask(cx, jobs, Api::Required, open).map(drop)
+    ask(cx, jobs, ApiNeed::Required, open).map(drop)
 }
 
 #[cfg(test)]

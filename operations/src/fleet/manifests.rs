@@ -8,7 +8,7 @@ use serde_json::json;
 use super::cluster_command::ATTRIBUTES;
 use super::file::{Fleet, FleetCluster, Jobs, Wave};
 use super::jobs;
-use crate::environment::Api;
+use crate::environment::ApiNeed;
 use crate::options::{RunOptions, shown_setting, split_setting, variable as variable_of};
 use crate::plan::request::RunRequest;
 use crate::{Context, Error, Notice, Result, library, shell_word};
@@ -30,7 +30,7 @@ pub fn manifests(cx: &Context, fleet: &Fleet) -> Result<String> {
         return Err(Error::usage(message)
             .hint("add a kup image, for example `jobs.image = \"registry.example/kup:0.11.0\"`"));
     };
-    let found = jobs::list(cx, fleet, jobs, Api::IfConfigured)?;
+    let found = jobs::list(cx, fleet, jobs, ApiNeed::IfConfigured)?;
     if found.is_none() {
         cx.report(Notice::JobsUnknown);
     }

@@ -34,8 +34,8 @@ pub use self::gate::open;
 pub use self::jobs::{apply_command, create};
 pub use self::manifests::manifests;
 pub use self::plan::{PlanLine, command_after_plan, plan};
-pub use self::progress::{Rollout, command};
-pub use self::waves::{Caller, WaveEvent, run};
+pub use self::progress::{FleetProgress, command};
+pub use self::waves::{FleetCaller, WaveEvent, run};
 use crate::environment::Environment;
 use crate::options::{GlobalOptions, RunOptions};
 use crate::{Context, Error, Result};
@@ -49,8 +49,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// Gives the clusters of a fleet with a `target` their goals. This changes nothing.
 pub fn with_goals(cx: &Context, mut fleet: Fleet) -> Result<Fleet> {
     if let Some(target) = &fleet.target {
-        let today = target.today(cx, &fleet)?;
-        goals::assign(cx, &mut fleet, &today)?;
+        let resolved = target.today(cx, &fleet)?;
+        goals::assign(cx, &mut fleet, &resolved)?;
     }
     Ok(fleet)
 }

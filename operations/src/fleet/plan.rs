@@ -11,11 +11,11 @@ use tokio::runtime::Runtime;
 
 use super::file::{Fleet, FleetCluster};
 use super::jobs::apply_command;
-use super::progress::{ClusterStage, command};
-use super::record::Record;
+use super::progress::{ClusterProgress, command};
+use super::record::FleetRecord;
 use super::side_by_side;
 use crate::options::RunOptions;
-use crate::plan::estimate::Durations;
+use crate::plan::estimate::StepDurations;
 use crate::plan::issue::PlanIssue;
 use crate::plan::request::RunRequest;
 use crate::record::cluster_summary::ClusterSummary;
@@ -81,7 +81,7 @@ fn own_files(cluster: &FleetCluster) -> OwnFiles<'_> {
 }
 
 /// The data that all plans share.
-struct Planner<'f> {
+struct FleetPlanner<'f> {
     cx: &'f Context,
     fleet: &'f Fleet,
     /// The playbook for each set of own files that a cluster has.
@@ -104,7 +104,7 @@ pub fn plan(cx: &Context, fleet: &Fleet) -> Result<Vec<PlanLine>> {
         }
     }
     let runtime = Runtime::new().map_err(|error| Error::cannot("start threads", &error))?;
-    let planner = Planner { cx, fleet, requests, runtime };
+    let planner = FleetPlanner { cx, fleet, requests, runtime };
     let clusters: Vec<&FleetCluster> = fleet.clusters().collect();
     let rows = side_by_side(&clusters, |_, cluster| planner.row(cluster));
     // Do not wait for connections that are still closing.
@@ -122,13 +122,13 @@ pub fn command_after_plan(cx: &Context, fleet: &Fleet, rows: &[PlanLine]) -> Res
         (None, Some(_)) => apply_command(cx, fleet),
         (None, None) => {
             // Fails if the fleet has begun another upgrade.
-            Record::read(cx, fleet)?;
+            FleetRecord::read(cx, fleet)?;
             command(cx, fleet, fleet.action())
         }
     })
 }
 
-impl Planner<'_> {
+impl FleetPlanner<'_> {
     /// Plans a cluster. If this is not possible, the row has the reason.
     fn row(&self, cluster: &FleetCluster) -> PlanLine {
         let mut row = settled(cluster).map_or_else(|| self.plan(cluster), Ok).unwrap_or_else(|error| {
@@ -150,7 +150,8 @@ impl Planner<'_> {
             let (ports, _) = environment.connect_or(&cx, |error| with_context(cluster, error)).await?;
             let planned = request.plan_with(&ports, &request.given()?).await;
             let planned = planned.map_err(|refusal| Error::new(Exit::Blocked, of_refusal(refusal).text))?;
-            let review = review(&cx, &request, planned, Durations::of_last_run(&cx, &request.args, "")).await;
+            let review =
+                review(&cx, &request, planned, StepDurations::of_last_run(&cx, &request.args, "")).await;
             let issues = &review.issues;
             let takes = review.forecast.times.as_ref().map(|times| times.whole);
             let nodes = review.session.inventory.nodes.values();
@@ -185,8 +186,8 @@ fn lines(reasons: &[PlanIssue]) -> Vec<String> {
 
 /// Returns the row of a cluster that gets no run. A cluster that does not answer is planned, to get the whole error.
 fn settled(cluster: &FleetCluster) -> Option<PlanLine> {
-    let found = cluster.settled().filter(|found| found.state != ClusterStage::Unreachable)?;
-    let verdict = match (found.state == ClusterStage::Done, found.why.is_empty()) {
+    let found = cluster.settled().filter(|found| found.state != ClusterProgress::Unreachable)?;
+    let verdict = match (found.state == ClusterProgress::Done, found.why.is_empty()) {
         (true, true) => "ready",
         (true, false) => "ready_with_warnings",
         (false, _) => NOT_READY,

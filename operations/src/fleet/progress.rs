@@ -5,17 +5,17 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use engine::event::Outcome;
-use engine::excluded_nodes::Exceptions;
+use engine::excluded_nodes::NodeExceptions;
 use engine::problem::Reason;
-use engine::scheduler::{Mode, StepState};
+use engine::scheduler::{RunMode, StepState};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use stdlib::host::log_cause;
 
 use super::file::{Fleet, FleetCluster, Wave};
-use super::goals::Drift;
+use super::goals::ClusterDrift;
 use super::jobs;
-use super::record::Record;
+use super::record::FleetRecord;
 use crate::advice::next_command;
 use crate::options::run::shown_setting;
 use crate::record::key;
@@ -26,7 +26,7 @@ use crate::{Context, Error, Exit, Result, one_line, shell_word};
 /// How far a cluster is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum ClusterStage {
+pub enum ClusterProgress {
     /// Its run has not started.
     #[default]
     Waiting,
@@ -45,7 +45,7 @@ pub enum ClusterStage {
 /// The reason why a cluster that is too old still waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Holdup {
+pub enum ClusterWait {
     /// An earlier wave, or other clusters of the same wave.
     Wave,
     /// The soak of an earlier wave.
@@ -88,20 +88,20 @@ pub struct ClusterLine {
     /// Its name.
     pub cluster: String,
     /// How far it is.
-    pub state: ClusterStage,
+    pub state: ClusterProgress,
     /// Why it is paused or has failed.
     pub why: String,
     /// The commands that continue it.
     pub next: Vec<String>,
     /// The nodes that its run has left out or lost.
-    #[serde(default, skip_serializing_if = "Exceptions::is_empty")]
-    pub except: Exceptions,
+    #[serde(default, skip_serializing_if = "NodeExceptions::is_empty")]
+    pub except: NodeExceptions,
     /// How it differs from the `target` of the fleet.
     #[serde(flatten)]
-    pub drift: Option<Drift>,
+    pub drift: Option<ClusterDrift>,
     /// The reason why it waits, if it is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub reason: Option<Holdup>,
+    pub reason: Option<ClusterWait>,
     /// Whether only a person or another process continues its run.
     #[serde(skip)]
     pub(super) is_held: bool,
@@ -133,7 +133,7 @@ pub struct WaveLine {
 }
 
 /// The facts about a wave that its runs or its Job know.
-pub(super) struct Known {
+pub(super) struct WaveFacts {
     /// Whether the clusters can start when it is their turn.
     pub(super) is_open: bool,
     /// When the last cluster was done.
@@ -142,35 +142,35 @@ pub(super) struct Known {
 }
 
 /// How far a fleet is.
-pub struct Rollout {
+pub struct FleetProgress {
     /// The waves, in their order.
     pub waves: Vec<WaveLine>,
     /// How to start another upgrade, if the fleet has no `target`.
     pub other_upgrade: Option<String>,
 }
 
-impl ClusterStage {
+impl ClusterProgress {
     /// Returns the state after a kup process has ended with this code, or while it runs.
-    pub(super) fn of_exit(exit: Option<u8>) -> ClusterStage {
+    pub(super) fn of_exit(exit: Option<u8>) -> ClusterProgress {
         match exit {
-            None => ClusterStage::Running,
-            Some(code) if code == Exit::Done.code() => ClusterStage::Done,
-            Some(code) if code == Exit::Paused.code() => ClusterStage::Paused,
-            Some(_) => ClusterStage::Failed,
+            None => ClusterProgress::Running,
+            Some(code) if code == Exit::Done.code() => ClusterProgress::Done,
+            Some(code) if code == Exit::Paused.code() => ClusterProgress::Paused,
+            Some(_) => ClusterProgress::Failed,
         }
     }
 }
 
 impl ClusterLine {
     /// Creates a line without a reason and without commands.
-    pub(super) fn new(cluster: &FleetCluster, state: ClusterStage) -> ClusterLine {
+    pub(super) fn new(cluster: &FleetCluster, state: ClusterProgress) -> ClusterLine {
         let wave = cluster.wave.clone();
         let cluster = cluster.name.clone();
         ClusterLine { wave, cluster, state, ..ClusterLine::default() }
     }
 
     /// Adds the reason why the cluster is paused or has failed, and the commands that continue it.
-    pub(super) fn stopped(self, state: ClusterStage, why: &str, next: Vec<String>) -> ClusterLine {
+    pub(super) fn stopped(self, state: ClusterProgress, why: &str, next: Vec<String>) -> ClusterLine {
         ClusterLine { state, why: why.to_string(), next, ..self }
     }
 
@@ -183,30 +183,32 @@ impl ClusterLine {
             || summary.failures().first().map(|(_, failed)| log_cause::chain(&failed.failure).to_string());
         let paused = || pause_with_cause(saved).or_else(failure);
         let (state, why) = match scheduler.state().mode {
-            Mode::Finished(Outcome::Done) => (ClusterStage::Done, None),
-            Mode::Finished(Outcome::Failed) => (ClusterStage::Failed, failure()),
-            Mode::Finished(Outcome::Compensated) => {
+            RunMode::Finished(Outcome::Done) => (ClusterProgress::Done, None),
+            RunMode::Finished(Outcome::Failed) => (ClusterProgress::Failed, failure()),
+            RunMode::Finished(Outcome::Compensated) => {
                 let why = failure().map_or(String::new(), |why| format!(" after a failure: {why}"));
-                (ClusterStage::Failed, Some(format!("rolled back{why}")))
+                (ClusterProgress::Failed, Some(format!("rolled back{why}")))
             }
-            Mode::Finished(Outcome::Paused) | Mode::Paused => (ClusterStage::Paused, paused()),
-            Mode::Going | Mode::Stopping | Mode::RollingBack if alive => (ClusterStage::Running, None),
-            Mode::Going | Mode::Stopping | Mode::RollingBack => {
-                (ClusterStage::Paused, Some("its kup process exited".to_string()))
+            RunMode::Finished(Outcome::Paused) | RunMode::Paused => (ClusterProgress::Paused, paused()),
+            RunMode::Going | RunMode::Stopping | RunMode::RollingBack if alive => {
+                (ClusterProgress::Running, None)
+            }
+            RunMode::Going | RunMode::Stopping | RunMode::RollingBack => {
+                (ClusterProgress::Paused, Some("its kup process exited".to_string()))
             }
         };
-        let is_rolled_back = scheduler.state().mode == Mode::Finished(Outcome::Compensated);
-        let has_failed_for_good = state == ClusterStage::Failed && !scheduler.state().can_go_forward();
+        let is_rolled_back = scheduler.state().mode == RunMode::Finished(Outcome::Compensated);
+        let has_failed_for_good = state == ClusterProgress::Failed && !scheduler.state().can_go_forward();
         let needs_new_run = is_rolled_back || has_failed_for_good;
         // Without a person who decides, the next process continues the run.
-        let resumes_itself = state == ClusterStage::Paused && !waits_for_a_person(saved);
+        let resumes_itself = state == ClusterProgress::Paused && !waits_for_a_person(saved);
         let mut next = if resumes_itself { Vec::new() } else { next_command::proposals(cx, saved, alive) };
         if needs_new_run {
             // Outside of the fleet, a run would not count.
             next.retain(|command| !command.starts_run());
         }
         let next = next.iter().map(|command| command.line(saved)).collect();
-        let is_held = alive || state == ClusterStage::Failed || waits_for_a_person(saved);
+        let is_held = alive || state == ClusterProgress::Failed || waits_for_a_person(saved);
         let is_parked = !is_held && !saved.state().goes_back() && awaits_window(saved);
         let except = saved.exceptions();
         ClusterLine {
@@ -222,22 +224,23 @@ impl ClusterLine {
     }
 
     /// Adds how a cluster differs from the `target`, and what it waits for. `of_wave` is what its whole wave waits for.
-    fn with_drift(self, cluster: &FleetCluster, of_wave: Option<(Holdup, String)>) -> ClusterLine {
+    fn with_drift(self, cluster: &FleetCluster, of_wave: Option<(ClusterWait, String)>) -> ClusterLine {
         let Some(drift) = &cluster.drift else { return self };
         let window =
-            cluster.window_opens().map(|opens| (Holdup::Window, format!("its window opens {opens}")));
-        let due = || (Holdup::Apply, "the next `kup fleet apply` starts or resumes its upgrade".to_string());
+            cluster.window_opens().map(|opens| (ClusterWait::Window, format!("its window opens {opens}")));
+        let due =
+            || (ClusterWait::Apply, "the next `kup fleet apply` starts or resumes its upgrade".to_string());
         let wait = match self.state {
-            ClusterStage::Waiting => Some(of_wave.or(window).unwrap_or_else(due)),
-            ClusterStage::Paused if self.is_parked => Some(window.unwrap_or_else(due)),
-            ClusterStage::Done if drift.behind == Some(true) => {
-                Some((Holdup::Wave, "a wave must finish an older version first".to_string()))
+            ClusterProgress::Waiting => Some(of_wave.or(window).unwrap_or_else(due)),
+            ClusterProgress::Paused if self.is_parked => Some(window.unwrap_or_else(due)),
+            ClusterProgress::Done if drift.behind == Some(true) => {
+                Some((ClusterWait::Wave, "a wave must finish an older version first".to_string()))
             }
-            ClusterStage::Running
-            | ClusterStage::Paused
-            | ClusterStage::Done
-            | ClusterStage::Failed
-            | ClusterStage::Unreachable => None,
+            ClusterProgress::Running
+            | ClusterProgress::Paused
+            | ClusterProgress::Done
+            | ClusterProgress::Failed
+            | ClusterProgress::Unreachable => None,
         };
         let (reason, why) = wait.unzip();
         ClusterLine { drift: Some(drift.clone()), reason, why: why.unwrap_or(self.why), ..self }
@@ -246,9 +249,9 @@ impl ClusterLine {
     /// Returns whether `kup fleet run` can continue a cluster that has begun.
     fn can_continue(&self) -> bool {
         match self.state {
-            ClusterStage::Running | ClusterStage::Paused => true,
-            ClusterStage::Failed => !self.needs_new_run,
-            ClusterStage::Waiting | ClusterStage::Done | ClusterStage::Unreachable => false,
+            ClusterProgress::Running | ClusterProgress::Paused => true,
+            ClusterProgress::Failed => !self.needs_new_run,
+            ClusterProgress::Waiting | ClusterProgress::Done | ClusterProgress::Unreachable => false,
         }
     }
 
@@ -260,12 +263,12 @@ impl ClusterLine {
 
     /// Returns the state for people.
     pub fn state_text(&self) -> String {
-        if self.state == ClusterStage::Done { one_line(&self.except.done()) } else { word(self.state) }
+        if self.state == ClusterProgress::Done { one_line(&self.except.done()) } else { word(self.state) }
     }
 
     /// Returns whether its run has reached its end, but has left out or lost a node.
     pub fn is_done_with_exceptions(&self) -> bool {
-        self.state == ClusterStage::Done && !self.except.is_empty()
+        self.state == ClusterProgress::Done && !self.except.is_empty()
     }
 }
 
@@ -317,7 +320,7 @@ pub fn command(cx: &Context, fleet: &Fleet, action: &str) -> String {
 pub(super) fn of_cluster(
     cx: &Context,
     fleet: &Fleet,
-    record: &Record,
+    record: &FleetRecord,
     cluster: &FleetCluster,
     alive: bool,
 ) -> ClusterLine {
@@ -326,38 +329,38 @@ pub(super) fn of_cluster(
     }
 
     let line = |state| ClusterLine::new(cluster, state);
-    let failed = |why: &str, next| line(ClusterStage::Waiting).stopped(ClusterStage::Failed, why, next);
-    let Some(last) = record.process(cluster) else { return line(ClusterStage::Waiting) };
+    let failed = |why: &str, next| line(ClusterProgress::Waiting).stopped(ClusterProgress::Failed, why, next);
+    let Some(last) = record.process(cluster) else { return line(ClusterProgress::Waiting) };
 
     let done = record.done(cluster);
     let key = fleet.key(cluster);
     // A rollback later writes to the journal. Most clusters have none, so kup does not read their runs.
     let journal = key::journal(cx, &key);
     if done.is_some() && !last.has_exceptions && journal.and_then(|journal| last_write(&journal)) <= done {
-        return ClusterLine { done, ..line(ClusterStage::Done) };
+        return ClusterLine { done, ..line(ClusterProgress::Done) };
     }
 
-    let state = ClusterStage::of_exit(last.exit);
+    let state = ClusterProgress::of_exit(last.exit);
     let saved = match key::open(cx, &key) {
         Ok(Some(saved)) => saved,
         // The process has not started the run yet, or it was killed before.
-        Ok(None) | Err(_) if state == ClusterStage::Running => {
-            return line(if alive { ClusterStage::Running } else { ClusterStage::Waiting });
+        Ok(None) | Err(_) if state == ClusterProgress::Running => {
+            return line(if alive { ClusterProgress::Running } else { ClusterProgress::Waiting });
         }
-        Ok(None) if state == ClusterStage::Failed => {
+        Ok(None) if state == ClusterProgress::Failed => {
             return failed(&last.why, vec![fleet.plan_command(cluster, &cx.global)]);
         }
         // A signal has stopped the process before it started the run.
-        Ok(None) => return line(ClusterStage::Waiting),
+        Ok(None) => return line(ClusterProgress::Waiting),
         // An unreadable run must not hide the others.
         Err(error) => return failed(&error.message, vec![fleet.command(cluster, &cx.global)]),
     };
 
-    let mut found = line(ClusterStage::Waiting).with_run(cx, &saved);
+    let mut found = line(ClusterProgress::Waiting).with_run(cx, &saved);
     if found.needs_new_run {
         found.next.push(command(cx, fleet, &format!("{} --again {}", fleet.action(), cluster.name)));
     }
-    if found.state != ClusterStage::Done {
+    if found.state != ClusterProgress::Done {
         return found;
     }
     if done.is_some() {
@@ -373,7 +376,7 @@ pub(super) fn of_cluster(
         failed(&last.why, vec![fleet.command(cluster, &cx.global)])
     } else if ended_with(Exit::Done) {
         // kup now reaches the cluster in another way, so it has to look again.
-        line(ClusterStage::Waiting)
+        line(ClusterProgress::Waiting)
     } else {
         let journal = saved.folder.path().join("journal.jsonl");
         ClusterLine { done: last_write(&journal), ..found }
@@ -387,14 +390,14 @@ fn last_write(journal: &Path) -> Option<Timestamp> {
 }
 
 /// Reads the progress of a fleet on this machine. Also returns whether a process runs it.
-fn of_runs(cx: &Context, fleet: &Fleet) -> Result<(Vec<Known>, bool)> {
-    let record = Record::read(cx, fleet)?;
+fn of_runs(cx: &Context, fleet: &Fleet) -> Result<(Vec<WaveFacts>, bool)> {
+    let record = FleetRecord::read(cx, fleet)?;
     let is_alive = record.is_alive();
     let with_evidence = |cluster: &FleetCluster| {
         let line = of_cluster(cx, fleet, &record, cluster, is_alive);
         match record.evidence_of(fleet, cluster).failure {
-            Some(why) if line.state == ClusterStage::Done => {
-                line.stopped(ClusterStage::Failed, &why, vec![command(cx, fleet, fleet.action())])
+            Some(why) if line.state == ClusterProgress::Done => {
+                line.stopped(ClusterProgress::Failed, &why, vec![command(cx, fleet, fleet.action())])
             }
             Some(_) | None => line,
         }
@@ -402,20 +405,23 @@ fn of_runs(cx: &Context, fleet: &Fleet) -> Result<(Vec<Known>, bool)> {
     let of_wave = |wave: &Wave| {
         let clusters: Vec<ClusterLine> = wave.clusters.iter().map(with_evidence).collect();
         let done = clusters.iter().filter_map(|cluster| cluster.done).max();
-        Known { is_open: record.is_open(wave), done, clusters }
+        WaveFacts { is_open: record.is_open(wave), done, clusters }
     };
     Ok((fleet.waves.iter().map(of_wave).collect(), is_alive))
 }
 
-impl Known {
+impl WaveFacts {
     /// Returns the state of the wave. Its soak ends at `until`.
     fn state(&self, wave: &Wave, is_turn: bool, until: Option<Timestamp>) -> WaveState {
         let count = |state| self.clusters.iter().filter(|cluster| cluster.state == state).count();
-        let paused = count(ClusterStage::Paused);
-        let has_ended = count(ClusterStage::Waiting) + count(ClusterStage::Running) + paused == 0;
-        let failed = count(ClusterStage::Failed);
+        let paused = count(ClusterProgress::Paused);
+        let has_ended = count(ClusterProgress::Waiting) + count(ClusterProgress::Running) + paused == 0;
+        let failed = count(ClusterProgress::Failed);
         let has_failed = failed > wave.may_fail || failed == self.clusters.len();
-        if count(ClusterStage::Unreachable) > 0 && count(ClusterStage::Done) == 0 && has_ended && !has_failed
+        if count(ClusterProgress::Unreachable) > 0
+            && count(ClusterProgress::Done) == 0
+            && has_ended
+            && !has_failed
         {
             WaveState::Unreachable
         } else if has_ended && !has_failed {
@@ -435,17 +441,23 @@ impl Known {
     }
 }
 
-impl Rollout {
+impl FleetProgress {
     /// Reads the progress of a fleet.
-    pub fn read(cx: &Context, fleet: &Fleet) -> Result<Rollout> {
+    pub fn read(cx: &Context, fleet: &Fleet) -> Result<FleetProgress> {
         let (found, is_alive) = match &fleet.jobs {
             Some(jobs) => (jobs::read(cx, fleet, jobs)?, true),
             None => of_runs(cx, fleet)?,
         };
-        Ok(Rollout::new(cx, fleet, found, is_alive, Timestamp::now()))
+        Ok(FleetProgress::new(cx, fleet, found, is_alive, Timestamp::now()))
     }
 
-    fn new(cx: &Context, fleet: &Fleet, found: Vec<Known>, is_alive: bool, now: Timestamp) -> Rollout {
+    fn new(
+        cx: &Context,
+        fleet: &Fleet,
+        found: Vec<WaveFacts>,
+        is_alive: bool,
+        now: Timestamp,
+    ) -> FleetProgress {
         let has_soaks = !fleet.is_simulated();
         let last = fleet.waves.len() - 1;
         let mut waves: Vec<WaveLine> = Vec::with_capacity(found.len());
@@ -473,7 +485,7 @@ impl Rollout {
             let clusters = clusters.map(|(found, cluster)| found.with_drift(cluster, wait.clone())).collect();
             waves.push(WaveLine { clusters, ..line });
         }
-        Rollout { waves, other_upgrade: fleet.target.is_none().then(|| fleet.other_upgrade()) }
+        FleetProgress { waves, other_upgrade: fleet.target.is_none().then(|| fleet.other_upgrade()) }
     }
 
     /// Returns the clusters of all waves.
@@ -485,9 +497,9 @@ impl Rollout {
     pub fn exit(&self) -> Exit {
         let has = |state| self.clusters().any(|cluster| cluster.state == state && !cluster.is_parked);
         let codes = [
-            (ClusterStage::Failed, Exit::Failed),
-            (ClusterStage::Paused, Exit::Paused),
-            (ClusterStage::Unreachable, Exit::Environment),
+            (ClusterProgress::Failed, Exit::Failed),
+            (ClusterProgress::Paused, Exit::Paused),
+            (ClusterProgress::Unreachable, Exit::Environment),
         ];
         codes.into_iter().find(|(state, _)| has(*state)).map_or(Exit::Done, |(_, exit)| exit)
     }
@@ -517,18 +529,18 @@ impl WaveLine {
     }
 
     /// Returns why this wave keeps a cluster waiting: one of a later wave, or one of this wave.
-    fn wait(&self, is_earlier: bool) -> Option<(Holdup, String)> {
+    fn wait(&self, is_earlier: bool) -> Option<(ClusterWait, String)> {
         let reason = match self.state {
-            WaveState::Soaking => Holdup::Soak,
-            WaveState::Closed if !is_earlier => Holdup::Gate,
+            WaveState::Soaking => ClusterWait::Soak,
+            WaveState::Closed if !is_earlier => ClusterWait::Gate,
             WaveState::Open | WaveState::Done if !is_earlier => return None,
-            WaveState::Open => return Some((Holdup::Wave, format!("wave `{}` comes first", self.wave))),
+            WaveState::Open => return Some((ClusterWait::Wave, format!("wave `{}` comes first", self.wave))),
             WaveState::Waiting
             | WaveState::Closed
             | WaveState::Paused
             | WaveState::Done
             | WaveState::Failed
-            | WaveState::Unreachable => Holdup::Wave,
+            | WaveState::Unreachable => ClusterWait::Wave,
         };
         Some((reason, format!("wave `{}` {}", self.wave, self.predicate())))
     }
@@ -549,12 +561,12 @@ mod tests {
 
     #[test]
     fn the_state_of_a_wave_results_from_its_clusters() {
-        use ClusterStage::{Done, Failed, Paused, Running, Unreachable, Waiting};
+        use ClusterProgress::{Done, Failed, Paused, Running, Unreachable, Waiting};
         let wave = Wave { at_once: 2, may_fail: 1, gate: true, ..Wave::default() };
         let cluster = FleetCluster::default();
-        let state = |states: &[ClusterStage], is_turn, is_open| {
+        let state = |states: &[ClusterProgress], is_turn, is_open| {
             let clusters = states.iter().map(|state| ClusterLine::new(&cluster, *state)).collect();
-            Known { is_open, done: None, clusters }.state(&wave, is_turn, None)
+            WaveFacts { is_open, done: None, clusters }.state(&wave, is_turn, None)
         };
         assert_eq!(state(&[Waiting, Waiting], false, false), WaveState::Waiting);
         assert_eq!(state(&[Waiting, Waiting], true, false), WaveState::Closed);

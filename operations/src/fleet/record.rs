@@ -14,9 +14,9 @@ use runtime::credentials::mask;
 use runtime::journal::lock_alone;
 use serde::{Deserialize, Serialize};
 
-use super::evidence::Evidence;
+use super::evidence::HealthEvidence;
 use super::file::{ClusterAccess, Fleet, FleetCluster, Wave};
-use super::goals::Goal;
+use super::goals::ClusterGoal;
 use crate::identity::whoami;
 use crate::record::key;
 use crate::{Context, Error, Exit, Result};
@@ -27,30 +27,30 @@ const FILE: &str = "fleet.jsonl";
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 #[expect(clippy::large_enum_variant, reason = "most lines are of a process")]
-pub(super) enum Line {
+pub(super) enum RecordLine {
     /// A person has started or continued the fleet.
     Started { file: PathBuf, at: Timestamp, by: String },
     /// The kup process of a cluster has started or ended.
-    Process(Process),
+    Process(ClusterProcess),
     /// kup has read the baseline of a cluster, or has checked it after its run.
-    Evidence(Evidence),
+    Evidence(HealthEvidence),
     /// A person or the file has opened a gate. With a `target`, it is open up to a version.
     Opened { wave: String, at: Timestamp, by: String, version: Option<Version> },
     /// The address `releases` has named a patch that kup's table does not have.
     Published { version: Version, on: Date },
 }
 
-impl Line {
+impl RecordLine {
     /// Describes a gate that opens now.
-    pub(super) fn opened(wave: &Wave) -> Line {
+    pub(super) fn opened(wave: &Wave) -> RecordLine {
         let version = wave.version().cloned();
-        Line::Opened { wave: wave.name.clone(), at: Timestamp::now(), by: whoami(), version }
+        RecordLine::Opened { wave: wave.name.clone(), at: Timestamp::now(), by: whoami(), version }
     }
 }
 
 /// The last kup process of a cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Process {
+pub(super) struct ClusterProcess {
     pub(super) cluster: String,
     /// When the process started or, if the run is done, when it ended.
     pub(super) at: Timestamp,
@@ -69,15 +69,15 @@ pub(super) struct Process {
     pub(super) goal: Option<(Version, Vec<String>)>,
 }
 
-impl Process {
+impl ClusterProcess {
     /// Describes the process of a cluster that starts now.
-    pub(super) fn started(fleet: &Fleet, cluster: &FleetCluster) -> Process {
+    pub(super) fn started(fleet: &Fleet, cluster: &FleetCluster) -> ClusterProcess {
         // Seconds are exact enough. A time in the future would delay the next wave, so this does not round up.
         let at = Timestamp::from_second(Timestamp::now().as_second()).unwrap_or_default();
         let request = fleet.request_of(cluster);
         let access = cluster.access.clone();
         let goal = cluster.goal.as_ref().map(|goal| (goal.version.clone(), goal.set.clone()));
-        Process {
+        ClusterProcess {
             cluster: cluster.name.clone(),
             at,
             request,
@@ -92,24 +92,24 @@ impl Process {
 
 /// The content of the file.
 #[derive(Debug, Default)]
-pub(super) struct Record {
+pub(super) struct FleetRecord {
     folder: PathBuf,
     /// The file with which the fleet was last started.
     pub(super) file: Option<PathBuf>,
-    processes: HashMap<String, Process>,
+    processes: HashMap<String, ClusterProcess>,
     /// The latest evidence of each cluster.
-    pub(super) evidence: HashMap<String, Evidence>,
+    pub(super) evidence: HashMap<String, HealthEvidence>,
     opened: Vec<(String, Option<Version>)>,
     /// The patches that `releases` has named, with the first day.
     pub(super) published: Vec<(Version, Date)>,
 }
 
-impl Record {
+impl FleetRecord {
     /// Reads the record of a fleet. It is empty if the fleet has not started. Fails if the file of the fleet now describes
     /// another upgrade.
-    pub(super) fn read(cx: &Context, fleet: &Fleet) -> Result<Record> {
+    pub(super) fn read(cx: &Context, fleet: &Fleet) -> Result<FleetRecord> {
         let folder = cx.store()?.root().join("fleets").join(&fleet.name);
-        let mut record = Record { folder, ..Record::default() };
+        let mut record = FleetRecord { folder, ..FleetRecord::default() };
         let path = record.folder.join(FILE);
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => Vec::new(),
@@ -117,8 +117,9 @@ impl Record {
         };
         // After a power failure, a line can be incomplete. Without it, kup only looks at the run again, or asks again for
         // a gate.
-        let lines =
-            bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice::<Line>(line).ok());
+        let lines = bytes
+            .split(|byte| *byte == b'\n')
+            .filter_map(|line| serde_json::from_slice::<RecordLine>(line).ok());
         lines.for_each(|line| record.keep(line));
         record.must_belong_to(fleet)?;
         record.must_have_same_requests(cx, fleet)?;
@@ -143,8 +144,9 @@ impl Record {
         for cluster in fleet.clusters() {
             let now = fleet.request_of(cluster);
             // With a `target`, the file changes all the time, and each run keeps its own parameters.
-            let has_changed =
-                |last: &&Process| last.goal.is_none() && (last.request != now || fleet.target.is_some());
+            let has_changed = |last: &&ClusterProcess| {
+                last.goal.is_none() && (last.request != now || fleet.target.is_some())
+            };
             let Some(last) = self.processes.get(&cluster.name).filter(has_changed) else { continue };
             let key = fleet.key(&FleetCluster { goal: None, ..cluster.clone() });
             let is_replaced = fleet.target.is_some() && last.exit == Some(Exit::Done.code());
@@ -165,22 +167,22 @@ impl Record {
         Ok(())
     }
 
-    fn keep(&mut self, line: Line) {
+    fn keep(&mut self, line: RecordLine) {
         match line {
-            Line::Started { file, .. } => self.file = Some(file),
-            Line::Process(process) => {
+            RecordLine::Started { file, .. } => self.file = Some(file),
+            RecordLine::Process(process) => {
                 self.processes.insert(process.cluster.clone(), process);
             }
-            Line::Evidence(evidence) => {
+            RecordLine::Evidence(evidence) => {
                 self.evidence.insert(evidence.cluster.clone(), evidence);
             }
-            Line::Opened { wave, version, .. } => self.opened.push((wave, version)),
-            Line::Published { version, on } => self.published.push((version, on)),
+            RecordLine::Opened { wave, version, .. } => self.opened.push((wave, version)),
+            RecordLine::Published { version, on } => self.published.push((version, on)),
         }
     }
 
     /// Adds a line.
-    pub(super) fn add(&mut self, line: Line) -> Result<()> {
+    pub(super) fn add(&mut self, line: RecordLine) -> Result<()> {
         // The line end comes first, because the last line can be incomplete.
         let write = || self.open()?.write_all(format!("\n{}", serde_json::to_string(&line)?).as_bytes());
         write()
@@ -215,21 +217,21 @@ impl Record {
     }
 
     /// Returns the last process of a cluster, unless it was for another version.
-    pub(super) fn process(&self, cluster: &FleetCluster) -> Option<&Process> {
+    pub(super) fn process(&self, cluster: &FleetCluster) -> Option<&ClusterProcess> {
         let version = cluster.goal.as_ref().map(|goal| &goal.version);
         self.processes.get(&cluster.name).filter(|last| last.goal.as_ref().map(|(own, _)| own) == version)
     }
 
     /// Returns the evidence about the current run of a cluster.
-    pub(super) fn evidence_of(&self, fleet: &Fleet, cluster: &FleetCluster) -> Evidence {
-        let new = Evidence::new(fleet, cluster);
+    pub(super) fn evidence_of(&self, fleet: &Fleet, cluster: &FleetCluster) -> HealthEvidence {
+        let new = HealthEvidence::new(fleet, cluster);
         self.evidence.get(&cluster.name).filter(|last| last.key == new.key).cloned().unwrap_or(new)
     }
 
     /// Returns the goal of the last process of a cluster.
-    pub(super) fn last_goal(&self, cluster: &FleetCluster) -> Option<Goal> {
+    pub(super) fn last_goal(&self, cluster: &FleetCluster) -> Option<ClusterGoal> {
         let (version, set) = self.processes.get(&cluster.name)?.goal.clone()?;
-        Some(Goal { version, set, settled: None })
+        Some(ClusterGoal { version, set, settled: None })
     }
 
     /// Returns when a cluster was done. If kup now reaches it in another way, this may be another cluster.

@@ -3,23 +3,23 @@
 
 use std::time::Duration;
 
-use dsl::maintenance_window::Window;
+use dsl::maintenance_window::MaintenanceWindow;
 use dsl::value::{Minor, Version};
-use dsl::written::Desired;
+use dsl::written::WantedVersion;
 use jiff::Timestamp;
 use runtime::real;
 use serde::Deserialize;
-use stdlib::release::patches::Patches;
+use stdlib::release::patches::PatchReleases;
 
 use super::file::Fleet;
-use super::record::{Line, Record};
+use super::record::{FleetRecord, RecordLine};
 use crate::plan::params::today;
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// The version that all clusters should have, and the rules for choosing it.
 #[derive(Debug)]
 pub struct FleetTarget {
-    pub(super) wanted: Desired,
+    pub(super) wanted: WantedVersion,
     /// How old a patch must be.
     pub(super) age: Duration,
     /// The releases that the file marks as bad.
@@ -36,7 +36,7 @@ pub struct FleetTarget {
 )]
 pub(super) enum Open {
     All(bool),
-    UpTo(Desired),
+    UpTo(WantedVersion),
 }
 
 impl Open {
@@ -44,8 +44,10 @@ impl Open {
     pub(super) fn allows(&self, version: Option<&Version>) -> bool {
         match self {
             Open::All(is_open) => *is_open,
-            Open::UpTo(Desired::Minor(newest)) => version.is_some_and(|version| version.minor() <= *newest),
-            Open::UpTo(Desired::Patch(newest)) => version.is_some_and(|version| version <= newest),
+            Open::UpTo(WantedVersion::Minor(newest)) => {
+                version.is_some_and(|version| version.minor() <= *newest)
+            }
+            Open::UpTo(WantedVersion::Patch(newest)) => version.is_some_and(|version| version <= newest),
         }
     }
 }
@@ -59,7 +61,7 @@ impl TryFrom<String> for WindowText {
     type Error = String;
 
     fn try_from(text: String) -> Result<WindowText, String> {
-        Window::parse(&text).map_err(|error| format!("{}; {}", error.why, error.hint))?;
+        MaintenanceWindow::parse(&text).map_err(|error| format!("{}; {}", error.why, error.hint))?;
         Ok(WindowText(text.split_whitespace().collect::<Vec<_>>().join(" ")))
     }
 }
@@ -67,7 +69,7 @@ impl TryFrom<String> for WindowText {
 impl WindowText {
     /// Returns when the window opens, or `None` if it is open now.
     pub(super) fn opens(&self) -> Option<String> {
-        let window = Window::parse(&self.0).expect("`try_from` has parsed it");
+        let window = MaintenanceWindow::parse(&self.0).expect("`try_from` has parsed it");
         let state = window.at(Timestamp::now().as_second());
         (!state.open).then(|| window.local_time(state.until))
     }
@@ -75,25 +77,25 @@ impl WindowText {
 
 /// A version, and why kup has chosen it.
 #[derive(Clone, Debug)]
-pub struct Chosen {
+pub struct ChosenVersion {
     pub(super) version: Version,
     /// A sentence about the version.
     pub reason: String,
 }
 
-/// What the `target` of a fleet means today.
-pub(super) struct Today {
-    pub(super) chosen: Chosen,
-    pub(super) patches: Patches,
+/// The `target` of a fleet, resolved for today's date.
+pub(super) struct ResolvedTarget {
+    pub(super) chosen: ChosenVersion,
+    pub(super) patches: PatchReleases,
     /// Whether the playbook has the parameter `window`.
     pub(super) takes_window: bool,
     /// The line for the record, if `releases` has named a patch for the first time.
-    pub(super) news: Option<Line>,
+    pub(super) news: Option<RecordLine>,
 }
 
 impl FleetTarget {
     /// Chooses the version. Reports if a newer one may exist.
-    pub(super) fn today(&self, cx: &Context, fleet: &Fleet) -> Result<Today> {
+    pub(super) fn today(&self, cx: &Context, fleet: &Fleet) -> Result<ResolvedTarget> {
         // This also selects the tables. Mistakes in the playbook are reported with the plan.
         let program = fleet.compile()?.program;
         let takes_window =
@@ -101,8 +103,8 @@ impl FleetTarget {
         if program.is_some() && !takes_window && fleet.clusters().any(|cluster| cluster.window.is_some()) {
             cx.report(Notice::NoWindowParameter);
         }
-        let mut patches = Patches { bad: self.bad.clone(), ..Patches::known() };
-        for (version, day) in &Record::read(cx, fleet)?.published {
+        let mut patches = PatchReleases { bad: self.bad.clone(), ..PatchReleases::known() };
+        for (version, day) in &FleetRecord::read(cx, fleet)?.published {
             patches.released.entry(version.clone()).or_insert(*day);
         }
         let news = self.learn(cx, &mut patches);
@@ -110,28 +112,31 @@ impl FleetTarget {
             let hint = "set a different `target`, such as `\"v1.36.8\"`, or use newer data tables; see `kup doc fleets`";
             Error::new(Exit::Blocked, format!("`{}`: `target`: {why}", fleet.file.display())).hint(hint)
         })?;
-        Ok(Today { chosen, patches, takes_window, news })
+        Ok(ResolvedTarget { chosen, patches, takes_window, news })
     }
 
-    fn choose(&self, cx: &Context, patches: &Patches) -> Result<Chosen, String> {
+    fn choose(&self, cx: &Context, patches: &PatchReleases) -> Result<ChosenVersion, String> {
         match &self.wanted {
-            Desired::Patch(version) => match patches.why_bad(version) {
+            WantedVersion::Patch(version) => match patches.why_bad(version) {
                 Some(why) => Err(format!("{version} {why}")),
-                None => Ok(Chosen { version: version.clone(), reason: format!("{version} is the `target`") }),
+                None => Ok(ChosenVersion {
+                    version: version.clone(),
+                    reason: format!("{version} is the `target`"),
+                }),
             },
-            Desired::Minor(minor) => {
+            WantedVersion::Minor(minor) => {
                 let choice = patches.latest_patch(*minor, self.age, today())?;
                 choice.warning.iter().for_each(|why| cx.report(Notice::PatchMayBeOld { why }));
                 let reason = format!("{} is {}", choice.version, choice.reason);
-                Ok(Chosen { version: choice.version, reason })
+                Ok(ChosenVersion { version: choice.version, reason })
             }
         }
     }
 
     /// Adds the patch that `releases` names. That file has no date, so the age of a new patch counts from today.
-    fn learn(&self, cx: &Context, patches: &mut Patches) -> Option<Line> {
+    fn learn(&self, cx: &Context, patches: &mut PatchReleases) -> Option<RecordLine> {
         let address = self.releases.as_ref()?;
-        let Desired::Minor(minor) = &self.wanted else { return None };
+        let WantedVersion::Minor(minor) = &self.wanted else { return None };
         let file = format!("stable-{}.{}.txt", minor.major, minor.minor);
         // The warning does not quote the address, which can contain a password.
         let warn = |why: &String| cx.report(Notice::ReleasesUnreadable { file: &file, why });
@@ -142,7 +147,7 @@ impl FleetTarget {
             return None;
         }
         patches.released.insert(version.clone(), today());
-        Some(Line::Published { version, on: today() })
+        Some(RecordLine::Published { version, on: today() })
     }
 }
 

@@ -12,10 +12,10 @@ use runtime::action::LONG_WAIT;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::evidence::Evidence;
+use super::evidence::HealthEvidence;
 use super::file::{Fleet, FleetCluster, Wave};
-use super::progress::{ClusterLine, ClusterStage, command, of_cluster};
-use super::record::{Line, Process, Record};
+use super::progress::{ClusterLine, ClusterProgress, command, of_cluster};
+use super::record::{ClusterProcess, FleetRecord, RecordLine};
 use super::{AT_ONCE, goals};
 use crate::error::reason;
 use crate::files::paths::absolute;
@@ -35,7 +35,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The caller that runs a fleet.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Caller {
+pub enum FleetCaller {
     /// `kup fleet run`: it waits for soaks and for other processes, and tries failed steps again.
     Person,
     /// `kup fleet apply`: it does what is possible now, and leaves failed steps to a person.
@@ -66,33 +66,43 @@ pub fn run(
     cx: &Context,
     fleet: &mut Fleet,
     again: &[String],
-    caller: Caller,
+    caller: FleetCaller,
     report: &dyn Fn(WaveEvent<'_>),
 ) -> Result<Exit> {
-    let _lock = Record::read(cx, fleet)?.lock()?;
-    let today = fleet.target.as_ref().map(|target| target.today(cx, fleet)).transpose()?;
-    let assign =
-        |fleet: &mut Fleet| today.as_ref().map_or(Ok(Vec::new()), |today| goals::assign(cx, fleet, today));
+    let _lock = FleetRecord::read(cx, fleet)?.lock()?;
+    let resolved = fleet.target.as_ref().map(|target| target.today(cx, fleet)).transpose()?;
+    let assign = |fleet: &mut Fleet| {
+        resolved.as_ref().map_or(Ok(Vec::new()), |resolved| goals::assign(cx, fleet, resolved))
+    };
     let mut news = assign(fleet)?;
     // Read the record again, because now no other process runs the fleet.
-    let mut record = Record::read(cx, fleet)?;
+    let mut record = FleetRecord::read(cx, fleet)?;
     if !again.is_empty() {
         release(cx, fleet, &mut record, again)?;
         news = assign(fleet)?;
     }
     let file = absolute(&fleet.file)?;
-    if caller == Caller::Person || record.file.as_ref() != Some(&file) {
-        record.add(Line::Started { file, at: Timestamp::now(), by: whoami() })?;
+    if caller == FleetCaller::Person || record.file.as_ref() != Some(&file) {
+        record.add(RecordLine::Started { file, at: Timestamp::now(), by: whoami() })?;
     }
     news.into_iter()
-        .chain(today.iter().flat_map(|today| today.news.clone()))
+        .chain(resolved.iter().flat_map(|resolved| resolved.news.clone()))
         .try_for_each(|line| record.add(line))?;
     let failed = |error: io::Error| Error::cannot("start processes", &error);
     let (exit, has_started) = super::runtime()?.block_on(async {
         let signals = Signals::new().map_err(failed)?;
         let kup = std::env::current_exe().map_err(failed)?;
-        let mut waves =
-            Waves { cx, report, fleet, kup, caller, record, signals, is_stopping: false, has_started: false };
+        let mut waves = RunningFleet {
+            cx,
+            report,
+            fleet,
+            kup,
+            caller,
+            record,
+            signals,
+            is_stopping: false,
+            has_started: false,
+        };
         Ok::<_, Error>((waves.run().await?, waves.has_started))
     })?;
     if has_started {
@@ -103,7 +113,7 @@ pub fn run(
 }
 
 /// Lets clusters begin another run.
-fn release(cx: &Context, fleet: &Fleet, record: &mut Record, names: &[String]) -> Result<()> {
+fn release(cx: &Context, fleet: &Fleet, record: &mut FleetRecord, names: &[String]) -> Result<()> {
     let clusters = names.iter().map(|name| fleet.cluster(name)).collect::<Result<Vec<_>, _>>()?;
     for cluster in &clusters {
         let found = of_cluster(cx, fleet, record, cluster, true);
@@ -118,7 +128,7 @@ fn release(cx: &Context, fleet: &Fleet, record: &mut Record, names: &[String]) -
     }
     for cluster in clusters {
         // The record may say that the cluster is done, and without a run, nothing contradicts it.
-        record.add(Line::Process(Process::started(fleet, cluster)))?;
+        record.add(RecordLine::Process(ClusterProcess::started(fleet, cluster)))?;
         if key::journal(cx, &fleet.key(cluster)).is_some() {
             key::release(cx, &fleet.key(cluster))?;
         }
@@ -127,14 +137,14 @@ fn release(cx: &Context, fleet: &Fleet, record: &mut Record, names: &[String]) -
 }
 
 /// A fleet while it runs.
-struct Waves<'f> {
+struct RunningFleet<'f> {
     cx: &'f Context,
     report: &'f dyn Fn(WaveEvent<'_>),
     fleet: &'f Fleet,
     /// The path of this program. It is read only once, because a new version can replace the file while the fleet runs.
     kup: PathBuf,
-    caller: Caller,
-    record: Record,
+    caller: FleetCaller,
+    record: FleetRecord,
     signals: Signals,
     /// Whether a signal has stopped the fleet. The runs of its clusters then pause.
     is_stopping: bool,
@@ -142,7 +152,7 @@ struct Waves<'f> {
     has_started: bool,
 }
 
-impl Waves<'_> {
+impl RunningFleet<'_> {
     async fn run(&mut self) -> Result<Exit> {
         let fleet = self.fleet;
         let mut exit = Exit::Done;
@@ -157,20 +167,20 @@ impl Waves<'_> {
             }
 
             let has = |state| number_of(&states, state) > 0;
-            if self.is_stopping || has(ClusterStage::Paused) {
+            if self.is_stopping || has(ClusterProgress::Paused) {
                 return Ok(Exit::Paused);
             }
-            if has(ClusterStage::Failed) {
+            if has(ClusterProgress::Failed) {
                 exit = Exit::Failed;
             }
-            if number_of(&states, ClusterStage::Failed) > wave.may_fail {
+            if number_of(&states, ClusterProgress::Failed) > wave.may_fail {
                 return Ok(if self.record.is_open(wave) { exit } else { Exit::Paused });
             }
             // These clusters wait for a gate or for their windows.
-            if has(ClusterStage::Waiting) || has(ClusterStage::Running) {
+            if has(ClusterProgress::Waiting) || has(ClusterProgress::Running) {
                 return Ok(Exit::Paused);
             }
-            if has(ClusterStage::Unreachable) && exit == Exit::Done {
+            if has(ClusterProgress::Unreachable) && exit == Exit::Done {
                 exit = Exit::Environment;
             }
             if !self.has_passed(wave, &states) {
@@ -181,9 +191,9 @@ impl Waves<'_> {
     }
 
     /// Returns whether the states of its clusters let the fleet go beyond a wave. At least one must show that the upgrade works.
-    fn has_passed(&self, wave: &Wave, states: &[ClusterStage]) -> bool {
+    fn has_passed(&self, wave: &Wave, states: &[ClusterProgress]) -> bool {
         let [done, failed, unreachable] =
-            [ClusterStage::Done, ClusterStage::Failed, ClusterStage::Unreachable]
+            [ClusterProgress::Done, ClusterProgress::Failed, ClusterProgress::Unreachable]
                 .map(|state| number_of(states, state));
         !self.is_stopping
             && done > 0
@@ -192,26 +202,27 @@ impl Waves<'_> {
     }
 
     /// Looks at the upgraded clusters of a wave again, just before the `later` waves begin, and updates their states.
-    async fn check(&mut self, wave: &Wave, later: &[Wave], states: &mut [ClusterStage]) -> Result<()> {
+    async fn check(&mut self, wave: &Wave, later: &[Wave], states: &mut [ClusterProgress]) -> Result<()> {
         let (cx, fleet) = (self.cx, self.fleet);
         let mut later_clusters = later.iter().flat_map(|wave| &wave.clusters);
-        let has_work = later_clusters.any(|cluster| self.progress(cluster).state != ClusterStage::Done);
+        let has_work = later_clusters.any(|cluster| self.progress(cluster).state != ClusterProgress::Done);
 
         let mut open = Vec::new();
         for (i, cluster) in wave.clusters.iter().enumerate() {
             // A person may have rolled it back during the soak.
-            if states[i] == ClusterStage::Done && !wave.soak.is_zero() {
+            if states[i] == ClusterProgress::Done && !wave.soak.is_zero() {
                 states[i] = self.progress(cluster).state;
             }
             // Each command simulates a new cluster, which says nothing about the upgraded one.
-            let is_due = states[i] == ClusterStage::Done && cluster.access.sim.is_none();
+            let is_due = states[i] == ClusterProgress::Done && cluster.access.sim.is_none();
             if is_due && (has_work || self.record.evidence_of(fleet, cluster).is_open()) {
                 open.push(i);
             }
         }
 
         // The next `kup fleet apply` checks again anyway.
-        let grace = if self.caller == Caller::Person { wave.soak.min(GRACE_PERIOD) } else { Duration::ZERO };
+        let grace =
+            if self.caller == FleetCaller::Person { wave.soak.min(GRACE_PERIOD) } else { Duration::ZERO };
         let deadline = Instant::now() + grace;
         while !open.is_empty() {
             let mut checks = Vec::new();
@@ -223,15 +234,15 @@ impl Waves<'_> {
                     !wave.soak.is_zero(),
                 ));
             }
-            let checked = stream::iter(checks).buffered(AT_ONCE).collect::<Vec<Evidence>>();
+            let checked = stream::iter(checks).buffered(AT_ONCE).collect::<Vec<HealthEvidence>>();
             let Some(results) = self.unless_stopped(checked).await else { break };
 
             for (i, evidence) in open.iter().zip(results) {
                 states[*i] =
-                    if evidence.failure.is_some() { ClusterStage::Failed } else { ClusterStage::Done };
+                    if evidence.failure.is_some() { ClusterProgress::Failed } else { ClusterProgress::Done };
                 self.keep(&wave.clusters[*i], evidence)?;
             }
-            open.retain(|i| states[*i] == ClusterStage::Failed);
+            open.retain(|i| states[*i] == ClusterProgress::Failed);
 
             let delay = deadline.saturating_duration_since(Instant::now()).min(CHECK_INTERVAL);
             if open.is_empty() || delay.is_zero() || self.unless_stopped(sleep(delay)).await.is_none() {
@@ -248,16 +259,16 @@ impl Waves<'_> {
             return Ok(());
         }
         let last = self.record.evidence.get(&cluster.name).cloned();
-        let read = Evidence::begin(self.cx, self.fleet, cluster, last);
+        let read = HealthEvidence::begin(self.cx, self.fleet, cluster, last);
         self.unless_stopped(read).await.map_or(Ok(()), |evidence| self.keep(cluster, evidence))
     }
 
     /// Records the evidence of a cluster, if it has changed.
-    fn keep(&mut self, cluster: &FleetCluster, evidence: Evidence) -> Result<()> {
+    fn keep(&mut self, cluster: &FleetCluster, evidence: HealthEvidence) -> Result<()> {
         if evidence == self.record.evidence_of(self.fleet, cluster) {
             return Ok(());
         }
-        self.record.add(Line::Evidence(evidence))
+        self.record.add(RecordLine::Evidence(evidence))
     }
 
     /// Waits for some work. Returns `None` if a signal stops the fleet first.
@@ -277,7 +288,7 @@ impl Waves<'_> {
     }
 
     /// Runs the clusters of a wave that are not done. Returns the states of all its clusters.
-    async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterStage>> {
+    async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterProgress>> {
         let (mut states, can_run): (Vec<_>, Vec<_>) =
             wave.clusters.iter().map(|cluster| self.first_state(cluster)).unzip();
         let mut waiting: Vec<_> =
@@ -285,9 +296,9 @@ impl Waves<'_> {
         // Continue the upgrades that have begun, before others begin. A paused one would otherwise wait for a failed one,
         // which waits for it.
         waiting.sort_by_key(|i| match states[*i] {
-            ClusterStage::Running | ClusterStage::Paused | ClusterStage::Done => 0,
-            ClusterStage::Failed => 1,
-            ClusterStage::Waiting | ClusterStage::Unreachable => 2,
+            ClusterProgress::Running | ClusterProgress::Paused | ClusterProgress::Done => 0,
+            ClusterProgress::Failed => 1,
+            ClusterProgress::Waiting | ClusterProgress::Unreachable => 2,
         });
         let mut waiting = VecDeque::from(waiting);
         let mut running = JoinSet::new();
@@ -304,8 +315,8 @@ impl Waves<'_> {
                 }
 
                 // A failure counts until the cluster is done.
-                if states[i] != ClusterStage::Failed {
-                    states[i] = ClusterStage::Running;
+                if states[i] != ClusterProgress::Failed {
+                    states[i] = ClusterProgress::Running;
                 }
                 let command = self.start(&wave.clusters[i])?;
                 running.spawn(async move { (i, command.run().await) });
@@ -320,7 +331,8 @@ impl Waves<'_> {
             };
             let Some(ended) = ended else {
                 // A person may have continued a paused run while others were running.
-                let paused = (0..states.len()).filter(|i| can_run[*i] && states[*i] == ClusterStage::Paused);
+                let paused =
+                    (0..states.len()).filter(|i| can_run[*i] && states[*i] == ClusterProgress::Paused);
                 let again: Vec<usize> =
                     paused.filter(|i| self.has_continued(wave, &wave.clusters[*i])).collect();
                 if self.is_stopping || again.is_empty() {
@@ -341,14 +353,14 @@ impl Waves<'_> {
     /// Returns whether a person has continued the paused run of a cluster, so that the fleet can follow it.
     fn has_continued(&self, wave: &Wave, cluster: &FleetCluster) -> bool {
         let can_follow =
-            self.caller == Caller::Person && self.record.is_open(wave) && self.is_in_window(cluster);
-        can_follow && matches!(self.progress(cluster).state, ClusterStage::Running | ClusterStage::Done)
+            self.caller == FleetCaller::Person && self.record.is_open(wave) && self.is_in_window(cluster);
+        can_follow && matches!(self.progress(cluster).state, ClusterProgress::Running | ClusterProgress::Done)
     }
 
     /// Reports that some clusters of a wave are due. From now on, an older file cannot close its gate.
     fn announce(&mut self, wave: &Wave, clusters: usize) -> Result<()> {
         if wave.is_opened_by_file() && !self.record.was_opened(wave) {
-            self.record.add(Line::opened(wave))?;
+            self.record.add(RecordLine::opened(wave))?;
         }
         if clusters > 0 {
             let reason = wave.chosen.as_ref().map(|chosen| chosen.reason.as_str());
@@ -360,31 +372,31 @@ impl Waves<'_> {
     /// Returns whether the window of a cluster lets its process start now. A run that was interrupted in the middle of a node
     /// continues at any time.
     fn is_in_window(&self, cluster: &FleetCluster) -> bool {
-        let is_interrupted = |found: ClusterLine| found.state == ClusterStage::Paused && !found.is_parked;
+        let is_interrupted = |found: ClusterLine| found.state == ClusterProgress::Paused && !found.is_parked;
         cluster.window_opens().is_none() || is_interrupted(self.progress(cluster))
     }
 
     /// Returns the state of a cluster before its wave runs, and whether it gets a process.
-    fn first_state(&self, cluster: &FleetCluster) -> (ClusterStage, bool) {
-        if self.caller == Caller::Person && cluster.goal.is_none() {
+    fn first_state(&self, cluster: &FleetCluster) -> (ClusterProgress, bool) {
+        if self.caller == FleetCaller::Person && cluster.goal.is_none() {
             let state = self.last_state(cluster);
-            return (state, state != ClusterStage::Done);
+            return (state, state != ClusterProgress::Done);
         }
         // No process of this fleet works on the cluster yet.
         let ClusterLine { state, is_held, .. } =
             of_cluster(self.cx, self.fleet, &self.record, cluster, false);
-        let is_left_alone = cluster.settled().is_some() || (is_held && self.caller == Caller::Schedule);
+        let is_left_alone = cluster.settled().is_some() || (is_held && self.caller == FleetCaller::Schedule);
         match state {
             // It is in the middle of its upgrade, and counts for `at_once`.
-            ClusterStage::Running if is_left_alone => (ClusterStage::Paused, false),
-            state => (state, !is_left_alone && state != ClusterStage::Done),
+            ClusterProgress::Running if is_left_alone => (ClusterProgress::Paused, false),
+            state => (state, !is_left_alone && state != ClusterProgress::Done),
         }
     }
 
     /// Records and reports that a cluster starts. Returns its command.
     fn start(&mut self, cluster: &FleetCluster) -> Result<ClusterCommand> {
-        self.record.add(Line::Process(Process::started(self.fleet, cluster)))?;
-        (self.report)(WaveEvent::Cluster(&ClusterLine::new(cluster, ClusterStage::Running)));
+        self.record.add(RecordLine::Process(ClusterProcess::started(self.fleet, cluster)))?;
+        (self.report)(WaveEvent::Cluster(&ClusterLine::new(cluster, ClusterProgress::Running)));
         self.has_started = true;
         Ok(ClusterCommand {
             cluster: cluster.name.clone(),
@@ -394,18 +406,26 @@ impl Waves<'_> {
             cx: self.cx.clone(),
             key: self.fleet.key(cluster),
             pauses_for_windows: cluster.access.sim.is_none()
-                && (self.caller == Caller::Schedule || cluster.window.is_some()),
+                && (self.caller == FleetCaller::Schedule || cluster.window.is_some()),
             caller: self.caller,
         })
     }
 
     /// Records and reports how the process of a cluster has ended. Returns the state of the cluster.
-    fn ended(&mut self, cluster: &FleetCluster, exit: u8, why: String) -> Result<ClusterStage> {
+    fn ended(&mut self, cluster: &FleetCluster, exit: u8, why: String) -> Result<ClusterProgress> {
         // The run may have been done long before, while no process worked on the fleet.
-        let process = Process { exit: Some(exit), why: why.clone(), ..Process::started(self.fleet, cluster) };
+        let process = ClusterProcess {
+            exit: Some(exit),
+            why: why.clone(),
+            ..ClusterProcess::started(self.fleet, cluster)
+        };
         let ClusterLine { done, except, .. } = self.progress(cluster);
         let at = done.unwrap_or(process.at);
-        self.record.add(Line::Process(Process { at, has_exceptions: !except.is_empty(), ..process }))?;
+        self.record.add(RecordLine::Process(ClusterProcess {
+            at,
+            has_exceptions: !except.is_empty(),
+            ..process
+        }))?;
         let mut found = self.progress(cluster);
         if !why.is_empty() {
             found.why = why;
@@ -413,22 +433,22 @@ impl Waves<'_> {
         (self.report)(WaveEvent::Cluster(&found));
         Ok(match found.state {
             // A person continues the run at the moment, or kup was stopped before it began the run.
-            ClusterStage::Running | ClusterStage::Waiting => ClusterStage::Paused,
-            state @ (ClusterStage::Paused
-            | ClusterStage::Done
-            | ClusterStage::Failed
-            | ClusterStage::Unreachable) => state,
+            ClusterProgress::Running | ClusterProgress::Waiting => ClusterProgress::Paused,
+            state @ (ClusterProgress::Paused
+            | ClusterProgress::Done
+            | ClusterProgress::Failed
+            | ClusterProgress::Unreachable) => state,
         })
     }
 
     /// Returns how far a cluster was when its last process ended.
-    fn last_state(&self, cluster: &FleetCluster) -> ClusterStage {
-        let Some(last) = self.record.process(cluster) else { return ClusterStage::Waiting };
-        match (ClusterStage::of_exit(last.exit), self.record.done(cluster)) {
+    fn last_state(&self, cluster: &FleetCluster) -> ClusterProgress {
+        let Some(last) = self.record.process(cluster) else { return ClusterProgress::Waiting };
+        match (ClusterProgress::of_exit(last.exit), self.record.done(cluster)) {
             // A person may have rolled it back.
-            (ClusterStage::Done, Some(_)) => self.progress(cluster).state,
+            (ClusterProgress::Done, Some(_)) => self.progress(cluster).state,
             // kup now reaches the cluster in another way, so it has to look again.
-            (ClusterStage::Done, None) => ClusterStage::Running,
+            (ClusterProgress::Done, None) => ClusterProgress::Running,
             (state, _) => state,
         }
     }
@@ -462,7 +482,7 @@ impl Waves<'_> {
             if left.is_zero() {
                 return Ok(true);
             }
-            if self.caller == Caller::Schedule || self.is_stopping {
+            if self.caller == FleetCaller::Schedule || self.is_stopping {
                 return Ok(false);
             }
             if !is_reported {
@@ -479,20 +499,20 @@ impl Waves<'_> {
 }
 
 /// Returns whether the process of a cluster can start while others run.
-fn can_start(wave: &Wave, states: &[ClusterStage], running: usize, cluster: usize) -> bool {
+fn can_start(wave: &Wave, states: &[ClusterProgress], running: usize, cluster: usize) -> bool {
     // A paused cluster is in the middle of its upgrade, so it still counts.
-    let in_the_middle = running + number_of(states, ClusterStage::Paused);
+    let in_the_middle = running + number_of(states, ClusterProgress::Paused);
     match states[cluster] {
-        ClusterStage::Waiting => {
-            in_the_middle < wave.at_once && number_of(states, ClusterStage::Failed) <= wave.may_fail
+        ClusterProgress::Waiting => {
+            in_the_middle < wave.at_once && number_of(states, ClusterProgress::Failed) <= wave.may_fail
         }
         // Most failed clusters were not ready, so this attempt begins their upgrade.
-        ClusterStage::Failed => in_the_middle < wave.at_once,
-        ClusterStage::Running | ClusterStage::Paused | ClusterStage::Done => running < wave.at_once,
-        ClusterStage::Unreachable => false,
+        ClusterProgress::Failed => in_the_middle < wave.at_once,
+        ClusterProgress::Running | ClusterProgress::Paused | ClusterProgress::Done => running < wave.at_once,
+        ClusterProgress::Unreachable => false,
     }
 }
 
-fn number_of(states: &[ClusterStage], wanted: ClusterStage) -> usize {
+fn number_of(states: &[ClusterProgress], wanted: ClusterProgress) -> usize {
     states.iter().filter(|state| **state == wanted).count()
 }

@@ -42,9 +42,9 @@ pub fn module(path: &str) -> Option<&'static str> {
 }
 
 /// Loads the modules for the checker.
-struct Modules;
+struct ModuleLoader;
 
-impl Loader for Modules {
+impl Loader for ModuleLoader {
     fn load(&self, path: &str) -> Result<String, LoadError> {
         module(path).map(str::to_string).ok_or(LoadError::NotFound)
     }
@@ -87,7 +87,7 @@ mod tests {
         let mut headers: Vec<String> = Vec::new();
         for (path, _) in modules() {
             let dsl::CheckedModule { tasks, diagnostics: found, .. } =
-                dsl::check_module(path, &Modules, stdlib::PRELUDE);
+                dsl::check_module(path, &ModuleLoader, stdlib::PRELUDE);
             assert!(found.is_empty(), "{path}: {found:?}");
             // The scheduler implements the verbs that handlers use for decisions.
             let native = tasks.into_iter().filter(|task| {

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::LazyLock;
 
-use dsl::program::{Effect, Kind, Task};
+use dsl::program::{Effect, Task, VerbKind};
 use stdlib::PRELUDE;
 
-use crate::library::{Modules, modules};
+use crate::library::{ModuleLoader, modules};
 
 /// The rights that every run needs, for the inventory and the lock.
 const RIGHTS_OF_EVERY_RUN: [&str; 6] = [
@@ -40,7 +40,7 @@ const SHELL: &str = "sh";
 
 /// The verbs of all modules. Only `kup rbac` and tests parse them all.
 static VERBS: LazyLock<Vec<Task>> = LazyLock::new(|| {
-    modules().iter().flat_map(|(path, _)| dsl::check_module(path, &Modules, PRELUDE).tasks).collect()
+    modules().iter().flat_map(|(path, _)| dsl::check_module(path, &ModuleLoader, PRELUDE).tasks).collect()
 });
 
 /// The verbs that have a `root` clause. Each plan needs them, and searching the lines is much faster than parsing.
@@ -56,7 +56,7 @@ static ROOT_VERBS: LazyLock<BTreeSet<&str>> = LazyLock::new(|| {
 #[derive(Clone, Debug, Default)]
 pub struct RequiredAccess {
     /// Rights in the Kubernetes API.
-    pub api: BTreeSet<Right>,
+    pub api: BTreeSet<ApiPermission>,
     /// Programs that run as root on the nodes.
     pub root: BTreeSet<String>,
     /// Further requirements, by verb. They depend on the user's own files, so a header cannot list them.
@@ -65,9 +65,9 @@ pub struct RequiredAccess {
     pub evicts: bool,
 }
 
-/// A right in the Kubernetes API, in the terms of RBAC: one verb on one resource.
+/// A permission in the Kubernetes API, in the terms of RBAC: one verb on one resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Right {
+pub struct ApiPermission {
     /// The namespace. `None` means all namespaces, or a cluster-scoped resource.
     pub namespace: Option<String>,
     /// The API group; empty for the core group.
@@ -78,15 +78,15 @@ pub struct Right {
     pub verb: String,
 }
 
-impl Right {
+impl ApiPermission {
     /// Returns whether this right includes the other one.
-    pub fn covers(&self, other: &Right) -> bool {
+    pub fn covers(&self, other: &ApiPermission) -> bool {
         (self.namespace.is_none() || self.namespace == other.namespace)
             && (&self.group, &self.resource, &self.verb) == (&other.group, &other.resource, &other.verb)
     }
 
     /// Parses a right of a header: `get patch leases.coordination.k8s.io in kube-system`.
-    fn read(line: &str) -> Vec<Right> {
+    fn read(line: &str) -> Vec<ApiPermission> {
         let (what, namespace) = match line.split_once(" in ") {
             Some((what, namespace)) => (what, Some(namespace.to_string())),
             None => (line, None),
@@ -95,7 +95,7 @@ impl Right {
         let last = words.pop().unwrap_or_default();
         // The group follows the first dot: `leases.coordination.k8s.io`.
         let (resource, group) = last.split_once('.').unwrap_or((last, ""));
-        let right = |verb: &&str| Right {
+        let right = |verb: &&str| ApiPermission {
             namespace: namespace.clone(),
             group: group.to_string(),
             resource: resource.to_string(),
@@ -105,7 +105,7 @@ impl Right {
     }
 }
 
-impl fmt::Display for Right {
+impl fmt::Display for ApiPermission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.verb, self.resource)?;
         if !self.group.is_empty() {
@@ -121,10 +121,10 @@ impl fmt::Display for Right {
 /// Returns the access that the verbs of a playbook need, including what every run needs.
 pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> RequiredAccess {
     let mut all = RequiredAccess::default();
-    all.api.extend(RIGHTS_OF_EVERY_RUN.into_iter().flat_map(Right::read));
+    all.api.extend(RIGHTS_OF_EVERY_RUN.into_iter().flat_map(ApiPermission::read));
     all.root.insert(SHELL.to_string());
     for Task { name, header, .. } in verbs.into_iter().filter_map(task) {
-        all.api.extend(header.rights.iter().flatten().flat_map(|line| Right::read(line)));
+        all.api.extend(header.rights.iter().flatten().flat_map(|line| ApiPermission::read(line)));
         all.root.extend(header.root.iter().cloned());
         all.evicts |= header.ensures.iter().any(|claim| claim.fact == "drained" || claim.fact == "kubelet");
         let changes_node = matches!(header.effect, Effect::ChangesNode | Effect::DisruptsNode);
@@ -133,17 +133,18 @@ pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> RequiredAccess {
         }
         // The laws also read the cluster before a verb changes its versions.
         if changes_node || (header.effect == Effect::ChangesCluster && !header.ensures.is_empty()) {
-            all.api.extend(Right::read(RIGHT_OF_THE_LAWS));
+            all.api.extend(ApiPermission::read(RIGHT_OF_THE_LAWS));
         }
         let changes_cluster = header.effect == Effect::ChangesCluster
-            && (header.kind == Kind::Object || !header.ensures.is_empty());
+            && (header.kind == VerbKind::Object || !header.ensures.is_empty());
         if changes_node || changes_cluster {
-            all.api.extend(RIGHTS_OF_CHECKPOINTS.into_iter().flat_map(Right::read));
+            all.api.extend(RIGHTS_OF_CHECKPOINTS.into_iter().flat_map(ApiPermission::read));
         }
         all.notes.extend(header.notes.iter().map(|note| format!("`{name}` needs {note}")));
     }
     // A right in all namespaces makes the same right in a single namespace redundant.
-    let everywhere: Vec<Right> = all.api.iter().filter(|right| right.namespace.is_none()).cloned().collect();
+    let everywhere: Vec<ApiPermission> =
+        all.api.iter().filter(|right| right.namespace.is_none()).cloned().collect();
     all.api.retain(|right| right.namespace.is_none() || !everywhere.iter().any(|wide| wide.covers(right)));
     all
 }
@@ -187,7 +188,7 @@ mod tests {
     #[test]
     fn reads_what_it_writes() {
         for line in ["get leases.coordination.k8s.io in kube-system", "create pods/eviction", "list nodes"] {
-            let rights = Right::read(line);
+            let rights = ApiPermission::read(line);
             assert_eq!(rights.iter().map(ToString::to_string).collect::<Vec<_>>(), [line]);
         }
     }

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use dsl::program::{ParamRole, Program, WINDOW};
 use dsl::source::{LoadError, Loader};
 
-use super::{Modules, modules};
+use super::{ModuleLoader, modules};
 
 /// The settings that most users need. Lists show them first.
 pub const USUAL: [&str; 10] = [
@@ -29,7 +29,7 @@ struct AllModules;
 impl Loader for AllModules {
     fn load(&self, path: &str) -> Result<String, LoadError> {
         if path != ROOT {
-            return Modules.load(path);
+            return ModuleLoader.load(path);
         }
         let with_settings = modules().iter().filter(|(_, text)| text.contains("\nparam "));
         Ok(with_settings.map(|(name, _)| format!("use {name}\n")).collect())

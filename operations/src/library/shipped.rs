@@ -70,14 +70,14 @@ const TESTS: &str = concat!(
 
 /// A shipped playbook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Shipped {
+pub struct ShippedPlaybook {
     /// The name without `std/`.
     pub name: &'static str,
     /// The source text.
     pub text: &'static str,
 }
 
-impl Shipped {
+impl ShippedPlaybook {
     /// Returns the path. It ends with `.kup`, because a module can have the same name.
     pub fn path(&self) -> String {
         format!("{STD}{}.kup", self.name)
@@ -110,17 +110,17 @@ impl Shipped {
 }
 
 /// Returns all playbooks, sorted by name.
-pub fn all() -> impl Iterator<Item = Shipped> {
-    PLAYBOOKS.iter().map(|(name, text)| Shipped { name, text })
+pub fn all() -> impl Iterator<Item = ShippedPlaybook> {
+    PLAYBOOKS.iter().map(|(name, text)| ShippedPlaybook { name, text })
 }
 
 /// Returns all extensions, sorted by name.
-pub fn extensions() -> impl Iterator<Item = Shipped> {
-    EXTENSIONS.iter().map(|(name, text)| Shipped { name, text })
+pub fn extensions() -> impl Iterator<Item = ShippedPlaybook> {
+    EXTENSIONS.iter().map(|(name, text)| ShippedPlaybook { name, text })
 }
 
 /// Returns the extension with a path such as `std/ceph`.
-pub(crate) fn extension(path: &str) -> Option<Shipped> {
+pub(crate) fn extension(path: &str) -> Option<ShippedPlaybook> {
     extensions().find(|extension| path.strip_prefix(STD) == Some(extension.name))
 }
 
@@ -137,7 +137,7 @@ pub(crate) fn is_named(path: &Path) -> bool {
 }
 
 /// Returns the shipped playbook for a path of the form `std/NAME`. For any other path, returns `None`.
-pub fn find(path: &Path) -> Option<Result<Shipped>> {
+pub fn find(path: &Path) -> Option<Result<ShippedPlaybook>> {
     let wanted = path.to_str().filter(|_| is_named(path))?.strip_prefix(STD)?;
     let known = all().find(|playbook| playbook.name == wanted);
     Some(known.ok_or_else(|| {
@@ -156,7 +156,7 @@ pub fn find(path: &Path) -> Option<Result<Shipped>> {
 }
 
 /// Returns the built-in playbook that a path selects: `std/NAME`, or an unedited copy.
-pub(crate) fn at(path: &Path) -> Option<Shipped> {
+pub(crate) fn at(path: &Path) -> Option<ShippedPlaybook> {
     if let Some(named) = find(path) {
         return named.ok();
     }

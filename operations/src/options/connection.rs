@@ -22,7 +22,7 @@ pub(crate) const ACCEPT: &str = "accept";
 
 /// How kup reaches a cluster. Each field has the name of its option.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub struct AccessFlags {
+pub struct ConnectionOptions {
     /// The kubeconfig.
     pub kubeconfig: Option<PathBuf>,
     /// The kubeconfig context.
@@ -66,7 +66,7 @@ impl NamedOptions {
     }
 }
 
-impl AccessFlags {
+impl ConnectionOptions {
     /// Returns the options for which the file with these keys stands. A pipe cannot be named again.
     pub fn named(&self, file: &Path) -> Option<NamedOptions> {
         let text = |path: &PathBuf| path.to_string_lossy().into_owned();
@@ -84,9 +84,9 @@ impl AccessFlags {
     }
 
     /// Resolves the paths against the directory of the file that contains them.
-    pub(crate) fn resolved(self, folder: &Path) -> AccessFlags {
+    pub(crate) fn resolved(self, folder: &Path) -> ConnectionOptions {
         let resolve = |path: Option<PathBuf>| path.map(|path| path_from(folder, &path));
-        AccessFlags {
+        ConnectionOptions {
             kubeconfig: resolve(self.kubeconfig),
             ssh_config: resolve(self.ssh_config),
             hosts: resolve(self.hosts),

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use engine::event::Event;
 use engine::problem::{Advice, Failure};
 use runtime::journal::RunDir;
-use runtime::real::Connect;
+use runtime::real::ConnectOptions;
 use serde::{Deserialize, Serialize};
 use stdlib::hosts::ssh_list;
 
@@ -105,8 +105,8 @@ impl GlobalOptions {
     }
 
     /// Returns the kubeconfig and the context that the user has chosen.
-    pub(crate) fn connection(&self) -> Connect {
-        Connect { kubeconfig: self.kubeconfig.clone(), context: self.context.clone() }
+    pub(crate) fn connection(&self) -> ConnectOptions {
+        ConnectOptions { kubeconfig: self.kubeconfig.clone(), context: self.context.clone() }
     }
 
     /// Returns the file of systems and people to notify.

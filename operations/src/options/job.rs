@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use dsl::program::TARGET;
-use dsl::written::Desired;
+use dsl::written::WantedVersion;
 
 use super::{RunOptions, UpgradeForm};
 use crate::{Error, Result, one_line};
@@ -21,7 +21,7 @@ pub enum Job {
 #[derive(Clone, Debug)]
 pub struct UpgradeRequest {
     /// The version.
-    pub release: Desired,
+    pub release: WantedVersion,
     /// The same as the user has written it.
     pub written: String,
     /// The options, without a playbook and a target.
@@ -33,7 +33,7 @@ pub struct UpgradeRequest {
 impl UpgradeRequest {
     /// Reads the version. Fails if the options have another one.
     pub fn new(written: &str, options: RunOptions, own_options: Vec<String>) -> Result<UpgradeRequest> {
-        let release = Desired::read(written).map_err(|_| {
+        let release = WantedVersion::read(written).map_err(|_| {
             let error = Error::usage(format!("`{written}` is not a version such as `v1.37` or `v1.37.4`"));
             match written.starts_with("std/") || written.ends_with(".kup") {
                 true => error.hint(format!("to run a playbook: `kup run {written}`")),

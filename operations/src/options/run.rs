@@ -5,8 +5,8 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
 use dsl::value::Value;
-use dsl::written::Desired;
-use engine::problem::Values;
+use dsl::written::WantedVersion;
+use engine::problem::ParamValues;
 use runtime::credentials;
 use serde::{Deserialize, Serialize};
 
@@ -66,8 +66,9 @@ impl RunOptions {
     /// Corrects `--sim FILE.kup` and `--sim VERSION`: the command line has the playbook or the version as the shape of `--sim`.
     pub fn corrected(mut self) -> RunOptions {
         // A shape file such as `v1.36.8-prod.toml` also reads as a version.
-        let is_misplaced =
-            |shape: &str| shape.ends_with(".kup") || (Desired::read(shape).is_ok() && !is_shape_file(shape));
+        let is_misplaced = |shape: &str| {
+            shape.ends_with(".kup") || (WantedVersion::read(shape).is_ok() && !is_shape_file(shape))
+        };
         if self.file.is_none() && self.sim.as_deref().is_some_and(is_misplaced) {
             self.file = self.sim.replace(DEFAULT_SHAPE.to_string()).map(PathBuf::from);
         }
@@ -90,7 +91,7 @@ impl RunOptions {
     }
 
     /// Returns these options with other parameter values.
-    pub fn with_values(mut self, set: &Values) -> RunOptions {
+    pub fn with_values(mut self, set: &ParamValues) -> RunOptions {
         for (name, value) in set {
             self.set_value(name, value);
         }

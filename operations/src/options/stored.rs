@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use runtime::journal::RunDir;
-use runtime::real::{self, Endpoint};
+use runtime::real::{self, ClusterEndpoint};
 use serde::{Deserialize, Serialize};
 
 use super::global::kubeconfig_from_environment;
@@ -74,7 +74,7 @@ pub(crate) fn save_authorities(folder: &RunDir, global: &GlobalOptions) {
 }
 
 /// Returns whether a run and an endpoint both have CAs, but none in common.
-pub(crate) fn has_other_authority(folder: &RunDir, endpoint: &Endpoint) -> bool {
+pub(crate) fn has_other_authority(folder: &RunDir, endpoint: &ClusterEndpoint) -> bool {
     let before: Vec<String> = folder.read_json(AUTHORITIES_FILE).unwrap_or_default();
     let now = &endpoint.authorities;
     !before.is_empty() && !now.is_empty() && !now.iter().any(|hash| before.contains(hash))

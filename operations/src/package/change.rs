@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use runtime::file;
 
-use super::source::Source;
-use super::{LOCK, Lock, Locked, Project, files, tables};
+use super::source::PackageSource;
+use super::{LOCK, LockFile, Locked, Project, files, tables};
 use crate::files::atomic_write;
 use crate::files::paths::{normalized, short};
 use crate::random_code::random_code;
@@ -35,12 +35,12 @@ impl ProjectChange {
     }
 
     /// Opens the source of a package.
-    pub fn open(&self, name: &str, package: &Locked) -> Result<Source> {
-        Source::open(&self.old, package, self.temporary.join(format!("{name}.git")))
+    pub fn open(&self, name: &str, package: &Locked) -> Result<PackageSource> {
+        PackageSource::open(&self.old, package, self.temporary.join(format!("{name}.git")))
     }
 
     /// Fetches and checks a package, and puts it into the new project.
-    pub fn fetch(&mut self, name: &str, source: &Source, wanted: Locked) -> Result<Locked> {
+    pub fn fetch(&mut self, name: &str, source: &PackageSource, wanted: Locked) -> Result<Locked> {
         let folder = self.temporary.join(name);
         let package = source.fetch(wanted, &folder)?;
         self.new.packages.insert(name.to_string(), package.clone());
@@ -92,7 +92,8 @@ impl ProjectChange {
 
     /// Prepares all files in the folder `work`, and then renames them. `moved` gets each rename.
     fn write(&self, work: &Path, moved: &mut Vec<(PathBuf, PathBuf)>) -> io::Result<()> {
-        let text = toml::to_string(&Lock { package: self.new.packages.clone() }).map_err(io::Error::other)?;
+        let text =
+            toml::to_string(&LockFile { package: self.new.packages.clone() }).map_err(io::Error::other)?;
         fs::create_dir(work)?;
         atomic_write::create(&work.join(LOCK), format!("{HEADER}{text}").as_bytes(), 0o666)?;
         let mut renames = Vec::new();

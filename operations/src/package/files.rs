@@ -12,14 +12,14 @@ use crate::files::paths::short;
 use crate::{Error, Exit, Result, one_line};
 
 /// The SHA-256 of each file, by its path in the package.
-pub type Hashes = BTreeMap<String, String>;
+pub type FileHashes = BTreeMap<String, String>;
 
 /// The hash of a symbolic link, a pipe or a device. The lock file never has it.
 pub(crate) const NOT_A_FILE: &str = "";
 
 /// How a file differs from an earlier list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Difference {
+pub enum FileDifference {
     /// It has another content.
     Changed,
     /// Only the list has it.
@@ -28,25 +28,25 @@ pub enum Difference {
     Unknown,
 }
 
-impl Difference {
+impl FileDifference {
     /// Returns the word for messages.
     pub fn word(self) -> &'static str {
         match self {
-            Difference::Changed => "changed",
-            Difference::Missing => "missing",
-            Difference::Unknown => "unknown",
+            FileDifference::Changed => "changed",
+            FileDifference::Missing => "missing",
+            FileDifference::Unknown => "unknown",
         }
     }
 }
 
 /// Returns the files that differ between two lists.
-pub fn compare(old: &Hashes, new: &Hashes) -> Vec<(String, Difference)> {
+pub fn compare(old: &FileHashes, new: &FileHashes) -> Vec<(String, FileDifference)> {
     let difference = |path: &String| match (old.get(path), new.get(path)) {
-        (None, _) => Some((path.clone(), Difference::Unknown)),
+        (None, _) => Some((path.clone(), FileDifference::Unknown)),
         // The lock files of older versions can list such a file.
         (_, None) if is_from_macos(path) => None,
-        (_, None) => Some((path.clone(), Difference::Missing)),
-        (old, new) => (old != new).then(|| (path.clone(), Difference::Changed)),
+        (_, None) => Some((path.clone(), FileDifference::Missing)),
+        (old, new) => (old != new).then(|| (path.clone(), FileDifference::Changed)),
     };
     old.keys().chain(new.keys()).collect::<BTreeSet<_>>().into_iter().filter_map(difference).collect()
 }
@@ -58,8 +58,8 @@ pub(super) fn is_excluded(path: &str) -> bool {
 }
 
 /// Returns the hashes of all files in a folder, which does not have to exist.
-pub fn hashes(folder: &Path) -> Result<Hashes> {
-    let mut found = Hashes::new();
+pub fn hashes(folder: &Path) -> Result<FileHashes> {
+    let mut found = FileHashes::new();
     if folder.is_dir() {
         add(folder, "", &mut found)
             .map_err(|e| Error::of_file(Exit::Usage, "read", &short(folder.into()), &e))?;
@@ -67,7 +67,7 @@ pub fn hashes(folder: &Path) -> Result<Hashes> {
     Ok(found)
 }
 
-fn add(folder: &Path, prefix: &str, found: &mut Hashes) -> io::Result<()> {
+fn add(folder: &Path, prefix: &str, found: &mut FileHashes) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let kind = entry.file_type()?;
@@ -101,7 +101,7 @@ pub(crate) fn not_a_file(path: &str) -> Error {
 }
 
 /// Copies the files of a package, with their modes.
-pub(super) fn copy(files: &Hashes, from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn copy(files: &FileHashes, from: &Path, to: &Path) -> io::Result<()> {
     files.keys().try_for_each(|path| {
         let target = to.join(path);
         fs::create_dir_all(target.parent().unwrap_or(to))?;

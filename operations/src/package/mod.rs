@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use dsl::wording::and_more;
 use serde::{Deserialize, Serialize};
 
-use self::files::{Difference, Hashes};
+use self::files::{FileDifference, FileHashes};
 use crate::files::loader;
 use crate::files::paths::{normalized, short};
 use crate::{Error, Result, one_line, shell_word};
@@ -30,7 +30,7 @@ const MOST_NAMED: usize = 20;
 /// The content of the lock file.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Lock {
+struct LockFile {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     package: BTreeMap<String, Locked>,
 }
@@ -50,7 +50,7 @@ pub struct Locked {
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted: BTreeSet<String>,
     /// The hash of each file.
-    pub files: Hashes,
+    pub files: FileHashes,
 }
 
 impl Locked {
@@ -96,7 +96,7 @@ impl Project {
         }
         let broken = |error: Error| error.hint("kup generates this file; restore it from version control");
         let text = loader::read(&lock, "lock file").map_err(broken)?;
-        let Lock { package: packages } = loader::toml(&lock, &text).map_err(broken)?;
+        let LockFile { package: packages } = loader::toml(&lock, &text).map_err(broken)?;
         if let Some(name) = packages.keys().find(|name| !is_name(name)) {
             let message = format!("`{}`: `{}` is not a valid package name", lock.display(), one_line(name));
             return Err(broken(Error::usage(message)));
@@ -135,7 +135,7 @@ impl Project {
     }
 
     /// Returns how the files of a package in `lib/` differ from the lock file.
-    pub(crate) fn differences(&self, name: &str) -> Result<Vec<(String, Difference)>> {
+    pub(crate) fn differences(&self, name: &str) -> Result<Vec<(String, FileDifference)>> {
         Ok(files::compare(&self.package(name)?.files, &files::hashes(&self.folder(name))?))
     }
 

@@ -63,7 +63,7 @@ pub fn name(source: &str) -> String {
 }
 
 /// The place from which the files of a package come.
-pub enum Source {
+pub enum PackageSource {
     /// A plain folder.
     Folder(PathBuf),
     /// A Git repository.
@@ -79,9 +79,9 @@ pub struct GitClone {
     refs: Vec<String>,
 }
 
-impl Source {
+impl PackageSource {
     /// Opens the source of a package. A repository is cloned into the new folder `clone`.
-    pub(crate) fn open(project: &Project, package: &Locked, clone: PathBuf) -> Result<Source> {
+    pub(crate) fn open(project: &Project, package: &Locked, clone: PathBuf) -> Result<PackageSource> {
         let (address, folder) = split(&package.source);
         let is_local = path_start(address) == 0;
         let place = if is_local { project.root.join(address) } else { PathBuf::from(address) };
@@ -91,7 +91,7 @@ impl Source {
         }
         let is_repository = [".git", "HEAD"].iter().any(|name| place.join(name).exists());
         if is_local && !is_repository && package.reference.is_none() && package.commit.is_none() {
-            return Ok(Source::Folder(place.join(folder)));
+            return Ok(PackageSource::Folder(place.join(folder)));
         }
         let failed = |e: Error| Error { message: format!("cannot fetch `{address}`: {}", e.message), ..e };
         let mut command = Command::new("git");
@@ -100,13 +100,13 @@ impl Source {
         let mut repository = GitClone { clone, source: package.source.clone(), refs: Vec::new() };
         let refs = repository.git(&["for-each-ref", "--sort=-creatordate", "--format=%(refname)"])?;
         repository.refs = String::from_utf8_lossy(&refs).lines().map(str::to_string).collect();
-        Ok(Source::Git(repository))
+        Ok(PackageSource::Git(repository))
     }
 
     /// Writes the files of a package into a new folder. Without a commit, finds the commit of its ref.
     pub fn fetch(&self, mut package: Locked, into: &Path) -> Result<Locked> {
         match self {
-            Source::Folder(folder) => {
+            PackageSource::Folder(folder) => {
                 let mut found = files::hashes(folder)?;
                 found.retain(|path, _| !files::is_excluded(path));
                 if let Some((link, _)) = found.iter().find(|(_, hash)| *hash == files::NOT_A_FILE) {
@@ -115,7 +115,7 @@ impl Source {
                 files::copy(&found, folder, into)
                     .map_err(|e| Error::of_file(Exit::Usage, "copy", folder, &e))?;
             }
-            Source::Git(repository) => {
+            PackageSource::Git(repository) => {
                 let wanted = package.commit.as_deref().or(package.reference.as_deref());
                 let commit = repository.commit(wanted.unwrap_or("HEAD"))?;
                 repository.write(&commit, into)?;
@@ -127,7 +127,7 @@ impl Source {
 
     /// Returns the tag of the newest version that is spelled like a tag. Returns `None` if `reference` is not a tag.
     pub(crate) fn newest_tag<'s>(&'s self, reference: &'s str) -> Option<&'s str> {
-        let Source::Git(repository) = self else { return None };
+        let PackageSource::Git(repository) = self else { return None };
         let is_tag = reference.starts_with("tags/") || repository.tags().any(|tag| tag == reference);
         is_tag.then(|| newest(reference, repository.tags()))
     }

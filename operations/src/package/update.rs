@@ -1,7 +1,7 @@
 //! Decides what a change does to one package: adds it, updates it, accepts its changed files, or restores them.
 
 use crate::package::change::ProjectChange;
-use crate::package::files::{self, Difference};
+use crate::package::files::{self, FileDifference};
 use crate::package::{Locked, Project};
 use crate::{Error, Result, one_line, shell_word};
 
@@ -55,7 +55,7 @@ pub fn fetch_next(change: &mut ProjectChange, name: &str, named: Option<String>)
 }
 
 /// Takes the files of a package in `lib/` as they are now. Returns the paths of those that differ from the lock file.
-pub fn accept_files(change: &mut ProjectChange, name: &str) -> Result<Vec<(String, Difference)>> {
+pub fn accept_files(change: &mut ProjectChange, name: &str) -> Result<Vec<(String, FileDifference)>> {
     let mut package = change.old.package(name)?.clone();
     let now = files::hashes(&change.old.folder(name))?;
     let mut accepted = Vec::new();

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use engine::inventory::Inventory;
-use engine::problem::{Accepted, named};
+use engine::problem::{AcceptedFinding, named};
 use jiff::civil::Date;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
-use stdlib::finding::{About, Kind};
+use stdlib::finding::{FindingSubject, Kind};
 use toml::Spanned;
 
 use crate::files::loader;
@@ -18,7 +18,7 @@ use crate::{Error, Result, library};
 pub(crate) const IF_IT_EXISTS: &str = "?";
 
 /// Reads the options. There is either one reason for all findings or one for each.
-pub fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
+pub fn read(accept: &[String], why: &[String]) -> Result<Vec<AcceptedFinding>> {
     let reasons: Vec<&str> = why.iter().map(|why| why.trim()).collect();
     for why in &reasons {
         check_reason(why)?;
@@ -36,11 +36,14 @@ pub fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
 
     let kinds = library::finding_kinds();
     let by = whoami();
-    let mut all: Vec<Accepted> = Vec::new();
+    let mut all: Vec<AcceptedFinding> = Vec::new();
     for (i, wanted) in accept.iter().enumerate() {
         let why = reasons[if one_each { i } else { 0 }];
         for finding in names(&kinds, wanted)? {
-            add_new(&mut all, [Accepted { finding, by: by.clone(), why: why.to_string(), found: false }]);
+            add_new(
+                &mut all,
+                [AcceptedFinding { finding, by: by.clone(), why: why.to_string(), found: false }],
+            );
         }
     }
     Ok(all)
@@ -117,12 +120,12 @@ fn date<'d, D: Deserializer<'d>>(source: D) -> Result<Option<Date>, D::Error> {
 /// Returns the `[[accept]]` tables of a values file.
 pub(crate) fn tables(path: &Path) -> Result<Vec<Acceptance>> {
     #[derive(Deserialize)]
-    struct File {
+    struct AcceptFile {
         #[serde(default)]
         accept: Vec<Acceptance>,
     }
 
-    let file: File = loader::toml(path, &loader::read(path, "values file")?).map_err(|error| {
+    let file: AcceptFile = loader::toml(path, &loader::read(path, "values file")?).map_err(|error| {
         error.hint(
             "end the file with one `[[accept]]` table for each finding, with the keys `finding` and `why`",
         )
@@ -135,22 +138,22 @@ pub(crate) fn tables(path: &Path) -> Result<Vec<Acceptance>> {
 }
 
 /// Returns the findings that a values file accepts today.
-pub(crate) fn read_file(path: &Path) -> Result<Vec<Accepted>> {
+pub(crate) fn read_file(path: &Path) -> Result<Vec<AcceptedFinding>> {
     let name = path.display();
     let in_file = |error: Error| Error { message: format!("`{name}`: {}", error.message), ..error };
 
-    let mut all: Vec<Accepted> = Vec::new();
+    let mut all: Vec<AcceptedFinding> = Vec::new();
     for table in tables(path)? {
         let findings = table.findings().map_err(in_file)?.into_iter().filter(|_| table.expiry().is_none());
         let accepted =
-            |finding| Accepted { finding, by: name.to_string(), why: table.reason(), found: false };
+            |finding| AcceptedFinding { finding, by: name.to_string(), why: table.reason(), found: false };
         add_new(&mut all, findings.map(accepted));
     }
     Ok(all)
 }
 
 /// Adds the findings that are not accepted yet.
-pub fn add_new(all: &mut Vec<Accepted>, others: impl IntoIterator<Item = Accepted>) {
+pub fn add_new(all: &mut Vec<AcceptedFinding>, others: impl IntoIterator<Item = AcceptedFinding>) {
     for other in others {
         if !all.iter().any(|known| known.finding == other.finding) {
             all.push(other);
@@ -193,11 +196,11 @@ fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>> {
 
     // The kind of the finding decides whether it needs a place.
     match (known.place, places.as_slice()) {
-        (About::Cluster | About::Workloads, []) => Ok(vec![kind.to_string()]),
-        (About::Cluster, _) => Err(Error::usage(format!("`{kind}` applies to the whole cluster"))
+        (FindingSubject::Cluster | FindingSubject::Workloads, []) => Ok(vec![kind.to_string()]),
+        (FindingSubject::Cluster, _) => Err(Error::usage(format!("`{kind}` applies to the whole cluster"))
             .hint(format!("use `--accept {kind}`"))),
         (place, places) if places.is_empty() || places.contains(&"") => {
-            let place = if place == About::Node { "NODE" } else { "NAME" };
+            let place = if place == FindingSubject::Node { "NODE" } else { "NAME" };
             Err(Error::usage(format!("`{wanted}` needs a node or object name"))
                 .hint(format!("use `--accept {kind}@{place}`, as shown in the plan")))
         }
@@ -217,15 +220,15 @@ fn near<'c>(name: &str, candidates: impl Iterator<Item = &'c str> + Clone) -> Ve
 
 /// Returns the accepted findings that can be in a cluster. Fails if one is about a node that is not there, unless it ends
 /// with `?`.
-pub fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Accepted>> {
+pub fn in_cluster(accepted: &[AcceptedFinding], inventory: &Inventory) -> Result<Vec<AcceptedFinding>> {
     let kinds = library::finding_kinds();
     let mut all = Vec::new();
     for one in accepted {
         let finding = one.finding.strip_suffix(IF_IT_EXISTS).unwrap_or(&one.finding);
         let (kind, node) = finding.split_once('@').unwrap_or((finding, ""));
-        let is_of_node = kinds.iter().any(|known| known.name == kind && known.place == About::Node);
+        let is_of_node = kinds.iter().any(|known| known.name == kind && known.place == FindingSubject::Node);
         if !is_of_node || inventory.nodes.contains_key(node) {
-            add_new(&mut all, [Accepted { finding: finding.to_string(), ..one.clone() }]);
+            add_new(&mut all, [AcceptedFinding { finding: finding.to_string(), ..one.clone() }]);
         } else if !one.finding.ends_with(IF_IT_EXISTS)
             && !inventory.excluded.iter().any(|other| other == node)
         {

@@ -3,17 +3,17 @@
 
 use std::path::Path;
 
-use dsl::eval::Data;
+use dsl::eval::ValuesFileData;
 use dsl::value::{Minor, Version};
-use dsl::written::Desired;
+use dsl::written::WantedVersion;
 use engine::params::RawValue;
-use stdlib::release::patches::Patches;
+use stdlib::release::patches::PatchReleases;
 
 use crate::Context;
 use crate::library::shipped;
 use crate::options::sim::{DEFAULT_NODES, EXAMPLE_VERSION};
 use crate::options::{RunOptions, split_setting};
-use crate::plan::params::{self, Given};
+use crate::plan::params::{self, GivenValues};
 use crate::playbook::compile;
 use crate::record::key;
 
@@ -35,7 +35,7 @@ fn shape_of_key(cx: &Context, name: &str) -> Option<String> {
 }
 
 fn version(args: &RunOptions) -> String {
-    let wanted = args.file.as_ref().and_then(|word| Desired::read(word.to_str()?).ok());
+    let wanted = args.file.as_ref().and_then(|word| WantedVersion::read(word.to_str()?).ok());
     match wanted {
         Some(wanted) => version_before(wanted.minor()),
         // A pipe can be read only once, so the target is unknown.
@@ -55,7 +55,7 @@ fn is_for_patches(args: &RunOptions) -> bool {
 
 fn version_before(target: Minor) -> String {
     let before = Minor { minor: target.minor.saturating_sub(1), ..target };
-    let patches = Patches::known().released.into_keys().rev();
+    let patches = PatchReleases::known().released.into_keys().rev();
     let mut versions = EXAMPLE_VERSION.parse::<Version>().into_iter().chain(patches);
     let found = versions.find(|version| version.minor() == before);
     found.map_or(EXAMPLE_VERSION.to_string(), |version| version.to_string())
@@ -78,7 +78,7 @@ fn target(args: &RunOptions) -> Option<Minor> {
     given_target(&given).or_else(|| code.filter_map(newest_in_text).max())
 }
 
-fn given_target(given: &Given) -> Option<Minor> {
+fn given_target(given: &GivenValues) -> Option<Minor> {
     let named = |name: &str| match &given.get(name)?.written {
         RawValue::Text(text) => newest_in_text(text),
         RawValue::Data(data) => newest_in_data(data),
@@ -87,18 +87,18 @@ fn given_target(given: &Given) -> Option<Minor> {
     named("target").or_else(|| given.keys().filter_map(|name| named(name)).max())
 }
 
-fn newest_in_data(data: &Data) -> Option<Minor> {
+fn newest_in_data(data: &ValuesFileData) -> Option<Minor> {
     match data {
-        Data::Text(text) => newest_in_text(text),
-        Data::List(items) => items.iter().filter_map(newest_in_data).max(),
-        Data::Record(fields) => fields.iter().filter_map(|(_, field)| newest_in_data(field)).max(),
-        Data::Number(_) | Data::Bool(_) => None,
+        ValuesFileData::Text(text) => newest_in_text(text),
+        ValuesFileData::List(items) => items.iter().filter_map(newest_in_data).max(),
+        ValuesFileData::Record(fields) => fields.iter().filter_map(|(_, field)| newest_in_data(field)).max(),
+        ValuesFileData::Number(_) | ValuesFileData::Bool(_) => None,
     }
 }
 
 /// Returns the newest version of Kubernetes in a text. The shape in a test is one word, and so does not count.
 fn newest_in_text(text: &str) -> Option<Minor> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && !".@*".contains(c));
-    let minors = words.filter_map(|word| Desired::read(word).ok()).map(|release| release.minor());
+    let minors = words.filter_map(|word| WantedVersion::read(word).ok()).map(|release| release.minor());
     minors.filter(|minor| minor.major == 1 && minor.minor >= OLDEST_KUBERNETES).max()
 }

@@ -9,7 +9,7 @@ use runtime::preview::Preview;
 use runtime::secret::MASK;
 
 use super::review::PlanReview;
-use crate::diff::{Line, unified};
+use crate::diff::{DiffLine, unified};
 use crate::library;
 
 /// The change of a file or an object.
@@ -71,11 +71,11 @@ impl Diff {
 }
 
 /// Splits a text into lines, and masks the credentials that no playbook has declared as secrets.
-fn masked_lines(text: &str, is_secret: bool) -> Vec<Line<'_>> {
+fn masked_lines(text: &str, is_secret: bool) -> Vec<DiffLine<'_>> {
     let mut lines = Vec::new();
     for (compared, masked) in text.split_inclusive('\n').zip(mask(text).split('\n')) {
         let shown = if is_secret { MASK } else { masked };
-        lines.push(Line { compared, shown: shown.to_string() });
+        lines.push(DiffLine { compared, shown: shown.to_string() });
     }
     lines
 }

@@ -2,7 +2,7 @@
 
 use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
-use stdlib::preflight::of_plan::Issue;
+use stdlib::preflight::of_plan::StepFinding;
 
 use super::checks::duplicate_findings::ReportedFindings;
 
@@ -22,8 +22,8 @@ pub struct FailedChecks {
 
 impl FailedChecks {
     /// Adds findings as blockers or risks. An accepted one is only a risk. `used` are the acceptances that a forecast has applied.
-    pub(crate) fn add(&mut self, plan: &mut Plan, found: Vec<Issue>, mut used: Vec<String>) {
-        for Issue { step, refuses, finding } in found {
+    pub(crate) fn add(&mut self, plan: &mut Plan, found: Vec<StepFinding>, mut used: Vec<String>) {
+        for StepFinding { step, refuses, finding } in found {
             // `without` gives a note if the finding is accepted, and otherwise the failure that remains.
             let open = Failure::of(vec![finding]).without(|name| {
                 used.push(name.to_string());

@@ -7,10 +7,12 @@ use std::time::Duration;
 use engine::inventory::Inventory;
 use engine::plan::Plan;
 use runtime::readonly::read_only;
-use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, ReplacedNodes, Seen};
+use stdlib::drain_forecast::{
+    self, DrainForecast, DrainVerdict, Pace, PlanForecast, ReplacedNodes, TimelineEffects,
+};
 
-use crate::plan::estimate::{Durations, Estimate, about};
-use crate::plan::planning::Planned;
+use crate::plan::estimate::{Estimate, StepDurations, about};
+use crate::plan::planning::ProbedPlan;
 use crate::plan::timetable::Timetable;
 use crate::wording::first_of;
 
@@ -23,12 +25,12 @@ pub struct Forecast {
     /// The PDBs that set its pace, and the time that relaxing them would save.
     pub(crate) slow_budgets: Option<String>,
     /// The durations of its steps.
-    pub(crate) durations: Durations,
+    pub(crate) durations: StepDurations,
 }
 
 impl Forecast {
     /// Reads the pods, and plays the run through.
-    pub(crate) async fn of(planned: &Planned, durations: Durations) -> Forecast {
+    pub(crate) async fn of(planned: &ProbedPlan, durations: StepDurations) -> Forecast {
         let mut forecast =
             Forecast { drains: drains_of(planned).await, times: None, slow_budgets: None, durations };
         if planned.plan.has_work() {
@@ -49,7 +51,7 @@ impl Forecast {
     }
 
     /// Plays the run through at each pace.
-    fn play_through(&mut self, planned: &Planned) {
+    fn play_through(&mut self, planned: &ProbedPlan) {
         let (plan, inventory) = (&planned.plan, &planned.session.inventory);
         let has_pods = self.drains.cluster.is_some();
         let Some(usual) = self.estimate(plan, inventory, Pace::Usual, None) else {
@@ -66,7 +68,7 @@ impl Forecast {
             }
         }
 
-        let seen: Vec<&Seen> =
+        let seen: Vec<&TimelineEffects> =
             [&usual].into_iter().chain(&others).filter_map(|one| one.seen.as_ref()).collect();
         self.drains.conclude(plan, inventory, &planned.session.playbook_dir, &seen);
 
@@ -78,7 +80,7 @@ impl Forecast {
         self.times = Some(Timetable::new(planned, self, &usual, &others));
     }
 
-    fn slow_budgets(&self, planned: &Planned, usual: &Estimate) -> Option<String> {
+    fn slow_budgets(&self, planned: &ProbedPlan, usual: &Estimate) -> Option<String> {
         const WORTH_SAYING: u64 = 10 * 60_000;
 
         let (names, timeline) = self.drains.with_relaxed_budgets(usual.work.max(2 * WORTH_SAYING) / 2)?;
@@ -97,15 +99,15 @@ impl Forecast {
 }
 
 /// Reads the cluster whose drains are played through.
-async fn drains_of(planned: &Planned) -> PlanForecast {
-    let Planned { plan, session, view, .. } = planned;
+async fn drains_of(planned: &ProbedPlan) -> PlanForecast {
+    let ProbedPlan { plan, session, view, .. } = planned;
     let inventory = &session.inventory;
     let replacement = ReplacedNodes::of(plan, inventory);
     if replacement.is_none() && !plan.steps.iter().any(|step| step.changes() && step.drains()) {
         return PlanForecast::default();
     }
 
-    let Some(estimate) = Durations::default().estimate(plan, inventory, None, Pace::Usual, None) else {
+    let Some(estimate) = StepDurations::default().estimate(plan, inventory, None, Pace::Usual, None) else {
         let unknown = vec!["the order of the steps is unknown".into()];
         return PlanForecast { unknown, ..PlanForecast::default() };
     };

@@ -1,7 +1,7 @@
 //! The hash that `--plan` approves. It has the paths as they were written, so it holds in any checkout. A review can be days old and
 //! from another machine, so the hash itself also shows what has changed since.
 //!
-//! Its 64 digits are those of the plan's SHA-256, except for the 20 after the first 12: a [`Locator`] for the settings, one for the
+//! Its 64 digits are those of the plan's SHA-256, except for the 20 after the first 12: a [`ChangeLocator`] for the settings, one for the
 //! files, two digits for the changed nodes, and two that show whether the others were copied correctly.
 
 use std::collections::BTreeSet;
@@ -22,26 +22,26 @@ const PRIME: u64 = 65_521;
 /// Two sums over some named values. If one value changes, the second sum changes by a multiple of the first one's change, and the
 /// factor stands for its name.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Locator(u64, u64);
+struct ChangeLocator(u64, u64);
 
-impl Locator {
-    fn of(values: &[(String, String)]) -> Locator {
-        let mut sums = Locator(0, 0);
+impl ChangeLocator {
+    fn of(values: &[(String, String)]) -> ChangeLocator {
+        let mut sums = ChangeLocator(0, 0);
         for (name, value) in values {
             let own = number(&format!("{name}={value}"));
-            sums = Locator((sums.0 + own) % PRIME, (sums.1 + own * number(name)) % PRIME);
+            sums = ChangeLocator((sums.0 + own) % PRIME, (sums.1 + own * number(name)) % PRIME);
         }
         sums
     }
 
-    fn parse(digits: &str) -> Option<Locator> {
+    fn parse(digits: &str) -> Option<ChangeLocator> {
         let sum = |digits: &str| Some(u64::from_str_radix(digits, 16).ok()? % PRIME);
-        Some(Locator(sum(&digits[..4])?, sum(&digits[4..])?))
+        Some(ChangeLocator(sum(&digits[..4])?, sum(&digits[4..])?))
     }
 
     /// Describes how some values differ from these. `kind` is the word for one of them.
     fn change(self, now: &[(String, String)], kind: &str) -> Option<String> {
-        let new = Some(Locator::of(now)).filter(|new| *new != self)?;
+        let new = Some(ChangeLocator::of(now)).filter(|new| *new != self)?;
         let (first, second) = ((PRIME + new.0 - self.0) % PRIME, (PRIME + new.1 - self.1) % PRIME);
         Some(match now.iter().find(|(name, _)| first * number(name) % PRIME == second) {
             Some((name, _)) => format!("the {kind} `{name}`"),
@@ -55,14 +55,14 @@ fn number(text: &str) -> u64 {
 }
 
 /// The inputs of a plan that a refusal can name.
-struct Parts {
+struct PlanInputs {
     settings: Vec<(String, String)>,
     files: Vec<(String, String)>,
     nodes: String,
 }
 
-impl Parts {
-    fn of(plan: &Plan, paths: &WrittenPaths) -> Parts {
+impl PlanInputs {
+    fn of(plan: &Plan, paths: &WrittenPaths) -> PlanInputs {
         let settings = plan
             .params
             .iter()
@@ -72,7 +72,7 @@ impl Parts {
             plan.files.hashes.iter().map(|(path, hash)| (paths.restore(path).into_owned(), hash.clone()));
         let changes = plan.steps.iter().filter(|step| step.changes());
         let nodes: BTreeSet<&str> = changes.filter_map(|step| step.node.as_deref()).collect();
-        Parts {
+        PlanInputs {
             settings: settings.collect(),
             files: files.collect(),
             nodes: digest(&Vec::from_iter(nodes).join(" "))[..2].to_string(),
@@ -83,9 +83,10 @@ impl Parts {
 /// Returns the hash of a plan.
 pub fn of(plan: &Plan, paths: &WrittenPaths) -> String {
     let whole = plan::portable_digest(plan, paths);
-    let parts = Parts::of(plan, paths);
+    let parts = PlanInputs::of(plan, paths);
     let mut hash = whole[..PLAN_DIGITS].to_string();
-    for Locator(first, second) in [Locator::of(&parts.settings), Locator::of(&parts.files)] {
+    for ChangeLocator(first, second) in [ChangeLocator::of(&parts.settings), ChangeLocator::of(&parts.files)]
+    {
         hash += &format!("{first:04x}{second:04x}");
     }
     hash += &parts.nodes;
@@ -101,10 +102,10 @@ pub(super) fn changes(reviewed: &str, plan: &Plan, paths: &WrittenPaths) -> Opti
     let (settings, rest) = start[PLAN_DIGITS..].split_at(8);
     let (files, nodes) = rest.split_at(8);
 
-    let now = Parts::of(plan, paths);
+    let now = PlanInputs::of(plan, paths);
     let kind = if plan.readings.is_empty() { "setting" } else { "value" };
-    let mut changed = Vec::from_iter(Locator::parse(settings)?.change(&now.settings, kind));
-    changed.extend(Locator::parse(files)?.change(&now.files, "file"));
+    let mut changed = Vec::from_iter(ChangeLocator::parse(settings)?.change(&now.settings, kind));
+    changed.extend(ChangeLocator::parse(files)?.change(&now.files, "file"));
     if nodes != now.nodes {
         changed.push("the nodes that it changes".to_string());
     }

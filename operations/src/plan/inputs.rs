@@ -6,13 +6,13 @@ use std::sync::Arc;
 use dsl::code;
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::output::sample;
-use dsl::program::{Block, ExprKind, Param, Program, Role, Step, TaskBody};
+use dsl::program::{ArgumentRole, Block, ExprKind, Param, Program, Step, TaskBody};
 use dsl::span::Span;
 use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::local_path;
 use engine::params;
-use engine::plan::{self, Plan, Question};
+use engine::plan::{self, OrderQuestion, Plan};
 use engine::problem::Failure;
 use indexmap::IndexMap;
 use runtime::port::Ports;
@@ -21,7 +21,7 @@ use runtime::session::Session;
 use runtime::{credentials, driver, file};
 use stdlib::inventory;
 
-use super::planning::{PlanRequest, Refusal};
+use super::planning::{PlanRefusal, PlanRequest};
 use crate::environment::{secrets, sudo};
 use crate::error::reason;
 use crate::library;
@@ -30,7 +30,7 @@ use crate::library;
 pub(super) async fn readings(
     ports: &Ports,
     request: &PlanRequest<'_>,
-) -> Result<IndexMap<String, Value>, Refusal> {
+) -> Result<IndexMap<String, Value>, PlanRefusal> {
     let PlanRequest { program, given, hosts, without, .. } = *request;
     if program.readings().next().is_none() {
         return Ok(IndexMap::new());
@@ -39,18 +39,18 @@ pub(super) async fn readings(
     // The plan reads the nodes again, because only these values show whether it needs a login.
     let needs_login = |shown: &Inventory| readings_need_login(request, shown);
     let read = inventory::read_for(&read_only(ports.clone()), hosts, without, &needs_login).await;
-    let (mut inventory, _) = read.map_err(Refusal::Inventory)?;
-    let values = params::resolve(program, given, &inventory).map_err(Refusal::Params)?;
+    let (mut inventory, _) = read.map_err(PlanRefusal::Inventory)?;
+    let values = params::resolve(program, given, &inventory).map_err(PlanRefusal::Params)?;
     program.params.iter().zip(&values).for_each(|(param, value)| credentials::learn(&param.name, value));
 
     for reading @ (param, _) in program.readings() {
         let (plan, question) =
-            plan::build_reading(program, &inventory, &values, reading).map_err(Refusal::Playbook)?;
+            plan::build_reading(program, &inventory, &values, reading).map_err(PlanRefusal::Playbook)?;
         if request.needs_sudo {
             let nodes = question.steps.iter().filter_map(|step| inventory.nodes.get(step.node.as_deref()?));
             let without_root = sudo::nodes_without_root(ports, nodes.collect()).await;
             if !without_root.is_empty() {
-                return Err(Refusal::Sudo(without_root));
+                return Err(PlanRefusal::Sudo(without_root));
             }
         }
 
@@ -64,7 +64,7 @@ pub(super) async fn readings(
         let value = driver::read(plan, &question, &library::actions(), &session).await;
         let value = value.and_then(|value| params::existing(value, &inventory).map_err(Failure::last));
         let value =
-            value.map_err(|failure| Refusal::Playbook(vec![unreadable(param, &question, &failure)]))?;
+            value.map_err(|failure| PlanRefusal::Playbook(vec![unreadable(param, &question, &failure)]))?;
         credentials::learn(&param.name, &value);
         inventory.inputs.readings.insert(param.name.clone(), value);
     }
@@ -87,7 +87,7 @@ fn readings_need_login(request: &PlanRequest<'_>, shown: &Inventory) -> bool {
     })
 }
 
-fn unreadable(param: &Param, question: &Question, failure: &Failure) -> Diagnostic {
+fn unreadable(param: &Param, question: &OrderQuestion, failure: &Failure) -> Diagnostic {
     let output = credentials::mask(&failure.output);
     let mut hints = Vec::from_iter(output.lines().take(10).map(|line| format!("output: {line}")));
     hints.extend(Some(failure.hint.to_string()).filter(|hint| !hint.is_empty()));
@@ -108,8 +108,8 @@ pub(super) fn build(
 
     // A path can depend on the lane, so only a plan has all of them.
     for step in &plan.steps {
-        let of_undo = step.undo.steps().iter().map(|undo| undo.text_arg(Role::Template));
-        for path in of_undo.chain([step.text_arg(Role::Template)]).flatten() {
+        let of_undo = step.undo.steps().iter().map(|undo| undo.text_arg(ArgumentRole::Template));
+        for path in of_undo.chain([step.text_arg(ArgumentRole::Template)]).flatten() {
             if !inventory.inputs.templates.contains_key(path) {
                 let text = template(playbook_dir, path).map_err(|why| {
                     let problem =
@@ -134,7 +134,7 @@ pub fn broken_templates(program: &Program, playbook_dir: &Path) -> Vec<Diagnosti
     });
     let syntax_error = |call: &Step| {
         let task = &program.tasks[call.task.0 as usize];
-        let slot = task.slot_of(task.header.traits.param(Role::Template)?)?;
+        let slot = task.slot_of(task.header.traits.param(ArgumentRole::Template)?)?;
         let ExprKind::Literal(Value::Path(path) | Value::Text(path)) = &call.args.get(slot)?.kind else {
             return None;
         };

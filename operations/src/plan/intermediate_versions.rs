@@ -6,10 +6,10 @@ use engine::inventory::Inventory;
 use engine::plan::Plan;
 use runtime::port::Ports;
 use stdlib::packages::installable::{CommonPatches, common_patches};
-use stdlib::release::patches::{DEFAULT_AGE, Patches};
+use stdlib::release::patches::{DEFAULT_AGE, PatchReleases};
 
 use super::params::today;
-use super::planning::Refusal;
+use super::planning::PlanRefusal;
 use crate::{Error, Exit};
 
 /// Returns the intermediate versions that differ from those in a plan, which come from kup's table. If the nodes offer no patch,
@@ -18,7 +18,7 @@ pub(super) async fn choose(
     ports: &Ports,
     plan: &Plan,
     inventory: &Inventory,
-) -> Result<Vec<Version>, Refusal> {
+) -> Result<Vec<Version>, PlanRefusal> {
     let (Some(from), Some(Value::Version(target))) = (&inventory.version, plan.params.get(TARGET)) else {
         return Ok(Vec::new());
     };
@@ -42,9 +42,9 @@ pub(super) async fn choose(
         let offered = match answer {
             CommonPatches::Found(offered) => offered,
             CommonPatches::Unknown(_) => continue,
-            CommonPatches::Unreadable(cause) => return Err(Refusal::Repository(minor, cause)),
+            CommonPatches::Unreadable(cause) => return Err(PlanRefusal::Repository(minor, cause)),
         };
-        let choice = Patches::known().latest_offered(minor, &offered, DEFAULT_AGE, today());
+        let choice = PatchReleases::known().latest_offered(minor, &offered, DEFAULT_AGE, today());
         stops.extend(choice.map(|choice| choice.version));
     }
     stops.retain(|stop| !inventory.releases.releases.contains(stop));

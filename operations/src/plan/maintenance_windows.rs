@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::maintenance_window::Window;
+use dsl::maintenance_window::MaintenanceWindow;
 use dsl::program::{Program, WINDOW};
 use dsl::value::{Batch, BatchSize, Value};
-use engine::params::Origin;
+use engine::params::ValueOrigin;
 use engine::plan::{self, Gate, Plan, StepId};
 use indexmap::IndexSet;
 use stdlib::drain_forecast::Pace;
@@ -21,7 +21,7 @@ const LONG_SOAK: u64 = 24 * 60 * 60 * 1000;
 
 /// The work does not fit into one opening of a window.
 #[derive(Debug, PartialEq)]
-pub struct Overrun {
+pub struct WindowOverrun {
     /// The window, as it is written.
     pub window: String,
     /// When it closes, and what would help.
@@ -30,7 +30,7 @@ pub struct Overrun {
     pub(super) is_parameter: bool,
 }
 
-/// Converts a time since the Unix epoch for a [`Window`].
+/// Converts a time since the Unix epoch for a [`MaintenanceWindow`].
 pub fn seconds(time: Duration) -> i64 {
     i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
@@ -43,7 +43,7 @@ pub fn notes(review: &PlanReview, is_real: bool) -> Vec<String> {
 
     let mut notes = Vec::new();
     for text in windows.values().collect::<BTreeSet<&String>>() {
-        let Ok(window) = Window::parse(text) else { continue };
+        let Ok(window) = MaintenanceWindow::parse(text) else { continue };
         let standing = window.at(now);
         if standing.until == i64::MAX {
             continue; // the window is always open
@@ -78,7 +78,8 @@ pub fn notes(review: &PlanReview, is_real: bool) -> Vec<String> {
         notes.push(format!("the window {text} {next_change} {until}{simulated}: {effect}{exceptions}"));
 
         // A values file also applies its window to an urgent repair.
-        let is_from_file = plan.is_set(WINDOW) && plan.origins.get(WINDOW) != Some(&Origin::Set.to_string());
+        let is_from_file =
+            plan.is_set(WINDOW) && plan.origins.get(WINDOW) != Some(&ValueOrigin::Set.to_string());
         if is_from_file
             && !standing.open
             && plan.params.get(WINDOW).and_then(Value::as_text) == Some(text.as_str())
@@ -110,7 +111,7 @@ fn stage_list(plan: &Plan, label: &str, steps: &[StepId]) -> String {
 }
 
 /// Returns why the changes of a run that starts now do not fit into a window, or `None` if they fit.
-pub(super) fn overrun(program: &Program, review: &PlanReview) -> Option<Overrun> {
+pub(super) fn overrun(program: &Program, review: &PlanReview) -> Option<WindowOverrun> {
     let plan = &review.plan;
     if plan.windows.is_empty() {
         return None;
@@ -118,7 +119,7 @@ pub(super) fn overrun(program: &Program, review: &PlanReview) -> Option<Overrun>
 
     let now = review.session.ports.clock.wall();
     let (text, closes) = review.closes_early(plan, now)?;
-    let window = Window::parse(&text).ok()?;
+    let window = MaintenanceWindow::parse(&text).ok()?;
 
     // Propose the smallest change with which the run fits.
     let reopens = Duration::from_secs(window.at(closes).until.unsigned_abs());
@@ -132,7 +133,7 @@ pub(super) fn overrun(program: &Program, review: &PlanReview) -> Option<Overrun>
         "the run needs a longer window".to_string()
     };
 
-    Some(Overrun {
+    Some(WindowOverrun {
         is_parameter: plan.params.values().any(|value| matches!(value, Value::Text(given) if *given == text)),
         text: format!(
             "closes {}, before the changes finish, so the remaining nodes wait until {}; {help}",
@@ -163,7 +164,7 @@ impl Estimate {
             // Work belongs to the same opening of its window as the work before it, unless a long soak is between them.
             let closes = match used.get(text) {
                 Some((closes, last)) if from < last + LONG_SOAK => *closes,
-                _ => match Window::parse(text).ok()?.at(clock(from)) {
+                _ => match MaintenanceWindow::parse(text).ok()?.at(clock(from)) {
                     standing if standing.open => standing.until,
                     _ => continue,
                 },

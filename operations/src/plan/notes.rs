@@ -4,9 +4,9 @@ use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::plan::{Plan, PlanNote};
-use engine::problem::Accepted;
+use engine::problem::AcceptedFinding;
 use stdlib::preflight::of_plan::relaxed_tests;
-use stdlib::release::patches::{DEFAULT_AGE, Patches};
+use stdlib::release::patches::{DEFAULT_AGE, PatchReleases};
 
 use super::checks::drains::order_line;
 use super::issue::{Level, PlanIssue};
@@ -52,7 +52,7 @@ fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
     let mut all = maintenance_windows::notes(review, request.environment.is_real());
     all.extend(review.forecast.slow_budgets.clone());
     all.extend(unpatched::note(plan, &review.session.inventory));
-    for Accepted { finding, .. } in
+    for AcceptedFinding { finding, .. } in
         plan.accepted.iter().filter(|accepted| !accepted.found && !request.file_accepts(accepted))
     {
         all.push(format!("`{}` is accepted, but no check reports it now", one_line(finding)));
@@ -105,7 +105,7 @@ fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
 fn newer_patch(plan: &Plan, inventory: &Inventory) -> Option<String> {
     let target = plan.target()?;
     let is_upgrade = inventory.version.as_ref().is_some_and(|now| now < target) && target.vendor.is_empty();
-    let newest = Patches::known().latest_patch(target.minor(), DEFAULT_AGE, today());
+    let newest = PatchReleases::known().latest_patch(target.minor(), DEFAULT_AGE, today());
     let newest = newest.ok().filter(|newest| is_upgrade && newest.version > *target)?;
     Some(format!("{} has a newer patch than {target}: {}", target.minor(), newest.version))
 }

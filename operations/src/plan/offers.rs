@@ -7,7 +7,7 @@ use stdlib::drain_forecast::{self, LossDecision, LossKind, is_refusal};
 use crate::options::RunOptions;
 use crate::plan::checks::data_loss;
 use crate::plan::issue::{Affected, Level, PlanIssue};
-use crate::plan::params::Given;
+use crate::plan::params::GivenValues;
 use crate::plan::review::PlanReview;
 use crate::wording::count;
 
@@ -57,7 +57,7 @@ impl OpenOffer {
     }
 
     /// Records a yes. The plan is then the same as with its options.
-    pub fn accept(&self, args: &mut RunOptions, given: &mut Given) {
+    pub fn accept(&self, args: &mut RunOptions, given: &mut GivenValues) {
         for finding in &self.findings {
             args.add_accepted(finding, "confirmed at the prompt");
         }
@@ -68,7 +68,7 @@ impl OpenOffer {
     }
 
     /// Returns whether the playbook has the parameter, and the user has not chosen its value.
-    fn is_open(&self, review: &PlanReview, given: &Given) -> bool {
+    fn is_open(&self, review: &PlanReview, given: &GivenValues) -> bool {
         let now = review.plan.params.get(&self.param);
         !given.contains_key(&self.param) && now.is_some_and(|now| now.to_string() != self.value)
     }
@@ -76,7 +76,7 @@ impl OpenOffer {
 
 /// Returns the open offers of a plan with its forecast, first those that it needs. There are none if the plan would still be
 /// blocked with all of them.
-pub fn open(review: &PlanReview, given: &Given) -> Vec<OpenOffer> {
+pub fn open(review: &PlanReview, given: &GivenValues) -> Vec<OpenOffer> {
     if review.issues.is_blocked_by_law() {
         return Vec::new();
     }

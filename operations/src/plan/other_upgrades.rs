@@ -5,7 +5,7 @@ use std::path::Path;
 
 use dsl::program::TARGET;
 use dsl::value::{Minor, Value};
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::plan::Plan;
@@ -162,7 +162,7 @@ pub(crate) fn early_kubelets(review: &PlanReview, args: &RunOptions) -> Option<P
     let mut early = Vec::new();
     for step in review.plan.steps.iter().filter(|step| step.changes()) {
         if step.args.values().any(|value| matches!(value, Value::Version(to) if to.minor() == AFFECTED)) {
-            early.extend(Name::KubeletInstalled.subject_in(&step.ensures).map(String::from));
+            early.extend(ClaimName::KubeletInstalled.subject_in(&step.ensures).map(String::from));
         }
     }
     if old.is_empty() || early.is_empty() {

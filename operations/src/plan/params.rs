@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
-use dsl::eval::Data;
+use dsl::eval::ValuesFileData;
 use dsl::former_names::FORMER_NAMES;
 use dsl::program::Program;
 use dsl::value::{Secret, Value};
-use engine::params::{self, GivenValue, Origin, RawValue};
+use engine::params::{self, GivenValue, RawValue, ValueOrigin};
 use indexmap::IndexMap;
 use jiff::Timestamp;
 use jiff::civil::Date;
@@ -20,11 +20,11 @@ use crate::options::{RunOptions, connection, split_setting, variable};
 use crate::{Error, Result};
 
 /// The given values of parameters, by their names.
-pub type Given = IndexMap<String, GivenValue>;
+pub type GivenValues = IndexMap<String, GivenValue>;
 
 /// Reads the values from the command line and the values file. They are not yet matched with the parameters of
 /// a playbook.
-pub(crate) fn read(args: &RunOptions) -> Result<Given> {
+pub(crate) fn read(args: &RunOptions) -> Result<GivenValues> {
     let here = absolute(Path::new("."))?;
     let mut given = args.values.as_deref().map(values_file).transpose()?.unwrap_or_default();
     for (name, file) in pairs("--set-file", "FILE", &args.set_file)? {
@@ -32,7 +32,7 @@ pub(crate) fn read(args: &RunOptions) -> Result<Given> {
         let text = text.strip_suffix('\n').unwrap_or(&text);
         let text = text.strip_suffix('\r').unwrap_or(text).to_string();
         credentials::learn_text(&name, &text);
-        let origin = Origin::SetFile(file);
+        let origin = ValueOrigin::SetFile(file);
         given.insert(name, GivenValue { written: RawValue::Text(text), origin, folder: here.clone() });
     }
     for (name, text) in pairs("--set", "VALUE", &args.set)? {
@@ -55,7 +55,7 @@ fn refuse_former_variables(program: &Program) -> Result<()> {
 }
 
 /// Adds the values from the environment for the parameters of a playbook, and removes the values file's connection.
-pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()> {
+pub(crate) fn add_environment(program: &Program, given: &mut GivenValues) -> Result<()> {
     refuse_former_variables(program)?;
     remove_connection(program, given);
 
@@ -63,7 +63,7 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
         // The file contains the secret itself. Store its path instead of its content.
         if param.ty.is_secret()
             && let Some(given) = given.get_mut(&param.name)
-            && let Origin::SetFile(file) = &given.origin
+            && let ValueOrigin::SetFile(file) = &given.origin
         {
             given.written = RawValue::Secret(Secret::File(file.clone()));
         }
@@ -71,7 +71,7 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
         // `--set` and `--set-file` override the environment.
         if given
             .get(&param.name)
-            .is_some_and(|value| matches!(value.origin, Origin::Set | Origin::SetFile(_)))
+            .is_some_and(|value| matches!(value.origin, ValueOrigin::Set | ValueOrigin::SetFile(_)))
         {
             continue;
         }
@@ -91,16 +91,17 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
             credentials::learn_text(&param.name, &text);
             RawValue::Text(text)
         };
-        let origin = Origin::Environment(variable);
+        let origin = ValueOrigin::Environment(variable);
         given.insert(param.name.clone(), GivenValue { written, origin, folder: absolute(Path::new("."))? });
     }
     Ok(())
 }
 
 /// Removes the keys of a values file that are not parameters.
-pub(super) fn remove_connection(program: &Program, given: &mut Given) {
+pub(super) fn remove_connection(program: &Program, given: &mut GivenValues) {
     given.retain(|name, value| {
-        let is_key = matches!(value.origin, Origin::Values(_)) && connection::KEYS.contains(&name.as_str());
+        let is_key =
+            matches!(value.origin, ValueOrigin::Values(_)) && connection::KEYS.contains(&name.as_str());
         !is_key || program.params.iter().any(|param| param.name == *name)
     });
 }
@@ -145,7 +146,7 @@ pub(crate) fn values_table(path: &Path) -> Result<toml::Table> {
 }
 
 /// Reads a values file. Relative paths in it start at its folder.
-pub(crate) fn values_file(path: &Path) -> Result<Given> {
+pub(crate) fn values_file(path: &Path) -> Result<GivenValues> {
     let name = path.display().to_string();
     let table = values_table(path)?;
     let folder = folder_of(path)?;
@@ -158,22 +159,24 @@ pub(crate) fn values_file(path: &Path) -> Result<Given> {
         }
         let data = data(value).map_err(|why| Error::usage(format!("`{name}`: `{key}` {why}")))?;
         credentials::learn(&key, &untyped(&data));
-        let origin = Origin::Values(name.clone());
+        let origin = ValueOrigin::Values(name.clone());
         Ok((key, GivenValue { written: RawValue::Data(data), origin, folder: folder.clone() }))
     };
     table.into_iter().map(given).collect()
 }
 
 /// Converts a TOML value.
-pub(crate) fn data(value: toml::Value) -> Result<Data, &'static str> {
+pub(crate) fn data(value: toml::Value) -> Result<ValuesFileData, &'static str> {
     Ok(match value {
-        toml::Value::String(text) => Data::Text(text),
-        toml::Value::Integer(n) => Data::Number(n),
-        toml::Value::Boolean(b) => Data::Bool(b),
-        toml::Value::Array(items) => Data::List(items.into_iter().map(data).collect::<Result<_, _>>()?),
+        toml::Value::String(text) => ValuesFileData::Text(text),
+        toml::Value::Integer(n) => ValuesFileData::Number(n),
+        toml::Value::Boolean(b) => ValuesFileData::Bool(b),
+        toml::Value::Array(items) => {
+            ValuesFileData::List(items.into_iter().map(data).collect::<Result<_, _>>()?)
+        }
         toml::Value::Table(fields) => {
             let read = fields.into_iter().map(|(name, value)| data(value).map(|data| (name, data)));
-            Data::Record(read.collect::<Result<_, _>>()?)
+            ValuesFileData::Record(read.collect::<Result<_, _>>()?)
         }
         toml::Value::Float(_) => {
             return Err("is a float; put versions and percentages in quotes: `\"v1.37\"`, `\"2.5%\"`");
@@ -183,14 +186,14 @@ pub(crate) fn data(value: toml::Value) -> Result<Data, &'static str> {
 }
 
 /// Returns the texts of a value, so that its credentials are known before an error can quote them.
-pub(crate) fn untyped(data: &Data) -> Value {
+pub(crate) fn untyped(data: &ValuesFileData) -> Value {
     match data {
-        Data::Text(text) => Value::Text(text.clone()),
-        Data::List(items) => Value::List(items.iter().map(untyped).collect()),
-        Data::Record(fields) => {
+        ValuesFileData::Text(text) => Value::Text(text.clone()),
+        ValuesFileData::List(items) => Value::List(items.iter().map(untyped).collect()),
+        ValuesFileData::Record(fields) => {
             Value::Record(fields.iter().map(|(name, field)| (name.clone(), untyped(field))).collect())
         }
-        Data::Number(_) | Data::Bool(_) => Value::None,
+        ValuesFileData::Number(_) | ValuesFileData::Bool(_) => Value::None,
     }
 }
 

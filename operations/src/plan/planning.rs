@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use dsl::diagnostic::Diagnostic;
-use dsl::program::{Effect, Expr, ExprKind, FIRST_WORKERS, Kind, Program, Role};
+use dsl::program::{ArgumentRole, Effect, Expr, ExprKind, FIRST_WORKERS, Program, VerbKind};
 use dsl::value::Minor;
-use engine::claim::Name;
-use engine::inventory::{Inputs, Inventory};
+use engine::claim::ClaimName;
+use engine::inventory::{Inventory, PlaybookInputs};
 use engine::law::{self, Violation};
-use engine::params::{self, GivenValue, Origin, ParamError};
-use engine::plan::effects::{Certainty, Change, HostEffects};
-use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work, WrittenPaths};
-use engine::problem::{Accepted, Failure};
+use engine::params::{self, GivenValue, ParamError, ValueOrigin};
+use engine::plan::effects::{Certainty, HostChange, HostEffects};
+use engine::plan::{self, ExpectedWork, Plan, ProbeResult, Step, StepId, WrittenPaths};
+use engine::problem::{AcceptedFinding, Failure};
 use engine::version_skew::versioned;
 use indexmap::IndexMap;
 use runtime::credentials;
@@ -22,7 +22,7 @@ use runtime::driver;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
 use runtime::session::Session;
-use stdlib::api::{self, View};
+use stdlib::api::{self, CachedView};
 use stdlib::args::{self, K3sArgs, VerbArgs};
 use stdlib::hosts::HostEntry;
 use stdlib::inventory::{self, InventoryError, UnreachableNode};
@@ -55,13 +55,13 @@ pub struct PlanRequest<'a> {
     /// The only nodes for which an `each` has lanes, or none for all.
     pub only: &'a [String],
     /// The findings of checks that a person has accepted.
-    pub accepted: &'a [Accepted],
+    pub accepted: &'a [AcceptedFinding],
     /// Whether to check that kup can become root on the nodes. On simulated nodes it always can.
     pub needs_sudo: bool,
 }
 
 /// A plan with the results of its probes and safety rules. Commands show its [`PlanReview`](super::review::PlanReview).
-pub struct Planned {
+pub struct ProbedPlan {
     /// The plan. Each step is marked with whether it has work. Estimates share it, because it can be large.
     pub plan: Arc<Plan>,
     /// The session in which the plan can run. It has no run id yet.
@@ -75,14 +75,14 @@ pub struct Planned {
     /// The warnings about the nodes of `--only`.
     pub(crate) selection_warnings: Vec<PlanIssue>,
     /// The cluster as the probes have seen it, which the forecast reuses.
-    pub(crate) view: View,
+    pub(crate) view: CachedView,
     /// The paths in the parameters, for the plan's hash.
     pub paths: WrittenPaths,
 }
 
 /// The reason why there is no plan.
 #[derive(Debug)]
-pub enum Refusal {
+pub enum PlanRefusal {
     /// The cluster cannot be read.
     Inventory(InventoryError),
     /// The nodes of `--accept` or `--only` do not fit the cluster or the playbook.
@@ -108,17 +108,17 @@ fn expand(
     given: &IndexMap<String, GivenValue>,
     inventory: &mut Inventory,
     playbook_dir: &Path,
-) -> Result<Plan, Refusal> {
-    let values = params::resolve(program, given, inventory).map_err(Refusal::Params)?;
+) -> Result<Plan, PlanRefusal> {
+    let values = params::resolve(program, given, inventory).map_err(PlanRefusal::Params)?;
     // An error of the plan can quote a value.
     program.params.iter().zip(&values).for_each(|(param, value)| credentials::learn(&param.name, value));
     let origins = params::origins(program, given);
-    let mut plan = inputs::build(program, inventory, &values, playbook_dir).map_err(Refusal::Playbook)?;
+    let mut plan = inputs::build(program, inventory, &values, playbook_dir).map_err(PlanRefusal::Playbook)?;
     credentials::learn_plan(&plan);
     args::verify(&plan).map_err(|failure| {
         let hint = "this is a bug in kup, unless one of your modules declares this verb as a `native task`"
             .to_string();
-        Refusal::Params(vec![ParamError { message: failure.message, hint, missing: None }])
+        PlanRefusal::Params(vec![ParamError { message: failure.message, hint, missing: None }])
     })?;
     let unmatched = plan::unmatched_attachments(program, inventory, &values, &plan);
     if unmatched.is_empty() {
@@ -128,19 +128,19 @@ fn expand(
 
     // By default, a single k3s node is patched in place. It keeps its drain if an extension needs it.
     let is_in_place = plan.steps.iter().any(|step| K3sArgs::of_step(step).is_some_and(|k3s| k3s.in_place));
-    if is_in_place && origins.get("in_place") == Some(&Origin::Default) {
-        let origin = Origin::Playbook("an extension needs the drain".to_string());
+    if is_in_place && origins.get("in_place") == Some(&ValueOrigin::Default) {
+        let origin = ValueOrigin::Playbook("an extension needs the drain".to_string());
         let mut given = given.clone();
         given.insert("in_place".to_string(), GivenValue { origin, ..GivenValue::set("false") });
         return expand(program, &given, inventory, playbook_dir);
     }
-    Err(Refusal::Playbook(unmatched))
+    Err(PlanRefusal::Playbook(unmatched))
 }
 
 /// Makes a plan. The ports need write access only for the run.
-pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
+pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<ProbedPlan, PlanRefusal> {
     let readings = Box::pin(inputs::readings(ports, &request)).await?;
-    let inputs = Inputs { readings, ..Inputs::default() };
+    let inputs = PlaybookInputs { readings, ..PlaybookInputs::default() };
     let planned = Box::pin(plan_as_given(ports, request.clone(), &inputs)).await?;
     let Some(first) = canary::first_workers(request.program, &planned.plan, &planned.session.inventory)
     else {
@@ -153,11 +153,15 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     Box::pin(plan_as_given(ports, PlanRequest { given: &given, ..request }, &inputs)).await
 }
 
-async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>, inputs: &Inputs) -> Result<Planned, Refusal> {
+async fn plan_as_given(
+    ports: &Ports,
+    request: PlanRequest<'_>,
+    inputs: &PlaybookInputs,
+) -> Result<ProbedPlan, PlanRefusal> {
     let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
 
     // Read the nodes, and expand the playbook for them.
-    let view = View::new(ports);
+    let view = CachedView::new(ports);
     let needs_login = |shown: &Inventory| {
         let shown = Inventory { only: shown.select(only), inputs: inputs.clone(), ..shown.clone() };
         needs_login(program, given, shown, &playbook_dir)
@@ -165,42 +169,42 @@ async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>, inputs: &Inputs)
     let (mut inventory, lost) =
         inventory::read_for(&read_only(view.ports().clone()), hosts, without, &needs_login)
             .await
-            .map_err(Refusal::Inventory)?;
+            .map_err(PlanRefusal::Inventory)?;
     inventory.inputs = inputs.clone();
-    inventory::limit(&mut inventory, only).map_err(Refusal::Inventory)?;
+    inventory::limit(&mut inventory, only).map_err(PlanRefusal::Inventory)?;
     let accepted = accept::in_cluster(accepted, &inventory)
-        .map_err(|e| Refusal::Usage { message: e.message, hint: e.hints.concat() })?;
+        .map_err(|e| PlanRefusal::Usage { message: e.message, hint: e.hints.concat() })?;
 
     if let Some(error) =
         node_replace::unknown_node(&read_only(ports.clone()), program, given, &inventory).await
     {
-        return Err(Refusal::Params(vec![error]));
+        return Err(PlanRefusal::Params(vec![error]));
     }
     let given = &selected_nodes::with_implied(program, given, &inventory);
     // A node that does not answer lacks some facts, which is then the likely cause of an error in the playbook.
     let mut plan =
         expand(program, given, &mut inventory, &playbook_dir).map_err(
             |refusal| match inventory::check_silent(&inventory, &lost) {
-                Err(error) if matches!(refusal, Refusal::Playbook(_)) => Refusal::Inventory(error),
+                Err(error) if matches!(refusal, PlanRefusal::Playbook(_)) => PlanRefusal::Inventory(error),
                 _ => refusal,
             },
         )?;
     let selection_warnings = selected_nodes::check(program, &inventory, &plan, only)?;
 
     // A lost node must not keep the others from getting back what kup has taken. Its own step fails if it has work.
-    let is_other_change = |step: &Step| step.touches_cluster() && step.kind != Kind::Release;
+    let is_other_change = |step: &Step| step.touches_cluster() && step.kind != VerbKind::Release;
     let only_releases =
         program.releases() && !plan.ids().any(|id| is_other_change(plan.step(id)) && !plan.is_attached(id));
     let (lost, lost_but_needed): (Vec<UnreachableNode>, Vec<UnreachableNode>) =
         lost.into_iter().partition(|lost| only_releases || can_run_without(&plan, &inventory, &lost.node));
     inventory::check_lost(&inventory, lost_but_needed, &|fact| plan.ensures(fact))
-        .map_err(Refusal::Inventory)?;
+        .map_err(PlanRefusal::Inventory)?;
 
     if needs_sudo {
         let nodes = stdlib::sudo::nodes_for_root(&plan, &inventory, needs_root);
         let without_root = sudo::nodes_without_root(ports, nodes).await;
         if !without_root.is_empty() {
-            return Err(Refusal::Sudo(without_root));
+            return Err(PlanRefusal::Sudo(without_root));
         }
     }
     inventory.stops = intermediate_versions::choose(&read_only(ports.clone()), &plan, &inventory).await?;
@@ -212,7 +216,7 @@ async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>, inputs: &Inputs)
     plan.add_spare_places(inventory.nodes.values().filter(|node| node.is_worker()).count());
     plan.accepted = accepted;
     workload_settings::complete(&mut plan, program, &playbook_dir)
-        .map_err(|error| Refusal::Params(vec![error]))?;
+        .map_err(|error| PlanRefusal::Params(vec![error]))?;
     plan.files.tables = Tables::in_use().texts();
 
     // Ask each step whether it has work, and judge the result.
@@ -227,7 +231,7 @@ async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>, inputs: &Inputs)
     let (mut plan, mut probes) = driver::expect_work(plan, &library::actions(), &session).await;
     if !only_releases && probes.values().any(|probe| probe.as_ref().is_err_and(|failure| failure.unreachable))
     {
-        inventory::check_silent(&session.inventory, &lost).map_err(Refusal::Inventory)?;
+        inventory::check_silent(&session.inventory, &lost).map_err(PlanRefusal::Inventory)?;
     }
     exclude_budget_check(&mut plan, &mut probes, &session).await;
     in_place::keep_runtimes(&mut plan, &probes);
@@ -242,7 +246,16 @@ async fn plan_as_given(ports: &Ports, request: PlanRequest<'_>, inputs: &Inputs)
     let paths = program.params.iter().filter_map(|param| Some(given.get(&param.name)?.paths(&param.ty)));
     let paths = WrittenPaths::new(paths.flatten().collect());
     let session = Session { ports: ports.clone(), ..session };
-    Ok(Planned { plan: Arc::new(plan), session, failed, violations, lost, selection_warnings, view, paths })
+    Ok(ProbedPlan {
+        plan: Arc::new(plan),
+        session,
+        failed,
+        violations,
+        lost,
+        selection_warnings,
+        view,
+        paths,
+    })
 }
 
 /// Returns whether a playbook needs ssh, judged by its plan for what the API shows. Without such a plan, a fact may be missing.
@@ -300,8 +313,10 @@ fn can_run_without(plan: &Plan, inventory: &Inventory, lost: &str) -> bool {
 async fn exclude_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeResult>, session: &Session) {
     let is_in_place = in_place::is_set(plan);
     let wanted = || plan.steps.iter().filter(|step| step.work.is_wanted());
-    let only: Vec<String> =
-        wanted().filter_map(|step| Name::Drained.subject_in(&step.ensures)).map(str::to_string).collect();
+    let only: Vec<String> = wanted()
+        .filter_map(|step| ClaimName::Drained.subject_in(&step.ensures))
+        .map(str::to_string)
+        .collect();
     let is_by_provider = !only.is_empty() && wanted().any(|step| step.upgraded_group().is_some());
     if is_by_provider || (!plan.steps.iter().any(Step::drains) && !is_in_place) {
         return;
@@ -309,7 +324,7 @@ async fn exclude_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, Prob
 
     let has_failed = |id| (is_in_place && only.is_empty()) || probes.get(&id).is_some_and(Result::is_err);
     let mut checks: Vec<StepId> =
-        plan.ids().filter(|id| plan.step(*id).kind == Kind::DrainCheck && has_failed(*id)).collect();
+        plan.ids().filter(|id| plan.step(*id).kind == VerbKind::DrainCheck && has_failed(*id)).collect();
     let mut why = "no node is drained";
     if !only.is_empty() && !checks.is_empty() {
         let inventory = Arc::new(Inventory { only, ..Inventory::clone(&session.inventory) });
@@ -321,7 +336,7 @@ async fn exclude_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, Prob
     }
 
     for id in checks {
-        plan.steps[id.0 as usize].work = Work::NotNeeded(why.to_string());
+        plan.steps[id.0 as usize].work = ExpectedWork::NotNeeded(why.to_string());
         probes.remove(&id);
     }
 }
@@ -359,13 +374,14 @@ fn without_warning_lines(failure: &Failure) -> Failure {
 /// Returns whether a command of the user or a downgrade runs before a step. Either could fix the problem. An attached command has
 /// another purpose.
 fn may_be_repaired(plan: &Plan, id: StepId) -> bool {
-    let installs = plan.step(id).arg(Role::Downgrade).is_some();
+    let installs = plan.step(id).arg(ArgumentRole::Downgrade).is_some();
     // A drain that refuses pods needs the user's permission, unless a command may remove them.
     let may_help = |step: &Step| {
-        plan.step(id).kind != Kind::Drain || HostEffects::of(step, None).does(Change::Other) != Certainty::No
+        plan.step(id).kind != VerbKind::Drain
+            || HostEffects::of(step, None).does(HostChange::Other) != Certainty::No
     };
     let may_repair = |step: &Step| {
-        ((step.kind == Kind::Command && may_help(step)) || (installs && step.may_downgrade()))
+        ((step.kind == VerbKind::Command && may_help(step)) || (installs && step.may_downgrade()))
             && step.work.is_wanted()
     };
     let counts = |other: StepId| plan.is_attached(id) || !plan.is_attached(other);

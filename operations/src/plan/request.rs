@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use dsl::playbook_test::Test;
-use dsl::program::{ExprKind, Kind, Program};
+use dsl::program::{ExprKind, Program, VerbKind};
 use dsl::source::Sources;
-use engine::params::{GivenValue, Origin};
-use engine::problem::Accepted;
+use engine::params::{GivenValue, ValueOrigin};
+use engine::problem::AcceptedFinding;
 use indexmap::IndexMap;
 use runtime::credentials;
 use runtime::port::Ports;
@@ -23,7 +23,7 @@ use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::options::connection::ACCEPT;
 use crate::options::run::is_same_extension;
-use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
+use crate::plan::planning::{self, PlanRefusal, PlanRequest, ProbedPlan};
 use crate::plan::{accept, params, url_credentials, values_connection};
 use crate::playbook::compile;
 use crate::{Context, Error, Exit, Notice, Result};
@@ -46,7 +46,7 @@ pub struct RunRequest {
     /// The options from which the request was read.
     pub args: RunOptions,
     /// The findings that the values file accepts.
-    accepted_in_file: Vec<Accepted>,
+    accepted_in_file: Vec<AcceptedFinding>,
 }
 
 /// Returns where the relative paths of a playbook start. A shipped one has no folder, so it uses the working directory.
@@ -159,7 +159,7 @@ impl RunRequest {
     /// Returns the request for another cluster of a fleet with the same values file, without checking the playbook again.
     pub(crate) fn for_cluster(&self, cx: &Context, args: RunOptions) -> Result<RunRequest> {
         let (environment, mut params) = (Environment::new(cx, &args)?, params::read(&args)?);
-        params.retain(|name, value| value.origin == Origin::Set || self.params.contains_key(name));
+        params.retain(|name, value| value.origin == ValueOrigin::Set || self.params.contains_key(name));
         let unused = if args.values.is_some() { self.unused.clone() } else { UnusedSettings::default() };
         Ok(RunRequest { environment, params, args, unused, ..self.clone() })
     }
@@ -172,19 +172,19 @@ impl RunRequest {
     }
 
     /// Returns the findings that the options and the values file accept.
-    pub fn accepted(&self) -> Result<Vec<Accepted>> {
+    pub fn accepted(&self) -> Result<Vec<AcceptedFinding>> {
         let mut all = accept::read(&self.args.accept, &self.args.why)?;
         accept::add_new(&mut all, self.accepted_in_file.clone());
         Ok(all)
     }
 
     /// Returns whether the values file accepts a finding. It serves many playbooks, most of which lack the finding's check.
-    pub fn file_accepts(&self, accepted: &Accepted) -> bool {
+    pub fn file_accepts(&self, accepted: &AcceptedFinding) -> bool {
         self.accepted_in_file.iter().any(|own| own.by == accepted.by)
     }
 
     /// Sets a parameter, for the plan and for all proposed commands.
-    pub(crate) fn set(&mut self, name: &str, value: &str, origin: Origin) {
+    pub(crate) fn set(&mut self, name: &str, value: &str, origin: ValueOrigin) {
         self.args.set_value(name, value);
         self.params.insert(name.to_string(), GivenValue { origin, ..GivenValue::set(value) });
     }
@@ -200,12 +200,13 @@ impl RunRequest {
         &self,
         ports: &Ports,
         given: &IndexMap<String, GivenValue>,
-    ) -> Result<Planned, Refusal> {
-        let mut hosts = self.environment.hosts_of_run(ports, &self.args).await.map_err(Refusal::Inventory)?;
+    ) -> Result<ProbedPlan, PlanRefusal> {
+        let mut hosts =
+            self.environment.hosts_of_run(ports, &self.args).await.map_err(PlanRefusal::Inventory)?;
         if let Some(hosts) = hosts.as_mut().filter(|_| ports.kube.is_none() && self.only_needs_etcd()) {
             assume_stacked_etcd(hosts);
         }
-        let usage = |error: Error| Refusal::Usage { message: error.message, hint: error.hints.concat() };
+        let usage = |error: Error| PlanRefusal::Usage { message: error.message, hint: error.hints.concat() };
         let request = PlanRequest {
             program: &self.program,
             playbook_dir: self.playbook_dir.clone(),
@@ -217,13 +218,13 @@ impl RunRequest {
             needs_sudo: self.environment.is_real(),
         };
         let planned = planning::plan(ports, request).await?;
-        self.unused.check(&planned.plan, &planned.session.inventory).map_err(Refusal::Params)?;
+        self.unused.check(&planned.plan, &planned.session.inventory).map_err(PlanRefusal::Params)?;
         Ok(planned)
     }
 
     /// Returns whether the playbook restores or backs up etcd, which also works without the API.
     fn only_needs_etcd(&self) -> bool {
-        self.program.called().any(|task| task.header.kind == Kind::Restore)
+        self.program.called().any(|task| task.header.kind == VerbKind::Restore)
             || PlaybookId::of(&self.program.title) == PlaybookId::BuiltIn("etcd-backup")
     }
 
@@ -243,20 +244,20 @@ impl RunRequest {
     }
 
     /// Converts a refusal. Its details go to the listener.
-    pub fn error(&self, cx: &Context, refusal: Refusal) -> Error {
+    pub fn error(&self, cx: &Context, refusal: PlanRefusal) -> Error {
         match refusal {
-            Refusal::Inventory(e) => Error::of(Exit::Environment, e.hinted()),
-            Refusal::Usage { message, hint } => Error::usage(message).hint(hint),
-            Refusal::Params(wrong) => {
+            PlanRefusal::Inventory(e) => Error::of(Exit::Environment, e.hinted()),
+            PlanRefusal::Usage { message, hint } => Error::usage(message).hint(hint),
+            PlanRefusal::Params(wrong) => {
                 wrong.iter().for_each(|error| cx.report(Notice::Error(&params::explained(error))));
                 Error::reported(Exit::Usage)
             }
-            Refusal::Playbook(found) => {
+            PlanRefusal::Playbook(found) => {
                 cx.report(Notice::Diagnostics { sources: &self.sources, found: &found });
                 Error::reported(Exit::Blocked)
             }
-            Refusal::Sudo(closed) => sudo::error(cx, closed),
-            Refusal::Repository(minor, cause) => unreadable_repository(minor, &cause),
+            PlanRefusal::Sudo(closed) => sudo::error(cx, closed),
+            PlanRefusal::Repository(minor, cause) => unreadable_repository(minor, &cause),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use engine::law::Violation;
 use engine::plan::{Plan, StepId, WrittenPaths};
 use engine::problem::Failure;
-use engine::sent_commands::Sent;
+use engine::sent_commands::SentCommand;
 use runtime::session::Session;
 use stdlib::inventory::UnreachableNode;
 
@@ -85,7 +85,7 @@ pub struct Rehearsed {
     /// The steps that the rehearsal could not judge, each with the reason. There is one for each line of the playbook.
     pub unjudged: Vec<(StepId, String)>,
     /// The commands that it has sent, in their order.
-    pub commands: Vec<Sent>,
+    pub commands: Vec<SentCommand>,
     /// The same by step, also for the other sides of `when` blocks.
     pub by_step: CommandsByStep,
 }
@@ -96,14 +96,14 @@ pub struct CommandsByStep {
     /// By the step of the real plan.
     pub steps: BTreeMap<StepId, StepCommands>,
     /// The commands that belong to none of its steps, such as those of the workload watch.
-    pub others: Vec<Sent>,
+    pub others: Vec<SentCommand>,
 }
 
 /// The commands and requests that one step has sent.
 #[derive(Debug, Default)]
 pub struct StepCommands {
     /// The commands, in their order.
-    pub sent: Vec<Sent>,
+    pub sent: Vec<SentCommand>,
     /// Whether the step has completed its change, so that no command is missing.
     pub has_changed: bool,
 }

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use dsl::program::Program;
 use dsl::value::{Value, Version};
-use engine::claim::Name;
-use engine::excluded_nodes::Exception;
+use engine::claim::ClaimName;
+use engine::excluded_nodes::NodeException;
 use engine::inventory::Inventory;
 use engine::law::Law;
-use engine::params::Origin;
+use engine::params::ValueOrigin;
 use engine::plan::{self, Plan, Step, StepId, Undo};
-use engine::problem::Accepted;
+use engine::problem::AcceptedFinding;
 use engine::scheduler::{Scheduler, StepState};
 use engine::version_skew::versioned;
 use indexmap::{IndexMap, IndexSet};
@@ -32,7 +32,7 @@ use crate::plan::params;
 use crate::plan::review::PlanReview;
 use crate::plan::{accept, values_connection};
 use crate::playbook::compile;
-use crate::record::root_causes::{Blame, blames, is_caused_by_upgrade};
+use crate::record::root_causes::{StepRootCause, blames, is_caused_by_upgrade};
 use crate::record::run_record::RunRecord;
 use crate::wording::count;
 
@@ -85,7 +85,7 @@ impl RollbackPhase {
 }
 
 /// The snapshot that a run saves first.
-pub struct Backup {
+pub struct FirstSnapshot {
     /// Its file. That of a real cluster has [`RUN`] in its name.
     pub file: String,
     /// The command that restores it, if kup can do so.
@@ -93,7 +93,7 @@ pub struct Backup {
 }
 
 /// Writes the commands that follow the run of a plan, for the same cluster and with the same settings.
-pub struct Afterwards<'a> {
+pub struct FollowUpCommands<'a> {
     /// The plan.
     pub review: &'a PlanReview,
     /// The options of its run.
@@ -104,7 +104,7 @@ pub struct Afterwards<'a> {
     pub global: &'a GlobalOptions,
 }
 
-impl Afterwards<'_> {
+impl FollowUpCommands<'_> {
     /// Returns the phases of the run, in their order.
     /// Each is a period with its own way back.
     pub fn phases(&self) -> Vec<RollbackPhase> {
@@ -163,9 +163,10 @@ impl Afterwards<'_> {
     }
 
     /// Returns the first snapshot of the run.
-    pub fn backup(&self) -> Option<Backup> {
+    pub fn backup(&self) -> Option<FirstSnapshot> {
         let PlanReview { plan, session, .. } = self.review;
-        let step = plan.steps.iter().find(|step| step.changes() && Name::Snapshot.is_in(&step.ensures))?;
+        let step =
+            plan.steps.iter().find(|step| step.changes() && ClaimName::Snapshot.is_in(&step.ensures))?;
         let folder = engine::local_path(&session.playbook_dir, &snapshot_directory(step)?).ok()?;
         let run = &self.environment.simulation().map_or(RUN.to_string(), Simulation::name_of_next_run);
         let is_plain = EtcdSnapshotArgs::of_step(step).is_some_and(|snapshot| snapshot.encrypt_to.is_empty());
@@ -176,7 +177,7 @@ impl Afterwards<'_> {
         let mut members = session.inventory.nodes.values().filter(|node| node.etcd);
         // An encrypted snapshot needs a key, which only the user knows. k3s and RKE2 restore their own snapshots.
         let can_restore = is_plain && members.all(|node| node.stacked());
-        Some(Backup {
+        Some(FirstSnapshot {
             restore: can_restore.then(|| self.command("std/etcd-restore", &[format!("from={file}")])),
             file,
         })
@@ -219,7 +220,7 @@ pub fn for_run(saved: &RunRecord) -> Vec<RollbackPhase> {
     // A run from another machine does not have its options.
     let mut args = load_run_options(&saved.folder).unwrap_or_default();
     args.sim = saved.is_simulated().then(|| format!("{OF_RUN}{}", saved.id()));
-    args.without = saved.exceptions().nodes(Exception::Excluded);
+    args.without = saved.exceptions().nodes(NodeException::Excluded);
     args.without.retain(|node| !needs_downgrade(saved, node));
 
     let later = LaterRuns {
@@ -248,7 +249,7 @@ fn needs_downgrade(saved: &RunRecord, node: &str) -> bool {
         saved.state().step(id).state == StepState::Done && versioned(plan.step(id)).any(|name| name == node)
     };
     let has_answered =
-        |blame: &Blame| plan.step(blame.step).node.as_deref() == Some(node) && !blame.cause.is_down;
+        |blame: &StepRootCause| plan.step(blame.step).node.as_deref() == Some(node) && !blame.cause.is_down;
     plan.ids().any(is_upgrade) && blames(saved).iter().any(has_answered)
 }
 
@@ -361,7 +362,7 @@ impl LaterRuns<'_> {
         // The same workloads and nodes would block the downgrade. A finding about the whole cluster needs a new decision.
         let mut options = self.options(playbook, &set, with);
         let later = self.scheduler.into_iter().flat_map(|run| &run.state().accepted);
-        for Accepted { finding, why, .. } in self.plan.accepted.iter().chain(later) {
+        for AcceptedFinding { finding, why, .. } in self.plan.accepted.iter().chain(later) {
             let (kind, subject) = finding.split_once('@').unwrap_or((finding, ""));
             let is_about_playbook = kind == REHEARSAL_FAILURE.here("").kind;
             if kind == DATA_LOSS.here("").kind || !(subject.is_empty() || is_about_playbook) {
@@ -390,7 +391,7 @@ impl LaterRuns<'_> {
 
     /// Returns `set`, and those settings of the run that a program has too, such as `mirror`.
     fn settings(&self, program: &Program, set: &[String]) -> Vec<String> {
-        let default = Origin::Default.to_string();
+        let default = ValueOrigin::Default.to_string();
         let is_passed_on = |(name, _): &(&String, &Value)| {
             self.plan.origins.get(*name) != Some(&default)
                 && !NOT_PASSED_ON.iter().any(|(other, _)| other == name)
@@ -450,7 +451,9 @@ impl LaterRuns<'_> {
                 options.set.retain(|pair| *pair != format!("{name}={}", written(value)));
             }
         }
-        for Accepted { finding, why, .. } in accept::read(&spelled_out.accept, &spelled_out.why).ok()? {
+        for AcceptedFinding { finding, why, .. } in
+            accept::read(&spelled_out.accept, &spelled_out.why).ok()?
+        {
             if !self.plan.accepted.iter().any(|own| own.finding == finding && is_file(&own.by)) {
                 options.add_accepted(&finding, &why);
             }

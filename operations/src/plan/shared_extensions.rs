@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use dsl::CheckedProgram;
-use dsl::program::{Effect, Kind, Program};
+use dsl::program::{Effect, Program, VerbKind};
 
 use super::values_connection;
 use crate::files::loader;
@@ -65,7 +65,7 @@ fn disrupts(program: &Program) -> bool {
     program.called().any(|task| {
         let header = &task.header;
         header.effect == Effect::DisruptsNode
-            || matches!(header.kind, Kind::Drain | Kind::Command)
+            || matches!(header.kind, VerbKind::Drain | VerbKind::Command)
             || (header.effect == Effect::ChangesCluster && !header.ensures.is_empty())
     })
 }

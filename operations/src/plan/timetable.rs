@@ -4,9 +4,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use dsl::maintenance_window::Window;
-use dsl::program::{Effect, Kind};
-use engine::plan::{self, Plan, ScopeId, Step, StepId, Work};
+use dsl::maintenance_window::MaintenanceWindow;
+use dsl::program::{Effect, VerbKind};
+use engine::plan::{self, ExpectedWork, Plan, ScopeId, Step, StepId};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::drain_forecast::Pace;
 
@@ -14,11 +14,11 @@ use crate::plan::estimate::{ALLOWANCE, Estimate, about, rounded};
 use crate::plan::forecast::Forecast;
 use crate::plan::maintenance_windows::seconds;
 use crate::plan::names;
-use crate::plan::planning::Planned;
+use crate::plan::planning::ProbedPlan;
 
 /// The estimated duration of a stage or of the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Estimated {
+pub struct EstimatedDuration {
     /// The duration in milliseconds, without the steps whose duration is unknown.
     pub time: u64,
     /// Whether kup knows the durations of all steps that can take long.
@@ -33,7 +33,7 @@ pub struct StageTime {
     /// The nodes of its steps, for example `w1 .. w9 (9)`.
     pub nodes: String,
     /// Its duration.
-    pub takes: Estimated,
+    pub takes: EstimatedDuration,
 }
 
 /// The estimated times of a run.
@@ -42,7 +42,7 @@ pub struct Timetable {
     /// The stages that do something, in their order.
     pub stages: Vec<StageTime>,
     /// The duration of the whole run if it never waits for an approval or a maintenance window.
-    pub whole: Estimated,
+    pub whole: EstimatedDuration,
     /// The verbs with an unknown duration.
     pub unknown: Vec<String>,
     /// When the first change starts that cannot be undone, in milliseconds since the start of the run.
@@ -76,9 +76,9 @@ pub struct InWindows {
 }
 
 impl InWindows {
-    fn new(planned: &Planned, forecast: &Forecast, without_windows: &Estimate) -> Option<InWindows> {
+    fn new(planned: &ProbedPlan, forecast: &Forecast, without_windows: &Estimate) -> Option<InWindows> {
         let plan = &planned.plan;
-        let window = Window::parse(&plan.needed_windows().into_values().next()?).ok()?;
+        let window = MaintenanceWindow::parse(&plan.needed_windows().into_values().next()?).ok()?;
         let now = planned.session.ports.clock.wall();
         let estimate = |pace| forecast.estimate(plan, &planned.session.inventory, pace, Some(now));
         let clock = |end| window.local_time(seconds(now + Duration::from_millis(end)));
@@ -95,7 +95,7 @@ impl InWindows {
     }
 }
 
-impl Estimated {
+impl EstimatedDuration {
     /// Formats the duration for people.
     pub fn text(self) -> String {
         match self.is_complete {
@@ -109,7 +109,7 @@ impl Estimated {
 impl Timetable {
     /// Collects the times of a plan. `estimate` has the usual pace.
     pub(super) fn new(
-        planned: &Planned,
+        planned: &ProbedPlan,
         forecast: &Forecast,
         estimate: &Estimate,
         other_paces: &[Estimate],
@@ -125,7 +125,7 @@ impl Timetable {
         for id in &estimate.unknown {
             let step = plan.step(*id);
             // A step that only looks at the cluster ends at once, unless it waits for pods, and the forecast has that wait.
-            if step.can_change() || step.kind == Kind::Query || forecast.drains.cluster.is_none() {
+            if step.can_change() || step.kind == VerbKind::Query || forecast.drains.cluster.is_none() {
                 unknown.insert(step.action.as_str());
                 uncertain_stages.extend(plan.stage_of(step.scope));
             }
@@ -140,7 +140,7 @@ impl Timetable {
             stages.push(StageTime {
                 name: names::stage(plan, stage).unwrap_or_default().to_string(),
                 nodes: plan::names(&nodes.into_iter().collect::<Vec<&str>>()),
-                takes: Estimated { time, is_complete: is_known },
+                takes: EstimatedDuration { time, is_complete: is_known },
             });
         }
 
@@ -148,7 +148,7 @@ impl Timetable {
         Timetable {
             starts: in_windows.as_ref().map_or(&estimate.changes, |times| &times.starts).clone(),
             stages,
-            whole: Estimated { time: estimate.end, is_complete },
+            whole: EstimatedDuration { time: estimate.end, is_complete },
             unknown: unknown.into_iter().map(str::to_string).collect(),
             no_return: estimate.no_return,
             range,
@@ -230,7 +230,7 @@ fn rounded_down(ms: u64) -> u64 {
 /// Returns the stages with steps that run, each with the nodes of these steps.
 fn nodes_of_stages(plan: &Plan) -> IndexMap<ScopeId, IndexSet<&str>> {
     // A check that has passed runs again.
-    let is_check = |step: &Step| step.effect == Effect::Reads && matches!(step.work, Work::Done(_));
+    let is_check = |step: &Step| step.effect == Effect::Reads && matches!(step.work, ExpectedWork::Done(_));
     let mut stages: IndexMap<ScopeId, IndexSet<&str>> = IndexMap::new();
     for step in plan.steps.iter().filter(|step| step.work.is_wanted() || is_check(step)) {
         if let Some(stage) = plan.stage_of(step.scope) {
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn a_duration_with_an_unknown_part_is_a_lower_limit() {
-        let text = |time, is_complete| Estimated { time, is_complete }.text();
+        let text = |time, is_complete| EstimatedDuration { time, is_complete }.text();
         assert_eq!([text(90_000, true), text(90_000, false)], ["about 2m", "at least 2m"]);
         assert_eq!([text(5_000, true), text(5_000, false)], ["less than 1m", "unknown"]);
     }

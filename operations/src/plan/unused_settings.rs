@@ -1,16 +1,16 @@
 //! The shared settings that a playbook does not use. A values file describes a cluster for all playbooks, so most of them are
 //! ignored. A restriction is never dropped: a plan that would violate it is refused.
 
-use dsl::maintenance_window::Window;
-use dsl::program::{Effect, Kind, Param, Program, Property, WINDOW};
+use dsl::maintenance_window::MaintenanceWindow;
+use dsl::program::{Effect, Param, Program, VerbKind, VerbProperty, WINDOW};
 use dsl::value::{Batch, Value};
 use engine::inventory::Inventory;
-use engine::params::{self, GivenValue, Origin, ParamError, RawValue};
+use engine::params::{self, GivenValue, ParamError, RawValue, ValueOrigin};
 use engine::plan::{Gate, Plan, Step, service};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::playbook_id::PlaybookId;
 
-use super::params::{Given, explained};
+use super::params::{GivenValues, explained};
 use super::review::PlanReview;
 use super::shared_extensions::SharedExtensions;
 use crate::library::{settings, shipped};
@@ -21,7 +21,7 @@ const ROLLBACK_WINDOW: &str = "rollback_window";
 
 /// The unused settings by name, each with its value and its source.
 #[derive(Clone, Default)]
-pub struct UnusedSettings(IndexMap<String, (Value, Origin)>);
+pub struct UnusedSettings(IndexMap<String, (Value, ValueOrigin)>);
 
 impl UnusedSettings {
     /// Removes them from the given values, and validates them. Other unknown names stay, and the plan reports them.
@@ -29,7 +29,7 @@ impl UnusedSettings {
         cx: &Context,
         program: &Program,
         extensions: &SharedExtensions,
-        given: &mut Given,
+        given: &mut GivenValues,
     ) -> Result<UnusedSettings> {
         let mut unused = UnusedSettings::default();
         let mut errors = Vec::new();
@@ -37,13 +37,13 @@ impl UnusedSettings {
             let is_lifted =
                 matches!(&value.written, RawValue::Text(text) if text == "none" || text == off(&name));
             // On the command line, an unused setting was meant for this playbook, so it is an error.
-            let may_be_unused = matches!(value.origin, Origin::Values(_)) || name == WINDOW || is_lifted;
+            let may_be_unused = matches!(value.origin, ValueOrigin::Values(_)) || name == WINDOW || is_lifted;
             let is_connection = connection::KEYS.contains(&name.as_str());
             if !may_be_unused || is_connection || is_for_playbook(program, &name, &value) {
                 continue;
             }
             let Some(setting) = find(settings::shared(), &name) else {
-                if matches!(value.origin, Origin::Values(_))
+                if matches!(value.origin, ValueOrigin::Values(_))
                     && (extensions.declare(&name) || is_of_shipped(&name))
                 {
                     given.shift_remove(&name);
@@ -74,7 +74,7 @@ impl UnusedSettings {
     pub fn notes(&self, review: &PlanReview) -> Vec<String> {
         let plan = &review.plan;
         let mut notes = Vec::new();
-        for (name, _) in self.0.iter().filter(|(_, (_, origin))| !matches!(origin, Origin::Values(_))) {
+        for (name, _) in self.0.iter().filter(|(_, (_, origin))| !matches!(origin, ValueOrigin::Values(_))) {
             notes.push(format!("this playbook does not use `{name}`"));
         }
 
@@ -85,7 +85,7 @@ impl UnusedSettings {
                 None | Some(Value::None | Value::Duration(0) | Value::Bool(false)) => false,
                 Some(Value::Text(question)) => !plan.approvals.values().any(|asked| asked.contains(question)),
                 // A playbook can also wait with the verb `soak`.
-                Some(_) => !has_canary && !plan.steps.iter().any(|step| step.kind == Kind::Soak),
+                Some(_) => !has_canary && !plan.steps.iter().any(|step| step.kind == VerbKind::Soak),
             };
             if is_idle {
                 notes.push(format!("`{name}` has no effect, because no node follows a canary"));
@@ -93,7 +93,7 @@ impl UnusedSettings {
         }
 
         // Only an extension from a values file gets this far without its point.
-        let releases = plan.steps.iter().any(|step| step.kind == Kind::Release);
+        let releases = plan.steps.iter().any(|step| step.kind == VerbKind::Release);
         for attachment in
             plan.attachments.iter().filter(|one| one.matches == 0 && one.may_miss.is_none() && !releases)
         {
@@ -137,7 +137,7 @@ impl UnusedSettings {
 pub(super) fn shadows_window(program: &Program, plan: &Plan) -> bool {
     find(program, WINDOW).is_some_and(|param| param.role.is_none())
         && plan.is_set(WINDOW)
-        && matches!(plan.params.get(WINDOW), Some(Value::Text(text)) if Window::parse(text).is_ok())
+        && matches!(plan.params.get(WINDOW), Some(Value::Text(text)) if MaintenanceWindow::parse(text).is_ok())
         && plan.steps.iter().any(is_change)
 }
 
@@ -155,7 +155,7 @@ pub(crate) fn is_for_playbook(program: &Program, name: &str, value: &GivenValue)
     let Some(own) = find(program, name) else { return false };
     // A patch can be downgraded at any time, so a file's rollback window only applies to minor upgrades.
     let is_patch = PlaybookId::of(&program.title) == PlaybookId::BuiltIn("kubeadm-patch");
-    if is_patch && name == ROLLBACK_WINDOW && matches!(value.origin, Origin::Values(_)) {
+    if is_patch && name == ROLLBACK_WINDOW && matches!(value.origin, ValueOrigin::Values(_)) {
         return false;
     }
 
@@ -174,7 +174,7 @@ fn is_of_shipped(name: &str) -> bool {
 
 /// Returns the error for a key in a values file that belongs in a fleet file.
 fn misplaced(name: &str, value: &GivenValue) -> Option<ParamError> {
-    let Origin::Values(file) = &value.origin else { return None };
+    let ValueOrigin::Values(file) = &value.origin else { return None };
     (name == "set" || name.starts_with("set.")).then(|| ParamError {
         message: format!("{file}: unknown parameter `{name}`"),
         hint: "remove the `set.` prefix or the `[set]` header, which only fleet files use".to_string(),
@@ -183,7 +183,7 @@ fn misplaced(name: &str, value: &GivenValue) -> Option<ParamError> {
 }
 
 /// Returns the error for a name that is closest to an unused setting or a connection key, which the plan cannot suggest.
-fn typo(program: &Program, name: &str, origin: &Origin) -> Option<ParamError> {
+fn typo(program: &Program, name: &str, origin: &ValueOrigin) -> Option<ParamError> {
     let known = program.params.iter().chain(&settings::shared().params);
     let near = dsl::nearest(name, known.map(|param| param.name.as_str()).chain(connection::KEYS))?;
     find(program, near).is_none().then(|| ParamError {
@@ -270,7 +270,7 @@ fn server_under_traffic<'p>(plan: &'p Plan, inventory: &Inventory) -> Option<&'p
     let servers = inventory.nodes.values().filter(|node| node.control_plane);
     let mut servers: IndexSet<&str> = servers.map(|node| node.name.as_str()).collect();
     // A restore stops all servers.
-    if servers.len() < 2 || plan.steps.iter().any(|step| step.kind == Kind::Restore) {
+    if servers.len() < 2 || plan.steps.iter().any(|step| step.kind == VerbKind::Restore) {
         return None;
     }
     for node in plan.steps.iter().filter_map(service::rotated_out) {
@@ -286,7 +286,7 @@ fn server_under_traffic<'p>(plan: &'p Plan, inventory: &Inventory) -> Option<&'p
     // Static pods survive a drain, and a restart of the kubelet or the runtime.
     let interrupts = |step: &&Step| {
         let spares_pods =
-            step.drains() || step.kind == Kind::Restart || step.has(Property::ConfiguresKubelet);
+            step.drains() || step.kind == VerbKind::Restart || step.has(VerbProperty::ConfiguresKubelet);
         step.changes()
             && step.effect == Effect::DisruptsNode
             && (!spares_pods || service::upgraded_server(step).is_some())

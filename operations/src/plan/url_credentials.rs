@@ -6,7 +6,7 @@ use dsl::value::Value;
 use runtime::address::{Address, contains_login};
 use runtime::credentials::has_mask;
 
-use super::params::Given;
+use super::params::GivenValues;
 use crate::library::shipped;
 use crate::{Error, Exit, Result};
 
@@ -15,7 +15,7 @@ const ON_NODES: &str = "remove them, and store them on each node: in /etc/apt/au
 
 /// Fails if a value is a copy of masked output, or if a parameter that kup itself declares has a login. Those of the user's playbooks only get a warning, because
 /// released versions accept them, and kup does not know another place for their login.
-pub(crate) fn refuse(program: &Program, sources: &Sources, given: &Given) -> Result<()> {
+pub(crate) fn refuse(program: &Program, sources: &Sources, given: &GivenValues) -> Result<()> {
     for param in &program.params {
         let value = given.get(&param.name).and_then(|given| given.value(&param.ty).ok());
         if value.is_some_and(|value| any_text(&value, has_mask)) {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::files::loader;
 use crate::files::paths::path_from;
 use crate::library::shipped;
-use crate::options::connection::{ACCEPT, AccessFlags, HOST, KEYS, WITH};
+use crate::options::connection::{ACCEPT, ConnectionOptions, HOST, KEYS, WITH};
 use crate::options::run::is_extension_file;
 use crate::options::stored::has_values_file;
 use crate::options::{GlobalOptions, RunOptions};
@@ -18,7 +18,7 @@ use crate::{Context, Error, Result, one_line};
 const SELECTING: [&str; 2] = ["kubeconfig", "context"];
 
 /// The playbook that receives a file's other values.
-pub enum Receiver {
+pub enum ReceivingPlaybook {
     /// The playbook in these options, or the built-in upgrade if they have none.
     NewRun(Box<RunOptions>),
     /// The playbook of the latest run that was started with the file.
@@ -26,7 +26,11 @@ pub enum Receiver {
 }
 
 /// Returns the connection in a file, and a warning for each key that looks as if it selected the cluster, but does not.
-pub fn read(cx: &Context, file: &Path, receiver: &Receiver) -> Result<(AccessFlags, Vec<String>)> {
+pub fn read(
+    cx: &Context,
+    file: &Path,
+    receiver: &ReceivingPlaybook,
+) -> Result<(ConnectionOptions, Vec<String>)> {
     read_for(file, &cx.global, receiver.is_simulated(), || receiver.params(cx, file))
 }
 
@@ -36,7 +40,7 @@ pub(crate) fn read_for(
     global: &GlobalOptions,
     is_simulated: bool,
     params: impl FnOnce() -> Option<Vec<String>>,
-) -> Result<(AccessFlags, Vec<String>)> {
+) -> Result<(ConnectionOptions, Vec<String>)> {
     let name = file.display();
     let mut table = values_table(file)?;
     table.retain(|key, _| KEYS.contains(&key) || dsl::nearest(key, SELECTING).is_some());
@@ -82,10 +86,10 @@ pub(crate) fn read_for(
         warnings.push(text);
     }
 
-    let connection: AccessFlags = loader::toml(file, &own.to_string())?;
+    let connection: ConnectionOptions = loader::toml(file, &own.to_string())?;
     let connection = connection.resolved(directory(file));
     let hosts = if lists_hosts { Some(file.to_path_buf()) } else { connection.hosts };
-    Ok((AccessFlags { with, hosts, ..connection }, warnings))
+    Ok((ConnectionOptions { with, hosts, ..connection }, warnings))
 }
 
 /// Returns the extensions in a file, as values of `--with`.
@@ -116,14 +120,14 @@ fn directory(file: &Path) -> &Path {
     file.parent().filter(|_| file.is_file()).unwrap_or(Path::new(""))
 }
 
-impl Receiver {
+impl ReceivingPlaybook {
     fn is_simulated(&self) -> bool {
-        matches!(self, Receiver::NewRun(args) if args.sim.is_some())
+        matches!(self, ReceivingPlaybook::NewRun(args) if args.sim.is_some())
     }
 
     /// Returns the names of the parameters. The command itself reports an unreadable playbook or run.
     fn params(&self, cx: &Context, file: &Path) -> Option<Vec<String>> {
-        let Receiver::NewRun(args) = self else {
+        let ReceivingPlaybook::NewRun(args) = self else {
             let store = cx.store().ok()?;
             let mut folders = store.begun().ok()?.into_iter().filter_map(|run| store.get(&run));
             let stored = folders.rfind(|folder| has_values_file(folder, file))?.load().ok()?;

@@ -11,7 +11,7 @@ use crate::digest::digest;
 use crate::files::loader;
 use crate::files::paths::{folder_of, normalized, relative, short};
 use crate::library;
-use crate::library::shipped::{self, Shipped};
+use crate::library::shipped::{self, ShippedPlaybook};
 use crate::options::run::is_extension_file;
 use crate::package::{Project, tables};
 use crate::{Error, Result};
@@ -211,7 +211,7 @@ pub fn own_digest(sources: &Sources) -> String {
 }
 
 /// Returns whether a shipped playbook has a parameter or a setting.
-pub fn has_param(playbook: &Shipped, name: &str) -> bool {
+pub fn has_param(playbook: &ShippedPlaybook, name: &str) -> bool {
     let program = check(Path::new(&playbook.path()), playbook.text, &[]).program;
     program.is_some_and(|program| program.params.iter().any(|param| param.name == name))
 }

@@ -6,7 +6,7 @@ use dsl::span::FileId;
 use crate::playbook::position::{SourcePosition, place};
 
 /// A text after all certain fixes were applied.
-pub struct Fixed {
+pub struct FixedText {
     /// The new text.
     pub text: String,
     /// The changes, in the order in which they were applied.
@@ -32,7 +32,7 @@ pub struct AppliedFix {
 const ROUNDS: usize = 64;
 
 /// Fixes a text until there are no fixes left. `check` checks a text as the content of the file.
-pub fn fix(mut text: String, check: impl Fn(&str) -> CheckedProgram) -> Fixed {
+pub fn fix(mut text: String, check: impl Fn(&str) -> CheckedProgram) -> FixedText {
     let mut changes = Vec::new();
     let mut checked = check(&text);
     for _ in 0..ROUNDS {
@@ -47,5 +47,5 @@ pub fn fix(mut text: String, check: impl Fn(&str) -> CheckedProgram) -> Fixed {
         text = better;
         checked = check(&text);
     }
-    Fixed { text, changes, checked }
+    FixedText { text, changes, checked }
 }

@@ -7,7 +7,7 @@ use runtime::address::Address;
 use runtime::failed_read::OrLog;
 use runtime::journal::{JournalHeader, RunDir};
 use runtime::port::Ports;
-use runtime::real::{self, Connect, SshOptions};
+use runtime::real::{self, ConnectOptions, SshOptions};
 use stdlib::inventory;
 
 use crate::Context;
@@ -30,7 +30,7 @@ pub(crate) fn from_api(cx: &Context, patience: Duration) -> Option<String> {
 
 /// Sends requests to a cluster, and fails if it does not respond in time.
 pub(crate) fn ask<T>(
-    connection: &Connect,
+    connection: &ConnectOptions,
     patience: Duration,
     requests: impl AsyncFnOnce(Ports) -> Result<T, String>,
 ) -> Result<T, String> {

@@ -49,7 +49,7 @@ impl ClusterName {
     }
 
     /// Returns whether these options select the address of this cluster.
-    pub(crate) fn is_selected_by(&self, options: &real::Connect) -> bool {
+    pub(crate) fn is_selected_by(&self, options: &real::ConnectOptions) -> bool {
         real::endpoint_of(options).is_ok_and(|found| Address(&found.server).without_login() == self.server)
     }
 

@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 
 use dsl::value::{Minor, Value, Version};
-use dsl::written::Desired;
-use engine::claim::Name;
+use dsl::written::WantedVersion;
+use engine::claim::ClaimName;
 use engine::event::Outcome;
 use engine::inventory::Inventory;
 use engine::plan::Step;
@@ -36,7 +36,7 @@ pub struct ClusterSummary {
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Server {
     /// Only a minor version if the provider has chosen the patch.
-    version: Option<Desired>,
+    version: Option<WantedVersion>,
     is_emulating: bool,
     /// Whether a version change has started without a confirmed result.
     is_changing: bool,
@@ -46,7 +46,7 @@ impl ClusterSummary {
     /// Summarizes a cluster as kup has read it.
     pub fn of(inventory: &Inventory) -> ClusterSummary {
         let server = |version: Option<&Version>| Server {
-            version: version.cloned().map(Desired::Patch),
+            version: version.cloned().map(WantedVersion::Patch),
             ..Server::default()
         };
         let mut summary = ClusterSummary::default();
@@ -94,8 +94,8 @@ impl ClusterSummary {
         for id in saved.plan().ids().filter(|id| saved.state().step(*id).state == StepState::Done) {
             let step = saved.plan().step(id);
             // A user's own restart, or a reboot, also starts the kubelet that the run has installed.
-            if let Some(node) = Name::KubeletInstalled.subject_in(&step.ensures)
-                && let Some(Desired::Patch(version)) = version_in(step)
+            if let Some(node) = ClaimName::KubeletInstalled.subject_in(&step.ensures)
+                && let Some(WantedVersion::Patch(version)) = version_in(step)
             {
                 installed.insert(node, version);
             } else if let Some(node) = step.node.as_deref().filter(|node| installed.contains_key(node))
@@ -105,9 +105,9 @@ impl ClusterSummary {
                 *kubelet = installed.remove(node);
             }
 
-            if let Some(node) = Name::Deleted.subject_in(&step.ensures) {
+            if let Some(node) = ClaimName::Deleted.subject_in(&step.ensures) {
                 summary.forget(node, "deleted node");
-            } else if let Some(node) = Name::Deleted.subject_in(&step.follows) {
+            } else if let Some(node) = ClaimName::Deleted.subject_in(&step.follows) {
                 summary.forget(node, "replaced node");
             }
         }
@@ -130,7 +130,7 @@ impl ClusterSummary {
 
             let is_emulating = EmulationArgs::of_step(step).is_some_and(|args| args.emulate);
             let emulator = is_emulating.then(|| step.node.as_deref().unwrap_or(CLUSTER));
-            let name = Name::ApiServer.subject_in(&step.ensures).or(emulator);
+            let name = ClaimName::ApiServer.subject_in(&step.ensures).or(emulator);
             let Some(server) = name.and_then(|name| self.servers.get_mut(name)) else { continue };
             let record = saved.state().step(id);
             if (!record.changed && !step.changes()) || record.has_failed_harmlessly() {
@@ -208,14 +208,14 @@ impl ClusterSummary {
 
 impl Server {
     fn patch(&self) -> Option<&Version> {
-        if let Some(Desired::Patch(version)) = &self.version { Some(version) } else { None }
+        if let Some(WantedVersion::Patch(version)) = &self.version { Some(version) } else { None }
     }
 
     /// Returns for example `v1.37.4 (emulating v1.36, kubelet v1.36.8)`.
     fn describe(&self, kubelet: Option<&Version>) -> String {
         let (version, minor) = match &self.version {
-            Some(Desired::Patch(version)) => (version.to_string(), version.minor()),
-            Some(Desired::Minor(minor)) => (minor.to_string(), *minor),
+            Some(WantedVersion::Patch(version)) => (version.to_string(), version.minor()),
+            Some(WantedVersion::Minor(minor)) => (minor.to_string(), *minor),
             None => return UNKNOWN.to_string(),
         };
 
@@ -280,10 +280,10 @@ fn tally(texts: impl Iterator<Item = String>) -> IndexMap<String, usize> {
     numbers
 }
 
-fn version_in(step: &Step) -> Option<Desired> {
+fn version_in(step: &Step) -> Option<WantedVersion> {
     step.args.values().find_map(|value| match value {
-        Value::Version(version) => Some(Desired::Patch(version.clone())),
-        Value::Minor(minor) => Some(Desired::Minor(*minor)),
+        Value::Version(version) => Some(WantedVersion::Patch(version.clone())),
+        Value::Minor(minor) => Some(WantedVersion::Minor(*minor)),
         _ => None,
     })
 }

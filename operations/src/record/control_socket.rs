@@ -10,19 +10,19 @@ use std::time::{Duration, Instant};
 
 use engine::event::Event;
 use engine::plan::{Gate, NewSettings, Plan, StepId};
-use engine::problem::Accepted;
+use engine::problem::AcceptedFinding;
 use engine::scheduler::Input;
 use engine::stop::StopCause;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use runtime::journal::Records;
+use runtime::journal::JournalRecords;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader as AsyncReader};
 use tokio::net::{UnixListener, UnixStream as Connection};
 use tokio::sync::mpsc::Sender;
 use tokio::task::JoinHandle;
 
-use crate::record::run_location::Place;
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::RunRecord;
 use crate::{Error, Exit, Result};
 
@@ -40,7 +40,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the comment of the type describes the fields that its variants share")]
-pub enum Request {
+pub enum ControlRequest {
     /// Start no new steps.
     Pause {
         by: String,
@@ -75,14 +75,14 @@ pub enum Request {
         why: String,
         /// The nodes to leave out.
         without: Vec<String>,
-        accepted: Vec<Accepted>,
+        accepted: Vec<AcceptedFinding>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         settings: Option<Box<NewSettings>>,
     },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct Reply {
+struct ControlReply {
     /// The reason why the request was rejected. `None` if it was passed on to the run.
     #[serde(default)]
     error: Option<String>,
@@ -91,7 +91,7 @@ struct Reply {
     was_paused: bool,
 }
 
-impl Request {
+impl ControlRequest {
     /// Returns the inputs for the run.
     pub(crate) fn inputs(self, plan: &Plan, is_paused: bool) -> Result<Vec<Input>, String> {
         let step = |key: &str| {
@@ -101,12 +101,12 @@ impl Request {
         let input = match self {
             // If the process of the run has ended, the next one continues it anyway, but cannot leave out nodes or change
             // settings.
-            Request::Resume { without, settings, .. }
+            ControlRequest::Resume { without, settings, .. }
                 if !is_paused && (!without.is_empty() || settings.is_some()) =>
             {
                 return Err("the run is not paused".to_string());
             }
-            Request::Resume { by, why, without, accepted, settings } => {
+            ControlRequest::Resume { by, why, without, accepted, settings } => {
                 let exclude = |node| Input::ExcludeNode { node, by: by.clone(), why: why.clone() };
                 let mut inputs: Vec<Input> = without.into_iter().map(exclude).collect();
                 inputs.extend(settings.map(Input::ChangeSettings));
@@ -114,19 +114,19 @@ impl Request {
                 inputs.push(Input::StartRun { by, why });
                 return Ok(inputs);
             }
-            Request::Pause { by, why, cause } => Input::Pause { cause, by, why },
-            Request::Rollback { by, why } => Input::Rollback { by, why },
-            Request::RollbackNode { node, by, why } => Input::RollbackNode { node, by, why },
-            Request::RollbackStep { .. } if !is_paused => {
+            ControlRequest::Pause { by, why, cause } => Input::Pause { cause, by, why },
+            ControlRequest::Rollback { by, why } => Input::Rollback { by, why },
+            ControlRequest::RollbackNode { node, by, why } => Input::RollbackNode { node, by, why },
+            ControlRequest::RollbackStep { .. } if !is_paused => {
                 return Err("the run is not paused".to_string());
             }
-            Request::RollbackStep { step: key, by, why } => {
+            ControlRequest::RollbackStep { step: key, by, why } => {
                 Input::RollbackStep { step: step(&key)?, by, why }
             }
-            Request::Abort { by, why } => Input::Abort { by, why },
-            Request::Skip { step: key, by, why } => Input::Skip { step: step(&key)?, by, why },
-            Request::Retry { step: key, by, why } => Input::Retry { step: step(&key)?, by, why },
-            Request::Approve { gate, by, when, why } => {
+            ControlRequest::Abort { by, why } => Input::Abort { by, why },
+            ControlRequest::Skip { step: key, by, why } => Input::Skip { step: step(&key)?, by, why },
+            ControlRequest::Retry { step: key, by, why } => Input::Retry { step: step(&key)?, by, why },
+            ControlRequest::Approve { gate, by, when, why } => {
                 let asked = plan.approvals.keys().find(|g| plan.gate_key(**g) == gate);
                 let gate: Gate = *asked.ok_or(format!("`{gate}` does not require approval"))?;
                 Input::Approval { gate, yes: true, by, when, why }
@@ -136,7 +136,7 @@ impl Request {
     }
 
     /// Returns whether a newer journal of a run confirms that the request was carried out.
-    pub(crate) fn is_confirmed(&self, saved: &RunRecord, newer: &Records) -> bool {
+    pub(crate) fn is_confirmed(&self, saved: &RunRecord, newer: &JournalRecords) -> bool {
         let mut new = newer.events.iter().skip(saved.recorded.events.len());
         new.any(|(_, event)| self.is_confirmed_by(saved.plan(), event))
     }
@@ -144,17 +144,24 @@ impl Request {
     fn is_confirmed_by(&self, plan: &Plan, event: &Event) -> bool {
         let is = |id: &StepId, key: &String| plan.step(*id).key == *key;
         match (self, event) {
-            (Request::Pause { by, .. } | Request::Rollback { by, .. }, Event::Stopping { by: who, .. }) => {
-                by == who
-            }
-            (Request::Rollback { .. }, Event::RollbackStarted { .. })
-            | (Request::RollbackNode { .. }, Event::NodeRollbackStarted { .. } | Event::RunResumed { .. })
-            | (Request::RollbackStep { .. }, Event::StepRollbackStarted { .. } | Event::RunResumed { .. })
-            | (Request::Abort { .. }, Event::RunAborted { .. })
-            | (Request::Resume { .. }, Event::RunResumed { .. }) => true,
-            (Request::Skip { step, .. }, Event::StepWaived { step: id, .. }) => is(id, step),
-            (Request::Retry { step, .. }, Event::RetryAsked { step: id, .. }) => is(id, step),
-            (Request::Approve { gate, .. }, Event::ApprovalGiven { gate: given, .. }) => {
+            (
+                ControlRequest::Pause { by, .. } | ControlRequest::Rollback { by, .. },
+                Event::Stopping { by: who, .. },
+            ) => by == who,
+            (ControlRequest::Rollback { .. }, Event::RollbackStarted { .. })
+            | (
+                ControlRequest::RollbackNode { .. },
+                Event::NodeRollbackStarted { .. } | Event::RunResumed { .. },
+            )
+            | (
+                ControlRequest::RollbackStep { .. },
+                Event::StepRollbackStarted { .. } | Event::RunResumed { .. },
+            )
+            | (ControlRequest::Abort { .. }, Event::RunAborted { .. })
+            | (ControlRequest::Resume { .. }, Event::RunResumed { .. }) => true,
+            (ControlRequest::Skip { step, .. }, Event::StepWaived { step: id, .. }) => is(id, step),
+            (ControlRequest::Retry { step, .. }, Event::RetryAsked { step: id, .. }) => is(id, step),
+            (ControlRequest::Approve { gate, .. }, Event::ApprovalGiven { gate: given, .. }) => {
                 plan.gate_key(*given) == gate
             }
             _ => false,
@@ -163,12 +170,12 @@ impl Request {
 }
 
 /// The control socket of a run. Dropping it removes the socket file.
-pub(crate) struct Control {
+pub(crate) struct ControlSocket {
     path: PathBuf,
     accepting: JoinHandle<()>,
 }
 
-impl Control {
+impl ControlSocket {
     /// Closes the socket and its connections. Only dropping it would not be enough, because [`Environment::block_on`] keeps
     /// its runtime: a command that has just connected would wait for a reply in vain.
     ///
@@ -179,7 +186,7 @@ impl Control {
     }
 }
 
-impl Drop for Control {
+impl Drop for ControlSocket {
     fn drop(&mut self) {
         let _ = std::fs::remove_file(&self.path);
     }
@@ -187,7 +194,11 @@ impl Drop for Control {
 
 /// Starts to accept requests for a run, which can be active or paused. Fails if the socket cannot be created, for example
 /// because the path is too long or the file system does not support sockets.
-pub(crate) fn listen(saved: &RunRecord, inputs: Sender<Input>, is_paused: bool) -> Result<Control, String> {
+pub(crate) fn listen(
+    saved: &RunRecord,
+    inputs: Sender<Input>,
+    is_paused: bool,
+) -> Result<ControlSocket, String> {
     let path = saved.folder.path().join(SOCKET);
     // Remove the socket of a kup process that was killed. This is safe, because we hold the lock of the
     // journal.
@@ -211,7 +222,7 @@ pub(crate) fn listen(saved: &RunRecord, inputs: Sender<Input>, is_paused: bool) 
             }
         }
     });
-    Ok(Control { path, accepting })
+    Ok(ControlSocket { path, accepting })
 }
 
 /// Reads a request, passes it on to the run, and replies.
@@ -223,9 +234,9 @@ async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_
         return;
     }
 
-    let request = serde_json::from_str::<Request>(&line).map_err(|e| e.to_string());
+    let request = serde_json::from_str::<ControlRequest>(&line).map_err(|e| e.to_string());
     // The process may have just received a decision that continues the run. The pause replaces it.
-    let stays_paused = is_paused && matches!(request, Ok(Request::Pause { .. }));
+    let stays_paused = is_paused && matches!(request, Ok(ControlRequest::Pause { .. }));
     let mut error = None;
     match request.and_then(|request| request.inputs(plan, is_paused)) {
         Ok(all) => {
@@ -239,13 +250,13 @@ async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_
         error.get_or_insert_with(|| PAUSED.to_string());
     }
 
-    let reply = serde_json::to_string(&Reply { error, was_paused: is_paused }).unwrap_or_default();
+    let reply = serde_json::to_string(&ControlReply { error, was_paused: is_paused }).unwrap_or_default();
     let _ = writer.write_all(format!("{reply}\n").as_bytes()).await;
 }
 
 /// Sends requests to the process of a run. Waits until the journal of an active run confirms them.
-pub fn send(saved: &RunRecord, requests: &[Request]) -> Result<()> {
-    if let Place::Elsewhere(elsewhere) = &saved.place {
+pub fn send(saved: &RunRecord, requests: &[ControlRequest]) -> Result<()> {
+    if let RunLocation::Elsewhere(elsewhere) = &saved.place {
         return elsewhere.leave(saved, requests);
     }
     requests.iter().try_for_each(|request| send_one(saved, request))
@@ -258,7 +269,7 @@ pub(crate) fn without_effect(run: &str) -> Error {
 }
 
 /// Sends a request to a socket, and reads the reply.
-fn ask(path: &Path, request: &Request) -> std::io::Result<Reply> {
+fn ask(path: &Path, request: &ControlRequest) -> std::io::Result<ControlReply> {
     let mut stream = UnixStream::connect(path)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.write_all(format!("{}\n", serde_json::to_string(request)?).as_bytes())?;
@@ -267,7 +278,7 @@ fn ask(path: &Path, request: &Request) -> std::io::Result<Reply> {
     Ok(serde_json::from_str(&line)?)
 }
 
-fn send_one(saved: &RunRecord, request: &Request) -> Result<()> {
+fn send_one(saved: &RunRecord, request: &ControlRequest) -> Result<()> {
     let name = saved.id();
     let path = saved.folder.path().join(SOCKET);
     let unheard = |why: String| {
@@ -298,7 +309,7 @@ fn send_one(saved: &RunRecord, request: &Request) -> Result<()> {
 }
 
 /// Waits until the journal of an active run shows the effect of a request.
-fn await_confirmation(saved: &RunRecord, request: &Request) -> Result<()> {
+fn await_confirmation(saved: &RunRecord, request: &ControlRequest) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         // Check this before reading the journal. A run that ends because of the request confirms it in its last

@@ -10,16 +10,16 @@ use std::time::{Duration, Instant};
 use engine::plan::Plan;
 use engine::scheduler::Input;
 use runtime::journal::{
-    Journal, JournalError, RunCopy, RunSecrets, SecretStorage, SecretsError, Store, WaitReport, Writer,
-    run_on,
+    Journal, JournalError, RunCopy, RunSecrets, RunStore, SecretStorage, SecretWriter, SecretsError,
+    WaitReport, run_on,
 };
-use runtime::real::{self, Connect, ConnectError};
+use runtime::real::{self, ConnectError, ConnectOptions};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::Sender;
 
 use crate::random_code::random_code;
-use crate::record::control_socket::{Request, without_effect};
-use crate::record::run_location::Place;
+use crate::record::control_socket::{ControlRequest, without_effect};
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::RunRecord;
 use crate::{Context, Error, Exit, Notice, Result};
 
@@ -62,7 +62,7 @@ impl SecretStore {
         let own = cx.global.connection();
         let connected = run_on(&runtime, async move {
             if chosen.is_some() {
-                return real::connect(&Connect { kubeconfig: chosen, context: None }).await;
+                return real::connect(&ConnectOptions { kubeconfig: chosen, context: None }).await;
             }
             match real::connect_inside().await {
                 Err(ConnectError::Missing(_)) => real::connect(&own).await,
@@ -102,14 +102,14 @@ fn bug(error: std::io::Error) -> Error {
 /// The ownership of a run. When it is dropped, another process can take over the run at once.
 pub struct RunOwnership {
     store: SecretStore,
-    writer: Arc<Writer>,
+    writer: Arc<SecretWriter>,
 }
 
 impl RunOwnership {
     /// Creates the owner, and shows other processes that this one is alive.
-    pub(crate) fn new(store: SecretStore, writer: Writer) -> Arc<RunOwnership> {
+    pub(crate) fn new(store: SecretStore, writer: SecretWriter) -> Arc<RunOwnership> {
         let writer = Arc::new(writer);
-        store.runtime.spawn(Writer::keep_alive(Arc::downgrade(&writer)));
+        store.runtime.spawn(SecretWriter::keep_alive(Arc::downgrade(&writer)));
         Arc::new(RunOwnership { store, writer })
     }
 
@@ -199,14 +199,14 @@ async fn send_all(run: &Sender<Input>, inputs: Vec<Input>) -> bool {
 /// Returns the inputs for a run that an answer contains. An invalid answer is reported, and has none.
 fn inputs_of(answer: &str, plan: &Plan, is_paused: bool, cx: &Context) -> Vec<Input> {
     let read = || -> Result<Vec<Vec<Input>>, String> {
-        let requests: Vec<Request> = serde_json::from_str(answer).map_err(|e| e.to_string())?;
+        let requests: Vec<ControlRequest> = serde_json::from_str(answer).map_err(|e| e.to_string())?;
         requests.into_iter().map(|request| request.inputs(plan, is_paused)).collect()
     };
     read().inspect_err(|why| cx.report(Notice::RequestIgnored { why })).unwrap_or_default().concat()
 }
 
 /// The run of another process, and a copy of its files.
-pub struct Elsewhere {
+pub struct RunElsewhere {
     store: SecretStore,
     secrets: RunSecrets,
     /// Whether a process worked on the run when it was read.
@@ -214,16 +214,16 @@ pub struct Elsewhere {
     copy: PathBuf,
 }
 
-impl Drop for Elsewhere {
+impl Drop for RunElsewhere {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.copy);
     }
 }
 
-impl Elsewhere {
+impl RunElsewhere {
     /// Leaves requests for the process of the run, and waits until it takes them. If the run is active, also waits until its
     /// journal confirms them, because a run that ends or pauses at this moment loses them.
-    pub(crate) fn leave(&self, saved: &RunRecord, requests: &[Request]) -> Result<()> {
+    pub(crate) fn leave(&self, saved: &RunRecord, requests: &[ControlRequest]) -> Result<()> {
         let refused = |why: String| Error::usage(why).see_status(saved.id());
 
         // Try the requests on a copy of the scheduler first.
@@ -246,7 +246,7 @@ impl Elsewhere {
     }
 
     /// Waits for the effect of requests that were left. Reports if they are kept for the next process of the run.
-    fn await_effect(&self, saved: &RunRecord, requests: &[Request]) -> Result<()> {
+    fn await_effect(&self, saved: &RunRecord, requests: &[ControlRequest]) -> Result<()> {
         let start = Instant::now();
         let mut is_alive = self.is_alive;
         while is_alive && start.elapsed() < ANSWER_TIMEOUT {
@@ -261,7 +261,7 @@ impl Elsewhere {
 
             let secrets = self.secrets.clone();
             let Some(copy) = self.store.wait(async move { secrets.read().await })? else { break };
-            let recorded = copy.restore(&Store::new(&self.copy))?.read(&saved.stored)?;
+            let recorded = copy.restore(&RunStore::new(&self.copy))?.read(&saved.stored)?;
             if requests.iter().all(|request| request.is_confirmed(saved, &recorded)) {
                 return Ok(());
             }
@@ -312,8 +312,8 @@ pub(crate) fn open_id(cx: &Context, namespace: &str, run: &str) -> Result<RunRec
 fn opened(cx: &Context, store: &SecretStore, secrets: RunSecrets, copy: &RunCopy) -> Result<RunRecord> {
     let root = cx.store()?.root().join("copies").join(random_code(16)?);
     let elsewhere =
-        Elsewhere { store: store.clone(), secrets, is_alive: copy.is_alive(), copy: root.clone() };
-    let mut saved = RunRecord::load(cx, copy.restore(&Store::new(root))?)?;
-    saved.place = Place::Elsewhere(Arc::new(elsewhere));
+        RunElsewhere { store: store.clone(), secrets, is_alive: copy.is_alive(), copy: root.clone() };
+    let mut saved = RunRecord::load(cx, copy.restore(&RunStore::new(root))?)?;
+    saved.place = RunLocation::Elsewhere(Arc::new(elsewhere));
     Ok(saved)
 }

@@ -7,11 +7,11 @@ use std::io::{Seek, Write};
 use std::path::PathBuf;
 
 use runtime::credentials;
-use runtime::journal::{RunDir, Store, lock_alone};
+use runtime::journal::{RunDir, RunStore, lock_alone};
 use serde::{Deserialize, Serialize};
 
 use crate::record::in_secrets;
-use crate::record::run_location::{Place, is_locked, store_of};
+use crate::record::run_location::{RunLocation, is_locked, store_of};
 use crate::record::run_record::RunRecord;
 use crate::{Context, Error, Exit, Result, one_line};
 
@@ -85,12 +85,12 @@ pub(crate) fn busy(key: &str) -> Error {
 }
 
 /// Returns the path of the file of a key.
-pub(crate) fn path(store: &Store, key: &str) -> PathBuf {
+pub(crate) fn path(store: &RunStore, key: &str) -> PathBuf {
     store.root().join("keys").join(key)
 }
 
 /// Reads the file of a key.
-pub(crate) fn last(store: &Store, key: &str) -> KeyFile {
+pub(crate) fn last(store: &RunStore, key: &str) -> KeyFile {
     let text = match fs::read(path(store, key)) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return KeyFile::default(),
         read => read.unwrap_or_default(),
@@ -123,16 +123,16 @@ pub(crate) fn playbook_of(folder: &RunDir) -> Option<String> {
 }
 
 /// Returns where the run of a folder is kept.
-pub(super) fn place_of(folder: &RunDir) -> Place {
-    let Ok(KeyedRequest { key, mut options, .. }) = asked(folder) else { return Place::Here };
-    options.remove("--journal").map_or(Place::Here, |namespace| Place::Copy { key, namespace })
+pub(super) fn place_of(folder: &RunDir) -> RunLocation {
+    let Ok(KeyedRequest { key, mut options, .. }) = asked(folder) else { return RunLocation::Here };
+    options.remove("--journal").map_or(RunLocation::Here, |namespace| RunLocation::Copy { key, namespace })
 }
 
 /// Returns whether a process of this machine keeps a run with a key, even if the run is paused.
 pub(crate) fn has_process(folder: &RunDir) -> bool {
     let Some(root) = store_of(folder) else { return false };
     let Ok(asked) = asked(folder) else { return false };
-    let store = Store::new(root);
+    let store = RunStore::new(root);
     // The key has another run if its Secrets were deleted.
     last(&store, &asked.key).run == folder.run() && is_locked(&path(&store, &asked.key))
 }
@@ -166,7 +166,7 @@ pub(crate) fn release(cx: &Context, key: &str) -> Result<()> {
 }
 
 /// Returns the ID of the run on this machine with a key. Before its journal starts, there is no run.
-fn run_of(store: &Store, key: &str) -> Option<String> {
+fn run_of(store: &RunStore, key: &str) -> Option<String> {
     let run = if key.contains(['/', '.']) { String::new() } else { last(store, key).run };
     store.has_begun(&run).then_some(run)
 }
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn a_key_keeps_its_run_if_kup_is_killed_while_it_writes_a_shorter_value() {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         fs::create_dir(root.path().join("keys")).unwrap();
         assert_eq!(last(&store, "dev-1").run, "");
         fs::write(path(&store, "dev-1"), r#"{"run":"r2","writer":""}3 (ABCDEF)"}"#).unwrap();

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use dsl::program::Param;
-use engine::params::{self, GivenValue, Origin, ParamError, RawValue};
-use engine::plan::{self, Edits, NewSettings, Plan, PlanPair};
+use engine::params::{self, GivenValue, ParamError, RawValue, ValueOrigin};
+use engine::plan::{self, NewSettings, Plan, PlanEdits, PlanPair};
 use indexmap::IndexMap;
 use runtime::credentials::{MASK, in_value};
 use runtime::migration;
@@ -65,7 +65,7 @@ pub(crate) fn change(
     let is_of_kup = |param: &Param| shipped::text(playbook.sources.path(param.span.file)).is_some();
     let only_own_settings = changed.iter().all(|param| param.is_setting && is_of_kup(param));
     let plans = PlanPair { old: &old, new: &new, only_own_settings };
-    let edits = Edits::find(&plans, &migration::with_current_keys(stored, &old))
+    let edits = PlanEdits::find(&plans, &migration::with_current_keys(stored, &old))
         .map_err(SettingsRefusal::OtherPlan)?;
     if !edits.have_effect(|id| saved.state().goes_back() || saved.scheduler().may_still_start(id)) {
         return Err(SettingsRefusal::NoEffect);
@@ -94,7 +94,7 @@ fn known_values(stored: &Plan, playbook: &CheckedPlaybook) -> IndexMap<String, G
         let is_default = stored.origins.get(&name) == Some(&origin.to_string());
         if let Some(value) = stored.params.get(&name).filter(|_| !is_default) {
             let written = RawValue::Known(value.clone());
-            known.insert(name, GivenValue { written, origin: Origin::Set, folder: Default::default() });
+            known.insert(name, GivenValue { written, origin: ValueOrigin::Set, folder: Default::default() });
         }
     }
     known

@@ -3,15 +3,15 @@
 use std::collections::{HashMap, HashSet};
 
 use dsl::value::{Value, Version};
-use engine::claim::Name;
-use engine::excluded_nodes::Exception;
+use engine::claim::ClaimName;
+use engine::excluded_nodes::NodeException;
 use engine::inventory::Node;
 use engine::plan::StepId;
 use engine::problem::root_cause::RootCauseKind;
 use engine::scheduler::StepState;
 use serde::{Deserialize, Serialize};
 
-use crate::record::root_causes::{self, Blame};
+use crate::record::root_causes::{self, StepRootCause};
 use crate::record::run_record::RunRecord;
 use crate::wording::step_label;
 
@@ -77,7 +77,7 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
     let exceptions = saved.exceptions();
     let steps = steps_of_nodes(saved);
     let rolled_back = saved.scheduler().rolled_back_nodes();
-    let problems = Problems::of(saved);
+    let problems = NodeProblems::of(saved);
 
     let mut nodes = Vec::new();
     for node in inventory.nodes.values() {
@@ -88,15 +88,15 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
         }
 
         let state = match exceptions.of(name) {
-            Some(Exception::Excluded) => NodeState::Excluded,
-            Some(Exception::Lost) => NodeState::Lost,
-            Some(Exception::Joined) | None
+            Some(NodeException::Excluded) => NodeState::Excluded,
+            Some(NodeException::Lost) => NodeState::Lost,
+            Some(NodeException::Joined) | None
                 if rolled_back.contains(&name) && !saved.state().rollback_started =>
             {
                 NodeState::RolledBack
             }
-            Some(Exception::Joined) | None if problems.failed.contains_key(name) => NodeState::Failed,
-            Some(Exception::Joined) | None => state_of(saved, steps),
+            Some(NodeException::Joined) | None if problems.failed.contains_key(name) => NodeState::Failed,
+            Some(NodeException::Joined) | None => state_of(saved, steps),
         };
         let was_not_ready = node.kubelet.is_some() && !node.ready && state != NodeState::Done;
         let problem = match problems.failed.get(name).or(problems.waiting.get(name)) {
@@ -147,7 +147,7 @@ fn steps_of_nodes(saved: &RunRecord) -> HashMap<&str, Vec<StepId>> {
     for id in plan.ids() {
         if let Some(node) = plan.subject(id) {
             steps.entry(node).or_default().push(id);
-        } else if let Some(group) = Name::Kubelet.subject_in(&plan.step(id).ensures) {
+        } else if let Some(group) = ClaimName::Kubelet.subject_in(&plan.step(id).ensures) {
             for node in saved.stored.inventory.nodes.values().filter(|node| node.group() == group) {
                 steps.entry(&node.name).or_default().push(id);
             }
@@ -223,11 +223,11 @@ fn versions(saved: &RunRecord, node: &Node, steps: &[StepId]) -> (Option<Version
             _ => None,
         });
         let new = saved.summary().steps.get(id).and_then(|step| step.version.clone()).or(given);
-        if Name::Kubelet.is_in(&step.ensures) {
+        if ClaimName::Kubelet.is_in(&step.ensures) {
             running = new.or(installed.take()).or(running.filter(|_| !record.changed));
-        } else if Name::KubeletInstalled.is_in(&step.ensures) {
+        } else if ClaimName::KubeletInstalled.is_in(&step.ensures) {
             installed = new;
-        } else if Name::KubeletRestarted.is_in(&step.ensures) {
+        } else if ClaimName::KubeletRestarted.is_in(&step.ensures) {
             running = installed.take().or(running);
         }
     }
@@ -238,21 +238,21 @@ fn versions(saved: &RunRecord, node: &Node, steps: &[StepId]) -> (Option<Version
 
 /// The problems that failures give to nodes.
 #[derive(Default)]
-struct Problems {
+struct NodeProblems {
     /// The nodes that are at fault.
     failed: HashMap<String, String>,
     /// The nodes that wait for a workload.
     waiting: HashMap<String, String>,
 }
 
-impl Problems {
-    fn of(saved: &RunRecord) -> Problems {
-        let mut found = Problems::default();
+impl NodeProblems {
+    fn of(saved: &RunRecord) -> NodeProblems {
+        let mut found = NodeProblems::default();
         for (node, why) in &saved.summary().broken {
             found.failed.insert(node.clone(), why.clone());
         }
 
-        for Blame { step: id, cause, is_undo, is_open } in root_causes::blames(saved) {
+        for StepRootCause { step: id, cause, is_undo, is_open } in root_causes::blames(saved) {
             let step = format!(
                 "{}`{}`",
                 if is_undo { "the undo of " } else { "" },

@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 use runtime::journal::JournalError;
-use runtime::lock::owners::Owner;
+use runtime::lock::owners::RunOwner;
 use runtime::lock::{LockView, notes};
 use runtime::port::Ports;
 use runtime::real::{self, ConnectError};
@@ -83,7 +83,7 @@ impl RemoteRun {
         let owner = view.owners.get(run).cloned().unwrap_or_else(|| {
             let ChangingRun { title, by, time, .. } = note.cloned().unwrap_or_default();
             let time = Timestamp::from_millisecond(time.cast_signed()).unwrap_or_default();
-            Owner { title, by, time, state: "open".to_string(), ..Owner::default() }
+            RunOwner { title, by, time, state: "open".to_string(), ..RunOwner::default() }
         });
         let holder = view.holder.as_ref().filter(|holder| holder.run == run);
         let alive = holder.is_some_and(|holder| holder.is_alive);

@@ -2,7 +2,7 @@
 //! the one that waited.
 
 use dsl::value::Value;
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::event::Outcome;
 use engine::law::{self, is_server, must_go_back};
 use engine::plan::{StepId, service};
@@ -15,7 +15,7 @@ use stdlib::health::lost_node::remaining_servers;
 
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
-use crate::record::summary::Attempt;
+use crate::record::summary::AttemptNumber;
 
 /// The maximum number of lines about what to repair.
 const MOST_LINES: usize = 3;
@@ -24,7 +24,7 @@ const REPLACE: &str = "std/node-replace";
 
 /// A step that has failed or cannot start, with one of its root causes.
 #[derive(Debug)]
-pub struct Blame {
+pub struct StepRootCause {
     /// The step.
     pub step: StepId,
     /// What someone has to repair.
@@ -36,7 +36,7 @@ pub struct Blame {
 }
 
 /// Returns the root causes of the failures that still matter, and those of the steps that a law holds.
-pub fn blames(saved: &RunRecord) -> Vec<Blame> {
+pub fn blames(saved: &RunRecord) -> Vec<StepRootCause> {
     let state = saved.state();
     let mut all = Vec::new();
     if saved.outcome() == Some(Outcome::Compensated) {
@@ -44,10 +44,10 @@ pub fn blames(saved: &RunRecord) -> Vec<Blame> {
     }
 
     for (step, failed) in saved.unsolved_failures() {
-        let is_undo = failed.attempt == Attempt::LastUndo;
+        let is_undo = failed.attempt == AttemptNumber::LastUndo;
         let is_open = state.step(step).state != StepState::Skipped;
         for cause in of_failure(saved, &failed.failure) {
-            all.push(Blame { step, cause, is_undo, is_open });
+            all.push(StepRootCause { step, cause, is_undo, is_open });
         }
     }
 
@@ -58,7 +58,7 @@ pub fn blames(saved: &RunRecord) -> Vec<Blame> {
         for step in saved.plan().ids().filter(|id| matches!(state.step(*id).state, StepState::Running { .. }))
         {
             let cause = state.step(step).reason.cause.as_deref().cloned();
-            all.extend(cause.map(|cause| Blame { step, cause, is_undo: false, is_open: true }));
+            all.extend(cause.map(|cause| StepRootCause { step, cause, is_undo: false, is_open: true }));
         }
     }
     all
@@ -108,7 +108,7 @@ pub(crate) fn workers_to_exclude(saved: &RunRecord) -> Vec<String> {
     let mut of_lanes = saved.scheduler().rolled_back_nodes();
     of_lanes.retain(|node| is_active_worker(node));
     let mut broken = of_lanes.clone();
-    for Blame { step, cause, .. } in &blames {
+    for StepRootCause { step, cause, .. } in &blames {
         let step = plan.step(*step);
         let node = cause.as_node().unwrap_or(&cause.blocks);
         // A change of the whole cluster, such as the upgrade of a node group, does not ignore the nodes that are left out.
@@ -151,7 +151,7 @@ pub(crate) fn nodes_to_roll_back(saved: &RunRecord) -> Vec<String> {
     let blames = blames(saved);
     let is_blamed = |name: &str| blames.iter().any(|blame| blame.cause.as_node() == Some(name));
 
-    for Blame { step, cause, .. } in blames.iter().filter(|blame| blame.is_open) {
+    for StepRootCause { step, cause, .. } in blames.iter().filter(|blame| blame.is_open) {
         let Some(node) = cause.as_node() else { continue };
         let own = saved.plan().subject(*step);
         nodes.retain(|name| Some(name.as_str()) != own || is_blamed(name));
@@ -180,7 +180,7 @@ pub(crate) fn nodes_to_roll_back(saved: &RunRecord) -> Vec<String> {
 
 fn restores_only_kubelet(saved: &RunRecord, node: &str) -> bool {
     let mut undone = saved.scheduler().undos_of_node(node).into_iter().map(|id| saved.plan().step(id));
-    undone.all(|step| step.prepares || Name::KubeletInstalled.is_in(&step.ensures))
+    undone.all(|step| step.prepares || ClaimName::KubeletInstalled.is_in(&step.ensures))
 }
 
 /// Returns whether a failure would be the same on any other node.
@@ -330,7 +330,7 @@ pub fn lines(saved: &RunRecord) -> Vec<(&'static str, String)> {
     let summary = saved.summary();
     let mut lines = Vec::from_iter(warning(saved).map(|text| ("warning", text)));
 
-    for Blame { step, cause, .. } in blames(saved).iter().filter(|blame| blame.is_open) {
+    for StepRootCause { step, cause, .. } in blames(saved).iter().filter(|blame| blame.is_open) {
         let name = &cause.name;
         let is_own = saved.plan().step(*step).node.as_ref() == Some(name);
         let what = match cause.kind {

@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use runtime::journal::{RunDir, start_of};
 
-use crate::record::in_secrets::{self, Elsewhere, RunOwnership};
+use crate::record::in_secrets::{self, RunElsewhere, RunOwnership};
 use crate::record::run_record::RunRecord;
 use crate::record::{key, remote_runs};
 use crate::{Context, Error, Result};
 
 /// Where a run is kept.
 #[derive(Clone)]
-pub enum Place {
+pub enum RunLocation {
     /// In its folder.
     Here,
     /// In Secrets, which this process has not read. The folder is a copy that may be old.
@@ -26,7 +26,7 @@ pub enum Place {
     /// In Secrets, and this process works on it. The folder is a copy.
     Owned(Arc<RunOwnership>),
     /// In Secrets, and another process works on it. The folder is a copy.
-    Elsewhere(Arc<Elsewhere>),
+    Elsewhere(Arc<RunElsewhere>),
 }
 
 impl RunRecord {
@@ -39,7 +39,7 @@ impl RunRecord {
         if let Some(folder) = store.get(name) {
             let saved = RunRecord::load(cx, folder)?;
             // Another machine may have continued the run since.
-            if let Place::Copy { key, .. } = &saved.place
+            if let RunLocation::Copy { key, .. } = &saved.place
                 && cx.global.journal.is_some()
                 && !key::has_process(&saved.folder)
             {
@@ -63,22 +63,24 @@ impl RunRecord {
 
     /// Returns whether only another process can continue the run or change it, so that this one has to ask it.
     pub fn has_other_process(&self) -> bool {
-        matches!(self.place, Place::Elsewhere(_)) || self.is_alive()
+        matches!(self.place, RunLocation::Elsewhere(_)) || self.is_alive()
     }
 
     /// Fails if the run belongs to another machine, for commands that only work on its own one.
     pub fn must_be_here(&self, verb: &str) -> Result<()> {
         match &self.place {
-            Place::Elsewhere(_) => Err(Error::usage(format!("`kup {verb}` does not work with `--journal`"))
-                .hint("check the run with `kup status`; `kup run --key` continues it on this machine")),
-            Place::Here | Place::Copy { .. } | Place::Owned(_) => Ok(()),
+            RunLocation::Elsewhere(_) => {
+                Err(Error::usage(format!("`kup {verb}` does not work with `--journal`"))
+                    .hint("check the run with `kup status`; `kup run --key` continues it on this machine"))
+            }
+            RunLocation::Here | RunLocation::Copy { .. } | RunLocation::Owned(_) => Ok(()),
         }
     }
 
     /// Returns whether a process is executing the run, or keeps it while it is paused. An executing process holds the lock of
     /// the journal. One that stays holds the lock of the key.
     pub fn is_alive(&self) -> bool {
-        if let Place::Elsewhere(elsewhere) = &self.place {
+        if let RunLocation::Elsewhere(elsewhere) = &self.place {
             return elsewhere.is_alive;
         }
         is_locked(&self.folder.journal()) || key::has_process(&self.folder)

@@ -6,20 +6,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use dsl::program::Kind;
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
+use dsl::program::VerbKind;
 use dsl::value::{Value, Version};
 use engine::event::{Event, Outcome};
-use engine::excluded_nodes::Exceptions;
+use engine::excluded_nodes::NodeExceptions;
 use engine::plan::{Plan, StepId};
-use engine::scheduler::{Input, Mode, RunState, Scheduler};
-use engine::stop::Stop;
+use engine::scheduler::{Input, RunMode, RunState, Scheduler};
+use engine::stop::StopRequest;
 use engine::version_skew::versioned;
 use runtime::credentials;
 use runtime::driver::millis;
 use runtime::failed_read::OrLog;
-use runtime::journal::{Journal, JournalError, Records, RunDir, StoredPlan};
-use runtime::lock::owners::Owner;
+use runtime::journal::{Journal, JournalError, JournalRecords, RunDir, StoredPlan};
+use runtime::lock::owners::RunOwner;
 use runtime::{file, local_files};
 use serde::{Deserialize, Serialize};
 use stdlib::finding;
@@ -29,8 +29,8 @@ use crate::identity::who;
 use crate::options::stored::load_run_options;
 use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_name::ClusterName;
-use crate::record::run_location::Place;
-use crate::record::summary::{Attempt, FailedAttempt, RunSummary};
+use crate::record::run_location::RunLocation;
+use crate::record::summary::{AttemptNumber, FailedAttempt, RunSummary};
 use crate::record::superseded::ChangingRun;
 use crate::record::time_spent::TimeSpent;
 use crate::record::{key, node_progress, selection};
@@ -44,15 +44,15 @@ pub struct RunRecord {
     /// The plan and the inventory.
     pub stored: StoredPlan,
     /// The events of the journal.
-    pub recorded: Records,
+    pub recorded: JournalRecords,
     /// Where the run is kept.
-    pub place: Place,
+    pub place: RunLocation,
     /// The options for proposed commands. The hints in the events have them already.
     pub options: GlobalOptions,
     /// The notes of the runs that have changed its cluster. Empty until kup has asked the cluster.
     pub(crate) notes_on_cluster: Vec<ChangingRun>,
     /// The owner of the run, if kup has learned that this copy is outdated.
-    pub(crate) continued_by: Option<Owner>,
+    pub(crate) continued_by: Option<RunOwner>,
     scheduler: Scheduler,
     summary: RunSummary,
     spent: TimeSpent,
@@ -64,7 +64,7 @@ const CLOSED_FILE: &str = "closed.json";
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Closed {
-    continued_by: Option<Owner>,
+    continued_by: Option<RunOwner>,
     finished_by: Option<ChangingRun>,
 }
 
@@ -78,7 +78,12 @@ impl RunRecord {
     }
 
     /// Replays the events of a run.
-    pub(crate) fn new(cx: &Context, folder: RunDir, stored: StoredPlan, mut recorded: Records) -> RunRecord {
+    pub(crate) fn new(
+        cx: &Context,
+        folder: RunDir,
+        stored: StoredPlan,
+        mut recorded: JournalRecords,
+    ) -> RunRecord {
         let place = key::place_of(&folder);
         let mut options = cx.global.of_run(&folder);
         // Otherwise a proposed command would select the current context.
@@ -109,12 +114,12 @@ impl RunRecord {
     }
 
     /// Returns whether this copy has all changes of the run's last owner. Secrets always have them.
-    pub(crate) fn is_current(&self, owner: &Owner) -> bool {
-        !matches!(self.place, Place::Here) || owner.allows(&self.copy_id(), &self.recorded.times)
+    pub(crate) fn is_current(&self, owner: &RunOwner) -> bool {
+        !matches!(self.place, RunLocation::Here) || owner.allows(&self.copy_id(), &self.recorded.times)
     }
 
     /// Notes the run's last owner, and the later run that has finished its work.
-    pub(crate) fn learn(&mut self, owner: Option<&Owner>, finished_by: Option<ChangingRun>) {
+    pub(crate) fn learn(&mut self, owner: Option<&RunOwner>, finished_by: Option<ChangingRun>) {
         if let Some(owner) = owner {
             self.continued_by = Some(owner.clone()).filter(|owner| !self.is_current(owner));
         }
@@ -134,18 +139,18 @@ impl RunRecord {
     pub(crate) fn open_journal(&mut self) -> Result<Journal, JournalError> {
         let run = self.id();
         match &self.place {
-            Place::Elsewhere(_) => return Err(JournalError::Busy(run.to_string())),
-            Place::Copy { namespace, .. } => {
+            RunLocation::Elsewhere(_) => return Err(JournalError::Busy(run.to_string())),
+            RunLocation::Copy { namespace, .. } => {
                 return Err(JournalError::Content(format!(
                     "run {run} is stored in Secrets, and this machine has only a copy; add `--journal {namespace}`"
                 )));
             }
-            Place::Here | Place::Owned(_) => {}
+            RunLocation::Here | RunLocation::Owned(_) => {}
         }
 
         // A simulated run can be lost when the power fails, so its journal is not synced to the disk.
         let (mut journal, recorded) = self.folder.resume(&self.stored, !self.is_simulated())?;
-        if let Place::Owned(owner) = &self.place {
+        if let RunLocation::Owned(owner) = &self.place {
             owner.keep(&mut journal);
         }
 
@@ -162,7 +167,7 @@ impl RunRecord {
         Ok(journal)
     }
 
-    fn replace_events(&mut self, mut recorded: Records) {
+    fn replace_events(&mut self, mut recorded: JournalRecords) {
         (self.scheduler, self.summary, self.spent) = replay(self.plan(), &mut recorded, &self.options);
         self.recorded = recorded;
     }
@@ -256,9 +261,9 @@ impl RunRecord {
     /// Returns how the run has stopped, or `None` if it is active or was interrupted.
     pub fn outcome(&self) -> Option<Outcome> {
         match self.state().mode {
-            Mode::Finished(outcome) => Some(outcome),
-            Mode::Paused => Some(Outcome::Paused),
-            Mode::Going | Mode::Stopping | Mode::RollingBack => None,
+            RunMode::Finished(outcome) => Some(outcome),
+            RunMode::Paused => Some(Outcome::Paused),
+            RunMode::Going | RunMode::Stopping | RunMode::RollingBack => None,
         }
     }
 
@@ -275,7 +280,7 @@ impl RunRecord {
     }
 
     /// Returns the nodes that the run has left out or lost.
-    pub fn exceptions(&self) -> Exceptions {
+    pub fn exceptions(&self) -> NodeExceptions {
         self.state().exceptions.with_start(&self.stored.inventory)
     }
 
@@ -288,8 +293,9 @@ impl RunRecord {
     /// keeps its problem.
     pub fn unsolved_failures(&self) -> Vec<(StepId, &FailedAttempt)> {
         let mut failures = self.summary.failures();
-        failures
-            .retain(|(id, failed)| failed.attempt == Attempt::LastUndo || !self.summary.to_skip.contains(id));
+        failures.retain(|(id, failed)| {
+            failed.attempt == AttemptNumber::LastUndo || !self.summary.to_skip.contains(id)
+        });
         failures
     }
 
@@ -423,7 +429,7 @@ impl RunRecord {
         let changed = self.changed_files();
         let open = || plan.ids().filter(|id| self.scheduler.may_still_start(*id)).map(|id| plan.step(id));
 
-        let mut templates = open().filter_map(|step| step.text_arg(Role::Template));
+        let mut templates = open().filter_map(|step| step.text_arg(ArgumentRole::Template));
         if let Some(path) = templates.find(|path| changed.contains(path)) {
             let message =
                 format!("`{path}` has changed, but run {run} would write what its plan has rendered");
@@ -488,7 +494,7 @@ impl RunRecord {
 
     /// Describes a rollback that was requested and has not started. Every command that continues the run starts it.
     pub fn awaited_rollback(&self) -> Option<String> {
-        let Stop { by, why, .. } = self.state().stops.rollback.as_ref()?;
+        let StopRequest { by, why, .. } = self.state().stops.rollback.as_ref()?;
         Some(one_line(&format!("has a pending rollback, requested by {}", said_by(by, why))))
     }
 
@@ -535,7 +541,8 @@ impl RunRecord {
     /// Returns whether the run has replaced etcd's data. The API may then show another cluster, with other machines.
     pub(crate) fn has_restored(&self) -> bool {
         let plan = self.plan();
-        plan.ids().any(|id| plan.step(id).kind == Kind::Restore && self.state().step(id).undo_state.is_some())
+        plan.ids()
+            .any(|id| plan.step(id).kind == VerbKind::Restore && self.state().step(id).undo_state.is_some())
     }
 
     /// Returns whether the cluster of the run is simulated.
@@ -552,7 +559,7 @@ pub(crate) fn system_time() -> u64 {
 /// Returns the state, the summary and the times after the events of a run, and completes the hints in them.
 fn replay(
     plan: &Plan,
-    recorded: &mut Records,
+    recorded: &mut JournalRecords,
     options: &GlobalOptions,
 ) -> (Scheduler, RunSummary, TimeSpent) {
     let mut spent = TimeSpent::default();

@@ -7,8 +7,8 @@
 use std::path::{Path, PathBuf};
 
 use engine::event::Outcome;
-use runtime::journal::{JournalError, JournalHeader, RunDir, Store};
-use runtime::real::{self, Connect};
+use runtime::journal::{JournalError, JournalHeader, RunDir, RunStore};
+use runtime::real::{self, ConnectOptions};
 
 use crate::options::GlobalOptions;
 use crate::options::sim::{first_run, has_simulation};
@@ -22,7 +22,7 @@ use crate::{Context, Error, Exit, Notice, Result, one_line, shell_word};
 
 /// The machines that a run works on.
 #[derive(PartialEq)]
-enum Machines {
+enum RunMachines {
     Simulated,
     /// A cluster with this UID.
     Cluster(String),
@@ -30,14 +30,14 @@ enum Machines {
     Hosts(Option<PathBuf>),
 }
 
-impl Machines {
-    fn of(folder: &RunDir, header: &JournalHeader) -> Machines {
+impl RunMachines {
+    fn of(folder: &RunDir, header: &JournalHeader) -> RunMachines {
         if header.host == SIMULATED {
-            Machines::Simulated
+            RunMachines::Simulated
         } else if header.cluster.is_empty() {
-            Machines::Hosts(load_run_options(folder).and_then(|args| args.hosts))
+            RunMachines::Hosts(load_run_options(folder).and_then(|args| args.hosts))
         } else {
-            Machines::Cluster(header.cluster.clone())
+            RunMachines::Cluster(header.cluster.clone())
         }
     }
 }
@@ -68,7 +68,7 @@ impl RunRecord {
         let earlier = store.begun().ok()?.into_iter().rev().skip_while(|run| run != self.id()).skip(1);
         let own = (self.machines(), first_run(&self.folder));
         let is_beside =
-            |dir: &RunDir| dir.header().is_ok_and(|of| (Machines::of(dir, &of), first_run(dir)) == own);
+            |dir: &RunDir| dir.header().is_ok_and(|of| (RunMachines::of(dir, &of), first_run(dir)) == own);
         let folders = earlier.filter_map(|run| store.get(&run)).filter(is_beside);
         let report = |error: &Error| cx.report(Notice::UnreadableRunIgnored(error));
         folders.flat_map(|dir| RunRecord::load(cx, dir).inspect_err(report)).find(|run| run.changes(node))
@@ -145,11 +145,11 @@ impl RunRecord {
             return !names_cluster(cx) && self.open_elsewhere(cx).is_empty();
         }
         let own = self.machines();
-        real_runs(cx).iter().all(|(folder, header)| Machines::of(folder, header) == own)
+        real_runs(cx).iter().all(|(folder, header)| RunMachines::of(folder, header) == own)
     }
 
-    fn machines(&self) -> Machines {
-        Machines::of(&self.folder, &self.recorded.header)
+    fn machines(&self) -> RunMachines {
+        RunMachines::of(&self.folder, &self.recorded.header)
     }
 
     /// Returns the latest open run of each other real cluster.
@@ -170,7 +170,7 @@ impl RunRecord {
     }
 
     /// Returns the last real run, if this one is simulated.
-    fn real_run_before(&self, cx: &Context, store: &Store) -> Result<Option<RunRecord>> {
+    fn real_run_before(&self, cx: &Context, store: &RunStore) -> Result<Option<RunRecord>> {
         if !self.is_simulated() {
             return Ok(None);
         }
@@ -236,7 +236,7 @@ impl RunRecord {
 
     /// Returns whether the environment chose the run's cluster, and `$KUBECONFIG` has been switched to another one since.
     fn contradicts_environment(&self, cx: &Context) -> bool {
-        let Machines::Cluster(own) = self.machines() else { return false };
+        let RunMachines::Cluster(own) = self.machines() else { return false };
         let Some(stored) = StoredOptions::read(&self.folder) else { return false };
         let current = StoredOptions::new(&cx.global).global.kubeconfig;
         let is_switched =
@@ -256,7 +256,7 @@ impl RunRecord {
             }
         }
 
-        let Machines::Cluster(own) = self.machines() else { return Ok(()) };
+        let RunMachines::Cluster(own) = self.machines() else { return Ok(()) };
         if !names_cluster(cx) || is_in_other_context(cx, &self.recorded.header) {
             return Ok(());
         }
@@ -385,7 +385,7 @@ fn names_cluster(cx: &Context) -> bool {
 pub(super) fn is_in_other_context(cx: &Context, header: &JournalHeader) -> bool {
     let cluster = ClusterName::of_run(header);
     let current = cx.global.connection();
-    let own = Connect { context: Some(cluster.name.clone()), ..current.clone() };
+    let own = ConnectOptions { context: Some(cluster.name.clone()), ..current.clone() };
     current.context.is_none() && cluster.is_selected_by(&own) && !cluster.is_selected_by(&current)
 }
 
@@ -408,10 +408,10 @@ fn is_narrowed(cx: &Context) -> bool {
 }
 
 /// Returns the real clusters on which runs were started with a values file.
-fn machines_of_file(cx: &Context, file: &Path) -> Vec<Machines> {
+fn machines_of_file(cx: &Context, file: &Path) -> Vec<RunMachines> {
     let mut found = Vec::new();
     for (folder, header) in real_runs(cx) {
-        let machines = Machines::of(&folder, &header);
+        let machines = RunMachines::of(&folder, &header);
         if has_values_file(&folder, file) && !found.contains(&machines) {
             found.push(machines);
         }
@@ -444,9 +444,9 @@ pub fn narrow_to_cluster(cx: &Context, runs: &mut Vec<String>) -> Result<()> {
 }
 
 /// `known` is the result of [`machines_of_file`].
-fn is_of_file(file: &Path, known: &[Machines], folder: &RunDir) -> bool {
+fn is_of_file(file: &Path, known: &[RunMachines], folder: &RunDir) -> bool {
     match folder.header() {
-        Ok(header) if !known.is_empty() => known.contains(&Machines::of(folder, &header)),
+        Ok(header) if !known.is_empty() => known.contains(&RunMachines::of(folder, &header)),
         _ => has_values_file(folder, file),
     }
 }
@@ -454,14 +454,14 @@ fn is_of_file(file: &Path, known: &[Machines], folder: &RunDir) -> bool {
 fn is_on_named_cluster(cx: &Context, uid: Option<&str>, folder: &RunDir) -> bool {
     // An unreadable run may be the one that the user means, so its error must be shown.
     let Ok(header) = folder.header() else { return !has_simulation(folder) };
-    match Machines::of(folder, &header) {
-        Machines::Simulated => false,
-        Machines::Cluster(id) => Some(id.as_str()) == uid,
-        Machines::Hosts(_) => has_given_options(cx, folder, &header),
+    match RunMachines::of(folder, &header) {
+        RunMachines::Simulated => false,
+        RunMachines::Cluster(id) => Some(id.as_str()) == uid,
+        RunMachines::Hosts(_) => has_given_options(cx, folder, &header),
     }
 }
 
-fn last_of_file(cx: &Context, store: &Store, file: &Path) -> Result<RunDir> {
+fn last_of_file(cx: &Context, store: &RunStore, file: &Path) -> Result<RunDir> {
     let unclear = |why: &str| {
         let runs = cx.global.complete("kup runs");
         Error::usage(format!("`{}` sets no `context`, and {why}", file.display()))
@@ -477,7 +477,7 @@ fn last_of_file(cx: &Context, store: &Store, file: &Path) -> Result<RunDir> {
     last.ok_or_else(|| unclear("no run was started with it"))
 }
 
-fn last_on_named_cluster(cx: &Context, store: &Store, in_any_context: bool) -> Result<RunDir> {
+fn last_on_named_cluster(cx: &Context, store: &RunStore, in_any_context: bool) -> Result<RunDir> {
     let named = identify(cx);
     let is_candidate = |folder: &RunDir| {
         is_on_named_cluster(cx, named.as_deref(), folder)

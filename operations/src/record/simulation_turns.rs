@@ -2,7 +2,7 @@
 
 use std::io;
 
-use runtime::journal::{RunDir, Store};
+use runtime::journal::{RunDir, RunStore};
 use serde::{Deserialize, Serialize};
 
 use crate::options::sim::{SIMULATION_FILE, first_run};
@@ -44,7 +44,8 @@ pub(crate) fn name(turns: &[SimulationTurn], run: &str) -> String {
 impl RunRecord {
     /// Returns the name under which the nodes record this run's changes. For a real run, this is its ID.
     pub(super) fn name_on_nodes(&self) -> String {
-        let first = first_run(&self.folder).and_then(|first| Store::new(store_of(&self.folder)?).get(&first));
+        let first =
+            first_run(&self.folder).and_then(|first| RunStore::new(store_of(&self.folder)?).get(&first));
         match first.map(|first| read(&first)) {
             Some(Ok(turns)) => name(&turns, self.id()),
             Some(Err(_)) | None => self.id().to_string(),

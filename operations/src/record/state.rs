@@ -2,7 +2,7 @@
 
 use engine::event::Outcome;
 use engine::plan::StepId;
-use engine::scheduler::{Mode, Scheduler, StepState};
+use engine::scheduler::{RunMode, Scheduler, StepState};
 
 use crate::Exit;
 use crate::record::run_record::RunRecord;
@@ -13,7 +13,7 @@ pub fn step_state(scheduler: &Scheduler, id: StepId, alive: bool) -> StepState {
     let run = scheduler.state();
     let step = scheduler.state().step(id);
     let is_running = matches!(step.state, StepState::Running { .. });
-    let is_going = alive && matches!(run.mode, Mode::Going | Mode::Stopping);
+    let is_going = alive && matches!(run.mode, RunMode::Going | RunMode::Stopping);
     let has_stopped = match run.rollback_started {
         true => is_running || matches!(step.state, StepState::BackingOff { .. }),
         // The reason says what must happen before the step can start.

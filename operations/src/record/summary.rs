@@ -11,8 +11,8 @@ use engine::downtime_totals::Downtime;
 use engine::event::{Event, HookEnd};
 use engine::excluded_nodes::KUP;
 use engine::law;
-use engine::plan::{Gate, Plan, PlanHook, StepId, Work};
-use engine::problem::{Accepted, Awaited, Failure, Note, Remedy};
+use engine::plan::{ExpectedWork, Gate, Plan, PlanHook, StepId};
+use engine::problem::{AcceptedFinding, Awaited, Failure, Note, Remedy};
 use engine::scheduler::RunState;
 use indexmap::{IndexMap, IndexSet};
 use runtime::credentials::mask_stdout;
@@ -99,7 +99,7 @@ pub struct StepSummary {
     pub attempts: u32,
     pub(crate) failures: Vec<FailedAttempt>,
     /// Its activities, oldest first.
-    pub periods: Vec<Period>,
+    pub periods: Vec<StepPeriod>,
     /// When the step started, if it is active. A retry does not change this.
     pub active_since: Option<u64>,
     /// The reason for its current wait, and when that began.
@@ -115,9 +115,9 @@ pub struct StepSummary {
 
 /// A period in which a step did one thing.
 #[derive(Debug)]
-pub struct Period {
+pub struct StepPeriod {
     /// The activity of the step.
-    pub activity: Activity,
+    pub activity: StepActivity,
     /// The start, in milliseconds since the start of the run.
     pub from: u64,
     /// `None` if it has not ended.
@@ -128,7 +128,7 @@ pub struct Period {
 
 /// The activity of a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Activity {
+pub enum StepActivity {
     /// An attempt is running.
     Running,
     /// The running attempt waits for something.
@@ -145,7 +145,7 @@ pub struct FailedAttempt {
     /// The time since the start of the run, in milliseconds.
     pub at: u64,
     /// Which attempt has failed.
-    pub attempt: Attempt,
+    pub attempt: AttemptNumber,
     /// Why it has failed.
     pub failure: Failure,
     /// Whether the failure is the reason for the current state: it was the last attempt, and no new one has started.
@@ -156,7 +156,7 @@ pub struct FailedAttempt {
 
 /// Identifies an attempt of a step by its number. After a last attempt, no retry follows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Attempt {
+pub enum AttemptNumber {
     /// An attempt after which another one follows.
     Retried(u32),
     /// The last attempt.
@@ -187,10 +187,10 @@ pub enum StepResult {
     NotUndone,
 }
 
-impl Attempt {
+impl AttemptNumber {
     /// Returns whether no retry follows.
     pub fn is_last(self) -> bool {
-        matches!(self, Attempt::Last(_) | Attempt::LastUndo)
+        matches!(self, AttemptNumber::Last(_) | AttemptNumber::LastUndo)
     }
 }
 
@@ -222,7 +222,7 @@ impl RecordedDecision {
                 decision("retry requested", &plan.step(*step).key, by, why)
             }
             Event::NodeExcluded { node, by, why } => decision("excluded", node, by, why),
-            Event::FindingAccepted(Accepted { finding, by, why, .. }) => {
+            Event::FindingAccepted(AcceptedFinding { finding, by, why, .. }) => {
                 decision("accepted", finding, by, why)
             }
             Event::SettingsChanged(new) => decision("set", &new.text(), &new.by, &new.why),
@@ -293,7 +293,7 @@ impl RunSummary {
             }
             Event::CanarySoak(report) => {
                 if let (Some(step), Some(failure)) = (report.step, &report.failure) {
-                    self.fail(step, at, Attempt::Last(1), failure);
+                    self.fail(step, at, AttemptNumber::Last(1), failure);
                     self.failed_soak = Some(step);
                 }
             }
@@ -326,7 +326,7 @@ impl RunSummary {
                 self.end_probe(*step, at)
             }
             Event::AttemptStarted { step, attempt } => {
-                let step = self.start(*step, at, Activity::Running);
+                let step = self.start(*step, at, StepActivity::Running);
                 step.failures.iter_mut().for_each(|failed| failed.is_current = false);
                 step.attempts = *attempt;
                 step.result = StepResult::Active;
@@ -339,9 +339,9 @@ impl RunSummary {
             }
             Event::StepWaiting { step, reason, .. } => self.steps.entry(*step).or_default().wait(at, reason),
             Event::AttemptFailed { step, attempt, failure, .. } => {
-                let step = self.fail(*step, at, Attempt::Retried(*attempt), failure);
+                let step = self.fail(*step, at, AttemptNumber::Retried(*attempt), failure);
                 step.end_periods(at);
-                step.begin_period(at, Activity::BackingOff, &failure.message);
+                step.begin_period(at, StepActivity::BackingOff, &failure.message);
             }
             Event::StepDone { step, changed, value, warnings, .. } => {
                 let result = if *changed { StepResult::Changed } else { StepResult::Unchanged };
@@ -364,30 +364,30 @@ impl RunSummary {
                 };
             }
             Event::StepFailed { step, attempt, failure } => {
-                self.fail(*step, at, Attempt::Last(*attempt), failure);
+                self.fail(*step, at, AttemptNumber::Last(*attempt), failure);
                 let step = self.end(*step, at, StepResult::Failed);
                 step.failed = true;
                 step.outcome = one_line(&failure.message).into();
             }
             Event::StepSkipped { step, reason } => {
                 let note = match &plan.step(*step).work {
-                    Work::Done(note) if **note == **reason => note.map(one_line),
+                    ExpectedWork::Done(note) if **note == **reason => note.map(one_line),
                     _ => one_line(reason).into(),
                 };
                 self.end(*step, at, StepResult::Skipped).outcome = note;
             }
             Event::UndoStarted { step, .. } => {
-                let step = self.start(*step, at, Activity::Undoing);
+                let step = self.start(*step, at, StepActivity::Undoing);
                 step.undo_attempts += 1;
                 step.forget_failed_undos();
             }
             Event::UndoRetried { step, attempt, failure, .. } => {
-                self.fail(*step, at, Attempt::UndoRetried(*attempt), failure);
+                self.fail(*step, at, AttemptNumber::UndoRetried(*attempt), failure);
             }
             // After a failed undo, a user can undo the step by hand.
             Event::UndoDone { step } => self.end(*step, at, StepResult::Undone).forget_failed_undos(),
             Event::UndoFailed { step, failure } => {
-                self.fail(*step, at, Attempt::LastUndo, failure);
+                self.fail(*step, at, AttemptNumber::LastUndo, failure);
                 self.end(*step, at, StepResult::NotUndone);
             }
             Event::WorkloadsNoted(noted) => {
@@ -492,7 +492,7 @@ impl RunSummary {
         let Some(failed) = self.steps.get(&step).and_then(|step| step.failures.last()) else { return false };
 
         let is_blamed = failed.failure.cause.as_ref().is_some_and(|cause| cause.as_node() == Some(node));
-        failed.attempt == Attempt::LastUndo && failed.is_current && is_blamed
+        failed.attempt == AttemptNumber::LastUndo && failed.is_current && is_blamed
     }
 
     /// A node can also pass its test in a rollback, without a new attempt of the step that has failed.
@@ -519,8 +519,8 @@ impl RunSummary {
 
     fn is_undoing(&self, step: StepId) -> bool {
         let periods = self.steps.get(&step).into_iter().flat_map(|step| step.periods.iter().rev());
-        let mut own = periods.filter(|period| period.activity != Activity::Waiting);
-        own.next().is_some_and(|last| last.activity == Activity::Undoing)
+        let mut own = periods.filter(|period| period.activity != StepActivity::Waiting);
+        own.next().is_some_and(|last| last.activity == StepActivity::Undoing)
     }
 
     /// Returns the reason for the last pause.
@@ -560,7 +560,7 @@ impl RunSummary {
     }
 
     /// Records that an attempt of a step or of its undo has started.
-    fn start(&mut self, step: StepId, at: u64, activity: Activity) -> &mut StepSummary {
+    fn start(&mut self, step: StepId, at: u64, activity: StepActivity) -> &mut StepSummary {
         let step = self.steps.entry(step).or_default();
         step.end_periods(at);
         step.begin_period(at, activity, "");
@@ -570,7 +570,7 @@ impl RunSummary {
         step
     }
 
-    fn fail(&mut self, step: StepId, at: u64, attempt: Attempt, failure: &Failure) -> &mut StepSummary {
+    fn fail(&mut self, step: StepId, at: u64, attempt: AttemptNumber, failure: &Failure) -> &mut StepSummary {
         self.failure_count += 1;
         let step = self.steps.entry(step).or_default();
         step.set_reason(at, &failure.message);
@@ -600,7 +600,8 @@ impl FailedAttempt {
     /// Returns the hint. It is empty if it proposes to retry or skip the step, but the run cannot go forward any more. After a
     /// rollback has started, a user can still decide about a failed undo.
     pub fn hint(&self, run: &RunState) -> &str {
-        let is_open = run.can_go_forward() || (run.rollback_started && self.attempt == Attempt::LastUndo);
+        let is_open =
+            run.can_go_forward() || (run.rollback_started && self.attempt == AttemptNumber::LastUndo);
         let needs_open_run = self.proposes(&Remedy::RETRY) || self.proposes(&Remedy::SKIP);
         if needs_open_run && !is_open { "" } else { &self.failure.hint }
     }
@@ -608,34 +609,35 @@ impl FailedAttempt {
 
 impl StepSummary {
     /// Returns the total time that the step spent on an activity. `end` is the end of the run.
-    pub fn time(&self, activity: Activity, end: u64) -> u64 {
+    pub fn time(&self, activity: StepActivity, end: u64) -> u64 {
         self.periods_of(activity).map(|period| period.to.unwrap_or(end).saturating_sub(period.from)).sum()
     }
 
     /// Returns the periods that the step spent on an activity.
-    pub fn periods_of(&self, activity: Activity) -> impl Iterator<Item = &Period> {
+    pub fn periods_of(&self, activity: StepActivity) -> impl Iterator<Item = &StepPeriod> {
         self.periods.iter().filter(move |period| period.activity == activity)
     }
 
     /// Returns whether a period ended with a failure, even if a later attempt succeeded.
-    pub fn failed_in(&self, period: &Period) -> bool {
+    pub fn failed_in(&self, period: &StepPeriod) -> bool {
         self.failures.iter().any(|failed| period.to == Some(failed.at))
     }
 
     /// Returns since when the current attempt has been waiting, even if the reason has changed.
     pub fn waits_since(&self) -> Option<u64> {
-        let of_attempt = self.periods.iter().rev().take_while(|period| period.activity == Activity::Waiting);
+        let of_attempt =
+            self.periods.iter().rev().take_while(|period| period.activity == StepActivity::Waiting);
         of_attempt.last().map(|first| first.from)
     }
 
     /// Records that the attempt waits. An empty reason means that it continues.
     fn wait(&mut self, at: u64, reason: &str) {
         self.set_reason(at, reason);
-        if let Some(last) = self.periods.last_mut().filter(|last| last.activity == Activity::Waiting) {
+        if let Some(last) = self.periods.last_mut().filter(|last| last.activity == StepActivity::Waiting) {
             last.to.get_or_insert(at);
         }
         if !reason.is_empty() {
-            self.begin_period(at, Activity::Waiting, reason);
+            self.begin_period(at, StepActivity::Waiting, reason);
         }
     }
 
@@ -646,15 +648,16 @@ impl StepSummary {
 
     /// Returns whether each attempt to undo the step has failed because kup had no connection to its node.
     pub fn has_only_unreachable_undos(&self) -> bool {
-        let is_undo =
-            |failed: &&FailedAttempt| matches!(failed.attempt, Attempt::UndoRetried(_) | Attempt::LastUndo);
+        let is_undo = |failed: &&FailedAttempt| {
+            matches!(failed.attempt, AttemptNumber::UndoRetried(_) | AttemptNumber::LastUndo)
+        };
         let unreachable = self.failures.iter().filter(is_undo).filter(|failed| failed.failure.unreachable);
         self.undo_attempts > 0 && unreachable.count() == self.undo_attempts
     }
 
     /// Records that a failed undo is not the reason for the current state.
     fn forget_failed_undos(&mut self) {
-        let undos = self.failures.iter_mut().filter(|failed| failed.attempt == Attempt::LastUndo);
+        let undos = self.failures.iter_mut().filter(|failed| failed.attempt == AttemptNumber::LastUndo);
         undos.for_each(|failed| failed.is_current = false);
     }
 
@@ -664,15 +667,15 @@ impl StepSummary {
         }
     }
 
-    fn begin_period(&mut self, from: u64, activity: Activity, reason: &str) {
-        self.periods.push(Period { activity, from, to: None, reason: reason.to_string() });
+    fn begin_period(&mut self, from: u64, activity: StepActivity, reason: &str) {
+        self.periods.push(StepPeriod { activity, from, to: None, reason: reason.to_string() });
     }
 
     /// Ends the last activity, and the wait that is part of it.
     fn end_periods(&mut self, at: u64) {
         for period in self.periods.iter_mut().rev() {
             period.to.get_or_insert(at);
-            if period.activity != Activity::Waiting {
+            if period.activity != StepActivity::Waiting {
                 break;
             }
         }
@@ -696,7 +699,7 @@ mod tests {
     #[test]
     fn a_new_reason_ends_only_the_wait_before_it() {
         let mut step = StepSummary::default();
-        step.begin_period(0, Activity::Running, "");
+        step.begin_period(0, StepActivity::Running, "");
         for at in 1..1000 {
             step.wait(at, &format!("pod {at}"));
             let open = step.periods.iter().filter(|period| period.to.is_none()).count();

@@ -5,19 +5,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time;
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use dsl::value::Version;
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::event::{Event, Outcome};
-use engine::excluded_nodes::Exception;
+use engine::excluded_nodes::NodeException;
 use engine::plan::{Plan, Step, StepId};
-use engine::problem::{Remedy, Values};
+use engine::problem::{ParamValues, Remedy};
 use engine::scheduler::StepState;
 use engine::version_skew::{self, versioned};
 use jiff::Timestamp;
 use runtime::driver::millis;
 use runtime::journal::RunDir;
-use runtime::lock::owners::Owner;
+use runtime::lock::owners::RunOwner;
 use serde::{Deserialize, Serialize};
 use stdlib::playbook_id::PlaybookId;
 
@@ -72,7 +72,7 @@ pub struct ChangingRun {
 
 /// The action that a command is about to take on a run.
 #[derive(Clone, Copy)]
-pub enum Direction<'a> {
+pub enum RunDirection<'a> {
     /// It continues the run, and leaves out these further nodes.
     Forward(&'a [String]),
     /// It undoes the run, or only its steps on one node.
@@ -104,7 +104,8 @@ impl ChangingRun {
             return None;
         }
 
-        let deleted = steps.iter().filter_map(|id| Name::Deleted.subject_in(&saved.plan().step(*id).ensures));
+        let deleted =
+            steps.iter().filter_map(|id| ClaimName::Deleted.subject_in(&saved.plan().step(*id).ensures));
         let deleted_servers =
             deleted.filter(|node| is_control_plane(saved, node)).map(str::to_string).collect();
         let (servers, mut workers): (Vec<&str>, Vec<&str>) =
@@ -185,13 +186,13 @@ impl<'r> LaterRuns<'r> {
     }
 
     /// Returns the last run that has superseded this one, for a command that moves it in a direction.
-    pub fn superseded_by(&self, direction: Direction<'_>) -> Option<&ChangingRun> {
+    pub fn superseded_by(&self, direction: RunDirection<'_>) -> Option<&ChangingRun> {
         self.changed_versions(direction).or_else(|| self.adopter(direction))
     }
 
     /// Returns the last run that has adopted a change that a command would undo.
-    fn adopter(&self, direction: Direction<'_>) -> Option<&ChangingRun> {
-        let Direction::Back(node) = direction else { return None };
+    fn adopter(&self, direction: RunDirection<'_>) -> Option<&ChangingRun> {
+        let RunDirection::Back(node) = direction else { return None };
         let plan = self.saved.plan();
         let steps = plan.ids().filter(|id| node.is_none() || plan.subject(*id) == node);
         steps.filter(|id| has_changed(self.saved, *id)).find_map(|id| self.adopter_of(id))
@@ -223,7 +224,7 @@ impl<'r> LaterRuns<'r> {
     }
 
     /// Returns the last run that has changed the versions on which a command depends.
-    fn changed_versions(&self, direction: Direction<'_>) -> Option<&ChangingRun> {
+    fn changed_versions(&self, direction: RunDirection<'_>) -> Option<&ChangingRun> {
         let own = self.own_subjects(direction);
         if own.is_empty() {
             return None;
@@ -257,20 +258,20 @@ impl<'r> LaterRuns<'r> {
     }
 
     /// Returns the direction in which `kup resume` moves the run.
-    pub fn own_direction(&self) -> Direction<'r> {
+    pub fn own_direction(&self) -> RunDirection<'r> {
         match self.saved.scheduler().node_in_rollback() {
-            Some(node) => Direction::Back(Some(node)),
-            None if self.saved.state().goes_back() => Direction::Back(None),
-            None => Direction::Forward(&[]),
+            Some(node) => RunDirection::Back(Some(node)),
+            None if self.saved.state().goes_back() => RunDirection::Back(None),
+            None => RunDirection::Forward(&[]),
         }
     }
 
     /// Returns the nodes on whose versions a command depends.
-    fn own_subjects(&self, direction: Direction<'_>) -> BTreeSet<&'r str> {
+    fn own_subjects(&self, direction: RunDirection<'_>) -> BTreeSet<&'r str> {
         let saved = self.saved;
         let plan = saved.scheduler().plan();
         match direction {
-            Direction::Forward(without) => {
+            RunDirection::Forward(without) => {
                 let mut names = versioned_by(saved, plan.ids().filter(|id| plan.step(*id).changes()));
                 // A run that had nothing to change still reports these versions as reached.
                 if names.is_empty() {
@@ -280,7 +281,7 @@ impl<'r> LaterRuns<'r> {
                 names.retain(|name| !excluded.iter().any(|node| node == name));
                 names
             }
-            Direction::Back(node) => {
+            RunDirection::Back(node) => {
                 let mut names = versioned_by(saved, plan.ids().filter(|id| has_changed(saved, *id)));
                 names.retain(|name| node.is_none_or(|node| node == *name));
                 names
@@ -295,7 +296,7 @@ impl<'r> LaterRuns<'r> {
 
     /// Says who has continued or closed the run, if this copy is outdated.
     fn continuation(&self) -> Option<String> {
-        let Owner { by, state, time, .. } = self.saved.continued_by.as_ref()?;
+        let RunOwner { by, state, time, .. } = self.saved.continued_by.as_ref()?;
         let time = utc_time(time.as_millisecond().unsigned_abs(), 0);
         Some(one_line(&format!("{by} has continued or closed it elsewhere; its state at {time}: {state}")))
     }
@@ -309,10 +310,10 @@ impl<'r> LaterRuns<'r> {
     }
 
     /// Fails if a later run has superseded this one.
-    pub fn must_allow(&self, direction: Direction<'_>) -> Result<()> {
+    pub fn must_allow(&self, direction: RunDirection<'_>) -> Result<()> {
         self.must_be_current()?;
         // The journal still describes a worker that no later run has changed.
-        let can_undo_node = matches!(direction, Direction::Back(Some(node)) if !is_control_plane(self.saved, node))
+        let can_undo_node = matches!(direction, RunDirection::Back(Some(node)) if !is_control_plane(self.saved, node))
             && self.superseded_by(direction).is_none();
         if let Some(later) = self.finished_by().filter(|_| !can_undo_node) {
             let message = format!(
@@ -329,7 +330,7 @@ impl<'r> LaterRuns<'r> {
         let message = format!("run {} is superseded: {}", self.saved.id(), later.text());
         let mut error = Error::new(Exit::Blocked, message).hint("nothing was changed");
 
-        if let Direction::Back(_) = direction {
+        if let RunDirection::Back(_) = direction {
             return Err(error.hint(
                 "a rollback would overwrite the later run's changes; to downgrade to a specific version, see `kup doc roll-back`",
             ));
@@ -348,7 +349,9 @@ impl<'r> LaterRuns<'r> {
             return commands.clear();
         }
         commands.retain(|command| match command.remedy() {
-            Some(Remedy::Rollback { node }) => self.superseded_by(Direction::Back(node.as_deref())).is_none(),
+            Some(Remedy::Rollback { node }) => {
+                self.superseded_by(RunDirection::Back(node.as_deref())).is_none()
+            }
             _ => true,
         });
         // A later run has taken this worker back already.
@@ -393,18 +396,18 @@ impl<'r> LaterRuns<'r> {
     /// Returns the command that continues the run without the workers that later runs have changed, if others remain.
     fn without_their_workers(&self) -> Option<Proposal> {
         let saved = self.saved;
-        let own = self.own_subjects(Direction::Forward(&[]));
+        let own = self.own_subjects(RunDirection::Forward(&[]));
         let theirs: BTreeSet<&str> =
             self.all.iter().flat_map(|later| &later.workers).map(String::as_str).collect();
         let workers: Vec<&str> = theirs.into_iter().filter(|worker| own.contains(worker)).collect();
         let without: Vec<String> = workers.iter().map(|worker| worker.to_string()).collect();
 
         let are_nodes = without.iter().all(|worker| saved.stored.inventory.nodes.contains_key(worker));
-        let helps = self.superseded_by(Direction::Forward(&without)).is_none();
+        let helps = self.superseded_by(RunDirection::Forward(&without)).is_none();
         if without.is_empty() || !are_nodes || !helps || saved.scheduler().changes_only(&workers) {
             return None;
         }
-        let resume = Remedy::Resume { set: Values::new(), without, accept: Vec::new() };
+        let resume = Remedy::Resume { set: ParamValues::new(), without, accept: Vec::new() };
         Some(Proposal::new(resume, "continue with the other nodes"))
     }
 
@@ -507,25 +510,27 @@ fn start_time(saved: &RunRecord) -> u64 {
 /// Returns whether a run is done, and has had all nodes of its cluster.
 fn has_all_nodes(saved: &RunRecord) -> bool {
     saved.outcome() == Some(Outcome::Done)
-        && [Exception::Excluded, Exception::Lost].iter().all(|why| saved.exceptions().nodes(*why).is_empty())
+        && [NodeException::Excluded, NodeException::Lost]
+            .iter()
+            .all(|why| saved.exceptions().nodes(*why).is_empty())
         && saved.stored.inventory.only.is_empty()
 }
 
 /// Returns whether a step changes something on which another run can depend.
 pub(crate) fn counts(step: &Step) -> bool {
     // A change of the cluster without a claim can be a mere test, such as that of `std/validate`.
-    let has_claim = step.ensures.iter().any(|claim| claim.name != Name::Changed);
+    let has_claim = step.ensures.iter().any(|claim| claim.name != ClaimName::Changed);
     step.touches_cluster() && !step.only_downloads() && (step.effect != Effect::ChangesCluster || has_claim)
 }
 
 /// Returns the nodes that the chosen steps change, and `None` for anything else. Tests and backups are not changes.
 pub(crate) fn changed_by(plan: &Plan, is_chosen: impl Fn(StepId) -> bool) -> BTreeSet<Option<&str>> {
-    let takes_snapshot = plan.steps.iter().any(|step| Name::Snapshot.is_in(&step.ensures));
+    let takes_snapshot = plan.steps.iter().any(|step| ClaimName::Snapshot.is_in(&step.ensures));
     let is_change = |id: &StepId| {
         let step = plan.step(*id);
         // In a backup, a local command uploads the snapshot.
         step.can_change()
-            && (counts(step) || step.kind == Kind::Object || (step.is_custom() && !takes_snapshot))
+            && (counts(step) || step.kind == VerbKind::Object || (step.is_custom() && !takes_snapshot))
     };
     plan.ids().filter(|id| is_chosen(*id)).filter(is_change).map(|id| plan.subject(id)).collect()
 }
@@ -563,7 +568,7 @@ fn versioned_by(saved: &RunRecord, steps: impl IntoIterator<Item = StepId>) -> B
     for id in steps {
         let step = saved.plan().step(id);
         names.extend(versioned(step));
-        names.extend(Name::Repository.subjects_in(&step.ensures));
+        names.extend(ClaimName::Repository.subjects_in(&step.ensures));
     }
     names
 }

@@ -1,7 +1,7 @@
 //! Divides the time of a run into its work and its waits. A step that waits, such as a drain, counts as work.
 
 use engine::plan::ScopeId;
-use engine::scheduler::{Mode, Scheduler};
+use engine::scheduler::{RunMode, Scheduler};
 use serde::{Deserialize, Serialize};
 
 use crate::wording::took;
@@ -33,15 +33,15 @@ impl TimeSpent {
         }
         let state = scheduler.state();
         let part = match state.mode {
-            Mode::Finished(_) => &mut self.pause,
-            Mode::RollingBack | Mode::Paused | Mode::Stopping => &mut self.work,
-            Mode::Going if scheduler.is_at_work() => &mut self.work,
-            Mode::Going if state.running > 0 || canary_soaks(scheduler, from).next().is_some() => {
+            RunMode::Finished(_) => &mut self.pause,
+            RunMode::RollingBack | RunMode::Paused | RunMode::Stopping => &mut self.work,
+            RunMode::Going if scheduler.is_at_work() => &mut self.work,
+            RunMode::Going if state.running > 0 || canary_soaks(scheduler, from).next().is_some() => {
                 &mut self.soak
             }
-            Mode::Going if !state.open_approvals.is_empty() => &mut self.approval,
-            Mode::Going if !state.awaited_windows.is_empty() => &mut self.window,
-            Mode::Going => &mut self.work,
+            RunMode::Going if !state.open_approvals.is_empty() => &mut self.approval,
+            RunMode::Going if !state.awaited_windows.is_empty() => &mut self.window,
+            RunMode::Going => &mut self.work,
         };
         *part += now - from;
     }

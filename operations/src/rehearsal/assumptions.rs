@@ -11,7 +11,7 @@ use dsl::span::Span;
 use dsl::value::{Secret, Type, Value};
 use engine::law::Law;
 use engine::plan::{Plan, ScopeKind, Step, StepId, Undo};
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use indexmap::IndexMap;
 use runtime::action::{Action, Actions, Check, Context, Progress};
 use sim::Cluster;
@@ -35,7 +35,7 @@ const EMPTY_SCRIPT: &str = "script of the rehearsal";
 
 /// How a rehearsal gets past a step that fails. They are tried in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Remedy {
+enum RehearsalRemedy {
     /// The node of the step is repaired first. An unknown command may have done this.
     RepairNode,
     /// All nodes are repaired first.
@@ -45,34 +45,34 @@ enum Remedy {
 }
 
 /// A step in all lanes. The steps of a standard task have the same position.
-type Line = (Span, String);
+type PlaybookLine = (Span, String);
 
-fn line(step: &Step) -> Line {
+fn line(step: &Step) -> PlaybookLine {
     (step.span, step.action.clone())
 }
 
 /// The hosts that were broken when a step failed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Damage {
+pub(super) struct BrokenHosts {
     /// Whether the node of the step was.
     own: bool,
     any: bool,
 }
 
-impl Damage {
+impl BrokenHosts {
     /// Reads the cluster. `host` is the simulated host of the step.
-    pub(super) fn of(world: &World, host: Option<&str>) -> Damage {
+    pub(super) fn of(world: &World, host: Option<&str>) -> BrokenHosts {
         let own = host.is_some_and(|host| needs_repair(world, host));
-        Damage { own, any: world.nodes.values().any(|node| needs_repair(world, &node.name)) }
+        BrokenHosts { own, any: world.nodes.values().any(|node| needs_repair(world, &node.name)) }
     }
 }
 
 /// What the rehearsals of a plan assume. Each method that adds something returns whether it is new.
 #[derive(Default)]
 pub(super) struct Assumptions {
-    remedies: HashMap<Line, Remedy>,
+    remedies: HashMap<PlaybookLine, RehearsalRemedy>,
     /// The steps whose undo counts as done.
-    undos: HashSet<Line>,
+    undos: HashSet<PlaybookLine>,
     /// The hooks that are left out, by their events.
     hooks: HashSet<String>,
     /// The laws that hold no step, or none of one line.
@@ -83,16 +83,18 @@ pub(super) struct Assumptions {
 
 impl Assumptions {
     /// Chooses the next remedy for a step that has failed.
-    pub(super) fn add_step(&mut self, step: &Step, failure: &Failure, damage: Damage) -> bool {
-        let fits = |remedy: &Remedy| match remedy {
+    pub(super) fn add_step(&mut self, step: &Step, failure: &Failure, damage: BrokenHosts) -> bool {
+        let fits = |remedy: &RehearsalRemedy| match remedy {
             // A command without a known outcome has stopped its node itself.
-            Remedy::RepairNode => damage.own && failure.class != Class::Unknown,
-            Remedy::RepairAll => damage.any && step.effect == Effect::Reads,
-            Remedy::IgnoreFailure => true,
+            RehearsalRemedy::RepairNode => damage.own && failure.class != FailureClass::Unknown,
+            RehearsalRemedy::RepairAll => damage.any && step.effect == Effect::Reads,
+            RehearsalRemedy::IgnoreFailure => true,
         };
         let tried = self.remedies.get(&line(step)).copied();
         let mut remedies =
-            [Remedy::RepairNode, Remedy::RepairAll, Remedy::IgnoreFailure].into_iter().filter(fits);
+            [RehearsalRemedy::RepairNode, RehearsalRemedy::RepairAll, RehearsalRemedy::IgnoreFailure]
+                .into_iter()
+                .filter(fits);
         let Some(next) = remedies.find(|remedy| Some(*remedy) > tried) else { return false };
         self.remedies.insert(line(step), next);
         true
@@ -123,7 +125,7 @@ impl Assumptions {
     /// Returns the steps that count as done even if they fail.
     pub(super) fn ignored_steps(&self, plan: &Plan) -> HashSet<StepId> {
         let is_ignored =
-            |id: &StepId| self.remedies.get(&line(plan.step(*id))) == Some(&Remedy::IgnoreFailure);
+            |id: &StepId| self.remedies.get(&line(plan.step(*id))) == Some(&RehearsalRemedy::IgnoreFailure);
         plan.ids().filter(|_| !self.remedies.is_empty()).filter(is_ignored).collect()
     }
 
@@ -142,7 +144,7 @@ impl Assumptions {
         }
 
         lock(&cluster.world).ignores_failed_lines =
-            self.remedies.values().any(|remedy| *remedy == Remedy::IgnoreFailure);
+            self.remedies.values().any(|remedy| *remedy == RehearsalRemedy::IgnoreFailure);
 
         // Mark the steps and undos that need a remedy, and remember their verbs.
         let mut helped: HashSet<String> = HashSet::new();
@@ -157,7 +159,7 @@ impl Assumptions {
                 mark(&mut step.args, &mut step.timeout, *remedy, result);
                 helped.insert(step.action.clone());
                 // To ignore the failure of a script, an empty one replaces it.
-                if *remedy == Remedy::IgnoreFailure && plan.scripts.contains_key(&step.action) {
+                if *remedy == RehearsalRemedy::IgnoreFailure && plan.scripts.contains_key(&step.action) {
                     step.action = EMPTY_SCRIPT.to_string();
                     plan.scripts.insert(step.action.clone(), String::new());
                 }
@@ -169,7 +171,7 @@ impl Assumptions {
                     continue;
                 };
                 for undo in undos {
-                    mark(&mut undo.args, &mut undo.timeout, Remedy::IgnoreFailure, Value::None);
+                    mark(&mut undo.args, &mut undo.timeout, RehearsalRemedy::IgnoreFailure, Value::None);
                     helped.insert(undo.action.clone());
                 }
             }
@@ -191,7 +193,7 @@ impl Assumptions {
 }
 
 /// Gives a step a remedy, and the time for it. An action learns about its step only from the arguments.
-fn mark(args: &mut Arc<IndexMap<String, Value>>, timeout: &mut u64, remedy: Remedy, result: Value) {
+fn mark(args: &mut Arc<IndexMap<String, Value>>, timeout: &mut u64, remedy: RehearsalRemedy, result: Value) {
     let marks = [(REMEDY, Value::Number(remedy as i64)), (RESULT, result)];
     Arc::make_mut(args).extend(marks.map(|(name, value)| (name.to_string(), value)));
     *timeout = timeout.saturating_add(PATIENCE.as_millis() as u64);
@@ -228,7 +230,7 @@ struct WithRemedy {
     cluster: Cluster,
 }
 
-fn has(cx: &Context, remedy: Remedy) -> bool {
+fn has(cx: &Context, remedy: RehearsalRemedy) -> bool {
     cx.args.get(REMEDY) == Some(&Value::Number(remedy as i64))
 }
 
@@ -236,10 +238,10 @@ impl WithRemedy {
     /// Repairs the hosts that the remedy of a step names.
     async fn repair(&self, cx: &Context) {
         let hosts: Vec<String> = match &cx.node {
-            _ if has(cx, Remedy::RepairAll) => {
+            _ if has(cx, RehearsalRemedy::RepairAll) => {
                 lock(&self.cluster.world).nodes.values().map(|node| node.name.clone()).collect()
             }
-            Some(node) if has(cx, Remedy::RepairNode) => vec![node.ssh.clone()],
+            Some(node) if has(cx, RehearsalRemedy::RepairNode) => vec![node.ssh.clone()],
             Some(_) | None => return,
         };
         cx.ports.clock.sleep(DELAY).await;
@@ -274,7 +276,7 @@ impl Action for WithRemedy {
     async fn check(&self, cx: &Context) -> Result<Check, Failure> {
         self.repair(cx).await;
         match self.inner.check(cx).await {
-            Err(_) if has(cx, Remedy::IgnoreFailure) => {
+            Err(_) if has(cx, RehearsalRemedy::IgnoreFailure) => {
                 Ok(Check::Needs { current: String::new(), desired: String::new(), undo_state: Value::None })
             }
             check => check,
@@ -282,7 +284,7 @@ impl Action for WithRemedy {
     }
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress, Failure> {
-        if !has(cx, Remedy::IgnoreFailure) {
+        if !has(cx, RehearsalRemedy::IgnoreFailure) {
             return self.inner.start(cx, before).await;
         }
         match tokio::time::timeout(PATIENCE, self.run(cx)).await {

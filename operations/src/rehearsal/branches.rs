@@ -21,11 +21,11 @@ const MAX_WAYS: usize = 16;
 const MAX_PAIRED: usize = 16;
 
 /// Whether each branch runs, by its scope.
-pub(super) type Choice = HashMap<ScopeId, bool>;
+pub(super) type BranchChoice = HashMap<ScopeId, bool>;
 
 /// The choices for a plan.
-pub(super) struct Choices {
-    pub(super) all: Vec<Choice>,
+pub(super) struct BranchChoices {
+    pub(super) all: Vec<BranchChoice>,
     /// The branches that may run, although no choice takes them.
     pub(super) missed: Vec<ScopeId>,
     /// Whether there are too many branches to try each pair.
@@ -34,7 +34,7 @@ pub(super) struct Choices {
 
 /// A value that a condition can tell from others.
 #[derive(Clone, PartialEq, Eq, Hash)]
-enum Sample {
+enum SampleValue {
     Amount(i128),
     Text(String),
     /// Any text that no condition names.
@@ -43,27 +43,27 @@ enum Sample {
 
 /// A condition about the values of subjects. A subject is an expression with results, and is known by its number.
 #[derive(Clone, PartialEq, Eq, Hash)]
-enum Test {
-    Not(Box<Test>),
-    Any(Vec<Test>),
-    Equal(usize, Sample),
+enum BranchCondition {
+    Not(Box<BranchCondition>),
+    Any(Vec<BranchCondition>),
+    Equal(usize, SampleValue),
     Less(usize, i128),
 }
 
 /// A step, whatever its lane is: its line, and how often its lane has this line before it.
-type Source = (Span, usize);
+type SourceStep = (Span, usize);
 
 /// The subjects of the conditions in a plan, each with the values to try.
-struct Subjects {
-    sources: Vec<Source>,
-    samples: IndexMap<(String, Vec<Source>), IndexSet<Sample>>,
+struct ConditionSubjects {
+    sources: Vec<SourceStep>,
+    samples: IndexMap<(String, Vec<SourceStep>), IndexSet<SampleValue>>,
 }
 
 /// Returns the choices for the branches that only a run decides.
-pub(super) fn choices(plan: &Plan) -> Choices {
-    let mut subjects = Subjects::new(plan);
+pub(super) fn choices(plan: &Plan) -> BranchChoices {
+    let mut subjects = ConditionSubjects::new(plan);
     // The branches of all lanes with the same conditions share one entry.
-    let mut branches: IndexMap<Test, Vec<ScopeId>> = IndexMap::new();
+    let mut branches: IndexMap<BranchCondition, Vec<ScopeId>> = IndexMap::new();
     for scope in plan.scope_ids() {
         // Only a scope that is itself a branch counts, and only if the plan does not know its result.
         let is_open = |(id, branch): (ScopeId, &Branch)| id == scope && branch.known().is_none();
@@ -72,7 +72,7 @@ pub(super) fn choices(plan: &Plan) -> Choices {
         }
     }
     if branches.is_empty() {
-        return Choices { all: Vec::new(), missed: Vec::new(), omits_pairs: false };
+        return BranchChoices { all: Vec::new(), missed: Vec::new(), omits_pairs: false };
     }
 
     // A way says for each entry whether its branches run. Many combinations of values give the same way.
@@ -87,9 +87,9 @@ pub(super) fn choices(plan: &Plan) -> Choices {
 
     // Turn each way into a choice for the single branches.
     let mut all = Vec::new();
-    for way in &ways {
-        let mut choice = Choice::new();
-        for (scopes, runs) in branches.values().zip(way.iter()) {
+    for pass_kind in &ways {
+        let mut choice = BranchChoice::new();
+        for (scopes, runs) in branches.values().zip(pass_kind.iter()) {
             choice.extend(scopes.iter().map(|scope| (*scope, *runs)));
         }
         all.push(choice);
@@ -98,19 +98,19 @@ pub(super) fn choices(plan: &Plan) -> Choices {
     // Find the branches that no way takes. If all combinations were tried, they can never run, and so are not missed.
     let mut missed = Vec::new();
     for (index, scopes) in branches.values().enumerate() {
-        if !is_complete && !ways.iter().any(|way| way[index]) {
+        if !is_complete && !ways.iter().any(|pass_kind| pass_kind[index]) {
             missed.extend_from_slice(scopes);
         }
     }
-    Choices { all, missed, omits_pairs }
+    BranchChoices { all, missed, omits_pairs }
 }
 
 /// Returns a few ways that together have each pair of sides that any way has, or only each side.
 fn covering(ways: &IndexSet<Vec<bool>>, omits_pairs: bool) -> Vec<&Vec<bool>> {
     let sides = 2 * ways[0].len();
-    let pairs = |way: &[bool]| {
+    let pairs = |pass_kind: &[bool]| {
         let own: Vec<usize> =
-            way.iter().enumerate().map(|(index, runs)| 2 * index + usize::from(*runs)).collect();
+            pass_kind.iter().enumerate().map(|(index, runs)| 2 * index + usize::from(*runs)).collect();
         if omits_pairs {
             return own;
         }
@@ -119,74 +119,75 @@ fn covering(ways: &IndexSet<Vec<bool>>, omits_pairs: bool) -> Vec<&Vec<bool>> {
     let mut is_covered = vec![false; if omits_pairs { sides } else { sides * sides }];
     let mut chosen = Vec::new();
     loop {
-        let gains =
-            ways.iter().map(|way| (pairs(way).iter().filter(|pair| !is_covered[**pair]).count(), way));
+        let gains = ways
+            .iter()
+            .map(|pass_kind| (pairs(pass_kind).iter().filter(|pair| !is_covered[**pair]).count(), pass_kind));
         let Some((1.., best)) = gains.max_by_key(|(gain, _)| *gain) else { return chosen };
         pairs(best).into_iter().for_each(|pair| is_covered[pair] = true);
         chosen.push(best);
     }
 }
 
-impl Sample {
-    fn of(expr: &Expr) -> Option<Sample> {
-        if let ExprKind::Literal(value) = &expr.kind { Sample::of_value(value) } else { None }
+impl SampleValue {
+    fn of(expr: &Expr) -> Option<SampleValue> {
+        if let ExprKind::Literal(value) = &expr.kind { SampleValue::of_value(value) } else { None }
     }
 
-    fn of_value(value: &Value) -> Option<Sample> {
+    fn of_value(value: &Value) -> Option<SampleValue> {
         match value {
-            Value::Number(amount) => Some(Sample::Amount((*amount).into())),
-            Value::Duration(amount) | Value::Size(amount) => Some(Sample::Amount((*amount).into())),
-            Value::Share(amount) => Some(Sample::Amount((*amount).into())),
-            other => other.as_text().map(|text| Sample::Text(text.to_string())),
+            Value::Number(amount) => Some(SampleValue::Amount((*amount).into())),
+            Value::Duration(amount) | Value::Size(amount) => Some(SampleValue::Amount((*amount).into())),
+            Value::Share(amount) => Some(SampleValue::Amount((*amount).into())),
+            other => other.as_text().map(|text| SampleValue::Text(text.to_string())),
         }
     }
 }
 
-impl Test {
-    fn holds(&self, values: &[&Sample]) -> bool {
+impl BranchCondition {
+    fn holds(&self, values: &[&SampleValue]) -> bool {
         match self {
-            Test::Not(inner) => !inner.holds(values),
-            Test::Any(parts) => parts.iter().any(|part| part.holds(values)),
-            Test::Equal(subject, sample) => values[*subject] == sample,
-            Test::Less(subject, limit) => {
-                matches!(values[*subject], Sample::Amount(amount) if amount < limit)
+            BranchCondition::Not(inner) => !inner.holds(values),
+            BranchCondition::Any(parts) => parts.iter().any(|part| part.holds(values)),
+            BranchCondition::Equal(subject, sample) => values[*subject] == sample,
+            BranchCondition::Less(subject, limit) => {
+                matches!(values[*subject], SampleValue::Amount(amount) if amount < limit)
             }
         }
     }
 
     /// Returns the test if `is` is true, and else its opposite.
-    fn is(self, is: bool) -> Test {
-        if is { self } else { Test::Not(Box::new(self)) }
+    fn is(self, is: bool) -> BranchCondition {
+        if is { self } else { BranchCondition::Not(Box::new(self)) }
     }
 
-    fn all(parts: impl IntoIterator<Item = Test>) -> Test {
-        Test::Any(parts.into_iter().map(|part| part.is(false)).collect()).is(false)
+    fn all(parts: impl IntoIterator<Item = BranchCondition>) -> BranchCondition {
+        BranchCondition::Any(parts.into_iter().map(|part| part.is(false)).collect()).is(false)
     }
 }
 
-impl Subjects {
-    fn new(plan: &Plan) -> Subjects {
+impl ConditionSubjects {
+    fn new(plan: &Plan) -> ConditionSubjects {
         let mut counts: HashMap<(Option<ScopeId>, Span), usize> = HashMap::new();
         let source = |step: &Step| {
             let count = counts.entry((plan.lane_of(step.scope), step.span)).or_default();
             *count += 1;
             (step.span, *count)
         };
-        Subjects { sources: plan.steps.iter().map(source).collect(), samples: IndexMap::new() }
+        ConditionSubjects { sources: plan.steps.iter().map(source).collect(), samples: IndexMap::new() }
     }
 
     /// Returns the test with which a branch runs, and all branches around it.
-    fn test_of_branch(&mut self, plan: &Plan, scope: ScopeId) -> Test {
-        Test::all(plan.whens(scope).map(|(_, branch)| self.test(&branch.cond).is(branch.is)))
+    fn test_of_branch(&mut self, plan: &Plan, scope: ScopeId) -> BranchCondition {
+        BranchCondition::all(plan.whens(scope).map(|(_, branch)| self.test(&branch.cond).is(branch.is)))
     }
 
-    fn test(&mut self, cond: &Expr) -> Test {
+    fn test(&mut self, cond: &Expr) -> BranchCondition {
         match &cond.kind {
-            ExprKind::Literal(value) => Test::all([]).is(*value == Value::Bool(true)),
+            ExprKind::Literal(value) => BranchCondition::all([]).is(*value == Value::Bool(true)),
             ExprKind::Not(inner) => self.test(inner).is(false),
             ExprKind::Binary(op, left, right) => match op {
-                Op::And => Test::all([self.test(left), self.test(right)]),
-                Op::Or => Test::Any(vec![self.test(left), self.test(right)]),
+                Op::And => BranchCondition::all([self.test(left), self.test(right)]),
+                Op::Or => BranchCondition::Any(vec![self.test(left), self.test(right)]),
                 Op::Eq | Op::Ne => self.equal(left, right, cond).is(*op == Op::Eq),
                 Op::Lt | Op::Ge => self.less(left, right, cond).is(*op == Op::Lt),
                 Op::Gt | Op::Le => self.less(right, left, cond).is(*op == Op::Gt),
@@ -198,12 +199,12 @@ impl Subjects {
     }
 
     /// Returns the test for `left == right`, which is a part of `cond`.
-    fn equal(&mut self, left: &Expr, right: &Expr, cond: &Expr) -> Test {
+    fn equal(&mut self, left: &Expr, right: &Expr, cond: &Expr) -> BranchCondition {
         for (subject, other) in [(left, right), (right, left)] {
             if let ExprKind::Literal(Value::Bool(is)) = other.kind {
                 return self.test(subject).is(is);
             }
-            if let Some(sample) = Sample::of(other) {
+            if let Some(sample) = SampleValue::of(other) {
                 return self.has(subject, sample);
             }
         }
@@ -211,44 +212,44 @@ impl Subjects {
     }
 
     /// Returns the test for `left < right`, which is a part of `cond`.
-    fn less(&mut self, left: &Expr, right: &Expr, cond: &Expr) -> Test {
-        let (subject, limit, is) = match (Sample::of(left), Sample::of(right)) {
-            (_, Some(Sample::Amount(limit))) => (left, limit, true),
-            (Some(Sample::Amount(limit)), _) => (right, limit + 1, false),
+    fn less(&mut self, left: &Expr, right: &Expr, cond: &Expr) -> BranchCondition {
+        let (subject, limit, is) = match (SampleValue::of(left), SampleValue::of(right)) {
+            (_, Some(SampleValue::Amount(limit))) => (left, limit, true),
+            (Some(SampleValue::Amount(limit)), _) => (right, limit + 1, false),
             _ => return self.comparison(Op::Lt, left, right, cond),
         };
-        Test::Less(self.add(subject, [limit - 1, limit].map(Sample::Amount)), limit).is(is)
+        BranchCondition::Less(self.add(subject, [limit - 1, limit].map(SampleValue::Amount)), limit).is(is)
     }
 
     /// Returns the test for `subject in list`, if the elements of the list are known.
-    fn among(&mut self, subject: &Expr, list: &Expr) -> Option<Test> {
+    fn among(&mut self, subject: &Expr, list: &Expr) -> Option<BranchCondition> {
         let ExprKind::Literal(Value::List(values)) = &list.kind else { return None };
-        let samples: Vec<Sample> = values.iter().map(Sample::of_value).collect::<Option<_>>()?;
-        Some(Test::Any(samples.into_iter().map(|sample| self.has(subject, sample)).collect()))
+        let samples: Vec<SampleValue> = values.iter().map(SampleValue::of_value).collect::<Option<_>>()?;
+        Some(BranchCondition::Any(samples.into_iter().map(|sample| self.has(subject, sample)).collect()))
     }
 
     /// Returns the test whether a subject has a value.
-    fn has(&mut self, subject: &Expr, sample: Sample) -> Test {
+    fn has(&mut self, subject: &Expr, sample: SampleValue) -> BranchCondition {
         let tried = match sample {
-            Sample::Amount(amount) => [amount - 1, amount, amount + 1].map(Sample::Amount).to_vec(),
-            Sample::Text(_) | Sample::Other => vec![sample.clone(), Sample::Other],
+            SampleValue::Amount(amount) => [amount - 1, amount, amount + 1].map(SampleValue::Amount).to_vec(),
+            SampleValue::Text(_) | SampleValue::Other => vec![sample.clone(), SampleValue::Other],
         };
-        Test::Equal(self.add(subject, tried), sample)
+        BranchCondition::Equal(self.add(subject, tried), sample)
     }
 
     /// Returns the test for a comparison without a known value. It can be true or false.
-    fn comparison(&mut self, op: Op, left: &Expr, right: &Expr, cond: &Expr) -> Test {
+    fn comparison(&mut self, op: Op, left: &Expr, right: &Expr, cond: &Expr) -> BranchCondition {
         let kind = ExprKind::Binary(op, Box::new(left.clone()), Box::new(right.clone()));
         self.flag(&Expr { kind, ..cond.clone() })
     }
 
     /// Returns the test for an expression that can be true or false.
-    fn flag(&mut self, cond: &Expr) -> Test {
-        Test::Equal(self.add(cond, [0, 1].map(Sample::Amount)), Sample::Amount(1))
+    fn flag(&mut self, cond: &Expr) -> BranchCondition {
+        BranchCondition::Equal(self.add(cond, [0, 1].map(SampleValue::Amount)), SampleValue::Amount(1))
     }
 
     /// Adds values to try for a subject, and returns its number.
-    fn add(&mut self, subject: &Expr, samples: impl IntoIterator<Item = Sample>) -> usize {
+    fn add(&mut self, subject: &Expr, samples: impl IntoIterator<Item = SampleValue>) -> usize {
         let mut steps = Vec::new();
         needed_results(subject, &mut steps);
         let sources = steps.into_iter().map(|step| self.sources[step as usize]).collect();
@@ -259,7 +260,7 @@ impl Subjects {
     }
 
     /// Returns combinations with a value for each subject, and whether these are all.
-    fn combinations(&self) -> (Vec<Vec<&Sample>>, bool) {
+    fn combinations(&self) -> (Vec<Vec<&SampleValue>>, bool) {
         let subjects = || self.samples.values();
         let all = subjects().map(IndexSet::len).fold(1, usize::saturating_mul);
         let is_complete = all <= MAX_COMBINATIONS;
@@ -272,7 +273,8 @@ impl Subjects {
             });
             values.collect()
         };
-        let mut combinations: Vec<Vec<&Sample>> = (0..all.min(MAX_COMBINATIONS)).map(combination).collect();
+        let mut combinations: Vec<Vec<&SampleValue>> =
+            (0..all.min(MAX_COMBINATIONS)).map(combination).collect();
 
         // Random values would never make many flags all false, or all true.
         if !is_complete {
@@ -302,7 +304,7 @@ mod tests {
         let checked = compile::check(Path::new("p.kup"), &text, &[]);
         let program = checked.program.unwrap_or_else(|| panic!("{:?}", checked.diagnostics));
         let plan = engine::plan::build(&program, &engine::inventory::Inventory::default(), &[]).unwrap();
-        let running = |choice: &Choice| {
+        let running = |choice: &BranchChoice| {
             let sides = plan.scope_ids().filter_map(|scope| choice.get(&scope));
             sides.enumerate().filter(|(_, runs)| **runs).map(|(index, _)| index).collect()
         };
@@ -335,7 +337,7 @@ mod tests {
         assert!(ways.len() <= MAX_WAYS, "{ways:?}");
         for (a, b) in (0..8).flat_map(|a| (0..a).map(move |b| (a, b))) {
             let sides: HashSet<[bool; 2]> =
-                ways.iter().map(|way| [a, b].map(|one| way.contains(&one))).collect();
+                ways.iter().map(|pass_kind| [a, b].map(|one| pass_kind.contains(&one))).collect();
             assert_eq!(sides.len(), 4, "{a} and {b}");
         }
     }

@@ -3,20 +3,20 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::Role;
-use dsl::program::{Effect, Kind};
+use dsl::program::ArgumentRole;
+use dsl::program::{Effect, VerbKind};
 use dsl::value::Value;
-use engine::claim::{Claim, Name};
+use engine::claim::{Claim, ClaimName};
 use engine::law::Law;
 use engine::plan::{Plan, ScopeId, Step, StepId};
-use sim::Breach;
-use sim::node::{Gap, GapCause};
+use sim::LawBreach;
+use sim::node::{GapCause, SimulationGap};
 use sim::observer::is_drained;
 use sim::world::World;
 
 /// What a run has shown about the claims of its steps.
 #[derive(Default)]
-pub(super) struct Claims {
+pub(super) struct ObservedClaims {
     /// For each running command, how many gaps the simulation had at its start.
     first_gaps: HashMap<StepId, usize>,
     /// The scopes around the steps whose effects the simulator does not know.
@@ -28,23 +28,24 @@ pub(super) struct Claims {
     /// The commands with an unknown part that have run on a node which was not drained.
     pub(super) unknown_on_full_nodes: Vec<StepId>,
     /// The claims that the simulated cluster does not confirm.
-    pub(super) wrong: Vec<Breach>,
+    pub(super) wrong: Vec<LawBreach>,
     /// Whether a component has a new version that the simulated cluster does not show.
     pub(super) hides_versions: bool,
 }
 
-impl Claims {
-    pub(super) fn new(plan: &Plan) -> Claims {
+impl ObservedClaims {
+    pub(super) fn new(plan: &Plan) -> ObservedClaims {
         // The simulator cannot follow a script in Rhai, or know what a program of the user waits for. Such a step can come after
         // the one with the claims of its task.
-        let is_opaque = |step: &&Step| step.kind == Kind::Query || plan.scripts.contains_key(&step.action);
+        let is_opaque =
+            |step: &&Step| step.kind == VerbKind::Query || plan.scripts.contains_key(&step.action);
         let scopes = plan.steps.iter().filter(is_opaque).flat_map(|step| plan.around(step.scope));
-        Claims { unknown_scopes: scopes.collect(), ..Claims::default() }
+        ObservedClaims { unknown_scopes: scopes.collect(), ..ObservedClaims::default() }
     }
 
     /// Notes that a step starts its work.
     pub(super) fn step_started(&mut self, plan: &Plan, id: StepId, world: &World) {
-        if plan.step(id).kind == Kind::Command {
+        if plan.step(id).kind == VerbKind::Command {
             self.first_gaps.insert(id, world.gaps.len());
         }
     }
@@ -55,7 +56,7 @@ impl Claims {
 
         // The simulation lacks the effects of a step that has only been assumed to succeed, or that has run an unknown program.
         let is_assumed = self.assumed.contains(&id) && step.effect != Effect::Reads;
-        let has_unknown_program = step.kind == Kind::Command && self.read_gaps(id, step, world);
+        let has_unknown_program = step.kind == VerbKind::Command && self.read_gaps(id, step, world);
         if is_assumed || has_unknown_program {
             self.unknown_scopes.extend(plan.around(step.scope));
         }
@@ -72,19 +73,23 @@ impl Claims {
                 claiming_task(plan, step, claim).is_some_and(|task| self.unknown_scopes.contains(&task));
             let is_believed = is_assumed || is_of_unknown_task;
             match (claim.name, holds, is_believed) {
-                (Name::Drained, true, true) => world.drain(node),
-                (Name::Drained | Name::Cordoned, _, true) => world.cordon(node, holds),
-                (Name::Snapshot, true, true) => world.has_own_snapshot = true,
-                (Name::ApiServer | Name::Controllers | Name::Kubelet | Name::Proxy, true, true) => {
+                (ClaimName::Drained, true, true) => world.drain(node),
+                (ClaimName::Drained | ClaimName::Cordoned, _, true) => world.cordon(node, holds),
+                (ClaimName::Snapshot, true, true) => world.has_own_snapshot = true,
+                (
+                    ClaimName::ApiServer | ClaimName::Controllers | ClaimName::Kubelet | ClaimName::Proxy,
+                    true,
+                    true,
+                ) => {
                     self.hides_versions = true;
                 }
                 // A drain verb waits for its pods itself, so its claim needs no check.
-                (Name::Drained, true, false)
-                    if step.kind != Kind::Drain && !world.pods_to_evict(node).is_empty() =>
+                (ClaimName::Drained, true, false)
+                    if step.kind != VerbKind::Drain && !world.pods_to_evict(node).is_empty() =>
                 {
                     let reason = format!("{node} still had pods after a task with `ensures drained`");
                     let node = node.to_string();
-                    self.wrong.push(Breach { law: Law::DrainFirst, node, reason, at: world.now() });
+                    self.wrong.push(LawBreach { law: Law::DrainFirst, node, reason, at: world.now() });
                 }
                 _ => {}
             }
@@ -104,11 +109,11 @@ impl Claims {
 }
 
 /// Returns whether a gap belongs to the command of a step, and not to another one that ran at the same time.
-fn is_of(gap: &Gap, step: &Step) -> bool {
+fn is_of(gap: &SimulationGap, step: &Step) -> bool {
     // A local command can continue on a node, with `ssh`.
     let is_here = step.node.as_ref().is_none_or(|node| gap.machine == *node);
     let is_line = gap.argv.get(1).is_some_and(|flag| flag == "-c" || flag == "-ec");
-    match step.arg(Role::Command) {
+    match step.arg(ArgumentRole::Command) {
         Some(Value::Text(line)) => gap.argv.contains(line),
         // Only the run knows a line with results of other steps.
         Some(_) => is_here && is_line,
@@ -119,7 +124,7 @@ fn is_of(gap: &Gap, step: &Step) -> bool {
 /// Returns the innermost task around a step that makes a claim, or `None` if the verb of the step makes it.
 fn claiming_task(plan: &Plan, step: &Step, claim: &Claim) -> Option<ScopeId> {
     // A command claims nothing itself. This also finds its task in an older plan, which does not list the claims of tasks.
-    let of_command = matches!(step.kind, Kind::Command | Kind::Query).then_some(step.scope);
+    let of_command = matches!(step.kind, VerbKind::Command | VerbKind::Query).then_some(step.scope);
     let makes_claim = |scope: &ScopeId| {
         plan.task_claims.get(&plan.scope(*scope).key).is_some_and(|all| all.contains(claim))
     };

@@ -12,11 +12,11 @@ use crate::environment::Environment;
 use crate::files::atomic_write;
 use crate::files::paths::short;
 use crate::options::RunOptions;
-use crate::rehearsal::capture::{Copied, copy, text};
+use crate::rehearsal::capture::{ClusterCopy, copy, text};
 use crate::{Context, Error, Exit, Result};
 
 /// Copies the cluster of the kubeconfig, or a simulated one. Returns its name and the copy, or why there is no kubeconfig.
-pub fn copy_cluster(cx: &Context, sim: Option<&str>) -> Result<Result<(String, Copied), String>> {
+pub fn copy_cluster(cx: &Context, sim: Option<&str>) -> Result<Result<(String, ClusterCopy), String>> {
     let args = RunOptions { sim: sim.map(str::to_string), ..RunOptions::default() };
     let environment = Environment::new(cx, &args)?;
     let unusable = |e: ConnectError| Error::of(Exit::Environment, e.hinted());
@@ -50,7 +50,7 @@ pub fn no_kubeconfig(why: &str) -> Error {
 }
 
 /// Returns the text of the shape file. Fails if the simulator would refuse it.
-pub fn shape_file(copied: &Copied) -> Result<String> {
+pub fn shape_file(copied: &ClusterCopy) -> Result<String> {
     let text = text(&copied.shape);
     Shape::from_toml(&text)
         .map_err(|why| Error::environment(format!("kup cannot simulate this cluster: {why}")))?;

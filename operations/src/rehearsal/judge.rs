@@ -18,14 +18,14 @@ use sim::Shape;
 use stdlib::finding::blocks_drains;
 
 use super::assumptions::Assumptions;
-use super::branches::{self, Choice};
-use super::model::Model;
-use super::pass::{Pass, Stop, Way};
+use super::branches::{self, BranchChoice};
+use super::model::RehearsalModel;
+use super::pass::{FirstStop, PassKind, RehearsalPass};
 use super::witness::is_own;
 use super::{StopReason, shortened};
 use crate::library;
 use crate::plan::laws;
-use crate::plan::planning::Planned;
+use crate::plan::planning::ProbedPlan;
 use crate::plan::review::{CommandsByStep, Rehearsed};
 
 /// kup does not rehearse more steps in one run, and starts no more runs, so that a plan stays fast.
@@ -38,7 +38,7 @@ const SHOWN: usize = 6;
 /// Rehearses a plan that nothing else refuses. `given` is the shape of a simulated cluster, and `holder` the program that holds
 /// the control plane's virtual IP.
 pub(crate) fn judge(
-    planned: &Planned,
+    planned: &ProbedPlan,
     program: &Program,
     given: Option<&Shape>,
     holder: Option<&str>,
@@ -96,10 +96,10 @@ fn own_lines(plan: &Plan, actions: &Actions) -> IndexMap<Span, StepId> {
 }
 
 /// The runs of a plan on its model, and what they have found.
-struct Judge<'p> {
+struct PlanRehearser<'p> {
     real: &'p Plan,
     program: &'p Program,
-    model: Model<'p>,
+    model: RehearsalModel<'p>,
     assumptions: Assumptions,
     /// Whether the laws of the plan have left something to the rehearsal.
     has_own_lines: bool,
@@ -119,13 +119,13 @@ struct Judge<'p> {
 
 /// Rehearses a plan on a small model of its cluster. The error says why there is no rehearsal.
 fn rehearse(
-    planned: &Planned,
+    planned: &ProbedPlan,
     program: &Program,
     given: Option<&Shape>,
     holder: Option<&str>,
 ) -> Result<Rehearsed, String> {
     let real = &*planned.plan;
-    let model = Model::of(real, &planned.session, given)?.with_holder(holder);
+    let model = RehearsalModel::of(real, &planned.session, given)?.with_holder(holder);
     let steps = || real.steps.iter().filter(|step| model.has(step));
     if steps().count() > MAX_STEPS {
         return Err(format!("it has more than {MAX_STEPS} distinct steps; `kup rehearse` has no such limit"));
@@ -133,7 +133,7 @@ fn rehearse(
 
     let actions = library::actions();
     let own_lines = own_lines(real, &actions);
-    let mut judge = Judge {
+    let mut judge = PlanRehearser {
         has_own_lines: !own_lines.is_empty(),
         real,
         program,
@@ -151,7 +151,7 @@ fn rehearse(
         is_for_real_cluster: given.is_none(),
     };
 
-    let Pass { plan, commands, .. } = judge.rehearse_all_ways()?;
+    let RehearsalPass { plan, commands, .. } = judge.rehearse_all_ways()?;
 
     // The model has only some of the nodes, so it can lack a line of the user.
     for (line, id) in own_lines {
@@ -162,9 +162,9 @@ fn rehearse(
     Ok(Rehearsed { commands, has_run: true, ..judge.into_results() })
 }
 
-impl Judge<'_> {
+impl PlanRehearser<'_> {
     /// Rehearses the way that the model takes by itself, and then the other ones. Returns the first run.
-    fn rehearse_all_ways(&mut self) -> Result<Pass, String> {
+    fn rehearse_all_ways(&mut self) -> Result<RehearsalPass, String> {
         let first = self.rehearse_way(None)?;
         // Without commands or scripts of the user, the first way is enough.
         if !self.has_own_lines {
@@ -207,8 +207,8 @@ impl Judge<'_> {
     }
 
     /// Rehearses a run, and then its rollback. Returns the run.
-    fn rehearse_way(&mut self, choice: Option<&Choice>) -> Result<Pass, String> {
-        let mut pass = self.run_to_end(Way { choice, rolls_back: false })?;
+    fn rehearse_way(&mut self, choice: Option<&BranchChoice>) -> Result<RehearsalPass, String> {
+        let mut pass = self.run_to_end(PassKind { choice, rolls_back: false })?;
         if self.is_for_real_cluster {
             pass.hide_simulated_addresses();
         }
@@ -227,7 +227,7 @@ impl Judge<'_> {
             && pass.unreached.is_empty()
             && self.violations.is_empty()
         {
-            let mut rollback = self.run_to_end(Way { choice, rolls_back: true })?;
+            let mut rollback = self.run_to_end(PassKind { choice, rolls_back: true })?;
             let actions = library::actions();
             rollback.unreached.retain(|id| has_own_undo(rollback.plan.step(*id), &actions));
             let why = "the rollback rehearsal stopped before the end of its `undo` block";
@@ -237,9 +237,9 @@ impl Judge<'_> {
     }
 
     /// Repeats a run with more and more assumptions, until it ends, breaks a law, or no assumption helps.
-    fn run_to_end(&mut self, way: Way<'_>) -> Result<Pass, String> {
+    fn run_to_end(&mut self, pass_kind: PassKind<'_>) -> Result<RehearsalPass, String> {
         loop {
-            let pass = Pass::run(&self.model, self.program, &self.assumptions, way)?;
+            let pass = RehearsalPass::run(&self.model, self.program, &self.assumptions, pass_kind)?;
             self.passes += 1;
 
             for violation in &pass.violations {
@@ -247,34 +247,35 @@ impl Judge<'_> {
                 self.violations.push(Violation { step, ..violation.clone() });
             }
 
-            if let Some(Stop::Step(id, failure, _)) = &pass.stop
+            if let Some(FirstStop::Step(id, failure, _)) = &pass.stop
                 && !pass.is_finished
-                && !way.rolls_back
-                && way.choice.is_none()
+                && !pass_kind.rolls_back
+                && pass_kind.choice.is_none()
             {
                 self.stops.push((self.in_real_plan(pass.plan.step(*id)), failure.clone()));
             }
 
             // The laws judge kup's own verbs better than a model that lacks the effect of one of them.
-            let lacks_effect = matches!(pass.stop, Some(Stop::Step(id, ..)) if pass.plan.step(id).changes());
+            let lacks_effect =
+                matches!(pass.stop, Some(FirstStop::Step(id, ..)) if pass.plan.step(id).changes());
             // The model lacks the user's objects, which must not keep the rollback from being rehearsed.
-            let is_custom = matches!(pass.stop, Some(Stop::Step(id, ..)) if pass.plan.needs_replay(id));
+            let is_custom = matches!(pass.stop, Some(FirstStop::Step(id, ..)) if pass.plan.needs_replay(id));
             let is_useful = self.has_own_lines || is_custom || !(lacks_effect || pass.unreached.is_empty());
             let may_repeat = is_useful && self.violations.is_empty() && self.passes < MAX_PASSES;
-            if pass.is_finished || !may_repeat || !self.assume_more(&pass, way) {
+            if pass.is_finished || !may_repeat || !self.assume_more(&pass, pass_kind) {
                 return Ok(pass);
             }
         }
     }
 
     /// Adds an assumption against the stop of a run. Returns false if there is no new one.
-    fn assume_more(&mut self, pass: &Pass, way: Way<'_>) -> bool {
+    fn assume_more(&mut self, pass: &RehearsalPass, pass_kind: PassKind<'_>) -> bool {
         let assumptions = &mut self.assumptions;
         match &pass.stop {
-            Some(Stop::Step(id, failure, damage)) => {
+            Some(FirstStop::Step(id, failure, damage)) => {
                 let step = pass.plan.step(*id);
                 let text = || {
-                    if way.rolls_back {
+                    if pass_kind.rolls_back {
                         return format!(
                             "`{}` succeeds, although it fails in the simulated rollback: {}",
                             step.text, failure.message
@@ -289,19 +290,19 @@ impl Judge<'_> {
                 self.failures.entry(step.span).or_insert_with(text);
                 assumptions.add_step(step, failure, *damage)
             }
-            Some(Stop::Undo(id)) => assumptions.add_undo(pass.plan.step(*id)),
-            Some(Stop::Hook(event)) => assumptions.add_hook(event),
+            Some(FirstStop::Undo(id)) => assumptions.add_undo(pass.plan.step(*id)),
+            Some(FirstStop::Hook(event)) => assumptions.add_hook(event),
             // The model cannot judge these laws, or their pause would have been a violation.
-            Some(Stop::Law(Law::Budget, id, _)) => {
+            Some(FirstStop::Law(Law::Budget, id, _)) => {
                 assumptions.add_law(Law::Budget, Some(pass.plan.step(*id).span))
             }
-            Some(Stop::Law(law, ..)) => assumptions.add_law(*law, None),
+            Some(FirstStop::Law(law, ..)) => assumptions.add_law(*law, None),
             // Nothing has failed, so only the questions about the order of lanes can have held the run.
-            None => !way.rolls_back && assumptions.add_order(&pass.plan),
+            None => !pass_kind.rolls_back && assumptions.add_order(&pass.plan),
         }
     }
 
-    fn note_unreached(&mut self, pass: &Pass) {
+    fn note_unreached(&mut self, pass: &RehearsalPass) {
         self.note_unjudged(
             &pass.plan,
             &pass.unreached,
@@ -359,7 +360,7 @@ impl Judge<'_> {
 }
 
 /// Returns whether a run has reached its end, and has taken the same branches as a choice.
-fn has_taken(pass: &Pass, choice: &Choice) -> bool {
+fn has_taken(pass: &RehearsalPass, choice: &BranchChoice) -> bool {
     pass.is_finished && pass.decided.iter().all(|(scope, runs)| choice.get(scope).is_none_or(|is| is == runs))
 }
 

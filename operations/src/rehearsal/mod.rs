@@ -47,20 +47,20 @@ use engine::scheduler::{Input, Scheduler};
 use indexmap::IndexMap;
 use runtime::action::Actions;
 use runtime::driver::{self, Run, RunError};
-use runtime::journal::{Journal, Keys};
+use runtime::journal::{Journal, PlanKeys};
 use runtime::session::Session;
 use serde::{Deserialize, Serialize};
 use sim::faults::FaultKind;
 use sim::world::lock;
-use sim::{Availability, Breach, Cluster, Fault, Shortage};
+use sim::{AvailabilityObserver, Cluster, Fault, LawBreach, Shortage};
 use tokio::runtime::Runtime;
 use tokio::sync::{Notify, mpsc};
 
 use crate::environment::simulation::Simulation;
 use crate::options::RunOptions;
-use crate::plan::estimate::Durations;
+use crate::plan::estimate::StepDurations;
 use crate::plan::laws;
-use crate::plan::planning::{Planned, Refusal};
+use crate::plan::planning::{PlanRefusal, ProbedPlan};
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::record::run_record::SIMULATED;
@@ -69,7 +69,7 @@ use crate::{Context, library};
 
 pub use self::faults::choose;
 pub(crate) use self::judge::judge;
-pub(crate) use self::witness::Witness;
+pub(crate) use self::witness::RunObservers;
 
 /// A run that takes longer is stuck. Every maintenance window opens once a week.
 const STUCK_AFTER: Duration = Duration::from_secs(8 * 24 * 3600);
@@ -86,39 +86,39 @@ pub struct Rehearsals<'r> {
     /// The values of the parameters.
     pub given: &'r IndexMap<String, GivenValue>,
     /// The build of kup that runs the playbook.
-    pub build: Build,
+    pub build: RehearsedBuild,
 }
 
 /// A new cluster, before the run.
-pub struct Start {
+pub struct InitialCluster {
     seed: u64,
     faults: Vec<Fault>,
     /// The simulated cluster.
     pub cluster: Cluster,
-    availability: Availability,
+    availability: AvailabilityObserver,
     /// The runtime with the tasks of the cluster.
     runtime: Runtime,
 }
 
 /// The events of a run, each with its time in milliseconds.
-type Records = Vec<(u64, Event)>;
+type TimedEvents = Vec<(u64, Event)>;
 
 /// How and why a run ended, and its duration in milliseconds.
-type Ended = (End, StopReason, u64);
+type RunEnd = (RehearsalEnd, StopReason, u64);
 
 /// The build of kup that is rehearsed. Tests rehearse broken ones.
-pub struct Build {
+pub struct RehearsedBuild {
     /// The verbs.
     pub(crate) actions: Actions,
     /// Returns what the journal contains after a crash, of all events of the run.
-    pub(crate) journal: fn(&Plan, Records) -> Records,
+    pub(crate) journal: fn(&Plan, TimedEvents) -> TimedEvents,
     /// Whether a person rolls the run back when it is done or paused.
     pub(crate) rolls_back: bool,
 }
 
-impl Default for Build {
-    fn default() -> Build {
-        Build { actions: library::actions(), journal: |_, records| records, rolls_back: false }
+impl Default for RehearsedBuild {
+    fn default() -> RehearsedBuild {
+        RehearsedBuild { actions: library::actions(), journal: |_, records| records, rolls_back: false }
     }
 }
 
@@ -130,7 +130,7 @@ pub struct Rehearsal {
     /// The faults of the cluster.
     pub faults: Vec<Fault>,
     /// How the run ended.
-    pub end: End,
+    pub end: RehearsalEnd,
     /// Why the run did not reach its end.
     pub reason: StopReason,
     /// The duration of the run, in milliseconds.
@@ -150,9 +150,12 @@ impl Rehearsal {
     pub fn mistakes(&self) -> Vec<String> {
         let mut mistakes = self.broken.clone();
         let stops = match self.end {
-            End::Stuck => Some("stuck"),
-            End::Finished => None,
-            End::Blocked | End::Paused | End::RolledBack | End::Failed => {
+            RehearsalEnd::Stuck => Some("stuck"),
+            RehearsalEnd::Finished => None,
+            RehearsalEnd::Blocked
+            | RehearsalEnd::Paused
+            | RehearsalEnd::RolledBack
+            | RehearsalEnd::Failed => {
                 self.faults.is_empty().then_some("the run does not complete, even without faults")
             }
         };
@@ -164,7 +167,7 @@ impl Rehearsal {
 /// How a rehearsal ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum End {
+pub enum RehearsalEnd {
     /// All steps have succeeded.
     Finished,
     /// A check or a law refused the run before its first change.
@@ -213,8 +216,8 @@ impl StopReason {
 }
 
 /// Returns why kup would not start a run, or `None` if it would.
-pub fn obstacle(planned: &Planned) -> Option<StopReason> {
-    let Planned { plan, failed, violations, .. } = planned;
+pub fn obstacle(planned: &ProbedPlan) -> Option<StopReason> {
+    let ProbedPlan { plan, failed, violations, .. } = planned;
     let check = failed.blockers.first().map(|(id, failure)| StopReason::of_step(plan, *id, failure));
     let law = violations.iter().find(|violation| laws::forbids_run(violation.law));
     check.or_else(|| law.map(|violation| StopReason::new(violation.text.as_str())))
@@ -235,7 +238,7 @@ impl Rehearsals<'_> {
         ended.unwrap_or_else(|_| Rehearsal {
             seed,
             faults: faults.clone(),
-            end: End::Stuck,
+            end: RehearsalEnd::Stuck,
             reason: StopReason::new("kup crashed; see the message above"),
             time: 0,
             broken: Vec::new(),
@@ -246,42 +249,42 @@ impl Rehearsals<'_> {
     }
 
     /// Starts a cluster, and makes the plan for it.
-    pub fn start(&self, seed: u64, faults: Vec<Fault>) -> (Start, Result<Planned, Refusal>) {
+    pub fn start(&self, seed: u64, faults: Vec<Fault>) -> (InitialCluster, Result<ProbedPlan, PlanRefusal>) {
         let runtime = sim::runtime_without_io();
         let (cluster, availability, planned) = runtime.block_on(async {
             let cluster = self.simulation.cluster(seed, faults.clone());
-            let availability = Availability::start(&cluster);
+            let availability = AvailabilityObserver::start(&cluster);
             let planned = self.request.plan_with(&cluster.ports(), self.given).await;
             (cluster, availability, planned)
         });
-        (Start { seed, faults, cluster, availability, runtime }, planned)
+        (InitialCluster { seed, faults, cluster, availability, runtime }, planned)
     }
 
     /// Reviews the plan of a started cluster.
-    pub fn review(&self, cx: &Context, start: &Start, planned: Planned) -> PlanReview {
+    pub fn review(&self, cx: &Context, start: &InitialCluster, planned: ProbedPlan) -> PlanReview {
         // Earlier runs on real machines show how long this one will take on them.
         let durations =
-            Durations::of_last_run(cx, &RunOptions { sim: None, ..self.request.args.clone() }, "");
+            StepDurations::of_last_run(cx, &RunOptions { sim: None, ..self.request.args.clone() }, "");
         start.runtime.block_on(review(cx, self.request, planned, durations))
     }
 
     /// Runs the plan unless it is refused or blocked, and judges the run.
-    fn finish(&self, start: Start, runnable: Result<Planned, StopReason>) -> Rehearsal {
-        let Start { seed, faults, cluster, availability, runtime } = start;
+    fn finish(&self, start: InitialCluster, runnable: Result<ProbedPlan, StopReason>) -> Rehearsal {
+        let InitialCluster { seed, faults, cluster, availability, runtime } = start;
         runtime.block_on(async move {
             let mut broken = Vec::new();
             let (end, reason, time) = match runnable {
-                Err(reason) => (End::Blocked, reason, 0),
-                Ok(Planned { plan, session, view, .. }) => {
+                Err(reason) => (RehearsalEnd::Blocked, reason, 0),
+                Ok(ProbedPlan { plan, session, view, .. }) => {
                     drop(view);
                     // The witness collects the broken laws. The run gets all approvals in advance.
-                    let mut witness = Witness::start(&cluster, &plan, &[]);
+                    let mut observers = RunObservers::start(&cluster, &plan, &[]);
                     let approvals = plan.approvals.keys().copied().collect();
                     let (end, reason, time) =
-                        self.build.run(&mut witness, session, seed, approvals, &mut |_| {}).await;
-                    broken.extend(witness.breaches().iter().map(Breach::to_string));
-                    if matches!(end, End::Finished | End::RolledBack) {
-                        broken.extend(witness.leftovers());
+                        self.build.run(&mut observers, session, seed, approvals, &mut |_| {}).await;
+                    broken.extend(observers.breaches().iter().map(LawBreach::to_string));
+                    if matches!(end, RehearsalEnd::Finished | RehearsalEnd::RolledBack) {
+                        broken.extend(observers.leftovers());
                     }
                     (end, reason, time)
                 }
@@ -303,17 +306,17 @@ impl Rehearsals<'_> {
     }
 }
 
-impl Build {
+impl RehearsedBuild {
     /// Runs the plan of a witness on its cluster, and waits for the effects. `watch` gets each event.
     async fn run(
         &self,
-        witness: &mut Witness,
+        observers: &mut RunObservers,
         session: Session,
         seed: u64,
         approvals: Vec<Gate>,
         watch: &mut (dyn FnMut(&Event) + Send),
-    ) -> Ended {
-        let plan = witness.plan.clone();
+    ) -> RunEnd {
+        let plan = observers.plan.clone();
 
         // Follow the events, to know when and why the run has stopped.
         let mut time = 0;
@@ -335,17 +338,23 @@ impl Build {
             }
         };
 
-        let driven = self.drive(witness, &session, seed, approvals, &mut read);
+        let driven = self.drive(observers, &session, seed, approvals, &mut read);
         let ended = tokio::time::timeout(STUCK_AFTER, driven).await;
-        witness.settle().await;
+        observers.settle().await;
 
         let end = match ended {
-            Ok(Ok(Outcome::Done)) => return (End::Finished, StopReason::default(), time),
-            Ok(Ok(Outcome::Paused)) => End::Paused,
-            Ok(Ok(Outcome::Compensated)) => End::RolledBack,
-            Ok(Ok(Outcome::Failed)) => End::Failed,
-            Ok(Err(error)) => return (End::Stuck, StopReason::new(error.to_string()), time),
-            Err(_) => return (End::Stuck, StopReason::new("the run did not finish within eight days"), time),
+            Ok(Ok(Outcome::Done)) => return (RehearsalEnd::Finished, StopReason::default(), time),
+            Ok(Ok(Outcome::Paused)) => RehearsalEnd::Paused,
+            Ok(Ok(Outcome::Compensated)) => RehearsalEnd::RolledBack,
+            Ok(Ok(Outcome::Failed)) => RehearsalEnd::Failed,
+            Ok(Err(error)) => return (RehearsalEnd::Stuck, StopReason::new(error.to_string()), time),
+            Err(_) => {
+                return (
+                    RehearsalEnd::Stuck,
+                    StopReason::new("the run did not finish within eight days"),
+                    time,
+                );
+            }
         };
         (end, reason, time)
     }
@@ -354,14 +363,14 @@ impl Build {
     /// later continues the run from its journal. `read` gets each event after the witness.
     pub(crate) async fn drive(
         &self,
-        witness: &mut Witness,
+        observers: &mut RunObservers,
         session: &Session,
         seed: u64,
         approvals: Vec<Gate>,
         read: &mut (dyn FnMut(u64, &Event) + Send),
     ) -> Result<Outcome, RunError> {
-        let plan = witness.plan.clone();
-        let cluster = &witness.cluster;
+        let plan = observers.plan.clone();
+        let cluster = &observers.cluster;
         let crash = Arc::new(Notify::new());
         let can_crash = lock(&cluster.world).faults.iter().any(|fault| fault.kind == FaultKind::Crash);
         if can_crash {
@@ -370,7 +379,7 @@ impl Build {
         }
 
         let mut records = given_in_advance(approvals);
-        let mut journal = Journal::forgotten(Keys::new(&plan));
+        let mut journal = Journal::forgotten(PlanKeys::new(&plan));
         let has_later_process = can_crash || self.rolls_back;
         let mut is_rollback = false;
 
@@ -387,7 +396,7 @@ impl Build {
                 if has_later_process {
                     records.push((at, event.clone()));
                 }
-                witness.event(event);
+                observers.event(event);
                 read(at, event);
             };
 
@@ -412,7 +421,7 @@ impl Build {
 }
 
 /// Returns a journal in which these approvals are already given.
-fn given_in_advance(approvals: Vec<Gate>) -> Records {
+fn given_in_advance(approvals: Vec<Gate>) -> TimedEvents {
     let approvals = approvals.into_iter().map(|gate| {
         let by = SIMULATED.to_string();
         (0, Event::ApprovalGiven { gate, by, when: String::new(), why: String::new() })
@@ -434,14 +443,14 @@ fn only_input(is_rollback: bool) -> mpsc::Receiver<Input> {
 }
 
 /// Returns the messages that say why there is no plan.
-fn messages(refusal: Refusal) -> Vec<String> {
+fn messages(refusal: PlanRefusal) -> Vec<String> {
     match refusal {
-        Refusal::Inventory(error) => vec![error.to_string()],
-        Refusal::Usage { message, .. } => vec![message],
-        Refusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
-        Refusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
-        Refusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],
-        Refusal::Repository(_, cause) => vec![cause.clone()],
+        PlanRefusal::Inventory(error) => vec![error.to_string()],
+        PlanRefusal::Usage { message, .. } => vec![message],
+        PlanRefusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
+        PlanRefusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
+        PlanRefusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],
+        PlanRefusal::Repository(_, cause) => vec![cause.clone()],
     }
 }
 
@@ -454,7 +463,7 @@ fn shortened(texts: impl IntoIterator<Item = String>, shown: usize) -> Vec<Strin
 }
 
 /// Returns why there is no plan.
-pub(crate) fn of_refusal(refusal: Refusal) -> StopReason {
+pub(crate) fn of_refusal(refusal: PlanRefusal) -> StopReason {
     // The other lines are hints.
     StopReason::new(messages(refusal).join("; ").lines().next().unwrap_or_default())
 }

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use dsl::program::{Effect, Program, Role};
+use dsl::program::{ArgumentRole, Effect, Program};
 use dsl::span::Span;
 use dsl::value::{Secret, Value};
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::{Inventory, Node};
 use engine::law::Law;
-use engine::plan::{self, Lanes, Plan, ScopeKind, Step, Work};
+use engine::plan::{self, ExpectedWork, Lanes, Plan, ScopeKind, Step};
 use runtime::action::{Actions, Check};
 use runtime::driver;
 use runtime::secret::{SecretSource, Secrets};
@@ -44,7 +44,7 @@ const LONGEST_WAIT: u64 = 10 * 60 * 1000;
 const STAND_IN: &str = "app";
 
 /// The model of the cluster of a plan.
-pub(super) struct Model<'p> {
+pub(super) struct RehearsalModel<'p> {
     plan: &'p Plan,
     real: &'p Session,
     /// The real nodes that the model has.
@@ -53,10 +53,10 @@ pub(super) struct Model<'p> {
 }
 
 /// Gives every secret the same text, because a plan must not run the commands that read them.
-struct Placeholders;
+struct PlaceholderSecrets;
 
 #[async_trait]
-impl SecretSource for Placeholders {
+impl SecretSource for PlaceholderSecrets {
     async fn read(&self, _: &Secret) -> Result<String, String> {
         Ok(stdlib::verb::PLACEHOLDER.to_string())
     }
@@ -106,7 +106,7 @@ fn choose(plan: &Plan, inventory: &Inventory) -> Inventory {
 /// Returns the version to which a plan takes the API servers back. The model needs the backups of an upgrade from it, and
 /// a check has looked for them on the real nodes.
 fn older_version(plan: &Plan, inventory: &Inventory) -> Option<String> {
-    let steps = plan.steps.iter().filter(|step| Name::ApiServer.is_in(&step.ensures));
+    let steps = plan.steps.iter().filter(|step| ClaimName::ApiServer.is_in(&step.ensures));
     steps.flat_map(|step| step.args.values()).find_map(|value| match value {
         Value::Version(to) if inventory.version.as_ref().is_some_and(|now| to < now) => Some(to.to_string()),
         _ => None,
@@ -142,9 +142,13 @@ fn add_expected_releases(plan: &Plan, releases: &mut Vec<HelmRelease>) {
     }
 }
 
-impl<'p> Model<'p> {
+impl<'p> RehearsalModel<'p> {
     /// Returns the model for a plan, or why there is none. A `given` shape adds its answers, releases and new nodes.
-    pub(super) fn of(plan: &'p Plan, real: &'p Session, given: Option<&Shape>) -> Result<Model<'p>, String> {
+    pub(super) fn of(
+        plan: &'p Plan,
+        real: &'p Session,
+        given: Option<&Shape>,
+    ) -> Result<RehearsalModel<'p>, String> {
         let inventory = choose(plan, &real.inventory);
 
         // Copy the nodes of Kubernetes. Of the other hosts, only the number counts.
@@ -178,11 +182,11 @@ impl<'p> Model<'p> {
         let shape = Shape { releases, upgraded_from, ..shape }
             .with(answers, joins, Vec::new())
             .map_err(|e| e.to_string())?;
-        Ok(Model { plan, real, inventory, shape })
+        Ok(RehearsalModel { plan, real, inventory, shape })
     }
 
     /// Gives the control plane of the model the program that holds a virtual address in the real one.
-    pub(super) fn with_holder(mut self, holder: Option<&str>) -> Model<'p> {
+    pub(super) fn with_holder(mut self, holder: Option<&str>) -> RehearsalModel<'p> {
         self.shape.virtual_address = holder.map(|name| match name {
             "kube-vip" => VirtualAddress::KubeVip,
             _ => VirtualAddress::Keepalived,
@@ -254,7 +258,7 @@ impl<'p> Model<'p> {
         let session = Session {
             ports,
             inventory: Arc::new(inventory),
-            secrets: Arc::new(Secrets::new(Arc::new(Placeholders))),
+            secrets: Arc::new(Secrets::new(Arc::new(PlaceholderSecrets))),
             ..self.real.clone()
         };
 
@@ -265,7 +269,7 @@ impl<'p> Model<'p> {
         self.follow_real_probes(&mut plan, &actions, &session).await;
         let (mut plan, _) = driver::expect_work(plan, &actions, &session).await;
         for (step, _) in plan.steps.iter_mut().zip(skipped).filter(|(_, is_skipped)| *is_skipped) {
-            step.work = Work::NotNeeded(String::new());
+            step.work = ExpectedWork::NotNeeded(String::new());
         }
         Ok((cluster, session, plan))
     }
@@ -280,7 +284,7 @@ impl<'p> Model<'p> {
         for (id, probe) in driver::probe(&Arc::new(plan.clone()), actions, session).await {
             let step = &mut plan.steps[id.0 as usize];
             if matches!(probe, Ok(Check::Done(_))) && with_work.contains(step.key.as_str()) {
-                step.set_arg(Role::Guard, Value::None);
+                step.set_arg(ArgumentRole::Guard, Value::None);
             }
         }
     }
@@ -335,7 +339,7 @@ impl<'p> Model<'p> {
         // The rehearsal continues after a question to a program of the user.
         let questions = plan.steps.iter().filter(|step| step.effect == Effect::Reads);
         world.trusted_probes =
-            questions.filter_map(|step| step.text_arg(Role::Command)).map(str::to_string).collect();
+            questions.filter_map(|step| step.text_arg(ArgumentRole::Command)).map(str::to_string).collect();
         let paths = plan.steps.iter().filter_map(Step::written_file);
         let folders: BTreeSet<String> =
             paths.filter_map(|path| Some(path.rsplit_once('/')?.0.to_string())).collect();
@@ -348,10 +352,10 @@ impl<'p> Model<'p> {
 /// Replaces the arguments of a step that name something which only the real nodes have.
 fn fit_to_simulated_nodes(step: &mut Step) {
     // The preflight checks the folder of kubeadm's patches on the real nodes.
-    step.set_arg(Role::Patches, Value::None);
+    step.set_arg(ArgumentRole::Patches, Value::None);
 
-    if let Some(package) = step.text_arg(Role::RuntimePackage) {
-        step.set_arg(Role::RuntimePackage, Value::Text(simulated_package(package).to_string()));
+    if let Some(package) = step.text_arg(ArgumentRole::RuntimePackage) {
+        step.set_arg(ArgumentRole::RuntimePackage, Value::Text(simulated_package(package).to_string()));
     }
 }
 

@@ -8,34 +8,34 @@ use dsl::value::Value;
 use engine::event::{Event, HookEnd};
 use engine::inventory::Inventory;
 use engine::law::{Law, Violation};
-use engine::plan::effects::{Certainty, Change};
+use engine::plan::effects::{Certainty, HostChange};
 use engine::plan::{Gate, Plan, ScopeKind, StepId, Undo};
 use engine::problem::Failure;
-use engine::sent_commands::Sent;
+use engine::sent_commands::SentCommand;
 use runtime::local_files;
 use sim::Cluster;
-use sim::node::{Gap, GapCause, needs_repair};
+use sim::node::{GapCause, SimulationGap, needs_repair};
 use sim::world::lock;
 
-use super::assumptions::{Assumptions, Damage};
-use super::branches::Choice;
-use super::model::Model;
-use super::witness::Witness;
-use super::{Build, End, StopReason};
+use super::assumptions::{Assumptions, BrokenHosts};
+use super::branches::BranchChoice;
+use super::model::RehearsalModel;
+use super::witness::RunObservers;
+use super::{RehearsalEnd, RehearsedBuild, StopReason};
 
-/// Which run to rehearse.
+/// Which run a pass rehearses.
 #[derive(Clone, Copy)]
-pub(super) struct Way<'c> {
+pub(super) struct PassKind<'c> {
     /// The sides of the `when` blocks. Without a choice, the model answers their conditions.
-    pub(super) choice: Option<&'c Choice>,
+    pub(super) choice: Option<&'c BranchChoice>,
     /// Whether a person rolls the run back at the last possible moment.
     pub(super) rolls_back: bool,
 }
 
 /// The first thing that kept a run from its end.
-pub(super) enum Stop {
+pub(super) enum FirstStop {
     /// A step has failed.
-    Step(StepId, Failure, Damage),
+    Step(StepId, Failure, BrokenHosts),
     /// The undo of a step has failed.
     Undo(StepId),
     /// A hook of this event has stopped the run.
@@ -45,15 +45,15 @@ pub(super) enum Stop {
 }
 
 /// The result of a run on the model. Its steps are those of `plan`.
-pub(super) struct Pass {
+pub(super) struct RehearsalPass {
     pub(super) plan: Arc<Plan>,
     pub(super) violations: Vec<Violation>,
-    pub(super) stop: Option<Stop>,
+    pub(super) stop: Option<FirstStop>,
     /// Why the run did not reach its end.
     pub(super) reason: StopReason,
     pub(super) is_finished: bool,
     /// The sides of the `when` blocks that the run has taken.
-    pub(super) decided: Choice,
+    pub(super) decided: BranchChoice,
     /// The changes that the run has not completed. After a rollback, those whose `undo` block it has not completed.
     pub(super) unreached: Vec<StepId>,
     /// The commands of which a part has not run.
@@ -64,87 +64,88 @@ pub(super) struct Pass {
     /// What a finished run has not cleaned up.
     pub(super) leftovers: Vec<String>,
     /// The commands that the run has sent.
-    pub(super) commands: Vec<Sent>,
+    pub(super) commands: Vec<SentCommand>,
     /// The steps that have made their whole change. Those whose failure was ignored do not count.
     pub(super) completed_changes: Vec<StepId>,
 }
 
 /// What the events of a run show.
 #[derive(Default)]
-struct Trace {
+struct EventTrace {
     ended: HashSet<StepId>,
     /// The steps whose change is not undone.
     changed: BTreeSet<StepId>,
     /// The steps that have not started their work, each with its last reason for waiting.
     held: BTreeMap<StepId, Option<String>>,
-    decided: Choice,
-    stop: Option<Stop>,
-    commands: Vec<Sent>,
+    decided: BranchChoice,
+    stop: Option<FirstStop>,
+    commands: Vec<SentCommand>,
     completed_changes: Vec<StepId>,
 }
 
-impl Pass {
+impl RehearsalPass {
     /// Runs the plan on a new cluster.
     pub(super) fn run(
-        model: &Model<'_>,
+        model: &RehearsalModel<'_>,
         program: &Program,
         assumptions: &Assumptions,
-        way: Way<'_>,
-    ) -> Result<Pass, String> {
+        pass_kind: PassKind<'_>,
+    ) -> Result<RehearsalPass, String> {
         sim::runtime_without_io().block_on(async {
             let (cluster, session, mut plan) = model.start(program).await?;
             let mut approvals: Vec<Gate> = plan.approvals.keys().copied().collect();
             let assumed = assumptions.ignored_steps(&plan);
             let actions = assumptions.apply(&mut plan, &cluster).recording_commands();
-            if let Some(choice) = way.choice {
+            if let Some(choice) = pass_kind.choice {
                 choose(&mut plan, choice);
             }
-            if way.rolls_back {
+            if pass_kind.rolls_back {
                 pause_at_point_of_no_return(&mut plan, &mut approvals);
             }
             let plan = Arc::new(plan);
 
             // Run it. The witness judges the laws, and the trace notes how far the run gets.
-            let mut witness = Witness::start(&cluster, &plan, &[]);
-            witness.unknown_laws.extend(model.unknown_laws());
-            witness.claims.assumed = assumed;
+            let mut observers = RunObservers::start(&cluster, &plan, &[]);
+            observers.unknown_laws.extend(model.unknown_laws());
+            observers.claims.assumed = assumed;
             let inventory = session.inventory.clone();
             let playbook_dir = session.playbook_dir.clone();
-            let mut trace = Trace::default();
+            let mut trace = EventTrace::default();
             let mut watch = |event: &Event| trace.read(event, &plan, &inventory, &cluster);
-            let build = Build { actions, rolls_back: way.rolls_back, ..Build::default() };
-            let (end, reason, _) = build.run(&mut witness, session, 0, approvals, &mut watch).await;
+            let build =
+                RehearsedBuild { actions, rolls_back: pass_kind.rolls_back, ..RehearsedBuild::default() };
+            let (end, reason, _) = build.run(&mut observers, session, 0, approvals, &mut watch).await;
 
             // A pause because of a law also counts as a violation.
-            let mut violations = witness.violations();
-            if let Some(Stop::Law(law, step, why)) = &trace.stop
+            let mut violations = observers.violations();
+            if let Some(FirstStop::Law(law, step, why)) = &trace.stop
                 && violations.is_empty()
-                && witness.can_judge(*law)
+                && observers.can_judge(*law)
                 && !awaits_new_workers(*law, &cluster)
             {
-                violations.push(witness.held(*law, *step, why));
+                violations.push(observers.held(*law, *step, why));
             }
 
             // The simulator has not followed these commands, so their text must show whether they stop an undrained node.
-            let mut hidden_shutdowns = std::mem::take(&mut witness.claims.unknown_on_full_nodes);
+            let mut hidden_shutdowns = std::mem::take(&mut observers.claims.unknown_on_full_nodes);
             hidden_shutdowns.retain(|id| {
                 let step = plan.step(*id);
                 !step.allows(Law::DrainFirst)
-                    && local_files::effects(step, &playbook_dir).does(Change::Reboot) == Certainty::Yes
+                    && local_files::effects(step, &playbook_dir).does(HostChange::Reboot) == Certainty::Yes
             });
 
-            trace.completed_changes.retain(|id| !witness.claims.assumed.contains(id));
-            let is_finished = end == End::Finished;
+            trace.completed_changes.retain(|id| !observers.claims.assumed.contains(id));
+            let is_finished = end == RehearsalEnd::Finished;
             let leftovers = if is_finished {
-                [stopped_nodes(&cluster), witness.leftovers()].concat()
+                [stopped_nodes(&cluster), observers.leftovers()].concat()
             } else {
                 Vec::new()
             };
-            Ok(Pass {
-                unreached: trace.unreached(&plan, way),
+            Ok(RehearsalPass {
+                unreached: trace.unreached(&plan, pass_kind),
                 unknown_programs: unknown_programs(&cluster),
                 leftovers,
-                cut_short: witness.claims.cut_short,
+                cut_short: observers.claims.cut_short,
                 stop: trace.stop,
                 decided: trace.decided,
                 commands: trace.commands,
@@ -159,7 +160,7 @@ impl Pass {
     }
 }
 
-impl Trace {
+impl EventTrace {
     /// Notes what an event shows about the progress of the run, and about the cause of its stop.
     fn read(&mut self, event: &Event, plan: &Plan, inventory: &Inventory, cluster: &Cluster) {
         let mut stop = None;
@@ -179,23 +180,25 @@ impl Trace {
                     self.completed_changes.push(*step);
                 }
             }
-            Event::CommandSent(sent) => self.commands.push(Sent::clone(sent)),
+            Event::CommandSent(sent) => self.commands.push(SentCommand::clone(sent)),
             Event::UndoDone { step } => _ = self.changed.remove(step),
             Event::WhenDecided { scope, done, .. } => _ = self.decided.insert(*scope, *done),
-            Event::UndoFailed { step, .. } if !plan.step(*step).is_wait() => stop = Some(Stop::Undo(*step)),
+            Event::UndoFailed { step, .. } if !plan.step(*step).is_wait() => {
+                stop = Some(FirstStop::Undo(*step))
+            }
             Event::StepFailed { step, failure, .. } | Event::UndoFailed { step, failure } => {
                 let node = plan.step(*step).node.as_ref().and_then(|node| inventory.nodes.get(node));
-                let damage = Damage::of(&lock(&cluster.world), node.map(|node| node.ssh.as_str()));
-                stop = Some(Stop::Step(*step, failure.clone(), damage));
+                let damage = BrokenHosts::of(&lock(&cluster.world), node.map(|node| node.ssh.as_str()));
+                stop = Some(FirstStop::Step(*step, failure.clone(), damage));
             }
             Event::HookEnded { fired, end: HookEnd::Stopped(_) } => {
-                stop = Some(Stop::Hook(plan.hooks[fired.hook as usize].text.clone()));
+                stop = Some(FirstStop::Hook(plan.hooks[fired.hook as usize].text.clone()));
             }
             Event::Stopping { by, .. } => {
                 // If a law stops the run, it holds the first step that waits with a reason.
                 let law = Law::ALL.into_iter().find(|law| *by == law.as_stopper());
                 let held = self.held.iter().find_map(|(step, why)| Some((*step, why.clone()?)));
-                stop = law.zip(held).map(|(law, (step, why))| Stop::Law(law, step, why));
+                stop = law.zip(held).map(|(law, (step, why))| FirstStop::Law(law, step, why));
             }
             _ => {}
         }
@@ -204,9 +207,9 @@ impl Trace {
         self.stop = self.stop.take().or(stop);
     }
 
-    fn unreached(&self, plan: &Plan, way: Way<'_>) -> Vec<StepId> {
-        if way.rolls_back {
-            let has_failed = matches!(self.stop, Some(Stop::Undo(_)));
+    fn unreached(&self, plan: &Plan, pass_kind: PassKind<'_>) -> Vec<StepId> {
+        if pass_kind.rolls_back {
+            let has_failed = matches!(self.stop, Some(FirstStop::Undo(_)));
             let has_block = |id: &StepId| !plan.step(*id).undo.steps().is_empty();
             return self.changed.iter().copied().filter(|id| has_failed && has_block(id)).collect();
         }
@@ -222,7 +225,7 @@ impl Trace {
 }
 
 /// Replaces the conditions of the `when` blocks by their chosen values.
-fn choose(plan: &mut Plan, choice: &Choice) {
+fn choose(plan: &mut Plan, choice: &BranchChoice) {
     for (id, runs) in choice {
         if let ScopeKind::When(branch) = &mut plan.scopes[id.0 as usize].kind {
             branch.cond.kind = ExprKind::Literal(Value::Bool(*runs == branch.is));
@@ -249,7 +252,7 @@ fn awaits_new_workers(law: Law, cluster: &Cluster) -> bool {
 
 /// Returns the programs that the simulator has left out.
 fn unknown_programs(cluster: &Cluster) -> BTreeSet<String> {
-    let program = |gap: &Gap| match &gap.cause {
+    let program = |gap: &SimulationGap| match &gap.cause {
         GapCause::UnknownProgram(program) => Some(program.clone()),
         GapCause::EarlierFailure => None,
     };

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dsl::playbook_test::{
-    Expectation, ExpectedMessage, Predicate, RunOutcome, SelectedArgument, StepOutcome, StepSelector, Test,
-    TestAnswer, TestJoin, TestLeave, is_http_request,
+    Expectation, ExpectedCondition, ExpectedMessage, RunOutcome, SelectedArgument, StepOutcome, StepSelector,
+    Test, TestAnswer, TestJoin, TestLeave, is_http_request,
 };
 use dsl::program::Effect;
 use dsl::source::Sources;
@@ -15,7 +15,7 @@ use dsl::span::Span;
 use dsl::value::Value;
 use engine::event::{Event, HookEnd, Outcome};
 use engine::inventory::Inventory;
-use engine::params::Origin;
+use engine::params::ValueOrigin;
 use engine::plan::{self, Plan, PlanHook, Step, StepId};
 use engine::problem::Failure;
 use runtime::credentials::mask;
@@ -30,13 +30,13 @@ use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::options::run::is_same_extension;
 use crate::options::sim::with_path;
-use crate::plan::estimate::Durations;
+use crate::plan::estimate::StepDurations;
 use crate::plan::failed_checks::FailedChecks;
 use crate::plan::issue::PlanIssue;
 use crate::plan::laws;
-use crate::plan::planning::{Planned, Refusal};
+use crate::plan::planning::{PlanRefusal, ProbedPlan};
 use crate::plan::request::RunRequest;
-use crate::rehearsal::{Build, Witness, messages, shortened};
+use crate::rehearsal::{RehearsedBuild, RunObservers, messages, shortened};
 use crate::review::review;
 use crate::wording::count;
 use crate::{Context, Error, Result};
@@ -84,7 +84,8 @@ pub fn run_test(
     test: &Test,
 ) -> Result<TestRun> {
     let simulation = simulation(file, test)?;
-    let is_refusal = |e: &Expectation| matches!(e.condition, Predicate::RunOutcome(RunOutcome::Refused, _));
+    let is_refusal =
+        |e: &Expectation| matches!(e.condition, ExpectedCondition::RunOutcome(RunOutcome::Refused, _));
     let mut result = TestRun {
         expects_refusal: test.expected.iter().any(is_refusal),
         joining: test.joins.iter().map(|join| join.node.clone()).collect(),
@@ -99,7 +100,7 @@ pub fn run_test(
     let review = sim::runtime_without_io().block_on(async {
         let cluster = test.is_playbook.then(|| simulation.start())?;
         let planned = request.plan_with(&cluster.ports(), &request.params).await.ok()?;
-        Some(review(cx, &request, planned, Durations::default()).await)
+        Some(review(cx, &request, planned, StepDurations::default()).await)
     });
     sim::runtime_without_io().block_on(async {
         let cluster = simulation.start();
@@ -133,8 +134,11 @@ fn options(file: &Path, given: &RunOptions, test: &Test) -> RunOptions {
 }
 
 /// Returns whether the plan is enough to judge a condition.
-fn is_about_plan(condition: &Predicate) -> bool {
-    matches!(condition, Predicate::Plan(..) | Predicate::Planned(_) | Predicate::NoStep(_, None))
+fn is_about_plan(condition: &ExpectedCondition) -> bool {
+    matches!(
+        condition,
+        ExpectedCondition::Plan(..) | ExpectedCondition::Planned(_) | ExpectedCondition::NoStep(_, None)
+    )
 }
 
 /// Returns the shape of the cluster of a test. The path of a shape file is relative to the file with the test.
@@ -188,7 +192,7 @@ fn is_approved(asked: &str, approved: &[String]) -> bool {
 /// Returns whether a test expects a failure with this message.
 fn is_expected(test: &Test, failure: &str) -> bool {
     test.expected.iter().any(|expected| match &expected.condition {
-        Predicate::Failure(text) | Predicate::RunOutcome(_, ExpectedMessage::Text(text)) => {
+        ExpectedCondition::Failure(text) | ExpectedCondition::RunOutcome(_, ExpectedMessage::Text(text)) => {
             has_text(failure, text)
         }
         _ => false,
@@ -215,21 +219,27 @@ fn step_name(plan: &Plan, id: StepId) -> String {
 
 impl TestRun {
     /// Records why there is no plan.
-    fn refuse(&mut self, refusal: Refusal) {
+    fn refuse(&mut self, refusal: PlanRefusal) {
         self.outcome = Some(RunOutcome::Refused);
-        if let Refusal::Playbook(found) = &refusal {
+        if let PlanRefusal::Playbook(found) = &refusal {
             self.codes = found.iter().map(|d| d.code).collect();
         }
         // A mistyped finding must not satisfy `expect refused`.
-        if let Refusal::Usage { message, hint } = &refusal {
+        if let PlanRefusal::Usage { message, hint } = &refusal {
             self.error = Some(format!("{message}\n{hint}"));
         }
         self.messages = messages(refusal);
     }
 
     /// Executes the plan, if an expectation needs that and `kup run` would start it. `of_review` are the review's blockers.
-    async fn execute(&mut self, test: &Test, planned: Planned, of_review: &[PlanIssue], cluster: &Cluster) {
-        let Planned {
+    async fn execute(
+        &mut self,
+        test: &Test,
+        planned: ProbedPlan,
+        of_review: &[PlanIssue],
+        cluster: &Cluster,
+    ) {
+        let ProbedPlan {
             mut plan,
             failed: FailedChecks { blockers, risks, .. },
             mut violations,
@@ -243,7 +253,7 @@ impl TestRun {
         // keeps it, so that the plan does not show it.
         let is_setting =
             |name: &str| test.program.params.iter().any(|param| param.is_setting && param.name == name);
-        let default = Origin::Default.to_string();
+        let default = ValueOrigin::Default.to_string();
         Arc::make_mut(&mut plan).origins.retain(|name, origin| *origin == default && is_setting(name));
         self.plan = Some((plan.clone(), session.inventory.clone()));
 
@@ -281,9 +291,10 @@ impl TestRun {
 
         let approvals = plan.approvals.iter().filter(|(_, asked)| is_approved(asked, &test.approved));
         let approvals = approvals.map(|(gate, _)| *gate).collect();
-        let mut witness = Witness::start(cluster, plan, &[]);
+        let mut observers = RunObservers::start(cluster, plan, &[]);
         let mut read = |_: u64, event: &Event| self.events.push(event.clone());
-        let ended = Build::default().drive(&mut witness, &session, test.seed, approvals, &mut read).await;
+        let ended =
+            RehearsedBuild::default().drive(&mut observers, &session, test.seed, approvals, &mut read).await;
         self.warnings = cluster.missed_faults();
         // A cluster spec can serve many tests, so its own answers do not count.
         let own = answers(test);
@@ -300,7 +311,7 @@ impl TestRun {
             ));
         }
         if test.is_playbook {
-            self.broken = witness.verdict(!matches!(ended, Ok(Outcome::Paused))).await;
+            self.broken = observers.verdict(!matches!(ended, Ok(Outcome::Paused))).await;
         }
 
         // Collect the texts that an expectation can look for.
@@ -369,25 +380,29 @@ impl TestRun {
         }
 
         match &expected.condition {
-            Predicate::Plan(text, _) => match self.plan_text() {
+            ExpectedCondition::Plan(text, _) => match self.plan_text() {
                 Some(shown) if shown.trim_end() == text.trim_end() => None,
                 Some(shown) => {
                     Some(format!("the plan differs:\n{}", diff(text.trim_end(), shown.trim_end())))
                 }
                 None => Some(self.summary()),
             },
-            Predicate::Changes(wanted) => {
+            ExpectedCondition::Changes(wanted) => {
                 let changed = |e: &&Event| matches!(e, Event::StepDone { changed: true, .. });
                 let changes = self.events.iter().filter(changed).count();
                 (changes as u64 != *wanted)
                     .then(|| format!("{}; {}", count(changes, "change"), self.summary()))
             }
-            Predicate::Failure(text) if self.failures.iter().any(|failure| has_text(failure, text)) => None,
-            Predicate::Failure(_) if self.failures.is_empty() => {
+            ExpectedCondition::Failure(text)
+                if self.failures.iter().any(|failure| has_text(failure, text)) =>
+            {
+                None
+            }
+            ExpectedCondition::Failure(_) if self.failures.is_empty() => {
                 Some(format!("nothing failed; {}", self.summary()))
             }
-            Predicate::Failure(_) => Some(self.failures.join("\n")),
-            Predicate::RunOutcome(end, message) => {
+            ExpectedCondition::Failure(_) => Some(self.failures.join("\n")),
+            ExpectedCondition::RunOutcome(end, message) => {
                 let has_message = match message {
                     ExpectedMessage::Anything => true,
                     ExpectedMessage::Text(text) => self.messages.iter().any(|s| has_text(s, text)),
@@ -398,9 +413,9 @@ impl TestRun {
                 };
                 (self.outcome != Some(*end) || !has_message).then(|| self.summary())
             }
-            Predicate::Planned(steps) => self.require(steps).err(),
-            Predicate::NoStep(steps, outcome) => self.unwanted_steps(steps, *outcome),
-            Predicate::StepOutcome(steps, outcome) => match self.require(steps) {
+            ExpectedCondition::Planned(steps) => self.require(steps).err(),
+            ExpectedCondition::NoStep(steps, outcome) => self.unwanted_steps(steps, *outcome),
+            ExpectedCondition::StepOutcome(steps, outcome) => match self.require(steps) {
                 Err(no_such_step) => Some(no_such_step),
                 Ok((plan, found)) => {
                     let other = found.iter().find(|id| !self.has_outcome(**id, *outcome))?;
@@ -409,7 +424,7 @@ impl TestRun {
                     Some(format!("{name} {outcome}; {}", self.summary()))
                 }
             },
-            Predicate::Before(first, second) => self.order_violation(first, second),
+            ExpectedCondition::Before(first, second) => self.order_violation(first, second),
         }
     }
 
@@ -622,7 +637,7 @@ pub fn cause_of_error(file: &Path, test: &Test, error: &Error) -> Span {
 
 /// Returns the replacement for an expected plan, with its quotes and indentation.
 pub fn new_plan(run: &TestRun, expected: &Expectation) -> Option<(Span, String)> {
-    let Predicate::Plan(_, span) = &expected.condition else { return None };
+    let ExpectedCondition::Plan(_, span) = &expected.condition else { return None };
     // A `"""` in the plan would end the string, because such strings have no escapes.
     let plan = run.plan_text().filter(|plan| !plan.contains("\"\"\""))?;
     let line = |l: &str| if l.is_empty() { "\n".to_string() } else { format!("    {l}\n") };

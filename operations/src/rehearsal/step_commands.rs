@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, HashMap};
 
 use engine::plan::{Plan, StepId};
 
-use super::pass::Pass;
+use super::pass::RehearsalPass;
 use crate::plan::review::{CommandsByStep, StepCommands};
 
 impl CommandsByStep {
     /// Adds the commands of a pass. A step keeps those of the first pass in which it has completed its change.
-    pub(super) fn add(&mut self, real: &Plan, pass: &Pass) {
+    pub(super) fn add(&mut self, real: &Plan, pass: &RehearsalPass) {
         let by_key: HashMap<&str, StepId> = real.ids().map(|id| (real.step(id).key.as_str(), id)).collect();
         let in_real = |id: StepId| by_key.get(pass.plan.step(id).key.as_str()).copied();
 
@@ -32,7 +32,7 @@ impl CommandsByStep {
     }
 }
 
-impl Pass {
+impl RehearsalPass {
     /// Replaces the addresses that verbs have read from the model, because the real cluster has other ones.
     pub(super) fn hide_simulated_addresses(&mut self) {
         for sent in &mut self.commands {

@@ -9,7 +9,7 @@ mod many_seeds;
 use sim::Shape;
 use testing::tier;
 
-use super::{Build, End, Rehearsals};
+use super::{RehearsalEnd, Rehearsals, RehearsedBuild};
 use crate::environment::Environment;
 use crate::library::shipped;
 use crate::options::RunOptions;
@@ -43,7 +43,12 @@ impl Job {
     }
 
     /// Calls a function with the rehearsals of a text, which is that of the playbook or a changed one.
-    fn rehearse<T>(&self, text: &str, build: Build, act: impl FnOnce(&Rehearsals<'_>, &Shape) -> T) -> T {
+    fn rehearse<T>(
+        &self,
+        text: &str,
+        build: RehearsedBuild,
+        act: impl FnOnce(&Rehearsals<'_>, &Shape) -> T,
+    ) -> T {
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| {
             let file = folder.path().join(name);
@@ -69,9 +74,9 @@ impl Job {
 
 #[test]
 fn a_review_does_not_change_the_rehearsals() {
-    MINOR.rehearse(MINOR.text(), Build::default(), |rehearsals, _| {
+    MINOR.rehearse(MINOR.text(), RehearsedBuild::default(), |rehearsals, _| {
         let expected = rehearsals.rehearse(0, Vec::new());
-        assert_eq!(expected.end, End::Finished);
+        assert_eq!(expected.end, RehearsalEnd::Finished);
         let (start, planned) = rehearsals.start(0, Vec::new());
         let review = rehearsals.review(&crate::testing::context(), &start, planned.unwrap());
         assert_eq!(review.forecast.drains.drains.len(), 5);

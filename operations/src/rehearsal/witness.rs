@@ -6,16 +6,16 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::event::Event;
 use engine::law::Law;
 use engine::plan::{Plan, StepId};
 use runtime::action::Actions;
 use sim::world::lock;
-use sim::{Breach, Cluster, Observer, ObserverBaseline};
+use sim::{Cluster, LawBreach, LawObserver, ObserverBaseline};
 use stdlib::args::DrainArgs;
 
-use super::claims::Claims;
+use super::claims::ObservedClaims;
 use crate::library;
 
 /// How long the observers watch after the run, because static pods restart some time after their kubelet.
@@ -25,13 +25,13 @@ const SETTLE_TIME: Duration = Duration::from_secs(300);
 pub(super) const VERSION_LAWS: [Law; 3] = [Law::ControlPlaneFirst, Law::NoSkew, Law::OneMinorAtATime];
 
 /// The observers of one run.
-pub(crate) struct Witness {
+pub(crate) struct RunObservers {
     pub(super) cluster: Cluster,
-    observer: Observer,
+    observer: LawObserver,
     baseline: ObserverBaseline,
     pub(super) plan: Arc<Plan>,
     actions: Actions,
-    pub(super) claims: Claims,
+    pub(super) claims: ObservedClaims,
     /// The changes of the run, in order.
     changes: Vec<StartedChange>,
     /// The laws that the observers cannot judge in this run.
@@ -51,28 +51,28 @@ pub(super) fn is_own(actions: &Actions, verb: &str) -> bool {
     actions.get(verb).is_some_and(|action| !action.lines().is_empty())
 }
 
-impl Witness {
+impl RunObservers {
     /// Starts to watch. `earlier` has the events of other processes of the run. This must be called inside the runtime of the
     /// cluster.
-    pub(crate) fn start(cluster: &Cluster, plan: &Arc<Plan>, earlier: &[(u64, Event)]) -> Witness {
+    pub(crate) fn start(cluster: &Cluster, plan: &Arc<Plan>, earlier: &[(u64, Event)]) -> RunObservers {
         // A restore needs all members of etcd to be down, and it may come only after a pause.
-        let restores = plan.steps.iter().any(|step| step.kind == Kind::Restore);
-        let mut witness = Witness {
+        let restores = plan.steps.iter().any(|step| step.kind == VerbKind::Restore);
+        let mut observers = RunObservers {
             cluster: cluster.clone(),
-            observer: Observer::default(),
+            observer: LawObserver::default(),
             baseline: ObserverBaseline::of(cluster),
             plan: plan.clone(),
             actions: library::actions(),
-            claims: Claims::new(plan),
+            claims: ObservedClaims::new(plan),
             changes: Vec::new(),
             unknown_laws: restores.then_some(Law::OneControlPlaneAtATime).into_iter().collect(),
         };
-        earlier.iter().for_each(|(_, event)| witness.read(event));
-        witness.claims.wrong.clear();
+        earlier.iter().for_each(|(_, event)| observers.read(event));
+        observers.claims.wrong.clear();
 
-        let observer = Observer::start(cluster);
+        let observer = LawObserver::start(cluster);
         observer.ignore_budgets(DrainArgs::bypassed_in(plan).into_keys());
-        Witness { observer, ..witness }
+        RunObservers { observer, ..observers }
     }
 
     /// Reads an event of the run, before its effect starts.
@@ -112,7 +112,7 @@ impl Witness {
     }
 
     /// Returns the broken laws, also those that the playbook allows.
-    pub(super) fn breaches(&self) -> Vec<Breach> {
+    pub(super) fn breaches(&self) -> Vec<LawBreach> {
         let mut all = [self.claims.wrong.clone(), self.observer.breaches()].concat();
         all.retain(|breach| self.can_judge(breach.law));
         all.sort_by_key(|breach| breach.at);

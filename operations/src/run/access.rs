@@ -3,7 +3,7 @@
 //! A path is only valid on the machine that has stored it. Elsewhere it could name another user's keys, or an ssh configuration
 //! that starts programs.
 
-use runtime::real::Connect;
+use runtime::real::ConnectOptions;
 
 use crate::identity::who;
 use crate::options::GlobalOptions;
@@ -90,7 +90,7 @@ fn is_of_this_machine(stored: &StoredOptions, saved: &RunRecord) -> bool {
 fn has_newer_kubeconfig(options: &GlobalOptions, saved: &RunRecord) -> bool {
     let is_gone = options.kubeconfig.as_ref().is_some_and(|file| !file.exists());
     let is_set = std::env::var_os("KUBECONFIG").is_some_and(|files| !files.is_empty());
-    let of_environment = Connect { kubeconfig: None, context: options.context.clone() };
+    let of_environment = ConnectOptions { kubeconfig: None, context: options.context.clone() };
     is_gone || (is_set && saved.cluster().is_selected_by(&of_environment))
 }
 
@@ -103,7 +103,8 @@ fn for_connections(cx: &Context, options: &GlobalOptions, saved: &RunRecord) -> 
     // The current context of the kubeconfig may have changed since the run started.
     let context_of_run = || {
         let cluster = saved.cluster();
-        let named = Connect { kubeconfig: options.kubeconfig.clone(), context: Some(cluster.name.clone()) };
+        let named =
+            ConnectOptions { kubeconfig: options.kubeconfig.clone(), context: Some(cluster.name.clone()) };
         let may_choose = given.kubeconfig.is_none() && !cluster.server.is_empty();
         named.context.clone().filter(|_| may_choose && cluster.is_selected_by(&named))
     };

@@ -25,16 +25,16 @@ const CODES: &str = "approval-codes.json";
 const CODE_LENGTH: usize = 4;
 
 /// The codes of a run, each for one approval.
-pub struct Codes {
+pub struct ApprovalCodes {
     run: String,
     /// The hashes of the codes, by the key of the step or scope that waits.
     hashes: BTreeMap<String, String>,
 }
 
-impl Codes {
+impl ApprovalCodes {
     /// Creates a code for each approval that a run needs, and reports it. The codes are not stored.
     pub(crate) fn create(cx: &Context, folder: &RunDir, plan: &Plan) -> Result<()> {
-        let mut codes = Codes { run: folder.run().to_string(), hashes: BTreeMap::new() };
+        let mut codes = ApprovalCodes { run: folder.run().to_string(), hashes: BTreeMap::new() };
         for (gate, question) in plan.needed_approvals() {
             let key = plan.gate_key(gate);
             let code = random_code(CODE_LENGTH)?;
@@ -46,9 +46,9 @@ impl Codes {
     }
 
     /// Reads the codes of a run. Returns `None` if it was started without codes.
-    pub fn read(folder: &RunDir) -> Result<Option<Codes>> {
+    pub fn read(folder: &RunDir) -> Result<Option<ApprovalCodes>> {
         match folder.read_json(CODES) {
-            Ok(hashes) => Ok(Some(Codes { run: folder.run().to_string(), hashes })),
+            Ok(hashes) => Ok(Some(ApprovalCodes { run: folder.run().to_string(), hashes })),
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
             Err(e) => Err(Error::of_file(Exit::Environment, "read", &folder.path().join(CODES), &e)),
         }
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn a_code_gives_only_its_own_approval() {
-        let mut codes = Codes { run: "r1".to_string(), hashes: BTreeMap::new() };
+        let mut codes = ApprovalCodes { run: "r1".to_string(), hashes: BTreeMap::new() };
         for (key, code) in [("restart/each", "7F3K"), ("note", "Q2MX")] {
             let hash = codes.hash(key, code);
             codes.hashes.insert(key.to_string(), hash);

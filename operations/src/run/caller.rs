@@ -19,11 +19,11 @@ pub trait RunCaller {
         saved: &RunRecord,
         inventory: &Arc<Inventory>,
         inputs: Sender<Input>,
-    ) -> Box<dyn Attendance>;
+    ) -> Box<dyn RunAttendance>;
 }
 
 /// Follows a run while this process executes it.
-pub trait Attendance: Send {
+pub trait RunAttendance: Send {
     /// Returns whether a person answers the requests for approvals. Otherwise, the run pauses for them.
     fn gives_approvals(&self) -> bool;
 

@@ -3,16 +3,16 @@
 
 use std::path::Path;
 
-use dsl::eval::Data;
+use dsl::eval::ValuesFileData;
 use engine::params::RawValue;
-use engine::problem::Accepted;
+use engine::problem::AcceptedFinding;
 
 use crate::files::paths::path_from;
 use crate::options::connection::ACCEPT;
 use crate::options::stored::{has_other_hosts, has_values_file, load_run_options};
 use crate::options::{RunOptions, shown_setting};
 use crate::plan::accept;
-use crate::plan::params::{self, Given};
+use crate::plan::params::{self, GivenValues};
 use crate::plan::rollback_options::written;
 use crate::plan::unused_settings::is_for_playbook;
 use crate::record::run_record::RunRecord;
@@ -100,7 +100,7 @@ pub fn check(cx: &Context, saved: &RunRecord, verb: &str, set: &[String]) -> Res
 }
 
 /// Returns the findings that a values file accepts, and a run does not.
-pub fn new_acceptances(saved: &RunRecord, file: &Path) -> Result<Vec<Accepted>> {
+pub fn new_acceptances(saved: &RunRecord, file: &Path) -> Result<Vec<AcceptedFinding>> {
     if saved.plan().params.contains_key(ACCEPT) {
         return Ok(Vec::new());
     }
@@ -111,7 +111,7 @@ pub fn new_acceptances(saved: &RunRecord, file: &Path) -> Result<Vec<Accepted>> 
 }
 
 /// Returns the parameters that differ, each with the file's value if it has a valid one.
-fn differences(saved: &RunRecord, first: &RunOptions, given: &Given) -> Vec<(String, Option<String>)> {
+fn differences(saved: &RunRecord, first: &RunOptions, given: &GivenValues) -> Vec<(String, Option<String>)> {
     let Some(playbook) = stored_playbook::read(saved) else { return Vec::new() };
     let first_file = first.values.as_deref().and_then(Path::file_name);
 
@@ -142,13 +142,15 @@ fn differences(saved: &RunRecord, first: &RunOptions, given: &Given) -> Vec<(Str
     found
 }
 
-fn has_other_destinations(saved: &RunRecord, first: &RunOptions, file: &Path, given: &Given) -> bool {
+fn has_other_destinations(saved: &RunRecord, first: &RunOptions, file: &Path, given: &GivenValues) -> bool {
     // A run from another machine does not have its options.
     if saved.is_simulated() || first.file.is_none() || first.no_cluster {
         return false;
     }
     let text = |key: &str| match &given.get(key)?.written {
-        RawValue::Data(Data::Text(text)) if !saved.plan().params.contains_key(key) => Some(text.clone()),
+        RawValue::Data(ValuesFileData::Text(text)) if !saved.plan().params.contains_key(key) => {
+            Some(text.clone())
+        }
         _ => None,
     };
     let hosts = text("hosts").map(|path| path_from(file.parent().unwrap_or(file), Path::new(&path)));

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use dsl::program::Property;
+use dsl::program::VerbProperty;
 use dsl::value::{Secret, Type, Value};
 use engine::params::GivenValue;
 use engine::scheduler::Input;
@@ -92,7 +92,7 @@ impl Checkout {
         let files = || plan.files.hashes.iter().map(|(path, hash)| (Path::new(path), hash));
 
         // The journal finds a workload baseline by its directory, and a path in the playbook can also mean a node's file.
-        let waits = plan.steps.iter().filter(|step| step.has(Property::AwaitsWorkloads));
+        let waits = plan.steps.iter().filter(|step| step.has(VerbProperty::AwaitsWorkloads));
         let mut fixed = Vec::from_iter(waits.flat_map(|step| step.args.values()).flat_map(paths_in));
         fixed.extend(stored.playbook.iter().flat_map(|playbook| playbook.texts.values()).map(String::as_str));
 

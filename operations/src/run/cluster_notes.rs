@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use runtime::failed_read::OrLog;
-use runtime::lock::owners::Owner;
+use runtime::lock::owners::RunOwner;
 use runtime::lock::{Lock, LockView, notes};
 use runtime::port::Ports;
 
 use crate::identity::whoami;
 use crate::record::cluster_identity;
 use crate::record::remote_runs::{self, RemoteRun, read};
-use crate::record::run_location::{Place, store_of};
+use crate::record::run_location::{RunLocation, store_of};
 use crate::record::run_record::RunRecord;
 use crate::record::superseded::{ChangingRun, LaterRuns};
 use crate::run::access::RunAccess;
@@ -106,7 +106,7 @@ pub fn must_be_closable(cx: &Context, saved: &mut RunRecord) -> Result<()> {
         LockView::read(&ports).await.map_err(|error| error.to_string())
     });
     let LockView { holder, owners } = view.unwrap_or_default();
-    let is_other_copy = matches!(saved.place, Place::Here)
+    let is_other_copy = matches!(saved.place, RunLocation::Here)
         && owners.get(saved.id()).is_some_and(|owner| owner.copy != saved.copy_id());
     match holder.filter(|holder| is_other_copy && holder.is_alive && holder.run == saved.id()) {
         Some(holder) => {
@@ -123,7 +123,7 @@ pub fn close(cx: &Context, saved: &RunRecord) {
     owner::update(&mut owner, saved);
     with_cluster(cx, saved, async |ports| {
         if let Some(root) = store_of(&saved.folder) {
-            let owns_run = matches!(saved.place, Place::Owned(_));
+            let owns_run = matches!(saved.place, RunLocation::Owned(_));
             let released =
                 Lock::release_abandoned(&ports, root, &saved.stored.inventory.cluster, saved.id(), owns_run);
             released.await.map_err(|error| error.to_string())?;
@@ -135,7 +135,7 @@ pub fn close(cx: &Context, saved: &RunRecord) {
 
 /// Closes a run of another machine, for all its copies.
 pub fn close_remote(cx: &Context, run: &str) -> Result<()> {
-    let owner = Owner { by: whoami(), state: "aborted".to_string(), ..Owner::default() };
+    let owner = RunOwner { by: whoami(), state: "aborted".to_string(), ..RunOwner::default() };
     let closed = cluster_identity::ask(&cx.global.connection(), PATIENCE * 5, async |ports| {
         let closed = Lock::close_run(&ports, run, &owner).await;
         if closed.is_ok() {

@@ -15,7 +15,7 @@ use crate::{Context, Error, Exit, Result, shell_word};
 
 /// The changes that `kup resume` or a repeated command makes to a run.
 #[derive(Default)]
-pub struct Changes {
+pub struct ResumeChanges {
     /// The new settings.
     pub settings: Option<Box<NewSettings>>,
     /// Further nodes to exclude.
@@ -28,7 +28,7 @@ pub struct Changes {
     pub checkout: Checkout,
 }
 
-impl Changes {
+impl ResumeChanges {
     /// Returns whether the run stays as it is.
     pub fn is_empty(&self) -> bool {
         self.settings.is_none() && self.without.is_empty()

@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::value::{Value, Version};
 use engine::check::Check;
-use engine::claim::{Claim, Name};
+use engine::claim::{Claim, ClaimName};
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::Failure;
@@ -16,11 +16,11 @@ use runtime::driver;
 use runtime::failed_read::{OrLog, if_available, retried};
 use runtime::session::Session;
 use stdlib::inventory;
-use stdlib::inventory::versions::{self, Running};
+use stdlib::inventory::versions::{self, RunningComponent};
 
 use crate::environment::simulation::runs_on_cluster;
 use crate::environment::{Environment, secrets};
-use crate::record::run_location::Place;
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::RunRecord;
 use crate::run::access::RunAccess;
 use crate::{Context, Error, Result, library};
@@ -36,14 +36,14 @@ pub struct Downgrade {
 }
 
 /// The older components, by the steps that have upgraded them.
-type Older = HashMap<StepId, BTreeSet<String>>;
+type OlderComponents = HashMap<StepId, BTreeSet<String>>;
 
 /// Looks for downgrades without the lock, so that kup can show them before its question.
 pub fn preview(cx: &Context, saved: &RunRecord) -> Result<Vec<Downgrade>> {
     // Only another run can change a simulated cluster.
     let is_untouched = saved.is_simulated() && runs_on_cluster(&saved.folder).len() < 2;
     // This machine may have no access to the nodes of a Job.
-    let is_elsewhere = !matches!(saved.place, Place::Here | Place::Owned(_));
+    let is_elsewhere = !matches!(saved.place, RunLocation::Here | RunLocation::Owned(_));
     let goals = goals(saved);
     if is_untouched || is_elsewhere || goals.is_empty() {
         return Ok(Vec::new());
@@ -80,14 +80,19 @@ pub(super) async fn inputs(saved: &RunRecord, session: &Session) -> Vec<Input> {
 }
 
 /// Adds the installed versions, which the probes show, to the running ones.
-async fn find(saved: &RunRecord, goals: &[Goal], mut running: Older, session: &Session) -> Vec<Downgrade> {
+async fn find(
+    saved: &RunRecord,
+    goals: &[VersionGoal],
+    mut running: OlderComponents,
+    session: &Session,
+) -> Vec<Downgrade> {
     let plan = saved.scheduler().plan();
     let is_asked = |id: &StepId| installs(plan.step(*id)) || running.contains_key(id);
     let asked = goals.iter().map(|goal| goal.step).filter(is_asked).collect();
     let probes = driver::probe_again(plan, asked, &library::actions(), session).await;
     let is_done = |id: StepId| matches!(probes.get(&id), Some(Ok(Check::Done(_))));
 
-    let mut older = Older::new();
+    let mut older = OlderComponents::new();
     let mut causes = BTreeSet::new();
     for goal in goals {
         let step = plan.step(goal.step);
@@ -102,10 +107,10 @@ async fn find(saved: &RunRecord, goals: &[Goal], mut running: Older, session: &S
         }
 
         // A restart has no work while the older version is also the installed one.
-        let is_installed = step.kind != Kind::Restart || is_done(goal.source);
+        let is_installed = step.kind != VerbKind::Restart || is_done(goal.source);
         let cause = if is_installed { goal.step } else { goal.source };
         // Only its probe knows whether a step leaves a component as it is on purpose.
-        let is_optional = step.node.is_none() || Name::Applied.is_in(&step.ensures);
+        let is_optional = step.node.is_none() || ClaimName::Applied.is_in(&step.ensures);
         let Some(components) = running.remove(&goal.step) else { continue };
         let has_work = match probes.get(&cause) {
             Some(Ok(Check::Needs { current, .. })) => {
@@ -129,11 +134,11 @@ async fn find(saved: &RunRecord, goals: &[Goal], mut running: Older, session: &S
                 && program(plan.step(id)).is_some()
                 && (!is_over || older.contains_key(&id))
         };
-        let is_needed = if Name::Repository.is_in(&step.ensures) {
+        let is_needed = if ClaimName::Repository.is_in(&step.ensures) {
             matches!(probes.get(&goal.step), Some(Ok(Check::Needs { .. })))
                 && plan.ids().any(needs_repository)
         } else {
-            step.kind == Kind::Restart && older.contains_key(&goal.source)
+            step.kind == VerbKind::Restart && older.contains_key(&goal.source)
         };
         if is_needed || older.contains_key(&goal.step) {
             found.push(Downgrade {
@@ -155,16 +160,16 @@ fn confirms(current: &str, components: &BTreeSet<String>) -> bool {
 
 /// The version that a step has brought.
 #[derive(Clone)]
-struct Goal {
+struct VersionGoal {
     step: StepId,
     /// The step that names the version: this one, or the installation that it follows.
     source: StepId,
     version: Version,
 }
 
-fn goals(saved: &RunRecord) -> Vec<Goal> {
+fn goals(saved: &RunRecord) -> Vec<VersionGoal> {
     let plan = saved.plan();
-    let mut goals: Vec<Goal> = Vec::new();
+    let mut goals: Vec<VersionGoal> = Vec::new();
     if !saved.scheduler().can_look_again() {
         return goals;
     }
@@ -182,12 +187,13 @@ fn goals(saved: &RunRecord) -> Vec<Goal> {
             }),
             _ => None,
         });
-        let is_followed =
-            |goal: &&Goal| plan.step(goal.step).ensures.iter().any(|claim| step.follows.contains(claim));
+        let is_followed = |goal: &&VersionGoal| {
+            plan.step(goal.step).ensures.iter().any(|claim| step.follows.contains(claim))
+        };
         if let Some(version) = own {
-            goals.push(Goal { step: id, source: id, version });
+            goals.push(VersionGoal { step: id, source: id, version });
         } else if let Some(followed) = goals.iter().rfind(is_followed).cloned() {
-            goals.push(Goal { step: id, ..followed });
+            goals.push(VersionGoal { step: id, ..followed });
         }
     }
     goals
@@ -198,18 +204,22 @@ fn program(step: &Step) -> Option<&str> {
     step.ensures.iter().map(Claim::parts).find_map(|(name, _)| match name {
         "binaries" => Some(name),
         // A restore of etcd brings back the old one.
-        "applied" if Name::ApiServer.is_in(&step.ensures) => Some("ClusterConfiguration"),
+        "applied" if ClaimName::ApiServer.is_in(&step.ensures) => Some("ClusterConfiguration"),
         _ => name.strip_suffix("_installed"),
     })
 }
 
 fn installs(step: &Step) -> bool {
-    program(step).is_some() || Name::Repository.is_in(&step.ensures)
+    program(step).is_some() || ClaimName::Repository.is_in(&step.ensures)
 }
 
 /// Returns the running components that are older than their steps have left them.
-async fn older_in_api(plan: &Plan, goals: &[Goal], session: &Session) -> Result<Older, Failure> {
-    let mut older = Older::new();
+async fn older_in_api(
+    plan: &Plan,
+    goals: &[VersionGoal],
+    session: &Session,
+) -> Result<OlderComponents, Failure> {
+    let mut older = OlderComponents::new();
     let ports = &session.ports;
     let Some(kube) = ports.kube.as_ref().filter(|_| !goals.is_empty()) else { return Ok(older) };
     let now = retried(ports, || inventory::current(ports, &session.inventory)).await?;
@@ -226,12 +236,16 @@ async fn older_in_api(plan: &Plan, goals: &[Goal], session: &Session) -> Result<
 }
 
 /// Returns the running components whose version a step brings. The API has no current state of a node that is not Ready.
-fn components<'a>(step: &Step, now: &'a Inventory, pods: &'a [Running]) -> Vec<(&'a str, &'a Version)> {
+fn components<'a>(
+    step: &Step,
+    now: &'a Inventory,
+    pods: &'a [RunningComponent],
+) -> Vec<(&'a str, &'a Version)> {
     let mut found = Vec::new();
-    let kubelet = Name::Kubelet.subject_in(&step.ensures);
+    let kubelet = ClaimName::Kubelet.subject_in(&step.ensures);
     let Some(name) = &step.node else {
         // A provider manages the control plane, and names the group of a node in a label.
-        if Name::ApiServer.subject_in(&step.ensures) == Some(CLUSTER) {
+        if ClaimName::ApiServer.subject_in(&step.ensures) == Some(CLUSTER) {
             found.extend(now.version.as_ref().map(|version| ("kube-apiserver", version)));
         }
         for node in now
@@ -248,8 +262,8 @@ fn components<'a>(step: &Step, now: &'a Inventory, pods: &'a [Running]) -> Vec<(
     if kubelet.is_some() {
         found.extend(node.kubelet.as_ref().map(|version| ("kubelet", version)));
     }
-    let is_first = Name::Applied.is_in(&step.ensures);
-    let is_server = Name::ApiServer.is_in(&step.ensures);
+    let is_first = ClaimName::Applied.is_in(&step.ensures);
+    let is_server = ClaimName::ApiServer.is_in(&step.ensures);
     // kubeadm upgrades kube-proxy with the last API server.
     let has_proxy = is_first
         && is_server

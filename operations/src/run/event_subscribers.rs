@@ -9,31 +9,36 @@ use runtime::action::Actions;
 use runtime::port::Ports;
 
 use crate::record::run_record::RunRecord;
-use crate::run::notify::{Notify, Owners, Silences};
+use crate::run::notify::{NamespaceOwners, NotifyConfig, Silences};
 use crate::run::telemetry::Telemetry;
 use crate::{Context, Notice, library};
 
-/// The followers of a run.
-pub(crate) struct Followers {
+/// The subscribers to a run's events.
+pub(crate) struct EventSubscribers {
     cx: Context,
     telemetry: Option<Telemetry>,
     silences: Option<Silences>,
-    owners: Option<Arc<Owners>>,
+    owners: Option<Arc<NamespaceOwners>>,
 }
 
-impl Followers {
+impl EventSubscribers {
     /// Starts the followers that the user has set up. This must be called inside a tokio runtime.
-    pub(crate) fn start(cx: &Context, run: &RunRecord, notify: Notify, ports: &Ports) -> Followers {
+    pub(crate) fn start(
+        cx: &Context,
+        run: &RunRecord,
+        notify: NotifyConfig,
+        ports: &Ports,
+    ) -> EventSubscribers {
         let telemetry = Telemetry::start(run).inspect_err(|why| cx.report(Notice::TelemetryFailed { why }));
         let telemetry = telemetry.unwrap_or_default();
-        let Notify { alertmanager, owners } = notify;
+        let NotifyConfig { alertmanager, owners } = notify;
         if run.is_simulated() && (alertmanager.is_some() || !owners.is_empty()) {
             cx.report(Notice::SimulationDoesNotNotify);
         }
         let silences = alertmanager.and_then(|server| Silences::start(server, run, ports, cx.clone()));
         let has_owners = !run.is_simulated() && !owners.is_empty();
-        let owners = has_owners.then(|| Arc::new(Owners::new(owners, &run.folder, cx.clone())));
-        Followers { cx: cx.clone(), telemetry, silences, owners }
+        let owners = has_owners.then(|| Arc::new(NamespaceOwners::new(owners, &run.folder, cx.clone())));
+        EventSubscribers { cx: cx.clone(), telemetry, silences, owners }
     }
 
     /// Returns the verbs of the run. Before a drain, the owners of the pods get a message.

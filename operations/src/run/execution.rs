@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::event::{Event, Outcome};
 use engine::scheduler::{Input, Scheduler};
 use engine::stop::StopCause;
@@ -21,15 +21,15 @@ use tokio::sync::mpsc;
 use crate::advice::release;
 use crate::environment::Environment;
 use crate::environment::simulation::Simulation;
-use crate::record::control_socket::{self, Control};
-use crate::record::run_location::Place;
+use crate::record::control_socket::{self, ControlSocket};
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::RunRecord;
 use crate::record::superseded::{ChangingRun, LaterRuns};
-use crate::rehearsal::Witness;
-use crate::run::caller::{Attendance, RunCaller};
-use crate::run::event_subscribers::Followers;
-use crate::run::launch::Claim;
-use crate::run::notify::Notify;
+use crate::rehearsal::RunObservers;
+use crate::run::caller::{RunAttendance, RunCaller};
+use crate::run::event_subscribers::EventSubscribers;
+use crate::run::launch::LockClaim;
+use crate::run::notify::NotifyConfig;
 use crate::run::{cluster_notes, owner, rollback_goal};
 use crate::{Context, Error, Exit, Notice, Result};
 
@@ -43,14 +43,14 @@ pub(super) struct Execution<'a> {
     pub(super) session: Session,
     /// The journal, open at its end.
     pub(super) journal: Journal,
-    pub(super) claim: Claim,
+    pub(super) claim: LockClaim,
 }
 
 /// Everything that reads the events of a run.
-struct Readers {
-    attendance: Box<dyn Attendance>,
-    followers: Followers,
-    witness: Option<Witness>,
+struct EventReaders {
+    attendance: Box<dyn RunAttendance>,
+    followers: EventSubscribers,
+    witness: Option<RunObservers>,
     command_log: Arc<LogFile>,
     /// Whether the run has paused or ended.
     has_stopped: Arc<AtomicBool>,
@@ -61,7 +61,7 @@ struct Readers {
 impl Execution<'_> {
     /// Executes the run until it ends, and returns the exit code. The `first` inputs start or roll back the run, and have
     /// the answers that are already known.
-    pub(super) async fn run(mut self, lock: Lock, first: Vec<Input>, notify: Notify) -> Result<Exit> {
+    pub(super) async fn run(mut self, lock: Lock, first: Vec<Input>, notify: NotifyConfig) -> Result<Exit> {
         let is_rollback = self.is_rollback(&first);
         let node_in_rollback = self.node_in_rollback(&first);
         let (inputs, receiver) = mpsc::channel(first.len() + 64);
@@ -79,11 +79,11 @@ impl Execution<'_> {
         let attendance = self.operator.attend(&self.saved, &self.session.inventory, inputs.clone());
         let has_stopped = Arc::new(AtomicBool::new(false));
         let control = self.listen(&inputs, &has_stopped);
-        let followers = Followers::start(self.cx, &self.saved, notify, &self.session.ports);
+        let followers = EventSubscribers::start(self.cx, &self.saved, notify, &self.session.ports);
         let witness = self.witness();
         let command_log = Arc::new(LogFile::new(self.saved.folder.path(), logs::COMMANDS));
         let mut readers =
-            Readers { attendance, followers, witness, command_log, has_stopped, has_begun: false };
+            EventReaders { attendance, followers, witness, command_log, has_stopped, has_begun: false };
 
         // The note on the cluster first has the planned changes, and then the real ones.
         let now = millis(ungated.clock.wall());
@@ -170,7 +170,7 @@ impl Execution<'_> {
         drop(journal);
         cx.report(Notice::LockLost { to: &later });
         // The Secrets of the run belong to the later owner.
-        if matches!(saved.place, Place::Owned(_)) {
+        if matches!(saved.place, RunLocation::Owned(_)) {
             return Error::new(Exit::Locked, "another process has taken over the run").in_run(&saved.folder);
         }
 
@@ -210,7 +210,7 @@ impl Execution<'_> {
         let now = millis(self.session.ports.clock.wall());
         for (index, (at, event)) in recorded.events.iter().enumerate() {
             if let Event::StepDone { step, .. } = event
-                && Name::Snapshot.is_in(&self.saved.plan().step(*step).ensures)
+                && ClaimName::Snapshot.is_in(&self.saved.plan().step(*step).ensures)
             {
                 // The journals of old versions have no clock times.
                 let age = now.saturating_sub(recorded.time(index).unwrap_or_default());
@@ -241,22 +241,22 @@ impl Execution<'_> {
     }
 
     /// Starts the observers, if the cluster is simulated.
-    fn witness(&self) -> Option<Witness> {
+    fn witness(&self) -> Option<RunObservers> {
         let cluster = self.environment.simulation().and_then(Simulation::started)?;
-        Some(Witness::start(cluster, self.saved.scheduler().plan(), &self.saved.recorded.events))
+        Some(RunObservers::start(cluster, self.saved.scheduler().plan(), &self.saved.recorded.events))
     }
 
     /// Drives the run until it stops, and passes each event to the record and the readers.
     async fn drive(
         &mut self,
         inputs: mpsc::Receiver<Input>,
-        readers: &mut Readers,
+        readers: &mut EventReaders,
         lock: &Lock,
     ) -> Result<Outcome, RunError> {
         // The scheduler can wait instead of pausing if this process stays, or if a person is there to approve.
         let mut scheduler = self.saved.scheduler().clone();
         self.note_pauses(&mut scheduler);
-        if self.claim == (Claim::Key { stays: true }) {
+        if self.claim == (LockClaim::Key { stays: true }) {
             scheduler.set_staying();
         }
         if readers.attendance.gives_approvals() {
@@ -298,16 +298,16 @@ impl Execution<'_> {
     fn is_rollback(&self, inputs: &[Input]) -> bool {
         // The exit code of a run with a key says whether its playbook has done its work.
         let continues_rollback = self.saved.state().goes_back()
-            && !matches!(self.claim, Claim::Key { .. })
+            && !matches!(self.claim, LockClaim::Key { .. })
             && !self.saved.summary().has_failed();
         continues_rollback || inputs.iter().any(|input| matches!(input, Input::Rollback { .. }))
     }
 
     /// Passes the decisions of other kup commands to the run.
-    fn listen(&self, inputs: &mpsc::Sender<Input>, has_stopped: &Arc<AtomicBool>) -> Option<Control> {
+    fn listen(&self, inputs: &mpsc::Sender<Input>, has_stopped: &Arc<AtomicBool>) -> Option<ControlSocket> {
         let control = control_socket::listen(&self.saved, inputs.clone(), false)
             .inspect_err(|why| self.cx.report(Notice::NoSocketForRun { why }));
-        if let Place::Owned(owner) = &self.saved.place {
+        if let RunLocation::Owned(owner) = &self.saved.place {
             owner.listen(self.saved.scheduler().plan().clone(), inputs.clone(), false, has_stopped.clone());
             // Plain hosts have no lock to fence, but an earlier process of the same run may still work on them.
             if !owner::is_on_cluster(&self.saved) {
@@ -327,12 +327,14 @@ impl Execution<'_> {
         };
         let exit = match self.saved.place {
             // Another process has taken over the run.
-            Place::Owned(_) if error.exit == Exit::Locked => Exit::Locked,
+            RunLocation::Owned(_) if error.exit == Exit::Locked => Exit::Locked,
             // The next process continues the run.
-            Place::Owned(_) => Exit::Paused,
+            RunLocation::Owned(_) => Exit::Paused,
             // The run may have made changes before the disk failed, so exit code 8 would be wrong.
-            Place::Here | Place::Copy { .. } | Place::Elsewhere(_) if has_begun => Exit::Failed,
-            Place::Here | Place::Copy { .. } | Place::Elsewhere(_) => Exit::Environment,
+            RunLocation::Here | RunLocation::Copy { .. } | RunLocation::Elsewhere(_) if has_begun => {
+                Exit::Failed
+            }
+            RunLocation::Here | RunLocation::Copy { .. } | RunLocation::Elsewhere(_) => Exit::Environment,
         };
         Error { exit, ..error }
     }

@@ -22,12 +22,12 @@ use crate::playbook::compile::own_digest;
 use crate::random_code::random_code;
 use crate::record::in_secrets::{RunOwnership, SecretStore};
 use crate::record::key::{FILE, KeyFile, KeyedRequest, asked, busy, last, path};
-use crate::record::run_location::Place;
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::RunRecord;
 use crate::record::state::final_exit;
 use crate::run::checkout::{Checkout, EDITED};
-use crate::run::decision::Changes;
-use crate::run::launch::Claim;
+use crate::run::decision::ResumeChanges;
+use crate::run::launch::LockClaim;
 use crate::run::open_run;
 use crate::{Context, Error, Exit, Result, one_line, shell_word};
 
@@ -99,7 +99,7 @@ impl RunKey {
         cx: &Context,
         request: &RunRequest,
         plan: Option<&str>,
-    ) -> Result<Option<(RunRecord, Changes)>> {
+    ) -> Result<Option<(RunRecord, ResumeChanges)>> {
         let store = cx.store()?;
         let run = match &self.secrets {
             None if store.has_begun(&self.last.run) => self.last.run.clone(),
@@ -135,7 +135,7 @@ impl RunKey {
 
     /// Marks a run in Secrets as the one of this process.
     pub(crate) fn owned(&self, mut saved: RunRecord) -> RunRecord {
-        saved.place = self.owner.get().map_or(saved.place, |owner| Place::Owned(owner.clone()));
+        saved.place = self.owner.get().map_or(saved.place, |owner| RunLocation::Owned(owner.clone()));
         saved
     }
 
@@ -154,8 +154,8 @@ impl RunKey {
     }
 
     /// Returns how this process gets the lock of the cluster.
-    pub fn claim(&self) -> Claim {
-        Claim::Key { stays: self.stays }
+    pub fn claim(&self) -> LockClaim {
+        LockClaim::Key { stays: self.stays }
     }
 
     /// Assigns a new run to the key. This must happen before its journal starts, because other processes find a run by its
@@ -196,7 +196,7 @@ impl RunKey {
         })
     }
 
-    fn compare(&self, saved: &RunRecord, request: &RunRequest) -> Result<Changes> {
+    fn compare(&self, saved: &RunRecord, request: &RunRequest) -> Result<ResumeChanges> {
         let run = saved.id();
         let failed = |e| Error::of_file(Exit::Environment, "read", &saved.folder.path().join(FILE), &e);
         let before = asked(&saved.folder).map_err(failed)?;
@@ -212,7 +212,7 @@ impl RunKey {
             return Ok(if has_new_settings {
                 open_run::compare(saved, request).unwrap_or_default()
             } else {
-                Changes { checkout: checkout.unwrap_or_default(), ..Changes::default() }
+                ResumeChanges { checkout: checkout.unwrap_or_default(), ..ResumeChanges::default() }
             });
         };
 

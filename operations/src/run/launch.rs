@@ -16,7 +16,7 @@ use runtime::secret::Secrets;
 use runtime::session::Session;
 use runtime::{driver, logs, real};
 
-use crate::environment::reachability::Required;
+use crate::environment::reachability::RequiredNodes;
 use crate::environment::{Environment, secrets};
 use crate::identity::{lock_owner, timestamp, who, whoami};
 use crate::options::stored::save_run_options;
@@ -26,16 +26,16 @@ use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
 use crate::playbook::compile::own_digest;
 use crate::record::cluster_name::ClusterName;
-use crate::record::run_location::Place;
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::RunRecord;
 use crate::record::stored_playbook;
-use crate::record::superseded::{Direction, LaterRuns};
+use crate::record::superseded::{LaterRuns, RunDirection};
 use crate::run::access::RunAccess;
-use crate::run::approval::Codes;
+use crate::run::approval::ApprovalCodes;
 use crate::run::caller::RunCaller;
 use crate::run::execution::Execution;
 use crate::run::key::RunKey;
-use crate::run::notify::Notify;
+use crate::run::notify::NotifyConfig;
 use crate::run::{checkout, cluster_notes, downgrades, lost_snapshot, owner, rollback_goal};
 use crate::{Context, Error, Exit, Notice, Result, library};
 
@@ -104,7 +104,7 @@ pub async fn start(
 
     let session = with_named_requests(Session { run_id: environment.enter(&saved)?, ..session }, &saved);
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
-    let claim = key.map_or(Claim::Own, RunKey::claim);
+    let claim = key.map_or(LockClaim::Own, RunKey::claim);
     let ended = Execution { cx, operator, environment, saved, session, journal, claim }
         .run(lock, inputs, notify)
         .await;
@@ -183,7 +183,7 @@ fn begin(
     environment.save(cx, folder)?;
     save_run_options(folder, args);
     if args.approval_codes {
-        Codes::create(cx, folder, &stored.plan)?;
+        ApprovalCodes::create(cx, folder, &stored.plan)?;
     }
     if let Some(key) = key {
         key.assign(folder)?;
@@ -219,9 +219,13 @@ async fn take_lock(
 }
 
 /// Reads the file of `--notify`, if there is one.
-async fn read_notify(global: &GlobalOptions, environment: &Environment, secrets: &Secrets) -> Result<Notify> {
-    let Some(path) = global.notify_file() else { return Ok(Notify::default()) };
-    Notify::read(&path, environment.is_real().then_some(secrets)).await
+async fn read_notify(
+    global: &GlobalOptions,
+    environment: &Environment,
+    secrets: &Secrets,
+) -> Result<NotifyConfig> {
+    let Some(path) = global.notify_file() else { return Ok(NotifyConfig::default()) };
+    NotifyConfig::read(&path, environment.is_real().then_some(secrets)).await
 }
 
 /// Returns an unpredictable number. It is only used for run IDs and for jitter.
@@ -232,7 +236,7 @@ fn random(now: Duration) -> u64 {
 
 /// How a saved run gets the lock of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Claim {
+pub enum LockClaim {
     /// The lock is free, or this run already holds it on this machine.
     Own,
     /// The key of the run belongs to this process, so the run has no other one.
@@ -248,23 +252,25 @@ pub enum Claim {
     },
 }
 
-impl Claim {
+impl LockClaim {
     /// Returns what a run in this place does if another process has the lock.
-    fn on_conflict(&self, place: &Place) -> OnConflict {
+    fn on_conflict(&self, place: &RunLocation) -> OnConflict {
         match self {
-            Claim::Own => OnConflict::Fail,
+            LockClaim::Own => OnConflict::Fail,
             // Its earlier processes can no longer write the journal, so they cannot start anything new.
-            Claim::Key { .. } if matches!(place, Place::Owned(_)) => OnConflict::TakeOwn,
-            Claim::Key { .. } | Claim::TakeOver { force: None } => OnConflict::Wait,
-            Claim::TakeOver { force: Some(_) } => OnConflict::TakeOver,
+            LockClaim::Key { .. } if matches!(place, RunLocation::Owned(_)) => OnConflict::TakeOwn,
+            LockClaim::Key { .. } | LockClaim::TakeOver { force: None } => OnConflict::Wait,
+            LockClaim::TakeOver { force: Some(_) } => OnConflict::TakeOver,
         }
     }
 
     /// Returns the reason that the journal gives for a lock that was taken from another process.
     fn reason_for_takeover(&self) -> &str {
         match self {
-            Claim::TakeOver { force: Some(why) } => why,
-            Claim::Own | Claim::Key { .. } | Claim::TakeOver { force: None } => "its lease had expired",
+            LockClaim::TakeOver { force: Some(why) } => why,
+            LockClaim::Own | LockClaim::Key { .. } | LockClaim::TakeOver { force: None } => {
+                "its lease had expired"
+            }
         }
     }
 }
@@ -275,9 +281,9 @@ pub fn resume(
     operator: &dyn RunCaller,
     saved: RunRecord,
     inputs: Vec<Input>,
-    claim: Claim,
+    claim: LockClaim,
 ) -> Result<Exit> {
-    resume_if_reachable(cx, operator, saved, inputs, claim, &Required::AnyNode)
+    resume_if_reachable(cx, operator, saved, inputs, claim, &RequiredNodes::AnyNode)
 }
 
 /// Does the same as [`resume`], if the required nodes answer.
@@ -286,8 +292,8 @@ pub fn resume_if_reachable(
     operator: &dyn RunCaller,
     mut saved: RunRecord,
     mut inputs: Vec<Input>,
-    claim: Claim,
-    required: &Required,
+    claim: LockClaim,
+    required: &RequiredNodes,
 ) -> Result<Exit> {
     tables::use_those_of_run(cx, &saved.stored);
     // Later runs on this machine can forbid that this one continues, or goes back.
@@ -307,11 +313,11 @@ pub fn resume_if_reachable(
         let ports = ports.map_err(|error| access.explain(error))?;
 
         let goes_forward = match direction(&LaterRuns::of(cx, &saved), &inputs) {
-            Direction::Back(None) => {
+            RunDirection::Back(None) => {
                 rollback_goal::must_fit_versions(cx, &ports, &saved).await.map(|()| false)?
             }
-            Direction::Back(Some(_)) => false,
-            Direction::Forward(_) => true,
+            RunDirection::Back(Some(_)) => false,
+            RunDirection::Forward(_) => true,
         };
 
         // An outdated copy must not take the lock from the current one.
@@ -399,11 +405,11 @@ async fn must_not_be_superseded(
 }
 
 /// Returns the direction in which some inputs move a run.
-fn direction<'i>(later: &LaterRuns<'i>, inputs: &'i [Input]) -> Direction<'i> {
+fn direction<'i>(later: &LaterRuns<'i>, inputs: &'i [Input]) -> RunDirection<'i> {
     for input in inputs {
         match input {
-            Input::Rollback { .. } => return Direction::Back(None),
-            Input::RollbackNode { node, .. } => return Direction::Back(Some(node)),
+            Input::Rollback { .. } => return RunDirection::Back(None),
+            Input::RollbackNode { node, .. } => return RunDirection::Back(Some(node)),
             _ => {}
         }
     }

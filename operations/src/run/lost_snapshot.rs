@@ -1,8 +1,8 @@
 //! Checks that a resumed run still has its snapshot. `git clean` may have deleted it, or the run may be on another machine now.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::check::Check;
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::plan::StepId;
 use engine::scheduler::{Input, StepState};
 use runtime::driver;
@@ -29,8 +29,8 @@ pub(super) async fn input(cx: &Context, saved: &RunRecord, session: &Session) ->
     }
 
     // A snapshot that no step needs is for all changes after it. Once a restore has begun, etcd cannot take another one.
-    let needs = |id: StepId| Name::Snapshot.is_in(&plan.step(id).needs);
-    let is_for_all = !plan.ids().any(needs) && plan.steps.iter().all(|step| step.kind != Kind::Restore);
+    let needs = |id: StepId| ClaimName::Snapshot.is_in(&plan.step(id).needs);
+    let is_for_all = !plan.ids().any(needs) && plan.steps.iter().all(|step| step.kind != VerbKind::Restore);
     let is_over = |id: StepId| matches!(saved.state().step(id).state, StepState::Done | StepState::Skipped);
     let mut open = plan.ids().filter(|id| *id > step && !is_over(*id));
     if open.any(|id| plan.step(id).changes() && (needs(id) || is_for_all && plan.step(id).touches_cluster()))

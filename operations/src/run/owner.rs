@@ -1,11 +1,11 @@
 //! What a run tells the other machines about itself, and which nodes check its fencing token.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::event::{Event, Outcome};
 use engine::inventory::Node;
 use engine::plan::Step;
 use engine::scheduler::StepState;
-use runtime::lock::owners::{Owner, Tip};
+use runtime::lock::owners::{JournalTip, RunOwner};
 use runtime::lock::{Fence, Lock};
 use runtime::port::Ports;
 use stdlib::host::background::unit_of_other_run;
@@ -17,7 +17,7 @@ use crate::options::RunOptions;
 use crate::options::run::is_extension_file;
 use crate::plan::names::step_name;
 use crate::record::key::key_of;
-use crate::record::run_location::Place;
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::RunRecord;
 use crate::{Error, Exit, Result, shell_word};
 
@@ -43,12 +43,12 @@ pub(super) async fn fence(saved: &RunRecord, lock: &Lock, ports: &Ports) -> Resu
         nodes: nodes.iter().map(|node| node.ssh.clone()).collect(),
         only_reads,
         copy: saved.copy_id(),
-        times: matches!(saved.place, Place::Here).then_some(&saved.recorded.times),
+        times: matches!(saved.place, RunLocation::Here).then_some(&saved.recorded.times),
     };
     Box::pin(lock.fence(fence)).await?;
 
     // A release waits for such commands itself.
-    if only_reads || plan.steps.iter().any(|step| step.kind == Kind::Release) {
+    if only_reads || plan.steps.iter().any(|step| step.kind == VerbKind::Release) {
         return Ok(());
     }
     nodes.retain(|node| !inventory.excluded.contains(&node.name));
@@ -73,9 +73,9 @@ pub(super) fn is_on_cluster(saved: &RunRecord) -> bool {
 }
 
 /// Describes a run before this process has added an event.
-pub(super) fn of(saved: &RunRecord) -> Owner {
+pub(super) fn of(saved: &RunRecord) -> RunOwner {
     // Repeating a restore would lose all writes since.
-    let restores = saved.plan().steps.iter().any(|step| step.kind == Kind::Restore);
+    let restores = saved.plan().steps.iter().any(|step| step.kind == VerbKind::Restore);
     let args = saved.run_options().filter(|args| is_portable(args) && !restores);
     let journal_options = match (key_of(&saved.folder), &saved.options.journal) {
         (Some(key), Some(namespace)) => {
@@ -83,18 +83,18 @@ pub(super) fn of(saved: &RunRecord) -> Owner {
         }
         _ => String::new(),
     };
-    Owner {
+    RunOwner {
         by: whoami(),
         copy: saved.copy_id(),
         title: saved.description(),
         command: args.map(|args| args.with_exact_version().words("run") + &journal_options),
         journal_options,
-        ..Owner::default()
+        ..RunOwner::default()
     }
 }
 
 /// Adds the run's last event to its description. Returns whether that has changed.
-pub(super) fn update(owner: &mut Owner, saved: &RunRecord) -> bool {
+pub(super) fn update(owner: &mut RunOwner, saved: &RunRecord) -> bool {
     let Some((_, event)) = saved.recorded.events.last() else { return false };
     let (is_tip, step) = match event {
         Event::WorkFound { step, .. } | Event::UndoStarted { step, .. } => (true, Some(*step)),
@@ -105,7 +105,7 @@ pub(super) fn update(owner: &mut Owner, saved: &RunRecord) -> bool {
     };
     if is_tip {
         let index = saved.recorded.events.len() - 1;
-        owner.tip = saved.recorded.time(index).map(|time| Tip { index, time });
+        owner.tip = saved.recorded.time(index).map(|time| JournalTip { index, time });
     }
 
     let plan = saved.plan();

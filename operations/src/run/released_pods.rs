@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 use runtime::failed_read::OrLog;
@@ -24,7 +24,7 @@ pub fn of_run(cx: &Context, saved: &RunRecord) -> Option<Vec<ReleasedPod>> {
     let is_interrupted = |id: StepId| {
         let record = saved.state().step(id);
         let has_ended = matches!(record.state, StepState::Done | StepState::Undone);
-        saved.plan().step(id).kind == Kind::Drain && record.undo_state.is_some() && !has_ended
+        saved.plan().step(id).kind == VerbKind::Drain && record.undo_state.is_some() && !has_ended
     };
     if !saved.plan().ids().any(is_interrupted) {
         return Some(Vec::new());

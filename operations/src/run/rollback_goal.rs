@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use dsl::value::{Value, Version};
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::{Inventory, Node};
 use engine::plan::StepId;
 use engine::problem::Remedy;
@@ -161,7 +161,7 @@ fn differences(saved: &RunRecord, now: &Inventory, nodes: &BTreeSet<&str>, is_al
 fn undone_kubelet<'r>(saved: &'r RunRecord, node: &str) -> Option<&'r Version> {
     let plan = saved.plan();
     let installs = |id: &StepId| {
-        Name::KubeletInstalled.subject_in(&plan.step(*id).ensures) == Some(node)
+        ClaimName::KubeletInstalled.subject_in(&plan.step(*id).ensures) == Some(node)
             && saved.state().step(*id).attempt > 0
     };
     let step = plan.step(plan.ids().filter(installs).last()?);

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use crate::error::reason;
 use crate::identity::whoami;
 use crate::record::control_socket;
-use crate::record::run_location::Place;
+use crate::record::run_location::RunLocation;
 use crate::record::run_record::RunRecord;
 use crate::record::state::{final_exit, waits_for_a_person};
 use crate::run::caller::RunCaller;
@@ -39,7 +39,7 @@ pub fn answers(
         let _control = control_socket::listen(saved, sender.clone(), is_paused)
             .inspect_err(|why| cx.report(Notice::NoSocketForPause { why }))
             .ok();
-        if let Place::Owned(owner) = &saved.place {
+        if let RunLocation::Owned(owner) = &saved.place {
             owner.listen(saved.scheduler().plan().clone(), sender.clone(), is_paused, Arc::default());
         }
 
@@ -60,8 +60,8 @@ pub fn answers(
                 () = tokio::time::sleep(pause) => match &saved.place {
                     _ if !given.is_empty() => break,
                     // Another process may have taken the run over.
-                    Place::Owned(owner) => owner.must_own()?,
-                    Place::Here | Place::Copy { .. } | Place::Elsewhere(_) => {}
+                    RunLocation::Owned(owner) => owner.must_own()?,
+                    RunLocation::Here | RunLocation::Copy { .. } | RunLocation::Elsewhere(_) => {}
                 },
             }
         }

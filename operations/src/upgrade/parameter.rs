@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
-use dsl::eval::Data;
+use dsl::eval::ValuesFileData;
 use dsl::program::{ExprKind, Param, Program, TARGET};
 use dsl::value::{Minor, Type};
-use dsl::written::Desired;
-use engine::params::{Origin, RawValue};
+use dsl::written::WantedVersion;
+use engine::params::{RawValue, ValueOrigin};
 
 use super::cluster_kind::KnownCluster;
-use super::target::{Target, of_earlier_runs, reachable_minors};
+use super::target::{UpgradeTarget, of_earlier_runs, reachable_minors};
 use crate::options::{RunOptions, sets};
-use crate::plan::params::{Given, values_file};
+use crate::plan::params::{GivenValues, values_file};
 use crate::plan::request::RunRequest;
 use crate::prepare::Connector;
 use crate::{Context, Error, Exit, Result};
@@ -30,25 +30,28 @@ pub fn given_version(args: &RunOptions) -> Result<Option<String>> {
     let variable = std::env::vars_os().find(|(name, _)| name.eq_ignore_ascii_case("KUP_PARAM_target"));
     let variable = variable.map(|(_, value)| value.to_string_lossy().into_owned());
     if let Some(version) = args.value(TARGET).map(str::to_string).or(variable) {
-        return Ok(Desired::read(&version).is_ok().then_some(version));
+        return Ok(WantedVersion::read(&version).is_ok().then_some(version));
     }
     let is_in_other_file = args.set_file.iter().any(|pair| sets(pair, TARGET));
     let Some(file) = args.values.as_deref().filter(|_| !is_in_other_file) else { return Ok(None) };
 
     match values_file(file)?.shift_remove(TARGET).map(|value| value.written) {
         None => Ok(None),
-        Some(RawValue::Data(Data::Text(text))) if Desired::read(&text).is_ok() => Ok(Some(text)),
+        Some(RawValue::Data(ValuesFileData::Text(text))) if WantedVersion::read(&text).is_ok() => {
+            Ok(Some(text))
+        }
         Some(_) => Err(Error::usage(format!("`{TARGET}` ({}): expected a version", file.display()))
             .hint("`kup upgrade` lists the available versions")),
     }
 }
 
 /// Returns the given minor version, if the playbook needs a patch of it.
-pub fn given_minor(program: &Program, given: &Given) -> Option<Minor> {
-    let (RawValue::Text(text) | RawValue::Data(Data::Text(text))) = &given.get(TARGET)?.written else {
+pub fn given_minor(program: &Program, given: &GivenValues) -> Option<Minor> {
+    let (RawValue::Text(text) | RawValue::Data(ValuesFileData::Text(text))) = &given.get(TARGET)?.written
+    else {
         return None;
     };
-    let Ok(Desired::Minor(minor)) = Desired::read(text) else { return None };
+    let Ok(WantedVersion::Minor(minor)) = WantedVersion::read(text) else { return None };
     of(program).map(|_| minor)
 }
 
@@ -59,12 +62,12 @@ pub fn resolve(
     key: Option<&str>,
     minor: Minor,
     connector: &mut Connector,
-) -> Result<Option<Target>> {
-    let wanted = Desired::Minor(minor);
+) -> Result<Option<UpgradeTarget>> {
+    let wanted = WantedVersion::Minor(minor);
     let any_upgrade = RunOptions { file: None, ..request.args.clone() };
     for args in [request.args.clone(), any_upgrade] {
         if let Some((_, version)) = of_earlier_runs(cx, &args, key, &wanted)?.first() {
-            request.set(TARGET, version, Origin::Set);
+            request.set(TARGET, version, ValueOrigin::Set);
             return Ok(None);
         }
     }
@@ -77,19 +80,19 @@ pub fn resolve(
     let default = of(&request.program).and_then(|param| param.default.as_ref());
     let follows_cluster = default.is_some_and(|default| matches!(default.kind, ExprKind::Fact(..)));
     if follows_cluster && cluster.version.minor() == minor {
-        request.set(TARGET, &cluster.version.to_string(), Origin::Set);
+        request.set(TARGET, &cluster.version.to_string(), ValueOrigin::Set);
         return Ok(None);
     }
 
     cluster.ask_nodes(cx, &request.args, connector, &[minor])?;
-    let target = Target::choose(&cluster, &wanted)?;
-    request.set(TARGET, &target.version, Origin::Set);
+    let target = UpgradeTarget::choose(&cluster, &wanted)?;
+    request.set(TARGET, &target.version, ValueOrigin::Set);
     Ok(Some(target))
 }
 
 /// Sets the version that the user has chosen at a prompt.
-pub fn answer(request: &mut RunRequest, target: &Target) {
-    request.set(TARGET, &target.version, Origin::Asked);
+pub fn answer(request: &mut RunRequest, target: &UpgradeTarget) {
+    request.set(TARGET, &target.version, ValueOrigin::Asked);
 }
 
 /// Returns the versions to offer for a playbook, the oldest first. Most playbooks reach only the next minor version.
@@ -97,7 +100,7 @@ pub fn choices(cluster: &KnownCluster, args: &RunOptions) -> Result<Vec<String>>
     let name = args.file.as_deref().and_then(Path::file_stem).and_then(|name| name.to_str());
     let mut versions = Vec::new();
     for minor in reachable_minors(cluster) {
-        let target = match Target::choose(cluster, &Desired::Minor(minor)) {
+        let target = match UpgradeTarget::choose(cluster, &WantedVersion::Minor(minor)) {
             Ok(target) => target,
             Err(error) if error.exit == Exit::Blocked => return Err(error),
             Err(_) => continue,

@@ -17,12 +17,12 @@ use crate::plan::intermediate_versions::unreadable_repository;
 use crate::plan::params;
 use crate::playbook::compile;
 use crate::prepare::{Connection, Connector};
-use crate::{Context, Error, Exit, Listener, Notice, Result};
+use crate::{Context, Error, Exit, Notice, NoticeListener, Result};
 
 /// The plan starts its own simulation, and reports the same notices.
-struct Quiet;
+struct QuietListener;
 
-impl Listener for Quiet {
+impl NoticeListener for QuietListener {
     fn notice(&self, _: Notice<'_>) {}
 }
 
@@ -60,7 +60,7 @@ impl KnownCluster {
             return Ok(Vec::new());
         }
         let cx = &if args.sim.is_some() {
-            Context { listener: Arc::new(Quiet), ..cx.clone() }
+            Context { listener: Arc::new(QuietListener), ..cx.clone() }
         } else {
             cx.clone()
         };

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use dsl::program::TARGET;
 use dsl::value::{Minor, Version};
-use dsl::written::Desired;
+use dsl::written::WantedVersion;
 use stdlib::packages::installable::CommonPatches;
-use stdlib::release::patches::{Choice, DEFAULT_AGE, Patches};
+use stdlib::release::patches::{DEFAULT_AGE, PatchChoice, PatchReleases};
 
 use crate::environment::sudo;
-use crate::library::shipped::{self, Shipped};
+use crate::library::shipped::{self, ShippedPlaybook};
 use crate::options::stored::load_run_options;
 use crate::options::{RunOptions, UpgradeRequest};
 use crate::plan::intermediate_versions::unreadable_repository;
@@ -23,9 +23,9 @@ use crate::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
 use crate::{Context, Error, Exit, Result};
 
 /// A version with the playbook that leads to it.
-pub struct Target {
+pub struct UpgradeTarget {
     /// The playbook.
-    pub playbook: Shipped,
+    pub playbook: ShippedPlaybook,
     /// The value of the parameter `target`.
     pub version: String,
     /// Why the version differs from what the user has written.
@@ -48,28 +48,28 @@ pub fn must_be_supported(cluster: &KnownCluster) -> Result<()> {
     Err(Error::new(Exit::Blocked, message))
 }
 
-impl Target {
+impl UpgradeTarget {
     /// Chooses the target for a cluster.
-    pub fn choose(cluster: &KnownCluster, wanted: &Desired) -> Result<Target> {
+    pub fn choose(cluster: &KnownCluster, wanted: &WantedVersion) -> Result<UpgradeTarget> {
         // An exact version within one hop needs no release table.
-        if !matches!(wanted, Desired::Patch(to) if to.minor <= cluster.version.minor + 1) {
+        if !matches!(wanted, WantedVersion::Patch(to) if to.minor <= cluster.version.minor + 1) {
             must_be_supported(cluster)?;
         }
 
         let mut reasons = Vec::new();
         let mut warning = None;
         let mut version = match (wanted, cluster.kind) {
-            (Desired::Patch(version), _) => version.clone(),
+            (WantedVersion::Patch(version), _) => version.clone(),
             // EKS chooses the patch itself.
-            (Desired::Minor(minor), ClusterKind::Eks) => {
-                return Ok(Target::new("eks", minor.to_string()));
+            (WantedVersion::Minor(minor), ClusterKind::Eks) => {
+                return Ok(UpgradeTarget::new("eks", minor.to_string()));
             }
-            (Desired::Minor(minor), ClusterKind::Gke) => {
+            (WantedVersion::Minor(minor), ClusterKind::Gke) => {
                 return Err(Error::usage(format!("GKE needs a full version, not just {minor}")).hint(
                     "list the versions with `gcloud container get-server-config --location LOCATION`",
                 ));
             }
-            (Desired::Minor(minor), _) => {
+            (WantedVersion::Minor(minor), _) => {
                 let good = latest_patch(cluster, *minor)?;
                 let running =
                     cluster.versions().filter(|one| one.minor() == *minor).map(Version::release).max();
@@ -90,7 +90,11 @@ impl Target {
             ));
             version.vendor = build;
         }
-        Ok(Target { reasons, warning, ..Target::new(playbook(cluster, &version), version.to_string()) })
+        Ok(UpgradeTarget {
+            reasons,
+            warning,
+            ..UpgradeTarget::new(playbook(cluster, &version), version.to_string())
+        })
     }
 
     /// Returns the target of a command that names no playbook. A run that the command continues keeps its own. Without a
@@ -100,27 +104,27 @@ impl Target {
         upgrade: &UpgradeRequest,
         key: Option<&str>,
         connector: Option<&mut Connector>,
-    ) -> Result<Target> {
+    ) -> Result<UpgradeTarget> {
         let UpgradeRequest { release, options, .. } = upgrade;
         for (file, version) in of_earlier_runs(cx, options, key, release)? {
             if let Some(playbook) = shipped::at(file.as_ref()) {
-                return Ok(Target::new(playbook.name, version));
+                return Ok(UpgradeTarget::new(playbook.name, version));
             }
         }
 
         let mut cluster = read_cluster(cx, options)?;
-        if let (Desired::Minor(minor), Some(connector)) = (release, connector) {
+        if let (WantedVersion::Minor(minor), Some(connector)) = (release, connector) {
             let closed = cluster.ask_nodes(cx, options, connector, &[*minor])?;
             if !closed.is_empty() {
                 return Err(sudo::error(cx, closed));
             }
         }
-        Target::choose(&cluster, release)
+        UpgradeTarget::choose(&cluster, release)
     }
 
     /// Returns the options of the run. Fails if its playbook has no parameter for an option such as `--rollback-window`.
     pub fn options(&self, upgrade: &UpgradeRequest) -> Result<RunOptions> {
-        let Target { playbook: playbook @ Shipped { name, .. }, version, .. } = self;
+        let UpgradeTarget { playbook: playbook @ ShippedPlaybook { name, .. }, version, .. } = self;
         if let Some(param) = upgrade.own_options.iter().find(|param| !compile::has_param(playbook, param)) {
             let option = param.replace('_', "-");
             let path = playbook.path();
@@ -131,21 +135,21 @@ impl Target {
         Ok(upgrade.with(name, version))
     }
 
-    fn new(playbook: &str, version: String) -> Target {
+    fn new(playbook: &str, version: String) -> UpgradeTarget {
         // The tests of `kup upgrade` choose each of these playbooks.
         let playbook = shipped::all().find(|one| one.name == playbook).expect("kup ships the playbook");
-        Target { playbook, version, reasons: Vec::new(), warning: None }
+        UpgradeTarget { playbook, version, reasons: Vec::new(), warning: None }
     }
 }
 
 /// Returns the latest usable patch of a minor version, by the nodes' repositories if they are known.
-fn latest_patch(cluster: &KnownCluster, minor: Minor) -> Result<Choice> {
-    let patches = Patches::known();
+fn latest_patch(cluster: &KnownCluster, minor: Minor) -> Result<PatchChoice> {
+    let patches = PatchReleases::known();
     let by_table = patches.latest_patch(minor, DEFAULT_AGE, today());
     let choice = match cluster.offered.get(&minor) {
         Some(CommonPatches::Found(offered)) => patches.latest_offered(minor, offered, DEFAULT_AGE, today()),
         Some(CommonPatches::Unknown(cause)) => match by_table {
-            Ok(choice) => Ok(Choice {
+            Ok(choice) => Ok(PatchChoice {
                 reason: format!("{}, according to kup's table; {cause}", choice.reason),
                 ..choice
             }),
@@ -165,7 +169,7 @@ pub(super) fn of_earlier_runs(
     cx: &Context,
     args: &RunOptions,
     key: Option<&str>,
-    wanted: &Desired,
+    wanted: &WantedVersion,
 ) -> Result<Vec<(String, String)>> {
     // For another version, `kup run` reports that the key is taken.
     if let Some(name) = key
@@ -184,11 +188,11 @@ pub(super) fn of_earlier_runs(
 }
 
 /// Returns the target of a run, if it is the wanted one.
-fn matching_target(saved: &RunRecord, wanted: &Desired) -> Option<String> {
+fn matching_target(saved: &RunRecord, wanted: &WantedVersion) -> Option<String> {
     let before = saved.plan().params.get(TARGET)?.to_string();
     let is_same = match (wanted, before.parse::<Version>()) {
-        (Desired::Patch(version), Ok(before)) => *version == before || *version == before.release(),
-        (Desired::Minor(minor), Ok(before)) => *minor == before.minor(),
+        (WantedVersion::Patch(version), Ok(before)) => *version == before || *version == before.release(),
+        (WantedVersion::Minor(minor), Ok(before)) => *minor == before.minor(),
         (_, Err(_)) => wanted.minor().to_string() == before,
     };
     is_same.then_some(before)
@@ -209,7 +213,7 @@ pub fn reachable_minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
         .into_iter()
         .filter(move |minor| (first..=last).contains(&minor.minor))
         .filter(|minor| {
-            let target = Target::choose(cluster, &Desired::Minor(*minor)).ok();
+            let target = UpgradeTarget::choose(cluster, &WantedVersion::Minor(*minor)).ok();
             let version = target.and_then(|target| target.version.parse::<Version>().ok());
             version.is_none_or(|version| cluster.versions().any(|one| one.release() < version.release()))
         })

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 
 /// What a name says about its value.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Kind {
+pub(super) enum NameKind {
     /// It is a password, which can consist of ordinary words.
     Password,
     /// It is a token or a key.
@@ -15,7 +15,7 @@ pub(super) enum Kind {
 }
 
 /// The endings of names, in lowercase and without `-` and `_`. The first match counts.
-const ENDINGS: [(Option<Kind>, &[&str]); 4] = [
+const ENDINGS: [(Option<NameKind>, &[&str]); 4] = [
     (
         None,
         &[
@@ -37,7 +37,7 @@ const ENDINGS: [(Option<Kind>, &[&str]); 4] = [
         ],
     ),
     (
-        Some(Kind::Password),
+        Some(NameKind::Password),
         &[
             "password",
             "passwd",
@@ -55,7 +55,7 @@ const ENDINGS: [(Option<Kind>, &[&str]); 4] = [
         ],
     ),
     (
-        Some(Kind::Token),
+        Some(NameKind::Token),
         &[
             "token",
             "bearer",
@@ -87,7 +87,7 @@ const ENDINGS: [(Option<Kind>, &[&str]); 4] = [
             "dockerconfigjson",
         ],
     ),
-    (Some(Kind::Ambiguous), &["secret", "auth", "shadow", "routingkey", "servicekey"]),
+    (Some(NameKind::Ambiguous), &["secret", "auth", "shadow", "routingkey", "servicekey"]),
 ];
 
 /// Switches, types, and the first words of messages such as `token: not found`.
@@ -100,22 +100,22 @@ const ORDINARY: &str = "true false yes no on off none null nil enabled disabled 
 const REFERENCES: [&str; 13] =
     ["${", "{", "‹", "./", "../", "~/", "env(", "file(", "command(", "***", "...", "%s", "(sensitive"];
 
-pub(super) fn kind(name: &str) -> Option<Kind> {
+pub(super) fn kind(name: &str) -> Option<NameKind> {
     for (kind, endings) in ENDINGS {
         if endings.iter().any(|ending| ends_with(name, ending)) {
             let is_variable = name.ends_with("_SECRET");
-            return if is_variable { kind.and(Some(Kind::Token)) } else { kind };
+            return if is_variable { kind.and(Some(NameKind::Token)) } else { kind };
         }
     }
 
     // Only as a whole word, because of `bypass`. Tests print `PASS`, and `PWD` is the working directory.
     let (start, last) = name.split_at(name.rfind(['_', '-', '.']).map_or(0, |at| at + 1));
     match last {
-        "PASS" | "PWD" | "PW" if start.ends_with('_') => Some(Kind::Password),
-        "pwd" | "Pwd" => Some(Kind::Password),
+        "PASS" | "PWD" | "PW" if start.ends_with('_') => Some(NameKind::Password),
+        "pwd" | "Pwd" => Some(NameKind::Password),
         // It also counts things: `pass: 2`.
-        "pass" => Some(Kind::Token),
-        "credentials" if start.is_empty() => Some(Kind::Ambiguous),
+        "pass" => Some(NameKind::Token),
+        "credentials" if start.is_empty() => Some(NameKind::Ambiguous),
         _ => None,
     }
 }
@@ -135,16 +135,18 @@ pub fn is_credential_name(name: &str) -> bool {
 pub(super) fn is_credential(name: &str, value: &str) -> bool {
     let fits = match kind(name) {
         None => return false,
-        Some(Kind::Password) => true,
+        Some(NameKind::Password) => true,
         // Vault's is a UUID, but in AWS it is a name.
-        Some(Kind::Token) if ends_with(name, "secretid") => is_uuid(value),
-        Some(Kind::Token) => !is_quantity(value) && !names_secret(name, value),
+        Some(NameKind::Token) if ends_with(name, "secretid") => is_uuid(value),
+        Some(NameKind::Token) => !is_quantity(value) && !names_secret(name, value),
         // PagerDuty's keys are long, but AMQP also has a `routing_key`.
-        Some(Kind::Ambiguous) if ends_with(name, "key") => has_long_word(value),
-        Some(Kind::Ambiguous) if name == "credentials" && is_uuid(value) => true,
+        Some(NameKind::Ambiguous) if ends_with(name, "key") => has_long_word(value),
+        Some(NameKind::Ambiguous) if name == "credentials" && is_uuid(value) => true,
         // A service called `auth` can have a commit hash as its version.
-        Some(Kind::Ambiguous) if ends_with(name, "auth") => is_login(value) || is_scrambled(value),
-        Some(Kind::Ambiguous) => is_scrambled(value) || has_long_word(value) || is_word_with_digits(value),
+        Some(NameKind::Ambiguous) if ends_with(name, "auth") => is_login(value) || is_scrambled(value),
+        Some(NameKind::Ambiguous) => {
+            is_scrambled(value) || has_long_word(value) || is_word_with_digits(value)
+        }
     };
     fits && is_literal(value)
 }

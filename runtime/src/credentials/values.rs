@@ -1,6 +1,6 @@
 //! Finds the credentials that follow their names in a line: in options, variables, headers, queries, settings and messages.
 
-use super::names::{self, Kind, is_literal};
+use super::names::{self, NameKind, is_literal};
 use super::{Spans, span};
 
 /// Further names in a query. As options, they usually name a file or an object.
@@ -20,7 +20,7 @@ const QUOTES: [char; 3] = ['"', '\'', '\\'];
 
 /// Where a value ends.
 #[derive(Clone, Copy, PartialEq)]
-enum End {
+enum ValueEnd {
     ShellWord,
     Query,
     Space,
@@ -31,7 +31,7 @@ enum End {
 }
 
 /// The text from the start of a value, and where the value ends.
-type Candidate<'t> = Option<(&'t str, End)>;
+type ValueCandidate<'t> = Option<(&'t str, ValueEnd)>;
 
 pub(super) fn find(line: &str) -> Spans {
     let bytes = line.as_bytes();
@@ -68,7 +68,7 @@ pub(super) fn find(line: &str) -> Spans {
 }
 
 /// Keeps a candidate only if its value fits its name.
-fn fitting<'t>(name: &str, candidate: Candidate<'t>) -> Candidate<'t> {
+fn fitting<'t>(name: &str, candidate: ValueCandidate<'t>) -> ValueCandidate<'t> {
     candidate.filter(|(text, end)| names::is_credential(name, value(text, *end)))
 }
 
@@ -95,7 +95,7 @@ fn last_word(before: &str) -> &str {
     before.rsplit([' ', '"', '\'', '`']).next().unwrap_or_default()
 }
 
-fn after_equals<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
+fn after_equals<'t>(head: &str, rest: &'t str) -> ValueCandidate<'t> {
     let (before, name) = split_name(head);
     if rest.starts_with('=') {
         return None;
@@ -106,7 +106,7 @@ fn after_equals<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
     if before.ends_with(['?', '&']) || before.ends_with("&amp;") {
         let last = name.rsplit(['-', '_']).next().unwrap_or_default();
         let is_known = IN_QUERIES.iter().any(|known| known.eq_ignore_ascii_case(last));
-        return (is_known || names::kind(name).is_some()).then_some((rest, End::Query));
+        return (is_known || names::kind(name).is_some()).then_some((rest, ValueEnd::Query));
     }
 
     let kind = names::kind(name)?;
@@ -117,16 +117,16 @@ fn after_equals<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
     }
     if is_first(before) && !name.starts_with('-') {
         // A command can follow a variable.
-        let is_phrase = kind == Kind::Password
+        let is_phrase = kind == NameKind::Password
             && name.contains(char::is_lowercase)
             && !rest.contains(['=', ';', '&', '|']);
-        return fitting(name, unquoted(rest, if is_phrase { End::Line } else { End::Space }));
+        return fitting(name, unquoted(rest, if is_phrase { ValueEnd::Line } else { ValueEnd::Space }));
     }
     fitting(name, argument(rest))
 }
 
 /// Finds the value in `name: value` or `name = value`. Error messages have the same form.
-fn setting<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
+fn setting<'t>(head: &str, rest: &'t str) -> ValueCandidate<'t> {
     // Vault numbers its keys.
     let label = head.trim_end_matches(|c: char| c.is_ascii_digit()).trim_ascii_end();
     if label.ends_with("Unseal Key") || label.ends_with("Recovery Key") {
@@ -154,12 +154,12 @@ fn setting<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
         return argument(&text[scheme.map_or(0, str::len)..]);
     }
     if text.starts_with(QUOTES) {
-        return fitting(name, unquoted(text, End::Space));
+        return fitting(name, unquoted(text, ValueEnd::Space));
     }
 
     // Images and user names also have colons: `auth:v1.2`.
-    let is_joined = text.len() == rest.len() && kind != Kind::Password;
-    let word = value(text, End::Space);
+    let is_joined = text.len() == rest.len() && kind != NameKind::Password;
+    let word = value(text, ValueEnd::Space);
     if is_joined
         || !names::is_credential(name, word)
         || word.ends_with(':')
@@ -171,16 +171,18 @@ fn setting<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
         return None;
     }
 
-    let is_last = word == value(text, End::Line) || text[word.len()..].starts_with(',');
+    let is_last = word == value(text, ValueEnd::Line) || text[word.len()..].starts_with(',');
     let starts_line = is_first(before) || before.ends_with(['[', '{']);
     let is_secret = match kind {
         // `passwd` is also a binary that prefixes its messages.
-        Kind::Password if starts_line && !is_last && name != "passwd" => return Some((text, End::Line)),
-        Kind::Password => (is_last && (starts_line || word != "secret")) || is_unusual(word),
-        Kind::Token => (starts_line && is_last) || is_unusual(word),
-        Kind::Ambiguous => (starts_line && is_last) || (is_unusual(word) && word.ends_with('=')),
+        NameKind::Password if starts_line && !is_last && name != "passwd" => {
+            return Some((text, ValueEnd::Line));
+        }
+        NameKind::Password => (is_last && (starts_line || word != "secret")) || is_unusual(word),
+        NameKind::Token => (starts_line && is_last) || is_unusual(word),
+        NameKind::Ambiguous => (starts_line && is_last) || (is_unusual(word) && word.ends_with('=')),
     };
-    is_secret.then_some((text, End::Space))
+    is_secret.then_some((text, ValueEnd::Space))
 }
 
 /// Returns whether a word is unlikely to be part of a sentence.
@@ -189,14 +191,14 @@ fn is_unusual(word: &str) -> bool {
     word.len() >= 16 || (word.len() >= 7 && !word.chars().all(char::is_alphabetic))
 }
 
-fn after_space<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
+fn after_space<'t>(head: &str, rest: &'t str) -> ValueCandidate<'t> {
     let is_next_column = rest.starts_with("        ");
     let rest = rest.trim_ascii_start();
     let subject = head.trim_end_matches(" is");
     let (before, name) = split_name(subject);
     if name.starts_with("--") {
         // In a manual, `--token FILE` has no value.
-        let has_value = names::kind(name)? != Kind::Ambiguous && !rest.starts_with('-');
+        let has_value = names::kind(name)? != NameKind::Ambiguous && !rest.starts_with('-');
         return fitting(name, argument(rest)).filter(|(text, end)| {
             has_value && !value(text, *end).bytes().all(|byte| byte.is_ascii_uppercase())
         });
@@ -208,7 +210,7 @@ fn after_space<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
     let is_sql = (name == "PASSWORD" && before.ends_with(' '))
         || (name.eq_ignore_ascii_case("by") && last_word(before).eq_ignore_ascii_case("identified"));
     if is_sql && rest.starts_with(QUOTES) {
-        return unquoted(rest, End::Space);
+        return unquoted(rest, ValueEnd::Space);
     }
 
     // netrc, keepalived, HAProxy and Redis separate a value with a space. Most words need no closer look.
@@ -221,11 +223,11 @@ fn after_space<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
         return None;
     }
     let kind = names::kind(name)?;
-    let (text, end) = unquoted(rest, End::Space)?;
+    let (text, end) = unquoted(rest, ValueEnd::Space)?;
     let word = value(text, end);
-    let is_alone = starts_line() && word == value(text, End::Line);
+    let is_alone = starts_line() && word == value(text, ValueEnd::Line);
     let is_secret = match kind {
-        Kind::Password => {
+        NameKind::Password => {
             let is_login = matches!(
                 before.split_whitespace().nth_back(1),
                 Some("login" | "machine" | "user" | "neighbor")
@@ -236,14 +238,14 @@ fn after_space<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
                 || (is_alone && !is_next_column)
                 || ((is_alone || subject != head) && is_unusual(word))
         }
-        Kind::Token => is_alone && is_unusual(word),
-        Kind::Ambiguous => false,
+        NameKind::Token => is_alone && is_unusual(word),
+        NameKind::Ambiguous => false,
     };
     fitting(name, is_secret.then_some((text, end)))
 }
 
 /// Finds the value of a one-letter option, for the binaries where it is a password.
-fn after_short_option<'t>(head: &str, letter: u8, rest: &'t str) -> Candidate<'t> {
+fn after_short_option<'t>(head: &str, letter: u8, rest: &'t str) -> ValueCandidate<'t> {
     let command = head.strip_suffix(" -")?.rsplit([';', '&', '|']).next()?;
     let words = || command.split([' ', '"', '\'', '`', '=', '/']);
     let is_join = letter == b't'
@@ -268,22 +270,22 @@ fn after_short_option<'t>(head: &str, letter: u8, rest: &'t str) -> Candidate<'t
 }
 
 /// Finds the value in `<name>value</name>`.
-fn in_element<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
+fn in_element<'t>(head: &str, rest: &'t str) -> ValueCandidate<'t> {
     let (before, name) = split_name(head);
     let end = if before.ends_with('<') { rest.find("</")? } else { return None };
-    fitting(name, Some((rest, End::Length(end)))).filter(|_| !rest[..end].contains(['<', '"']))
+    fitting(name, Some((rest, ValueEnd::Length(end)))).filter(|_| !rest[..end].contains(['<', '"']))
 }
 
 /// Finds the password in a data source of Go's MySQL driver: `USER:PASSWORD@tcp(HOST)/DATABASE`.
-fn in_data_source<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
+fn in_data_source<'t>(head: &str, rest: &'t str) -> ValueCandidate<'t> {
     let word = rest.split([' ', '"', '\'']).next()?;
     let end = word.find("@tcp(").or_else(|| word.find("@unix("))?;
     let is_scheme = rest.starts_with("//");
-    (!is_scheme && !split_name(head).1.is_empty()).then_some((rest, End::Length(end)))
+    (!is_scheme && !split_name(head).1.is_empty()).then_some((rest, ValueEnd::Length(end)))
 }
 
 /// Finds the password in `-u USER:PASSWORD`. In `docker run -u 1000:1000` and `date -u +%H:%M`, there is no user.
-fn after_user<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
+fn after_user<'t>(head: &str, rest: &'t str) -> ValueCandidate<'t> {
     let before = head.trim_end_matches(|c: char| {
         c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | '@' | '$' | '{' | '}')
     });
@@ -313,30 +315,30 @@ fn after_user<'t>(head: &str, rest: &'t str) -> Candidate<'t> {
         return None;
     }
     match before.chars().next_back() {
-        Some(quote @ ('"' | '\'')) => Some((rest, End::Quote(quote))),
+        Some(quote @ ('"' | '\'')) => Some((rest, ValueEnd::Quote(quote))),
         _ => argument(rest),
     }
 }
 
 /// Finds a value in a command line. curl reads `@FILE`.
-fn argument(rest: &str) -> Candidate<'_> {
-    unquoted(rest, End::ShellWord)
+fn argument(rest: &str) -> ValueCandidate<'_> {
+    unquoted(rest, ValueEnd::ShellWord)
         .filter(|(text, end)| !text.starts_with('@') && value(text, *end).len() >= 3)
 }
 
 /// Skips the opening quotes of a value, which can be escaped. `end` applies if there are none.
-fn unquoted(rest: &str, end: End) -> Candidate<'_> {
+fn unquoted(rest: &str, end: ValueEnd) -> ValueCandidate<'_> {
     let text = rest.trim_start_matches(QUOTES);
     let quotes = &rest[..rest.len() - text.len()];
     let Some(quote) = quotes.chars().next_back() else { return Some((text, end)) };
 
     // The quote can also close an empty value, or the text around the name.
     let opens = quote != '\\' && !text.starts_with([' ', ',', ':', ']', '}', ';', ')']);
-    opens.then_some((text, End::Quote(if quotes.contains('\\') { '\\' } else { quote })))
+    opens.then_some((text, ValueEnd::Quote(if quotes.contains('\\') { '\\' } else { quote })))
 }
 
 /// Returns the value with which a text starts.
-fn value(text: &str, end: End) -> &str {
+fn value(text: &str, end: ValueEnd) -> &str {
     for (at, c) in text.char_indices() {
         let next = &text[at + c.len_utf8()..];
         let ends_word = || {
@@ -344,15 +346,15 @@ fn value(text: &str, end: End) -> &str {
                 || next.starts_with([' ', '"', '\'', '\\', '`', ',', ':', ';', ')', '}', ']', '\x1b'])
         };
         let is_end = match end {
-            End::Quote('\\') => c == '\\' || (c == '\'' && next.starts_with('\\')),
-            End::Quote(quote) => {
+            ValueEnd::Quote('\\') => c == '\\' || (c == '\'' && next.starts_with('\\')),
+            ValueEnd::Quote(quote) => {
                 (c == quote && !text[..at].ends_with('\\')) || (c == '\\' && next.starts_with("\" "))
             }
-            End::Length(length) => at == length,
-            End::ShellWord => "\"'\\` ;&|<>)".contains(c),
-            End::Query => "\"'\\` ;&|<>)#,".contains(c),
-            End::Line if c == ' ' => next.starts_with(['#', '(', '/', ' ', '}']),
-            End::Space | End::Line => c == ' ' || ("\"'\\`,;)}".contains(c) && ends_word()),
+            ValueEnd::Length(length) => at == length,
+            ValueEnd::ShellWord => "\"'\\` ;&|<>)".contains(c),
+            ValueEnd::Query => "\"'\\` ;&|<>)#,".contains(c),
+            ValueEnd::Line if c == ' ' => next.starts_with(['#', '(', '/', ' ', '}']),
+            ValueEnd::Space | ValueEnd::Line => c == ' ' || ("\"'\\`,;)}".contains(c) && ends_word()),
         };
         if is_end || c.is_control() {
             return &text[..at];

@@ -7,7 +7,7 @@ use dsl::program::{HookEvent, HookSubject};
 use engine::plan::{Plan, PlanHook, ScopeId, StepId, fill};
 
 use super::script_context::{ScriptContext, Variables, stage};
-use crate::script::{self, Placeholders, Source, masked};
+use crate::script::{self, Placeholders, ScriptSource, masked};
 use crate::session::Session;
 
 /// How many of its events a hook is tried with. A plan can have many thousands of steps.
@@ -27,7 +27,7 @@ pub struct BrokenScript {
 pub fn broken_scripts(plan: &Plan, session: &Session) -> Vec<BrokenScript> {
     let mut found: Vec<BrokenScript> = Vec::new();
     let mut try_script = |step, action: &str, args: &Variables, context: ScriptContext, unknown: &[&str]| {
-        let Some(source) = Source::of(plan, action) else { return };
+        let Some(source) = ScriptSource::of(plan, action) else { return };
         if found.iter().any(|broken| broken.action == action) {
             return;
         }

@@ -12,7 +12,7 @@ use engine::scheduler::Input;
 use super::executor::Executor;
 use super::within;
 use crate::action::Context;
-use crate::node_tests::Moment;
+use crate::node_tests::CheckpointMoment;
 
 /// A checkpoint that passes within this many milliseconds shows no wait.
 const QUIET_TIME: u64 = 5_000;
@@ -22,7 +22,7 @@ impl Executor {
     pub(super) async fn pass_checkpoint(
         &self,
         step: StepId,
-        moment: Moment,
+        moment: CheckpointMoment,
         cx: &Context,
     ) -> Result<(), Failure> {
         let Some(tests) = &self.node_tests else { return Ok(()) };
@@ -73,7 +73,7 @@ impl Executor {
                 *shown = reason;
             }
         };
-        let result = tests.checkpoint(cx, change, Moment::End, &waiting).await;
+        let result = tests.checkpoint(cx, change, CheckpointMoment::End, &waiting).await;
         waiting(Reason::default());
 
         let failure = result.err()?;

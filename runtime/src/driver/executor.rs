@@ -14,16 +14,16 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
 use dsl::value::{Type, Value};
-use engine::check::{Returned, is_pending, split_adopted};
+use engine::check::{WorkResult, is_pending, split_adopted};
 use engine::event::{Event, HookEnd};
 use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, is_server};
 use engine::plan::{Plan, ResultUse, Step, StepId, parse_result};
 use engine::problem::root_cause::LastingProblem;
-use engine::problem::{Advice, Awaited, Class, Failure, Reason, Remedy};
-use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
+use engine::problem::{Advice, Awaited, Failure, FailureClass, Reason, Remedy};
+use engine::scheduler::{ActionCall, CLEANUP_TIMEOUT, Input, Operation, Scheduler};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedSender;
@@ -32,16 +32,16 @@ use tracing::Instrument;
 use super::{spans, within};
 use crate::action::{Actions, Check, LONG_WAIT, Progress, StateSources};
 use crate::credentials;
-use crate::logs::{Author, CommandLog};
-use crate::node_tests::{Moment, NodeTests};
+use crate::logs::{CommandLog, LogOrigin};
+use crate::node_tests::{CheckpointMoment, NodeTests};
 use crate::session::Session;
 use crate::step_warnings::StepWarnings;
-use crate::workloads::Workloads;
+use crate::workloads::WorkloadWatcher;
 
-pub(super) use self::job::Job;
+pub(super) use self::job::ActionJob;
 
 /// The call of the step of an operation, or those of the steps that undo it. See [`Scheduler::calls`].
-pub(super) type Calls = Result<Vec<Call>, Failure>;
+pub(super) type OperationCalls = Result<Vec<ActionCall>, Failure>;
 
 /// Receives each new reason for waiting, with the time until the next poll.
 type OnWait<'a> = &'a (dyn Fn(Reason, Duration) + Sync);
@@ -61,7 +61,7 @@ pub(super) struct Executor {
     /// Receives the results for the scheduler.
     pub(super) results: UnboundedSender<Input>,
     /// The watch of the run's workloads.
-    pub(super) workloads: Option<Arc<dyn Workloads>>,
+    pub(super) workloads: Option<Arc<dyn WorkloadWatcher>>,
     /// The tests of its nodes.
     pub(super) node_tests: Option<Arc<dyn NodeTests>>,
     pub(super) log: Option<Arc<CommandLog>>,
@@ -182,7 +182,7 @@ impl Executor {
     }
 
     /// Returns the call of the step of an operation, or those of the steps that undo it.
-    pub(super) fn calls(&self, scheduler: &Scheduler, operation: &Operation) -> Calls {
+    pub(super) fn calls(&self, scheduler: &Scheduler, operation: &Operation) -> OperationCalls {
         self.note_removed(scheduler);
         let mut calls = scheduler.calls(operation, &|action, name| self.actions.is_line(action, name))?;
         if let Some(step) = operation.step()
@@ -224,10 +224,14 @@ impl Executor {
     }
 
     /// Performs an operation until it has an answer. The logs attribute all that it does to its step.
-    pub(super) fn perform(self: Arc<Self>, operation: Operation, calls: Calls) -> BoxFuture<'static, ()> {
+    pub(super) fn perform(
+        self: Arc<Self>,
+        operation: Operation,
+        calls: OperationCalls,
+    ) -> BoxFuture<'static, ()> {
         let span = spans::of(&self.plan, &operation);
         let is_undo = matches!(operation, Operation::Undo { .. } | Operation::Clean { undo: 1.., .. });
-        let origin = Author { step: operation.step(), is_undo };
+        let origin = LogOrigin { step: operation.step(), is_undo };
         let can_fail = origin.step.is_some() || matches!(operation, Operation::Hook { .. });
         let log = self.log.clone();
 
@@ -244,7 +248,7 @@ impl Executor {
     ///
     /// Each kind of operation has a separate future, which is as small as possible, because a hundred thousand
     /// steps may wait at the same time.
-    fn work(self: Arc<Self>, operation: Operation, calls: Calls) -> BoxFuture<'static, ()> {
+    fn work(self: Arc<Self>, operation: Operation, calls: OperationCalls) -> BoxFuture<'static, ()> {
         let warnings = self.warnings.clone();
         match operation {
             Operation::Probe(step, attempt) => {
@@ -329,7 +333,7 @@ impl Executor {
             Operation::Clean { step, attempt, undo } => {
                 Box::pin(StepWarnings::default().collect(step, self.clean(step, attempt, undo, calls)))
             }
-            // `Tasks::start` has already aborted the task.
+            // `StepTasks::start` has already aborted the task.
             Operation::Cancel(..) => Box::pin(std::future::ready(())),
         }
     }
@@ -350,7 +354,13 @@ impl Executor {
     }
 
     /// Returns the job of an attempt, and a state from the journal with its secrets. If that is impossible, the attempt fails.
-    fn prepare(&self, step: StepId, attempt: u32, calls: Calls, state: Value) -> Option<(Job, Value)> {
+    fn prepare(
+        &self,
+        step: StepId,
+        attempt: u32,
+        calls: OperationCalls,
+        state: Value,
+    ) -> Option<(ActionJob, Value)> {
         let job = calls.and_then(|calls| self.step(step, attempt, calls));
         match job.and_then(|job| Ok((job, self.session.secrets.restore_state(state)?))) {
             Ok(prepared) => Some(prepared),
@@ -362,7 +372,7 @@ impl Executor {
     }
 
     /// Finds out whether an attempt has work.
-    async fn find_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls) {
+    async fn find_work(self: Arc<Self>, step: StepId, attempt: u32, calls: OperationCalls) {
         // The warnings of an earlier attempt may no longer apply.
         self.warnings.take(step);
 
@@ -377,7 +387,7 @@ impl Executor {
         }
 
         let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else { return };
-        if let Err(failure) = self.pass_checkpoint(step, Moment::Before, &job.cx).await {
+        if let Err(failure) = self.pass_checkpoint(step, CheckpointMoment::Before, &job.cx).await {
             return self.send(Input::Failed(step, attempt, failure));
         }
         if let Err(failure) = Box::pin(self.await_stability(step, attempt)).await {
@@ -400,7 +410,7 @@ impl Executor {
         if let (Ok(found), Some(cx)) = (&check, test_context) {
             let tested = match found {
                 Check::Needs { .. } => Box::pin(self.test_before_change(step, attempt, &cx)).await,
-                Check::Done(_) => self.pass_checkpoint(step, Moment::After, &cx).await,
+                Check::Done(_) => self.pass_checkpoint(step, CheckpointMoment::After, &cx).await,
             };
             check = tested.and(check);
         }
@@ -418,7 +428,7 @@ impl Executor {
     }
 
     /// Checks a step. If it has work, the node that a user has `claimed` to be drained must have no pods.
-    async fn check_with_pods(&self, job: Job, claimed: Option<String>) -> Result<Check, Failure> {
+    async fn check_with_pods(&self, job: ActionJob, claimed: Option<String>) -> Result<Check, Failure> {
         let check = self.check(job).await?;
         if let Check::Needs { .. } = check
             && let Some(node) = claimed
@@ -430,7 +440,7 @@ impl Executor {
     }
 
     /// Starts the work of an attempt. The scheduler continues with `Follow` once its handle is on disk.
-    async fn start_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls, before: Value) {
+    async fn start_work(self: Arc<Self>, step: StepId, attempt: u32, calls: OperationCalls, before: Value) {
         let (masked, _) = split_adopted(&before);
         if is_pending(&masked) {
             return self.send(Input::Done(step, attempt, Value::None.into()));
@@ -444,7 +454,7 @@ impl Executor {
         let mut progress =
             if has_soaked { Ok(Progress::Done(Value::None)) } else { job.start(&before).await };
         if matches!(progress, Ok(Progress::Done(_) | Progress::Noted(_))) {
-            progress = self.pass_checkpoint(step, Moment::After, &job.cx).await.and(progress);
+            progress = self.pass_checkpoint(step, CheckpointMoment::After, &job.cx).await.and(progress);
         }
 
         let input = progress.map(|progress| match progress {
@@ -459,7 +469,7 @@ impl Executor {
     }
 
     /// Follows the work of an attempt to its end.
-    async fn follow_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls, handle: Value) {
+    async fn follow_work(self: Arc<Self>, step: StepId, attempt: u32, calls: OperationCalls, handle: Value) {
         let Some((job, handle)) = self.prepare(step, attempt, calls, handle) else { return };
         let waiting = |reason, again| {
             self.send(Input::Waiting(step, attempt, reason));
@@ -471,7 +481,7 @@ impl Executor {
 
         let mut end = self.follow(&job, handle, &waiting).await;
         if end.is_ok() {
-            end = self.pass_checkpoint(step, Moment::After, &job.cx).await.and(end);
+            end = self.pass_checkpoint(step, CheckpointMoment::After, &job.cx).await.and(end);
         }
         self.answer(step, attempt, end.map(|returned| self.done(step, attempt, returned))).await;
     }
@@ -532,16 +542,16 @@ impl Executor {
     }
 
     /// Returns the input for a successful attempt. The result must have the type that the verb declares.
-    fn done(&self, step: StepId, attempt: u32, mut returned: Returned) -> Input {
+    fn done(&self, step: StepId, attempt: u32, mut returned: WorkResult) -> Input {
         returned.warnings.extend(self.warnings.take(step));
 
         let what = self.plan.step(step);
         let value = &returned.value;
         match &what.gives {
             Some(ty) if self.plan.parsed_results.contains(&step) => match parse_result(value, ty) {
-                Ok(value) => Input::Done(step, attempt, Returned { value, ..returned }),
+                Ok(value) => Input::Done(step, attempt, WorkResult { value, ..returned }),
                 Err(_) if self.plan.has_sample_results => {
-                    Input::Done(step, attempt, Returned { value: dsl::output::sample(ty), ..returned })
+                    Input::Done(step, attempt, WorkResult { value: dsl::output::sample(ty), ..returned })
                 }
                 // A service that is still starting may answer properly next time. A change is not repeated for its output.
                 Err(failure) if what.can_change() => {
@@ -549,7 +559,9 @@ impl Executor {
                     let hint = Advice::with_remedies(hint, vec![Remedy::RETRY]);
                     Input::Failed(step, attempt, failure.with_hint(hint))
                 }
-                Err(failure) => Input::Failed(step, attempt, Failure { class: Class::Transient, ..failure }),
+                Err(failure) => {
+                    Input::Failed(step, attempt, Failure { class: FailureClass::Transient, ..failure })
+                }
             },
             Some(ty) if *ty == Type::change_report() => {
                 returned.value = ty.implied_result(true).unwrap_or(Value::None);
@@ -582,7 +594,7 @@ impl Executor {
 
     /// Removes what a step and the steps of its undo left on their nodes, within a time limit. `attempt` and `undo_attempt` are the
     /// last attempts of each, or 0 if it left nothing.
-    async fn clean(self: Arc<Self>, step: StepId, attempt: u32, undo_attempt: u32, calls: Calls) {
+    async fn clean(self: Arc<Self>, step: StepId, attempt: u32, undo_attempt: u32, calls: OperationCalls) {
         let Ok(calls) = calls else { return };
 
         // Only `long` steps leave something. The first call is that of the step, and the others are those of its undo.
@@ -624,7 +636,7 @@ impl Executor {
 
     /// Calls `Action::check`. A check of several nodes fails if one of them has left the cluster. It is then repeated
     /// without such nodes.
-    pub(super) async fn check(&self, mut job: Job) -> Result<Check, Failure> {
+    pub(super) async fn check(&self, mut job: ActionJob) -> Result<Check, Failure> {
         let checked = job.check().await;
         if checked.is_ok() || job.cx.node.is_some() {
             return checked;
@@ -642,7 +654,7 @@ impl Executor {
     }
 
     /// Runs an action from `check` to its end, and returns its result.
-    pub(super) async fn run_to_end(&self, job: &Job, waiting: OnWait<'_>) -> Result<Value, Failure> {
+    pub(super) async fn run_to_end(&self, job: &ActionJob, waiting: OnWait<'_>) -> Result<Value, Failure> {
         let Check::Needs { undo_state, .. } = job.check().await? else {
             return Ok(Value::None);
         };
@@ -650,10 +662,15 @@ impl Executor {
     }
 
     /// Runs the work of an action that its check has found, and returns the result.
-    async fn work_to_end(&self, job: &Job, before: &Value, waiting: OnWait<'_>) -> Result<Value, Failure> {
+    async fn work_to_end(
+        &self,
+        job: &ActionJob,
+        before: &Value,
+        waiting: OnWait<'_>,
+    ) -> Result<Value, Failure> {
         match job.start(before).await? {
             Progress::Done(value) => Ok(value),
-            Progress::Noted(note) => Ok(Returned::from(note).value),
+            Progress::Noted(note) => Ok(WorkResult::from(note).value),
             Progress::Pending { handle, again, .. } => {
                 job.cx.ports.clock.sleep(again).await;
                 Ok(self.follow(job, handle, waiting).await?.value)
@@ -664,11 +681,11 @@ impl Executor {
     /// Polls the work until it ends, or until its node has left the cluster. `waiting` receives each new reason for the wait.
     pub(super) async fn follow(
         &self,
-        job: &Job,
+        job: &ActionJob,
         mut handle: Value,
         waiting: OnWait<'_>,
-    ) -> Result<Returned, Failure> {
-        let Job { action, cx } = job;
+    ) -> Result<WorkResult, Failure> {
+        let ActionJob { action, cx } = job;
         let clock = &cx.ports.clock;
         let mut last_reason = Reason::default();
         let start = clock.now();
@@ -719,7 +736,8 @@ impl Executor {
 
 /// Returns false if a step certainly saves no file for its undo.
 fn may_back_up(step: &Step) -> bool {
-    let keeps_nothing = matches!(step.arg(Role::KeptFiles), Some(Value::List(paths)) if paths.is_empty());
+    let keeps_nothing =
+        matches!(step.arg(ArgumentRole::KeptFiles), Some(Value::List(paths)) if paths.is_empty());
     step.changes() && !keeps_nothing
 }
 

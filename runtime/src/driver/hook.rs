@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use dsl::program::{HookEvent, HookSubject};
 use dsl::value::Value;
-use engine::event::{Fired, HookEnd};
+use engine::event::{FiredHook, HookEnd};
 use engine::plan::{Plan, PlanHook, UndoStep, fill, fill_line};
 use engine::problem::{Failure, Reason};
-use engine::scheduler::{Call, Input};
+use engine::scheduler::{ActionCall, Input};
 
 use super::executor::Executor;
 use super::script_context::{ScriptContext, Variables, stage};
@@ -52,7 +52,7 @@ fn only_reports(plan: &Plan, hook: &PlanHook, step: &UndoStep) -> bool {
 
 impl Executor {
     /// Runs the steps of a hook in their order. `reason` is that of its event, and `output` that of the step that has triggered it.
-    pub(super) async fn hook(&self, fired: Fired, reason: &str, output: &str) -> HookEnd {
+    pub(super) async fn hook(&self, fired: FiredHook, reason: &str, output: &str) -> HookEnd {
         let hook = &self.plan.hooks[fired.hook as usize];
         let step = fired.step.map(|id| self.plan.step(id));
         // A hook about a node gets the node of its lane. Any other gets that of its step, or of a local step's lane.
@@ -97,7 +97,7 @@ impl Executor {
             let key = format!("hook/{}/{}", fired.number, i + 1);
             let result = match self.fill_arguments(step, &variables) {
                 Ok(args) => {
-                    let call = Call { key, args: Arc::new(args), ..Call::default() };
+                    let call = ActionCall { key, args: Arc::new(args), ..ActionCall::default() };
                     self.hook_step(fired, step, call, ScriptContext { needs_delivery, ..context }).await
                 }
                 Err(why) => Err(format!("cannot build the arguments of `{}`: {why}", step.text)),
@@ -139,9 +139,9 @@ impl Executor {
     /// Runs one step of a hook, with its timeout and its retries. Returns its message, or why it has failed.
     async fn hook_step(
         &self,
-        fired: Fired,
+        fired: FiredHook,
         step: &UndoStep,
-        call: Call,
+        call: ActionCall,
         context: ScriptContext<'_>,
     ) -> Result<String, String> {
         let mut limits = step.limits();

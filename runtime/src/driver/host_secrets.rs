@@ -5,7 +5,7 @@ use dsl::value::Value;
 use engine::scheduler::{Operation, Scheduler};
 use futures::future::join_all;
 
-use super::executor::{Executor, Job};
+use super::executor::{ActionJob, Executor};
 use super::within;
 use crate::failed_read::{OrLog, retried};
 
@@ -32,7 +32,7 @@ impl Executor {
         }
     }
 
-    async fn reread(&self, job: &Job) {
+    async fn reread(&self, job: &ActionJob) {
         let ports = &self.session.ports;
         let read = || async move { job.start(&Value::None).await };
         if let Some(result) = within(&*ports.clock, TIMEOUT, retried(ports, read)).await {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dsl::maintenance_window::Window;
+use dsl::maintenance_window::MaintenanceWindow;
 
 use engine::plan::Plan;
 use engine::scheduler::{Input, Scheduler};
@@ -14,18 +14,21 @@ use engine::scheduler::{Input, Scheduler};
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The windows of a plan.
-pub struct Windows {
-    all: Vec<(String, Window)>,
+pub struct MaintenanceWindows {
+    all: Vec<(String, MaintenanceWindow)>,
     /// The time span in which no window changes: from the last check until one opens or closes.
     quiet: std::ops::Range<Duration>,
 }
 
-impl Windows {
+impl MaintenanceWindows {
     /// Collects the windows. A window that this version of kup cannot parse stays closed.
-    pub fn of(plan: &Plan) -> Windows {
+    pub fn of(plan: &Plan) -> MaintenanceWindows {
         let texts: BTreeSet<&String> = plan.windows.values().collect();
-        let read = |text: &String| Some((text.clone(), Window::parse(text).ok()?));
-        Windows { all: texts.into_iter().filter_map(read).collect(), quiet: Duration::ZERO..Duration::ZERO }
+        let read = |text: &String| Some((text.clone(), MaintenanceWindow::parse(text).ok()?));
+        MaintenanceWindows {
+            all: texts.into_iter().filter_map(read).collect(),
+            quiet: Duration::ZERO..Duration::ZERO,
+        }
     }
 
     /// Reports the state of the windows to the scheduler if it may have changed. `wall` is the time since the

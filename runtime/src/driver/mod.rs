@@ -46,23 +46,23 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::action::Actions;
-use crate::hinted_error::Hinted;
+use crate::hinted_error::HintedError;
 use crate::journal::{Journal, JournalError};
 use crate::logs::CommandLog;
 use crate::port::Clock;
 use crate::session::Session;
 use crate::{audit_trail, local_files};
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::event::{Event, Outcome};
 use engine::plan::{StepId, Undo};
-use engine::scheduler::{Input, Mode, Operation, Scheduler};
+use engine::scheduler::{Input, Operation, RunMode, Scheduler};
 
 pub use self::broken_scripts::{BrokenScript, broken_scripts};
 pub use self::downloads::downloads;
-use self::executor::{Calls, Executor};
+use self::executor::{Executor, OperationCalls};
 pub use self::hook::reporting_hooks;
-pub use self::maintenance_windows::Windows;
-use self::pending_changes::Unsettled;
+pub use self::maintenance_windows::MaintenanceWindows;
+use self::pending_changes::PendingSteps;
 pub use self::previews::previews;
 pub use self::probe::{done_by_hand, expect_work, probe, probe_again};
 pub use self::question::read;
@@ -105,8 +105,8 @@ pub enum RunError {
 }
 
 /// Returns the message of [`RunError::Idle`] with its hint.
-pub fn idle() -> Hinted {
-    Hinted::new("the run has nothing to do", "check it with `kup status`")
+pub fn idle() -> HintedError {
+    HintedError::new("the run has nothing to do", "check it with `kup status`")
 }
 
 /// Drives a run to its end. `inputs` receives the requests of users, beginning with [`Input::StartRun`]. `sink`
@@ -140,7 +140,7 @@ struct Driver<'a> {
     scheduler: &'a mut Scheduler,
     journal: &'a mut Journal,
     sink: &'a mut (dyn FnMut(u64, &Event) + Send),
-    tasks: Tasks,
+    tasks: StepTasks,
     executor: Arc<Executor>,
     /// The watch of the workloads ends when this is dropped.
     _watch: JoinSet<()>,
@@ -151,14 +151,14 @@ struct Driver<'a> {
     inputs_open: bool,
     has_input: bool,
     time: RunTime,
-    windows: Windows,
+    windows: MaintenanceWindows,
     /// The time of this round, in milliseconds since the start of the run.
     now: u64,
     /// The events that are not in the journal yet.
     events: Vec<(u64, Event)>,
     /// The operations that wait until these events are on disk.
     operations: Vec<Operation>,
-    unsettled: Unsettled,
+    unsettled: PendingSteps,
     /// Set when the end of the run is on disk.
     outcome: Option<Outcome>,
 }
@@ -188,7 +188,7 @@ impl<'a> Driver<'a> {
         let log = log.map(|file| Arc::new(CommandLog::new(file, plan.clone(), session.clone())));
         if let Some(log) = &log
             && journal.last_at() > 0
-            && matches!(scheduler.state().mode, Mode::Going | Mode::Stopping | Mode::RollingBack)
+            && matches!(scheduler.state().mode, RunMode::Going | RunMode::Stopping | RunMode::RollingBack)
         {
             log.of_run(
                 "the previous kup process was interrupted, so its last commands may be missing here"
@@ -218,14 +218,14 @@ impl<'a> Driver<'a> {
             excluded => executor.without(excluded),
         });
 
-        let mut windows = Windows::of(scheduler.plan());
+        let mut windows = MaintenanceWindows::of(scheduler.plan());
         windows.tell(scheduler, millis(time.elapsed()), time.clock.wall());
-        let unsettled = Unsettled::of(scheduler, journal.last_at());
+        let unsettled = PendingSteps::of(scheduler, journal.last_at());
         Driver {
             scheduler,
             journal,
             sink,
-            tasks: Tasks::default(),
+            tasks: StepTasks::default(),
             executor,
             _watch,
             results,
@@ -261,7 +261,7 @@ impl<'a> Driver<'a> {
             // Before the run ends, name the nodes that have joined since the plan was made, because it no longer includes them.
             let ends = matches!(event, Event::RunFinished { outcome: Outcome::Done | Outcome::Paused });
             // A restore also brings back nodes that have left since its snapshot.
-            let restores = || self.scheduler.plan().steps.iter().any(|step| step.kind == Kind::Restore);
+            let restores = || self.scheduler.plan().steps.iter().any(|step| step.kind == VerbKind::Restore);
             if ends && self.scheduler.is_past_its_nodes() && !restores() {
                 self.record()?;
                 let nodes = self.executor.joined_nodes().await;
@@ -468,7 +468,7 @@ impl RunTime {
 }
 
 /// Returns the calls of an operation. Fails if the operation would read a local file that must not change, and has changed.
-fn checked_calls(executor: &Executor, scheduler: &Scheduler, operation: &Operation) -> Calls {
+fn checked_calls(executor: &Executor, scheduler: &Scheduler, operation: &Operation) -> OperationCalls {
     let calls = executor.calls(scheduler, operation)?;
 
     let plan = &executor.plan;
@@ -500,7 +500,7 @@ async fn within<T>(clock: &dyn Clock, limit: u64, future: impl Future<Output = T
 
 /// The running tasks: one per step.
 #[derive(Default)]
-struct Tasks {
+struct StepTasks {
     set: JoinSet<()>,
     /// Clean-ups, and the logs of failed steps. Only the end of the run waits for them.
     cleaning: JoinSet<()>,
@@ -509,7 +509,7 @@ struct Tasks {
     soaks: Vec<AbortHandle>,
 }
 
-impl Tasks {
+impl StepTasks {
     /// Returns whether a task of the step is still running.
     fn is_busy(&self, step: StepId) -> bool {
         self.of.get(&step).is_some_and(|task| !task.is_finished())
@@ -526,7 +526,7 @@ impl Tasks {
     }
 
     /// Starts an operation after the previous one of its step was aborted.
-    fn start(&mut self, operation: Operation, calls: Calls, executor: &Arc<Executor>) {
+    fn start(&mut self, operation: Operation, calls: OperationCalls, executor: &Arc<Executor>) {
         // A hook does not belong to a step.
         let step = operation.step();
         // The previous task of the step has results or is no longer waited for. A clean-up that is still

@@ -249,11 +249,11 @@ fn has_list(state: &Value) -> bool {
 }
 
 /// The steps of a run whose change is recorded as pending.
-pub(super) struct Unsettled(Vec<StepId>);
+pub(super) struct PendingSteps(Vec<StepId>);
 
-impl Unsettled {
+impl PendingSteps {
     /// Finds the records that a previous process may have left. Its journal ends at the time `end`.
-    pub(super) fn of(scheduler: &Scheduler, end: u64) -> Unsettled {
+    pub(super) fn of(scheduler: &Scheduler, end: u64) -> PendingSteps {
         let mut sources = Vec::new();
         for trigger in &scheduler.plan().triggers {
             let settled = scheduler.settled_at(trigger.source);
@@ -262,7 +262,7 @@ impl Unsettled {
                 sources.push(trigger.source);
             }
         }
-        Unsettled(sources)
+        PendingSteps(sources)
     }
 
     pub(super) fn note(&mut self, plan: &Plan, event: &Event) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use futures::StreamExt;
 use tokio::sync::mpsc;
 
@@ -47,7 +47,7 @@ pub async fn previews(
 
 async fn ask(executor: &Executor, id: StepId) -> Result<Vec<Preview>, Failure> {
     let step = executor.plan.step(id);
-    if !matches!(step.kind, Kind::File | Kind::Object) {
+    if !matches!(step.kind, VerbKind::File | VerbKind::Object) {
         return Ok(Vec::new());
     }
     if !step.later.is_empty() {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use dsl::value::Value;
-use engine::plan::{Plan, Question, ResultUse, ScopeId, WrittenLimits};
+use engine::plan::{OrderQuestion, Plan, ResultUse, ScopeId, WrittenLimits};
 use engine::problem::Failure;
-use engine::scheduler::Call;
+use engine::scheduler::ActionCall;
 use tokio::sync::mpsc;
 
 use super::executor::Executor;
@@ -18,7 +18,7 @@ use crate::session::Session;
 /// Reads the value of a top-level `let`. Only a script's requests can leave the read-only ports, to the `hosts` of the playbook.
 pub async fn read(
     plan: Plan,
-    question: &Question,
+    question: &OrderQuestion,
     actions: &Actions,
     session: &Session,
 ) -> Result<Value, Failure> {
@@ -49,7 +49,7 @@ impl Executor {
     /// Returns the result of each step, or the index of the first one that fails. Only a top-level `let` has no lane.
     async fn results_of(
         &self,
-        question: &Question,
+        question: &OrderQuestion,
         lane: Option<ScopeId>,
     ) -> Result<Vec<Value>, (usize, Failure)> {
         let prefix = lane.map_or("let", |lane| &self.plan.scope(lane).key);
@@ -59,7 +59,7 @@ impl Executor {
             let node = step.node.as_deref();
             let retries = Some(step.retry.times);
             let context = ScriptContext { scope: lane, node, retries, ..ScriptContext::default() };
-            let call = Call { key, args: step.args.clone(), ..Call::default() };
+            let call = ActionCall { key, args: step.args.clone(), ..ActionCall::default() };
 
             let mut job = self.single(step, call, 1, context).map_err(|failure| (index, failure))?;
             job.cx.gives = true;

@@ -18,11 +18,11 @@ use crate::session::Session;
 use engine::check::{is_pending, split_adopted};
 use engine::event::Event;
 use engine::plan::StepId;
-use engine::problem::{Awaited, Class, Failure, Reason};
-use engine::scheduler::{CLEANUP_TIMEOUT, Operation, Phase, Scheduler, StepState};
+use engine::problem::{Awaited, Failure, FailureClass, Reason};
+use engine::scheduler::{AttemptPhase, CLEANUP_TIMEOUT, Operation, Scheduler, StepState};
 
-use super::executor::{Calls, Executor};
-use super::pending_changes::Unsettled;
+use super::executor::{Executor, OperationCalls};
+use super::pending_changes::PendingSteps;
 use super::{millis, within};
 
 /// The time in which work that has just started takes its first step, in milliseconds.
@@ -49,10 +49,14 @@ pub async fn rebuild(
 
     let not_to_repeat = failed_at_once(events);
     let mut run_start = clock.now();
-    let mut under_way =
-        UnderWay { clock: clock.clone(), at: 0, work: BTreeMap::new(), started: started_attempts(events) };
+    let mut under_way = RunningSteps {
+        clock: clock.clone(),
+        at: 0,
+        work: BTreeMap::new(),
+        started: started_attempts(events),
+    };
     let mut failed = Vec::new();
-    let mut unsettled = Unsettled::of(&scheduler, events.first().map_or(0, |(at, _)| *at));
+    let mut unsettled = PendingSteps::of(&scheduler, events.first().map_or(0, |(at, _)| *at));
     let mut cleaning = JoinSet::new();
 
     for (at, event) in events {
@@ -140,7 +144,7 @@ fn start_executor(
 /// Ends the work whose end an event records. Returns a step that succeeded in the original run, but fails now.
 async fn end_work(
     event: &Event,
-    under_way: &mut UnderWay,
+    under_way: &mut RunningSteps,
     executor: &Executor,
     scheduler: &Scheduler,
 ) -> Option<(StepId, Failure)> {
@@ -168,12 +172,12 @@ async fn end_work(
 
         // The earlier work of the step is over. A change gets the time that it had, and other work only a moment.
         Event::WorkFound { step, .. } => match under_way.kind(*step) {
-            Some(Kind::Change) => under_way.stop(*step, SLACK).await,
-            Some(Kind::Probe | Kind::Cleanup) | None => drop(under_way.end(*step, MOMENT).await),
+            Some(WorkKind::Change) => under_way.stop(*step, SLACK).await,
+            Some(WorkKind::Probe | WorkKind::Cleanup) | None => drop(under_way.end(*step, MOMENT).await),
         },
         Event::StepSkipped { step, .. } => match under_way.kind(*step) {
-            Some(Kind::Change) => under_way.stop(*step, 0).await,
-            Some(Kind::Probe | Kind::Cleanup) | None => drop(under_way.end(*step, MOMENT).await),
+            Some(WorkKind::Change) => under_way.stop(*step, 0).await,
+            Some(WorkKind::Probe | WorkKind::Cleanup) | None => drop(under_way.end(*step, MOMENT).await),
         },
 
         Event::WorkBegan { step, .. } => under_way.note_handle(*step),
@@ -254,7 +258,8 @@ fn operation_of(
 
 /// Returns the drain that a step begins to repeat, if this is why it waits. The journal has only the name of the node.
 fn lost_drain(scheduler: &Scheduler, step: StepId, reason: &Reason) -> Option<StepId> {
-    let is_probing = scheduler.state().step(step).state == StepState::Running { phase: Phase::Probing };
+    let is_probing =
+        scheduler.state().step(step).state == StepState::Running { phase: AttemptPhase::Probing };
     if !is_probing || reason.awaited != Some(Awaited::AnotherDrain) || !reason.causes().is_empty() {
         return None;
     }
@@ -275,7 +280,8 @@ fn followed_work(scheduler: &Scheduler) -> Vec<Operation> {
 
     for step in scheduler.plan().ids() {
         let record = scheduler.state().step(step);
-        if let (StepState::Running { phase: Phase::Following }, Some(handle)) = (record.state, &record.handle)
+        if let (StepState::Running { phase: AttemptPhase::Following }, Some(handle)) =
+            (record.state, &record.handle)
         {
             operations.push(Operation::Follow { step, attempt: record.attempt, handle: handle.clone() });
         }
@@ -313,18 +319,18 @@ fn started_attempts(events: &[(u64, Event)]) -> HashSet<(StepId, u32)> {
 }
 
 /// The steps that are running, being undone or cleaned up.
-struct UnderWay {
+struct RunningSteps {
     clock: Arc<dyn Clock>,
     /// The time of the last event in the journal, in milliseconds.
     at: u64,
-    work: BTreeMap<StepId, Work>,
+    work: BTreeMap<StepId, RepeatedWork>,
     /// See [`started_attempts`].
     started: HashSet<(StepId, u32)>,
 }
 
 /// An operation that is being repeated.
-struct Work {
-    kind: Kind,
+struct RepeatedWork {
+    kind: WorkKind,
     task: JoinHandle<Result<(), Failure>>,
     /// When it began in the journal, in milliseconds.
     at: u64,
@@ -336,7 +342,7 @@ struct Work {
     has_handle: bool,
 }
 
-impl Work {
+impl RepeatedWork {
     /// Lets the action's `start` return, if it has done so in the original run. A later process only follows such work, and
     /// would wait for a command that has never started.
     async fn await_start(&mut self, clock: &dyn Clock) {
@@ -347,19 +353,19 @@ impl Work {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum WorkKind {
     Probe,
     Change,
     Cleanup,
 }
 
-impl UnderWay {
-    fn begin(&mut self, operation: Operation, calls: Calls, executor: &Arc<Executor>) {
+impl RunningSteps {
+    fn begin(&mut self, operation: Operation, calls: OperationCalls, executor: &Arc<Executor>) {
         let Some(step) = operation.step() else { return };
         let kind = match operation {
-            Operation::Probe(..) => Kind::Probe,
-            Operation::Clean { .. } => Kind::Cleanup,
-            _ => Kind::Change,
+            Operation::Probe(..) => WorkKind::Probe,
+            Operation::Clean { .. } => WorkKind::Cleanup,
+            _ => WorkKind::Change,
         };
 
         let (sender, starting) = oneshot::channel();
@@ -369,7 +375,8 @@ impl UnderWay {
             _ => false,
         };
         let task = tokio::spawn(repeat(executor.clone(), operation, calls, sender, has_started));
-        let work = Work { kind, task, at: self.at, began: self.clock.now(), starting, has_handle: false };
+        let work =
+            RepeatedWork { kind, task, at: self.at, began: self.clock.now(), starting, has_handle: false };
         if let Some(before) = self.work.insert(step, work) {
             before.task.abort();
         }
@@ -381,7 +388,7 @@ impl UnderWay {
         }
     }
 
-    fn kind(&self, step: StepId) -> Option<Kind> {
+    fn kind(&self, step: StepId) -> Option<WorkKind> {
         self.work.get(&step).map(|work| work.kind)
     }
 
@@ -406,7 +413,7 @@ impl UnderWay {
     /// Ends all work as a run that stops does: it waits only for its clean-ups.
     async fn finish(&mut self) {
         for step in Vec::from_iter(self.work.keys().copied()) {
-            if self.kind(step) == Some(Kind::Cleanup) {
+            if self.kind(step) == Some(WorkKind::Cleanup) {
                 self.end(step, CLEANUP_TIMEOUT).await;
             } else {
                 self.stop(step, 0).await;
@@ -418,7 +425,9 @@ impl UnderWay {
     async fn end_process(&mut self) {
         // Work that had just started when kup ended must start in the rebuilt cluster, too.
         let mut due = self.clock.now();
-        for work in self.work.values().filter(|work| work.kind == Kind::Change && !work.task.is_finished()) {
+        for work in
+            self.work.values().filter(|work| work.kind == WorkKind::Change && !work.task.is_finished())
+        {
             due = due.max(work.began + Duration::from_millis(self.at.saturating_sub(work.at)));
         }
         self.clock.sleep(due - self.clock.now() + Duration::from_millis(MOMENT)).await;
@@ -435,7 +444,7 @@ impl UnderWay {
 async fn repeat(
     executor: Arc<Executor>,
     operation: Operation,
-    calls: Calls,
+    calls: OperationCalls,
     starting: Option<oneshot::Sender<()>>,
     has_started: bool,
 ) -> Result<(), Failure> {
@@ -454,7 +463,7 @@ async fn repeat(
             let before = executor.session.secrets.restore_state(before)?;
             let progress = match job.start(&before).await {
                 // With other random times, a connection breaks during another command. A run would check, and try again.
-                Err(failure) if has_started && failure.class == Class::Unknown => {
+                Err(failure) if has_started && failure.class == FailureClass::Unknown => {
                     executor.session.ports.clock.sleep(AFTER_BREAK).await;
                     let Check::Needs { .. } = job.check().await? else { return Ok(()) };
                     job.start(&before).await?

@@ -15,11 +15,13 @@ use super::script_context::{ScriptContext, Variables};
 use crate::action::{Action, Check, Context, Progress};
 use crate::address::Address;
 use crate::port::{HttpClient, Ports};
-use crate::script::{self, Demand, Placeholders, Reply, Ruling, ScriptResult, Source, masked};
+use crate::script::{
+    self, Placeholders, ScriptAnswer, ScriptRequest, ScriptResult, ScriptSource, ScriptVerdict, masked,
+};
 use crate::secret::{MASK, Secrets};
 use engine::plan::{Plan, ResultUse, ScriptGate, StepId};
 use engine::problem::Failure;
-use engine::scheduler::Call;
+use engine::scheduler::ActionCall;
 
 /// The maximum number of redirects to follow.
 const REDIRECTS: usize = 5;
@@ -31,11 +33,11 @@ const MAX_RETRY_AFTER: u64 = 300;
 pub const NOT_SENT: &str = "the message was not sent";
 
 /// The names and values of the headers of a request.
-type Headers = Vec<(String, String)>;
+type HttpHeaders = Vec<(String, String)>;
 
 /// A script with all its input.
 pub(super) struct Script {
-    source: Arc<Source>,
+    source: Arc<ScriptSource>,
     variables: Variables,
     node: Option<String>,
     hosts: Arc<[String]>,
@@ -52,9 +54,14 @@ pub(super) struct Script {
 
 impl Script {
     /// Returns the script of an action with its input, or `None` if the action is a native verb.
-    pub(super) fn of(executor: &Executor, name: &str, call: &Call, context: ScriptContext) -> Option<Script> {
+    pub(super) fn of(
+        executor: &Executor,
+        name: &str,
+        call: &ActionCall,
+        context: ScriptContext,
+    ) -> Option<Script> {
         let Executor { plan, session, .. } = executor;
-        let source = Source::of(plan, name)?;
+        let source = ScriptSource::of(plan, name)?;
         let mut placeholders = Placeholders::default();
         let variables = context.values(plan, session, &call.args);
         Some(Script {
@@ -72,25 +79,25 @@ impl Script {
 
     /// Runs the script until it has a verdict. The text of the verdict begins with the messages that the script
     /// printed. An error is the reason why the script failed. Placeholders for secrets are masked.
-    async fn decide(&self, cx: &Context) -> Result<Ruling, Failure> {
+    async fn decide(&self, cx: &Context) -> Result<ScriptVerdict, Failure> {
         let (mut answers, mut said) = (Vec::new(), Vec::new());
         let result = self.run(&cx.ports, &mut answers, &mut said).await;
         let last = answers.pop().unwrap_or_default();
-        let Reply { status, error, .. } = &last;
+        let ScriptAnswer { status, error, .. } = &last;
 
         // A script such as `notify slack` only reports a failed request. Its `retry` applies too, and the last result counts.
         let is_lost = !error.is_empty() && matches!(status, 0 | 408 | 429 | 500..);
         let verdict = match result {
-            Ok(Ruling::Go(_)) if is_lost && self.take_retry() => {
+            Ok(ScriptVerdict::Go(_)) if is_lost && self.take_retry() => {
                 wait_for_rate_limit(&cx.ports, &last).await;
                 return Err(Failure::transient(error));
             }
-            Ok(Ruling::Go(_)) if self.needs_delivery && !error.is_empty() => {
+            Ok(ScriptVerdict::Go(_)) if self.needs_delivery && !error.is_empty() => {
                 return Err(Failure::last(format!("{NOT_SENT}: {}", masked(error))));
             }
             // A server can also send this result as a string.
-            Ok(Ruling::Go(text)) if text == "false" && !cx.gives => {
-                Ruling::Stop("its script returned false".to_string())
+            Ok(ScriptVerdict::Go(text)) if text == "false" && !cx.gives => {
+                ScriptVerdict::Stop("its script returned false".to_string())
             }
             Ok(verdict) => verdict,
             Err(why) => {
@@ -126,9 +133,9 @@ impl Script {
     async fn run(
         &self,
         ports: &Ports,
-        answers: &mut Vec<Reply>,
+        answers: &mut Vec<ScriptAnswer>,
         said: &mut Vec<String>,
-    ) -> Result<Ruling, String> {
+    ) -> Result<ScriptVerdict, String> {
         // A script cannot wait. It ends with a request, and then runs again with all the answers so far.
         loop {
             let source = self.source.clone();
@@ -146,8 +153,10 @@ impl Script {
             match result {
                 ScriptResult::Decided(verdict) => return Ok(verdict),
                 ScriptResult::Broken(why) => return Err(why),
-                ScriptResult::Wants(Demand::Kube(path)) => answers.push(read(ports, &masked(&path)).await),
-                ScriptResult::Wants(Demand::Http { post, url, headers, body }) => match &ports.http {
+                ScriptResult::Wants(ScriptRequest::Kube(path)) => {
+                    answers.push(read(ports, &masked(&path)).await)
+                }
+                ScriptResult::Wants(ScriptRequest::Http { post, url, headers, body }) => match &ports.http {
                     Some(http) => answers.push(self.send(http.as_ref(), post, &url, &headers, &body).await?),
                     None => {
                         // A simulation does not read secrets, so it does not know the host of a secret address.
@@ -164,7 +173,9 @@ impl Script {
 
                         // The simulator could only invent an answer, so the script ends here.
                         let what = if body.is_empty() { String::new() } else { format!(": {body}") };
-                        return Ok(Ruling::Go(format!("simulated, so not sent: {method} {url}{what}")));
+                        return Ok(ScriptVerdict::Go(format!(
+                            "simulated, so not sent: {method} {url}{what}"
+                        )));
                     }
                 },
             }
@@ -179,7 +190,7 @@ impl Script {
         url: &str,
         headers: &[(String, String)],
         body: &str,
-    ) -> Result<Reply, String> {
+    ) -> Result<ScriptAnswer, String> {
         // The script knows only placeholders. Read the secrets that the request contains, and put them in.
         let texts = headers.iter().map(|(_, value)| value.as_str()).chain([url, body]);
         let revealed = self.reveal(texts.collect()).await?;
@@ -187,7 +198,7 @@ impl Script {
 
         let address = fill(url);
         allowed(&address, &self.hosts, self.has_secret(url))?;
-        let headers: Headers = headers.iter().map(|(name, value)| (name.clone(), fill(value))).collect();
+        let headers: HttpHeaders = headers.iter().map(|(name, value)| (name.clone(), fill(value))).collect();
         // The host is not secret, because the playbook lists it.
         let shown = if self.has_secret(authority(url)) {
             Address(&address).server().to_string()
@@ -206,11 +217,16 @@ impl Script {
         let body = self.secrets.mask_data(answer.body.clone());
         self.has_masked.fetch_or(body != answer.body, Ordering::Relaxed);
         let error = self.secrets.mask(answer.error);
-        Ok(Reply { body, error, ..answer })
+        Ok(ScriptAnswer { body, error, ..answer })
     }
 
     /// Sends a GET request, and follows its redirects as long as they lead to hosts that the playbook lists.
-    async fn get(&self, http: &dyn HttpClient, mut address: String, mut headers: Headers) -> Reply {
+    async fn get(
+        &self,
+        http: &dyn HttpClient,
+        mut address: String,
+        mut headers: HttpHeaders,
+    ) -> ScriptAnswer {
         let mut answer = http.send("GET", &address, &headers, "").await;
         for _ in 0..REDIRECTS {
             if !matches!(answer.status, 301 | 302 | 303 | 307 | 308) || answer.location.is_empty() {
@@ -218,7 +234,7 @@ impl Script {
             }
             let next = redirected(&address, &answer.location);
             if let Err(why) = listed(&next, &self.hosts) {
-                return Reply { error: format!("HTTP status {}, and {why}", answer.status), ..answer };
+                return ScriptAnswer { error: format!("HTTP status {}, and {why}", answer.status), ..answer };
             }
 
             if authority(&next) != authority(&address) {
@@ -230,7 +246,7 @@ impl Script {
             answer = http.send("GET", &next, &headers, "").await;
             address = next;
         }
-        Reply { error: format!("more than {REDIRECTS} redirects"), ..answer }
+        ScriptAnswer { error: format!("more than {REDIRECTS} redirects"), ..answer }
     }
 
     /// Reads the secrets whose placeholders occur in the given texts.
@@ -252,7 +268,7 @@ impl Script {
 }
 
 /// Delays the next attempt for the seconds that an HTTP 429 asks for.
-async fn wait_for_rate_limit(ports: &Ports, answer: &Reply) {
+async fn wait_for_rate_limit(ports: &Ports, answer: &ScriptAnswer) {
     if answer.status == 429
         && let Ok(seconds) = answer.retry_after.trim().parse::<u64>()
     {
@@ -261,7 +277,7 @@ async fn wait_for_rate_limit(ports: &Ports, answer: &Reply) {
 }
 
 /// Adds the address to the error of a failed request. It leaves out the login and the query, which often contain a token.
-fn with_address(mut answer: Reply, url: &str) -> Reply {
+fn with_address(mut answer: ScriptAnswer, url: &str) -> ScriptAnswer {
     if !(200..300).contains(&answer.status) {
         let url = Address(url).without_login();
         answer.error = format!("{} ({})", answer.problem(), url.split(['?', '#']).next().unwrap_or_default());
@@ -399,8 +415,8 @@ fn listed(url: &str, hosts: &[String]) -> Result<(), String> {
 }
 
 /// Reads a path of the API server. Scripts cannot read Kubernetes Secrets, because their output may be displayed.
-async fn read(ports: &Ports, path: &str) -> Reply {
-    let error_answer = |error: String| Reply { error, ..Reply::default() };
+async fn read(ports: &Ports, path: &str) -> ScriptAnswer {
+    let error_answer = |error: String| ScriptAnswer { error, ..ScriptAnswer::default() };
     let Some(kube) = &ports.kube else {
         return error_answer("this run has no cluster, only hosts".to_string());
     };
@@ -414,9 +430,11 @@ async fn read(ports: &Ports, path: &str) -> Reply {
     };
 
     match kube.request_text(request).await {
-        Ok(body) => Reply { status: 200, body: without_managed_fields(body), ..Reply::default() },
+        Ok(body) => {
+            ScriptAnswer { status: 200, body: without_managed_fields(body), ..ScriptAnswer::default() }
+        }
         Err(kube::Error::Api(status)) => {
-            Reply { status: status.code, error: status.message.clone(), ..Reply::default() }
+            ScriptAnswer { status: status.code, error: status.message.clone(), ..ScriptAnswer::default() }
         }
         Err(e) => error_answer(e.to_string()),
     }
@@ -450,16 +468,16 @@ impl Action for Script {
         let verdict = self.decide(cx).await?;
         let passes_mask_on = cx.result_use != ResultUse::Condition && self.has_masked.load(Ordering::Relaxed);
         match verdict {
-            Ruling::Go(text) if passes_mask_on && text.contains(MASK) => Err(Failure::last(
+            ScriptVerdict::Go(text) if passes_mask_on && text.contains(MASK) => Err(Failure::last(
                 "the script's result contains a secret, which kup never stores in a result",
             )
             .with_hint("pass the secret itself to the later step, with `secrets=` or `stdin=`")),
-            Ruling::Go(text) => Ok(Progress::Done(Value::Text(text))),
-            Ruling::Wait { reason, again } => {
+            ScriptVerdict::Go(text) => Ok(Progress::Done(Value::Text(text))),
+            ScriptVerdict::Wait { reason, again } => {
                 let again = Duration::from_millis(again);
                 Ok(Progress::Pending { handle: Value::None, reason: reason.into(), again })
             }
-            Ruling::Stop(reason) => Err(Failure::last(reason)),
+            ScriptVerdict::Stop(reason) => Err(Failure::last(reason)),
         }
     }
 }

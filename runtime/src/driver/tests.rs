@@ -14,11 +14,11 @@ use petgraph::stable_graph::StableDiGraph;
 
 use super::*;
 use crate::action::{Action, Announcer, Check, Context, Progress};
-use crate::journal::{JournalHeader, RunDir, Store, StoredPlan};
+use crate::journal::{JournalHeader, RunDir, RunStore, StoredPlan};
 use crate::port::{Clock, Ports, Shell, Shells};
 use crate::secret::Secrets;
 use engine::inventory::Inventory;
-use engine::plan::{Plan, Scope, ScopeId, ScopeKind, Step, Undo, UndoStep, Vertex, Work};
+use engine::plan::{ExpectedWork, Plan, Scope, ScopeId, ScopeKind, Step, Undo, UndoStep, Vertex};
 use engine::problem::Failure;
 
 /// Tokio's clock. When it is paused, it jumps to the next deadline.
@@ -175,7 +175,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
             ends: vec![],
             prepares: false,
             preflight: false,
-            work: Work::Runs,
+            work: ExpectedWork::Runs,
             maybe: false,
             scope: ScopeId(0),
             vertex,
@@ -266,7 +266,7 @@ struct Bench {
 impl Bench {
     fn new(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Bench {
         let root = tempfile::tempdir().unwrap();
-        let folder = Store::new(root.path()).create("r").unwrap();
+        let folder = RunStore::new(root.path()).create("r").unwrap();
         let stored = StoredPlan {
             digest: "d".into(),
             playbook_digest: String::new(),
@@ -300,7 +300,7 @@ impl Bench {
     ) -> (Result<Outcome, RunError>, Vec<String>) {
         let work: Arc<dyn Action> = Arc::new(Scripted(self.calls.clone()));
         let clock = Arc::new(Leaping(tokio::time::Instant::now()));
-        let keys = crate::journal::Keys::new(&self.stored.plan);
+        let keys = crate::journal::PlanKeys::new(&self.stored.plan);
         let mut told = Vec::new();
         let session = Session { inventory: Arc::new(self.stored.inventory.clone()), ..session(clock) };
         let run = Run { scheduler, journal, actions: Actions::new([("work", work)]), session };

@@ -9,9 +9,9 @@ use engine::scheduler::Input;
 use engine::workloads::WorkloadNotes;
 use tokio::task::JoinSet;
 
-use super::executor::{Executor, Job};
+use super::executor::{ActionJob, Executor};
 use crate::action::Check;
-use crate::workloads::{Observation, OnWait, WatchedRun};
+use crate::workloads::{OnWait, WatchObservation, WatchedRun};
 
 impl Executor {
     /// Starts to watch the workloads, if the run has any. The watch ends when the returned set is dropped.
@@ -24,8 +24,8 @@ impl Executor {
             measures: self.actions.measures_downtime,
             send: Box::new(move |observation| {
                 drop(results.send(match observation {
-                    Observation::Event(event) => Input::Observed(event),
-                    Observation::DowntimeSpent(reason) => Input::DowntimeSpent(reason),
+                    WatchObservation::Event(event) => Input::Observed(event),
+                    WatchObservation::DowntimeSpent(reason) => Input::DowntimeSpent(reason),
                 }));
             }),
         };
@@ -52,7 +52,7 @@ impl Executor {
     /// Waits for the turn of a drain whose check has found work. Returns the result of the check, or of a new one after a wait.
     pub(super) async fn await_turn(
         &self,
-        job: &Job,
+        job: &ActionJob,
         check: Check,
         (step, node): (StepId, &str),
         waiting: OnWait<'_>,

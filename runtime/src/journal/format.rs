@@ -52,10 +52,10 @@ pub struct JournalHeader {
     pub options: Vec<String>,
 }
 
-/// A line after the header, without its chain hash. Its event uses the keys of [`engine::keys::Keys::in_journal`].
+/// A line after the header, without its chain hash. Its event uses the keys of [`engine::keys::PlanKeys::in_journal`].
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Record<E> {
+pub(super) struct JournalRecord<E> {
     pub(super) seq: u64,
     pub(super) at: u64,
     /// Replaces [`JournalHeader::clock`] from this record on, because `at` stops during a pause and while the machine sleeps.
@@ -111,13 +111,13 @@ pub(super) fn digest(previous: &str, body: impl AsRef<[u8]>) -> String {
 /// checksum and a newline.
 pub(super) fn checked(kup: &str, v: u32, content: &impl Serialize) -> Result<String, JournalError> {
     #[derive(Serialize)]
-    struct Line<'c, C> {
+    struct JournalLine<'c, C> {
         kup: &'c str,
         v: u32,
         #[serde(flatten)]
         content: &'c C,
     }
-    let mut line = serde_json::to_vec(&Line { kup, v, content }).map_err(JournalError::content)?;
+    let mut line = serde_json::to_vec(&JournalLine { kup, v, content }).map_err(JournalError::content)?;
     let check = digest("", &line);
     seal(&mut line, "check", &check);
     String::from_utf8(line).map_err(JournalError::content)

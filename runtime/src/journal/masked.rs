@@ -7,9 +7,9 @@ use engine::plan::Plan;
 use serde_json::Value as Json;
 
 use super::format::{digest, seal, unseal};
-use super::{JournalError, Records};
+use super::{JournalError, JournalRecords};
 use crate::credentials::{mask, mask_stdout};
-use crate::logs::Entry;
+use crate::logs::LogEntry;
 
 /// The fields of events that only people read.
 const MESSAGES: [&str; 11] =
@@ -19,7 +19,7 @@ const MESSAGES: [&str; 11] =
 pub(super) fn commands(log: &str) -> Result<String, JournalError> {
     let mut masked = String::new();
     for line in log.lines() {
-        match serde_json::from_str::<Entry>(line) {
+        match serde_json::from_str::<LogEntry>(line) {
             Ok(entry) => masked += &serde_json::to_string(&entry.masked()).map_err(JournalError::content)?,
             Err(_) => masked += &mask(line),
         }
@@ -29,7 +29,7 @@ pub(super) fn commands(log: &str) -> Result<String, JournalError> {
 }
 
 /// Masks the messages of a journal, and renews the chain hashes from the first masked record on.
-pub(super) fn journal(text: &str, records: &Records, plan: &Plan) -> Result<Vec<u8>, JournalError> {
+pub(super) fn journal(text: &str, records: &JournalRecords, plan: &Plan) -> Result<Vec<u8>, JournalError> {
     let mut lines = text.split_inclusive('\n');
     let mut masked = Vec::from(lines.next().unwrap_or_default());
     let mut chain = records.header.chain();

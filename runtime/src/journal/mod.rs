@@ -31,17 +31,17 @@ use std::path::{Path, PathBuf};
 
 use thiserror::Error;
 
-use crate::hinted_error::Hinted;
+use crate::hinted_error::HintedError;
 
-pub use engine::keys::Keys;
+pub use engine::keys::PlanKeys;
 pub use format::{JournalHeader, VERSION};
 pub use pack::read_packed;
-pub use read::{IncompleteRecord, Records};
-pub use run_secrets::{RunCopy, RunSecrets, SecretStorage, SecretsError, WaitReport, Writer, run_on};
+pub use read::{IncompleteRecord, JournalRecords};
+pub use run_secrets::{RunCopy, RunSecrets, SecretStorage, SecretWriter, SecretsError, WaitReport, run_on};
 pub(crate) use store::sync;
-pub use store::{RunDir, Store, lock_alone, run_id, start_of};
+pub use store::{RunDir, RunStore, lock_alone, run_id, start_of};
 pub use stored_plan::{StoredPlan, StoredPlaybook};
-pub use write::{Journal, Storage};
+pub use write::{Journal, JournalStorage};
 
 /// An error while writing or reading a journal.
 #[derive(Debug, Error)]
@@ -113,8 +113,8 @@ pub enum JournalError {
 
 impl JournalError {
     /// Returns the message with its hints.
-    pub fn hinted(&self) -> Hinted {
-        Hinted::from(match self {
+    pub fn hinted(&self) -> HintedError {
+        HintedError::from(match self {
             Self::Write { path, source } => format!(
                 "cannot write `{}`: {source}; all started work is recorded; \
                  free some space or repair the disk, then continue with `kup resume`",
@@ -123,7 +123,7 @@ impl JournalError {
             Self::NotStarted { path, source } => {
                 let hint = "nothing has started; free some space or check the directory permissions, \
                             then run the same command again";
-                return Hinted::new(format!("cannot write `{}`: {source}", path.display()), hint);
+                return HintedError::new(format!("cannot write `{}`: {source}", path.display()), hint);
             }
             Self::Secrets(error) => return error.hinted(),
             Self::Closed => {
@@ -153,7 +153,7 @@ impl JournalError {
             Self::NoOrder { runs } => {
                 let message =
                     format!("cannot determine which of these runs is the latest: {}", runs.join(", "));
-                return Hinted::new(message, "specify a run ID; list them with `kup runs`");
+                return HintedError::new(message, "specify a run ID; list them with `kup runs`");
             }
         })
     }

@@ -13,7 +13,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 use super::format::digest;
-use super::store::{RunDir, Store, sync, write_private};
+use super::store::{RunDir, RunStore, sync, write_private};
 use super::{JournalError, masked};
 use crate::{credentials, logs};
 
@@ -29,16 +29,16 @@ const FILES: [&str; 7] = [
 ];
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct PackHead {
     kup: String,
     v: u32,
     run: String,
-    files: Vec<Part>,
+    files: Vec<PackPart>,
 }
 
-impl Head {
+impl PackHead {
     /// Parses the first line of a packed run. Also returns the bytes after it.
-    fn read(packed: &[u8]) -> Result<(Head, &[u8]), JournalError> {
+    fn read(packed: &[u8]) -> Result<(PackHead, &[u8]), JournalError> {
         let end = packed.iter().position(|b| *b == b'\n').ok_or_else(|| not_packed("it has no header"))?;
         let head: serde_json::Value =
             serde_json::from_slice(&packed[..end]).map_err(|_| not_packed("its header is unreadable"))?;
@@ -51,7 +51,7 @@ impl Head {
                 head["v"]
             )));
         }
-        let head: Head = serde_json::from_value(head).map_err(|e| not_packed(&e.to_string()))?;
+        let head: PackHead = serde_json::from_value(head).map_err(|e| not_packed(&e.to_string()))?;
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         if head.run.is_empty() || !head.run.chars().all(plain) {
             return Err(not_packed("its run ID is invalid"));
@@ -93,20 +93,20 @@ fn not_packed(why: &str) -> JournalError {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Part {
+struct PackPart {
     name: String,
     bytes: usize,
     sha256: String,
 }
 
-/// Reads a packed run for [`Store::unpack`]. A file of another kind may have no end, so this reads only the size that
+/// Reads a packed run for [`RunStore::unpack`]. A file of another kind may have no end, so this reads only the size that
 /// the first line announces, and one more byte.
 pub fn read_packed(path: &Path) -> io::Result<Vec<u8>> {
     const MAX_HEAD: u64 = 1 << 16;
     let mut file = BufReader::new(File::open(path)?);
     let mut packed = Vec::new();
     file.by_ref().take(MAX_HEAD).read_until(b'\n', &mut packed)?;
-    let parts = serde_json::from_slice::<Head>(&packed).map(|head| head.files).unwrap_or_default();
+    let parts = serde_json::from_slice::<PackHead>(&packed).map(|head| head.files).unwrap_or_default();
     file.take(parts.iter().fold(1, |sum: u64, part| sum.saturating_add(part.bytes as u64)))
         .read_to_end(&mut packed)?;
     Ok(packed)
@@ -153,10 +153,10 @@ impl RunDir {
                 Err(e) if e.kind() == io::ErrorKind::NotFound && FILES[2..].contains(&name) => continue,
                 bytes => prepare(name, bytes.map_err(JournalError::read(&path))?)?,
             };
-            files.push(Part { name: name.to_string(), bytes: bytes.len(), sha256: digest("", &bytes) });
+            files.push(PackPart { name: name.to_string(), bytes: bytes.len(), sha256: digest("", &bytes) });
             body.extend(bytes);
         }
-        let head = Head { kup: "run".to_string(), v: 1, run: self.run().to_string(), files };
+        let head = PackHead { kup: "run".to_string(), v: 1, run: self.run().to_string(), files };
         let mut packed = serde_json::to_vec(&head).map_err(JournalError::content)?;
         packed.push(b'\n');
         packed.extend(body);
@@ -164,10 +164,10 @@ impl RunDir {
     }
 }
 
-impl Store {
+impl RunStore {
     /// Adds a packed run to the store, completely or not at all.
     pub fn unpack(&self, packed: &[u8]) -> Result<RunDir, JournalError> {
-        let (head, body) = Head::read(packed)?;
+        let (head, body) = PackHead::read(packed)?;
         if self.get(&head.run).is_some() {
             return Err(JournalError::Content(format!("run {} already exists", head.run)));
         }
@@ -195,7 +195,7 @@ impl Store {
         self.remove_all(std::slice::from_ref(folder))
     }
 
-    /// Does the same as [`Store::remove`] for several runs.
+    /// Does the same as [`RunStore::remove`] for several runs.
     pub fn remove_all(&self, folders: &[RunDir]) -> Result<(), JournalError> {
         if folders.is_empty() {
             return Ok(());

@@ -2,17 +2,17 @@
 //! its position.
 
 use engine::event::Event;
-use engine::keys::Keys;
+use engine::keys::PlanKeys;
 use engine::plan::Plan;
 use serde_json::value::RawValue;
 
 use super::JournalError;
-use super::format::{EVENT_VERSION, JournalHeader, Record, digest, unseal};
+use super::format::{EVENT_VERSION, JournalHeader, JournalRecord, digest, unseal};
 use crate::migration;
 
 /// The content of a journal.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Records {
+pub struct JournalRecords {
     /// The header, which identifies the run.
     pub header: JournalHeader,
     /// The events, each with its time in milliseconds since the start of the run.
@@ -36,7 +36,7 @@ pub struct IncompleteRecord {
     pub bytes: u64,
 }
 
-impl Records {
+impl JournalRecords {
     /// Returns the hash of the last record. It covers all records before it.
     pub fn chain(&self) -> &str {
         &self.chain
@@ -54,9 +54,9 @@ impl Records {
     }
 
     /// Parses a journal, which must belong to the plan with this digest.
-    pub fn read(bytes: &[u8], plan: &Plan, plan_digest: &str) -> Result<Records, JournalError> {
+    pub fn read(bytes: &[u8], plan: &Plan, plan_digest: &str) -> Result<JournalRecords, JournalError> {
         let (header, mut offset) = read_header(bytes, plan_digest)?;
-        let keys = Keys::new(plan);
+        let keys = PlanKeys::new(plan);
         let mut events = Vec::new();
         let mut chain = header.chain();
         let mut clock = header.clock;
@@ -77,7 +77,7 @@ impl Records {
 
             // The hash is right, so the line was written to its end, and a crash cannot be the reason for an error.
             let unreadable = |error| damaged(offset, format!("cannot parse the line: {error}"));
-            let record: Record<&RawValue> = serde_json::from_str(&body).map_err(unreadable)?;
+            let record: JournalRecord<&RawValue> = serde_json::from_str(&body).map_err(unreadable)?;
             if record.v > EVENT_VERSION {
                 return Err(JournalError::Version(record.v.into()));
             }
@@ -100,12 +100,12 @@ impl Records {
         let end = offset as u64;
         let bytes = (bytes.len() - offset) as u64;
         let incomplete = if bytes > 0 { Some(IncompleteRecord { offset: end, bytes }) } else { None };
-        Ok(Records { header, events, times, incomplete, chain, end })
+        Ok(JournalRecords { header, events, times, incomplete, chain, end })
     }
 }
 
 fn read_event(
-    record: &Record<&RawValue>,
+    record: &JournalRecord<&RawValue>,
     plan: &Plan,
     earlier: &[(u64, Event)],
 ) -> serde_json::Result<Event> {

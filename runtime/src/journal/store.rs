@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use engine::keys::Keys;
+use engine::keys::PlanKeys;
 use engine::plan::Plan;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 
 use super::JournalError;
 use super::format::JournalHeader;
-use super::read::Records;
+use super::read::JournalRecords;
 use super::stored_plan::StoredPlan;
 use super::write::Journal;
 use crate::failed_read::OrLog;
@@ -29,7 +29,7 @@ const COPY_AGE: i64 = 5;
 
 /// All runs of this user on this host.
 #[derive(Clone, Debug)]
-pub struct Store {
+pub struct RunStore {
     root: PathBuf,
 }
 
@@ -52,10 +52,10 @@ pub fn start_of(run: &str) -> Option<Timestamp> {
     Timestamp::strptime("%Y%m%d-%H%M%S%z", format!("{}+0000", second(run))).ok()
 }
 
-impl Store {
+impl RunStore {
     /// Creates a store with the given root directory. The directory itself is created together with the first run.
-    pub fn new(root: impl Into<PathBuf>) -> Store {
-        Store { root: root.into() }
+    pub fn new(root: impl Into<PathBuf>) -> RunStore {
+        RunStore { root: root.into() }
     }
 
     /// Returns the root directory of the store.
@@ -124,7 +124,7 @@ impl Store {
     }
 
     /// Returns the ids of all runs, oldest first. The only definition of their order: first the second in the id, and within
-    /// a second the time of the plan. [`Store::must_have_order`] reports runs that this cannot order.
+    /// a second the time of the plan. [`RunStore::must_have_order`] reports runs that this cannot order.
     pub fn list(&self) -> Result<Vec<String>, JournalError> {
         let runs = self.runs();
         let entries = match fs::read_dir(&runs) {
@@ -237,9 +237,9 @@ impl RunDir {
     /// is written. The header is on disk together with the first record at the latest.
     pub fn begin(&self, header: &JournalHeader, plan: &Plan, sync: bool) -> Result<Journal, JournalError> {
         let path = self.journal();
-        let keys = Keys::new(plan);
+        let keys = PlanKeys::new(plan);
         let line = header.write()?;
-        let recorded = Records::read(line.as_bytes(), plan, &header.plan)?;
+        let recorded = JournalRecords::read(line.as_bytes(), plan, &header.plan)?;
         let begun = OpenOptions::new().append(true).create_new(true).mode(0o600).open(&path);
         let mut file = begun.map_err(JournalError::not_started(&path))?;
         self.lock(&file)?;
@@ -264,17 +264,17 @@ impl RunDir {
     }
 
     /// Reads the journal. Another process may be writing it at the same time.
-    pub fn read(&self, stored: &StoredPlan) -> Result<Records, JournalError> {
+    pub fn read(&self, stored: &StoredPlan) -> Result<JournalRecords, JournalError> {
         let path = self.journal();
         tracing::debug!("reading the journal of run {}", self.run);
         let bytes = fs::read(&path).map_err(JournalError::read(&path))?;
-        let records = Records::read(&bytes, &stored.plan, &stored.digest)?;
+        let records = JournalRecords::read(&bytes, &stored.plan, &stored.digest)?;
         records.events.iter().for_each(|(_, event)| credentials::learn_event(event));
         Ok(records)
     }
 
     /// Opens the journal to continue it. An incomplete record at the end is cut off.
-    pub fn resume(&self, stored: &StoredPlan, sync: bool) -> Result<(Journal, Records), JournalError> {
+    pub fn resume(&self, stored: &StoredPlan, sync: bool) -> Result<(Journal, JournalRecords), JournalError> {
         let path = self.journal();
         let opened = OpenOptions::new().read(true).append(true).open(&path);
         let file = opened.map_err(JournalError::read(&path))?;
@@ -285,7 +285,7 @@ impl RunDir {
             let cut = file.set_len(recorded.end).and_then(|()| file.sync_all());
             cut.map_err(JournalError::write(&path))?;
         }
-        let journal = Journal::new(Box::new(file), path, Keys::new(&stored.plan), &recorded, sync);
+        let journal = Journal::new(Box::new(file), path, PlanKeys::new(&stored.plan), &recorded, sync);
         Ok((journal, recorded))
     }
 

@@ -5,12 +5,13 @@ use std::sync::{Arc, Mutex};
 use dsl::program::{Effect, Expr, ExprKind, Func, HookEvent, HookSubject, OnFailure, Op, Retry};
 use dsl::span::{FileId, Span};
 use dsl::value::{Batch, BatchSize, Type, Value};
-use engine::event::{Event, Fired, HookEnd, Outcome};
+use engine::event::{Event, FiredHook, HookEnd, Outcome};
 use engine::inventory::{Inventory, Node, PackageManager};
 use engine::plan::{
-    Gate, Lanes, Plan, PlanHook, Scope, ScopeId, ScopeKind, Step, StepId, Undo, UndoStep, Vertex, Work,
+    ExpectedWork, Gate, Lanes, Plan, PlanHook, Scope, ScopeId, ScopeKind, Step, StepId, Undo, UndoStep,
+    Vertex,
 };
-use engine::problem::{Accepted, Failure, Finding};
+use engine::problem::{AcceptedFinding, Failure, Finding};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 use proptest::prelude::*;
@@ -49,7 +50,7 @@ pub(crate) fn plan() -> Plan {
         key: format!("workers/w1/{verb}"),
         action: verb.into(),
         traits: Arc::default(),
-        kind: if verb == "drain" { dsl::program::Kind::Drain } else { Default::default() },
+        kind: if verb == "drain" { dsl::program::VerbKind::Drain } else { Default::default() },
         text: verb.into(),
         node: Some("w1".into()),
         args: Arc::new([("within".to_string(), Value::Duration(600_000))].into()),
@@ -69,7 +70,7 @@ pub(crate) fn plan() -> Plan {
         ends: if i == 0 { vec!["drained(w1)".into()] } else { vec![] },
         prepares: i == 0,
         preflight: false,
-        work: Work::Change { current: "ready".into(), desired: "drained".into() },
+        work: ExpectedWork::Change { current: "ready".into(), desired: "drained".into() },
         maybe: i == 1,
         scope: ScopeId(0),
         vertex: steps[i],
@@ -156,8 +157,13 @@ pub(crate) fn plan() -> Plan {
     }
 }
 
-fn accepted() -> Accepted {
-    Accepted { finding: "disk-space@w1".into(), by: "ann".into(), why: "cleaned tonight".into(), found: true }
+fn accepted() -> AcceptedFinding {
+    AcceptedFinding {
+        finding: "disk-space@w1".into(),
+        by: "ann".into(),
+        why: "cleaned tonight".into(),
+        found: true,
+    }
 }
 
 fn stored() -> StoredPlan {
@@ -201,7 +207,7 @@ fn header(plan: &str) -> JournalHeader {
 #[test]
 fn the_clock_times_of_records_include_the_time_in_which_the_machine_slept() {
     let root = tempfile::tempdir().unwrap();
-    let folder = Store::new(root.path()).create("r").unwrap();
+    let folder = RunStore::new(root.path()).create("r").unwrap();
     let stored = stored();
     let header = JournalHeader { clock: Some(50_000), ..header(&stored.digest) };
     let mut journal = folder.begin(&header, &stored.plan, false).unwrap();
@@ -259,16 +265,16 @@ fn events() -> Vec<(u64, Event)> {
         Event::UndoDone { step: cordon },
         Event::UndoFailed { step: cordon, failure },
         Event::HookStarted {
-            fired: Fired { number: 1, hook: 0, scope: ScopeId(1), step: Some(drain), attempt: 2 },
+            fired: FiredHook { number: 1, hook: 0, scope: ScopeId(1), step: Some(drain), attempt: 2 },
             reason: "no".into(),
             output: String::new(),
         },
         Event::HookWaiting {
-            fired: Fired { number: 1, hook: 0, scope: ScopeId(1), step: Some(drain), attempt: 2 },
+            fired: FiredHook { number: 1, hook: 0, scope: ScopeId(1), step: Some(drain), attempt: 2 },
             reason: "calm".into(),
         },
         Event::HookEnded {
-            fired: Fired { number: 1, hook: 0, scope: ScopeId(0), step: None, attempt: 0 },
+            fired: FiredHook { number: 1, hook: 0, scope: ScopeId(0), step: None, attempt: 0 },
             end: HookEnd::Failed("in line 2".into()),
         },
         Event::WorkUndone { step: drain, now: "v1.36.8".into() },
@@ -278,7 +284,7 @@ fn events() -> Vec<(u64, Event)> {
         Event::ServersLost { nodes: vec!["cp3".into()] },
         Event::Warned { node: Some("w2".into()), text: "no answer".into() },
         Event::ClusterChecked(Box::default()),
-        Event::CanarySoak(Box::new(engine::soak::Report {
+        Event::CanarySoak(Box::new(engine::soak::SoakReport {
             scope: ScopeId(0),
             phase: engine::soak::SoakPhase::Started,
             message: "soaking for 30m".into(),
@@ -306,7 +312,7 @@ fn events() -> Vec<(u64, Event)> {
             cause: Some(engine::stop::StopCause::Person),
         },
         Event::StepWaived { step: StepId(1), by: "ann".into(), why: "drained by hand".into(), gone: None },
-        Event::CommandSent(Box::new(engine::sent_commands::Sent {
+        Event::CommandSent(Box::new(engine::sent_commands::SentCommand {
             step: None,
             port: engine::sent_commands::Port::Ssh,
             node: Some("w1".into()),
@@ -353,7 +359,7 @@ fn events() -> Vec<(u64, Event)> {
 /// Writes the events to a new directory. Returns it together with the bytes of the journal.
 fn written() -> (tempfile::TempDir, RunDir, Vec<u8>) {
     let root = tempfile::tempdir().unwrap();
-    let folder = Store::new(root.path()).create("20261121-120305-4f2a").unwrap();
+    let folder = RunStore::new(root.path()).create("20261121-120305-4f2a").unwrap();
     let mut journal = folder.begin(&header("d1"), &plan(), true).unwrap();
     journal.append(&events()[..3]).unwrap();
     journal.append(&events()[3..]).unwrap();
@@ -361,8 +367,8 @@ fn written() -> (tempfile::TempDir, RunDir, Vec<u8>) {
     (root, folder, bytes)
 }
 
-fn read(bytes: &[u8]) -> Result<Records, JournalError> {
-    Records::read(bytes, &plan(), "d1")
+fn read(bytes: &[u8]) -> Result<JournalRecords, JournalError> {
+    JournalRecords::read(bytes, &plan(), "d1")
 }
 
 #[test]
@@ -376,7 +382,7 @@ fn what_was_written_is_read() {
 
 #[test]
 fn a_line_names_steps_by_their_keys_and_scopes_with_equal_keys_apart() {
-    let keys = Keys::new(&plan());
+    let keys = PlanKeys::new(&plan());
     let line = |event: &Event| keys.in_journal(|| serde_json::to_string(event).unwrap());
     assert_eq!(
         line(&Event::AttemptStarted { step: StepId(1), attempt: 2 }),
@@ -453,7 +459,7 @@ fn a_foreign_or_broken_file_is_refused_with_its_place() {
     assert!(message(b"hello\n").contains("not a journal header"));
     let text = String::from_utf8(bytes.clone()).unwrap();
     assert!(message(text.replacen("\"v\":1", "\"v\":2", 1).as_bytes()).contains("version 2"));
-    let other = Records::read(&bytes, &plan(), "d2").unwrap_err().to_string();
+    let other = JournalRecords::read(&bytes, &plan(), "d2").unwrap_err().to_string();
     assert!(other.contains("the journal belongs to another run"), "{other}");
     let lines: Vec<&str> = text.lines().collect();
     let without = [&lines[..4], &lines[5..]].concat().join("\n") + "\n";
@@ -465,7 +471,7 @@ fn a_full_disk_ends_the_run_before_the_effect() {
     let recorded = read(header("d1").write().unwrap().as_bytes()).unwrap();
     let Ok(full) = std::fs::OpenOptions::new().write(true).open("/dev/full") else { return };
     let mut journal =
-        Journal::new(Box::new(full), "journal.jsonl".into(), Keys::new(&plan()), &recorded, true);
+        Journal::new(Box::new(full), "journal.jsonl".into(), PlanKeys::new(&plan()), &recorded, true);
     let error = journal.append(&events()).unwrap_err();
     assert!(error.to_string().contains("kup resume"), "{error}");
     assert!(
@@ -476,7 +482,7 @@ fn a_full_disk_ends_the_run_before_the_effect() {
 #[test]
 fn a_sync_that_failed_once_is_never_tried_again() {
     struct Failing(u32);
-    impl Storage for Failing {
+    impl JournalStorage for Failing {
         fn append(&mut self, _: &[u8]) -> io::Result<()> {
             Ok(())
         }
@@ -487,7 +493,7 @@ fn a_sync_that_failed_once_is_never_tried_again() {
         }
     }
     let recorded = read(header("d1").write().unwrap().as_bytes()).unwrap();
-    let mut journal = Journal::new(Box::new(Failing(0)), "j".into(), Keys::new(&plan()), &recorded, true);
+    let mut journal = Journal::new(Box::new(Failing(0)), "j".into(), PlanKeys::new(&plan()), &recorded, true);
     assert!(matches!(journal.append(&events()), Err(JournalError::Write { .. })));
     assert!(matches!(journal.append(&events()), Err(JournalError::Closed)));
 }
@@ -496,7 +502,7 @@ fn a_sync_that_failed_once_is_never_tried_again() {
 fn records_that_only_inform_can_wait_for_the_next_sync() {
     #[derive(Clone, Default)]
     struct Original(Arc<Mutex<Vec<&'static str>>>);
-    impl Storage for Original {
+    impl JournalStorage for Original {
         fn append(&mut self, _: &[u8]) -> io::Result<()> {
             Ok(())
         }
@@ -511,7 +517,7 @@ fn records_that_only_inform_can_wait_for_the_next_sync() {
     }
     let root = tempfile::tempdir().unwrap();
     let original = Original::default();
-    let folder = Store::new(root.path()).create("r").unwrap();
+    let folder = RunStore::new(root.path()).create("r").unwrap();
     let mut journal = folder.begin(&header("d1"), &plan(), false).unwrap();
     journal.keep_in(Box::new(original.clone()));
     let waits = || Event::StepWaiting { step: StepId(0), attempt: 1, reason: "a pod is ending".into() };
@@ -524,7 +530,7 @@ fn records_that_only_inform_can_wait_for_the_next_sync() {
 
 #[test]
 fn a_journal_without_a_file_counts_its_records() {
-    let mut journal = Journal::forgotten(Keys::new(&plan()));
+    let mut journal = Journal::forgotten(PlanKeys::new(&plan()));
     journal.append(&[(1, Event::RunStarted), (7, Event::RunStarted)]).unwrap();
     journal.append(&[]).unwrap();
     assert_eq!((journal.seq, journal.last_at()), (2, 7));
@@ -551,7 +557,7 @@ fn a_stored_plan_is_the_plan() {
 #[test]
 fn a_run_is_found_by_the_beginning_of_its_id() {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     assert!(matches!(store.open(None), Err(JournalError::NoRuns)));
     for run in ["20261121-120305-4f2a", "20261121-130000-0001", "20261122-080000-aaaa"] {
         store.create(run).unwrap().begin(&header("d1"), &plan(), false).unwrap();
@@ -574,7 +580,7 @@ fn a_run_is_found_by_the_beginning_of_its_id() {
 #[test]
 fn runs_of_one_second_have_the_order_of_their_plans() {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     let saved = |run: &str, ms: u64| {
         // The second in the IDs.
         let at = std::time::UNIX_EPOCH + std::time::Duration::from_millis(1_795_262_585_000 + ms);
@@ -646,7 +652,7 @@ proptest! {
         let text = serde_json::to_string(&value).unwrap();
         prop_assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), value.clone());
         let event = Event::WorkBegan { step: StepId(0), attempt: 1, handle: value };
-        let read = Keys::new(&plan()).in_journal(|| {
+        let read = PlanKeys::new(&plan()).in_journal(|| {
             let text = serde_json::to_string(&event).unwrap();
             serde_json::from_str::<Event>(&text).unwrap()
         });
@@ -656,7 +662,7 @@ proptest! {
 
 #[test]
 fn a_record_of_before_reasons_were_kept_is_read_without_one() {
-    let keys = Keys::new(&plan());
+    let keys = PlanKeys::new(&plan());
     for event in [
         r#"{"type":"run_resumed","by":"ann"}"#,
         r#"{"type":"rollback_started","by":"ann"}"#,

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use engine::event::Event;
-use engine::keys::Keys;
+use engine::keys::PlanKeys;
 
 use super::JournalError;
-use super::format::{EVENT_VERSION, Record, digest, seal};
-use super::read::Records;
+use super::format::{EVENT_VERSION, JournalRecord, digest, seal};
+use super::read::JournalRecords;
 
 /// The destination of a journal: a file, or a replacement that simulates disk errors in tests.
-pub trait Storage: Send {
+pub trait JournalStorage: Send {
     /// Appends bytes.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()>;
     /// Syncs everything that was written, so that it survives a power failure.
@@ -25,7 +25,7 @@ pub trait Storage: Send {
     }
 }
 
-impl Storage for File {
+impl JournalStorage for File {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.write_all(bytes)
     }
@@ -47,12 +47,12 @@ const BUFFER_SIZE: usize = 1 << 20;
 const MAX_DRIFT: u64 = 1000;
 
 /// A file and the storage that it is a copy of. The file is not synced, because it can be restored.
-struct Copied {
-    file: Box<dyn Storage>,
-    original: Box<dyn Storage>,
+struct CopiedStorage {
+    file: Box<dyn JournalStorage>,
+    original: Box<dyn JournalStorage>,
 }
 
-impl Storage for Copied {
+impl JournalStorage for CopiedStorage {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.file.append(bytes).and_then(|()| self.original.append(bytes))
     }
@@ -80,9 +80,9 @@ fn only_informs(event: &Event) -> bool {
 /// An open journal. A lock on the file ensures that there is only one writer.
 pub struct Journal {
     /// The destination; `None` if the records are discarded.
-    storage: Option<Box<dyn Storage>>,
+    storage: Option<Box<dyn JournalStorage>>,
     path: PathBuf,
-    keys: Keys,
+    keys: PlanKeys,
     /// The number of records.
     pub(super) seq: u64,
     at: u64,
@@ -101,10 +101,10 @@ impl Journal {
     /// Continues a journal after the records in `recorded`. Without `sync`, a power failure may lose events,
     /// so this is only for simulated runs.
     pub fn new(
-        storage: Box<dyn Storage>,
+        storage: Box<dyn JournalStorage>,
         path: PathBuf,
-        keys: Keys,
-        recorded: &Records,
+        keys: PlanKeys,
+        recorded: &JournalRecords,
         sync: bool,
     ) -> Journal {
         Journal {
@@ -120,7 +120,7 @@ impl Journal {
     }
 
     /// Creates a journal that discards its records, for runs that are not kept.
-    pub fn forgotten(keys: Keys) -> Journal {
+    pub fn forgotten(keys: PlanKeys) -> Journal {
         Journal {
             storage: None,
             path: PathBuf::new(),
@@ -137,9 +137,9 @@ impl Journal {
     }
 
     /// Writes all further records to another storage too, and always syncs them there. From now on, the file is only a copy.
-    pub fn keep_in(&mut self, original: Box<dyn Storage>) {
-        let storage: Box<dyn Storage> = match self.storage.take() {
-            Some(file) => Box::new(Copied { file, original }),
+    pub fn keep_in(&mut self, original: Box<dyn JournalStorage>) {
+        let storage: Box<dyn JournalStorage> = match self.storage.take() {
+            Some(file) => Box::new(CopiedStorage { file, original }),
             None => original,
         };
         self.storage = Some(storage);
@@ -190,7 +190,8 @@ impl Journal {
         for (at, event) in events {
             self.seq += 1;
             self.at = *at;
-            let record = Record { seq: self.seq, at: *at, clock: clock.take(), event, v: EVENT_VERSION };
+            let record =
+                JournalRecord { seq: self.seq, at: *at, clock: clock.take(), event, v: EVENT_VERSION };
             let begin = self.lines.len();
             let written = self.keys.in_journal(|| serde_json::to_writer(&mut self.lines, &record));
             written.map_err(JournalError::content)?;

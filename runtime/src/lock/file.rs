@@ -14,7 +14,7 @@ use crate::journal::lock_alone;
 
 /// The run that holds the lock of a cluster on this host. This is the content of the lock file.
 #[derive(Serialize, Deserialize)]
-pub struct Holder {
+pub struct LockHolder {
     pid: u32,
     host: String,
     user: String,
@@ -25,7 +25,7 @@ pub struct Holder {
 }
 
 /// Returns the run that holds the lock of a cluster on this host, or `None` if the lock is free.
-pub fn holder(root: &Path, cluster: &str) -> Option<Holder> {
+pub fn holder(root: &Path, cluster: &str) -> Option<LockHolder> {
     let mut file = File::open(path(root, cluster)).ok()?;
     if !matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
         return None;
@@ -41,7 +41,7 @@ pub(super) fn exited_owner(root: &Path, cluster: &str, run: &str) -> Option<Lock
     Some(LockOwner { host: last.host, user: last.user })
 }
 
-fn read_holder(file: &mut File) -> Option<Holder> {
+fn read_holder(file: &mut File) -> Option<LockHolder> {
     serde_json::from_str(&io::read_to_string(file).ok()?).ok()
 }
 
@@ -80,7 +80,7 @@ pub(super) fn acquire(
             return Err(LockError::Held { holder, since, expires_in: None });
         }
     }
-    let holder = Holder {
+    let holder = LockHolder {
         pid: std::process::id(),
         host: who.host.clone(),
         user: who.user.clone(),

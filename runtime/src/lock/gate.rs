@@ -10,17 +10,17 @@ use http::Request;
 use kube::client::Body;
 use tower::BoxError;
 
-use super::keeper::Keeper;
+use super::keeper::LockKeeper;
 use crate::port::{Command, Encryption, OnceOutput, Output, Ports, Shell, ShellError, Shells};
 use crate::readonly::only_reads;
 
 /// Puts a keeper's gate before some ports.
-pub(super) fn around(ports: Ports, keeper: &Arc<Keeper>) -> Ports {
+pub(super) fn around(ports: Ports, keeper: &Arc<LockKeeper>) -> Ports {
     let shells = Arc::new(GatedShells { inner: ports.shells, keeper: keeper.clone() });
     Ports { kube: ports.kube.map(|client| gated_client(client, keeper.clone())), shells, ..ports }
 }
 
-fn gated_client(client: kube::Client, keeper: Arc<Keeper>) -> kube::Client {
+fn gated_client(client: kube::Client, keeper: Arc<LockKeeper>) -> kube::Client {
     let namespace = client.default_namespace().to_string();
     let service = tower::service_fn(move |request: Request<Body>| {
         let (client, keeper) = (client.clone(), keeper.clone());
@@ -36,7 +36,7 @@ fn gated_client(client: kube::Client, keeper: Arc<Keeper>) -> kube::Client {
 
 struct GatedShells {
     inner: Arc<dyn Shells>,
-    keeper: Arc<Keeper>,
+    keeper: Arc<LockKeeper>,
 }
 
 impl Shells for GatedShells {
@@ -61,7 +61,7 @@ struct GatedShell {
     inner: Arc<dyn Shell>,
     /// `None` for the local machine.
     ssh: Option<String>,
-    keeper: Arc<Keeper>,
+    keeper: Arc<LockKeeper>,
 }
 
 impl GatedShell {

@@ -9,8 +9,8 @@ use tokio::sync::watch;
 
 use super::LockError;
 use super::lease::{Lease, LeaseState, RENEW_INTERVAL, RETRY_INTERVAL, timestamp};
-use super::marks::{self, Mark};
-use super::owners::Owner;
+use super::marks::{self, FencingMark};
+use super::owners::RunOwner;
 use crate::port::Ports;
 
 /// How long a process relies on its last renewal.
@@ -32,29 +32,29 @@ const LAST_NEWS: Duration = Duration::from_secs(60);
 const WITNESSES: usize = 3;
 
 /// The state that the lock, its renewals and its ports share.
-pub(super) struct Keeper {
+pub(super) struct LockKeeper {
     pub(super) ports: Ports,
     /// `None` for a run without the API.
     pub(super) lease: Option<Lease>,
-    state: Mutex<State>,
+    state: Mutex<LockState>,
     /// The last check. Its mutex lets many changes share one.
-    checked: tokio::sync::Mutex<Option<Checked>>,
+    checked: tokio::sync::Mutex<Option<LockCheck>>,
     /// The later owner, once there is one.
     lost: watch::Sender<Option<String>>,
 }
 
 #[derive(Default)]
-pub(super) struct State {
+pub(super) struct LockState {
     /// This process's token. Its number is 0 until the Lease or the nodes have given it one.
-    pub(super) mark: Mark,
+    pub(super) mark: FencingMark,
     /// Whether this process has held the Lease.
     pub(super) has_held: bool,
     /// The nodes that check the token; `None` if nothing is fenced, as in a simulation.
     pub(super) nodes: Option<Vec<String>>,
     /// The owner that the cluster should have.
-    pub(super) owner: Option<Owner>,
+    pub(super) owner: Option<RunOwner>,
     /// The owner that it has.
-    pub(super) published: Option<Owner>,
+    pub(super) published: Option<RunOwner>,
     /// Whether the cluster still names another copy of the run as the current one.
     pub(super) must_claim: bool,
     /// Whether the last renewal has failed.
@@ -62,25 +62,25 @@ pub(super) struct State {
 }
 
 #[derive(Clone, Copy)]
-struct Checked {
+struct LockCheck {
     /// The clock time. A monotonic clock stands still while a laptop sleeps.
     at: Duration,
     has_api_answered: bool,
 }
 
-impl Keeper {
-    pub(super) fn new(ports: &Ports, lease: Option<Lease>, holder: String, held: Option<i32>) -> Keeper {
-        let mark = Mark { number: held.unwrap_or_default(), copy: String::new(), holder };
-        Keeper {
+impl LockKeeper {
+    pub(super) fn new(ports: &Ports, lease: Option<Lease>, holder: String, held: Option<i32>) -> LockKeeper {
+        let mark = FencingMark { number: held.unwrap_or_default(), copy: String::new(), holder };
+        LockKeeper {
             ports: ports.clone(),
             lease,
-            state: Mutex::new(State { mark, has_held: held.is_some(), ..State::default() }),
+            state: Mutex::new(LockState { mark, has_held: held.is_some(), ..LockState::default() }),
             checked: tokio::sync::Mutex::default(),
             lost: watch::Sender::new(None),
         }
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, LockState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -142,7 +142,7 @@ impl Keeper {
             (state.mark.number, state.owner.clone().filter(|owner| Some(owner) != state.published.as_ref()))
         };
         if let Some(owner) = owner.filter(|_| self.later_owner().is_none()) {
-            let dated = Owner { time: timestamp(self.ports.clock.wall()), ..owner.clone() };
+            let dated = RunOwner { time: timestamp(self.ports.clock.wall()), ..owner.clone() };
             if let Err(error) = lease.publish(number, &dated).await {
                 // A takeover since the renewal must not pass for a silent API.
                 return self.recover(lease).await.and(Err(error));
@@ -186,8 +186,8 @@ impl Keeper {
     }
 
     /// Returns whether no other process has the Lease, or has continued the run.
-    fn is_still_current(&self, lease: &Lease, seen: &LeaseState, mark: &Mark) -> bool {
-        let is_own = |owner: &Owner| owner.copy == mark.copy;
+    fn is_still_current(&self, lease: &Lease, seen: &LeaseState, mark: &FencingMark) -> bool {
+        let is_own = |owner: &RunOwner| owner.copy == mark.copy;
         lease.may_take(seen)
             && (self.state().nodes.is_none() || seen.owners.get(lease.run()).is_none_or(is_own))
     }
@@ -203,11 +203,11 @@ impl Keeper {
     }
 
     /// Makes sure that the process still has the lock, as far as it can find out.
-    async fn check(&self) -> Checked {
+    async fn check(&self) -> LockCheck {
         let mut checked = self.checked.lock().await;
         let is_due = {
             let state = self.state();
-            let tip = |owner: &Option<Owner>| owner.as_ref().map(|owner| owner.tip);
+            let tip = |owner: &Option<RunOwner>| owner.as_ref().map(|owner| owner.tip);
             tip(&state.owner) != tip(&state.published)
         };
         let at = self.ports.clock.wall();
@@ -220,7 +220,7 @@ impl Keeper {
 
         let has_api_answered = self.renew_in_time().await;
         // An answer is as old as its request, but a silent API must not delay each command.
-        let mut last = Checked { at, has_api_answered };
+        let mut last = LockCheck { at, has_api_answered };
         if !has_api_answered {
             last.at = self.ports.clock.wall();
             self.check_nodes(&self.witnesses()).await;
@@ -228,7 +228,7 @@ impl Keeper {
         *checked.insert(last)
     }
 
-    /// Does the same as [`Keeper::admit`] for a change that its node checks. That need not wait for an API that is away.
+    /// Does the same as [`LockKeeper::admit`] for a change that its node checks. That need not wait for an API that is away.
     pub(super) async fn admit_to_node(&self) {
         let is_left_to_node = {
             let state = self.state();
@@ -243,7 +243,7 @@ impl Keeper {
     pub(super) async fn admit(&self) -> bool {
         let mut repeats = 0..2;
         loop {
-            let Checked { at, has_api_answered } = self.check().await;
+            let LockCheck { at, has_api_answered } = self.check().await;
             if self.later_owner().is_some() {
                 return pending().await;
             }
@@ -259,7 +259,7 @@ impl Keeper {
     }
 
     /// Runs the work of a run, and abandons it as soon as the lock is lost. After a suspension, it checks the lock first,
-    /// without the mutex of [`Keeper::check`], which the work may hold.
+    /// without the mutex of [`LockKeeper::check`], which the work may hold.
     pub(super) async fn guard<T>(&self, work: impl Future<Output = T>) -> Result<T, String> {
         let clock = &self.ports.clock;
         let mut work = std::pin::pin!(work);

@@ -12,7 +12,7 @@ use kube::api::{Api, Patch, PatchParams, PostParams};
 use serde_json::{Value, json};
 
 use super::LockError;
-use super::owners::{self, Owner};
+use super::owners::{self, RunOwner};
 use crate::api_time;
 use crate::port::{Clock, api_message};
 
@@ -38,7 +38,7 @@ pub(super) struct Lease {
 }
 
 /// Reports to the user why kup waits.
-type Report<'r> = &'r mut (dyn FnMut(&str) + Send);
+type ReportWait<'r> = &'r mut (dyn FnMut(&str) + Send);
 
 /// The reaction to a lease that another run holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +55,7 @@ pub enum OnConflict {
 }
 
 /// A lease that was acquired.
-pub(super) struct Acquired {
+pub(super) struct AcquiredLease {
     /// The value of `leaseTransitions`.
     pub(super) transitions: i32,
     /// The previous holder, if it had not released the lease.
@@ -70,7 +70,7 @@ pub(super) struct LeaseState {
     pub(super) renewed: Option<Timestamp>,
     lasts: Duration,
     pub(super) transitions: i32,
-    pub(super) owners: BTreeMap<String, Owner>,
+    pub(super) owners: BTreeMap<String, RunOwner>,
 }
 
 impl LeaseState {
@@ -113,8 +113,8 @@ impl Lease {
     pub(super) async fn acquire(
         &self,
         ended: Option<&str>,
-        report: Report<'_>,
-    ) -> Result<Acquired, LockError> {
+        report: ReportWait<'_>,
+    ) -> Result<AcquiredLease, LockError> {
         let mut from = None;
         // A lost round means that another client was faster. This does not happen many times in a row.
         for _ in 0..8 {
@@ -136,7 +136,7 @@ impl Lease {
                 }
             };
             if let Some(transitions) = taken {
-                return Ok(Acquired { transitions, from });
+                return Ok(AcquiredLease { transitions, from });
             }
         }
         Err(LockError::changing())
@@ -157,7 +157,7 @@ impl Lease {
     async fn take_if_abandoned(
         &self,
         seen: &LeaseState,
-        report: Report<'_>,
+        report: ReportWait<'_>,
     ) -> Result<Option<i32>, LockError> {
         let LeaseState { holder, lasts, .. } = seen;
         if let Some(left) = self.time_left(seen) {
@@ -313,7 +313,7 @@ impl Lease {
     }
 
     /// Records this run's owner, if the lease belongs to it.
-    pub(super) async fn publish(&self, transitions: i32, owner: &Owner) -> Result<(), LockError> {
+    pub(super) async fn publish(&self, transitions: i32, owner: &RunOwner) -> Result<(), LockError> {
         // A renewal can get between the read and the write.
         let mut repeats = 0..3;
         loop {
@@ -326,13 +326,13 @@ impl Lease {
     }
 
     /// Records that a run has ended without its process, which may only be asleep. A higher number stops that process.
-    pub(super) async fn close(&self, run: &str, owner: &Owner) -> Result<(), LockError> {
+    pub(super) async fn close(&self, run: &str, owner: &RunOwner) -> Result<(), LockError> {
         let Some(seen) = self.read().await? else { return Ok(()) };
         let holds = run_of(&seen.holder) == run;
         if let Some(left) = self.time_left(&seen).filter(|_| holds) {
             return Err(held(&seen, left));
         }
-        let owner = Owner { time: timestamp(self.clock.wall()), ..owner.clone() };
+        let owner = RunOwner { time: timestamp(self.clock.wall()), ..owner.clone() };
         self.annotate(&seen, run, &owner, seen.transitions + i32::from(holds)).await
     }
 
@@ -340,7 +340,7 @@ impl Lease {
         &self,
         seen: &LeaseState,
         run: &str,
-        owner: &Owner,
+        owner: &RunOwner,
         transitions: i32,
     ) -> Result<(), LockError> {
         let patch = Patch::Merge(json!({

@@ -16,7 +16,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A fencing token and its owner. Two owners can choose the same number without the API; the first one on a node then wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(super) struct FencingMark {
     pub(super) number: i32,
     /// The run's copy.
     pub(super) copy: String,
@@ -24,10 +24,10 @@ pub(super) struct Mark {
     pub(super) holder: String,
 }
 
-impl Mark {
-    fn parse(text: &str) -> Option<Mark> {
+impl FencingMark {
+    fn parse(text: &str) -> Option<FencingMark> {
         let mut parts = text.trim_end().splitn(3, ' ');
-        Some(Mark {
+        Some(FencingMark {
             number: parts.next()?.parse().ok()?,
             copy: parts.next()?.into(),
             holder: parts.next()?.into(),
@@ -35,24 +35,24 @@ impl Mark {
     }
 
     /// Returns whether a node with this mark refuses the owner of another one.
-    pub(super) fn outranks(&self, other: &Mark) -> bool {
+    pub(super) fn outranks(&self, other: &FencingMark) -> bool {
         self.number >= other.number && self != other
     }
 }
 
-impl fmt::Display for Mark {
+impl fmt::Display for FencingMark {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", self.number, self.copy, self.holder.replace(char::is_control, "?"))
     }
 }
 
 /// Returns the marks of the nodes that answer, the highest one last.
-pub(super) async fn read(ports: &Ports, nodes: &[String], timeout: Duration) -> Vec<Mark> {
+pub(super) async fn read(ports: &Ports, nodes: &[String], timeout: Duration) -> Vec<FencingMark> {
     let read = async |ssh: &String| {
         let content = tokio::time::timeout(timeout, ports.shells.on(ssh).read(FILE)).await.ok()?.ok()??;
-        Mark::parse(&String::from_utf8_lossy(&content))
+        FencingMark::parse(&String::from_utf8_lossy(&content))
     };
-    let mut marks: Vec<Mark> = join_all(nodes.iter().map(read)).await.into_iter().flatten().collect();
+    let mut marks: Vec<FencingMark> = join_all(nodes.iter().map(read)).await.into_iter().flatten().collect();
     marks.sort_by_key(|mark| mark.number);
     marks
 }

@@ -36,15 +36,15 @@ use jiff::Timestamp;
 use thiserror::Error;
 use tokio::task::JoinSet;
 
-use crate::hinted_error::Hinted;
+use crate::hinted_error::HintedError;
 use crate::port::Ports;
 
-pub use self::file::{Holder, holder};
+pub use self::file::{LockHolder, holder};
 pub use self::lease::OnConflict;
 
-use self::keeper::{Keeper, LOCK_DELAY};
+use self::keeper::{LOCK_DELAY, LockKeeper};
 use self::lease::Lease;
-use self::owners::Owner;
+use self::owners::RunOwner;
 
 /// The host and the user that request the lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ impl LockOwner {
 /// before it expires. The default value holds nothing.
 #[derive(Default)]
 pub struct Lock {
-    keeper: Option<Arc<Keeper>>,
+    keeper: Option<Arc<LockKeeper>>,
     /// The renewals end when this is dropped.
     renewals: JoinSet<()>,
     from: Option<String>,
@@ -92,7 +92,7 @@ pub struct LockView {
     /// `None` if the lock is free.
     pub holder: Option<LeaseHolder>,
     /// The owners of recent runs, by run.
-    pub owners: BTreeMap<String, Owner>,
+    pub owners: BTreeMap<String, RunOwner>,
 }
 
 /// The holder of the Lease.
@@ -142,7 +142,7 @@ pub enum LockError {
         expires_in: Option<Duration>,
     },
     /// Another copy of the run is the current one.
-    Continued(Box<Owner>),
+    Continued(Box<RunOwner>),
     /// The API does not answer, and the nodes know this later owner.
     Overtaken(String),
     /// The lock file cannot be used.
@@ -164,8 +164,8 @@ impl LockError {
     }
 
     /// Returns the message with its hints.
-    pub fn hinted(&self) -> Hinted {
-        Hinted::from(match self {
+    pub fn hinted(&self) -> HintedError {
+        HintedError::from(match self {
             Self::Held { holder, since, expires_in } => return held(holder, since, *expires_in),
             Self::Continued(owner) => format!("{} has continued this run", owner.by),
             Self::Overtaken(holder) => {
@@ -174,7 +174,7 @@ impl LockError {
                     "wait for the API server; if that process is gone and has not continued this run, delete {} on the nodes",
                     marks::FILE
                 );
-                return Hinted::new(message, &hint);
+                return HintedError::new(message, &hint);
             }
             Self::File { path, source } => {
                 format!("cannot lock `{path}`: {source}; kup needs a writable directory")
@@ -192,12 +192,12 @@ impl LockError {
 }
 
 /// Names the holder of the lock. Only a lease expires, because a file lock means that the other run is active on this host.
-fn held(holder: &str, since: &str, expires_in: Option<Duration>) -> Hinted {
+fn held(holder: &str, since: &str, expires_in: Option<Duration>) -> HintedError {
     let message = format!("the cluster has been locked by `{holder}` since {since}");
     let wait = "check that run with `kup status`, and try again when it finishes";
-    let Some(time) = expires_in else { return Hinted::new(message, wait) };
+    let Some(time) = expires_in else { return HintedError::new(message, wait) };
     let message = format!("{message}; if it has crashed, its lease expires in {} s", time.as_secs().max(1));
-    Hinted::new(message, wait).hint("if its host is gone, repeat this command once the lease expires")
+    HintedError::new(message, wait).hint("if its host is gone, repeat this command once the lease expires")
 }
 
 impl Lock {
@@ -227,7 +227,7 @@ impl Lock {
     ) -> Result<Lock, LockError> {
         let (file, last) = file::acquire(state_root, cluster, run, who, ports.clock.wall())?;
         let Some(client) = &ports.kube else {
-            let keeper = Some(Arc::new(Keeper::new(ports, None, who.holder(run), None)));
+            let keeper = Some(Arc::new(LockKeeper::new(ports, None, who.holder(run), None)));
             return Ok(Lock { keeper, _file: Some(file), ..Lock::default() });
         };
         let owns_run = on_conflict == OnConflict::TakeOwn;
@@ -246,7 +246,7 @@ impl Lock {
             Err(e) => return Err(e),
         };
 
-        let keeper = Arc::new(Keeper::new(ports, Some(lease), holder(run), held));
+        let keeper = Arc::new(LockKeeper::new(ports, Some(lease), holder(run), held));
         let mut renewals = JoinSet::new();
         renewals.spawn(keeper.clone().keep());
         Ok(Lock { keeper: Some(keeper), renewals, from, _file: Some(file) })
@@ -307,7 +307,7 @@ impl Lock {
         Ok(())
     }
 
-    fn fenced(&self) -> Option<&Arc<Keeper>> {
+    fn fenced(&self) -> Option<&Arc<LockKeeper>> {
         self.keeper.as_ref().filter(|keeper| keeper.state().nodes.is_some())
     }
 
@@ -332,14 +332,14 @@ impl Lock {
     }
 
     /// Tells the other machines about the run. The cluster has a new tip before the next change starts.
-    pub fn describe(&self, owner: &Owner) {
+    pub fn describe(&self, owner: &RunOwner) {
         if let Some(keeper) = self.fenced() {
             keeper.state().owner = Some(owner.clone());
         }
     }
 
     /// Records that a run has ended without its process. Fails if that process still renews the lease.
-    pub async fn close_run(ports: &Ports, run: &str, owner: &Owner) -> Result<(), LockError> {
+    pub async fn close_run(ports: &Ports, run: &str, owner: &RunOwner) -> Result<(), LockError> {
         let Some(lease) = bystander(ports) else { return Ok(()) };
         lease.close(run, owner).await
     }

@@ -15,13 +15,13 @@ const KEPT: usize = 30;
 /// What a run's last process has told the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Owner {
+pub struct RunOwner {
     /// The user and the host.
     pub by: String,
     /// Identifies the run's directory on that host.
     pub copy: String,
     /// The journal's last event that a copy must not lack. `None` excludes all other copies.
-    pub tip: Option<Tip>,
+    pub tip: Option<JournalTip>,
     /// The run's state, in the words of `kup runs`.
     pub state: String,
     /// Whether the run can continue.
@@ -42,14 +42,14 @@ pub struct Owner {
 
 /// An event of a journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Tip {
+pub struct JournalTip {
     /// Its position.
     pub index: usize,
     /// Its clock time in milliseconds, which differs in a journal that has diverged.
     pub time: u64,
 }
 
-impl Owner {
+impl RunOwner {
     /// Returns whether a copy of the run is current. `times` has the clock time of each of its events.
     pub fn allows(&self, copy: &str, times: &[u64]) -> bool {
         self.copy == copy || self.tip.is_some_and(|tip| times.get(tip.index) == Some(&tip.time))
@@ -57,7 +57,7 @@ impl Owner {
 }
 
 /// Returns the owners in a Lease's annotations, by run.
-pub(super) fn parse(annotations: BTreeMap<String, String>) -> BTreeMap<String, Owner> {
+pub(super) fn parse(annotations: BTreeMap<String, String>) -> BTreeMap<String, RunOwner> {
     let read = |(name, text): (String, String)| {
         Some((name.strip_prefix(PREFIX)?.to_string(), serde_json::from_str(&text).ok()?))
     };
@@ -66,9 +66,9 @@ pub(super) fn parse(annotations: BTreeMap<String, String>) -> BTreeMap<String, O
 
 /// Returns the annotations that record a run's owner, and remove the oldest others.
 pub(super) fn patch(
-    known: &BTreeMap<String, Owner>,
+    known: &BTreeMap<String, RunOwner>,
     run: &str,
-    owner: &Owner,
+    owner: &RunOwner,
 ) -> BTreeMap<String, Option<String>> {
     let mut others = Vec::from_iter(known.iter().filter(|(other, _)| *other != run));
     others.sort_by_key(|(_, other)| other.time);

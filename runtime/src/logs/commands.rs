@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::event::{Event, HookEnd};
 use engine::plan::{Plan, StepId};
 use engine::problem::{Failure, Reason};
@@ -13,31 +13,31 @@ use futures::future::BoxFuture;
 use indexmap::IndexMap;
 
 use super::LogFile;
-use super::entry::{Entry, EntryKind};
-use super::explanation::{NodeLog, Search, StopExplanation};
+use super::entry::{EntryKind, LogEntry};
+use super::explanation::{LogSearch, NodeLog, StopExplanation};
 use crate::session::Session;
 
 /// How many different failed reads a step keeps. The latest ones are closest to its failure.
 const MAX_FAILED_READS: usize = 8;
 
 tokio::task_local! {
-    static CURRENT: (Arc<CommandLog>, Author);
+    static CURRENT: (Arc<CommandLog>, LogOrigin);
 }
 
 /// The work to which an entry belongs.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Author {
+pub(crate) struct LogOrigin {
     /// `None` for a hook.
     pub(crate) step: Option<StepId>,
     pub(crate) is_undo: bool,
 }
 
-impl Author {
-    fn of(step: StepId, is_undo: bool) -> Author {
-        Author { step: Some(step), is_undo }
+impl LogOrigin {
+    fn of(step: StepId, is_undo: bool) -> LogOrigin {
+        LogOrigin { step: Some(step), is_undo }
     }
 
-    fn current() -> Option<Author> {
+    fn current() -> Option<LogOrigin> {
         CURRENT.try_with(|(_, origin)| *origin).ok()
     }
 }
@@ -56,16 +56,16 @@ pub(crate) struct CommandLog {
     plan: Arc<Plan>,
     /// Its ports record nothing, so a failed read of a log is not blamed on a step.
     pub(super) session: Session,
-    steps: Mutex<BTreeMap<Option<StepId>, Evidence>>,
+    steps: Mutex<BTreeMap<Option<StepId>, FailureEvidence>>,
     /// When a search has last found each log, by node and source.
     found_at: Mutex<HashMap<(String, String), Duration>>,
 }
 
 /// What a step adds to the log if it fails.
 #[derive(Default)]
-struct Evidence {
+struct FailureEvidence {
     /// The last failure of each read, by its host and its command line.
-    failed_reads: IndexMap<(Option<String>, String), Entry>,
+    failed_reads: IndexMap<(Option<String>, String), LogEntry>,
     /// By node and source.
     node_logs: IndexMap<(String, String), NodeLog>,
     /// What the step waits for, if that is a problem.
@@ -78,22 +78,22 @@ impl CommandLog {
         CommandLog { file, plan, session, steps: Mutex::default(), found_at: Mutex::default() }
     }
 
-    fn steps(&self) -> MutexGuard<'_, BTreeMap<Option<StepId>, Evidence>> {
+    fn steps(&self) -> MutexGuard<'_, BTreeMap<Option<StepId>, FailureEvidence>> {
         self.steps.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Attributes the commands of some work to a step.
     pub(crate) fn attribute(
         self: &Arc<Self>,
-        origin: Author,
+        origin: LogOrigin,
         work: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, ()> {
         Box::pin(CURRENT.scope((self.clone(), origin), work))
     }
 
     /// Logs a command that may have changed something. `entry` lacks the time and the step.
-    pub(crate) fn change(&self, entry: Entry) {
-        let origin = Author::current().unwrap_or_default();
+    pub(crate) fn change(&self, entry: LogEntry) {
+        let origin = LogOrigin::current().unwrap_or_default();
 
         // The step has acted on those answers, for example by pulling a missing image.
         if !entry.failed
@@ -105,8 +105,8 @@ impl CommandLog {
     }
 
     /// Keeps a failed read until its step ends.
-    pub(crate) fn failed_read(&self, entry: Entry) {
-        let Some(origin) = Author::current() else { return };
+    pub(crate) fn failed_read(&self, entry: LogEntry) {
+        let Some(origin) = LogOrigin::current() else { return };
         let key = (entry.host.clone(), entry.text.clone());
 
         let mut steps = self.steps();
@@ -120,7 +120,7 @@ impl CommandLog {
 
     /// Forgets the log of a unit whose whole output is logged now.
     pub(crate) fn unit_has_ended(&self, unit: &str) {
-        let Some(Author { step, .. }) = Author::current() else { return };
+        let Some(LogOrigin { step, .. }) = LogOrigin::current() else { return };
         if let Some(evidence) = self.steps().get_mut(&step) {
             evidence.node_logs.retain(|(_, source), _| source != unit);
         }
@@ -128,7 +128,9 @@ impl CommandLog {
 
     /// Logs what happens to the whole run.
     pub(crate) fn of_run(&self, text: String) {
-        self.write(self.dated(Author::default(), Entry { kind: EntryKind::Run, text, ..Entry::default() }));
+        self.write(
+            self.dated(LogOrigin::default(), LogEntry { kind: EntryKind::Run, text, ..LogEntry::default() }),
+        );
     }
 
     /// Follows an event of the journal. Returns the problems that it reports, whose logs still have to be fetched.
@@ -144,20 +146,20 @@ impl CommandLog {
             }
 
             Event::AttemptFailed { step, attempt, failure, .. } => {
-                return vec![self.retried(Author::of(*step, false), *attempt, failure)];
+                return vec![self.retried(LogOrigin::of(*step, false), *attempt, failure)];
             }
             Event::UndoRetried { step, attempt, failure, .. } => {
-                return vec![self.retried(Author::of(*step, true), *attempt, failure)];
+                return vec![self.retried(LogOrigin::of(*step, true), *attempt, failure)];
             }
             Event::StepFailed { step, failure, .. } => {
-                return vec![self.stopped(Author::of(*step, false), "failed", failure)];
+                return vec![self.stopped(LogOrigin::of(*step, false), "failed", failure)];
             }
             Event::UndoFailed { step, failure } => {
-                return vec![self.stopped(Author::of(*step, true), "failed", failure)];
+                return vec![self.stopped(LogOrigin::of(*step, true), "failed", failure)];
             }
             Event::HookEnded { fired, end: HookEnd::Stopped(why) | HookEnd::Failed(why) } => {
                 let result = format!("hook `{}` failed", self.plan.hooks[fired.hook as usize].text);
-                return vec![self.stopped(Author::default(), &result, &Failure::last(why.clone()))];
+                return vec![self.stopped(LogOrigin::default(), &result, &Failure::last(why.clone()))];
             }
             Event::HookEnded { .. } => drop(self.steps().remove(&None)),
 
@@ -173,7 +175,7 @@ impl CommandLog {
     }
 
     /// Explains a failure that kup retries. Later attempts usually repeat the first one, so they get no logs.
-    fn retried(self: &Arc<Self>, origin: Author, attempt: u32, failure: &Failure) -> StopExplanation {
+    fn retried(self: &Arc<Self>, origin: LogOrigin, attempt: u32, failure: &Failure) -> StopExplanation {
         let mut node_logs = Vec::new();
         if let Some(evidence) = self.steps().get_mut(&origin.step) {
             self.write_failed_reads(evidence);
@@ -183,25 +185,25 @@ impl CommandLog {
             }
         }
 
-        let entry = Entry {
+        let entry = LogEntry {
             stdout: String::new(),
-            ..Entry::of_failure(&format!("attempt {attempt} failed"), failure)
+            ..LogEntry::of_failure(&format!("attempt {attempt} failed"), failure)
         };
-        StopExplanation { log: self.clone(), origin, entry, node_logs, search: Search::Nowhere }
+        StopExplanation { log: self.clone(), origin, entry, node_logs, search: LogSearch::Nowhere }
     }
 
-    fn stopped(self: &Arc<Self>, origin: Author, result: &str, failure: &Failure) -> StopExplanation {
+    fn stopped(self: &Arc<Self>, origin: LogOrigin, result: &str, failure: &Failure) -> StopExplanation {
         let mut evidence = self.steps().remove(&origin.step).unwrap_or_default();
         self.write_failed_reads(&mut evidence);
-        let entry = Entry::of_failure(result, failure);
+        let entry = LogEntry::of_failure(result, failure);
 
         // The logs of Kubernetes do not explain a user's command, and a node's journals add little to a known error.
         let kind = origin.step.map(|id| self.plan.step(id).kind);
         let is_explained = !failure.output.is_empty() || !evidence.node_logs.is_empty();
         let search = match (kind, &entry.host) {
-            (None | Some(Kind::Command | Kind::Query), _) => Search::Nowhere,
-            (_, Some(node)) if !is_explained => Search::Node(node.clone()),
-            _ => Search::Cluster,
+            (None | Some(VerbKind::Command | VerbKind::Query), _) => LogSearch::Nowhere,
+            (_, Some(node)) if !is_explained => LogSearch::Node(node.clone()),
+            _ => LogSearch::Cluster,
         };
         StopExplanation {
             log: self.clone(),
@@ -218,13 +220,13 @@ impl CommandLog {
         for (step, evidence) in self.steps().iter_mut() {
             if let Some(reason) = evidence.problem.take() {
                 let failure = Failure { cause: reason.cause.clone(), ..Failure::last(reason.to_string()) };
-                waits.push((Author { step: *step, is_undo: evidence.is_undo }, failure));
+                waits.push((LogOrigin { step: *step, is_undo: evidence.is_undo }, failure));
             }
         }
         waits.iter().map(|(origin, failure)| self.stopped(*origin, "still waiting", failure)).collect()
     }
 
-    fn write_failed_reads(&self, evidence: &mut Evidence) {
+    fn write_failed_reads(&self, evidence: &mut FailureEvidence) {
         for (_, entry) in evidence.failed_reads.drain(..) {
             self.write(entry);
         }
@@ -238,7 +240,7 @@ impl CommandLog {
         earlier.is_none_or(|earlier| now > earlier + within)
     }
 
-    pub(super) fn write(&self, entry: Entry) {
+    pub(super) fn write(&self, entry: LogEntry) {
         // An entry has only strings and numbers, so this cannot fail.
         if let Ok(line) = serde_json::to_string(&entry.cleaned(&self.session.secrets)) {
             self.file.append(&(line + "\n"));
@@ -246,8 +248,8 @@ impl CommandLog {
     }
 
     /// Adds the time and the step to an entry.
-    pub(super) fn dated(&self, Author { step, is_undo }: Author, entry: Entry) -> Entry {
-        Entry {
+    pub(super) fn dated(&self, LogOrigin { step, is_undo }: LogOrigin, entry: LogEntry) -> LogEntry {
+        LogEntry {
             time: u64::try_from(self.session.ports.clock.wall().as_millis()).unwrap_or(u64::MAX),
             step: step.map(|id| self.plan.step(id).key.clone()),
             node: step.and_then(|id| self.plan.subject(id)).map(str::to_string),

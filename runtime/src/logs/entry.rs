@@ -14,7 +14,7 @@ const MAX_OUTPUT: usize = 1 << 20;
 /// An entry of the command log. `kup logs --json` prints the same fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Entry {
+pub struct LogEntry {
     /// What it describes.
     pub kind: EntryKind,
     /// When the command ended or the step failed, in milliseconds since the Unix epoch.
@@ -56,37 +56,43 @@ pub enum EntryKind {
     Gap,
 }
 
-impl Entry {
-    pub(super) fn gap(text: &str) -> Entry {
-        Entry { kind: EntryKind::Gap, text: text.to_string(), ..Entry::default() }
+impl LogEntry {
+    pub(super) fn gap(text: &str) -> LogEntry {
+        LogEntry { kind: EntryKind::Gap, text: text.to_string(), ..LogEntry::default() }
     }
 
     /// Returns the part of an entry that says how a command has ended.
-    pub(crate) fn of_output(output: &Output, is_sensitive: bool) -> Entry {
+    pub(crate) fn of_output(output: &Output, is_sensitive: bool) -> LogEntry {
         let Output { code, stdout, stderr } = if is_sensitive { output.hidden() } else { output.clone() };
-        Entry { result: format!("exit code {code}"), failed: code != 0, stdout, stderr, ..Entry::default() }
+        LogEntry {
+            result: format!("exit code {code}"),
+            failed: code != 0,
+            stdout,
+            stderr,
+            ..LogEntry::default()
+        }
     }
 
     /// Returns the entry for a failure, without its time and its step.
-    pub(super) fn of_failure(result: &str, failure: &Failure) -> Entry {
+    pub(super) fn of_failure(result: &str, failure: &Failure) -> LogEntry {
         let mut details = failure.output.clone();
         if !failure.hint.is_empty() {
             details += &format!("\nhint: {}", &*failure.hint);
         }
-        Entry {
+        LogEntry {
             kind: EntryKind::Failure,
             host: failure.cause.as_ref().and_then(|cause| cause.as_node()).map(str::to_string),
             text: failure.message.clone(),
             result: result.to_string(),
             failed: true,
             stdout: details.trim_start_matches('\n').to_string(),
-            ..Entry::default()
+            ..LogEntry::default()
         }
     }
 
     /// Masks a stored entry again, because older versions recognized fewer credentials.
-    pub(crate) fn masked(self) -> Entry {
-        Entry {
+    pub(crate) fn masked(self) -> LogEntry {
+        LogEntry {
             stdout: mask_stdout(&self.text, &self.stdout),
             stderr: mask(&self.stderr).into_owned(),
             text: mask(&self.text).into_owned(),
@@ -96,8 +102,8 @@ impl Entry {
     }
 
     /// Returns the entry as it may be stored: printable, without secrets, and within the size limit.
-    pub(super) fn cleaned(self, secrets: &Secrets) -> Entry {
-        Entry {
+    pub(super) fn cleaned(self, secrets: &Secrets) -> LogEntry {
+        LogEntry {
             stdout: mask_stdout(&self.text, &cleaned(self.stdout, secrets)),
             text: secrets.mask(self.text),
             result: secrets.mask(self.result),

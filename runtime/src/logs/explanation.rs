@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 
-use super::commands::{Author, CommandLog};
-use super::entry::{Entry, EntryKind};
+use super::commands::{CommandLog, LogOrigin};
+use super::entry::{EntryKind, LogEntry};
 use crate::command_line::describe;
 use crate::port::Command;
 use crate::session::Session;
@@ -31,15 +31,15 @@ pub type FindLogs = for<'a> fn(&'a Session, Option<&'a str>) -> BoxFuture<'a, Ve
 /// The reason why a step has stopped. It is also written if kup stops waiting for the logs.
 pub(crate) struct StopExplanation {
     pub(super) log: Arc<CommandLog>,
-    pub(super) origin: Author,
-    pub(super) entry: Entry,
+    pub(super) origin: LogOrigin,
+    pub(super) entry: LogEntry,
     /// The logs that the verb has named.
     pub(super) node_logs: Vec<NodeLog>,
-    pub(super) search: Search,
+    pub(super) search: LogSearch,
 }
 
 /// Where kup looks for further logs.
-pub(super) enum Search {
+pub(super) enum LogSearch {
     Nowhere,
     Cluster,
     /// Also on the node that caused the problem.
@@ -63,9 +63,9 @@ impl StopExplanation {
     /// Returns the logs that the verb has not named, unless another step has just fetched them.
     async fn search(&self, find: FindLogs) -> Vec<NodeLog> {
         let node = match &self.search {
-            Search::Nowhere => return Vec::new(),
-            Search::Cluster => None,
-            Search::Node(node) => Some(node.as_str()),
+            LogSearch::Nowhere => return Vec::new(),
+            LogSearch::Cluster => None,
+            LogSearch::Node(node) => Some(node.as_str()),
         };
 
         let mut found = find(&self.log.session, node).await;
@@ -75,7 +75,7 @@ impl StopExplanation {
     }
 
     /// Returns the entry for the log of a node, or for the reason why it is missing.
-    async fn fetch(&self, NodeLog { node, command, .. }: &NodeLog) -> Option<Entry> {
+    async fn fetch(&self, NodeLog { node, command, .. }: &NodeLog) -> Option<LogEntry> {
         let session = &self.log.session;
         let shell = session.ports.shells.on(&session.inventory.nodes.get(node)?.ssh);
         let ended = tokio::select! {
@@ -85,11 +85,11 @@ impl StopExplanation {
         };
 
         let entry = match ended {
-            Ok(output) => Entry::of_output(&output, command.sensitive),
-            Err(result) => Entry { result, failed: true, ..Entry::default() },
+            Ok(output) => LogEntry::of_output(&output, command.sensitive),
+            Err(result) => LogEntry { result, failed: true, ..LogEntry::default() },
         };
         let (text, _) = describe(session, command);
-        Some(Entry { kind: EntryKind::NodeLog, host: Some(node.clone()), text, ..entry })
+        Some(LogEntry { kind: EntryKind::NodeLog, host: Some(node.clone()), text, ..entry })
     }
 }
 

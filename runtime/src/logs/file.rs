@@ -18,7 +18,7 @@ const RESERVE: u64 = 32 << 20;
 /// How many bytes may be written between two checks of the free space.
 const UNCHECKED: u64 = 64 << 10;
 
-/// The line that marks lost entries. It is a valid [`super::Entry`].
+/// The line that marks lost entries. It is a valid [`super::LogEntry`].
 const GAP: &str = "{\"kind\":\"gap\",\"text\":\"entries are missing: the disk was full or not writable\"}\n";
 
 /// A log that appends lines, and drops those that it cannot write.
@@ -27,13 +27,13 @@ pub struct LogFile {
     name: &'static str,
     segment_size: u64,
     reserve: u64,
-    state: Mutex<State>,
+    state: Mutex<LogFileState>,
 }
 
 #[derive(Default)]
-struct State {
+struct LogFileState {
     /// `None` before the first line, and after an error.
-    segment: Option<Segment>,
+    segment: Option<LogSegment>,
     /// How many bytes can still be written without checking the free space.
     allowance: u64,
     /// Whether lines were lost, and the file does not say so yet.
@@ -44,7 +44,7 @@ struct State {
     problem: Option<String>,
 }
 
-struct Segment {
+struct LogSegment {
     file: File,
     number: u32,
     size: u64,
@@ -81,12 +81,12 @@ impl LogFile {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, LogFileState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Fails if this many bytes would reduce the free space below the reserve.
-    fn reserve_space(&self, state: &mut State, bytes: u64) -> io::Result<()> {
+    fn reserve_space(&self, state: &mut LogFileState, bytes: u64) -> io::Result<()> {
         if bytes > state.allowance {
             let disk = rustix::fs::statvfs(self.directory.parent().unwrap_or(&self.directory))?;
             // Some FUSE file systems report no size.
@@ -104,7 +104,7 @@ impl LogFile {
         Ok(())
     }
 
-    fn mark_gap(&self, state: &mut State) -> io::Result<()> {
+    fn mark_gap(&self, state: &mut LogFileState) -> io::Result<()> {
         if state.lacks_gap {
             self.write(state, GAP)?;
             state.lacks_gap = false;
@@ -113,7 +113,7 @@ impl LogFile {
         Ok(())
     }
 
-    fn write(&self, state: &mut State, line: &str) -> io::Result<()> {
+    fn write(&self, state: &mut LogFileState, line: &str) -> io::Result<()> {
         let mut segment = match state.segment.take() {
             Some(segment) => segment,
             None => self.open(segments(&self.directory, self.name)?.pop().unwrap_or(0))?,
@@ -133,7 +133,7 @@ impl LogFile {
     }
 
     /// Opens a segment at its end. A kill or a failed write can have left an unfinished line there.
-    fn open(&self, number: u32) -> io::Result<Segment> {
+    fn open(&self, number: u32) -> io::Result<LogSegment> {
         match DirBuilder::new().mode(0o700).create(&self.directory) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
             Ok(()) | Err(_) => {}
@@ -150,7 +150,7 @@ impl LogFile {
             file.write_all(b"\n")?;
             size += 1;
         }
-        Ok(Segment { file, number, size })
+        Ok(LogSegment { file, number, size })
     }
 }
 
@@ -198,7 +198,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::logs::{EntryKind, Reader};
+    use crate::logs::{EntryKind, LogReader};
 
     fn line(number: u32) -> String {
         format!("{{\"kind\":\"command\",\"text\":\"{number:03}\"}}\n")
@@ -209,7 +209,7 @@ mod tests {
         LogFile { segment_size: 2 * line(0).len() as u64, ..LogFile::new(run, COMMANDS) }
     }
 
-    fn new_entries(reader: &mut Reader) -> String {
+    fn new_entries(reader: &mut LogReader) -> String {
         let entries = reader.read_new().unwrap().into_iter();
         let words = entries.map(|entry| if entry.kind == EntryKind::Gap { "gap".into() } else { entry.text });
         words.collect::<Vec<String>>().join(" ")
@@ -222,7 +222,7 @@ mod tests {
             small(run.path()).append(&line(number));
         }
 
-        assert_eq!(new_entries(&mut Reader::new(run.path())), "001 002 gap 009 010 011");
+        assert_eq!(new_entries(&mut LogReader::new(run.path())), "001 002 gap 009 010 011");
         let directory = run.path().join(DIRECTORY);
         assert_eq!(files_in(&directory).unwrap(), ["commands.jsonl", "commands.jsonl.4", "commands.jsonl.5"]);
         let mode = |path: &Path| path.metadata().unwrap().permissions().mode() & 0o777;
@@ -233,7 +233,7 @@ mod tests {
     fn a_follower_gets_each_entry_once_or_learns_that_it_fell_behind() {
         let run = tempfile::tempdir().unwrap();
         let log = small(run.path());
-        let mut reader = Reader::new(run.path());
+        let mut reader = LogReader::new(run.path());
         for number in 1..=9 {
             log.append(&line(number));
             assert_eq!(new_entries(&mut reader), format!("{number:03}"));
@@ -249,7 +249,7 @@ mod tests {
     fn a_line_that_a_kill_has_cut_costs_no_other_line() {
         let run = tempfile::tempdir().unwrap();
         LogFile::new(run.path(), COMMANDS).append(&line(1)[..20]);
-        let mut reader = Reader::new(run.path());
+        let mut reader = LogReader::new(run.path());
         assert_eq!(new_entries(&mut reader), "");
 
         LogFile::new(run.path(), COMMANDS).append(&line(2));
@@ -265,7 +265,7 @@ mod tests {
         log.reserve = 0;
         log.append(&line(3));
 
-        assert_eq!(new_entries(&mut Reader::new(run.path())), "gap 003");
+        assert_eq!(new_entries(&mut LogReader::new(run.path())), "gap 003");
         assert_eq!(log.problem().unwrap(), "less than 32 MiB of disk space is free");
     }
 
@@ -279,7 +279,7 @@ mod tests {
         fs::remove_file(&obstacle).unwrap();
         log.append(&line(2));
 
-        assert_eq!(new_entries(&mut Reader::new(run.path())), "gap 002");
+        assert_eq!(new_entries(&mut LogReader::new(run.path())), "gap 002");
         assert!(log.problem().is_some());
     }
 }

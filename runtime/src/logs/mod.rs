@@ -14,12 +14,12 @@ mod file;
 mod reader;
 
 pub use commands::on_failure;
-pub(crate) use commands::{Author, CommandLog};
-pub use entry::{Entry, EntryKind};
+pub(crate) use commands::{CommandLog, LogOrigin};
+pub use entry::{EntryKind, LogEntry};
 pub use explanation::{FindLogs, NodeLog};
 pub use file::LogFile;
 pub(crate) use file::{files_in, is_log};
-pub use reader::Reader;
+pub use reader::LogReader;
 
 /// The name of the directory, inside that of the run.
 pub const DIRECTORY: &str = "logs";

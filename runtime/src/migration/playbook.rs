@@ -7,7 +7,7 @@ use dsl::diagnostic::Severity;
 use dsl::{CheckedProgram, former_names};
 
 /// The texts of the user's files, by their paths.
-type Texts = BTreeMap<String, String>;
+type FileTexts = BTreeMap<String, String>;
 
 /// A task that copies of std/kubeadm-minor 0.10.0 call. It now refuses a new plan.
 const LOOP_VARIANT: &str = "upgrade control plane variant";
@@ -20,7 +20,7 @@ const VARIANT_BODY: &str = "(; to: version) {
 
 /// Checks a stored playbook with `check`. It replaces only the former names that the checker refuses, so the user's own
 /// parameters, variables and texts stay.
-pub fn check_playbook(mut texts: Texts, check: impl Fn(&Texts) -> CheckedProgram) -> CheckedProgram {
+pub fn check_playbook(mut texts: FileTexts, check: impl Fn(&FileTexts) -> CheckedProgram) -> CheckedProgram {
     for text in texts.values_mut() {
         if text.contains(&format!("{LOOP_VARIANT} to=")) && !text.contains(&format!("task {LOOP_VARIANT}")) {
             text.push_str(&format!("\ntask {LOOP_VARIANT} {VARIANT_BODY}"));

@@ -1,6 +1,6 @@
 //! Finds the causes, warnings and remedies in the sentences of versions that stored nothing else.
 
-use engine::problem::{Remedy, Values};
+use engine::problem::{ParamValues, Remedy};
 use serde_json::{Value as Json, json};
 
 use super::{items, rename_fields, rename_text};
@@ -77,8 +77,8 @@ pub fn remedies_in(hint: &str) -> Vec<Remedy> {
 }
 
 /// Returns the pairs `name=value`, without placeholders such as `FILE`. A hint begins with its safest value for a name.
-fn values(text: &str) -> Values {
-    let mut values = Values::new();
+fn values(text: &str) -> ParamValues {
+    let mut values = ParamValues::new();
     for word in text.split(|c: char| c.is_whitespace() || "`,;()".contains(c)) {
         // The address of a mirror ends with a colon.
         let word =

@@ -1,13 +1,13 @@
 use std::path::Path;
 
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
 use engine::event::Event;
 use engine::problem::{Awaited, Failure, Remedy};
 use serde_json::json;
 
 use super::*;
-use crate::journal::{RunDir, Store, StoredPlan};
+use crate::journal::{RunDir, RunStore, StoredPlan};
 
 fn converted(mut event: Json, plan: &Plan) -> Event {
     convert_event(&mut event, plan, &[]);
@@ -29,7 +29,7 @@ fn plan_with(param: &str) -> Plan {
 }
 
 /// Unpacks each run that a released version has packed.
-fn each_released_run(test: impl Fn(&Path, &Store, &RunDir)) {
+fn each_released_run(test: impl Fn(&Path, &RunStore, &RunDir)) {
     let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released");
     let versions = std::fs::read_dir(released).unwrap().map(|entry| entry.unwrap().path().join("runs"));
     let files = versions.filter_map(|runs| std::fs::read_dir(runs).ok()).flatten();
@@ -39,7 +39,7 @@ fn each_released_run(test: impl Fn(&Path, &Store, &RunDir)) {
 
     for path in packs {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         test(&path, &store, &store.unpack(&std::fs::read(&path).unwrap()).unwrap());
     }
 }
@@ -53,8 +53,8 @@ fn a_converted_run_has_only_current_names_and_survives_todays_format() {
             assert_eq!(former_names::current(&step.action), None, "{path:?}");
             assert_eq!(step.args.keys().find_map(|name| current_argument(name)), None, "{path:?}");
             if step.action == "drain" {
-                assert_eq!(step.kind, Kind::Drain, "{path:?}");
-                assert!(step.arg(Role::Emptydir).is_some(), "{path:?}");
+                assert_eq!(step.kind, VerbKind::Drain, "{path:?}");
+                assert!(step.arg(ArgumentRole::Emptydir).is_some(), "{path:?}");
             }
         }
         assert_eq!(

@@ -1,6 +1,6 @@
 //! The kinds and traits of the verbs that a plan of version 1 stored without them. Do not add new verbs.
 
-use dsl::program::{Kind, Property, Role, Traits};
+use dsl::program::{ArgumentRole, VerbKind, VerbProperty, VerbTraits};
 use serde_json::{Value as Json, json};
 
 use super::items;
@@ -29,27 +29,27 @@ fn add_traits(call: &mut Json) {
     }
 }
 
-fn old_kind(verb: &str) -> Option<Kind> {
+fn old_kind(verb: &str) -> Option<VerbKind> {
     Some(match verb {
-        "restart kubelet" | "restart component" | "k3s restart" | "rke2 restart" => Kind::Restart,
-        "run command" | "run script" => Kind::Command,
-        "read command" | "wait until" => Kind::Query,
-        "write file" => Kind::File,
-        "apply manifest" | "helm upgrade" | "etcd move leader" => Kind::Object,
-        "etcd restore" => Kind::Restore,
-        "drain" => Kind::Drain,
-        "soak" => Kind::Soak,
-        "check disruption budgets" => Kind::DrainCheck,
+        "restart kubelet" | "restart component" | "k3s restart" | "rke2 restart" => VerbKind::Restart,
+        "run command" | "run script" => VerbKind::Command,
+        "read command" | "wait until" => VerbKind::Query,
+        "write file" => VerbKind::File,
+        "apply manifest" | "helm upgrade" | "etcd move leader" => VerbKind::Object,
+        "etcd restore" => VerbKind::Restore,
+        "drain" => VerbKind::Drain,
+        "soak" => VerbKind::Soak,
+        "check disruption budgets" => VerbKind::DrainCheck,
         _ => return None,
     })
 }
 
 /// Returns the traits of a verb, without the roles of arguments that a step is too old to have.
-fn old_traits(verb: &str, args: &Json) -> Option<Traits> {
-    use Property::*;
-    use Role::*;
+fn old_traits(verb: &str, args: &Json) -> Option<VerbTraits> {
+    use ArgumentRole::*;
+    use VerbProperty::*;
 
-    let (roles, properties): (&[(Role, &str)], &[Property]) = match verb {
+    let (roles, properties): (&[(ArgumentRole, &str)], &[VerbProperty]) = match verb {
         "run command" => {
             (&[(Command, "line"), (Guard, "unless"), (KeptFiles, "keeps"), (Sensitive, "sensitive")], &[])
         }
@@ -105,5 +105,5 @@ fn old_traits(verb: &str, args: &Json) -> Option<Traits> {
 
     let roles = roles.iter().filter(|(_, name)| args.get(name).is_some());
     let roles = roles.map(|(role, name)| (*role, name.to_string())).collect();
-    Some(Traits { roles, properties: properties.to_vec() })
+    Some(VerbTraits { roles, properties: properties.to_vec() })
 }

@@ -72,14 +72,14 @@ impl Shell for LocalHost {
     }
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
-        let mut part = Part::create(Path::new(path), None).await?;
+        let mut part = PartialFile::create(Path::new(path), None).await?;
         part.file.write_all(content).await.map_err(refused("write", &part.path))?;
         part.commit(mode).await.map(drop)
     }
 
     async fn upload(&self, from: &Path, path: &str, mode: u32) -> Result<(), ShellError> {
         let source = File::open(from).await.map_err(refused("read", from))?;
-        let mut part = Part::create(Path::new(path), None).await?;
+        let mut part = PartialFile::create(Path::new(path), None).await?;
         part.copy(source).await.map_err(refused("write", Path::new(path)))?;
         part.commit(mode).await.map(drop)
     }
@@ -91,14 +91,14 @@ impl Shell for LocalHost {
         encryption: Option<&dyn Encryption>,
     ) -> Result<u64, ShellError> {
         let from = File::open(path).await.map_err(refused("read", Path::new(path)))?;
-        let mut part = Part::create(into, encryption).await?;
+        let mut part = PartialFile::create(into, encryption).await?;
         part.copy(from).await.map_err(refused("write", into))?;
         part.commit(0o600).await
     }
 }
 
 /// A temporary file next to its destination. After a crash, the destination has either the old or the new content.
-pub(super) struct Part {
+pub(super) struct PartialFile {
     file: File,
     /// Encrypts everything that is written to the file.
     encrypted: Option<Box<dyn EncryptingWriter>>,
@@ -106,14 +106,17 @@ pub(super) struct Part {
     part: PathBuf,
 }
 
-impl Part {
-    pub(super) async fn create(path: &Path, encryption: Option<&dyn Encryption>) -> Result<Part, ShellError> {
+impl PartialFile {
+    pub(super) async fn create(
+        path: &Path,
+        encryption: Option<&dyn Encryption>,
+    ) -> Result<PartialFile, ShellError> {
         let mut part = path.as_os_str().to_owned();
         part.push(".part");
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
         let file = options.open(&part).await.map_err(refused("write", path))?;
-        let mut part = Part { file, encrypted: None, path: path.to_path_buf(), part: part.into() };
+        let mut part = PartialFile { file, encrypted: None, path: path.to_path_buf(), part: part.into() };
         if let Some(encryption) = encryption {
             let file = part.file.try_clone().await.map_err(refused("write", path))?.into_std().await;
             part.encrypted = Some(encryption.writer(Box::new(file)).map_err(refused("write", path))?);
@@ -153,7 +156,7 @@ impl Part {
     }
 }
 
-impl Drop for Part {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         // If the caller has given up, no incomplete file must remain. After `commit`, the file has another name.
         let _ = std::fs::remove_file(&self.part);

@@ -13,11 +13,12 @@ use std::sync::Arc;
 
 pub use clock::SystemClock;
 pub use cluster::{
-    ClusterClient, Connect, ConnectError, Endpoint, ToolAccess, connect, connect_inside, endpoint_of, for_run,
+    ClusterClient, ClusterEndpoint, ConnectError, ConnectOptions, ToolAccess, connect, connect_inside,
+    endpoint_of, for_run,
 };
 pub use local::LocalHost;
 pub use secret_sources::LocalSecrets;
-pub use ssh::{Passwords, Ssh, SshOptions};
+pub use ssh::{SshOptions, SshShells, SudoPasswords};
 
 use crate::cluster_clock;
 use crate::port::{HttpClient, Ports};
@@ -30,7 +31,7 @@ pub fn ports(cluster: Option<ClusterClient>, ssh: SshOptions) -> Ports {
         kube,
         server: server.unwrap_or_default(),
         context,
-        shells: Arc::new(Ssh::new(ssh)),
+        shells: Arc::new(SshShells::new(ssh)),
         clock: Arc::new(SystemClock::default()),
         http: Some(http_client()),
         http_mock: None,

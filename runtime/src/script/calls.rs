@@ -72,17 +72,17 @@ fn is_test(call: &FnCallExpr) -> bool {
 
 /// The function names in a script.
 #[derive(Default)]
-pub(super) struct Calls {
+pub(super) struct FunctionCalls {
     /// Each call, with its position.
     called: Vec<(String, Position)>,
     /// The script's own functions, and the map properties, which can hold one.
     defined: BTreeSet<String>,
 }
 
-impl Calls {
+impl FunctionCalls {
     /// Returns `None` if the script cannot be parsed.
-    pub(super) fn of(text: &str) -> Option<Calls> {
-        let mut calls = Calls::default();
+    pub(super) fn of(text: &str) -> Option<FunctionCalls> {
+        let mut calls = FunctionCalls::default();
         for pair in tokens(text)?.windows(2) {
             match (&pair[0].0, &pair[1].0) {
                 (Token::Identifier(name), Token::LeftParen | Token::Unit) => {

@@ -11,7 +11,7 @@ type Result<T> = std::result::Result<T, Box<EvalAltResult>>;
 
 /// A `()` that is written next to `==` or `!=`. Unlike a value that happens to be missing, it can be compared with anything.
 #[derive(Clone)]
-pub(super) struct Missing;
+pub(super) struct MissingLiteral;
 
 /// Replaces Rhai's comparisons. Its `in`, `index_of` and the `==` of arrays and maps call this `==` for their elements.
 pub(super) fn register(engine: &mut Engine) {
@@ -95,7 +95,7 @@ pub(super) fn matching_case(value: Dynamic, cases: &[Dynamic]) -> Result<Dynamic
 }
 
 fn equals(left: &Dynamic, right: &Dynamic) -> Result<bool> {
-    let is_missing = |value: &Dynamic| value.is_unit() || value.is::<Missing>();
+    let is_missing = |value: &Dynamic| value.is_unit() || value.is::<MissingLiteral>();
     if is_missing(left) || is_missing(right) {
         // An unset name differs from any other. But `errors != 0` and `healthy == false` need an answer.
         let needs_answer = |value: &Dynamic| value.is_bool() || number(value).is_some();

@@ -14,7 +14,7 @@ use jiff::tz::TimeZone;
 /// An `f64` tells all integers below this one apart.
 const EXACT: f64 = (1_u64 << 53) as f64;
 
-enum Reading {
+enum ParsedString {
     Number(f64),
     Amount(Dimension, f64),
     /// A version such as `v2`.
@@ -36,7 +36,7 @@ enum Dimension {
 pub(super) fn equality(left: &str, right: &str) -> Vec<Ordering> {
     let [a, b] = [left, right].map(readings);
     let orders = shared_orders(&a, &b);
-    let has_unit = a.iter().chain(&b).any(|reading| matches!(reading, Reading::Amount(..)));
+    let has_unit = a.iter().chain(&b).any(|reading| matches!(reading, ParsedString::Amount(..)));
     if orders.is_empty() && (a.is_empty() || b.is_empty() || !has_unit) {
         return vec![left.cmp(right)];
     }
@@ -81,22 +81,22 @@ fn starts_with_digit(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_digit())
 }
 
-fn shared_orders(left: &[Reading], right: &[Reading]) -> Vec<Ordering> {
+fn shared_orders(left: &[ParsedString], right: &[ParsedString]) -> Vec<Ordering> {
     let mut orders = Vec::new();
     for pair in left.iter().flat_map(|a| right.iter().map(move |b| (a, b))) {
         match pair {
-            (Reading::Number(a), Reading::Number(b)) => orders.extend(a.partial_cmp(b)),
-            (Reading::Amount(of, a), Reading::Amount(other, b)) if of == other => {
+            (ParsedString::Number(a), ParsedString::Number(b)) => orders.extend(a.partial_cmp(b)),
+            (ParsedString::Amount(of, a), ParsedString::Amount(other, b)) if of == other => {
                 orders.extend(a.partial_cmp(b))
             }
-            (Reading::Major(a), Reading::Major(b)) => orders.push(a.cmp(b)),
-            (Reading::Minor(a), Reading::Minor(b)) => orders.push(a.cmp(b)),
-            (Reading::Version(a), Reading::Version(b)) => orders.push(a.cmp(b)),
-            (Reading::Version(a), Reading::Minor(b)) => orders.extend(against_minor(a, *b)),
-            (Reading::Minor(a), Reading::Version(b)) => {
+            (ParsedString::Major(a), ParsedString::Major(b)) => orders.push(a.cmp(b)),
+            (ParsedString::Minor(a), ParsedString::Minor(b)) => orders.push(a.cmp(b)),
+            (ParsedString::Version(a), ParsedString::Version(b)) => orders.push(a.cmp(b)),
+            (ParsedString::Version(a), ParsedString::Minor(b)) => orders.extend(against_minor(a, *b)),
+            (ParsedString::Minor(a), ParsedString::Version(b)) => {
                 orders.extend(against_minor(b, *a).map(Ordering::reverse))
             }
-            (Reading::Time(a), Reading::Time(b)) => orders.push(a.cmp(b)),
+            (ParsedString::Time(a), ParsedString::Time(b)) => orders.push(a.cmp(b)),
             _ => {}
         }
     }
@@ -109,24 +109,25 @@ fn against_minor(version: &Version, minor: Minor) -> [Ordering; 2] {
     [order, order.then(version.patch.cmp(&0))]
 }
 
-fn readings(text: &str) -> Vec<Reading> {
+fn readings(text: &str) -> Vec<ParsedString> {
     let text = text.trim();
     let mut readings = Vec::new();
     if !starts_with_digit(text.strip_prefix(['v', '-', '+']).unwrap_or(text)) {
         return readings;
     }
 
-    readings.extend(number(text).map(Reading::Number));
-    readings
-        .extend(text.strip_suffix('%').and_then(number).map(|n| Reading::Amount(Dimension::Percentage, n)));
-    readings.extend(bytes(text).map(|n| Reading::Amount(Dimension::Size, n)));
+    readings.extend(number(text).map(ParsedString::Number));
+    readings.extend(
+        text.strip_suffix('%').and_then(number).map(|n| ParsedString::Amount(Dimension::Percentage, n)),
+    );
+    readings.extend(bytes(text).map(|n| ParsedString::Amount(Dimension::Size, n)));
     if let Ok(Value::Duration(ms)) = parse_value(text, &Type::Duration) {
-        readings.push(Reading::Amount(Dimension::Duration, ms as f64));
+        readings.push(ParsedString::Amount(Dimension::Duration, ms as f64));
     }
-    readings.extend(text.strip_prefix('v').and_then(|major| major.parse().ok()).map(Reading::Major));
-    readings.extend(text.parse().map(Reading::Minor));
-    readings.extend(text.parse().map(Reading::Version));
-    readings.extend(time(text).map(Reading::Time));
+    readings.extend(text.strip_prefix('v').and_then(|major| major.parse().ok()).map(ParsedString::Major));
+    readings.extend(text.parse().map(ParsedString::Minor));
+    readings.extend(text.parse().map(ParsedString::Version));
+    readings.extend(time(text).map(ParsedString::Time));
     readings
 }
 

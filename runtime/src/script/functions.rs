@@ -7,7 +7,7 @@ use rhai::{Array, Dynamic, Engine, EvalAltResult, ImmutableString, Map};
 
 use super::sandbox::{MAX_TEXT, Transcript};
 use super::secret_placeholder::{Encoding, with_encoding};
-use super::{Demand, Reply, Ruling, value};
+use super::{ScriptAnswer, ScriptRequest, ScriptVerdict, value};
 
 /// The default time until a waiting script is run again, in milliseconds.
 const POLL_INTERVAL: u64 = 15_000;
@@ -19,12 +19,14 @@ pub(super) fn register(engine: &mut Engine, transcript: &Transcript) {
     let t = transcript.clone();
     engine.register_fn("say", move |text: Dynamic| t.say(&value::text(&text)));
     let t = transcript.clone();
-    engine.register_fn("stop", move |reason: &str| t.decide(Ruling::Stop(reason.to_string())));
+    engine.register_fn("stop", move |reason: &str| t.decide(ScriptVerdict::Stop(reason.to_string())));
     let t = transcript.clone();
-    engine.register_fn("wait", move |reason: String| t.decide(Ruling::Wait { reason, again: POLL_INTERVAL }));
+    engine.register_fn("wait", move |reason: String| {
+        t.decide(ScriptVerdict::Wait { reason, again: POLL_INTERVAL })
+    });
     let t = transcript.clone();
     engine.register_fn("wait", move |reason: String, again: &str| {
-        t.decide(Ruling::Wait { reason, again: again_after(again)? })
+        t.decide(ScriptVerdict::Wait { reason, again: again_after(again)? })
     });
     let t = transcript.clone();
     engine.register_fn("http_get", move |url: &str| http(&t, false, url, &Map::new(), String::new()));
@@ -40,7 +42,7 @@ pub(super) fn register(engine: &mut Engine, transcript: &Transcript) {
     });
     let t = transcript.clone();
     engine.register_fn("kube_get", move |path: &str| -> Result<Map> {
-        let map = answer(&t.ask(Demand::Kube(path.to_string()))?);
+        let map = answer(&t.ask(ScriptRequest::Kube(path.to_string()))?);
         // Without this a script would stumble over the missing `json`, and not say why it is missing.
         match exceeded_limit(&map) {
             Some(why) => Err(why.into()),
@@ -79,7 +81,7 @@ fn post(transcript: &Transcript, url: &str, headers: &Map, body: &Dynamic) -> Re
 
 fn http(transcript: &Transcript, post: bool, url: &str, headers: &Map, body: String) -> Result<Map> {
     let headers = headers.iter().map(|(name, value)| (name.to_string(), value::text(value))).collect();
-    let map = answer(&transcript.ask(Demand::Http { post, url: url.to_string(), headers, body })?);
+    let map = answer(&transcript.ask(ScriptRequest::Http { post, url: url.to_string(), headers, body })?);
     if let Some(why) = exceeded_limit(&map) {
         transcript.note_limit(why);
     }
@@ -91,7 +93,7 @@ fn exceeded_limit(answer: &Map) -> Option<String> {
 }
 
 /// Converts an answer to a map with the fields `ok`, `status`, `body`, `json` and `error`.
-fn answer(answer: &Reply) -> Map {
+fn answer(answer: &ScriptAnswer) -> Map {
     let ok = (200..300).contains(&answer.status);
     let body = &answer.body[..answer.body.floor_char_boundary(MAX_TEXT / 2)];
     // The body has the other half of the room.

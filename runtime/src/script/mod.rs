@@ -29,7 +29,7 @@ use dsl::value::Value;
 use engine::plan::Plan;
 use indexmap::IndexMap;
 
-use self::calls::Calls;
+use self::calls::FunctionCalls;
 pub(crate) use self::functions::url_encoded;
 use self::sandbox::Transcript;
 pub use self::secret_placeholder::{Placeholders, masked};
@@ -47,18 +47,18 @@ pub const NAMES: [&str; 9] =
 
 /// The text of a script, and where it is written.
 #[derive(Clone, Debug)]
-pub struct Source {
+pub struct ScriptSource {
     /// The text between the quotes.
     pub text: String,
     /// The file and the first line, such as `gates.kup:4`.
     pub place: Option<String>,
 }
 
-impl Source {
+impl ScriptSource {
     /// Returns the script of an action, or `None` for a native verb.
-    pub(crate) fn of(plan: &Plan, action: &str) -> Option<Source> {
+    pub(crate) fn of(plan: &Plan, action: &str) -> Option<ScriptSource> {
         let text = plan.scripts.get(action)?.clone();
-        Some(Source { text, place: plan.script_places.get(action).cloned() })
+        Some(ScriptSource { text, place: plan.script_places.get(action).cloned() })
     }
 
     /// Names a line of the script by its place in the file.
@@ -75,16 +75,16 @@ impl Source {
 #[derive(Clone, Debug, PartialEq)]
 pub enum ScriptResult {
     /// The script makes a request. Its answer is added to the earlier ones for the next call.
-    Wants(Demand),
+    Wants(ScriptRequest),
     /// The script has a verdict.
-    Decided(Ruling),
+    Decided(ScriptVerdict),
     /// The script failed because of an error or a limit. The text contains the position.
     Broken(String),
 }
 
 /// The verdict of a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ruling {
+pub enum ScriptVerdict {
     /// The run may continue. The text is a message and may be empty.
     Go(String),
     /// The run must wait.
@@ -98,20 +98,20 @@ pub enum Ruling {
     Stop(String),
 }
 
-impl Ruling {
+impl ScriptVerdict {
     /// Changes the text.
-    pub(crate) fn map(self, change: impl FnOnce(String) -> String) -> Ruling {
+    pub(crate) fn map(self, change: impl FnOnce(String) -> String) -> ScriptVerdict {
         match self {
-            Ruling::Go(text) => Ruling::Go(change(text)),
-            Ruling::Wait { reason, again } => Ruling::Wait { reason: change(reason), again },
-            Ruling::Stop(reason) => Ruling::Stop(change(reason)),
+            ScriptVerdict::Go(text) => ScriptVerdict::Go(change(text)),
+            ScriptVerdict::Wait { reason, again } => ScriptVerdict::Wait { reason: change(reason), again },
+            ScriptVerdict::Stop(reason) => ScriptVerdict::Stop(change(reason)),
         }
     }
 }
 
 /// A request of a script. Requests never change the cluster.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Demand {
+pub enum ScriptRequest {
     /// An HTTP request.
     Http {
         /// Whether the request is a POST instead of a GET.
@@ -129,7 +129,7 @@ pub enum Demand {
 
 /// The answer to a request.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Reply {
+pub struct ScriptAnswer {
     /// The HTTP status, or 0 if there was no answer.
     pub status: u16,
     /// The body. It is truncated if it is too long.
@@ -142,7 +142,7 @@ pub struct Reply {
     pub error: String,
 }
 
-impl Reply {
+impl ScriptAnswer {
     /// Returns why the request has failed.
     pub(crate) fn problem(&self) -> String {
         if self.error.is_empty() { format!("HTTP status {}", self.status) } else { self.error.clone() }
@@ -159,7 +159,7 @@ pub fn check(text: &str, names: &[&str]) -> Result<(), BadScript> {
 
 /// Returns the calls of functions that do not exist. [`check`] reports a script that cannot be parsed.
 pub fn unknown_functions(text: &str) -> Vec<BadScript> {
-    on_large_stack(|| Some(Calls::of(text)?.unknown(text))).flatten().unwrap_or_default()
+    on_large_stack(|| Some(FunctionCalls::of(text)?.unknown(text))).flatten().unwrap_or_default()
 }
 
 /// Returns whether a script is a gate: a script that can make the run wait or stop, by a call or by the result `false`.
@@ -170,18 +170,20 @@ pub fn is_gate(text: &str) -> bool {
 /// Returns whether a script calls `wait` or `stop`.
 pub(crate) fn waits_or_stops(text: &str) -> bool {
     // In doubt it does, because this is the safe side.
-    on_large_stack(|| Calls::of(text)).flatten().is_none_or(|calls| calls.has("wait") || calls.has("stop"))
+    on_large_stack(|| FunctionCalls::of(text))
+        .flatten()
+        .is_none_or(|calls| calls.has("wait") || calls.has("stop"))
 }
 
 /// Returns whether a script sends POST requests.
 pub(crate) fn posts(text: &str) -> bool {
-    on_large_stack(|| Calls::of(text)).flatten().is_none_or(|calls| calls.has("http_post"))
+    on_large_stack(|| FunctionCalls::of(text)).flatten().is_none_or(|calls| calls.has("http_post"))
 }
 
 /// Returns whether a script sends POST requests, makes no other request, and reads no JSON from a response.
 pub(crate) fn only_posts(text: &str) -> bool {
-    let calls = on_large_stack(|| Calls::of(text)).flatten();
-    let reads = |calls: &Calls| {
+    let calls = on_large_stack(|| FunctionCalls::of(text)).flatten();
+    let reads = |calls: &FunctionCalls| {
         text.contains(".json") || ["http_get", "kube_get", "from_json"].iter().any(|name| calls.has(name))
     };
     calls.is_some_and(|calls| calls.has("http_post") && !reads(&calls))
@@ -190,9 +192,9 @@ pub(crate) fn only_posts(text: &str) -> bool {
 /// Runs a script with its variables and the answers so far. Also returns the messages that it printed. This uses the CPU for a
 /// short time, which the sandbox limits.
 pub fn run(
-    source: &Source,
+    source: &ScriptSource,
     variables: &IndexMap<String, Value>,
-    answers: &[Reply],
+    answers: &[ScriptAnswer],
 ) -> (ScriptResult, Vec<String>) {
     let transcript = Transcript::new(answers.to_vec());
     let result = on_large_stack(|| sandbox::run(source, variables, &[], &transcript));
@@ -201,7 +203,7 @@ pub fn run(
 
 /// Returns the error with which a script fails before it makes a request or reads one of the `unknown` variables.
 pub(crate) fn certain_error(
-    source: &Source,
+    source: &ScriptSource,
     variables: &IndexMap<String, Value>,
     unknown: &[&str],
 ) -> Option<String> {

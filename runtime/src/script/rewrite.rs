@@ -10,15 +10,15 @@ use std::ops::Range;
 
 use rhai::{Dynamic, Engine, NativeCallContext, Position, Token};
 
-use super::compare::{Missing, matching_case};
+use super::compare::{MissingLiteral, matching_case};
 use super::{calls, sandbox};
 
 /// The bytes to replace, and their replacement.
-type Edit = (Range<usize>, String);
+type SourceEdit = (Range<usize>, String);
 
 /// The inside of a pair of brackets of any kind.
 #[derive(Default)]
-struct Group {
+struct BracketGroup {
     /// The index of the opening token.
     open: usize,
     /// The indexes of the `switch` keywords whose block has not ended.
@@ -38,7 +38,7 @@ pub(super) fn rewritten(text: &str, engine: &mut Engine) -> String {
     let tokens = Tokens { text, all: calls::tokens(text).unwrap_or_default() };
     let (mut edits, switches) = tokens.edits();
 
-    engine.register_fn("kup_missing", || Missing);
+    engine.register_fn("kup_missing", || MissingLiteral);
     engine.register_fn("kup_get", |cx: NativeCallContext, of: Dynamic, key: Dynamic| {
         cx.call_native_fn::<Dynamic>("get", (of, key))
     });
@@ -56,11 +56,11 @@ pub(super) fn rewritten(text: &str, engine: &mut Engine) -> String {
 
 impl Tokens<'_> {
     /// Returns the edits, and the cases of each `switch`.
-    fn edits(&self) -> (Vec<Edit>, Vec<Vec<Dynamic>>) {
+    fn edits(&self) -> (Vec<SourceEdit>, Vec<Vec<Dynamic>>) {
         let mut edits = Vec::new();
         let mut switches = Vec::new();
         let mut outer = Vec::new();
-        let mut group = Group::default();
+        let mut group = BracketGroup::default();
         for (i, (token, _)) in self.all.iter().enumerate() {
             group.cases.extend(self.case(i));
             match token {
@@ -69,7 +69,10 @@ impl Tokens<'_> {
                 | Token::LeftParen
                 | Token::LeftBracket
                 | Token::QuestionBracket => {
-                    outer.push(std::mem::replace(&mut group, Group { open: i, ..Group::default() }));
+                    outer.push(std::mem::replace(
+                        &mut group,
+                        BracketGroup { open: i, ..BracketGroup::default() },
+                    ));
                 }
                 Token::RightBrace | Token::RightParen | Token::RightBracket => {
                     let inner = std::mem::replace(&mut group, outer.pop().unwrap_or_default());
@@ -107,7 +110,7 @@ impl Tokens<'_> {
         self.at(i.wrapping_sub(1))
     }
 
-    fn edit(&self, i: usize, length: usize, replacement: impl Into<String>) -> Edit {
+    fn edit(&self, i: usize, length: usize, replacement: impl Into<String>) -> SourceEdit {
         let start = sandbox::byte(self.text, self.all[i].1);
         (start..start + length, replacement.into())
     }
@@ -128,7 +131,7 @@ impl Tokens<'_> {
     }
 
     /// Turns the brackets of an index into a call. Those of an array literal stay.
-    fn optional_index(&self, open: usize, close: usize) -> Option<[Edit; 2]> {
+    fn optional_index(&self, open: usize, close: usize) -> Option<[SourceEdit; 2]> {
         let call = match (self.before(open), self.at(open)) {
             (_, Token::QuestionBracket) => self.edit(open, 2, "?.kup_get("),
             (Token::Identifier(_) | Token::RightParen | Token::RightBracket | Token::Unit, _) => {

@@ -15,7 +15,8 @@ use rhai::packages::{Package, StandardPackage};
 use rhai::{AST, Dynamic, Engine, EvalAltResult, Module, ParseError, Position, Scope, Shared};
 
 use super::{
-    Demand, MAX_REQUESTS, NAMES, Reply, Ruling, ScriptResult, Source, compare, functions, rewrite, value,
+    MAX_REQUESTS, NAMES, ScriptAnswer, ScriptRequest, ScriptResult, ScriptSource, ScriptVerdict, compare,
+    functions, rewrite, value,
 };
 
 /// The maximum length of a text, in bytes.
@@ -36,21 +37,21 @@ static STANDARD: LazyLock<Shared<Module>> = LazyLock::new(|| StandardPackage::ne
 
 /// The requests and messages of a script so far.
 #[derive(Clone)]
-pub(super) struct Transcript(Arc<Mutex<Entries>>);
+pub(super) struct Transcript(Arc<Mutex<TranscriptEntries>>);
 
-struct Entries {
-    answers: std::vec::IntoIter<Reply>,
+struct TranscriptEntries {
+    answers: std::vec::IntoIter<ScriptAnswer>,
     requests: usize,
-    wants: Option<Demand>,
-    verdict: Option<Ruling>,
+    wants: Option<ScriptRequest>,
+    verdict: Option<ScriptVerdict>,
     said: Vec<String>,
     /// The limit that a response has exceeded.
     exceeded: Option<String>,
 }
 
 impl Transcript {
-    pub(super) fn new(answers: Vec<Reply>) -> Transcript {
-        let entries = Entries {
+    pub(super) fn new(answers: Vec<ScriptAnswer>) -> Transcript {
+        let entries = TranscriptEntries {
             answers: answers.into_iter(),
             requests: 0,
             wants: None,
@@ -62,7 +63,7 @@ impl Transcript {
     }
 
     /// Returns the answer to a request. If there is none yet, the script ends here with the request.
-    pub(super) fn ask(&self, request: Demand) -> Result<Reply, Box<EvalAltResult>> {
+    pub(super) fn ask(&self, request: ScriptRequest) -> Result<ScriptAnswer, Box<EvalAltResult>> {
         let mut entries = self.entries();
         entries.requests += 1;
         if entries.requests > MAX_REQUESTS {
@@ -75,7 +76,7 @@ impl Transcript {
     }
 
     /// Ends the script with a verdict.
-    pub(super) fn decide(&self, verdict: Ruling) -> Result<(), Box<EvalAltResult>> {
+    pub(super) fn decide(&self, verdict: ScriptVerdict) -> Result<(), Box<EvalAltResult>> {
         self.entries().verdict = Some(verdict);
         Err(ended())
     }
@@ -98,7 +99,7 @@ impl Transcript {
         self.entries().exceeded = Some(why);
     }
 
-    fn entries(&self) -> MutexGuard<'_, Entries> {
+    fn entries(&self) -> MutexGuard<'_, TranscriptEntries> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -165,7 +166,7 @@ pub(super) fn byte(text: &str, position: Position) -> usize {
 
 /// Runs a script in the sandbox. It ends without a result if it reads an `unknown` variable.
 pub(super) fn run(
-    source: &Source,
+    source: &ScriptSource,
     variables: &IndexMap<String, Value>,
     unknown: &[&str],
     transcript: &Transcript,
@@ -183,7 +184,7 @@ pub(super) fn run(
         let transcript = transcript.clone();
         engine.on_var(move |name, _, _| {
             if unknown.iter().any(|known| known == name) {
-                transcript.decide(Ruling::Go(String::new()))?;
+                transcript.decide(ScriptVerdict::Go(String::new()))?;
             }
             Ok(None)
         });
@@ -207,7 +208,7 @@ pub(super) fn run(
     }
     match (entries.verdict.take(), result) {
         (Some(verdict), _) => ScriptResult::Decided(verdict),
-        (None, Ok(last)) => ScriptResult::Decided(Ruling::Go(last)),
+        (None, Ok(last)) => ScriptResult::Decided(ScriptVerdict::Go(last)),
         (None, Err(error)) => {
             let why = broken(&error, source, began.elapsed(), entries.requests);
             ScriptResult::Broken(match &entries.exceeded {
@@ -219,7 +220,7 @@ pub(super) fn run(
 }
 
 /// Returns the reason why a script failed.
-fn broken(error: &EvalAltResult, source: &Source, took: Duration, requests: usize) -> String {
+fn broken(error: &EvalAltResult, source: &ScriptSource, took: Duration, requests: usize) -> String {
     // An error inside a function has its own line, and that of each call around it.
     let inner = error.unwrap_inner();
     let line = inner.position().line().or(error.position().line());

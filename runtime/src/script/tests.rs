@@ -15,21 +15,21 @@ fn variables() -> IndexMap<String, Value> {
     ])
 }
 
-fn told(text: &str, answers: &[Reply], expect: Expect) {
+fn told(text: &str, answers: &[ScriptAnswer], expect: Expect) {
     let (result, said) = super::run(&source(text), &variables(), answers);
     expect.assert_eq(format!("{result:?} {said:?}").trim_end_matches(" []"));
 }
 
-fn source(text: &str) -> Source {
-    Source { text: text.to_string(), place: None }
+fn source(text: &str) -> ScriptSource {
+    ScriptSource { text: text.to_string(), place: None }
 }
 
-fn run(text: &str, variables: &IndexMap<String, Value>, answers: &[Reply]) -> ScriptResult {
+fn run(text: &str, variables: &IndexMap<String, Value>, answers: &[ScriptAnswer]) -> ScriptResult {
     super::run(&source(text), variables, answers).0
 }
 
-fn answer(status: u16, body: &str) -> Reply {
-    Reply { status, body: body.into(), ..Reply::default() }
+fn answer(status: u16, body: &str) -> ScriptAnswer {
+    ScriptAnswer { status, body: body.into(), ..ScriptAnswer::default() }
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn what_a_script_asks_ends_it_and_with_the_answer_it_is_run_again() {
     told(text, &answers, expect![[r#"Wants(Kube("/api/v1/nodes/w1"))"#]]);
     answers.push(answer(200, r#"{"metadata":{"name":"w1"}}"#));
     told(text, &answers, expect![[r#"Decided(Go("w1"))"#]]);
-    let error = Reply { error: "connection refused".into(), ..Reply::default() };
+    let error = ScriptAnswer { error: "connection refused".into(), ..ScriptAnswer::default() };
     told(text, &[error], expect![[r#"Decided(Wait { reason: "connection refused", again: 15000 })"#]]);
 }
 
@@ -146,7 +146,7 @@ fn a_call_in_any_code_makes_a_gate() {
         r#"loop { break stop("no") }"#,
     ];
     for script in gates {
-        assert!(Calls::of(script).is_some() && is_gate(script), "{script}");
+        assert!(FunctionCalls::of(script).is_some() && is_gate(script), "{script}");
     }
     let others = [
         r#"`stop(1) ${2} stop(3)`"#,
@@ -265,7 +265,7 @@ fn an_error_after_an_oversized_response_names_the_limit() {
 #[test]
 fn an_error_names_its_line_in_the_file_and_keeps_the_messages() {
     let text = "\nfn check(x) {\n  x.nmae\n}\nsay(1); print(2);\ncheck(node)";
-    let source = Source { place: Some("gates.kup:10".into()), ..source(text) };
+    let source = ScriptSource { place: Some("gates.kup:10".into()), ..source(text) };
     let error = "Property not found: nmae at gates.kup:12".to_string();
     let said = vec!["1".to_string(), "2".to_string()];
     assert_eq!(super::run(&source, &variables(), &[]), (ScriptResult::Broken(error), said));

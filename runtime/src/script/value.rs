@@ -56,11 +56,11 @@ fn fits(size: usize, limit: usize) -> Result<(), String> {
 
 /// Returns JSON as a script has it, if all its texts together are not longer than `longest`.
 pub(super) fn json(value: &serde_json::Value, longest: usize) -> Result<Dynamic, String> {
-    nested(value, 0, &mut Room { elements: 0, text: 0, longest })
+    nested(value, 0, &mut SizeBudget { elements: 0, text: 0, longest })
 }
 
-/// The room that is left for a value. The limits of a script apply to the whole value.
-struct Room {
+/// The size that a value may still have. The limits of a script apply to the whole value.
+struct SizeBudget {
     /// How many elements there are.
     elements: usize,
     /// How many bytes of text there are.
@@ -72,7 +72,7 @@ struct Room {
 /// The hint for an answer that is too large.
 const HINT: &str = "narrow the request, for example with `?labelSelector=` or `?limit=` for the API server";
 
-fn nested(value: &serde_json::Value, depth: usize, room: &mut Room) -> Result<Dynamic, String> {
+fn nested(value: &serde_json::Value, depth: usize, room: &mut SizeBudget) -> Result<Dynamic, String> {
     use serde_json::Value as Json;
     if depth > MAX_DEPTH {
         return Err(format!("is nested deeper than {MAX_DEPTH}"));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use kup_runtime::port::{Command, Output, ShellError, Shells, advice};
-use kup_runtime::real::{Ssh, SshOptions};
+use kup_runtime::real::{SshOptions, SshShells};
 
 use crate::sshd::{Sshd, at_in};
 
@@ -153,7 +153,7 @@ async fn retries_after_a_proxy_command_that_fails_silently_are_reported() {
     let (sender, mut warnings) = tokio::sync::mpsc::unbounded_channel();
     let warn = Arc::new(move |text: &str| sender.send(text.to_string()).unwrap());
     let shells =
-        Ssh::new(SshOptions { config: Some(sshd.path("by")), warn: Some(warn), ..Default::default() });
+        SshShells::new(SshOptions { config: Some(sshd.path("by")), warn: Some(warn), ..Default::default() });
     let shell = shells.on("w1");
     let command = Command::read(["true"]);
     let warning = tokio::select! {

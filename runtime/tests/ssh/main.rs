@@ -14,7 +14,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use kup_runtime::port::{Command, OnceOutput, Output, ShellError, Shells};
-use kup_runtime::real::{Ssh, SshOptions};
+use kup_runtime::real::{SshOptions, SshShells};
 use testing::tool;
 
 use crate::sshd::Sshd;
@@ -371,7 +371,7 @@ async fn a_long_path_is_no_place_for_a_socket_and_nothing_is_left_in_tmp() {
         sockets: Some(long.clone()),
         ..SshOptions::default()
     };
-    let shells = Ssh::new(options);
+    let shells = SshShells::new(options);
     let ours = format!("kup-{}-", std::process::id());
     let there = || {
         let names = fs::read_dir("/tmp").unwrap().map(|e| e.unwrap().file_name().into_string().unwrap());

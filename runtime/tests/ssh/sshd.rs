@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kup_runtime::port::{Shell, Shells};
-use kup_runtime::real::{Passwords, Ssh, SshOptions};
+use kup_runtime::real::{SshOptions, SshShells, SudoPasswords};
 use testing::login;
 
 use crate::tool;
@@ -115,12 +115,12 @@ impl Sshd {
         self.folder.path().join(name)
     }
 
-    pub(crate) fn shells(&self, config: &str) -> Ssh {
-        self.shells_with(config, Passwords::default())
+    pub(crate) fn shells(&self, config: &str) -> SshShells {
+        self.shells_with(config, SudoPasswords::default())
     }
 
-    pub(crate) fn shells_with(&self, config: &str, passwords: Passwords) -> Ssh {
-        Ssh::new(SshOptions {
+    pub(crate) fn shells_with(&self, config: &str, passwords: SudoPasswords) -> SshShells {
+        SshShells::new(SshOptions {
             config: Some(self.path(config)),
             sockets: Some(self.path("s")),
             passwords,
@@ -128,7 +128,7 @@ impl Sshd {
         })
     }
 
-    pub(crate) fn shell(&self) -> (Ssh, Arc<dyn Shell>) {
+    pub(crate) fn shell(&self) -> (SshShells, Arc<dyn Shell>) {
         let shells = self.shells("config");
         let shell = shells.on("node");
         (shells, shell)

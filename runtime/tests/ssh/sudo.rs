@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kup_runtime::port::{Command, OnceOutput, Output, Shell, ShellError, Shells};
-use kup_runtime::real::Passwords;
+use kup_runtime::real::SudoPasswords;
 
 use crate::sshd::Sshd;
 
@@ -19,8 +19,8 @@ const OTHER: &str =
 
 const ASKS: &str = "ops ALL=(ALL) ALL";
 
-fn with(password: &str) -> Passwords {
-    Passwords::new(Some(password.to_string()))
+fn with(password: &str) -> SudoPasswords {
+    SudoPasswords::new(Some(password.to_string()))
 }
 
 fn root(line: &str) -> Command {
@@ -103,7 +103,7 @@ async fn a_node_that_needs_no_password_is_sent_none() {
 #[tokio::test]
 async fn a_command_searches_usr_local_bin_although_sudo_does_not() {
     let listed = "ops ALL=(root) NOPASSWD: /usr/bin/sh, /usr/bin/printenv";
-    for (sudoers, passwords) in [(ASKS, with(PASSWORD)), (listed, Passwords::default())] {
+    for (sudoers, passwords) in [(ASKS, with(PASSWORD)), (listed, SudoPasswords::default())] {
         let Some(sshd) = Sshd::with_sudo(HASH, sudoers) else { return };
         let shell = sshd.shells_with("config", passwords).on("node");
 
@@ -186,7 +186,7 @@ async fn a_sudo_that_does_not_let_a_command_begin_says_why() {
 async fn the_output_of_the_login_and_of_sudo_is_never_data() {
     let listed = "ops ALL=(root) NOPASSWD: /usr/bin/sh";
     for (rule, passwords) in
-        [(ASKS, with(PASSWORD)), (listed, Passwords::default()), (listed, with(PASSWORD))]
+        [(ASKS, with(PASSWORD)), (listed, SudoPasswords::default()), (listed, with(PASSWORD))]
     {
         // sudo warns about an unknown setting on every call.
         let sudoers = format!("Defaults unknown_setting\nDefaults env_check -= \"LC_*\"\n{rule}");

@@ -6,14 +6,14 @@ use axum::response::{IntoResponse, Response};
 use indoc::formatdoc;
 use serde_json::{Value, json};
 
-use super::{Server, discovery};
+use super::{ApiServer, discovery};
 use crate::node::rancher;
 use crate::node::symptoms::removed_api;
 use crate::shape;
 use crate::world::{emulation, lock};
 
 /// Answers a request about the apiserver itself. Returns `None` for the paths of objects.
-pub(super) fn about_server(server: &Server, uri: &Uri) -> Option<Response> {
+pub(super) fn about_server(server: &ApiServer, uri: &Uri) -> Option<Response> {
     // Most requests are for objects of the core group.
     if uri.path().starts_with("/api/v1/") {
         return None;
@@ -30,7 +30,7 @@ pub(super) fn about_server(server: &Server, uri: &Uri) -> Option<Response> {
     })
 }
 
-fn version(server: &Server) -> Value {
+fn version(server: &ApiServer) -> Value {
     let world = lock(&server.world);
     let process = world.static_pod(&server.node, "kube-apiserver");
     let version = process.and_then(|p| p.image.rsplit_once(':')).map_or("", |(_, tag)| tag);
@@ -58,7 +58,7 @@ fn version(server: &Server) -> Value {
 }
 
 /// The checks are listed for `?verbose`, and whenever one fails.
-fn health(server: &Server, path: &str, query: &str) -> Response {
+fn health(server: &ApiServer, path: &str, query: &str) -> Response {
     let etcd = lock(&server.world).etcd.quorum();
     let verbose = query.split('&').any(|param| param.starts_with("verbose"));
     if etcd && !verbose {

@@ -8,27 +8,27 @@ use super::error::ApiError;
 use crate::node::symptoms::new_apiserver;
 use crate::object::label_selector::selects;
 use crate::object::{self, pod};
-use crate::store::Kind;
-use crate::world::{Backend, World, backend, emulation};
+use crate::store::ObjectKind;
+use crate::world::{ServiceBackend, World, backend, emulation};
 
 const EXPIRED: &str = "tls: failed to verify certificate: x509: certificate has expired or is not yet valid";
 
 /// The creator of a pod.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Creator {
+pub(super) enum PodCreator {
     Controller,
     #[default]
     User,
     UserAsController,
 }
 
-impl Creator {
+impl PodCreator {
     /// Returns the creator of a request, from the user that it impersonates.
-    pub(super) fn of(impersonated: Option<&str>) -> Creator {
+    pub(super) fn of(impersonated: Option<&str>) -> PodCreator {
         if impersonated.is_some_and(|user| user.starts_with("system:serviceaccount:kube-system:")) {
-            Creator::UserAsController
+            PodCreator::UserAsController
         } else {
-            Creator::User
+            PodCreator::User
         }
     }
 }
@@ -41,9 +41,9 @@ pub(crate) fn dry_run_on(
     impersonated: Option<&str>,
 ) -> Result<(), String> {
     let minor = world.static_pod(node, "kube-apiserver").and_then(emulation::behaves_like).unwrap_or(0);
-    admit(world, new, Creator::of(impersonated), minor).map_err(|error| error.for_kubectl())?;
+    admit(world, new, PodCreator::of(impersonated), minor).map_err(|error| error.for_kubectl())?;
     if world.store.has("pods", object::namespace(new), object::name(new)) {
-        return Err(ApiError::already_exists(Kind::built_in("pods"), object::name(new)).for_kubectl());
+        return Err(ApiError::already_exists(ObjectKind::built_in("pods"), object::name(new)).for_kubectl());
     }
     Ok(())
 }
@@ -56,17 +56,17 @@ pub(crate) fn admit_from_controller(world: &World, new: &mut Value) -> Result<()
     };
     // Only a fault needs the version, and a large cluster creates many pods.
     let minor = if world.faults.is_empty() { None } else { minor() };
-    admit(world, new, Creator::Controller, minor.unwrap_or(0)).map_err(|error| error.message)
+    admit(world, new, PodCreator::Controller, minor.unwrap_or(0)).map_err(|error| error.message)
 }
 
 /// Changes or refuses a new pod. `minor` is the version that the apiserver behaves like.
-pub(super) fn admit(world: &World, new: &mut Value, creator: Creator, minor: u16) -> Result<(), ApiError> {
+pub(super) fn admit(world: &World, new: &mut Value, creator: PodCreator, minor: u16) -> Result<(), ApiError> {
     let class = object::field_in(new, "spec", "priorityClassName").as_str();
     if let Some(class) = class.and_then(|name| world.store.get("priorityclasses", "", name)) {
         new["spec"]["priority"] = class["value"].clone();
     }
     call_webhooks(world, "mutatingwebhookconfigurations", new, creator)?;
-    if creator != Creator::Controller {
+    if creator != PodCreator::Controller {
         validate(new)?;
     }
     if let Some(why) = new_apiserver::pod_security_violation(world, new, minor) {
@@ -77,7 +77,7 @@ pub(super) fn admit(world: &World, new: &mut Value, creator: Creator, minor: u16
 }
 
 fn forbidden(new: &Value, why: &str) -> ApiError {
-    ApiError::forbidden(Kind::built_in("pods"), object::name(new), why)
+    ApiError::forbidden(ObjectKind::built_in("pods"), object::name(new), why)
 }
 
 /// Refuses a mount without a volume. The template of a StatefulSet has such mounts for its claims.
@@ -98,7 +98,12 @@ fn validate(new: &Value) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn call_webhooks(world: &World, resource: &str, new: &mut Value, creator: Creator) -> Result<(), ApiError> {
+fn call_webhooks(
+    world: &World,
+    resource: &str,
+    new: &mut Value,
+    creator: PodCreator,
+) -> Result<(), ApiError> {
     for configuration in world.store.list(resource) {
         for webhook in object::items(&configuration["webhooks"]) {
             if covers(world, webhook, new) {
@@ -119,39 +124,41 @@ fn covers(world: &World, webhook: &Value, new: &Value) -> bool {
         && namespace.is_some_and(|namespace| matches(&webhook["namespaceSelector"], namespace))
 }
 
-fn call(world: &World, webhook: &Value, new: &mut Value, creator: Creator) -> Result<(), ApiError> {
+fn call(world: &World, webhook: &Value, new: &mut Value, creator: PodCreator) -> Result<(), ApiError> {
     let wanted = &webhook["clientConfig"]["service"];
     let name = object::text(wanted, "name");
     let Some(service) = world.store.get("services", object::text(wanted, "namespace"), name) else {
         // Controllers ignore such a webhook, so that a run that has accepted F32 still finishes.
-        if creator != Creator::Controller && wanted.is_object() && !has_ready_endpoint(world, wanted) {
+        if creator != PodCreator::Controller && wanted.is_object() && !has_ready_endpoint(world, wanted) {
             return failed_call(webhook, &format!("no endpoints available for service \"{name}\""));
         }
         return Ok(());
     };
-    let Some(behaviour) = Backend::of(service) else { return Ok(()) };
+    let Some(behaviour) = ServiceBackend::of(service) else { return Ok(()) };
     // The first pods of a cluster are older than its webhooks.
-    let is_first = creator == Creator::Controller && world.now().is_zero();
+    let is_first = creator == PodCreator::Controller && world.now().is_zero();
     if !is_first && !backend::pods(world, service).iter().any(|one| backend::is_ready(one)) {
         let address = object::text(&service["spec"], "clusterIP");
         return failed_call(webhook, &format!("dial tcp {address}:443: connect: connection refused"));
     }
 
     match behaviour {
-        Backend::Expired => failed_call(webhook, EXPIRED),
-        Backend::Injects => {
+        ServiceBackend::Expired => failed_call(webhook, EXPIRED),
+        ServiceBackend::Injects => {
             add_sidecar(new);
             Ok(())
         }
-        Backend::OnlyControllers if creator == Creator::User => {
+        ServiceBackend::OnlyControllers if creator == PodCreator::User => {
             let why = "denied the request: only controllers may create pods";
             Err(ApiError::new(400, "", format!("admission webhook {} {why}", webhook["name"])))
         }
-        Backend::OnlyAdministrators if creator != Creator::User => {
+        ServiceBackend::OnlyAdministrators if creator != PodCreator::User => {
             let why = "denied the request: the label `team` is required";
             Err(ApiError::new(400, "", format!("admission webhook {} {why}", webhook["name"])))
         }
-        Backend::OnlyControllers | Backend::OnlyAdministrators | Backend::Accepts => Ok(()),
+        ServiceBackend::OnlyControllers | ServiceBackend::OnlyAdministrators | ServiceBackend::Accepts => {
+            Ok(())
+        }
     }
 }
 

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::node::kubelet_sync::renewals;
 use crate::object;
-use crate::store::{Calculated, Edition, Kind, Stored};
+use crate::store::{CalculatedValues, ObjectKind, ObjectVersion, StoredObject};
 use crate::world::World;
 
 /// The room for `kind`, `apiVersion` and the frame of an event, in bytes.
@@ -14,7 +14,7 @@ const ROOM_FOR_FRAME: usize = 128;
 const LONG_OBJECT: usize = 8192;
 
 /// Returns a version of an object as an answer.
-pub(super) fn object(world: &World, kind: &Kind, version: &Edition) -> String {
+pub(super) fn object(world: &World, kind: &ObjectKind, version: &ObjectVersion) -> String {
     object_between("", world, kind, version, "")
 }
 
@@ -22,8 +22,8 @@ pub(super) fn object(world: &World, kind: &Kind, version: &Edition) -> String {
 pub(super) fn object_between(
     before: &str,
     world: &World,
-    kind: &Kind,
-    version: &Edition,
+    kind: &ObjectKind,
+    version: &ObjectVersion,
     after: &str,
 ) -> String {
     let text = version.text(&kind.resource);
@@ -32,7 +32,7 @@ pub(super) fn object_between(
     begin_object(kind, &mut answer);
 
     // A pod has no gaps, so it can stay at rest.
-    let mut calculated = Calculated::default();
+    let mut calculated = CalculatedValues::default();
     if text.has_gaps() {
         let object = version.read();
         calculated = calculate(world, kind, (object::namespace(&object), object::name(&object), version));
@@ -42,7 +42,7 @@ pub(super) fn object_between(
 }
 
 /// Returns a list of objects as an answer. The real server repeats `kind` and `apiVersion` only in the items of a custom kind.
-pub(super) fn list(world: &World, kind: &Kind, metadata: &Value, items: &[Stored]) -> String {
+pub(super) fn list(world: &World, kind: &ObjectKind, metadata: &Value, items: &[StoredObject]) -> String {
     let (name, version) = (&kind.name, kind.api_version());
     let mut answer =
         format!(r#"{{"kind":"{name}List","apiVersion":"{version}","metadata":{metadata},"items":["#);
@@ -59,7 +59,8 @@ pub(super) fn list(world: &World, kind: &Kind, metadata: &Value, items: &[Stored
         }
 
         let text = item.2.text(&kind.resource);
-        let calculated = if text.has_gaps() { calculate(world, kind, *item) } else { Calculated::default() };
+        let calculated =
+            if text.has_gaps() { calculate(world, kind, *item) } else { CalculatedValues::default() };
         text.copy(&calculated, &mut answer);
 
         // Most objects of a kind have similar lengths. A long answer would be copied each time it grows.
@@ -71,15 +72,19 @@ pub(super) fn list(world: &World, kind: &Kind, metadata: &Value, items: &[Stored
 }
 
 /// Adds the first bracket of an object, its `kind` and its `apiVersion`.
-fn begin_object(kind: &Kind, answer: &mut String) {
+fn begin_object(kind: &ObjectKind, answer: &mut String) {
     let slash = if kind.group.is_empty() { "" } else { "/" };
     answer.extend([r#"{"kind":""#, &kind.name, r#"","#]);
     answer.extend([r#""apiVersion":""#, &kind.group, slash, &kind.version, r#"","#]);
 }
 
 /// Returns the current values of the fields that an object does not store.
-fn calculate<'w>(world: &'w World, kind: &Kind, (namespace, name, version): Stored) -> Calculated<'w> {
-    let mut calculated = Calculated::default();
+fn calculate<'w>(
+    world: &'w World,
+    kind: &ObjectKind,
+    (namespace, name, version): StoredObject,
+) -> CalculatedValues<'w> {
+    let mut calculated = CalculatedValues::default();
     let mut time = None;
     if kind.resource == "leases" {
         time = renewals::last_renewal(world, (namespace, name, version));

@@ -6,15 +6,15 @@ use std::sync::Arc;
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
-use super::Server;
+use super::ApiServer;
 use super::error::ApiError;
 use super::target::{custom, not_served};
-use crate::store::Kind;
+use crate::store::ObjectKind;
 use crate::store::kind::KINDS;
 use crate::world::lock;
 
 /// Answers a request with these parts of a path. Returns `None` if it is not a path of the discovery.
-pub(super) fn answer(server: &Server, path: &[&str]) -> Option<Result<Value, ApiError>> {
+pub(super) fn answer(server: &ApiServer, path: &[&str]) -> Option<Result<Value, ApiError>> {
     Some(match path {
         ["api"] => Ok(json!({"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": []})),
         ["apis"] => Ok(groups(server)),
@@ -27,13 +27,13 @@ pub(super) fn answer(server: &Server, path: &[&str]) -> Option<Result<Value, Api
 }
 
 /// Returns the built-in kinds that this apiserver serves, and those of CustomResourceDefinitions.
-fn kinds(server: &Server) -> impl Iterator<Item = Arc<Kind>> {
+fn kinds(server: &ApiServer) -> impl Iterator<Item = Arc<ObjectKind>> {
     let minor = server.minor();
     KINDS.iter().filter(move |kind| kind.since <= minor).cloned().chain(custom(&lock(&server.world)))
 }
 
 /// Lists each group with the versions of all its kinds. A server prefers a stable version to a beta, and that to an alpha.
-fn groups(server: &Server) -> Value {
+fn groups(server: &ApiServer) -> Value {
     let mut versions: IndexMap<String, Vec<String>> = IndexMap::new();
     for kind in kinds(server).filter(|kind| !kind.group.is_empty()) {
         versions.entry(kind.group.clone()).or_default().push(kind.version.clone());
@@ -55,7 +55,7 @@ fn groups(server: &Server) -> Value {
 }
 
 /// Lists the path of each group's OpenAPI document.
-fn documents(server: &Server) -> Value {
+fn documents(server: &ApiServer) -> Value {
     let paths = kinds(server).map(|kind| {
         let path = format!("{}/{}", if kind.group.is_empty() { "api" } else { "apis" }, kind.api_version());
         (path.clone(), json!({"serverRelativeURL": format!("/openapi/v3/{path}")}))
@@ -65,7 +65,7 @@ fn documents(server: &Server) -> Value {
 
 /// Returns the OpenAPI document of `api/v1` or `apis/GROUP/VERSION`. It has only what clients read before they send an object:
 /// whether the server validates fields.
-fn document(server: &Server, path: &[&str]) -> Result<Value, ApiError> {
+fn document(server: &ApiServer, path: &[&str]) -> Result<Value, ApiError> {
     let (group, version) = match path {
         [_, group, version, ..] => (*group, *version),
         [_, version] => ("", *version),
@@ -86,10 +86,10 @@ fn document(server: &Server, path: &[&str]) -> Result<Value, ApiError> {
     Ok(json!({"openapi": "3.0.0", "info": {"title": "Kubernetes", "version": "v1"}, "paths": paths}))
 }
 
-fn resources(server: &Server, group: &str, version: &str) -> Result<Value, ApiError> {
+fn resources(server: &ApiServer, group: &str, version: &str) -> Result<Value, ApiError> {
     let kinds: Vec<_> = kinds(server).filter(|kind| kind.group == group && kind.version == version).collect();
     let first = kinds.first().ok_or_else(|| not_served(&format!("/apis/{group}"), server.minor()))?;
-    let resource = |kind: &Arc<Kind>| {
+    let resource = |kind: &Arc<ObjectKind>| {
         let name = kind.plural();
         let singular = kind.name.to_lowercase();
         json!({

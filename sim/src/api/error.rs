@@ -6,7 +6,7 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use crate::object::without_nulls;
-use crate::store::Kind;
+use crate::store::ObjectKind;
 
 const MODIFIED: &str =
     "the object has been modified; please apply your changes to the latest version and try again";
@@ -52,28 +52,28 @@ impl ApiError {
     }
 
     /// Returns the error for an object that does not exist.
-    pub(super) fn not_found(kind: &Kind, name: &str) -> ApiError {
+    pub(super) fn not_found(kind: &ObjectKind, name: &str) -> ApiError {
         about(404, "NotFound", kind, name, format!("{} \"{name}\" not found", kind.qualified()))
     }
 
     /// Returns the error for a name that is already used.
-    pub(super) fn already_exists(kind: &Kind, name: &str) -> ApiError {
+    pub(super) fn already_exists(kind: &ObjectKind, name: &str) -> ApiError {
         about(409, "AlreadyExists", kind, name, format!("{} \"{name}\" already exists", kind.qualified()))
     }
 
     /// Returns the error for an object that is not in the state that the caller expects.
-    pub(super) fn conflict(kind: &Kind, name: &str, why: &str) -> ApiError {
+    pub(super) fn conflict(kind: &ObjectKind, name: &str, why: &str) -> ApiError {
         let message = format!("Operation cannot be fulfilled on {} \"{name}\": {why}", kind.qualified());
         about(409, "Conflict", kind, name, message)
     }
 
     /// Returns the error for an update that is based on an old version.
-    pub(super) fn modified(kind: &Kind, name: &str) -> ApiError {
+    pub(super) fn modified(kind: &ObjectKind, name: &str) -> ApiError {
         ApiError::conflict(kind, name, MODIFIED)
     }
 
     /// Returns the error for an object whose UID differs from the precondition.
-    pub(super) fn other_uid(kind: &Kind, name: &str, wanted: &str, found: &str) -> ApiError {
+    pub(super) fn other_uid(kind: &ObjectKind, name: &str, wanted: &str, found: &str) -> ApiError {
         let message = format!(
             "Operation cannot be fulfilled on {kind} \"{name}\": the UID in the precondition \
              ({wanted}) does not match the UID in record ({found}). The object might have been \
@@ -94,7 +94,7 @@ impl ApiError {
     }
 
     /// Returns the error for a request that a rule of the server forbids.
-    pub(super) fn forbidden(kind: &Kind, name: &str, why: &str) -> ApiError {
+    pub(super) fn forbidden(kind: &ObjectKind, name: &str, why: &str) -> ApiError {
         about(403, "Forbidden", kind, name, format!("{} \"{name}\" is forbidden: {why}", kind.qualified()))
     }
 
@@ -128,7 +128,7 @@ impl IntoResponse for ApiError {
     }
 }
 
-fn about(code: u16, reason: &'static str, kind: &Kind, name: &str, message: String) -> ApiError {
+fn about(code: u16, reason: &'static str, kind: &ObjectKind, name: &str, message: String) -> ApiError {
     let group = Some(&kind.group).filter(|group| !group.is_empty());
     let details = without_nulls(json!({"name": name, "group": group, "kind": kind.resource}));
     ApiError::new(code, reason, message).with(details)

@@ -7,13 +7,13 @@ use k8s_openapi::api::policy::v1::Eviction;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::target::Target;
+use super::target::RequestTarget;
 use super::verbs::{asks_for_dry_run, find, preconditions};
-use super::{Answer, respond};
+use super::{ApiAnswer, respond};
 use crate::node::symptoms::operator_budget;
 use crate::object::label_selector::selects;
 use crate::object::{self, pod};
-use crate::store::Kind;
+use crate::store::ObjectKind;
 use crate::store::kind::KINDS;
 use crate::world::deletion::mark_deleted;
 use crate::world::{FaultKind, World};
@@ -34,7 +34,7 @@ const SEVERAL_BUDGETS: &str =
     "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
 
 /// Evicts a pod, or returns the reason for the refusal.
-pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry: bool) -> Answer {
+pub(super) fn evict(world: &mut World, target: &RequestTarget, eviction: Eviction, dry: bool) -> ApiAnswer {
     let object = find(world, target)?;
     let named = eviction.metadata.name.unwrap_or_default();
     if !named.is_empty() && named != target.name {
@@ -80,7 +80,7 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
 /// Evicts a pod for a client outside of the simulation, such as a provider. Returns whether the server has allowed it.
 pub(crate) fn evict_pod(world: &mut World, namespace: &str, name: &str) -> bool {
     let path = format!("/api/v1/namespaces/{namespace}/pods/{name}/eviction");
-    let Some(target) = Target::parse(&path, &KINDS) else { return false };
+    let Some(target) = RequestTarget::parse(&path, &KINDS) else { return false };
 
     // The list has only the evictions of kup.
     let last_pods = world.last_pods.len();
@@ -159,7 +159,8 @@ fn needs_permission(budget: &Value, object: &Value) -> bool {
 fn check_allowed(budget: &Value) -> Result<(), ApiError> {
     let name = object::name(budget);
     let count = |field: &str| object::count(budget, field);
-    let forbidden = |why: &str| Err(ApiError::forbidden(Kind::built_in("poddisruptionbudgets"), name, why));
+    let forbidden =
+        |why: &str| Err(ApiError::forbidden(ObjectKind::built_in("poddisruptionbudgets"), name, why));
     if count("observedGeneration") < budget["metadata"]["generation"].as_i64().unwrap_or(0) {
         let mut refusal = too_many(name, "is still being processed by the server.");
         refusal.details["retryAfterSeconds"] = json!(10);

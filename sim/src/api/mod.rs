@@ -39,7 +39,7 @@ use tower::{BoxError, service_fn};
 use self::about_server::about_server;
 use self::error::ApiError;
 use crate::clock::{Clock, epoch};
-use crate::world::{FaultKind, Shared, World, emulation, lock};
+use crate::world::{FaultKind, SharedWorld, World, emulation, lock};
 
 /// How long a response takes. It is never zero, so that a loop of requests always advances the virtual time.
 const LATENCY: Duration = Duration::from_millis(3);
@@ -54,16 +54,16 @@ const TIMED_OUT: &str =
     "Timeout: request did not complete within requested timeout - context deadline exceeded";
 
 /// The answer to a request.
-type Answer = Result<Response, ApiError>;
+type ApiAnswer = Result<Response, ApiError>;
 
 /// An apiserver: the world, and the control plane node on which it runs.
 #[derive(Clone)]
-struct Server {
-    world: Shared,
+struct ApiServer {
+    world: SharedWorld,
     node: String,
 }
 
-impl Server {
+impl ApiServer {
     /// Returns the minor version that this apiserver behaves like.
     fn minor(&self) -> u16 {
         let world = lock(&self.world);
@@ -74,21 +74,21 @@ impl Server {
 
 /// Creates a client of the simulated cluster. Requests go to the running apiservers in turn, as a load
 /// balancer would send them.
-pub fn client(world: &Shared) -> kube::Client {
-    let server = |node: &str| Server { world: world.clone(), node: node.to_string() };
+pub fn client(world: &SharedWorld) -> kube::Client {
+    let server = |node: &str| ApiServer { world: world.clone(), node: node.to_string() };
     let servers = lock(world).control_plane().map(server).collect();
-    let balancer = Arc::new(Balancer { world: world.clone(), servers, turn: AtomicUsize::new(0) });
+    let balancer = Arc::new(LoadBalancer { world: world.clone(), servers, turn: AtomicUsize::new(0) });
     kube::Client::new(service_fn(move |request| balancer.clone().send(request)), "default")
 }
 
 /// The load balancer in front of the apiservers.
-struct Balancer {
-    world: Shared,
-    servers: Vec<Server>,
+struct LoadBalancer {
+    world: SharedWorld,
+    servers: Vec<ApiServer>,
     turn: AtomicUsize,
 }
 
-impl Balancer {
+impl LoadBalancer {
     async fn send(self: Arc<Self>, request: Request<kube::client::Body>) -> Result<Response, BoxError> {
         tokio::time::sleep(LATENCY).await;
         let (server, clock) = self.connect()?;
@@ -102,10 +102,10 @@ impl Balancer {
     }
 
     /// Returns the next running apiserver, and its clock.
-    fn connect(&self) -> io::Result<(&Server, Clock)> {
+    fn connect(&self) -> io::Result<(&ApiServer, Clock)> {
         let world = lock(&self.world);
-        let is_live = |server: &&Server| world.component_up(&server.node, "kube-apiserver");
-        let live: Vec<&Server> = self.servers.iter().filter(is_live).collect();
+        let is_live = |server: &&ApiServer| world.component_up(&server.node, "kube-apiserver");
+        let live: Vec<&ApiServer> = self.servers.iter().filter(is_live).collect();
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         let Some(server) = live.get(turn % live.len().max(1)).copied() else {
             let message = "tcp connect error: Connection refused (os error 111)";
@@ -133,7 +133,7 @@ fn certificate_error(world: &World, node: &str) -> Option<io::Error> {
 }
 
 /// Serves the API over HTTP for programs outside this process, until the listener fails.
-pub async fn serve(world: Shared, listener: tokio::net::TcpListener) {
+pub async fn serve(world: SharedWorld, listener: tokio::net::TcpListener) {
     let client = client(&world);
     let router = Router::new().fallback(move |request: Request| {
         let client = client.clone();
@@ -150,7 +150,7 @@ pub async fn serve(world: Shared, listener: tokio::net::TcpListener) {
 }
 
 /// Waits for the etcd member on the node of an apiserver if fault F20 is set. Returns whether the request times out.
-async fn hangs(server: &Server) -> bool {
+async fn hangs(server: &ApiServer) -> bool {
     for _ in 0..60 {
         let waits = {
             let mut world = lock(&server.world);
@@ -165,7 +165,7 @@ async fn hangs(server: &Server) -> bool {
     true
 }
 
-async fn objects(server: &Server, request: Request<kube::client::Body>) -> Answer {
+async fn objects(server: &ApiServer, request: Request<kube::client::Body>) -> ApiAnswer {
     if hangs(server).await {
         return Err(ApiError::new(504, "Timeout", TIMED_OUT));
     }
@@ -181,7 +181,7 @@ async fn objects(server: &Server, request: Request<kube::client::Body>) -> Answe
 }
 
 /// Answers with a JSON text.
-fn respond(code: StatusCode, json: impl Into<Body>) -> Answer {
+fn respond(code: StatusCode, json: impl Into<Body>) -> ApiAnswer {
     let content_type = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
     Ok((code, content_type, json.into()).into_response())
 }

@@ -5,12 +5,12 @@ use std::str::FromStr;
 use axum::extract::Query;
 use axum::http::Uri;
 
-use super::admission::Creator;
+use super::admission::PodCreator;
 use super::error::ApiError;
 
 /// The query parameters that the simulator supports.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Params {
+pub(super) struct QueryParams {
     pub(super) label_selector: String,
     pub(super) field_selector: String,
     pub(super) limit: usize,
@@ -27,13 +27,13 @@ pub(super) struct Params {
     pub(super) applies: bool,
     /// The minor version that the apiserver behaves like.
     pub(super) minor: u16,
-    pub(super) creator: Creator,
+    pub(super) creator: PodCreator,
 }
 
-impl Params {
+impl QueryParams {
     /// Parses the query of a request. Ignores the parameters that the simulator does not support.
-    pub(super) fn parse(uri: &Uri, minor: u16) -> Result<Params, ApiError> {
-        let mut params = Params { minor, ..Params::default() };
+    pub(super) fn parse(uri: &Uri, minor: u16) -> Result<QueryParams, ApiError> {
+        let mut params = QueryParams { minor, ..QueryParams::default() };
         // Every query is a valid list of pairs.
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).unwrap_or_default();
         for (name, value) in pairs {
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn a_query_is_decoded_and_unknown_parameters_are_ignored() {
-        let parse = |query: &str| Params::parse(&format!("/?{query}").parse().unwrap(), 33);
+        let parse = |query: &str| QueryParams::parse(&format!("/?{query}").parse().unwrap(), 33);
         let query = "&labelSelector=app+in+%28web%2Capi%29&fieldSelector=metadata.name%3D%C3%A4&limit=5&pretty&dryRun=All";
         let params = parse(query).unwrap();
         assert_eq!((params.label_selector.as_str(), params.limit), ("app in (web,api)", 5));

@@ -5,18 +5,18 @@ use serde_json::Value;
 use super::error::ApiError;
 use super::field_rules::FIELDS;
 use crate::object;
-use crate::store::Edition;
+use crate::store::ObjectVersion;
 
 /// The selectors of a list or watch request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Selector {
-    labels: Vec<Label>,
+    labels: Vec<LabelRequirement>,
     fields: Vec<(String, bool, String)>,
 }
 
 /// A requirement for a label.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Label {
+struct LabelRequirement {
     key: String,
     /// The values that match. If there are none, each value matches.
     values: Vec<String>,
@@ -48,7 +48,7 @@ impl Selector {
     }
 
     /// Returns whether the selectors match a stored object. A large cluster has too many pods to parse each of them.
-    pub(super) fn wants_stored(&self, version: &Edition) -> bool {
+    pub(super) fn wants_stored(&self, version: &ObjectVersion) -> bool {
         if !self.fields.is_empty() {
             return self.wants(&version.read());
         }
@@ -66,12 +66,12 @@ impl Selector {
     /// Takes out a label that all selected objects have, such as `tier=control-plane`.
     pub(super) fn take_label(&mut self) -> Option<String> {
         let index = self.labels.iter().position(|label| label.must_match && label.values.len() == 1)?;
-        let Label { key, values, .. } = self.labels.remove(index);
+        let LabelRequirement { key, values, .. } = self.labels.remove(index);
         Some(format!("{key}={}", values[0]))
     }
 }
 
-impl Label {
+impl LabelRequirement {
     fn wants(&self, labels: &Value) -> bool {
         let is_listed = |value: &str| self.values.is_empty() || self.values.iter().any(|one| one == value);
         object::field(labels, &self.key).as_str().is_some_and(is_listed) == self.must_match
@@ -94,7 +94,7 @@ fn split(text: &str) -> Vec<&str> {
     .collect()
 }
 
-fn label(text: &str) -> Result<Label, ApiError> {
+fn label(text: &str) -> Result<LabelRequirement, ApiError> {
     let wrong = || ApiError::bad_request(format!("unable to parse requirement: `{text}`"));
     let (key, must_match, values) = if let Some((head, values)) = text.split_once('(') {
         let values = values.strip_suffix(')').ok_or_else(wrong)?.split(',').collect();
@@ -108,7 +108,7 @@ fn label(text: &str) -> Result<Label, ApiError> {
         (text.strip_prefix('!').unwrap_or(text), !text.starts_with('!'), Vec::new())
     };
     let values = values.into_iter().map(|value| value.trim().to_string()).collect();
-    Ok(Label { key: key.trim().to_string(), values, must_match })
+    Ok(LabelRequirement { key: key.trim().to_string(), values, must_match })
 }
 
 /// Splits `key=value`, `key==value` or `key!=value`, and returns whether both must be equal.

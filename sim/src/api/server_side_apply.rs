@@ -14,15 +14,15 @@ use serde_json::{Map, Value, json};
 
 use super::error::ApiError;
 use super::field_rules::FIELDS;
-use super::params::Params;
+use super::params::QueryParams;
 use crate::object;
-use crate::store::Kind;
+use crate::store::ObjectKind;
 
 /// The path of a field. Each part is written as in `FieldsV1`: `f:spec`, `k:{"name":"main"}`.
-type Path = Vec<String>;
+type FieldPath = Vec<String>;
 
 /// The fields that a manager owns.
-type Fields = BTreeSet<Path>;
+type OwnedFields = BTreeSet<FieldPath>;
 
 /// The path part for a list item itself, in addition to its fields.
 const ITEM: &str = ".";
@@ -31,31 +31,34 @@ const ITEM: &str = ".";
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
 /// An entry of `managedFields`: a manager and the fields that it owns.
-struct Manager {
+struct FieldManager {
     name: String,
     /// Whether it uses server-side apply, or updates.
     applies: bool,
     version: String,
     time: String,
-    fields: Fields,
+    fields: OwnedFields,
 }
 
-impl Manager {
+impl FieldManager {
     /// Creates a manager that uses updates.
-    fn new(name: &str, version: &str, time: &str, fields: Fields) -> Manager {
-        Manager { name: name.into(), applies: false, version: version.into(), time: time.into(), fields }
+    fn new(name: &str, version: &str, time: &str, fields: OwnedFields) -> FieldManager {
+        FieldManager { name: name.into(), applies: false, version: version.into(), time: time.into(), fields }
     }
 
     /// Creates a manager that has set all fields of an object.
-    fn of_all(name: &str, object: &Value, schema: Schema, time: &str) -> Manager {
-        Manager::new(name, object["apiVersion"].as_str().unwrap_or("v1"), time, schema.fields(object))
+    fn of_all(name: &str, object: &Value, schema: Schema, time: &str) -> FieldManager {
+        FieldManager::new(name, object["apiVersion"].as_str().unwrap_or("v1"), time, schema.fields(object))
     }
 
-    fn parse(entry: &Value) -> Manager {
-        let mut fields = Fields::new();
-        flatten(&entry["fieldsV1"], Path::new(), &mut fields);
+    fn parse(entry: &Value) -> FieldManager {
+        let mut fields = OwnedFields::new();
+        flatten(&entry["fieldsV1"], FieldPath::new(), &mut fields);
         let [name, version, time] = ["manager", "apiVersion", "time"].map(|field| object::text(entry, field));
-        Manager { applies: entry["operation"] == "Apply", ..Manager::new(name, version, time, fields) }
+        FieldManager {
+            applies: entry["operation"] == "Apply",
+            ..FieldManager::new(name, version, time, fields)
+        }
     }
 
     fn entry(&self) -> Value {
@@ -81,10 +84,10 @@ struct Schema {
 
 /// Returns the object after a manager has applied its configuration.
 pub(super) fn apply(
-    kind: &Kind,
+    kind: &ObjectKind,
     live: Option<&Value>,
     wanted: &Value,
-    params: &Params,
+    params: &QueryParams,
     now: &str,
 ) -> Result<Value, ApiError> {
     let schema = Schema { known: !kind.is_custom() };
@@ -110,7 +113,7 @@ pub(super) fn apply(
     // If the object does not change, the old time stays too.
     let is_same = live.is_some_and(|live| content(live) == content(&object));
     let time = before.as_ref().filter(|before| is_same && before.fields == fields).map_or(now, |m| &m.time);
-    others.push(Manager { applies: true, ..Manager::new(name, &kind.api_version(), time, fields) });
+    others.push(FieldManager { applies: true, ..FieldManager::new(name, &kind.api_version(), time, fields) });
     write(&mut object, &others);
     Ok(object)
 }
@@ -119,7 +122,7 @@ pub(super) fn apply(
 /// `kubectl` does to migrate fields, or remove them all. If an object has no managers, an update adds none,
 /// and the first apply finds it that way. See apimachinery: pkg/util/managedfields/internal/fieldmanager.go,
 /// `decodeLiveOrNew`, and skipnonapplied.go.
-pub(super) fn updated(kind: &Kind, before: &Value, after: &mut Value, manager: &str, now: &str) {
+pub(super) fn updated(kind: &ObjectKind, before: &Value, after: &mut Value, manager: &str, now: &str) {
     let sent = after["metadata"]["managedFields"].take();
     let is_reset = sent.is_array() && object::items(&sent).all(|entry| *entry == json!({}));
     let owners = if sent.is_null() { before["metadata"]["managedFields"].clone() } else { sent };
@@ -143,7 +146,7 @@ pub(super) fn updated(kind: &Kind, before: &Value, after: &mut Value, manager: &
             own.fields.extend(changed);
             own.time = now.to_string();
         }
-        None => all.push(Manager::new(manager, &kind.api_version(), now, changed)),
+        None => all.push(FieldManager::new(manager, &kind.api_version(), now, changed)),
     }
     all.retain(|m| !m.fields.is_empty());
     write(after, &all);
@@ -151,7 +154,7 @@ pub(super) fn updated(kind: &Kind, before: &Value, after: &mut Value, manager: &
 
 /// Makes one manager the owner of all fields of an initial object.
 pub(crate) fn set_manager(object: &mut Value, manager: &str, now: &str) {
-    let owner = Manager::of_all(manager, object, Schema { known: true }, now);
+    let owner = FieldManager::of_all(manager, object, Schema { known: true }, now);
     write(object, &[owner]);
 }
 
@@ -165,13 +168,13 @@ pub(crate) fn applied_by_kubectl(object: &mut Value, now: &str) {
 }
 
 /// Returns those of some fields that have different values in two objects.
-fn changed_fields(fields: &Fields, before: &Value, after: &Value) -> Fields {
+fn changed_fields(fields: &OwnedFields, before: &Value, after: &Value) -> OwnedFields {
     fields.iter().filter(|path| get(before, path) != get(after, path)).cloned().collect()
 }
 
 /// Returns an error if other managers own changed fields. It has the message of apimachinery:
 /// pkg/util/managedfields/internal/conflict.go.
-fn check_conflicts(others: &[Manager], changed: &Fields) -> Result<(), ApiError> {
+fn check_conflicts(others: &[FieldManager], changed: &OwnedFields) -> Result<(), ApiError> {
     let mut texts = Vec::new();
     let mut causes = Vec::new();
     for other in others {
@@ -212,8 +215,8 @@ fn path_text(path: &[String]) -> String {
 
 impl Schema {
     /// Returns the fields that an object sets.
-    fn fields(self, object: &Value) -> Fields {
-        let mut all = Fields::new();
+    fn fields(self, object: &Value) -> OwnedFields {
+        let mut all = OwnedFields::new();
         for (name, value) in object::fields(object).filter(|(name, _)| !FIELDS.unowned.contains(name)) {
             if name == "metadata" {
                 let owned = object::fields(value).filter(|(name, _)| !FIELDS.unowned_metadata.contains(name));
@@ -226,7 +229,7 @@ impl Schema {
     }
 
     /// Adds the path of a field, or the paths of its parts if they can have different owners.
-    fn add(self, parent: &[String], field: &str, value: &Value, all: &mut Fields) {
+    fn add(self, parent: &[String], field: &str, value: &Value, all: &mut OwnedFields) {
         let path = child(parent, format!("f:{field}"));
         match value {
             Value::Object(map) if !map.is_empty() && !is_atomic(field) => {
@@ -274,7 +277,7 @@ impl Schema {
     }
 }
 
-fn child(parent: &[String], part: String) -> Path {
+fn child(parent: &[String], part: String) -> FieldPath {
     parent.iter().cloned().chain([part]).collect()
 }
 
@@ -347,24 +350,24 @@ fn remove(object: &mut Value, path: &[String]) {
 }
 
 /// Returns the managers of an object and their fields. An object without `managedFields` has one manager for all fields.
-fn managers(object: &Value, schema: Schema) -> Vec<Manager> {
+fn managers(object: &Value, schema: Schema) -> Vec<FieldManager> {
     let created = object::text(&object["metadata"], "creationTimestamp");
     match object["metadata"]["managedFields"].as_array() {
-        Some(entries) => entries.iter().map(Manager::parse).collect(),
-        None => vec![Manager::of_all(BEFORE_FIRST_APPLY, object, schema, created)],
+        Some(entries) => entries.iter().map(FieldManager::parse).collect(),
+        None => vec![FieldManager::of_all(BEFORE_FIRST_APPLY, object, schema, created)],
     }
 }
 
 /// Adds the paths in a part of `fieldsV1`.
-fn flatten(fields: &Value, path: Path, all: &mut Fields) {
+fn flatten(fields: &Value, path: FieldPath, all: &mut OwnedFields) {
     match fields.as_object().filter(|map| !map.is_empty()) {
         Some(map) => map.iter().for_each(|(part, inner)| flatten(inner, child(&path, part.clone()), all)),
         None => drop(all.insert(path)),
     }
 }
 
-fn write(object: &mut Value, managers: &[Manager]) {
-    object["metadata"]["managedFields"] = managers.iter().map(Manager::entry).collect();
+fn write(object: &mut Value, managers: &[FieldManager]) {
+    object["metadata"]["managedFields"] = managers.iter().map(FieldManager::entry).collect();
 }
 
 /// Returns an object without its managers. It has no type either, because some pods are stored without it.
@@ -391,8 +394,8 @@ mod tests {
     }
 
     fn applied(live: Option<&Value>, wanted: &Value, by: &str, force: bool) -> Result<Value, ApiError> {
-        let params = Params { field_manager: by.to_string(), force, ..Params::default() };
-        apply(Kind::built_in("deployments"), live, wanted, &params, "2026-01-01T00:00:00Z")
+        let params = QueryParams { field_manager: by.to_string(), force, ..QueryParams::default() };
+        apply(ObjectKind::built_in("deployments"), live, wanted, &params, "2026-01-01T00:00:00Z")
     }
 
     fn owners(object: &Value) -> Vec<(String, usize)> {
@@ -444,8 +447,8 @@ mod tests {
     #[test]
     fn the_same_again_writes_nothing_and_an_update_takes_what_it_changes() {
         let live = applied(None, &deployment("web:1"), "kup", false).unwrap();
-        let params = Params { field_manager: "kup".to_string(), ..Params::default() };
-        let kind = Kind::built_in("deployments");
+        let params = QueryParams { field_manager: "kup".to_string(), ..QueryParams::default() };
+        let kind = ObjectKind::built_in("deployments");
         let again = apply(kind, Some(&live), &deployment("web:1"), &params, "2027-01-01T00:00:00Z");
         assert_eq!(again.unwrap(), live);
         let mut scaled = live.clone();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::error::ApiError;
 use crate::object;
-use crate::store::Kind;
+use crate::store::ObjectKind;
 use crate::store::kind::KINDS;
 use crate::world::World;
 
@@ -21,20 +21,20 @@ pub(super) fn not_served(path: &str, minor: u16) -> ApiError {
 }
 
 /// Returns the kinds that established CustomResourceDefinitions have added, one for each served version.
-pub(super) fn custom(world: &World) -> Vec<Arc<Kind>> {
+pub(super) fn custom(world: &World) -> Vec<Arc<ObjectKind>> {
     let mut kinds = Vec::new();
     for crd in
         world.store.list("customresourcedefinitions").filter(|crd| object::condition(crd, "Established"))
     {
         let spec = &crd["spec"];
         for version in object::items(&spec["versions"]).filter(|version| version["served"] == true) {
-            kinds.push(Arc::new(Kind {
+            kinds.push(Arc::new(ObjectKind {
                 group: object::text(spec, "group").to_string(),
                 version: object::text(version, "name").to_string(),
                 resource: object::name(crd).to_string(),
                 name: object::text(&spec["names"], "kind").to_string(),
                 namespaced: spec["scope"] == "Namespaced",
-                ..Kind::default()
+                ..ObjectKind::default()
             }));
         }
     }
@@ -42,8 +42,8 @@ pub(super) fn custom(world: &World) -> Vec<Arc<Kind>> {
 }
 
 /// The object or collection that a path below `/api` or `/apis` names.
-pub(super) struct Target {
-    pub(super) kind: Arc<Kind>,
+pub(super) struct RequestTarget {
+    pub(super) kind: Arc<ObjectKind>,
     /// The namespace. Empty for cluster-wide kinds and for lists over all namespaces.
     pub(super) namespace: String,
     /// The name of the object. Empty for collections.
@@ -52,9 +52,9 @@ pub(super) struct Target {
     pub(super) sub: String,
 }
 
-impl Target {
+impl RequestTarget {
     /// Parses a path such as `/api/v1/namespaces/shop/pods/web-1/eviction`, if it names one of these kinds.
-    pub(super) fn parse(path: &str, kinds: &[Arc<Kind>]) -> Option<Target> {
+    pub(super) fn parse(path: &str, kinds: &[Arc<ObjectKind>]) -> Option<RequestTarget> {
         let parts: Vec<&str> = path.trim_matches('/').split('/').collect();
         let (group, version, rest) = match parts.as_slice() {
             ["api", version, rest @ ..] => ("", *version, rest),
@@ -77,7 +77,7 @@ impl Target {
         let mut kinds =
             kinds.iter().filter(|kind| kind.group == group && kind.resource.starts_with(resource));
         let kind = kinds.find(|kind| kind.version == version && kind.plural() == resource)?.clone();
-        Some(Target { kind, namespace: namespace.into(), name: name.into(), sub: sub.into() })
+        Some(RequestTarget { kind, namespace: namespace.into(), name: name.into(), sub: sub.into() })
     }
 }
 
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn paths_name_collections_objects_and_subresources() {
         let read = |path| {
-            Target::parse(path, &KINDS)
+            RequestTarget::parse(path, &KINDS)
                 .map(|t| format!("{} {} {} {}", t.kind.resource, t.namespace, t.name, t.sub))
         };
         assert_eq!(read("/api/v1/nodes").unwrap(), "nodes   ");

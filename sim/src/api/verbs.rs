@@ -9,27 +9,27 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::admission::{self, Creator};
+use super::admission::{self, PodCreator};
 use super::error::ApiError;
 use super::field_rules::FIELDS;
-use super::params::Params;
+use super::params::QueryParams;
 use super::selector::Selector;
-use super::target::{self, Target};
-use super::{Answer, Server, body, evict, patch, respond, server_side_apply, watch};
+use super::target::{self, RequestTarget};
+use super::{ApiAnswer, ApiServer, body, evict, patch, respond, server_side_apply, watch};
 use crate::node::power;
 use crate::node::symptoms::stale_reports;
 use crate::object::{self, pod};
 use crate::random::Random;
 use crate::store::kind::KINDS;
-use crate::store::{Edition, Kind, Stored};
+use crate::store::{ObjectKind, ObjectVersion, StoredObject};
 use crate::world::deletion::{mark_deleted, remove_if_free};
-use crate::world::{Shared, World, lock};
+use crate::world::{SharedWorld, World, lock};
 
 /// How long an apiserver takes until it serves the kind of a new CustomResourceDefinition.
 const ESTABLISH_TIME: Duration = Duration::from_secs(2);
 
 /// Answers a request for objects.
-pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
+pub(super) fn answer(server: &ApiServer, request: &Parts, body: &[u8]) -> ApiAnswer {
     let path = request.uri.path();
     if request.method == Method::POST && path == "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews" {
         return review_access(&parse::<Value>(body)?);
@@ -42,9 +42,11 @@ pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
     let minor = server.minor();
     let world = &mut *lock(&server.world);
     // The CustomResourceDefinitions are read only if the path names no built-in kind.
-    let target = Target::parse(path, &KINDS).or_else(|| Target::parse(path, &target::custom(world)));
+    let target =
+        RequestTarget::parse(path, &KINDS).or_else(|| RequestTarget::parse(path, &target::custom(world)));
     let target = target.filter(|t| t.kind.since <= minor).ok_or_else(|| target::not_served(path, minor))?;
-    let params = Params { creator: Creator::of(impersonated), ..Params::parse(&request.uri, minor)? };
+    let params =
+        QueryParams { creator: PodCreator::of(impersonated), ..QueryParams::parse(&request.uri, minor)? };
     if request.method == Method::GET {
         return match (target.name.is_empty(), target.sub.as_str()) {
             (true, "") if params.watch => watch::watch(server, world, target, &params),
@@ -66,7 +68,7 @@ pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
 }
 
 /// Answers that the user has a permission. The simulated API has no RBAC.
-fn review_access(review: &Value) -> Answer {
+fn review_access(review: &Value) -> ApiAnswer {
     let answer = json!({
         "kind": "SelfSubjectAccessReview", "apiVersion": "authorization.k8s.io/v1", "metadata": {},
         "spec": review["spec"], "status": {"allowed": true},
@@ -74,7 +76,7 @@ fn review_access(review: &Value) -> Answer {
     respond(StatusCode::CREATED, answer.to_string())
 }
 
-fn review_user(name: &str) -> Answer {
+fn review_user(name: &str) -> ApiAnswer {
     let answer = json!({
         "kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1", "metadata": {},
         "status": {"userInfo": {"username": name}},
@@ -83,7 +85,13 @@ fn review_user(name: &str) -> Answer {
 }
 
 /// Answers a request that creates, changes or deletes an object.
-fn write(world: &mut World, target: &Target, params: &Params, request: &Parts, body: &[u8]) -> Answer {
+fn write(
+    world: &mut World,
+    target: &RequestTarget,
+    params: &QueryParams,
+    request: &Parts,
+    body: &[u8],
+) -> ApiAnswer {
     let content_type = request.headers.get(header::CONTENT_TYPE).and_then(|v| v.to_str().ok()).unwrap_or("");
     match (request.method.clone(), target.name.is_empty(), target.sub.as_str()) {
         (Method::POST, true, "") => {
@@ -114,7 +122,7 @@ fn write(world: &mut World, target: &Target, params: &Params, request: &Parts, b
 }
 
 /// Marks new CustomResourceDefinitions as established after a delay.
-async fn establish(world: Shared) {
+async fn establish(world: SharedWorld) {
     tokio::time::sleep(ESTABLISH_TIME).await;
     let mut world = lock(&world);
     let now = world.clock.stamp();
@@ -134,7 +142,7 @@ fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
 }
 
 /// Proxies a request to a pod, addressed as `https:NAME:PORT`. Only apiserver pods answer.
-fn proxy(world: &World, target: &Target, path: &str) -> Answer {
+fn proxy(world: &World, target: &RequestTarget, path: &str) -> ApiAnswer {
     let name = match target.name.split(':').collect::<Vec<_>>()[..] {
         [name] | [name, _] | [_, name, _] => name,
         _ => "",
@@ -155,7 +163,7 @@ fn proxy(world: &World, target: &Target, path: &str) -> Answer {
 }
 
 /// Answers with the log of a pod, which is empty. The apiserver gets it from the kubelet.
-fn log(world: &World, target: &Target) -> Answer {
+fn log(world: &World, target: &RequestTarget) -> ApiAnswer {
     let pod = find(world, target)?;
     match world.nodes.get(pod::node(&pod)) {
         Some(node) if node.up && node.kubelet_active => respond(StatusCode::OK, ""),
@@ -164,20 +172,20 @@ fn log(world: &World, target: &Target) -> Answer {
 }
 
 /// Returns the object that a request names.
-pub(super) fn find(world: &World, target: &Target) -> Result<Arc<Value>, ApiError> {
+pub(super) fn find(world: &World, target: &RequestTarget) -> Result<Arc<Value>, ApiError> {
     let object = world.store.get(&target.kind.resource, &target.namespace, &target.name);
     object.cloned().ok_or_else(|| ApiError::not_found(&target.kind, &target.name))
 }
 
 /// Answers with the object that a request names.
-fn get(world: &World, target: &Target) -> Answer {
+fn get(world: &World, target: &RequestTarget) -> ApiAnswer {
     let version = world.store.version(&target.kind.resource, &target.namespace, &target.name);
     let version = version.ok_or_else(|| ApiError::not_found(&target.kind, &target.name))?;
     respond(StatusCode::OK, body::object(world, &target.kind, version))
 }
 
 /// Answers with one page of the objects that the selectors match.
-fn list(world: &World, target: &Target, params: &Params) -> Answer {
+fn list(world: &World, target: &RequestTarget, params: &QueryParams) -> ApiAnswer {
     let kind = &target.kind;
     let mut select = Selector::parse(&params.label_selector, &params.field_selector)?;
     let has_selector = select != Selector::default();
@@ -190,9 +198,10 @@ fn list(world: &World, target: &Target, params: &Params) -> Answer {
     // between two pages may be missed.
     let (left, after) = params.token.split_once('/').unzip();
     let after = after.and_then(|after| after.split_once('/'));
-    let is_there = |(namespace, ..): &Stored| target.namespace.is_empty() || *namespace == target.namespace;
-    let is_next = |(namespace, name, _): &Stored| after.is_none_or(|after| (*namespace, *name) > after);
-    let objects: Box<dyn Iterator<Item = Stored> + '_> = match (&node, &label) {
+    let is_there =
+        |(namespace, ..): &StoredObject| target.namespace.is_empty() || *namespace == target.namespace;
+    let is_next = |(namespace, name, _): &StoredObject| after.is_none_or(|after| (*namespace, *name) > after);
+    let objects: Box<dyn Iterator<Item = StoredObject> + '_> = match (&node, &label) {
         (Some(node), _) => Box::new(world.store.versions_on(node).filter(is_there).filter(is_next)),
         (None, Some(label)) => Box::new(world.store.versions_with(label).filter(is_there).filter(is_next)),
         // A large cluster has hundreds of pages, so each of them starts at its position.
@@ -203,7 +212,7 @@ fn list(world: &World, target: &Target, params: &Params) -> Answer {
     };
     let mut objects = objects.filter(|(.., version)| selects_all || select.wants_stored(version));
     let limit = if params.limit == 0 { usize::MAX } else { params.limit };
-    let page: Vec<Stored> = objects.by_ref().take(limit).collect();
+    let page: Vec<StoredObject> = objects.by_ref().take(limit).collect();
     let mut metadata = json!({"resourceVersion": world.store.revision().to_string()});
     if let Some(last) = page.last()
         && objects.next().is_some()
@@ -220,14 +229,14 @@ fn list(world: &World, target: &Target, params: &Params) -> Answer {
 }
 
 /// Adds the token for the page after an object, and the number of objects that are left.
-fn announce_next_page(metadata: &mut Value, (namespace, name, _): &Stored, left: usize) {
+fn announce_next_page(metadata: &mut Value, (namespace, name, _): &StoredObject, left: usize) {
     metadata["continue"] = json!(format!("{left}/{namespace}/{name}"));
     if left > 0 {
         metadata["remainingItemCount"] = json!(left);
     }
 }
 
-fn create(world: &mut World, target: &Target, params: &Params, mut object: Value) -> Answer {
+fn create(world: &mut World, target: &RequestTarget, params: &QueryParams, mut object: Value) -> ApiAnswer {
     let kind = &target.kind;
     if !object["metadata"].is_object() {
         object["metadata"] = json!({});
@@ -244,7 +253,7 @@ fn create(world: &mut World, target: &Target, params: &Params, mut object: Value
     }
     if kind.namespaced {
         if !world.store.has("namespaces", "", &target.namespace) {
-            return Err(ApiError::not_found(Kind::built_in("namespaces"), &target.namespace));
+            return Err(ApiError::not_found(ObjectKind::built_in("namespaces"), &target.namespace));
         }
         object["metadata"]["namespace"] = json!(target.namespace);
     }
@@ -273,7 +282,7 @@ fn invalid(kind: &str, name: &str, why: &str) -> ApiError {
 }
 
 /// Replaces an object and applies the rules that all updates share.
-fn replace(world: &mut World, target: &Target, params: &Params, mut object: Value) -> Answer {
+fn replace(world: &mut World, target: &RequestTarget, params: &QueryParams, mut object: Value) -> ApiAnswer {
     let kind = &target.kind;
     let before = find(world, target)?;
     check_update(target, &before, &mut object)?;
@@ -296,8 +305,8 @@ fn replace(world: &mut World, target: &Target, params: &Params, mut object: Valu
 }
 
 /// Answers with an object that is not stored.
-fn answer_object(world: &World, kind: &Kind, object: Arc<Value>) -> Answer {
-    respond(StatusCode::OK, body::object(world, kind, &Edition::new(object)))
+fn answer_object(world: &World, kind: &ObjectKind, object: Arc<Value>) -> ApiAnswer {
+    respond(StatusCode::OK, body::object(world, kind, &ObjectVersion::new(object)))
 }
 
 /// Restores a field that a request cannot change.
@@ -309,7 +318,7 @@ fn restore(object: &mut Value, before: &Value, field: &str) {
 }
 
 /// Checks the new state of an object, and restores the parts that this request cannot change.
-fn check_update(target: &Target, before: &Value, object: &mut Value) -> Result<(), ApiError> {
+fn check_update(target: &RequestTarget, before: &Value, object: &mut Value) -> Result<(), ApiError> {
     let kind = &target.kind;
     let name = &target.name;
     if !object["metadata"].is_object() {
@@ -342,7 +351,7 @@ fn check_update(target: &Target, before: &Value, object: &mut Value) -> Result<(
 }
 
 /// Applies a manager's configuration with server-side apply, and creates the object if it does not exist.
-fn apply(world: &mut World, target: &Target, params: &Params, mut wanted: Value) -> Answer {
+fn apply(world: &mut World, target: &RequestTarget, params: &QueryParams, mut wanted: Value) -> ApiAnswer {
     if params.field_manager.is_empty() {
         let why = "fieldManager: Required value: is required for apply patch";
         return Err(invalid("PatchOptions.meta.k8s.io", "", why));
@@ -355,12 +364,12 @@ fn apply(world: &mut World, target: &Target, params: &Params, mut wanted: Value)
     let now = world.clock.stamp();
     let object = server_side_apply::apply(&target.kind, live.as_deref(), &wanted, params, &now)?;
     match live {
-        Some(_) => replace(world, target, &Params { applies: true, ..params.clone() }, object),
+        Some(_) => replace(world, target, &QueryParams { applies: true, ..params.clone() }, object),
         None => create(world, target, params, object),
     }
 }
 
-fn delete(world: &mut World, target: &Target, options: &DeleteOptions, dry: bool) -> Answer {
+fn delete(world: &mut World, target: &RequestTarget, options: &DeleteOptions, dry: bool) -> ApiAnswer {
     let kind = &target.kind;
     let object = find(world, target)?;
     preconditions(kind, &object, options)?;
@@ -386,7 +395,11 @@ pub(super) fn asks_for_dry_run(options: &DeleteOptions) -> bool {
 }
 
 /// Checks an object against the preconditions of the delete options.
-pub(super) fn preconditions(kind: &Kind, object: &Value, options: &DeleteOptions) -> Result<(), ApiError> {
+pub(super) fn preconditions(
+    kind: &ObjectKind,
+    object: &Value,
+    options: &DeleteOptions,
+) -> Result<(), ApiError> {
     let Some(wanted) = &options.preconditions else { return Ok(()) };
     let name = object::name(object);
     if let Some(uid) = wanted.uid.as_deref().filter(|uid| *uid != object::uid(object)) {

@@ -13,12 +13,12 @@ use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 
 use super::error::ApiError;
-use super::params::Params;
+use super::params::QueryParams;
 use super::selector::Selector;
-use super::target::Target;
-use super::{Answer, Server, body, respond};
+use super::target::RequestTarget;
+use super::{ApiAnswer, ApiServer, body, respond};
 use crate::object;
-use crate::store::{ChangeKind, Edition, Kind, ObjectChange};
+use crate::store::{ChangeKind, ObjectChange, ObjectKind, ObjectVersion};
 use crate::world::{World, lock};
 
 /// How long the server keeps a watch open if the caller sets no timeout.
@@ -30,8 +30,8 @@ const MODIFIED: &str = r#"{"type":"MODIFIED","object":"#;
 const DELETED: &str = r#"{"type":"DELETED","object":"#;
 
 struct Watch {
-    server: Server,
-    target: Target,
+    server: ApiServer,
+    target: RequestTarget,
     select: Selector,
     /// Whether the watch has no selector and no namespace.
     wants_all: bool,
@@ -45,7 +45,12 @@ struct Watch {
 }
 
 /// Starts a watch.
-pub(super) fn watch(server: &Server, world: &World, target: Target, params: &Params) -> Answer {
+pub(super) fn watch(
+    server: &ApiServer,
+    world: &World,
+    target: RequestTarget,
+    params: &QueryParams,
+) -> ApiAnswer {
     let mut watch = Watch {
         server: server.clone(),
         wants_all: [&target.namespace, &params.label_selector, &params.field_selector]
@@ -140,7 +145,12 @@ impl Watch {
     }
 }
 
-fn object_event(start: &str, world: &World, kind: &Kind, version: &Edition) -> io::Result<String> {
+fn object_event(
+    start: &str,
+    world: &World,
+    kind: &ObjectKind,
+    version: &ObjectVersion,
+) -> io::Result<String> {
     Ok(body::object_between(start, world, kind, version, "}\n"))
 }
 

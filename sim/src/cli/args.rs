@@ -2,17 +2,17 @@
 
 /// The parsed arguments. The methods take all spellings of one option, such as `["-y", "--yes"]`.
 #[derive(Clone, Default)]
-pub(crate) struct Args<'a> {
+pub(crate) struct ToolArgs<'a> {
     /// The arguments that are neither an option nor the value of one.
     pub(crate) words: Vec<&'a str>,
     /// The options with their values, in order.
     pub(crate) options: Vec<(&'a str, Option<&'a str>)>,
 }
 
-impl<'a> Args<'a> {
+impl<'a> ToolArgs<'a> {
     /// Parses arguments. Each option can have a value after `=`. Those in `with_value` otherwise take the next argument.
-    pub(crate) fn parse(args: &[&'a str], with_value: &[&str]) -> Args<'a> {
-        let mut parsed = Args::default();
+    pub(crate) fn parse(args: &[&'a str], with_value: &[&str]) -> ToolArgs<'a> {
+        let mut parsed = ToolArgs::default();
         let mut args = args.iter().copied();
         while let Some(arg) = args.next() {
             match arg.split_once('=') {
@@ -65,7 +65,7 @@ mod tests {
     #[test]
     fn options_are_read_in_all_spellings() {
         let line = "upgrade --name c -g rg --yes w1 --format=json -o A=1 -o B=2,3 --async";
-        let args = Args::parse(&line.split(' ').collect::<Vec<_>>(), &["--name", "-g", "-o"]);
+        let args = ToolArgs::parse(&line.split(' ').collect::<Vec<_>>(), &["--name", "-g", "-o"]);
         assert_eq!(args.words, ["upgrade", "w1"]);
         let values = ["--name", "-g", "--format", "--yes"].map(|name| args.value(&[name]));
         assert_eq!(values, [Some("c"), Some("rg"), Some("json"), None]);

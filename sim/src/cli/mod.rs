@@ -9,7 +9,7 @@ use ring::digest::{SHA512, digest};
 use runtime::port::Output;
 use serde_json::Value;
 
-pub(crate) use self::args::{Args, option};
+pub(crate) use self::args::{ToolArgs, option};
 
 /// The result of a tool. Both variants are its output. `Err` lets `?` end the tool early, as `exit` does.
 pub(crate) type ToolResult = Result<Output, Output>;

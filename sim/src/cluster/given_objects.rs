@@ -7,7 +7,7 @@ use super::fixed_objects;
 use crate::object;
 use crate::shape::objects;
 use crate::store::kind::KINDS;
-use crate::world::{Backend, World};
+use crate::world::{ServiceBackend, World};
 
 const CRDS: &str = "customresourcedefinitions";
 
@@ -22,8 +22,8 @@ pub(super) fn add(world: &mut World) {
         // A Service gets the endpoints of its selector, unless the shape lists them.
         let has_selector =
             one["kind"] == "Service" && object::fields(&one["spec"]["selector"]).next().is_some();
-        if has_selector && Backend::of(&one).is_none() && !served.contains(&one["metadata"]["name"]) {
-            one["metadata"]["annotations"][Backend::ANNOTATION] = json!(Backend::Accepts);
+        if has_selector && ServiceBackend::of(&one).is_none() && !served.contains(&one["metadata"]["name"]) {
+            one["metadata"]["annotations"][ServiceBackend::ANNOTATION] = json!(ServiceBackend::Accepts);
         }
         store(world, one);
     }

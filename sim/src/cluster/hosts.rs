@@ -4,8 +4,10 @@ use crate::node::install::MachineRole;
 use crate::node::static_pods::{first_static_pods, hash};
 use crate::node::{cgroups, container_runtime, kubespray, self_built, windows};
 use crate::release::Release;
-use crate::shape::{Components, Distribution, EtcdLayout, EtcdPlace, PackageManager, Pool, Shape, System};
-use crate::world::etcd::Disk;
+use crate::shape::{
+    ComponentLayout, Distribution, EtcdLayout, EtcdPlace, OperatingSystem, PackageManager, Pool, Shape,
+};
+use crate::world::etcd::MemberData;
 use crate::world::layout::KubeadmLayout;
 use crate::world::manifests::{manifest, manifest_path};
 use crate::world::node::{CRICTL, ETCD_DATA_DIR};
@@ -47,7 +49,7 @@ pub(super) fn add_worker(world: &mut World, name: &str, version: Option<&str>) {
     let node = add_node(world, name, MachineRole::Worker, pool.packages, &version);
     let usual = || Packages::usual_updates(pool.packages, index + 1);
     node.packages.updates = pool.updates.clone().unwrap_or_else(usual);
-    if pool.os == System::Windows {
+    if pool.os == OperatingSystem::Windows {
         windows::set_up(node, &version);
     }
     set_facts(node, &pool);
@@ -129,10 +131,10 @@ fn install_programs(shape: &Shape, node: &mut Node, version: &str) {
     }
     match shape.components {
         _ if node.outside_cluster => {}
-        Components::Kubeadm => {}
-        Components::Kubespray => kubespray::set_up(node, version),
-        units @ (Components::Systemd | Components::HardWay) => {
-            node.outside_cluster = node.control_plane && units == Components::HardWay;
+        ComponentLayout::Kubeadm => {}
+        ComponentLayout::Kubespray => kubespray::set_up(node, version),
+        units @ (ComponentLayout::Systemd | ComponentLayout::HardWay) => {
+            node.outside_cluster = node.control_plane && units == ComponentLayout::HardWay;
             self_built::set_up(node, version);
         }
     }
@@ -147,7 +149,7 @@ fn start_control_plane(world: &mut World, node: &mut Node, version: &str) {
     let release = Release::parse_or_default(version);
     node.etcd_service = world.shape.etcd == EtcdPlace::ControlPlane(EtcdLayout::Service);
     if node.etcd_service {
-        Disk::FIRST.write(&mut node.files, ETCD_DATA_DIR);
+        MemberData::FIRST.write(&mut node.files, ETCD_DATA_DIR);
     }
     if node.etcd || node.etcd_service {
         world.etcd.join(&node.name, release.etcd().trim_end_matches("-0"), node.address.clone());

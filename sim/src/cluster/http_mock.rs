@@ -1,7 +1,7 @@
 //! Answers the HTTP requests of scripts from the answers of a test or a shape.
 
 use runtime::port::HttpMock;
-use runtime::script::Reply;
+use runtime::script::ScriptAnswer;
 
 use super::Cluster;
 use crate::shape::scenario::LOCAL;
@@ -15,7 +15,7 @@ impl Cluster {
 }
 
 impl HttpMock for Cluster {
-    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<Reply> {
+    fn answer(&self, method: &str, url: &str, node: Option<&str>) -> Option<ScriptAnswer> {
         let mut world = lock(&self.world);
         let request = format!("{method} {url}");
         let index = world.shape.answers.iter().rposition(|answer| {
@@ -35,9 +35,9 @@ impl HttpMock for Cluster {
         let answer = &world.shape.answers[index];
         let text = answer.output.clone();
         Some(match answer.code {
-            0 => Reply { status: 200, body: text, ..Default::default() },
-            status @ 100..600 => Reply { status: status as u16, body: text, ..Default::default() },
-            _ => Reply { error: text, ..Default::default() },
+            0 => ScriptAnswer { status: 200, body: text, ..Default::default() },
+            status @ 100..600 => ScriptAnswer { status: status as u16, body: text, ..Default::default() },
+            _ => ScriptAnswer { error: text, ..Default::default() },
         })
     }
 }

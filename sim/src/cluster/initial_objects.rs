@@ -17,8 +17,8 @@ use crate::node::kubespray;
 use crate::node::registration::add_nodes;
 use crate::object::{self, pod};
 use crate::release::Release;
-use crate::shape::{Components, Distribution, Shape, System};
-use crate::store::{ChangeKind, Key};
+use crate::shape::{ComponentLayout, Distribution, OperatingSystem, Shape};
+use crate::store::{ChangeKind, ObjectKey};
 use crate::world::World;
 use crate::world::layout::KubeadmLayout;
 use crate::world::manifests::image;
@@ -67,7 +67,7 @@ fn run_until_stable(world: &mut World, controllers: &mut Controllers) {
         let changes = world.store.changes_after(before).into_iter().flatten();
         let new = changes.filter(|change| change.resource == "pods" && change.kind == ChangeKind::Added);
         let new = new.filter(|change| !controllers.has_created(change));
-        let pending: BTreeSet<Key> = new
+        let pending: BTreeSet<ObjectKey> = new
             .map(|change| change.read().object().clone())
             .filter(|p| !pod::node(p).is_empty() && pod::phase(p) == "Pending")
             .map(|p| object::key(&p))
@@ -106,7 +106,7 @@ fn config_maps(world: &World) -> Vec<Value> {
     let etcd =
         if world.shape.has_stacked_etcd() { "  local:\n    dataDir: /var/lib/etcd" } else { &external };
     let mut maps = fixed_objects::kubeadm_config_maps(etcd, &world.shape.version, &layout);
-    if world.shape.components == Components::Kubespray {
+    if world.shape.components == ComponentLayout::Kubespray {
         kubespray::change_maps(&mut maps);
     }
     maps
@@ -170,7 +170,7 @@ fn workloads(shape: &Shape) -> Vec<Value> {
     let mut all = system_workloads(shape);
     all.extend(fixed_objects::services(net, dns));
     all.extend(shape.workloads.as_ref().map_or_else(|| shop(shape), |own| workloads::objects(shape, own)));
-    if shape.pools.iter().any(|pool| pool.os == System::Windows) {
+    if shape.pools.iter().any(|pool| pool.os == OperatingSystem::Windows) {
         let specs = all.iter_mut().filter_map(|object| object.pointer_mut("/spec/template/spec"));
         for spec in specs.filter(|spec| spec.get("nodeSelector").is_none()) {
             spec["nodeSelector"] = json!({"kubernetes.io/os": "linux"});

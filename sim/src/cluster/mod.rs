@@ -23,15 +23,15 @@ use crate::node::kubelet_sync::{self, node_status, pods};
 use crate::node::{certificates, etcd_service};
 use crate::random::Random;
 use crate::shape::{Answer, PackageManager, Shape};
-use crate::world::managed::Cloud;
-use crate::world::{Fault, Node, Shared, World, lock};
+use crate::world::managed::ManagedCluster;
+use crate::world::{Fault, Node, SharedWorld, World, lock};
 use crate::{api, controllers, managed};
 
 /// A simulated cluster, or hosts without a cluster.
 #[derive(Clone)]
 pub struct Cluster {
     /// The state of the simulation, for code that needs more than the ports.
-    pub world: Shared,
+    pub world: SharedWorld,
 }
 
 /// Creates the runtime that a simulation needs: one thread and a paused clock.
@@ -64,7 +64,7 @@ impl Cluster {
             let dnf = |node: &&mut Node| node.packages.manager == PackageManager::Dnf;
             world.nodes.values_mut().filter(dnf).for_each(|node| node.packages.lock());
         }
-        world.managed = world.shape.managed.map(|provider| Cloud::new(&world, provider));
+        world.managed = world.shape.managed.map(|provider| ManagedCluster::new(&world, provider));
         etcd_service::set_up(&mut world);
         node_status::begin(&mut world);
         let controllers = initial_objects::create(&mut world);

@@ -5,10 +5,10 @@ use crate::node::kubelet_sync::write_later;
 use crate::node::power::power_off;
 use crate::node::registration::join_node;
 use crate::shape::{Join, Leave};
-use crate::world::{Shared, lock};
+use crate::world::{SharedWorld, lock};
 
 /// Lets the nodes of the shape join and leave at their times.
-pub(super) fn start(shared: &Shared) {
+pub(super) fn start(shared: &SharedWorld) {
     let joins = lock(shared).shape.joins.clone();
     let leaves = lock(shared).shape.leaves.clone();
     for Join { node, version, after, .. } in joins {

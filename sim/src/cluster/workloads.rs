@@ -8,7 +8,7 @@ use super::fixed_objects::{self, workload};
 use super::initial_objects::system_workloads;
 use crate::node::symptoms::operator_budget::MANAGED;
 use crate::object;
-use crate::shape::{self, Budget, Provider, Shape, Spread, System, Workload, WorkloadKind};
+use crate::shape::{self, Budget, OperatingSystem, Provider, Shape, Spread, Workload, WorkloadKind};
 
 impl Budget {
     fn object(&self) -> Value {
@@ -95,7 +95,7 @@ impl Workload {
         let terms: Value = labels.into_iter().map(term).collect();
         spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
             json!({"nodeSelectorTerms": terms});
-        if pools.iter().all(|pool| pool.os == System::Windows) {
+        if pools.iter().all(|pool| pool.os == OperatingSystem::Windows) {
             spec["nodeSelector"] = json!({"kubernetes.io/os": "windows"});
         }
         let taints = pools.iter().flat_map(|pool| &pool.taints);

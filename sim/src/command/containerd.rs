@@ -5,7 +5,7 @@ use runtime::port::{Command, Output};
 use serde_json::json;
 
 use super::installation::{hold_lock, locks};
-use crate::cli::{Args, ToolResult, failure, lines, pretty_json, success, unsupported};
+use crate::cli::{ToolArgs, ToolResult, failure, lines, pretty_json, success, unsupported};
 use crate::node::binaries;
 use crate::node::container_runtime::{self, CONFIGURATION, PROGRAMS, SOCKET, numbers};
 use crate::node::process::Process;
@@ -130,7 +130,7 @@ pub(super) fn named_package<'a>(args: &[&'a str]) -> Option<(&'static str, &'a s
 
 /// Runs such a command. The package of containerd restarts its service.
 pub(super) async fn change_package(process: &Process, all: &[&str], name: &str, version: &str) -> ToolResult {
-    let args = Args::parse(all, &["-o"]);
+    let args = ToolArgs::parse(all, &["-o"]);
     while let Some(lock) = locks(process).next() {
         process.sleep(lock.left).await?;
     }

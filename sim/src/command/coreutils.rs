@@ -9,7 +9,7 @@ use runtime::port::Output;
 use super::file_changes::{self, MISSING};
 use super::file_states;
 use crate::cli::{
-    Args, exit, failure, for_each, lines, matches_pattern, sha256, sha512, success, unsupported,
+    ToolArgs, exit, failure, for_each, lines, matches_pattern, sha256, sha512, success, unsupported,
 };
 use crate::world::Files;
 use crate::world::files::{lossy, name_of};
@@ -144,14 +144,14 @@ fn grep_folder(files: &Files, folder: &str) -> Output {
 
 /// Prints something about each of the files.
 fn each(files: &Files, program: &str, paths: &[&str], print: fn(&str, &[u8]) -> String) -> Output {
-    for_each(&Args::parse(paths, &[]).words, |path| {
+    for_each(&ToolArgs::parse(paths, &[]).words, |path| {
         Ok(print(path, files.read(path).ok_or_else(|| format!("{program}: {path}: {MISSING}"))?))
     })
 }
 
 /// Runs `df`. Every disk has 100 GB and six million inodes.
 pub(super) fn df(args: &[&str], available: u64) -> Output {
-    let args = Args::parse(args, &[]);
+    let args = ToolArgs::parse(args, &[]);
     let used = 100_000_000_000 - available;
     let (head, row) = if args.has(&["-Pi"]) {
         (

@@ -4,7 +4,7 @@ use runtime::port::Output;
 use serde_json::json;
 
 use super::etcd;
-use crate::cli::{Args, ToolResult, exit, failure, lines, success, unsupported};
+use crate::cli::{ToolArgs, ToolResult, exit, failure, lines, success, unsupported};
 use crate::node::process::Process;
 use crate::node::static_pods;
 use crate::node::symptoms::image_pull;
@@ -40,7 +40,7 @@ pub(super) async fn crictl(process: &Process, args: &[&str]) -> ToolResult {
 
 /// Returns the IDs of the running containers of kube-system that match the options of `crictl ps`.
 fn listed(process: &Process, args: &[&str]) -> Vec<String> {
-    let args = Args::parse(args, &["--name", "--label"]);
+    let args = ToolArgs::parse(args, &["--name", "--label"]);
     let name = args.value(&["--name"]).map(|name| name.trim_start_matches('^').trim_end_matches('$'));
     let of_pod = args.setting(&["--label"], "io.kubernetes.pod.name");
     if args.setting(&["--label"], "io.kubernetes.pod.namespace").is_some_and(|other| other != "kube-system") {

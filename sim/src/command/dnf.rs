@@ -3,9 +3,9 @@
 use indoc::{formatdoc, indoc};
 use runtime::port::Output;
 
-use super::installation::{self, Update, hold_lock, locks};
+use super::installation::{self, PackageChange, hold_lock, locks};
 use super::{containerd, system_upgrade};
-use crate::cli::{Args, ToolResult, exit, failure, lines, matches_pattern, success, unsupported};
+use crate::cli::{ToolArgs, ToolResult, exit, failure, lines, matches_pattern, success, unsupported};
 use crate::node::keyring::{self, IMPORTED, OWNER};
 use crate::node::process::{Killed, Process};
 use crate::node::symptoms::mirror;
@@ -43,7 +43,7 @@ pub(super) fn rpm(node: &mut Node, args: &[&str]) -> Output {
         let no_owner = exit(1, format!("file {path} is not owned by any package\n"), "");
         return node.owner(path).map_or(no_owner, |package| success(format!("{package}\n")));
     }
-    let args = Args::parse(args, &["--qf", "--queryformat"]);
+    let args = ToolArgs::parse(args, &["--qf", "--queryformat"]);
     let format = args.value(&["--qf", "--queryformat"]).unwrap_or("%{NAME}-%{VERSION}-%{RELEASE}.x86_64\n");
     let mut output = Output::default();
     let words = if args.has(&["-a"]) { node.packages.names() } else { args.words };
@@ -94,7 +94,7 @@ pub(super) fn needs_restarting(node: &Node, args: &[&str]) -> Output {
 
 /// Runs `dnf`.
 pub(super) async fn dnf(process: &Process, all: &[&str]) -> ToolResult {
-    let args = Args::parse(all, &[]);
+    let args = ToolArgs::parse(all, &[]);
     let uses_mirror =
         matches!(args.words[..], ["makecache" | "list" | "install" | "reinstall" | "downgrade", ..]);
     let refusal = uses_mirror.then(|| process.world(|w| mirror::refusal(w, &process.node))).flatten();
@@ -177,7 +177,7 @@ fn lock_entry((name, release): (&String, &Release)) -> String {
 /// A running `dnf` command.
 struct Dnf<'a> {
     process: &'a Process,
-    args: &'a Args<'a>,
+    args: &'a ToolArgs<'a>,
     /// The status with which the mirror refuses all requests.
     refusal: Option<u16>,
 }
@@ -262,7 +262,7 @@ impl Dnf<'_> {
     }
 
     /// Finds a requested package, or returns the reason why it is not available.
-    fn resolve(&self, offered: &[Release], word: &str) -> Result<Update, Output> {
+    fn resolve(&self, offered: &[Release], word: &str) -> Result<PackageChange, Output> {
         let unable = |why: &str| {
             failure(1, format!("{why} for argument: {word}\nError: Unable to find a match: {word}\n"))
         };
@@ -282,7 +282,7 @@ impl Dnf<'_> {
         };
         let to = offered.iter().copied().filter(|r| lock.is_none_or(|lock| lock == *r)).find(is_named);
         let to = to.ok_or_else(|| unable(if lock.is_some() { EXCLUDED } else { "No match" }))?;
-        Ok(Update { name, from, to })
+        Ok(PackageChange { name, from, to })
     }
 
     async fn install(&self, wanted: &[&str]) -> ToolResult {
@@ -291,7 +291,8 @@ impl Dnf<'_> {
         let all = self
             .refresh()
             .and_then(|offered| wanted.iter().map(|word| self.resolve(&offered, word)).collect());
-        let mut changes: Vec<Update> = all.map_err(|error| Output { stdout: text.clone(), ..error })?;
+        let mut changes: Vec<PackageChange> =
+            all.map_err(|error| Output { stdout: text.clone(), ..error })?;
         changes.retain(|change| change.is_needed() || self.args.words.first() == Some(&"reinstall"));
         if changes.is_empty() {
             return Ok(success(text + NOTHING_TO_DO));
@@ -305,7 +306,7 @@ impl Dnf<'_> {
         }
         installation::install(process, &changes, process.random_time(3000, 6000)).await?;
         let mut packages = String::new();
-        for change @ Update { name, to, .. } in &changes {
+        for change @ PackageChange { name, to, .. } in &changes {
             let verb = if change.is_downgrade() { "Downgraded" } else { "Upgraded" };
             packages += &format!("{verb}:\n  {name}-{}.x86_64\n", to.rpm());
             // dnf deletes the downloaded package after the installation.

@@ -3,8 +3,8 @@
 use indoc::formatdoc;
 use runtime::port::Output;
 
-use super::installation::{Lock, locks};
-use crate::cli::{Args, ToolResult, failure, for_each, success, unsupported};
+use super::installation::{PackageLock, locks};
+use crate::cli::{ToolArgs, ToolResult, failure, for_each, success, unsupported};
 use crate::node::process::Process;
 use crate::release::Release;
 use crate::world::Packages;
@@ -16,7 +16,7 @@ fn version(packages: &Packages, name: &str) -> Option<String> {
 
 /// Runs `dpkg-query -W -f=FORMAT NAMES`.
 pub(super) fn query(packages: &Packages, args: &[&str]) -> Output {
-    let args = Args::parse(args, &[]);
+    let args = ToolArgs::parse(args, &[]);
     let format = args.value(&["-f", "--showformat"]).unwrap_or("${Package}\t${Version}\n");
     let format = format.replace("\\n", "\n").replace("${db:Status-Status}", "installed");
     let names = if args.words.is_empty() { packages.names() } else { args.words };
@@ -47,7 +47,7 @@ pub(super) async fn dpkg(process: &Process, args: &[&str]) -> ToolResult {
     }
 }
 
-pub(super) fn locked(Lock { pid, name, .. }: &Lock) -> String {
+pub(super) fn locked(PackageLock { pid, name, .. }: &PackageLock) -> String {
     let program = if *name == "apt-get" { "/usr/bin/apt-get" } else { "/usr/bin/python3.13" };
     formatdoc! {"
         dpkg: error: dpkg frontend lock was locked by {program} process with pid {pid}

@@ -7,7 +7,7 @@ use super::installation::{hold_lock, locks};
 use super::{by_hand, systemctl};
 use crate::cli::{ToolResult, success};
 use crate::node::process::Process;
-use crate::world::{Service, unit};
+use crate::world::{SystemdService, unit};
 
 /// dnf takes no `--`. Only `ensure packages` has this option.
 const DNF_OPTION: &str = "--setopt=install_weak_deps=False";
@@ -49,7 +49,7 @@ async fn service(process: &Process, verb: &str, name: &str, command: &Command) -
     // Nothing has started a unit whose file the user has just written.
     let is_old = !process.on(|node| node.files.exists(&format!("/etc/systemd/system/{name}.service")));
     let is_invented = !is_known && (shown.contains(unit::NOT_FOUND) || !shown.contains("UnitFileState="));
-    let first = Service { active: is_old, enabled: is_old };
+    let first = SystemdService { active: is_old, enabled: is_old };
 
     match verb {
         "show" if is_invented => Ok(success(first.properties())),

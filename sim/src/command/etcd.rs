@@ -4,10 +4,12 @@ use engine::hash::{Sha256, hex};
 use runtime::port::Output;
 use serde_json::{Value, json};
 
-use crate::cli::{Args, ToolResult, error, exit, failure, json_line, option, sha256, success, unsupported};
+use crate::cli::{
+    ToolArgs, ToolResult, error, exit, failure, json_line, option, sha256, success, unsupported,
+};
 use crate::node::process::Process;
 use crate::random::Random;
-use crate::world::etcd::Disk;
+use crate::world::etcd::MemberData;
 use crate::world::etcd::answers::no_quorum;
 use crate::world::layout::url;
 use crate::world::{FaultKind, Node, World};
@@ -34,7 +36,7 @@ pub(super) async fn tool(process: &Process, program: &str, args: &[&str]) -> Too
         }
         // Up to 3.5, both tools support these commands. In 3.6 they were removed from etcdctl.
         ("etcdctl", ["snapshot", "status" | "restore", ..]) if is_old(&version) => etcdutl(process, &words),
-        ("etcdctl", _) => etcdctl(process, Args::parse(args, &[])).await,
+        ("etcdctl", _) => etcdctl(process, ToolArgs::parse(args, &[])).await,
         _ => etcdutl(process, &words),
     }
 }
@@ -71,7 +73,7 @@ fn minor(version: &str) -> &str {
     version.rsplit_once('.').map_or(version, |(minor, _)| minor)
 }
 
-async fn etcdctl(process: &Process, args: Args<'_>) -> ToolResult {
+async fn etcdctl(process: &Process, args: ToolArgs<'_>) -> ToolResult {
     let node = &process.node;
     let is_for_all = args.has(&["--cluster"]);
     let words: Vec<&str> = args.words.iter().copied().filter(|word| *word != "json").collect();
@@ -124,7 +126,7 @@ async fn etcdctl(process: &Process, args: Args<'_>) -> ToolResult {
 }
 
 /// Returns a file of the client that the container of a static pod does not have. It only mounts the certificates of etcd.
-fn missing_certificate<'a>(node: &Node, args: &Args<'a>) -> Option<&'a str> {
+fn missing_certificate<'a>(node: &Node, args: &ToolArgs<'a>) -> Option<&'a str> {
     let folder = format!("{}/etcd/", node.layout.certificates);
     args.values(&["--cacert", "--cert", "--key"])
         .find(|file| !node.serves_etcd() && !file.starts_with(&folder))
@@ -208,7 +210,7 @@ fn split_checksum(content: &[u8]) -> (&[u8], &[u8]) {
 fn snapshot_properties(node: &Node, path: &str) -> Result<Value, Output> {
     let content =
         node.files.read(path).ok_or_else(|| error(format!("stat {path}: no such file or directory")))?;
-    if let Ok(data) = serde_json::from_slice::<Disk>(content) {
+    if let Ok(data) = serde_json::from_slice::<MemberData>(content) {
         let revision = data.revision.unwrap_or(1);
         return Ok(properties(&mut Random::named(revision, "restored"), revision, "3.6.0"));
     }
@@ -253,10 +255,10 @@ fn restore(node: &mut Node, path: &str, flags: &[&str]) -> ToolResult {
         node.files.read(path).ok_or_else(|| error(format!("open {path}: no such file or directory")))?;
     if let Some(why) = checksum_error(content).filter(|_| !flags.contains(&"--skip-hash-check")) {
         // etcdutl copies the database before it compares the checksum, and does not remove the copy.
-        node.files.write(&Disk::path(folder), "", 0o600);
+        node.files.write(&MemberData::path(folder), "", 0o600);
         return Err(error(why));
     }
-    let data = Disk::restored(token, members, snapshot_properties(node, path)?["revision"].as_u64());
+    let data = MemberData::restored(token, members, snapshot_properties(node, path)?["revision"].as_u64());
     data.write(&mut node.files, folder);
     Ok(restored(path))
 }

@@ -5,16 +5,16 @@
 use std::time::Duration;
 
 use runtime::port::Output;
-use runtime::yaml::{self, Dialect};
+use runtime::yaml::{self, YamlDialect};
 use serde_json::{Value, json};
 
 use crate::api::server_side_apply;
-use crate::cli::{Args, ToolResult, error, json_line, lines, success, unsupported};
+use crate::cli::{ToolArgs, ToolResult, error, json_line, lines, success, unsupported};
 use crate::controllers::workload::template_hash;
 use crate::object;
 use crate::shape::HelmRelease;
-use crate::world::helm::{ReleaseKey, Revision};
-use crate::world::{Shared, World, lock};
+use crate::world::helm::{HelmRevision, ReleaseKey};
+use crate::world::{SharedWorld, World, lock};
 
 const UNREACHABLE: &str = "Kubernetes cluster unreachable: Get \"https://api.sim:6443/version\": dial tcp \
     10.77.0.10:6443: connect: connection refused";
@@ -27,7 +27,7 @@ const RENDER_TIME: Duration = Duration::from_secs(2);
 /// Installs a release that the shape defines.
 pub(crate) fn install(world: &mut World, release: &HelmRelease) {
     let (chart, version) = release.chart.rsplit_once('-').unwrap_or((&release.chart, "0.0.0"));
-    let revision = Revision {
+    let revision = HelmRevision {
         status: "deployed",
         updated: world.clock.stamp(),
         chart: chart.to_string(),
@@ -45,12 +45,12 @@ pub(crate) fn install(world: &mut World, release: &HelmRelease) {
 /// Runs `helm`. The operation continues even if the caller stops waiting. `read` returns the content of a
 /// values file.
 pub(super) async fn helm(
-    world: Shared,
+    world: SharedWorld,
     argv: Vec<String>,
     read: impl Fn(&str) -> Option<String>,
 ) -> ToolResult {
     let all: Vec<&str> = argv.iter().map(String::as_str).collect();
-    let args = Args::parse(&all, &["--namespace", "--version", "--values", "--max", "--output"]);
+    let args = ToolArgs::parse(&all, &["--namespace", "--version", "--values", "--max", "--output"]);
     if !lock(&world).api_up() {
         return Err(error(UNREACHABLE));
     }
@@ -80,27 +80,32 @@ pub(super) async fn helm(
 }
 
 /// Reads and merges the files of `--values`.
-fn read_values(args: &Args<'_>, read: impl Fn(&str) -> Option<String>) -> Result<Value, Output> {
+fn read_values(args: &ToolArgs<'_>, read: impl Fn(&str) -> Option<String>) -> Result<Value, Output> {
     let mut values = Value::Null;
     for file in args.values(&["--values"]) {
         let text = read(file).ok_or_else(|| error(format!("open {file}: no such file or directory")))?;
         let invalid = |_| error(format!("failed to parse {file}: error converting YAML to JSON"));
-        let documents = yaml::documents(&text, Dialect::Manifest).map_err(invalid)?;
+        let documents = yaml::documents(&text, YamlDialect::Manifest).map_err(invalid)?;
         documents.into_iter().for_each(|more| merge(&mut values, more));
     }
     Ok(values)
 }
 
 /// Deploys a copy of the revision with the number `to`.
-async fn roll_back(world: &Shared, key: &ReleaseKey, history: Vec<Revision>, to: &str) -> ToolResult {
+async fn roll_back(
+    world: &SharedWorld,
+    key: &ReleaseKey,
+    history: Vec<HelmRevision>,
+    to: &str,
+) -> ToolResult {
     let old = history.into_iter().zip(1..).find(|(_, number)| to.parse() == Ok(*number));
     let (old, _): (_, usize) = old.ok_or_else(|| error(format!("release has no {to} version")))?;
-    let revision = Revision { status: "pending-rollback", updated: lock(world).clock.stamp(), ..old };
+    let revision = HelmRevision { status: "pending-rollback", updated: lock(world).clock.stamp(), ..old };
     deploy(world, key, revision, &format!("Rollback to {to}")).await;
     Ok(success("Rollback was a success! Happy Helming!\n"))
 }
 
-async fn uninstall(world: &Shared, key: &ReleaseKey) -> ToolResult {
+async fn uninstall(world: &SharedWorld, key: &ReleaseKey) -> ToolResult {
     tokio::time::sleep(RENDER_TIME).await;
     let mut world = lock(world);
     let revisions = world.releases.remove(key).ok_or_else(|| error(NOT_FOUND))?;
@@ -110,7 +115,13 @@ async fn uninstall(world: &Shared, key: &ReleaseKey) -> ToolResult {
     Ok(success(format!("release \"{}\" uninstalled\n", key.1)))
 }
 
-async fn upgrade(world: &Shared, key: &ReleaseKey, chart: &str, version: &str, values: Value) -> ToolResult {
+async fn upgrade(
+    world: &SharedWorld,
+    key: &ReleaseKey,
+    chart: &str,
+    version: &str,
+    values: Value,
+) -> ToolResult {
     if lock(world).store.get("namespaces", "", &key.0).is_none() {
         return Err(error(format!(
             "INSTALLATION FAILED: create: failed to create: namespaces \"{namespace}\" not found",
@@ -134,7 +145,7 @@ async fn upgrade(world: &Shared, key: &ReleaseKey, chart: &str, version: &str, v
     let version = format!("{}{version}", if has_v && !version.starts_with('v') { "v" } else { "" });
     // Without new values, helm keeps those of the last revision.
     let values = last.filter(|_| values.is_null()).map_or(values, |last| last.values);
-    let revision = Revision {
+    let revision = HelmRevision {
         status,
         updated: lock(world).clock.stamp(),
         chart: chart.to_string(),
@@ -147,7 +158,7 @@ async fn upgrade(world: &Shared, key: &ReleaseKey, chart: &str, version: &str, v
 }
 
 /// Adds a pending revision, creates its objects after a while, and marks it as deployed.
-async fn deploy(world: &Shared, key: &ReleaseKey, revision: Revision, description: &str) {
+async fn deploy(world: &SharedWorld, key: &ReleaseKey, revision: HelmRevision, description: &str) {
     let index = lock(world).releases.get(key).map_or(0, Vec::len);
     lock(world).releases.entry(key.clone()).or_default().push(revision);
     tokio::time::sleep(RENDER_TIME).await;
@@ -163,7 +174,7 @@ async fn deploy(world: &Shared, key: &ReleaseKey, revision: Revision, descriptio
 }
 
 /// Renders a revision, and creates or updates its objects in the cluster.
-fn send(world: &mut World, key: &ReleaseKey, revision: &Revision) {
+fn send(world: &mut World, key: &ReleaseKey, revision: &HelmRevision) {
     let now = world.clock.stamp();
     for (resource, mut object) in render(key, revision) {
         server_side_apply::set_manager(&mut object, "helm", &now);
@@ -178,8 +189,8 @@ fn send(world: &mut World, key: &ReleaseKey, revision: &Revision) {
 }
 
 /// Returns the rendered objects of a revision, with their resources.
-fn render((namespace, release): &ReleaseKey, revision: &Revision) -> [(&'static str, Value); 2] {
-    let Revision { chart, version, values, .. } = revision;
+fn render((namespace, release): &ReleaseKey, revision: &HelmRevision) -> [(&'static str, Value); 2] {
+    let HelmRevision { chart, version, values, .. } = revision;
     let image = format!("charts/{chart}:v{}", version.trim_start_matches('v'));
     let workload = |kind: &str, name: &str| {
         let labels = json!({"app.kubernetes.io/instance": release, "app.kubernetes.io/name": name});
@@ -208,9 +219,9 @@ fn render((namespace, release): &ReleaseKey, revision: &Revision) -> [(&'static 
     [("daemonsets", workload("DaemonSet", release)), ("deployments", operator)]
 }
 
-impl Revision {
+impl HelmRevision {
     fn show(&self, number: usize) -> Value {
-        let Revision { updated, status, chart, version, description, .. } = self;
+        let HelmRevision { updated, status, chart, version, description, .. } = self;
         let chart = format!("{chart}-{version}");
         json!({
             "revision": number,

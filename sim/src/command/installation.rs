@@ -8,14 +8,14 @@ use crate::release::Release;
 use crate::world::FaultKind;
 
 /// A change of a Kubernetes package.
-pub(super) struct Update {
+pub(super) struct PackageChange {
     pub(super) name: &'static str,
     /// The installed version.
     pub(super) from: Option<Release>,
     pub(super) to: Release,
 }
 
-impl Update {
+impl PackageChange {
     pub(super) fn is_needed(&self) -> bool {
         self.from != Some(self.to)
     }
@@ -26,19 +26,21 @@ impl Update {
 }
 
 /// The process that holds the lock of the package manager, and how long it will still hold it.
-pub(super) struct Lock {
+pub(super) struct PackageLock {
     pub(super) pid: u32,
     pub(super) name: &'static str,
     pub(super) left: Duration,
 }
 
 /// Returns the processes that hold the lock now.
-pub(super) fn locks(process: &Process) -> impl Iterator<Item = Lock> + use<> {
+pub(super) fn locks(process: &Process) -> impl Iterator<Item = PackageLock> + use<> {
     let now = process.now();
     let upgrade = process.on(|node| dpkg_lock::time_left(node, now));
     let own = process.on(|node| node.packages.locked_until.saturating_sub(now));
-    let upgrade = Lock { pid: dpkg_lock::PID, name: "unattended-upgr", left: upgrade };
-    [upgrade, Lock { pid: 5151, name: "apt-get", left: own }].into_iter().filter(|lock| !lock.left.is_zero())
+    let upgrade = PackageLock { pid: dpkg_lock::PID, name: "unattended-upgr", left: upgrade };
+    [upgrade, PackageLock { pid: 5151, name: "apt-get", left: own }]
+        .into_iter()
+        .filter(|lock| !lock.left.is_zero())
 }
 
 /// Waits, and holds the lock meanwhile.
@@ -49,7 +51,7 @@ pub(super) async fn hold_lock(process: &Process, time: Duration) -> Result<(), K
 }
 
 /// Downloads packages into the cache, except for those that it already has.
-pub(super) async fn download(process: &Process, changes: &[Update]) -> Result<(), Killed> {
+pub(super) async fn download(process: &Process, changes: &[PackageChange]) -> Result<(), Killed> {
     let paths = changes.iter().map(|change| process.on(|n| n.packages.cached(change.name, change.to)));
     let paths: Vec<String> = paths.filter(|path| process.on(|n| !n.files.exists(path))).collect();
     if paths.is_empty() {
@@ -63,7 +65,11 @@ pub(super) async fn download(process: &Process, changes: &[Update]) -> Result<()
 }
 
 /// Installs packages. With fault F25, a new kubelet removes the network plugin.
-pub(super) async fn install(process: &Process, changes: &[Update], time: Duration) -> Result<(), Killed> {
+pub(super) async fn install(
+    process: &Process,
+    changes: &[PackageChange],
+    time: Duration,
+) -> Result<(), Killed> {
     hold_lock(process, time).await?;
     process.on(|node| node.packages.installed.extend(changes.iter().map(|c| (c.name.to_string(), c.to))));
     let now = process.now();

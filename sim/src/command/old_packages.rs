@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::apt::messages;
-use super::installation::{self, Update, hold_lock, locks};
+use super::installation::{self, PackageChange, hold_lock, locks};
 use crate::cli::{ToolResult, failure, lines, success};
 use crate::node::container_runtime;
 use crate::node::process::Process;
@@ -67,7 +67,7 @@ pub(super) async fn install(process: &Process, args: &[&str]) -> ToolResult {
             version.rsplit_once('-').and_then(|(release, _)| Release::parse(&release.replace('~', "-")));
         match NAMES.into_iter().find(|known| *known == name).zip(release) {
             Some((name, to)) => {
-                changes.push(Update { name, from: process.on(|node| node.packages.version(name)), to })
+                changes.push(PackageChange { name, from: process.on(|node| node.packages.version(name)), to })
             }
             None => others.push((name.to_string(), version.to_string())),
         }

@@ -3,7 +3,7 @@
 
 use runtime::port::Output;
 
-use crate::cli::{Args, failure, success};
+use crate::cli::{ToolArgs, failure, success};
 use crate::world::Node;
 
 /// The commands of `systemctl` that change a service, and those that read it.
@@ -11,14 +11,14 @@ const CHANGES: [&str; 7] = ["start", "stop", "restart", "reload", "reload-or-res
 const READS: [&str; 4] = ["is-active", "is-enabled", "status", "show"];
 
 /// Returns the services that the arguments of `systemctl` name, and whether the command changes them.
-pub(super) fn named<'a>(args: &Args<'a>) -> Option<(Vec<&'a str>, bool)> {
+pub(super) fn named<'a>(args: &ToolArgs<'a>) -> Option<(Vec<&'a str>, bool)> {
     let (command, units) = args.words.split_first().filter(|(_, units)| !units.is_empty())?;
     let units = units.iter().map(|unit| unit.strip_suffix(".service").unwrap_or(unit)).collect();
     (CHANGES.contains(command) || READS.contains(command)).then_some((units, CHANGES.contains(command)))
 }
 
 /// Runs `systemctl` for services of the user.
-pub(super) fn control(node: &mut Node, args: &Args<'_>, units: &[&str]) -> Output {
+pub(super) fn control(node: &mut Node, args: &ToolArgs<'_>, units: &[&str]) -> Output {
     let mut output = success("");
     let command = args.words[0];
     for unit in units {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use engine::shell::is_assignment;
 pub(super) use engine::shell::is_shell;
-use engine::shell::syntax::{FUNCTION, Link, ShellPart, VARIABLE, parse};
+use engine::shell::syntax::{CommandLink, FUNCTION, ShellPart, VARIABLE, parse};
 use futures::future::{BoxFuture, FutureExt};
 use runtime::port::{Command, Output};
 
@@ -19,7 +19,7 @@ use crate::node::process::{CommandResult, Killed, KnownResult, Process};
 use crate::shape::Answer;
 use crate::shape::scenario::LOCAL;
 use crate::world::files::lossy;
-use crate::world::{Files, Gap, GapCause, Shared, World, lock};
+use crate::world::{Files, GapCause, SharedWorld, SimulationGap, World, lock};
 
 /// How many parsed lines each thread keeps.
 const PARSED_LINES: usize = 16;
@@ -44,7 +44,7 @@ pub(super) enum Machine<'m> {
     /// On a node.
     Node(&'m Process),
     /// On the computer that runs kup.
-    Local(&'m Shared),
+    Local(&'m SharedWorld),
 }
 
 impl Machine<'_> {
@@ -55,7 +55,7 @@ impl Machine<'_> {
         }
     }
 
-    pub(super) fn shared(&self) -> &Shared {
+    pub(super) fn shared(&self) -> &SharedWorld {
         match self {
             Machine::Node(process) => &process.shared,
             Machine::Local(shared) => shared,
@@ -75,7 +75,7 @@ impl Machine<'_> {
 
     /// Notes that the simulation leaves out a part of a command.
     fn note_gap(&self, command: &Command, cause: GapCause) {
-        let gap = Gap { machine: self.name().to_string(), argv: command.argv.clone(), cause };
+        let gap = SimulationGap { machine: self.name().to_string(), argv: command.argv.clone(), cause };
         self.world(|w| w.gaps.push(gap));
     }
 
@@ -218,7 +218,7 @@ struct Shell<'s> {
 }
 
 /// An `if`, a group, a loop or a function.
-struct Block {
+struct ShellBlock {
     /// The keyword that ends it.
     end: &'static str,
     /// Whether its commands run now.
@@ -242,7 +242,7 @@ impl Shell<'_> {
     /// Runs all parts of a text. Returns `None` for a probe with an unknown command.
     async fn run_parts(&mut self, parts: &[ShellPart], text: &str) -> KnownResult {
         let mut all = success("");
-        let mut blocks = Vec::<Block>::new();
+        let mut blocks = Vec::<ShellBlock>::new();
         let mut is_skipped = false;
         let mut answered = None;
         // The output of the last command for a pipe. `None` if that command is unknown.
@@ -280,13 +280,13 @@ impl Shell<'_> {
             };
 
             let next = parts.get(index + 1).map(|next| next.link).unwrap_or_default();
-            piped = output.as_ref().filter(|_| next == Link::Pipe).map(|output| output.stdout.clone());
+            piped = output.as_ref().filter(|_| next == CommandLink::Pipe).map(|output| output.stdout.clone());
             let Some(output) = self.known_or_assumed(output, part).await? else { return Ok(None) };
-            all.stdout.push_str(if next == Link::Pipe { "" } else { &output.stdout });
+            all.stdout.push_str(if next == CommandLink::Pipe { "" } else { &output.stdout });
             all.stderr.push_str(&output.stderr);
             all.code = output.code;
 
-            let is_tested = || next != Link::Next || blocks.iter().any(|block| block.is_condition);
+            let is_tested = || next != CommandLink::Next || blocks.iter().any(|block| block.is_condition);
             if self.ends_on_error && !all.ok() && !is_tested() {
                 break;
             }
@@ -315,9 +315,9 @@ impl Shell<'_> {
             return Ok(Some(success("")));
         }
         let input = match part.link {
-            Link::Pipe if piped.is_none() => return Ok(None),
-            Link::Pipe => piped,
-            Link::Next | Link::And | Link::Or => part.input.clone(),
+            CommandLink::Pipe if piped.is_none() => return Ok(None),
+            CommandLink::Pipe => piped,
+            CommandLink::Next | CommandLink::And | CommandLink::Or => part.input.clone(),
         };
         self.run_command(part, input).await
     }
@@ -435,8 +435,8 @@ impl Shell<'_> {
 
 /// Applies a keyword to the open blocks, and to the last exit code. `runs` says whether the shell reaches the keyword. Returns
 /// whether it begins a block that the simulator does not interpret.
-fn follow(keyword: &str, runs: bool, blocks: &mut Vec<Block>, code: &mut i32) -> bool {
-    let block = |end, runs| Block { end, runs, is_open: runs, is_condition: end == "fi" };
+fn follow(keyword: &str, runs: bool, blocks: &mut Vec<ShellBlock>, code: &mut i32) -> bool {
+    let block = |end, runs| ShellBlock { end, runs, is_open: runs, is_condition: end == "fi" };
     match (keyword, blocks.last_mut()) {
         ("if", _) => blocks.push(block("fi", runs)),
         ("(", _) => blocks.push(block(")", runs)),

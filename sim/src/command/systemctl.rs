@@ -6,13 +6,13 @@ use indoc::{formatdoc, indoc};
 use runtime::port::Output;
 
 use super::{containerd, service};
-use crate::cli::{Args, ToolResult, exit, failure, lines, success, unsupported};
+use crate::cli::{ToolArgs, ToolResult, exit, failure, lines, success, unsupported};
 use crate::clock;
 use crate::node::kubelet::{self, RESTART_SECONDS};
 use crate::node::process::{Killed, KnownResult, Process};
 use crate::node::{etcd_service, power, rancher, self_built};
 use crate::world::node::COPIED_KUBELET;
-use crate::world::{Node, Service, UnitState, World, unit};
+use crate::world::{Node, SystemdService, UnitState, World, unit};
 
 /// The spellings of the option that selects properties.
 const PROPERTY: [&str; 2] = ["-p", "--property"];
@@ -30,7 +30,7 @@ pub(super) async fn systemctl(process: &Process, args: &[&str]) -> ToolResult {
     {
         return containerd::restart(process).await;
     }
-    if let Some(output) = user_services(process, &Args::parse(args, &PROPERTY)).await? {
+    if let Some(output) = user_services(process, &ToolArgs::parse(args, &PROPERTY)).await? {
         return Ok(output);
     }
     let unit = args.last().map_or("", |unit| name(unit));
@@ -91,13 +91,14 @@ async fn control_etcd(process: &Process, verb: &str) -> ToolResult {
 }
 
 /// Runs a command for services of the user. Returns `None` if it names other units, or if `properties` has the answer.
-async fn user_services(process: &Process, args: &Args<'_>) -> KnownResult {
+async fn user_services(process: &Process, args: &ToolArgs<'_>) -> KnownResult {
     let Some((units, changes)) = service::named(args) else { return Ok(None) };
     // A command line of the user creates the services that it names.
     for unit in units.iter().filter(|_| process.is_user) {
         let is_new_runtime = *unit == "containerd" && process.on(|n| !n.services.contains_key(*unit));
         if is_new_runtime || process.world(|w| properties(w, &process.node, unit)).contains(unit::NOT_FOUND) {
-            process.on(|n| n.services.insert(unit.to_string(), Service { active: true, enabled: true }));
+            process
+                .on(|n| n.services.insert(unit.to_string(), SystemdService { active: true, enabled: true }));
         }
     }
     let are_services = process.on(|n| units.iter().all(|unit| n.services.contains_key(*unit)));
@@ -112,7 +113,7 @@ async fn user_services(process: &Process, args: &Args<'_>) -> KnownResult {
 
 /// Runs `systemctl show UNIT -p PROPERTIES`.
 pub(super) fn show(process: &Process, args: &[&str]) -> Output {
-    let args = Args::parse(args, &PROPERTY);
+    let args = ToolArgs::parse(args, &PROPERTY);
     let unit = args.words.last().map_or("", |unit| name(unit));
     // A service that exists only because a step names it must not stop a rehearsal as a source of swap.
     let is_installed = || process.on(|n| n.files.exists(&format!("/lib/systemd/system/{unit}.service")));

@@ -4,7 +4,7 @@
 use runtime::port::{Command, Output};
 
 use super::run_recorded;
-use crate::cli::{Args, failure, success};
+use crate::cli::{ToolArgs, failure, success};
 use crate::node::process::Process;
 use crate::world::{TransientUnit, UnitState};
 
@@ -48,11 +48,11 @@ pub(super) fn systemd_run(process: &Process, args: &[&str]) -> Output {
 }
 
 /// Splits the arguments into the options of `systemd-run` and the command.
-fn split<'a>(args: &'a [&'a str]) -> (Args<'a>, &'a [&'a str]) {
+fn split<'a>(args: &'a [&'a str]) -> (ToolArgs<'a>, &'a [&'a str]) {
     let is_value = |at: usize| at > 0 && PROPERTY.contains(&args[at - 1]);
     let end = (0..args.len()).find(|at| !is_value(*at) && (args[*at] == "--" || !args[*at].starts_with('-')));
     let (options, command) = args.split_at(end.unwrap_or(args.len()));
-    (Args::parse(options, &PROPERTY), command.strip_prefix(&["--"]).unwrap_or(command))
+    (ToolArgs::parse(options, &PROPERTY), command.strip_prefix(&["--"]).unwrap_or(command))
 }
 
 /// Runs the command of a unit, and writes its two streams to their files. After a success, the unit stays loaded only if

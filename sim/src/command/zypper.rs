@@ -3,9 +3,9 @@
 use indoc::formatdoc;
 use runtime::port::Output;
 
-use super::installation::{self, Update, hold_lock, locks};
+use super::installation::{self, PackageChange, hold_lock, locks};
 use super::{containerd, system_upgrade};
-use crate::cli::{Args, ToolResult, exit, failure, lines, success, unsupported};
+use crate::cli::{ToolArgs, ToolResult, exit, failure, lines, success, unsupported};
 use crate::node::process::Process;
 use crate::node::symptoms::mirror;
 use crate::release::Release;
@@ -25,7 +25,7 @@ const NOTHING_TO_DO: &str = "Loading repository data...\nReading installed packa
 
 /// Runs `zypper`. With `waits`, it waits for its lock, as with the variable `ZYPP_LOCK_TIMEOUT`.
 pub(super) async fn zypper(process: &Process, all: &[&str], waits: bool) -> ToolResult {
-    let args = Args::parse(all, &WITH_VALUE);
+    let args = ToolArgs::parse(all, &WITH_VALUE);
     // Also a query of root takes the lock.
     while let Some(lock) = locks(process).next() {
         if !waits {
@@ -76,7 +76,7 @@ pub(super) async fn zypper(process: &Process, all: &[&str], waits: bool) -> Tool
 }
 
 /// Returns the repository of this call: the one in another folder, or that of the node.
-fn repository(node: &Node, args: &Args<'_>) -> Option<Repository> {
+fn repository(node: &Node, args: &ToolArgs<'_>) -> Option<Repository> {
     match args.value(&["--reposd-dir"]) {
         Some(folder) => node.files.under(folder).find_map(|path| Repository::named(&node.files.text(path)?)),
         None => Repository::of(PackageManager::Zypper, &node.files),
@@ -84,7 +84,7 @@ fn repository(node: &Node, args: &Args<'_>) -> Option<Repository> {
 }
 
 /// Returns the releases in the index that was read last. zypper keeps it also if the address of its repository has changed.
-fn indexed(node: &Node, args: &Args<'_>) -> Vec<Release> {
+fn indexed(node: &Node, args: &ToolArgs<'_>) -> Vec<Release> {
     let is_other = args.value(&["--reposd-dir"]).is_some();
     let index = if is_other { node.packages.index_besides } else { node.packages.index };
     let (Some(repository), Some(minor)) = (repository(node, args), index) else { return Vec::new() };
@@ -106,7 +106,7 @@ fn error_of(process: &Process, repository: &Repository) -> Option<String> {
     }
 }
 
-async fn refresh(process: &Process, args: &Args<'_>) -> ToolResult {
+async fn refresh(process: &Process, args: &ToolArgs<'_>) -> ToolResult {
     process.busy(900, 2500).await?;
     if let Some(repository) = process.on(|node| repository(node, args)) {
         if let Some(error) = error_of(process, &repository) {
@@ -121,7 +121,7 @@ async fn refresh(process: &Process, args: &Args<'_>) -> ToolResult {
     Ok(success("All repositories have been refreshed.\n"))
 }
 
-fn search(process: &Process, args: &Args<'_>, names: &[&str]) -> ToolResult {
+fn search(process: &Process, args: &ToolArgs<'_>, names: &[&str]) -> ToolResult {
     let releases = match args.value(&["--plus-repo"]).and_then(Repository::at) {
         Some(repository) => {
             if let Some(error) = error_of(process, &repository) {
@@ -202,20 +202,24 @@ fn list_locks(packages: &Packages) -> String {
 }
 
 /// Finds a word such as `kubeadm=1.34.4-150500.1.1` in the index.
-fn resolve(node: &Node, args: &Args<'_>, word: &str) -> Option<Update> {
+fn resolve(node: &Node, args: &ToolArgs<'_>, word: &str) -> Option<PackageChange> {
     let (name, version) = word.split_once('=').unwrap_or((word, ""));
     let name = NAMES.into_iter().find(|known| *known == name)?;
     let is_named = |release: &Release| {
         version.is_empty() || format!("{}-", release.rpm()).starts_with(&format!("{version}-"))
     };
     let to = indexed(node, args).into_iter().find(is_named)?;
-    Some(Update { name, from: node.packages.version(name), to })
+    Some(PackageChange { name, from: node.packages.version(name), to })
 }
 
 /// Downloads packages, or returns the error.
-async fn fetch(process: &Process, args: &Args<'_>, changes: &[Update]) -> Result<Option<String>, Output> {
+async fn fetch(
+    process: &Process,
+    args: &ToolArgs<'_>,
+    changes: &[PackageChange],
+) -> Result<Option<String>, Output> {
     let is_cached =
-        |change: &Update| process.on(|n| n.files.exists(&n.packages.cached(change.name, change.to)));
+        |change: &PackageChange| process.on(|n| n.files.exists(&n.packages.cached(change.name, change.to)));
     if !changes.iter().all(is_cached)
         && let Some(repository) = process.on(|node| repository(node, args))
         && let Some(error) = error_of(process, &repository)
@@ -227,7 +231,7 @@ async fn fetch(process: &Process, args: &Args<'_>, changes: &[Update]) -> Result
 }
 
 /// Runs `zypper download`. It ignores locks, and exits with 0 also if it fails.
-async fn download(process: &Process, args: &Args<'_>, wanted: &[&str]) -> ToolResult {
+async fn download(process: &Process, args: &ToolArgs<'_>, wanted: &[&str]) -> ToolResult {
     let mut text = String::new();
     let mut changes = Vec::new();
     for word in wanted {
@@ -243,7 +247,7 @@ async fn download(process: &Process, args: &Args<'_>, wanted: &[&str]) -> ToolRe
     })
 }
 
-async fn install(process: &Process, args: &Args<'_>, wanted: &[&str]) -> ToolResult {
+async fn install(process: &Process, args: &ToolArgs<'_>, wanted: &[&str]) -> ToolResult {
     let mut changes = Vec::new();
     for word in wanted {
         let change = process.on(|node| resolve(node, args, word));
@@ -255,7 +259,7 @@ async fn install(process: &Process, args: &Args<'_>, wanted: &[&str]) -> ToolRes
         return Ok(success(NOTHING_TO_DO));
     }
 
-    for Update { name, to, .. } in &changes {
+    for PackageChange { name, to, .. } in &changes {
         if process.on(|node| node.packages.held.contains(*name)) {
             let solution =
                 format!("  remove lock to allow installation of {name}-{}.x86_64[kubernetes]", to.rpm());
@@ -268,7 +272,7 @@ async fn install(process: &Process, args: &Args<'_>, wanted: &[&str]) -> ToolRes
 
     installation::install(process, &changes, process.random_time(3000, 6000)).await?;
     let mut text = String::new();
-    for Update { name, to, .. } in &changes {
+    for PackageChange { name, to, .. } in &changes {
         text += &format!("Installing: {name}-{}.x86_64 [...done]\n", to.rpm());
         // zypper deletes the downloaded package after the installation.
         process.on(|node| node.files.remove(&node.packages.cached(name, *to)));

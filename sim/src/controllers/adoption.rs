@@ -5,11 +5,11 @@ use serde_json::{Value, json};
 
 use crate::object;
 use crate::object::label_selector::selects;
-use crate::store::Key;
+use crate::store::ObjectKey;
 use crate::world::World;
 
 /// Gives a pod whose labels have changed the right owner.
-pub(super) fn reconcile(world: &mut World, (namespace, name): &Key) {
+pub(super) fn reconcile(world: &mut World, (namespace, name): &ObjectKey) {
     let Some(object) = world.store.get("pods", namespace, name).cloned() else { return };
     let is_selected =
         |set: &Value| selects(object::field_in(set, "spec", "selector"), object::labels(&object));

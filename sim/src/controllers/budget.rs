@@ -6,20 +6,20 @@ use indexmap::IndexMap;
 use serde_json::{Value, json};
 
 use super::workload::{is_observed, resource_of};
-use super::{NewPod, Round};
+use super::{ControllerRound, NewPod};
 use crate::object::label_selector::{required_labels, selects};
 use crate::object::{self, pod};
-use crate::store::{ChangeKind, Key, ObjectChange, Store};
+use crate::store::{ChangeKind, ObjectChange, ObjectKey, ObjectStore};
 use crate::world::World;
 
 /// The pods that each budget selects, by namespace. They are counted incrementally, because a budget can select thousands
 /// of pods and is updated after each of them changes.
 #[derive(Default)]
-pub(super) struct BudgetIndex(BTreeMap<String, Budgets>);
+pub(super) struct BudgetIndex(BTreeMap<String, NamespaceBudgets>);
 
 /// The budgets of a namespace. There can be thousands, so a pod is compared only with those for its labels.
 #[derive(Default)]
-struct Budgets {
+struct NamespaceBudgets {
     /// A budget keeps its index. A deleted one selects nothing.
     by_name: IndexMap<String, SelectedPods>,
     /// The indexes of the budgets by the values of their [`required_labels`]. Budgets without any have the empty value.
@@ -30,20 +30,25 @@ struct Budgets {
 #[derive(Default)]
 struct SelectedPods {
     selector: Value,
-    pods: HashMap<String, Member>,
+    pods: HashMap<String, BudgetMember>,
     healthy: i64,
     /// The number of pods of each workload, by resource and name.
     owners: BTreeMap<(&'static str, String), i64>,
 }
 
-struct Member {
+struct BudgetMember {
     healthy: bool,
     owner: Option<(&'static str, String)>,
 }
 
 impl BudgetIndex {
     /// Applies a change of a pod. If the change matters, adds the budgets that select the pod to `queue`.
-    pub(super) fn pod_changed(&mut self, change: &ObjectChange, matters: bool, queue: &mut BTreeSet<Key>) {
+    pub(super) fn pod_changed(
+        &mut self,
+        change: &ObjectChange,
+        matters: bool,
+        queue: &mut BTreeSet<ObjectKey>,
+    ) {
         let object = change.object();
         let namespace = object::namespace(object);
         let has_new_labels = change.before.is_none_or(|before| !before.had_same_labels);
@@ -62,7 +67,7 @@ impl BudgetIndex {
     }
 
     /// Applies the creation of a pod, in the same way.
-    pub(super) fn pod_created(&mut self, new: &NewPod, queue: &mut BTreeSet<Key>) {
+    pub(super) fn pod_created(&mut self, new: &NewPod, queue: &mut BTreeSet<ObjectKey>) {
         let namespace = object::namespace(&new.owner);
         let owner = object::name(&new.owner);
         let labels = object::labels(object::field_in(&new.owner, "spec", "template"));
@@ -71,7 +76,7 @@ impl BudgetIndex {
             let Some((name, selected)) = budgets.by_name.get_index_mut(index) else { continue };
             if selects(&selected.selector, labels) {
                 let owner = Some(("replicasets", owner.to_string()));
-                selected.insert(&new.name, Member { healthy: new.pod.ready, owner });
+                selected.insert(&new.name, BudgetMember { healthy: new.pod.ready, owner });
                 queue.insert((namespace.to_string(), name.clone()));
             }
         }
@@ -79,7 +84,7 @@ impl BudgetIndex {
 
     /// Applies a change of a budget. The stored pods can be newer than this change. That is safe, because
     /// counting them again later gives the same result.
-    pub(super) fn budget_changed(&mut self, store: &Store, change: &ObjectChange) {
+    pub(super) fn budget_changed(&mut self, store: &ObjectStore, change: &ObjectChange) {
         let (namespace, name) = object::key(change.object());
         let exists = change.kind != ChangeKind::Deleted;
         let selector = if exists { &change.object()["spec"]["selector"] } else { &Value::Null };
@@ -104,7 +109,7 @@ impl BudgetIndex {
     }
 }
 
-impl Budgets {
+impl NamespaceBudgets {
     /// Returns the indexes of the budgets that can select a pod with these labels. An index can occur twice.
     fn candidates(&self, labels: &Value) -> Vec<usize> {
         let values = object::fields(labels).filter_map(|(_, value)| value.as_str()).chain([""]);
@@ -126,20 +131,20 @@ impl SelectedPods {
             let owner = object::controller(object).unwrap_or(&Value::Null);
             let owner =
                 resource_of(object::text(owner, "kind")).zip(owner["name"].as_str().map(str::to_string));
-            self.insert(object::name(object), Member { healthy, owner });
+            self.insert(object::name(object), BudgetMember { healthy, owner });
         }
         selected || old.is_some()
     }
 
     /// Counts a selected pod, and forgets its last state.
-    fn insert(&mut self, name: &str, new: Member) {
+    fn insert(&mut self, name: &str, new: BudgetMember) {
         self.count(&new, 1);
         if let Some(old) = self.pods.insert(name.to_string(), new) {
             self.count(&old, -1);
         }
     }
 
-    fn count(&mut self, member: &Member, by: i64) {
+    fn count(&mut self, member: &BudgetMember, by: i64) {
         self.healthy += if member.healthy { by } else { 0 };
         if let Some(owner) = &member.owner {
             let pods = self.owners.entry(owner.clone()).or_default();
@@ -169,7 +174,12 @@ impl SelectedPods {
 }
 
 /// Updates the status of a budget. Returns whether it is late.
-pub(super) fn reconcile(world: &mut World, round: &Round, index: &BudgetIndex, key: &Key) -> bool {
+pub(super) fn reconcile(
+    world: &mut World,
+    round: &ControllerRound,
+    index: &BudgetIndex,
+    key: &ObjectKey,
+) -> bool {
     let (namespace, name) = key;
     let Some(selected) = index.0.get(namespace).and_then(|budgets| budgets.by_name.get(name)) else {
         return false;

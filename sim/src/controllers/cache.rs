@@ -7,16 +7,16 @@ use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use serde_json::Value;
 
 use super::workload::{resource_of, template_hash};
-use super::{Workload, preemption};
+use super::{WorkloadKey, preemption};
 use crate::object::{self, pod};
 use crate::quantity::thousandths;
-use crate::store::{ChangeKind, Key, ObjectChange};
+use crate::store::{ChangeKind, ObjectChange, ObjectKey};
 
 /// Summaries of all pods and nodes.
 #[derive(Default)]
-pub(super) struct Cache {
+pub(super) struct ControllerCache {
     /// Pods by namespace and name.
-    pods: BTreeMap<String, FxHashMap<String, Pod>>,
+    pods: BTreeMap<String, FxHashMap<String, PodSummary>>,
     /// The same pods by the UID of the owner that controls them. The UID is empty for pods without one. An owner keeps its index.
     pub(super) owned: IndexMap<String, OwnedPods, FxBuildHasher>,
     /// The indexes of the owners whose pods have changed.
@@ -24,9 +24,9 @@ pub(super) struct Cache {
     /// The revisions of templates by the UID of their workload.
     revisions: FxHashMap<String, String>,
     /// ReplicaSets by the UID of their Deployment.
-    pub(super) replica_sets: BTreeMap<String, BTreeSet<Key>>,
+    pub(super) replica_sets: BTreeMap<String, BTreeSet<ObjectKey>>,
     /// Nodes by name, or `None` for a name that only pods mention. A node keeps its index, by which the data below is found.
-    pub(super) nodes: IndexMap<String, Option<Node>, FxBuildHasher>,
+    pub(super) nodes: IndexMap<String, Option<NodeSummary>, FxBuildHasher>,
     /// The indexes of the nodes that exist, sorted by their names.
     pub(super) sorted: Vec<usize>,
     /// The number of pods on each node.
@@ -36,7 +36,7 @@ pub(super) struct Cache {
     /// The lowest priority that a pod has had, but at most 0.
     pub(super) lowest_priority: i64,
     /// Pods that are not scheduled yet.
-    pub(super) unbound: BTreeSet<Key>,
+    pub(super) unbound: BTreeSet<ObjectKey>,
 }
 
 /// The pods of one owner. They are counted incrementally, because an owner can have thousands of pods and is updated after each
@@ -46,7 +46,7 @@ pub(super) struct OwnedPods {
     /// The resource of the owner, if it is a workload.
     pub(super) resource: Option<&'static str>,
     /// The namespace and the name of the owner.
-    key: Key,
+    key: ObjectKey,
     /// The names of the pods.
     pods: FxHashSet<String>,
     /// The number of pods that count as replicas.
@@ -59,7 +59,7 @@ pub(super) struct OwnedPods {
 
 /// The summary of a pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Pod {
+pub(super) struct PodSummary {
     /// Whether the pod is Ready. It does not matter any more when the pod is terminating.
     pub(super) ready: bool,
     pub(super) terminating: bool,
@@ -76,7 +76,7 @@ pub(super) struct Pod {
 
 /// The summary of a node.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Node {
+pub(super) struct NodeSummary {
     pub(super) ready: bool,
     pub(super) cordoned: bool,
     pub(super) taints: Vec<Value>,
@@ -129,20 +129,24 @@ impl Resources {
     }
 }
 
-impl Cache {
+impl ControllerCache {
     /// Applies a change of a pod. Returns the index of its owner if its summary has changed.
     pub(super) fn pod_changed(&mut self, change: &ObjectChange) -> Option<usize> {
         let object = change.object();
         self.lowest_priority = self.lowest_priority.min(preemption::priority(object));
         let new = (change.kind != ChangeKind::Deleted).then(|| {
             let node = Some(pod::node(object)).filter(|node| !node.is_empty());
-            Pod::of(object, node.map(|node| self.index_of_node(node)), self.index_of_controller(object))
+            PodSummary::of(
+                object,
+                node.map(|node| self.index_of_node(node)),
+                self.index_of_controller(object),
+            )
         });
         self.replace(object::namespace(object), object::name(object), new)
     }
 
     /// Replaces the summary of a pod, in the same way.
-    pub(super) fn replace(&mut self, namespace: &str, name: &str, new: Option<Pod>) -> Option<usize> {
+    pub(super) fn replace(&mut self, namespace: &str, name: &str, new: Option<PodSummary>) -> Option<usize> {
         let pods = match self.pods.get_mut(namespace) {
             Some(pods) => pods,
             None => self.pods.entry(namespace.to_string()).or_default(),
@@ -169,9 +173,15 @@ impl Cache {
     }
 
     /// Updates the counts, the pods of each owner and the unscheduled pods after a change of a summary.
-    fn update_indexes(&mut self, namespace: &str, name: &str, old: Option<&Pod>, new: Option<&Pod>) {
+    fn update_indexes(
+        &mut self,
+        namespace: &str,
+        name: &str,
+        old: Option<&PodSummary>,
+        new: Option<&PodSummary>,
+    ) {
         // Most changes are those of a status, and leave a pod where it is.
-        let position = |pod: &Pod| (pod.owner, pod.node, pod.finished, pod.needs);
+        let position = |pod: &PodSummary| (pod.owner, pod.node, pod.finished, pod.needs);
         let has_moved = old.map(position) != new.map(position);
         old.into_iter().for_each(|old| self.count(old, -1, has_moved));
         new.into_iter().for_each(|new| self.count(new, 1, has_moved));
@@ -186,7 +196,7 @@ impl Cache {
                 self.owned[owner].pods.insert(name.to_string());
             }
         }
-        let is_unbound = |pod: &Pod| pod.node.is_none() && pod.active();
+        let is_unbound = |pod: &PodSummary| pod.node.is_none() && pod.active();
         if old.into_iter().chain(new).any(is_unbound) {
             let key = (namespace.to_string(), name.to_string());
             set_member(&mut self.unbound, &key, new.is_some_and(is_unbound));
@@ -194,7 +204,7 @@ impl Cache {
     }
 
     /// Adds a pod to the counts, or removes it from them if `by` is -1. The counts of the nodes change only if it has moved.
-    fn count(&mut self, pod: &Pod, by: i64, has_moved: bool) {
+    fn count(&mut self, pod: &PodSummary, by: i64, has_moved: bool) {
         let owned = &mut self.owned[pod.owner];
         owned.active += by * i64::from(pod.active());
         owned.ready += by * i64::from(pod.active() && pod.ready);
@@ -208,7 +218,7 @@ impl Cache {
     }
 
     /// Returns the summary of a pod.
-    pub(super) fn pod(&self, namespace: &str, name: &str) -> Option<&Pod> {
+    pub(super) fn pod(&self, namespace: &str, name: &str) -> Option<&PodSummary> {
         self.pods.get(namespace)?.get(name)
     }
 
@@ -225,7 +235,7 @@ impl Cache {
     }
 
     /// Returns the resources, namespaces and names of the workloads whose pods have changed since the last call.
-    pub(super) fn take_changed(&mut self) -> Vec<Workload> {
+    pub(super) fn take_changed(&mut self) -> Vec<WorkloadKey> {
         let owners = std::mem::take(&mut self.changed).into_iter().map(|owner| &self.owned[owner]);
         owners.filter_map(|owned| Some((owned.resource?.to_string(), owned.key.clone()))).collect()
     }
@@ -264,7 +274,7 @@ impl Cache {
     /// Applies a change of a node. Returns its index if the change can affect a controller.
     pub(super) fn node_changed(&mut self, change: &ObjectChange) -> Option<usize> {
         let name = object::name(change.object());
-        let new = (change.kind != ChangeKind::Deleted).then(|| Node::of(change.object()));
+        let new = (change.kind != ChangeKind::Deleted).then(|| NodeSummary::of(change.object()));
         let index = self.index_of_node(name);
         if self.nodes[index] == new {
             return None;
@@ -284,28 +294,31 @@ impl Cache {
     }
 
     /// Returns the name and the summary of the node at an index, if it exists.
-    pub(super) fn node_at(&self, index: usize) -> Option<(&String, &Node)> {
+    pub(super) fn node_at(&self, index: usize) -> Option<(&String, &NodeSummary)> {
         let (name, node) = self.nodes.get_index(index)?;
         Some((name, node.as_ref()?))
     }
 
     /// Returns the pods that an owner controls, sorted by name.
-    pub(super) fn pods_of(&self, uid: &str) -> Vec<(&str, &Pod)> {
+    pub(super) fn pods_of(&self, uid: &str) -> Vec<(&str, &PodSummary)> {
         self.sorted_pods(self.owned.get(uid).into_iter())
     }
 
     /// Returns the pods of all owners with a name, sorted. The owners can be deleted already.
-    pub(super) fn pods_of_name(&self, resource: &str, key: &Key) -> Vec<(&str, &Pod)> {
+    pub(super) fn pods_of_name(&self, resource: &str, key: &ObjectKey) -> Vec<(&str, &PodSummary)> {
         let is_it = |owned: &&OwnedPods| owned.resource == Some(resource) && owned.key == *key;
         self.sorted_pods(self.owned.values().filter(is_it))
     }
 
-    fn sorted_pods<'a>(&'a self, owners: impl Iterator<Item = &'a OwnedPods>) -> Vec<(&'a str, &'a Pod)> {
+    fn sorted_pods<'a>(
+        &'a self,
+        owners: impl Iterator<Item = &'a OwnedPods>,
+    ) -> Vec<(&'a str, &'a PodSummary)> {
         let pods_of = |owned: &'a OwnedPods| {
             let known = self.pods.get(&owned.key.0);
             owned.pods.iter().filter_map(move |name| Some((name.as_str(), known?.get(name)?)))
         };
-        let mut pods: Vec<(&str, &Pod)> = owners.flat_map(pods_of).collect();
+        let mut pods: Vec<(&str, &PodSummary)> = owners.flat_map(pods_of).collect();
         pods.sort_unstable_by_key(|(name, _)| *name);
         pods
     }
@@ -320,10 +333,10 @@ pub(super) fn set_member<T: Clone + Ord>(set: &mut BTreeSet<T>, item: &T, belong
     }
 }
 
-impl Pod {
-    pub(super) fn of(object: &Value, node: Option<usize>, owner: usize) -> Pod {
+impl PodSummary {
+    pub(super) fn of(object: &Value, node: Option<usize>, owner: usize) -> PodSummary {
         let terminating = object::terminating(object);
-        Pod {
+        PodSummary {
             ready: !terminating && pod::ready(object),
             terminating,
             finished: pod::finished(object),
@@ -340,10 +353,10 @@ impl Pod {
     }
 }
 
-impl Node {
-    fn of(object: &Value) -> Node {
+impl NodeSummary {
+    fn of(object: &Value) -> NodeSummary {
         let allocatable = &object["status"]["allocatable"];
-        Node {
+        NodeSummary {
             ready: pod::ready(object),
             cordoned: object["spec"]["unschedulable"] == true,
             taints: object["spec"]["taints"].as_array().cloned().unwrap_or_default(),

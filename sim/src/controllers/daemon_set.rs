@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
-use super::cache::{Cache, set_member};
+use super::cache::{ControllerCache, set_member};
 use super::workload::{is_almost_right, unless_zero};
-use super::{Round, scheduler};
+use super::{ControllerRound, scheduler};
 use crate::object::{self, pod};
-use crate::store::{ChangeKind, Key, ObjectChange};
+use crate::store::{ChangeKind, ObjectChange, ObjectKey};
 use crate::world::World;
 use crate::world::deletion::delete_pod;
 
@@ -24,8 +24,8 @@ struct DaemonSet {
     /// The nodes to compare again.
     changed: BTreeSet<String>,
     /// The pods by node, as they were last counted. A terminating pod still occupies its node.
-    pods: BTreeMap<String, BTreeMap<Key, PodState>>,
-    counts: Counts,
+    pods: BTreeMap<String, BTreeMap<ObjectKey, PodState>>,
+    counts: DaemonSetCounts,
     /// The nodes that fit.
     desired: BTreeSet<String>,
     /// The nodes that fit and have no pod.
@@ -40,12 +40,12 @@ struct PodState {
 }
 
 #[derive(Default)]
-struct Counts {
+struct DaemonSetCounts {
     all: usize,
     available: usize,
     updated: usize,
-    old_available: BTreeSet<Key>,
-    old_unavailable: BTreeSet<Key>,
+    old_available: BTreeSet<ObjectKey>,
+    old_unavailable: BTreeSet<ObjectKey>,
 }
 
 impl DaemonSets {
@@ -77,7 +77,7 @@ impl DaemonSets {
 
 impl DaemonSet {
     /// Counts the pods of the changed nodes again. After a change of the template, these are all nodes.
-    fn refresh(&mut self, cache: &Cache, template: &Value, revision: &str) {
+    fn refresh(&mut self, cache: &ControllerCache, template: &Value, revision: &str) {
         if self.revision != revision {
             self.revision = revision.to_string();
             self.changed.extend(cache.nodes.keys().chain(self.pods.keys()).cloned());
@@ -108,9 +108,9 @@ impl DaemonSet {
     }
 }
 
-impl Counts {
+impl DaemonSetCounts {
     /// Applies a new state of a pod.
-    fn change(&mut self, pod: &Key, old: PodState, new: PodState) {
+    fn change(&mut self, pod: &ObjectKey, old: PodState, new: PodState) {
         if old == new {
             return;
         }
@@ -122,7 +122,7 @@ impl Counts {
 }
 
 /// Creates missing pods, replaces old ones, and updates the status. Returns whether the status is late.
-pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> bool {
+pub(super) fn reconcile(world: &mut World, round: &mut ControllerRound, owner: &Value) -> bool {
     let template = &owner["spec"]["template"];
     let revision = round.cache.revision(owner);
     let state = round.daemon_sets.0.entry(object::uid(owner).to_string()).or_default();
@@ -145,7 +145,7 @@ fn create_missing_pods(world: &mut World, owner: &Value, state: &DaemonSet) {
 /// Deletes as many pods of an old template as the update strategy allows.
 fn replace_old_pods(world: &mut World, owner: &Value, state: &DaemonSet) {
     let desired = state.desired.len();
-    let Counts { available, updated, old_available, old_unavailable, .. } = &state.counts;
+    let DaemonSetCounts { available, updated, old_available, old_unavailable, .. } = &state.counts;
     let unavailable = desired.saturating_sub(*available);
     let strategy = &owner["spec"]["updateStrategy"];
     let allowed = match &strategy["rollingUpdate"]["maxUnavailable"] {
@@ -168,7 +168,7 @@ fn replace_old_pods(world: &mut World, owner: &Value, state: &DaemonSet) {
 /// Writes the status, unless it can be late and is almost right. Returns whether it is late.
 fn write_status(world: &mut World, owner: &Value, state: &DaemonSet, can_be_late: bool) -> bool {
     let desired = state.desired.len();
-    let Counts { all, available, updated, .. } = state.counts;
+    let DaemonSetCounts { all, available, updated, .. } = state.counts;
     let unavailable = desired.saturating_sub(available);
     let counts = [("updatedNumberScheduled", updated as i64), ("numberAvailable", available as i64)];
     if can_be_late && is_almost_right(owner, counts, desired as i64) {

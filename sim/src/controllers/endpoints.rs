@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 
 use crate::node::symptoms::new_apiserver;
 use crate::object::{self, pod};
-use crate::store::Key;
+use crate::store::ObjectKey;
 use crate::world::{FaultKind, World, backend};
 
 /// Updates both from the pods of the Service.
-pub(crate) fn reconcile(world: &mut World, (namespace, name): &Key) {
+pub(crate) fn reconcile(world: &mut World, (namespace, name): &ObjectKey) {
     let Some(service) = world.store.get("services", namespace, name).cloned() else {
         world.store.remove("endpointslices", namespace, name);
         return;

@@ -28,16 +28,16 @@ use std::time::Duration;
 use serde_json::Value;
 
 use self::budget::BudgetIndex;
-use self::cache::Cache;
+use self::cache::ControllerCache;
 use self::daemon_set::DaemonSets;
-use self::refusals::Refusals;
+use self::refusals::PodRefusals;
 use self::scheduler::Placements;
 use self::workload::Rollouts;
 use crate::node::kubelet_sync;
 use crate::node::symptoms::{new_apiserver, wrong_interface};
 use crate::object;
-use crate::store::{ChangeKind, Key, ObjectChange};
-use crate::world::{Backend, Shared, World, lock};
+use crate::store::{ChangeKind, ObjectChange, ObjectKey};
+use crate::world::{ServiceBackend, SharedWorld, World, lock};
 
 /// How long the loop collects changes before it acts, as informers and work queues do.
 const BATCH_TIME: Duration = Duration::from_millis(50);
@@ -52,29 +52,29 @@ const MAX_STATUS_DELAY: Duration = Duration::from_secs(10);
 const MAX_CHANGES: u64 = 5000;
 
 /// The resource, namespace and name of a workload.
-type Workload = (String, Key);
+type WorkloadKey = (String, ObjectKey);
 
 #[derive(Default)]
-struct Queue {
-    workloads: BTreeSet<Workload>,
-    budgets: BTreeSet<Key>,
+struct WorkQueue {
+    workloads: BTreeSet<WorkloadKey>,
+    budgets: BTreeSet<ObjectKey>,
 }
 
 /// A new pod of a ReplicaSet. The next round does not read its tree, which takes time if there are thousands.
 struct NewPod {
     name: String,
     owner: Arc<Value>,
-    pod: cache::Pod,
+    pod: cache::PodSummary,
 }
 
 /// The state that the controllers of workloads use in one round.
-struct Round<'a> {
-    cache: &'a Cache,
+struct ControllerRound<'a> {
+    cache: &'a ControllerCache,
     created: &'a mut BTreeMap<u64, NewPod>,
     daemon_sets: &'a mut DaemonSets,
     rollouts: &'a mut Rollouts,
-    refusals: &'a mut Refusals,
-    scheduler: scheduler::Round<'a>,
+    refusals: &'a mut PodRefusals,
+    scheduler: scheduler::SchedulerRound<'a>,
     /// Whether the cluster is still being created.
     is_new: bool,
     /// Whether a status that is almost right can be written later.
@@ -89,17 +89,17 @@ pub(crate) struct Controllers {
     own: Range<u64>,
     /// The pods of ReplicaSets that it has created, by their first versions.
     created: BTreeMap<u64, NewPod>,
-    cache: Cache,
+    cache: ControllerCache,
     budget_index: BudgetIndex,
     daemon_sets: DaemonSets,
     rollouts: Rollouts,
-    refusals: Refusals,
+    refusals: PodRefusals,
     /// The Services with a simulated backend.
-    backends: BTreeSet<Key>,
+    backends: BTreeSet<ObjectKey>,
     /// The workloads and budgets that must be updated.
-    queue: Queue,
+    queue: WorkQueue,
     /// The workloads and budgets whose status is late, and the time at which they get it.
-    late: Queue,
+    late: WorkQueue,
     due: Option<Duration>,
     placements: Placements,
     /// Whether the scheduler has work.
@@ -107,7 +107,7 @@ pub(crate) struct Controllers {
     /// Deleted nodes whose pods still exist.
     deleted_nodes: Vec<String>,
     /// The pods whose labels have changed.
-    relabelled: Vec<Key>,
+    relabelled: Vec<ObjectKey>,
 }
 
 impl Controllers {
@@ -122,6 +122,7 @@ impl Controllers {
         new_apiserver::update(world);
         wrong_interface::update(world);
         self.read(world);
+
         let now = world.now();
         self.queue.workloads.extend(self.rollouts.overdue(now).map(|key| ("deployments".to_string(), key)));
         self.queue.workloads.extend(self.refusals.take_due(now));
@@ -130,17 +131,25 @@ impl Controllers {
             self.queue.workloads.append(&mut self.late.workloads);
             self.queue.budgets.append(&mut self.late.budgets);
         }
+
         let before = world.store.revision();
-        let mut round = Round {
+        let mut round = ControllerRound {
             cache: &self.cache,
             created: &mut self.created,
             daemon_sets: &mut self.daemon_sets,
             rollouts: &mut self.rollouts,
             refusals: &mut self.refusals,
-            scheduler: scheduler::Round::new(world, &self.cache, &mut self.placements, self.revision, is_new),
+            scheduler: scheduler::SchedulerRound::new(
+                world,
+                &self.cache,
+                &mut self.placements,
+                self.revision,
+                is_new,
+            ),
             is_new,
             can_be_late: world.store.has_many_pods() && !is_new && !is_due,
         };
+
         if world.first_up("kube-controller-manager").is_some() {
             self.deleted_nodes.drain(..).for_each(|node| delete_pods_of(world, &node));
             self.relabelled.drain(..).for_each(|pod| adoption::reconcile(world, &pod));
@@ -155,12 +164,13 @@ impl Controllers {
             for service in &self.backends {
                 endpoints::reconcile(world, service);
             }
-            let is_late = |key: &Key| budget::reconcile(world, &round, &self.budget_index, key);
+            let is_late = |key: &ObjectKey| budget::reconcile(world, &round, &self.budget_index, key);
             self.late.budgets.extend(std::mem::take(&mut self.queue.budgets).into_iter().filter(is_late));
         }
         if round.scheduler.is_up && std::mem::take(&mut self.schedule) {
             round.scheduler.bind_all(world);
         }
+
         if !self.late.workloads.is_empty() || !self.late.budgets.is_empty() {
             self.due = self.due.or(Some(now + MAX_STATUS_DELAY));
         }
@@ -184,7 +194,7 @@ impl Controllers {
                     self.cache.workload_changed(change.object());
                     self.queue.workloads.insert((change.resource.clone(), object::key(change.object())));
                 }
-                "services" if Backend::of(change.object()).is_some() => {
+                "services" if ServiceBackend::of(change.object()).is_some() => {
                     self.backends.insert(object::key(change.object()));
                 }
                 "poddisruptionbudgets" => {
@@ -266,7 +276,7 @@ fn delete_pods_of(world: &mut World, node: &str) {
 }
 
 /// Runs the controllers for as long as the runtime lives.
-pub(crate) async fn run(shared: Shared, mut controllers: Controllers) {
+pub(crate) async fn run(shared: SharedWorld, mut controllers: Controllers) {
     let mut changes = lock(&shared).store.watch();
     let mut nodes = lock(&shared).watch_nodes();
     // The channel does not report changes made between the first round and the start of this task.

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 
-use super::cache::{Cache, Resources};
+use super::cache::{ControllerCache, Resources};
 use super::scheduler::allows;
 use crate::object::{self, pod};
 use crate::world::World;
@@ -16,7 +16,7 @@ pub(super) fn priority(pod: &Value) -> i64 {
 /// Deletes the fewest pods after which a pod fits on a node that `suits` it. Returns whether there is such a node.
 pub(super) fn make_room(
     world: &mut World,
-    cache: &Cache,
+    cache: &ControllerCache,
     new: &Value,
     suits: impl Fn(usize) -> bool,
 ) -> bool {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::Workload;
+use super::WorkloadKey;
 use crate::clock::Clock;
 use crate::object;
 use crate::world::World;
@@ -17,19 +17,19 @@ const MAX_DELAY: Duration = Duration::from_secs(1000);
 
 /// The workloads whose last pod was refused.
 #[derive(Default)]
-pub(super) struct Refusals {
+pub(super) struct PodRefusals {
     counts: BTreeMap<String, u32>,
-    retries: BTreeMap<Workload, Duration>,
+    retries: BTreeMap<WorkloadKey, Duration>,
 }
 
-impl Refusals {
+impl PodRefusals {
     /// Returns the time of the next retry.
     pub(super) fn next(&self) -> Option<Duration> {
         self.retries.values().min().copied()
     }
 
     /// Removes and returns the workloads whose retry is due.
-    pub(super) fn take_due(&mut self, now: Duration) -> Vec<Workload> {
+    pub(super) fn take_due(&mut self, now: Duration) -> Vec<WorkloadKey> {
         let due = self.retries.iter().filter(|(_, time)| **time <= now).map(|(key, _)| key.clone()).collect();
         self.retries.retain(|_, time| *time > now);
         due

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 
-use super::cache::{Cache, Node, Resources};
+use super::cache::{ControllerCache, NodeSummary, Resources};
 use super::preemption::{make_room, priority};
 use super::spread;
 use crate::clock::stamp_before;
@@ -26,11 +26,11 @@ struct Placement {
     /// The tolerations, the node selector and the node affinity.
     rules: [Value; 3],
     /// Whether the rules allow each node, by its index in the cache.
-    nodes: Vec<Allowed>,
+    nodes: Vec<NodeEligibility>,
 }
 
 #[derive(Clone, Copy)]
-enum Allowed {
+enum NodeEligibility {
     Unknown,
     No,
     /// The number of soft taints that the pods do not tolerate.
@@ -41,12 +41,12 @@ impl Placements {
     /// Forgets a node, because it has changed.
     pub(super) fn node_changed(&mut self, index: usize) {
         for allowed in self.0.iter_mut().filter_map(|placement| placement.nodes.get_mut(index)) {
-            *allowed = Allowed::Unknown;
+            *allowed = NodeEligibility::Unknown;
         }
     }
 
     /// Returns which of `count` nodes suit a pod, as far as it is known.
-    fn of(&mut self, object: &Value, count: usize) -> &mut [Allowed] {
+    fn of(&mut self, object: &Value, count: usize) -> &mut [NodeEligibility] {
         let spec = object::field(object, "spec");
         let affinity = object::field_in(spec, "affinity", "nodeAffinity");
         let rules = [object::field(spec, "tolerations"), object::field(spec, "nodeSelector"), affinity];
@@ -56,19 +56,19 @@ impl Placements {
             self.0.push(Placement { rules: rules.map(Value::clone), nodes: Vec::new() });
         }
         let nodes = &mut self.0[known].nodes;
-        nodes.resize(count, Allowed::Unknown);
+        nodes.resize(count, NodeEligibility::Unknown);
         nodes
     }
 }
 
-/// The nodes that are not cordoned, by the number of their pods, and then by name. Each is its index in [`Cache::sorted`]. There
+/// The nodes that are not cordoned, by the number of their pods, and then by name. Each is its index in [`ControllerCache::sorted`]. There
 /// can be thousands of nodes, but the best one for a pod is mostly one of the first.
-struct Order(Vec<VecDeque<usize>>);
+struct NodeOrder(Vec<VecDeque<usize>>);
 
-impl Order {
+impl NodeOrder {
     /// Sorts the nodes. `pods` is the number of pods on each node, by its index in the cache.
-    fn new(cache: &Cache, pods: &[i64]) -> Order {
-        let mut order = Order(Vec::new());
+    fn new(cache: &ControllerCache, pods: &[i64]) -> NodeOrder {
+        let mut order = NodeOrder(Vec::new());
         for (node, index) in cache.sorted.iter().enumerate() {
             if cache.node_at(*index).is_some_and(|(_, node)| !node.cordoned) {
                 order.with(usize::try_from(pods[*index]).unwrap_or(0)).push_back(node);
@@ -102,25 +102,25 @@ impl Order {
 }
 
 /// The number of soft taints that a pod does not tolerate, and of pods of the same owner, on a node.
-type Load = (usize, i64);
+type NodeLoad = (usize, i64);
 
 /// A node on which a pod fits.
 #[derive(Clone, Copy)]
-struct Candidate<'a> {
-    load: Load,
+struct CandidateNode<'a> {
+    load: NodeLoad,
     /// The number of all pods on the node.
     pods: usize,
-    /// Its index in [`Cache::sorted`].
+    /// Its index in [`ControllerCache::sorted`].
     at: usize,
     name: &'a str,
 }
 
 /// A node for a pod: its index in the cache, and its name.
-pub(super) type Host<'a> = (usize, &'a str);
+pub(super) type ChosenNode<'a> = (usize, &'a str);
 
 /// One round of the scheduler. It counts the pods that it binds, because the cache does not have them yet.
-pub(super) struct Round<'a> {
-    cache: &'a Cache,
+pub(super) struct SchedulerRound<'a> {
+    cache: &'a ControllerCache,
     placements: &'a mut Placements,
     /// The version of the cache.
     revision: u64,
@@ -128,7 +128,7 @@ pub(super) struct Round<'a> {
     set_ready: Option<fn(&mut Value, &str)>,
     /// Whether the scheduler places pods.
     pub(super) is_up: bool,
-    order: Option<Order>,
+    order: Option<NodeOrder>,
     /// The number of pods on each node. There can be thousands of owners and nodes, so it is only that of one owner.
     same: Vec<i64>,
     same_for: Option<usize>,
@@ -138,16 +138,16 @@ pub(super) struct Round<'a> {
     bound: FxHashMap<usize, Vec<usize>>,
 }
 
-impl<'a> Round<'a> {
+impl<'a> SchedulerRound<'a> {
     /// Begins a round. `revision` is the version of the cache.
     pub(super) fn new(
         world: &World,
-        cache: &'a Cache,
+        cache: &'a ControllerCache,
         placements: &'a mut Placements,
         revision: u64,
         is_new: bool,
-    ) -> Round<'a> {
-        Round {
+    ) -> SchedulerRound<'a> {
+        SchedulerRound {
             cache,
             placements,
             revision,
@@ -198,7 +198,7 @@ impl<'a> Round<'a> {
     }
 
     /// Selects nodes for new pods of an owner, if the cluster is large. The pods then need no version without a node.
-    pub(super) fn select_early(&mut self, world: &World, owner: &Value, count: usize) -> Vec<Host<'a>> {
+    pub(super) fn select_early(&mut self, world: &World, owner: &Value, count: usize) -> Vec<ChosenNode<'a>> {
         let template = object::field_in(owner, "spec", "template");
         // A template has no namespace in which its claims, or the pods of its topology spread, could be found.
         let is_early = self.is_up
@@ -227,10 +227,16 @@ impl<'a> Round<'a> {
     }
 
     /// Selects a node for a pod, and counts the pod there. `owner` is the index of its owner.
-    fn select(&mut self, world: &World, object: &Value, owner: usize, needs: Resources) -> Option<Host<'a>> {
+    fn select(
+        &mut self,
+        world: &World,
+        object: &Value,
+        owner: usize,
+        needs: Resources,
+    ) -> Option<ChosenNode<'a>> {
         let cache = self.cache;
         if self.order.is_none() {
-            self.order = Some(Order::new(cache, &count_pods(world, cache, self.revision)));
+            self.order = Some(NodeOrder::new(cache, &count_pods(world, cache, self.revision)));
         }
         self.count_pods_of(owner);
         let best = self.best_node(world, object, needs)?;
@@ -273,17 +279,18 @@ impl<'a> Round<'a> {
     }
 
     /// Returns the node with the lowest load on which a pod fits.
-    fn best_node(&mut self, world: &World, object: &Value, needs: Resources) -> Option<Candidate<'a>> {
+    fn best_node(&mut self, world: &World, object: &Value, needs: Resources) -> Option<CandidateNode<'a>> {
         let cache = self.cache;
         let (volumes, keeps_spread) = (volume_terms(world, object), spread::filter(world, cache, object));
         let allowed = self.placements.of(object, cache.on_nodes.len());
         let wants_own_node = wants_own_node(object);
         // Of equal nodes, the first one is selected.
-        let mut best: Option<Candidate<'a>> = None;
+        let mut best: Option<CandidateNode<'a>> = None;
         for (pods, at) in self.order.as_ref()?.iter() {
             let index = cache.sorted[at];
             let others = self.same[index];
-            if best.is_some_and(|Candidate { load: (taints, least), .. }| taints == 0 && others >= least) {
+            if best.is_some_and(|CandidateNode { load: (taints, least), .. }| taints == 0 && others >= least)
+            {
                 continue;
             }
             let Some((host, node)) = cache.node_at(index) else { continue };
@@ -293,16 +300,16 @@ impl<'a> Round<'a> {
             if !reaches(&volumes, node) {
                 continue;
             }
-            if let Allowed::Unknown = allowed[index] {
-                let taints = || Allowed::Yes(untolerated(object, node, true));
-                allowed[index] = if allows(object, node) { taints() } else { Allowed::No };
+            if let NodeEligibility::Unknown = allowed[index] {
+                let taints = || NodeEligibility::Yes(untolerated(object, node, true));
+                allowed[index] = if allows(object, node) { taints() } else { NodeEligibility::No };
             }
-            let Allowed::Yes(taints) = allowed[index] else { continue };
+            let NodeEligibility::Yes(taints) = allowed[index] else { continue };
             let taken = self.taken.get(&index).copied().unwrap_or_default();
             if best.is_none_or(|best| (taints, others) < best.load)
                 && node.offers.have_room(cache.used[index].plus(taken), needs)
             {
-                best = Some(Candidate { load: (taints, others), pods, at, name: host });
+                best = Some(CandidateNode { load: (taints, others), pods, at, name: host });
                 if (taints, others) == (0, 0) {
                     break;
                 }
@@ -319,7 +326,7 @@ fn wanted_node(object: &Value) -> Option<&str> {
 }
 
 /// Returns whether such a pod fits on its node. If it tolerates all taints, a cordon does not stop it.
-fn fits_on(world: &World, cache: &Cache, object: &Value, name: &str) -> bool {
+fn fits_on(world: &World, cache: &ControllerCache, object: &Value, name: &str) -> bool {
     let Some(Some(node)) = cache.nodes.get(name) else { return false };
     let mut tolerations = object::items(&object["spec"]["tolerations"]);
     let tolerates_all = tolerations.any(|one| one["operator"] == "Exists" && one["key"].is_null());
@@ -345,13 +352,13 @@ fn volume_terms<'w>(world: &'w World, object: &Value) -> Vec<&'w Value> {
     all
 }
 
-fn reaches(volumes: &[&Value], node: &Node) -> bool {
+fn reaches(volumes: &[&Value], node: &NodeSummary) -> bool {
     volumes.iter().all(|terms| object::items(terms).any(|term| label_selector::selects(term, &node.labels)))
 }
 
 /// Returns the number of pods on each node, by its index. This round has already created and deleted pods that the cache does not
 /// have yet.
-fn count_pods(world: &World, cache: &Cache, revision: u64) -> Vec<i64> {
+fn count_pods(world: &World, cache: &ControllerCache, revision: u64) -> Vec<i64> {
     let mut pods = cache.on_nodes.clone();
     let changes = world.store.changes_after(revision).into_iter().flatten();
     for change in changes.filter(|change| change.resource == "pods") {
@@ -366,12 +373,12 @@ fn count_pods(world: &World, cache: &Cache, revision: u64) -> Vec<i64> {
 }
 
 /// Returns whether a pod selects a node, and tolerates all of its taints that prevent scheduling.
-pub(super) fn allows(object: &Value, node: &Node) -> bool {
+pub(super) fn allows(object: &Value, node: &NodeSummary) -> bool {
     untolerated(object, node, false) == 0 && selects(object, node)
 }
 
 /// Returns whether the `nodeSelector` and the required node affinity of a pod match a node.
-pub(super) fn selects(object: &Value, node: &Node) -> bool {
+pub(super) fn selects(object: &Value, node: &NodeSummary) -> bool {
     let affinity = &object["spec"]["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"];
     object::fields(&object["spec"]["nodeSelector"]).all(|(key, value)| node.labels[key] == *value)
         && affinity
@@ -380,7 +387,7 @@ pub(super) fn selects(object: &Value, node: &Node) -> bool {
 }
 
 /// Returns how many taints of a node a pod does not tolerate. Soft taints only make a node less attractive.
-pub(super) fn untolerated(object: &Value, node: &Node, is_soft: bool) -> usize {
+pub(super) fn untolerated(object: &Value, node: &NodeSummary, is_soft: bool) -> usize {
     let taints = node.taints.iter().filter(|taint| (taint["effect"] == "PreferNoSchedule") == is_soft);
     taints.filter(|taint| !tolerates(object, taint)).count()
 }
@@ -410,8 +417,8 @@ mod tests {
 
     #[test]
     fn nodes_are_sorted_by_the_number_of_their_pods() {
-        let mut order = Order(vec![VecDeque::from([1]), VecDeque::from([0, 2])]);
-        let all = |order: &Order| order.iter().collect::<Vec<_>>();
+        let mut order = NodeOrder(vec![VecDeque::from([1]), VecDeque::from([0, 2])]);
+        let all = |order: &NodeOrder| order.iter().collect::<Vec<_>>();
         assert_eq!(all(&order), [(0, 1), (1, 0), (1, 2)]);
         order.add_pod(0, 1);
         assert_eq!(all(&order), [(1, 0), (1, 1), (1, 2)]);

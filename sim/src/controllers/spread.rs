@@ -4,7 +4,7 @@
 use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 
-use super::cache::{Cache, Node};
+use super::cache::{ControllerCache, NodeSummary};
 use super::scheduler::{selects, tolerates, untolerated};
 use crate::object::{self, label_selector, pod};
 use crate::world::World;
@@ -18,9 +18,9 @@ pub(super) fn constraints(object: &Value) -> impl Iterator<Item = &Value> {
 /// Returns a filter for the nodes on which a pod keeps its constraints.
 pub(super) fn filter<'a>(
     world: &World,
-    cache: &'a Cache,
+    cache: &'a ControllerCache,
     object: &'a Value,
-) -> impl Fn(&Node) -> bool + use<'a> {
+) -> impl Fn(&NodeSummary) -> bool + use<'a> {
     let mut allowed = Vec::new();
     for rule in constraints(object) {
         let mut domains = count_pods(world, cache, object, rule);
@@ -36,7 +36,12 @@ pub(super) fn filter<'a>(
 }
 
 /// Returns how many of the pods that a constraint selects are in each of its domains.
-fn count_pods<'c>(world: &World, cache: &'c Cache, object: &Value, rule: &Value) -> FxHashMap<&'c str, i64> {
+fn count_pods<'c>(
+    world: &World,
+    cache: &'c ControllerCache,
+    object: &Value,
+    rule: &Value,
+) -> FxHashMap<&'c str, i64> {
     let mut on_nodes: FxHashMap<&str, i64> = FxHashMap::default();
     for other in world.store.list_in("pods", object::namespace(object)) {
         let labels = object::labels(other);
@@ -65,6 +70,6 @@ fn count_pods<'c>(world: &World, cache: &'c Cache, object: &Value, rule: &Value)
     domains
 }
 
-fn domain<'n>(node: &'n Node, rule: &Value) -> Option<&'n str> {
+fn domain<'n>(node: &'n NodeSummary, rule: &Value) -> Option<&'n str> {
     node.labels[object::text(rule, "topologyKey")].as_str()
 }

@@ -8,12 +8,12 @@ use std::time::Duration;
 use engine::hash::{Sha256, hex};
 use serde_json::{Value, json};
 
-use super::cache::{Cache, Pod};
+use super::cache::{ControllerCache, PodSummary};
 use super::refusals::{replica_failure, set_replica_failure};
-use super::{NewPod, Round, Workload, daemon_set};
+use super::{ControllerRound, NewPod, WorkloadKey, daemon_set};
 use crate::api::admission::admit_from_controller;
 use crate::object::{self, count, pod};
-use crate::store::Key;
+use crate::store::ObjectKey;
 use crate::world::World;
 use crate::world::deletion::delete_pod;
 
@@ -29,11 +29,11 @@ pub(super) fn resource_of(kind: &str) -> Option<&'static str> {
 
 /// The progress of each Deployment's rollout, and the time of its last progress.
 #[derive(Default)]
-pub(super) struct Rollouts(BTreeMap<Key, Rollout>);
+pub(super) struct Rollouts(BTreeMap<ObjectKey, Rollout>);
 
 /// The numbers that show whether a rollout makes progress.
 #[derive(Clone, Copy)]
-struct Counts {
+struct RolloutCounts {
     generation: i64,
     updated: i64,
     ready: i64,
@@ -41,10 +41,10 @@ struct Counts {
     old: i64,
 }
 
-impl Counts {
+impl RolloutCounts {
     /// A new generation starts the deadline again. Otherwise, progress means more updated, ready or available pods, or fewer
     /// old ones.
-    fn is_progress_from(self, last: Counts) -> bool {
+    fn is_progress_from(self, last: RolloutCounts) -> bool {
         self.generation != last.generation
             || self.updated > last.updated
             || self.ready > last.ready
@@ -54,7 +54,7 @@ impl Counts {
 }
 
 struct Rollout {
-    counts: Counts,
+    counts: RolloutCounts,
     since: Duration,
     deadline: Duration,
     late: bool,
@@ -68,13 +68,19 @@ impl Rollouts {
     }
 
     /// Returns the rollouts that have exceeded their progress deadline and are not reported yet.
-    pub(super) fn overdue(&self, now: Duration) -> impl Iterator<Item = Key> {
+    pub(super) fn overdue(&self, now: Duration) -> impl Iterator<Item = ObjectKey> {
         let late = move |rollout: &Rollout| !rollout.late && rollout.since + rollout.deadline <= now;
         self.0.iter().filter(move |(_, rollout)| late(rollout)).map(|(key, _)| key.clone())
     }
 
     /// Records the progress of a rollout. Returns whether it has exceeded its progress deadline.
-    fn record_progress(&mut self, key: Key, counts: Counts, deadline: Duration, now: Duration) -> bool {
+    fn record_progress(
+        &mut self,
+        key: ObjectKey,
+        counts: RolloutCounts,
+        deadline: Duration,
+        now: Duration,
+    ) -> bool {
         let rollout = self.0.entry(key).or_insert(Rollout { counts, since: now, deadline, late: false });
         if counts.is_progress_from(rollout.counts) {
             rollout.since = now;
@@ -87,7 +93,11 @@ impl Rollouts {
 }
 
 /// Updates one workload: its pods and its status. Returns whether the status is late.
-pub(super) fn reconcile(world: &mut World, round: &mut Round, (resource, key): &Workload) -> bool {
+pub(super) fn reconcile(
+    world: &mut World,
+    round: &mut ControllerRound,
+    (resource, key): &WorkloadKey,
+) -> bool {
     let Some(owner) = world.store.get(resource, &key.0, &key.1).cloned() else {
         round.rollouts.0.remove(key);
         delete_orphans(world, round.cache, resource, key);
@@ -117,7 +127,7 @@ pub(super) fn is_almost_right(owner: &Value, counts: [(&str, i64); 2], wanted: i
 }
 
 /// Deletes what a deleted workload has left, as the garbage collector does.
-fn delete_orphans(world: &mut World, cache: &Cache, resource: &str, key: &Key) {
+fn delete_orphans(world: &mut World, cache: &ControllerCache, resource: &str, key: &ObjectKey) {
     let (namespace, name) = key;
     if resource == "deployments" {
         let sets = world.store.list_in("replicasets", namespace);
@@ -142,7 +152,7 @@ fn replicas(object: &Value) -> i64 {
     object::field_in(object, "spec", "replicas").as_i64().unwrap_or(1)
 }
 
-fn deployment(world: &mut World, cache: &Cache, rollouts: &mut Rollouts, owner: &Value) {
+fn deployment(world: &mut World, cache: &ControllerCache, rollouts: &mut Rollouts, owner: &Value) {
     let keys = cache.replica_sets.get(object::uid(owner)).into_iter().flatten();
     let sets: Vec<_> =
         keys.filter_map(|key| world.store.get("replicasets", &key.0, &key.1).cloned()).collect();
@@ -202,7 +212,7 @@ fn write_status(world: &mut World, rollouts: &mut Rollouts, owner: &Value, sets:
     } else {
         let seconds = owner["spec"]["progressDeadlineSeconds"].as_u64().unwrap_or(600);
         let generation = owner["metadata"]["generation"].as_i64().unwrap_or(0);
-        let counts = Counts { generation, updated, ready, available, old: all - updated };
+        let counts = RolloutCounts { generation, updated, ready, available, old: all - updated };
         rollouts.record_progress(key, counts, Duration::from_secs(seconds), world.now())
     };
     let refusal = sets.iter().find_map(|set| replica_failure(object::field(set, "status")));
@@ -251,7 +261,7 @@ pub(crate) fn replica_set_of(owner: &Value, hash: &str, replicas: i64) -> Value 
 }
 
 /// Creates missing pods, deletes those that are not needed, and updates the status. Returns whether the status is late.
-fn replica_set(world: &mut World, round: &mut Round, owner: &Arc<Value>) -> bool {
+fn replica_set(world: &mut World, round: &mut ControllerRound, owner: &Arc<Value>) -> bool {
     let cache = round.cache;
     let (have, ready) =
         cache.owned.get(object::uid(owner)).map_or((0, 0), |owned| (owned.active, owned.ready));
@@ -286,7 +296,12 @@ fn replica_set(world: &mut World, round: &mut Round, owner: &Arc<Value>) -> bool
 }
 
 /// Creates pods of a ReplicaSet. They differ only in their names and nodes. Fails with the first refusal of the API.
-fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: usize) -> Result<(), String> {
+fn create_pods(
+    world: &mut World,
+    round: &mut ControllerRound,
+    owner: &Arc<Value>,
+    count: usize,
+) -> Result<(), String> {
     let template = object::field_in(owner, "spec", "template");
     let mut new = pod::from_template(owner, template, "");
     let hosts = round.scheduler.select_early(world, owner, count);
@@ -294,7 +309,7 @@ fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: 
         round.scheduler.bind(&mut new, host, &world.clock.stamp());
     }
     let index = round.cache.owned.get_index_of(object::uid(owner)).filter(|_| pod::node(template).is_empty());
-    let summary = index.map(|owner| Pod::of(&new, None, owner));
+    let summary = index.map(|owner| PodSummary::of(&new, None, owner));
     // The next round creates the pods that fit on no node.
     let count = if hosts.is_empty() { count } else { hosts.len() };
     for number in 1..=count {
@@ -313,14 +328,14 @@ fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: 
             world.store.insert("pods", object).is_some()
         };
         if is_stored && let Some(summary) = &summary {
-            let pod = Pod { node: host.map(|(index, _)| *index), ..summary.clone() };
+            let pod = PodSummary { node: host.map(|(index, _)| *index), ..summary.clone() };
             round.created.insert(world.store.revision(), NewPod { name, owner: owner.clone(), pod });
         }
     }
     Ok(())
 }
 
-fn stateful_set(world: &mut World, round: &mut Round, owner: &Value) {
+fn stateful_set(world: &mut World, round: &mut ControllerRound, owner: &Value) {
     let cache = round.cache;
     let (namespace, name) = object::key(owner);
     let wanted = replicas(owner);
@@ -347,7 +362,7 @@ fn stateful_set(world: &mut World, round: &mut Round, owner: &Value) {
     let pods = cache.pods_of(object::uid(owner));
     let ready = pods.iter().filter(|(_, p)| p.ready && p.active()).count() as i64;
     // A pod without a revision was created by hand. It counts as current.
-    let old = |p: &Pod| !p.revision.is_empty() && p.revision != hash;
+    let old = |p: &PodSummary| !p.revision.is_empty() && p.revision != hash;
     let updated = pods.iter().filter(|(_, p)| !old(p) && p.active()).count();
     if ready == wanted
         && let Some((name, _)) = pods.iter().rev().find(|(_, p)| old(p))

@@ -14,13 +14,13 @@ use crate::world::deletion::{delete_pod, remove_if_free};
 use crate::world::files::folder_of;
 use crate::world::manifests::manifest_path;
 use crate::world::node::{COPIED_KUBELET, CRICTL, OTHER_KUBEADM, UNKNOWN_PLUGIN};
-use crate::world::{FaultKind, Node, Shared, UnitState, World, lock};
+use crate::world::{FaultKind, Node, SharedWorld, UnitState, World, lock};
 
 /// The number of pods for which a kubelet has room by default.
 const MAX_PODS: &str = "110";
 
 /// Removes the faults of a node, and starts what is down on it.
-pub(crate) fn repair(shared: &Shared, name: &str) {
+pub(crate) fn repair(shared: &SharedWorld, name: &str) {
     {
         let mut world = lock(shared);
         let Some(host) = world.nodes.get_mut(name) else { return };

@@ -25,11 +25,11 @@ pub(super) const PATCHED_FLAG: &str = "--encryption-provider-config=/etc/kuberne
 pub(super) const PATCH_FILE: &str = "/etc/kubernetes/patches/kube-apiserver+json.yaml";
 
 /// Changes a node of the simulated world.
-type Setup = fn(&mut World, &str);
+type FaultSetup = fn(&mut World, &str);
 
 /// Returns the change that a fault makes when it is set.
-fn setup_of(kind: FaultKind) -> Option<Setup> {
-    let setup: Setup = match kind {
+fn setup_of(kind: FaultKind) -> Option<FaultSetup> {
+    let setup: FaultSetup = match kind {
         FaultKind::DpkgLock => start_unattended_upgrade,
         FaultKind::NewKubelet => install_newer_kubelet,
         FaultKind::OtherKubeadm => copy_kubeadm,

@@ -7,20 +7,20 @@ use crate::controllers::endpoints;
 use crate::controllers::workload::{replica_set_of, template_hash};
 use crate::node::symptoms::new_apiserver::OPERATOR;
 use crate::object::{self, pod};
-use crate::world::{Backend, Withheld, World};
+use crate::world::{PullFailure, ServiceBackend, World};
 
 /// F74: a required webhook for the pods of one workload.
 pub(super) fn add_expired_webhook(world: &mut World, node: &str) {
     let client = deploy(world, node, "login", &json!({}));
     let server = deploy(world, node, "certs", &json!({}));
-    expose(world, &server, Backend::Expired);
+    expose(world, &server, ServiceBackend::Expired);
     world.store.create(webhook("ValidatingWebhookConfiguration", "Fail", &server, &client));
 }
 
 /// Repairs F74.
 pub(super) fn renew_certificate(world: &mut World, node: &str) {
     world.store.update("services", "default", &format!("certs-{node}"), |service| {
-        service["metadata"]["annotations"][Backend::ANNOTATION] = json!(Backend::Accepts);
+        service["metadata"]["annotations"][ServiceBackend::ANNOTATION] = json!(ServiceBackend::Accepts);
     });
 }
 
@@ -34,13 +34,13 @@ pub(super) fn add_deleted_image(world: &mut World, node: &str) {
     let image = deleted_image(node);
     deploy(world, node, "legacy", &json!({"image": image}));
     world.nodes[node].images.insert(image.clone());
-    world.withheld_images.insert(image, Withheld::Deleted);
+    world.withheld_images.insert(image, PullFailure::Deleted);
 }
 
 /// F76: an injector that starts more slowly than its client.
 pub(super) fn add_injector(world: &mut World, node: &str) {
     let server = deploy(world, node, "injector", &json!({"startupProbe": {"initialDelaySeconds": 20}}));
-    expose(world, &server, Backend::Injects);
+    expose(world, &server, ServiceBackend::Injects);
     world.store.create(webhook("MutatingWebhookConfiguration", "Ignore", &server, &format!("meshed-{node}")));
     deploy(world, node, "meshed", &json!({}));
 }
@@ -61,7 +61,7 @@ pub(super) fn add_aggregated_api(world: &mut World, node: &str) {
         },
         "status": {},
     }));
-    expose(world, &server, Backend::Accepts);
+    expose(world, &server, ServiceBackend::Accepts);
 }
 
 /// F78: an operator that works so far.
@@ -113,12 +113,12 @@ fn deploy(world: &mut World, node: &str, app: &str, settings: &Value) -> String 
 }
 
 /// Creates the Service of a Deployment, with its endpoints.
-fn expose(world: &mut World, name: &str, backend: Backend) {
+fn expose(world: &mut World, name: &str, backend: ServiceBackend) {
     let address = format!("10.96.94.{}", world.store.list("services").count());
     world.store.create(json!({
         "apiVersion": "v1",
         "kind": "Service",
-        "metadata": {"name": name, "namespace": "default", "annotations": {(Backend::ANNOTATION): backend}},
+        "metadata": {"name": name, "namespace": "default", "annotations": {(ServiceBackend::ANNOTATION): backend}},
         "spec": {"type": "ClusterIP", "clusterIP": address, "selector": {"app": name}, "ports": [{"port": 443}]},
     }));
     endpoints::reconcile(world, &("default".to_string(), name.to_string()));

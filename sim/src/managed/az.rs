@@ -10,10 +10,10 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 
 use super::{knows, minor, start_operation};
-use crate::cli::{Args, ToolResult, failure, pretty_json, success, unsupported};
+use crate::cli::{ToolArgs, ToolResult, failure, pretty_json, success, unsupported};
 use crate::release::Release;
 use crate::world::World;
-use crate::world::managed::{Cloud, PartKind, RESOURCE_GROUP, Status};
+use crate::world::managed::{ManagedCluster, OperationStatus, PartKind, RESOURCE_GROUP};
 
 const WITH_VALUE: [&str; 7] =
     ["--name", "-n", "--resource-group", "-g", "--kubernetes-version", "-k", "--cluster-name"];
@@ -22,8 +22,8 @@ const BUSY: &str = "(OperationNotAllowed) Operation is not allowed because there
     managed cluster operation on the managed cluster.";
 
 /// Runs `az`. `managed` is the state before the command.
-pub(super) fn az(world: &mut World, managed: &Cloud, all: &[&str]) -> ToolResult {
-    let args = Args::parse(all, &WITH_VALUE);
+pub(super) fn az(world: &mut World, managed: &ManagedCluster, all: &[&str]) -> ToolResult {
+    let args = ToolArgs::parse(all, &WITH_VALUE);
     let of = |names: &[&str]| args.value(names).unwrap_or_default();
     let name = of(&["--name", "-n"]);
     let to = of(&["--kubernetes-version", "-k"]);
@@ -50,7 +50,7 @@ fn failed(text: String) -> Output {
     failure(1, format!("ERROR: {text}\n"))
 }
 
-fn upgrade(world: &mut World, managed: &Cloud, pool: &str, to: &str) -> ToolResult {
+fn upgrade(world: &mut World, managed: &ManagedCluster, pool: &str, to: &str) -> ToolResult {
     let now = managed.version();
     if managed.is_busy() {
         return Err(failed(BUSY.to_string()));
@@ -73,22 +73,22 @@ fn upgrade(world: &mut World, managed: &Cloud, pool: &str, to: &str) -> ToolResu
 
 /// Returns the version and the provisioning state that AKS shows for a part. It shows the new version as soon as an
 /// upgrade starts. After a failed upgrade, only the state differs.
-fn progress<'m>(managed: &'m Cloud, part: &str, version: &'m str) -> (&'m str, &'static str) {
+fn progress<'m>(managed: &'m ManagedCluster, part: &str, version: &'m str) -> (&'m str, &'static str) {
     let Some(last) = managed.operations.iter().rfind(|op| op.part == part) else {
         return (version, "Succeeded");
     };
     match last.state {
-        Status::Running => (&last.to, "Upgrading"),
-        Status::Failed(..) => (&last.to, "Failed"),
-        Status::Done => (&last.to, "Succeeded"),
+        OperationStatus::Running => (&last.to, "Upgrading"),
+        OperationStatus::Failed(..) => (&last.to, "Failed"),
+        OperationStatus::Done => (&last.to, "Succeeded"),
     }
 }
 
-fn pools(managed: &Cloud) -> Vec<Value> {
+fn pools(managed: &ManagedCluster) -> Vec<Value> {
     let pool = |(index, (name, version))| {
         let (version, state) = progress(managed, name, version);
         let error = match managed.operations.iter().rfind(|op| op.part == name).map(|op| &op.state) {
-            Some(Status::Failed(_, text, about)) => {
+            Some(OperationStatus::Failed(_, text, about)) => {
                 json!({ "code": "UpgradeFailed", "message": format!("{text}: {}", about.join(", ")) })
             }
             _ => Value::Null,
@@ -109,7 +109,7 @@ fn pools(managed: &Cloud) -> Vec<Value> {
 
 /// Returns the newer patches of the cluster's minor version, and those of the next one.
 /// <https://learn.microsoft.com/en-us/rest/api/aks/managed-clusters/get-upgrade-profile>
-fn upgrades(managed: &Cloud) -> Value {
+fn upgrades(managed: &ManagedCluster) -> Value {
     let now = Release::parse(managed.version());
     let all = now.into_iter().flat_map(|now| [now.minor + 1, now.minor]).flat_map(Release::all_of);
     let newer = all.filter(|release| Some(*release) > now);

@@ -12,13 +12,13 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 
 use super::{CLUSTER, encoded_authority, knows, minor, start_operation, update_operations};
-use crate::cli::{Args, ToolResult, failure, pretty_json, unsupported};
+use crate::cli::{ToolArgs, ToolResult, failure, pretty_json, unsupported};
 use crate::clock;
 use crate::node::symptoms::removed_api;
 use crate::release::Release;
 use crate::release::removed::RemovedApi;
-use crate::world::managed::{Cloud, Operation, PartKind, Status};
-use crate::world::{Shared, World, lock};
+use crate::world::managed::{ManagedCluster, OperationStatus, PartKind, ProviderOperation};
+use crate::world::{SharedWorld, World, lock};
 
 /// The beginning of the name of each resource.
 const ARN: &str = "arn:aws:eks:eu-central-1:111122223333";
@@ -30,10 +30,10 @@ const GROUP_TOO_NEW: &str =
     "Nodegroup Kubernetes version should be equal to or minor version(s) behind cluster Kubernetes version";
 
 /// An error of the service: the HTTP status code, the error type and the message.
-type Refusal = (u16, String, String);
+type EksError = (u16, String, String);
 
 /// The answer of the service.
-type Answer = Result<Value, Refusal>;
+type EksAnswer = Result<Value, EksError>;
 
 /// Returns the default version of an add-on for a minor version. The numbers are invented, but the format is real.
 pub(super) fn addon_version(name: &str, minor: u32) -> String {
@@ -45,7 +45,7 @@ pub(super) fn addon_version(name: &str, minor: u32) -> String {
 }
 
 /// Answers a request as the service would, but without HTTP.
-pub fn ask(world: &Shared, method: &str, path: &str, query: &str, body: &Value) -> Answer {
+pub fn ask(world: &SharedWorld, method: &str, path: &str, query: &str, body: &Value) -> EksAnswer {
     let world = &mut *lock(world);
     update_operations(world);
     let managed = world.managed.clone().ok_or_else(|| not_found("no managed cluster".to_string()))?;
@@ -53,7 +53,7 @@ pub fn ask(world: &Shared, method: &str, path: &str, query: &str, body: &Value) 
 }
 
 /// Serves the API over HTTP for the real `aws` command, until the listener fails.
-pub async fn serve(world: Shared, listener: tokio::net::TcpListener) {
+pub async fn serve(world: SharedWorld, listener: tokio::net::TcpListener) {
     let handler = move |method: Method, uri: Uri, body: Bytes| async move {
         let body = serde_json::from_slice(&body).unwrap_or(Value::Null);
         respond(ask(&world, method.as_str(), uri.path(), uri.query().unwrap_or(""), &body))
@@ -61,7 +61,7 @@ pub async fn serve(world: Shared, listener: tokio::net::TcpListener) {
     drop(axum::serve(listener, Router::new().fallback(handler)).await);
 }
 
-fn respond(answer: Answer) -> Response {
+fn respond(answer: EksAnswer) -> Response {
     let json = |body: Value| ([(header::CONTENT_TYPE, "application/json")], body.to_string());
     match answer {
         Ok(body) => json(body).into_response(),
@@ -73,7 +73,7 @@ fn respond(answer: Answer) -> Response {
 }
 
 /// Answers one request. `managed` is the state before it.
-fn answer(world: &mut World, managed: &Cloud, method: &str, url: &str, body: &Value) -> Answer {
+fn answer(world: &mut World, managed: &ManagedCluster, method: &str, url: &str, body: &Value) -> EksAnswer {
     let (path, query) = url.split_once('?').unwrap_or((url, ""));
     let asked =
         |name| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('=')).unwrap_or("");
@@ -117,7 +117,7 @@ fn answer(world: &mut World, managed: &Cloud, method: &str, url: &str, body: &Va
     }
 }
 
-fn update_control_plane(world: &mut World, managed: &Cloud, body: &Value) -> Answer {
+fn update_control_plane(world: &mut World, managed: &ManagedCluster, body: &Value) -> EksAnswer {
     let now = minor(managed.version());
     let to = body["version"].as_str().unwrap_or("");
     let old = version_before(managed, world.now()).filter(|old| minor(old) == minor(to));
@@ -135,7 +135,7 @@ fn update_control_plane(world: &mut World, managed: &Cloud, body: &Value) -> Ans
     update(world, managed, "", &old.map_or_else(|| newest(minor(to)), str::to_string), body)
 }
 
-fn update_group(world: &mut World, managed: &Cloud, name: &str, body: &Value) -> Answer {
+fn update_group(world: &mut World, managed: &ManagedCluster, name: &str, body: &Value) -> EksAnswer {
     if body["version"].is_string()
         && world.shape.pools.iter().any(|p| p.node_group() == Some(name) && p.custom_image)
     {
@@ -149,17 +149,18 @@ fn update_group(world: &mut World, managed: &Cloud, name: &str, body: &Value) ->
 
 /// Returns the version to which the control plane can return: the one before its last upgrade, for 7 days.
 /// <https://docs.aws.amazon.com/eks/latest/userguide/rollback-cluster.html>
-fn version_before(managed: &Cloud, now: Duration) -> Option<&str> {
-    let last = managed.operations.iter().rev().find(|op| op.part.is_empty() && op.state == Status::Done)?;
+fn version_before(managed: &ManagedCluster, now: Duration) -> Option<&str> {
+    let last =
+        managed.operations.iter().rev().find(|op| op.part.is_empty() && op.state == OperationStatus::Done)?;
     let is_recent = now.saturating_sub(last.began) <= Duration::from_secs(7 * 24 * 3600);
     (is_recent && minor(&last.from) < minor(&last.to)).then_some(last.from.as_str())
 }
 
-fn not_found(text: String) -> Refusal {
+fn not_found(text: String) -> EksError {
     (404, "ResourceNotFoundException".to_string(), text)
 }
 
-fn invalid(text: &str) -> Answer {
+fn invalid(text: &str) -> EksAnswer {
     Err((400, "InvalidParameterException".to_string(), text.to_string()))
 }
 
@@ -173,11 +174,11 @@ fn short(version: &str) -> String {
     format!("1.{}", minor(version))
 }
 
-fn status(managed: &Cloud, part: &str) -> &'static str {
+fn status(managed: &ManagedCluster, part: &str) -> &'static str {
     if managed.running(part).is_some() { "UPDATING" } else { "ACTIVE" }
 }
 
-fn update(world: &mut World, managed: &Cloud, part: &str, to: &str, body: &Value) -> Answer {
+fn update(world: &mut World, managed: &ManagedCluster, part: &str, to: &str, body: &Value) -> EksAnswer {
     let token = body["clientRequestToken"].as_str().unwrap_or("");
     let is_repeated = !token.is_empty() && managed.operations.iter().any(|op| op.token == token);
     if !is_repeated && managed.running(part).is_some() {
@@ -190,7 +191,7 @@ fn update(world: &mut World, managed: &Cloud, part: &str, to: &str, body: &Value
     Ok(show(managed, begun))
 }
 
-fn group(world: &World, managed: &Cloud, name: &str, version: &str) -> Value {
+fn group(world: &World, managed: &ManagedCluster, name: &str, version: &str) -> Value {
     let pool = world.shape.pools.iter().find(|pool| pool.node_group() == Some(name));
     let image = match pool {
         Some(pool) if pool.custom_image => "CUSTOM",
@@ -222,12 +223,12 @@ fn group(world: &World, managed: &Cloud, name: &str, version: &str) -> Value {
     })
 }
 
-fn show(managed: &Cloud, operation: &Operation) -> Value {
-    let Operation { id, part, from, to, state, began, .. } = operation;
+fn show(managed: &ManagedCluster, operation: &ProviderOperation) -> Value {
+    let ProviderOperation { id, part, from, to, state, began, .. } = operation;
     let (status, errors) = match state {
-        Status::Running => ("InProgress", json!([])),
-        Status::Done => ("Successful", json!([])),
-        Status::Failed(code, text, about) => {
+        OperationStatus::Running => ("InProgress", json!([])),
+        OperationStatus::Done => ("Successful", json!([])),
+        OperationStatus::Failed(code, text, about) => {
             ("Failed", json!([{ "errorCode": code, "errorMessage": text, "resourceIds": about }]))
         }
     };
@@ -275,9 +276,9 @@ fn insights(world: &mut World) -> Value {
 
 /// Runs `aws eks VERB --flags`. The AWS CLI names the version flag `--kubernetes-version`
 /// (awscli/customizations/eks).
-pub(super) fn aws(world: &mut World, managed: &Cloud, args: &[&str]) -> ToolResult {
+pub(super) fn aws(world: &mut World, managed: &ManagedCluster, args: &[&str]) -> ToolResult {
     let ["eks", verb, rest @ ..] = args else { return Err(unsupported("aws", args)) };
-    let of = |name: &str| Args::parse(rest, &[name]).value(&[name]).unwrap_or_default();
+    let of = |name: &str| ToolArgs::parse(rest, &[name]).value(&[name]).unwrap_or_default();
     let base =
         format!("/clusters/{}", if of("--name").is_empty() { of("--cluster-name") } else { of("--name") });
     let [group, addon, version] = ["--nodegroup-name", "--addon-name", "--kubernetes-version"].map(of);
@@ -311,7 +312,7 @@ pub(super) fn aws(world: &mut World, managed: &Cloud, args: &[&str]) -> ToolResu
     answer.map_err(|(_, kind, message)| failed(&kind, &operation, &message))
 }
 
-fn cluster(managed: &Cloud) -> Value {
+fn cluster(managed: &ManagedCluster) -> Value {
     let version = short(managed.version());
     let status = status(managed, "");
     json!({
@@ -333,7 +334,7 @@ fn cluster(managed: &Cloud) -> Value {
 }
 
 /// Returns the minor version of the cluster, and the next one if Kubernetes has released it.
-fn cluster_versions(managed: &Cloud) -> Value {
+fn cluster_versions(managed: &ManagedCluster) -> Value {
     let now = minor(managed.version());
     let is_released =
         |minor: &u32| *minor == now || !Release::all_of(u16::try_from(*minor).unwrap_or(0)).is_empty();

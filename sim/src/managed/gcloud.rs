@@ -12,11 +12,11 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 
 use super::{encoded_authority, knows, minor, start_operation};
-use crate::cli::{Args, ToolResult, exit, failure, pretty_json, unsupported};
+use crate::cli::{ToolArgs, ToolResult, exit, failure, pretty_json, unsupported};
 use crate::clock;
 use crate::release::Release;
 use crate::world::World;
-use crate::world::managed::{Cloud, Operation, PartKind, Status};
+use crate::world::managed::{ManagedCluster, OperationStatus, PartKind, ProviderOperation};
 
 /// The command for the second step of an upgrade in two steps.
 const COMPLETE: &str = "complete-control-plane-upgrade";
@@ -24,7 +24,7 @@ const COMPLETE: &str = "complete-control-plane-upgrade";
 const CLUSTERS: &str = "https://container.googleapis.com/v1/projects/p/locations/europe-west3/clusters";
 
 /// Runs `gcloud`. `managed` is the state before the command.
-pub(super) fn gcloud(world: &mut World, managed: &Cloud, args: &[&str]) -> ToolResult {
+pub(super) fn gcloud(world: &mut World, managed: &ManagedCluster, args: &[&str]) -> ToolResult {
     match args {
         ["container", "clusters", "describe" | "upgrade" | COMPLETE, name, ..] if !knows(world, name) => {
             Err(failed("clusters.describe", &no_cluster(name)))
@@ -70,9 +70,10 @@ fn refused(verb: &str, why: &str) -> Output {
 
 /// Starts an upgrade. With `--async`, the command does not print the operation ID, so clients must look it up
 /// in the list.
-fn upgrade(world: &mut World, managed: &Cloud, cluster: &str, args: &[&str]) -> ToolResult {
+fn upgrade(world: &mut World, managed: &ManagedCluster, cluster: &str, args: &[&str]) -> ToolResult {
     const OPTIONS: [&str; 3] = ["--node-pool", "--cluster-version", "--control-plane-soak-duration"];
-    let [pool, to, soak] = OPTIONS.map(|name| Args::parse(args, &OPTIONS).value(&[name]).unwrap_or_default());
+    let [pool, to, soak] =
+        OPTIONS.map(|name| ToolArgs::parse(args, &OPTIONS).value(&[name]).unwrap_or_default());
     let refuse = |why: &str| Err(refused("upgrade", why));
     if managed.is_busy() {
         return refuse("Cluster is running incompatible operation.");
@@ -113,7 +114,7 @@ fn upgrade(world: &mut World, managed: &Cloud, cluster: &str, args: &[&str]) -> 
 }
 
 /// Returns the versions that GKE offers: each release of the cluster's minor version, and of the next one.
-fn server_config(managed: &Cloud) -> Value {
+fn server_config(managed: &ManagedCluster) -> Value {
     let now = Release::parse(managed.version());
     let all = now.into_iter().flat_map(|now| [now.minor + 1, now.minor]).flat_map(Release::all_of);
     let full =
@@ -122,7 +123,7 @@ fn server_config(managed: &Cloud) -> Value {
     json!({ "validMasterVersions": versions, "channels": [{ "channel": "REGULAR", "validVersions": versions }] })
 }
 
-fn cluster(managed: &Cloud, name: &str, autopilot: bool) -> Value {
+fn cluster(managed: &ManagedCluster, name: &str, autopilot: bool) -> Value {
     let full = |part: &str, version: &str| managed.shown(part, version).trim_start_matches('v').to_string();
     let status = |part: &str| if managed.running(part).is_some() { "RECONCILING" } else { "RUNNING" };
     let pool = |(name, version)| {
@@ -154,13 +155,13 @@ fn cluster(managed: &Cloud, name: &str, autopilot: bool) -> Value {
     })
 }
 
-fn show(managed: &Cloud, operation: &Operation) -> Value {
-    let Operation { id, part, state, began, cluster, .. } = operation;
+fn show(managed: &ManagedCluster, operation: &ProviderOperation) -> Value {
+    let ProviderOperation { id, part, state, began, cluster, .. } = operation;
     let (kind, link) = match managed.of_kind(PartKind::Pool).contains_key(part.as_str()) {
         true => ("UPGRADE_NODES", format!("{CLUSTERS}/{cluster}/nodePools/{part}")),
         false => ("UPGRADE_MASTER", format!("{CLUSTERS}/{cluster}")),
     };
-    let status = if *state == Status::Running { "RUNNING" } else { "DONE" };
+    let status = if *state == OperationStatus::Running { "RUNNING" } else { "DONE" };
     let mut shown = json!({
         "name": id,
         "operationType": kind,
@@ -169,7 +170,7 @@ fn show(managed: &Cloud, operation: &Operation) -> Value {
         "startTime": clock::stamp(*began),
         "zone": "europe-west3",
     });
-    if let Status::Failed(_, text, _) = state {
+    if let OperationStatus::Failed(_, text, _) = state {
         shown["error"] = json!({ "code": 13, "message": text });
     }
     shown

@@ -21,9 +21,9 @@ use runtime::port::Output;
 
 use crate::release::Release;
 use crate::shape::Provider;
-use crate::world::managed::{Cloud, Operation, Part, PartKind, Status};
+use crate::world::managed::{ManagedCluster, ManagedPart, OperationStatus, PartKind, ProviderOperation};
 use crate::world::manifests::image;
-use crate::world::{FaultKind, Shared, World, lock};
+use crate::world::{FaultKind, SharedWorld, World, lock};
 
 /// The name of a simulated managed cluster. The copy of a real one has every name.
 pub const CLUSTER: &str = "sim";
@@ -36,36 +36,47 @@ pub(crate) const CA_CERTIFICATE: &str =
 const CONTROL_PLANE_MINUTES: u32 = 9;
 const ADDON_MINUTES: u32 = 2;
 
-impl Cloud {
+impl ManagedCluster {
     /// Creates the provider's state of a new cluster.
-    pub(crate) fn new(world: &World, provider: Provider) -> Cloud {
+    pub(crate) fn new(world: &World, provider: Provider) -> ManagedCluster {
         let release = Release::parse_or_default(&world.shape.version);
         let mut parts = IndexMap::new();
-        parts.insert(String::new(), Part { kind: PartKind::ControlPlane, version: release.to_string() });
+        parts.insert(
+            String::new(),
+            ManagedPart { kind: PartKind::ControlPlane, version: release.to_string() },
+        );
         for pool in &world.shape.pools {
             let Some(group) = pool.node_group() else { continue };
             // A group has the version of its oldest nodes.
             let own = pool.version.as_deref().and_then(Release::parse).unwrap_or(release);
-            let known = parts.get(group).and_then(|part: &Part| Release::parse(&part.version));
+            let known = parts.get(group).and_then(|part: &ManagedPart| Release::parse(&part.version));
             let oldest = known.map_or(own, |known| known.min(own));
-            parts.insert(group.to_string(), Part { kind: PartKind::Pool, version: oldest.to_string() });
+            parts
+                .insert(group.to_string(), ManagedPart { kind: PartKind::Pool, version: oldest.to_string() });
         }
         if provider == Provider::Eks {
             for name in eks::ADDONS {
                 let version = eks::addon_version(name, u32::from(release.minor));
-                parts.insert(name.to_string(), Part { kind: PartKind::Addon, version });
+                parts.insert(name.to_string(), ManagedPart { kind: PartKind::Addon, version });
             }
         }
         let minute = Duration::from_secs(60);
-        Cloud { provider, minute, parts, operations: Vec::new(), emulated: None, begun: Default::default() }
+        ManagedCluster {
+            provider,
+            minute,
+            parts,
+            operations: Vec::new(),
+            emulated: None,
+            begun: Default::default(),
+        }
     }
 }
 
 /// Lets the provider work on its operations, also while nobody asks for them.
-pub(crate) fn start(world: &Shared) {
+pub(crate) fn start(world: &SharedWorld) {
     let Some(begun) = lock(world).managed.as_ref().map(|managed| managed.begun.clone()) else { return };
     let world = world.clone();
-    let next_look = |world: &Shared| {
+    let next_look = |world: &SharedWorld| {
         let world = lock(world);
         world.managed.as_ref().filter(|managed| managed.is_busy()).map(|managed| managed.minute / 6)
     };
@@ -105,20 +116,25 @@ pub(crate) fn run(world: &mut World, argv: &[&str]) -> Option<Output> {
 }
 
 /// Starts an operation. If one with the same token exists, returns that one.
-fn start_operation<'w>(world: &'w mut World, part: &str, to: &str, token: &str) -> Option<&'w mut Operation> {
+fn start_operation<'w>(
+    world: &'w mut World,
+    part: &str,
+    to: &str,
+    token: &str,
+) -> Option<&'w mut ProviderOperation> {
     let managed = world.managed.as_mut()?;
     if let Some(index) = managed.operations.iter().position(|op| !token.is_empty() && op.token == token) {
         return managed.operations.get_mut(index);
     }
     managed.begun.notify_one();
-    Some(managed.operations.push_mut(Operation {
+    Some(managed.operations.push_mut(ProviderOperation {
         id: world.random.uuid(),
         part: part.to_string(),
         from: managed.parts.get(part).map(|part| part.version.clone()).unwrap_or_default(),
         to: to.to_string(),
         began: world.clock.now(),
         token: token.to_string(),
-        ..Operation::default()
+        ..ProviderOperation::default()
     }))
 }
 
@@ -127,7 +143,7 @@ fn update_operations(world: &mut World) {
     let Some(mut managed) = world.managed.take() else { return };
     let now = world.now();
     managed.emulated.take_if(|(_, until)| *until <= now);
-    for operation in managed.operations.iter_mut().filter(|op| op.state == Status::Running) {
+    for operation in managed.operations.iter_mut().filter(|op| op.state == OperationStatus::Running) {
         let Some(part) = managed.parts.get_mut(&operation.part) else { continue };
         let has_taken = |minutes: u32| now >= operation.began + managed.minute * minutes;
         operation.state = match part.kind {
@@ -135,13 +151,13 @@ fn update_operations(world: &mut World) {
                 upgrade_control_plane(world, &operation.to);
                 let soaks = !operation.soak.is_zero();
                 managed.emulated = soaks.then(|| (operation.from.clone(), now + operation.soak));
-                Status::Done
+                OperationStatus::Done
             }
-            PartKind::Addon if has_taken(ADDON_MINUTES) => Status::Done,
-            PartKind::ControlPlane | PartKind::Addon => Status::Running,
+            PartKind::Addon if has_taken(ADDON_MINUTES) => OperationStatus::Done,
+            PartKind::ControlPlane | PartKind::Addon => OperationStatus::Running,
             PartKind::Pool => pools::upgrade(world, managed.provider, managed.minute, operation),
         };
-        if operation.state == Status::Done {
+        if operation.state == OperationStatus::Done {
             part.version.clone_from(&operation.to);
         }
     }
@@ -222,7 +238,7 @@ mod tests {
             tokio::time::sleep(Duration::from_secs(8 * 60)).await;
             let mut world = lock(&cluster.world);
             update_operations(&mut world);
-            assert_eq!(world.managed.as_ref().unwrap().operations[0].state, Status::Done);
+            assert_eq!(world.managed.as_ref().unwrap().operations[0].state, OperationStatus::Done);
             for node in world.store.list("nodes") {
                 assert_eq!(node["status"]["nodeInfo"]["kubeletVersion"], "v1.34.2-eks-3025e55");
             }
@@ -243,7 +259,7 @@ mod tests {
                 assert_eq!(managed.running("w").is_some(), is_running);
                 let state = &managed.operations[0].state;
                 assert_eq!(
-                    matches!(state, Status::Failed("NodeCreationFailure", ..)),
+                    matches!(state, OperationStatus::Failed("NodeCreationFailure", ..)),
                     !is_running,
                     "{state:?}"
                 );

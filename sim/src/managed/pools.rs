@@ -11,7 +11,7 @@ use crate::node::kubelet_sync::node_status;
 use crate::node::symptoms::node_regressions;
 use crate::object;
 use crate::shape::Provider;
-use crate::world::managed::{NodeReplacement, Operation, Status};
+use crate::world::managed::{NodeReplacement, OperationStatus, ProviderOperation};
 use crate::world::{FaultKind, World};
 
 /// When the new instance has joined, when a node is done at the earliest, and when a missing instance is a failure. These are
@@ -21,7 +21,12 @@ const REPLACED: u32 = 4;
 const NOT_JOINED: u32 = 15;
 
 /// Continues the upgrade of a group until now.
-pub(super) fn upgrade(world: &mut World, provider: Provider, minute: Duration, op: &mut Operation) -> Status {
+pub(super) fn upgrade(
+    world: &mut World,
+    provider: Provider,
+    minute: Duration,
+    op: &mut ProviderOperation,
+) -> OperationStatus {
     let version = op.shown(provider);
     let group = op.part.clone();
     let mut free_since = op.began;
@@ -35,7 +40,7 @@ pub(super) fn upgrade(world: &mut World, provider: Provider, minute: Duration, o
             op.turn =
                 next.map(|node| NodeReplacement { node: node.name.clone(), began: free_since, pods: None });
         }
-        let Some(turn) = &mut op.turn else { return Status::Done };
+        let Some(turn) = &mut op.turn else { return OperationStatus::Done };
         let now = world.now();
         let began = turn.began;
         let has_taken = |minutes: u32| now >= began + minute * minutes;
@@ -44,11 +49,11 @@ pub(super) fn upgrade(world: &mut World, provider: Provider, minute: Duration, o
             let text = format!(
                 "Couldn't proceed with upgrade process as new nodes are not joining node group {group}"
             );
-            let failed = Status::Failed("NodeCreationFailure", text, vec![turn.node.clone()]);
-            return if has_taken(NOT_JOINED) { failed } else { Status::Running };
+            let failed = OperationStatus::Failed("NodeCreationFailure", text, vec![turn.node.clone()]);
+            return if has_taken(NOT_JOINED) { failed } else { OperationStatus::Running };
         }
         if !has_taken(JOINED) {
-            return Status::Running;
+            return OperationStatus::Running;
         }
 
         let is_overdue = has_taken(JOINED + patience(provider));
@@ -58,10 +63,10 @@ pub(super) fn upgrade(world: &mut World, provider: Provider, minute: Duration, o
                 let text = format!(
                     "Reached max retries while trying to evict pods from nodes in node group {group}"
                 );
-                return Status::Failed("PodEvictionFailure", text, vec![turn.node.clone(), pod]);
+                return OperationStatus::Failed("PodEvictionFailure", text, vec![turn.node.clone(), pod]);
             }
             None if has_taken(REPLACED) => {}
-            _ => return Status::Running,
+            _ => return OperationStatus::Running,
         }
 
         if let Some(node) = world.nodes.get_mut(&turn.node) {

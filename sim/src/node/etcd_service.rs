@@ -3,7 +3,7 @@
 
 use indoc::formatdoc;
 
-use crate::world::etcd::Disk;
+use crate::world::etcd::MemberData;
 use crate::world::layout::url;
 use crate::world::node::ETCD_DATA_DIR;
 use crate::world::{World, unit};
@@ -28,7 +28,7 @@ pub(crate) fn set_up(world: &mut World) {
 
 /// Starts or stops the service on a host. It starts with the data in its data directory.
 pub(crate) fn set_running(world: &mut World, name: &str, up: bool) {
-    let data = world.nodes.get(name).and_then(|node| Disk::read(&node.files, ETCD_DATA_DIR));
+    let data = world.nodes.get(name).and_then(|node| MemberData::read(&node.files, ETCD_DATA_DIR));
     if up && data.is_some() {
         world.etcd.set_data(name, data);
     }

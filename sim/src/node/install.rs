@@ -6,7 +6,7 @@ use super::{container_runtime, keyring, kubelet, rancher};
 use crate::random::Random;
 use crate::release::Release;
 use crate::shape::{Distribution, PackageManager};
-use crate::world::etcd::Disk;
+use crate::world::etcd::MemberData;
 use crate::world::layout::{self, KubeadmLayout};
 use crate::world::manifests::{image, manifest, manifest_path};
 use crate::world::node::{CRICTL, ETCD_DATA_DIR, KUBELET_CONFIG, SWAPS};
@@ -135,7 +135,9 @@ impl Node {
         *self.images = self.images_for(release).into_iter().collect();
         self.write_kubelet_files(release);
         if self.control_plane {
-            self.write_control_plane_files(Disk::FIRST, |node, c| manifest(node, c, &image(c, release), ""));
+            self.write_control_plane_files(MemberData::FIRST, |node, c| {
+                manifest(node, c, &image(c, release), "")
+            });
         }
     }
 
@@ -159,7 +161,11 @@ impl Node {
     }
 
     /// Writes the files that kubeadm creates for a control plane. `data` is for a stacked etcd.
-    pub(crate) fn write_control_plane_files(&mut self, data: Disk, manifest: impl Fn(&Node, &str) -> String) {
+    pub(crate) fn write_control_plane_files(
+        &mut self,
+        data: MemberData,
+        manifest: impl Fn(&Node, &str) -> String,
+    ) {
         self.files.write("/etc/kubernetes/admin.conf", "kind: Config\n", 0o600);
         if self.etcd {
             data.write(&mut self.files, ETCD_DATA_DIR);

@@ -25,4 +25,4 @@ pub(crate) mod windows;
 pub use self::container_runtime::usual_release as usual_containerd;
 pub use self::power::{power_off, reboot};
 pub use self::repair::{needs_repair, repair};
-pub use crate::world::{Gap, GapCause};
+pub use crate::world::{GapCause, SimulationGap};

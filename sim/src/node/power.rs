@@ -9,7 +9,7 @@ use super::symptoms::swap;
 use super::{cgroups, etcd_service, kubelet, rancher, self_built, static_pods};
 use crate::cli::success;
 use crate::shape::Distribution;
-use crate::world::{FaultKind, Node, Shared, World, lock};
+use crate::world::{FaultKind, Node, SharedWorld, World, lock};
 
 const SSH_DELAY: Duration = Duration::from_secs(8);
 const KUBELET_DELAY: Duration = Duration::from_secs(3);
@@ -84,7 +84,7 @@ pub(crate) fn maybe_reboot(process: &Process) -> Result<(), Killed> {
 }
 
 /// Reboots a node.
-pub fn reboot(shared: &Shared, name: &str) {
+pub fn reboot(shared: &SharedWorld, name: &str) {
     let boot = {
         let mut world = lock(shared);
         power_off(&mut world, name);

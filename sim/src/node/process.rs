@@ -6,13 +6,13 @@ use std::time::Duration;
 use runtime::port::Output;
 
 use crate::cli::{ToolResult, failure, success};
-use crate::world::{FaultKind, Node, Shared, World, lock};
+use crate::world::{FaultKind, Node, SharedWorld, World, lock};
 
 /// A running command and its access to the node.
 #[derive(Clone)]
 pub(crate) struct Process {
     /// The world, for tasks that continue after a reboot.
-    pub(crate) shared: Shared,
+    pub(crate) shared: SharedWorld,
     pub(crate) node: String,
     /// The index of the node in [`World::nodes`]. It never changes, because nodes are never removed.
     index: usize,
@@ -44,7 +44,7 @@ pub(crate) type KnownResult = Result<Option<Output>, Killed>;
 
 impl Process {
     /// Starts a process. Returns `None` if the node does not exist or is not running.
-    pub(crate) fn begin(shared: &Shared, node: &str) -> Option<Process> {
+    pub(crate) fn begin(shared: &SharedWorld, node: &str) -> Option<Process> {
         let world = lock(shared);
         let (index, _, host) = world.nodes.get_full(node).filter(|(_, _, host)| host.up)?;
         Some(Process {

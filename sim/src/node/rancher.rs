@@ -9,7 +9,7 @@ use super::{binaries, kubelet, static_pods};
 use crate::cli::sha256;
 use crate::release::Release;
 use crate::shape::Distribution;
-use crate::world::etcd::Disk;
+use crate::world::etcd::MemberData;
 use crate::world::node::ETCD_DATA_DIR;
 use crate::world::{Node, World};
 
@@ -36,7 +36,7 @@ pub(super) fn set_up(node: &mut Node, version: &str) {
     if node.control_plane {
         let token = format!("K10{}::server:1f2e3d4c\n", "0".repeat(64));
         node.files.write(&format!("/var/lib/rancher/{program}/server/token"), token, 0o600);
-        Disk::FIRST.write(&mut node.files, ETCD_DATA_DIR);
+        MemberData::FIRST.write(&mut node.files, ETCD_DATA_DIR);
         let config = format!("/etc/rancher/{program}/{program}.yaml");
         node.files.write(&config, "apiVersion: v1\nkind: Config\n", 0o600);
     }

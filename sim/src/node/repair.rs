@@ -2,7 +2,7 @@
 
 use super::{etcd_service, kubelet, power, static_pods};
 use crate::world::manifests::{manifest, manifest_path};
-use crate::world::{Shared, World, lock};
+use crate::world::{SharedWorld, World, lock};
 
 /// Returns whether a host is down, or one of its parts of Kubernetes. A node that has left the cluster needs no repair.
 pub fn needs_repair(world: &World, name: &str) -> bool {
@@ -15,7 +15,7 @@ pub fn needs_repair(world: &World, name: &str) -> bool {
 }
 
 /// Starts whatever is down on a host. A static pod gets a working manifest with its last image.
-pub fn repair(shared: &Shared, name: &str) {
+pub fn repair(shared: &SharedWorld, name: &str) {
     let mut world = lock(shared);
     if !needs_repair(&world, name) {
         return;

@@ -8,7 +8,7 @@ use super::process::Process;
 use super::symptoms::stale_reports;
 use super::{kubelet_sync, rancher, self_built};
 use crate::release::Release;
-use crate::world::etcd::Disk;
+use crate::world::etcd::MemberData;
 use crate::world::manifests::{image, manifest, manifest_path};
 use crate::world::node::{COMPONENTS, ETCD_DATA_DIR};
 use crate::world::{FaultKind, Node, StaticPod, StaticPodKey, World, emulation};
@@ -76,7 +76,7 @@ pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
 
 /// Starts the etcd member of a static pod with the data on its node. `up` is false if its process exits at once.
 fn start_member(world: &mut World, name: &str, image: &str, up: bool) {
-    let data = world.nodes.get(name).and_then(|n| Disk::read(&n.files, ETCD_DATA_DIR));
+    let data = world.nodes.get(name).and_then(|n| MemberData::read(&n.files, ETCD_DATA_DIR));
     if let Some(node) = world.nodes.get_mut(name) {
         stale_reports::end(node);
     }

@@ -43,24 +43,24 @@ impl Shortage {
 
 /// A shortage, and the nodes that were cordoned when it began. There can be many of both, so only the worst shortage gets its own
 /// list of names.
-type Moment = (Shortage, Arc<BTreeSet<String>>);
+type ShortageStart = (Shortage, Arc<BTreeSet<String>>);
 
-fn severity((shortage, _): &Moment) -> (Reverse<u64>, Duration) {
+fn severity((shortage, _): &ShortageStart) -> (Reverse<u64>, Duration) {
     shortage.severity()
 }
 
-/// Watches a cluster from [`Availability::start`] on.
+/// Watches a cluster from [`AvailabilityObserver::start`] on.
 #[derive(Clone, Default)]
-pub struct Availability(Arc<Mutex<Observed>>);
+pub struct AvailabilityObserver(Arc<Mutex<ObservedAvailability>>);
 
 #[derive(Default)]
-struct Observed {
+struct ObservedAvailability {
     revision: u64,
     now: Duration,
     cordoned: Arc<BTreeSet<String>>,
     /// The workloads that have too few ready replicas now.
-    open: BTreeMap<String, Moment>,
-    worst: Option<Moment>,
+    open: BTreeMap<String, ShortageStart>,
+    worst: Option<ShortageStart>,
     /// The last number of ready replicas of each workload.
     ready: BTreeMap<String, u64>,
     /// The lowest one, for those that have lacked replicas.
@@ -71,15 +71,16 @@ struct Observed {
     surging: BTreeSet<String>,
 }
 
-impl Availability {
+impl AvailabilityObserver {
     /// Starts to watch a cluster. Must be called inside [`crate::runtime`].
-    pub fn start(cluster: &Cluster) -> Availability {
+    pub fn start(cluster: &Cluster) -> AvailabilityObserver {
         let world = lock(&cluster.world);
-        let mut observed = Observed { revision: world.store.revision(), ..Observed::default() };
+        let mut observed =
+            ObservedAvailability { revision: world.store.revision(), ..ObservedAvailability::default() };
         world.store.list("nodes").for_each(|node| observed.node_changed(node, false));
         let workloads = world.store.list("deployments").chain(world.store.list("statefulsets"));
         observed.ready = workloads.map(|object| (name_of(object), ready_of(object))).collect();
-        let availability = Availability(Arc::new(Mutex::new(observed)));
+        let availability = AvailabilityObserver(Arc::new(Mutex::new(observed)));
         let shared = cluster.world.clone();
         let observed = availability.0.clone();
         let mut changes = world.store.watch();
@@ -120,7 +121,7 @@ fn ready_of(workload: &Value) -> u64 {
     object::field_in(workload, "status", "readyReplicas").as_u64().unwrap_or(0)
 }
 
-impl Observed {
+impl ObservedAvailability {
     /// Reads the changes since the last call.
     fn read(&mut self, world: &World) {
         self.now = world.now();
@@ -223,7 +224,7 @@ mod tests {
     fn the_worst_moment_has_the_fewest_ready_replicas() {
         runtime().block_on(async {
             let cluster = Cluster::start(Shape::parse("1+3@v1.33.4").unwrap(), 7, Vec::new());
-            let availability = Availability::start(&cluster);
+            let availability = AvailabilityObserver::start(&cluster);
             tokio::time::sleep(Duration::from_secs(60)).await;
             assert_eq!(availability.worst(), None);
             {

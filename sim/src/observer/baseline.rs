@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::object;
-use crate::world::etcd::Disk;
+use crate::world::etcd::MemberData;
 use crate::world::{Node, World, lock};
 
 /// The objects with data that nothing can create again.
@@ -19,9 +19,9 @@ const DATA_RESOURCES: [&str; 5] =
 const FILES: &str = "/etc/kubernetes";
 const MANIFESTS: &str = "/etc/kubernetes/manifests/";
 
-/// The kinds of mistakes that remain after a run.
+/// The kinds of leftovers that remain after a run.
 #[derive(Clone, Copy)]
-enum Mistake {
+enum LeftoverKind {
     LeftTainted,
     LeftHeld,
     LeftUnheld,
@@ -31,17 +31,17 @@ enum Mistake {
     DoneTwice,
 }
 
-impl Mistake {
+impl LeftoverKind {
     /// Returns the line that reports this mistake.
     fn line(self, reason: String) -> String {
         let name = match self {
-            Mistake::LeftTainted => "left-tainted",
-            Mistake::LeftHeld => "left-held",
-            Mistake::LeftUnheld => "left-unheld",
-            Mistake::LeftCordoned => "left-cordoned",
-            Mistake::LeftUncordoned => "left-uncordoned",
-            Mistake::LostData => "lost-data",
-            Mistake::DoneTwice => "done-twice",
+            LeftoverKind::LeftTainted => "left-tainted",
+            LeftoverKind::LeftHeld => "left-held",
+            LeftoverKind::LeftUnheld => "left-unheld",
+            LeftoverKind::LeftCordoned => "left-cordoned",
+            LeftoverKind::LeftUncordoned => "left-uncordoned",
+            LeftoverKind::LostData => "lost-data",
+            LeftoverKind::DoneTwice => "done-twice",
         };
         format!("{name}: {reason}")
     }
@@ -53,7 +53,7 @@ pub struct ObserverBaseline {
     /// The objects with data, by resource, namespace and name. Each volume and namespace has its UID, because a new one is
     /// empty.
     data: Vec<(&'static str, String, String, Option<String>)>,
-    etcd: Disk,
+    etcd: MemberData,
 }
 
 /// The parts of a node that a run can change, but must restore.
@@ -127,7 +127,7 @@ impl ObserverBaseline {
             };
             let name = format!("{namespace}/{name}");
             let name = name.trim_start_matches('/');
-            found.push(Mistake::LostData.line(format!("{resource} {name} {what}")));
+            found.push(LeftoverKind::LostData.line(format!("{resource} {name} {what}")));
         }
         found
     }
@@ -136,20 +136,21 @@ impl ObserverBaseline {
 /// Adds the differences of a node.
 fn compare(before: &NodeState, now: &NodeState, node: &Node, found: &mut Vec<String>) {
     let name = &node.name;
-    let mut differs = |mistake: Mistake, what: &str, all: &BTreeSet<String>, others: &BTreeSet<String>| {
-        let rest: Vec<&str> = all.difference(others).map(String::as_str).collect();
-        if !rest.is_empty() {
-            found.push(mistake.line(format!("{name} {what} {}", rest.join(", "))));
-        }
-    };
-    differs(Mistake::LeftTainted, "has the new taint", &now.taints, &before.taints);
+    let mut differs =
+        |mistake: LeftoverKind, what: &str, all: &BTreeSet<String>, others: &BTreeSet<String>| {
+            let rest: Vec<&str> = all.difference(others).map(String::as_str).collect();
+            if !rest.is_empty() {
+                found.push(mistake.line(format!("{name} {what} {}", rest.join(", "))));
+            }
+        };
+    differs(LeftoverKind::LeftTainted, "has the new taint", &now.taints, &before.taints);
     // A host that is down cannot be repaired.
     if node.up {
-        differs(Mistake::LeftUnheld, "has lost package holds:", &before.held, &now.held);
-        differs(Mistake::LeftHeld, "has new package holds:", &now.held, &before.held);
+        differs(LeftoverKind::LeftUnheld, "has lost package holds:", &before.held, &now.held);
+        differs(LeftoverKind::LeftHeld, "has new package holds:", &now.held, &before.held);
     }
     if now.is_cordoned && !before.is_cordoned {
-        found.push(Mistake::LeftCordoned.line(format!("{name} is still cordoned")));
+        found.push(LeftoverKind::LeftCordoned.line(format!("{name} is still cordoned")));
     }
     // The rest belongs to the old node.
     if now.uid != before.uid {
@@ -157,13 +158,13 @@ fn compare(before: &NodeState, now: &NodeState, node: &Node, found: &mut Vec<Str
     }
     if before.is_cordoned && !now.is_cordoned {
         let reason = format!("{name} was cordoned before the run, but no longer is");
-        found.push(Mistake::LeftUncordoned.line(reason));
+        found.push(LeftoverKind::LeftUncordoned.line(reason));
     }
     if before.has_etcd && !now.has_etcd {
-        found.push(Mistake::LostData.line(format!("{name} has lost its etcd data")));
+        found.push(LeftoverKind::LostData.line(format!("{name} has lost its etcd data")));
     }
     let lost = before.files.difference(&now.files);
-    found.extend(lost.map(|path| Mistake::LostData.line(format!("{name} has lost {path}"))));
+    found.extend(lost.map(|path| LeftoverKind::LostData.line(format!("{name} has lost {path}"))));
 }
 
 /// Returns the upgrades by kubeadm that have succeeded twice. kubeadm leaves out the add-ons while another API server is old,
@@ -173,7 +174,7 @@ fn repeated(node: &Node) -> Option<String> {
     for command in node.transcript.iter().filter(|command| command.code == Some(0)) {
         let Some(upgrade) = upgrade_in(&command.line) else { continue };
         if !seen.insert(upgrade.clone()) && !command.has_upgraded_proxy {
-            return Some(Mistake::DoneTwice.line(format!("{} ran `{upgrade}` twice", node.name)));
+            return Some(LeftoverKind::DoneTwice.line(format!("{} ran `{upgrade}` twice", node.name)));
         }
     }
     None

@@ -18,7 +18,7 @@ use crate::node::symptoms::stale_reports::has_lost_member;
 use crate::object::{self, pod};
 use crate::release::Release;
 use crate::store::{ChangeKind, ObjectChange};
-use crate::world::etcd::Disk;
+use crate::world::etcd::MemberData;
 use crate::world::unit::UnitState;
 use crate::world::{Node, StaticPods, World, emulation, lock};
 
@@ -29,13 +29,13 @@ const KUBELET_SKEW: u16 = 3;
 /// The same for the controller manager and the scheduler.
 const CONTROLLER_SKEW: u16 = 1;
 
-/// Watches a cluster from [`Observer::start`] on. Clones share their findings.
+/// Watches a cluster from [`LawObserver::start`] on. Clones share their findings.
 #[derive(Clone, Default)]
-pub struct Observer(Arc<Mutex<Findings>>);
+pub struct LawObserver(Arc<Mutex<ObserverFindings>>);
 
 /// A moment in which the cluster broke a law.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Breach {
+pub struct LawBreach {
     /// The law.
     pub law: Law,
     /// The node whose change broke the law, or an empty text.
@@ -46,14 +46,14 @@ pub struct Breach {
     pub at: Duration,
 }
 
-impl fmt::Display for Breach {
+impl fmt::Display for LawBreach {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}, after {} s", self.law.name(), self.reason, self.at.as_secs())
     }
 }
 
 #[derive(Default)]
-struct Findings {
+struct ObserverFindings {
     /// The time since the start of the cluster.
     now: Duration,
     /// The version of the objects at the last check.
@@ -69,9 +69,9 @@ struct Findings {
     /// The minor versions of the kube-proxy pods, by node. A node has at most one.
     proxies: BTreeMap<String, u16>,
     /// The data of etcd.
-    data: Option<Disk>,
+    data: Option<MemberData>,
     /// The first moment of each broken law and reason.
-    broken: IndexMap<String, Breach>,
+    broken: IndexMap<String, LawBreach>,
     /// The workers that are out of service.
     out: BTreeSet<String>,
     /// Those that were already out of service at the start.
@@ -115,13 +115,13 @@ impl LastState {
     }
 }
 
-impl Observer {
+impl LawObserver {
     /// Starts to watch a cluster. Must be called inside [`crate::runtime`].
-    pub fn start(cluster: &Cluster) -> Observer {
+    pub fn start(cluster: &Cluster) -> LawObserver {
         let world = lock(&cluster.world);
         let mut nodes = world.watch_nodes();
         let mut objects = world.store.watch();
-        let observer = Observer(Arc::new(Mutex::new(Findings::at_start(&world))));
+        let observer = LawObserver(Arc::new(Mutex::new(ObserverFindings::at_start(&world))));
         let shared = cluster.world.clone();
         let findings = observer.0.clone();
         tokio::spawn(async move {
@@ -145,13 +145,13 @@ impl Observer {
     }
 
     /// Returns the laws that the cluster has broken, in their order.
-    pub fn breaches(&self) -> Vec<Breach> {
+    pub fn breaches(&self) -> Vec<LawBreach> {
         lock(&self.0).broken.values().cloned().collect()
     }
 
     /// Returns the same as sentences, for the assertions of tests.
     pub fn broken(&self) -> Vec<String> {
-        self.breaches().iter().map(Breach::to_string).collect()
+        self.breaches().iter().map(LawBreach::to_string).collect()
     }
 
     /// Returns the largest number of workers that were cordoned or down at the same time. Tests check batches with it.
@@ -160,10 +160,11 @@ impl Observer {
     }
 }
 
-impl Findings {
+impl ObserverFindings {
     /// Checks the whole cluster. A run has not caused what is wrong now.
-    fn at_start(world: &World) -> Findings {
-        let mut findings = Findings { revision: world.store.revision(), ..Findings::default() };
+    fn at_start(world: &World) -> ObserverFindings {
+        let mut findings =
+            ObserverFindings { revision: world.store.revision(), ..ObserverFindings::default() };
         world.store.read_in("pods", "kube-system").for_each(|pod| findings.proxy_changed(&pod, true));
         world.store.list("poddisruptionbudgets").for_each(|budget| findings.check_budget(world, budget));
         findings.check_changes(world, true);
@@ -230,7 +231,12 @@ impl Findings {
     fn breaks(&mut self, law: Law, node: &str, reason: String) {
         let text = format!("{}: {reason}", law.name());
         if !self.before.contains(&text) {
-            self.broken.entry(text).or_insert(Breach { law, node: node.to_string(), reason, at: self.now });
+            self.broken.entry(text).or_insert(LawBreach {
+                law,
+                node: node.to_string(),
+                reason,
+                at: self.now,
+            });
         }
     }
 
@@ -495,10 +501,10 @@ mod tests {
     use crate::{Shape, runtime};
 
     /// Changes a healthy cluster several times, and returns the observer some time later.
-    fn observed_on(shape: &str, changes: &[fn(&mut World)]) -> Observer {
+    fn observed_on(shape: &str, changes: &[fn(&mut World)]) -> LawObserver {
         runtime().block_on(async {
             let cluster = Cluster::start(Shape::parse(shape).unwrap(), 7, Vec::new());
-            let observer = Observer::start(&cluster);
+            let observer = LawObserver::start(&cluster);
             for change in changes {
                 {
                     let mut world = lock(&cluster.world);
@@ -511,12 +517,12 @@ mod tests {
         })
     }
 
-    fn observed(changes: &[fn(&mut World)]) -> Observer {
+    fn observed(changes: &[fn(&mut World)]) -> LawObserver {
         observed_on("3+2@v1.33.4", changes)
     }
 
     /// Returns the names of the broken laws.
-    fn laws(observer: &Observer) -> Vec<String> {
+    fn laws(observer: &LawObserver) -> Vec<String> {
         let name = |line: &String| line.split(':').next().unwrap_or_default().to_string();
         let mut laws: Vec<String> = observer.broken().iter().map(name).collect();
         laws.dedup();
@@ -555,7 +561,7 @@ mod tests {
 
     #[test]
     fn an_old_or_new_kube_proxy_is_reported() {
-        let has = |observer: &Observer, reason: &str| {
+        let has = |observer: &LawObserver, reason: &str| {
             let found = observer.broken().iter().any(|text| text.starts_with(reason));
             assert!(found, "{reason} is not in {:?}", observer.broken());
         };
@@ -621,7 +627,7 @@ mod tests {
                     world.nodes["cp3"].units.insert("kubeadm".to_string(), TransientUnit { state, task });
                     power_off(&mut world, "cp2");
                 }
-                let observer = Observer::start(&cluster);
+                let observer = LawObserver::start(&cluster);
 
                 stop_server(&mut lock(&cluster.world), "cp3");
                 lock(&cluster.world).nodes_changed();

@@ -1,5 +1,5 @@
-//! The observers find the mistakes of a run in the state of the simulation, and use nothing that kup reports. [`Observer`]
-//! checks the laws at each change, [`ObserverBaseline`] compares the end with the start, and [`Availability`] watches workloads.
+//! The observers find the mistakes of a run in the state of the simulation, and use nothing that kup reports. [`LawObserver`]
+//! checks the laws at each change, [`ObserverBaseline`] compares the end with the start, and [`AvailabilityObserver`] watches workloads.
 //!
 //! A rule that must always hold goes in `laws.rs`; add any host field that it reads to `LastState` and
 //! `is_same`. A comparison of the end with the start goes in `baseline.rs`. Each check needs a broken build
@@ -9,6 +9,6 @@ mod availability;
 mod baseline;
 mod laws;
 
-pub use self::availability::{Availability, Shortage};
+pub use self::availability::{AvailabilityObserver, Shortage};
 pub use self::baseline::ObserverBaseline;
-pub use self::laws::{Breach, Observer, is_drained};
+pub use self::laws::{LawBreach, LawObserver, is_drained};

@@ -22,7 +22,7 @@ pub struct Release {
 
 /// A minor version in the table.
 #[derive(Deserialize)]
-struct Row {
+struct MinorRow {
     minor: String,
     candidate: Option<String>,
     released: Option<String>,
@@ -32,12 +32,12 @@ struct Row {
     coredns: String,
     pause: Option<String>,
     #[serde(default)]
-    listed: Vec<Listed>,
+    listed: Vec<ListedTags>,
 }
 
 /// The tags that the real kubeadm of one release has listed.
 #[derive(Deserialize)]
-struct Listed {
+struct ListedTags {
     version: String,
     etcd: String,
     coredns: String,
@@ -52,23 +52,23 @@ struct LateEtcd {
 }
 
 #[derive(Deserialize)]
-struct Table {
-    release: Vec<Row>,
+struct VersionTable {
+    release: Vec<MinorRow>,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| {
+static TABLE: LazyLock<VersionTable> = LazyLock::new(|| {
     // The file is compiled in, and a test parses it.
     toml::from_str(include_str!("versions.toml")).expect("versions.toml is well formed")
 });
 
 /// Returns the row of a minor version.
-fn row(minor: u16) -> Option<&'static Row> {
+fn row(minor: u16) -> Option<&'static MinorRow> {
     let minor = format!("v1.{minor}");
     TABLE.release.iter().find(|row| row.minor == minor)
 }
 
 /// Returns the row of a minor version, or the nearest one. A cluster can be older or newer than the table.
-fn nearest(minor: u16) -> &'static Row {
+fn nearest(minor: u16) -> &'static MinorRow {
     let rows = &TABLE.release;
     row(minor).unwrap_or(if minor < 30 { &rows[0] } else { &rows[rows.len() - 1] })
 }
@@ -105,7 +105,7 @@ impl Release {
 
     /// Returns the releases of a minor version, the newest first. Returns none for an unknown minor version.
     pub fn all_of(minor: u16) -> Vec<Release> {
-        let is_out = |row: &&Row| row.candidate.is_none() || row.released.is_some();
+        let is_out = |row: &&MinorRow| row.candidate.is_none() || row.released.is_some();
         let patches = row(minor).filter(is_out).into_iter().flat_map(|row| 0..=row.newest);
         patches.rev().map(|patch| Release::new(minor, patch)).collect()
     }
@@ -130,7 +130,7 @@ impl Release {
         self.to_string().replace('-', "~") + "-150500.1.1"
     }
 
-    fn listed(self) -> Option<&'static Listed> {
+    fn listed(self) -> Option<&'static ListedTags> {
         row(self.minor)?.listed.iter().find(|listed| Release::parse(&listed.version) == Some(self))
     }
 

@@ -8,9 +8,9 @@ use serde::Deserialize;
 use super::Release;
 
 #[derive(Deserialize)]
-struct Table {
-    flag: Vec<Row>,
-    gates: Vec<Row>,
+struct RemovedFlagTable {
+    flag: Vec<RemovedFlagRow>,
+    gates: Vec<RemovedFlagRow>,
     locked: Vec<LockedGates>,
 }
 
@@ -49,14 +49,14 @@ pub(crate) struct RemovedApi {
 }
 
 #[derive(Deserialize)]
-struct Row {
+struct RemovedFlagRow {
     #[serde(default)]
     component: String,
     names: Vec<String>,
     removed: String,
 }
 
-static TABLE: LazyLock<Table> = LazyLock::new(|| {
+static TABLE: LazyLock<RemovedFlagTable> = LazyLock::new(|| {
     // The file is compiled in, and a test parses it.
     toml::from_str(include_str!("removed_flags.toml")).expect("removed_flags.toml is well formed")
 });
@@ -71,7 +71,7 @@ fn number(minor: &str) -> Option<u32> {
     minor.strip_prefix("v1.")?.parse().ok()
 }
 
-fn is_removed(rows: &[Row], component: &str, name: &str, release: Release) -> bool {
+fn is_removed(rows: &[RemovedFlagRow], component: &str, name: &str, release: Release) -> bool {
     let row =
         rows.iter().find(|row| row.component == component && row.names.iter().any(|known| known == name));
     row.and_then(|row| number(&row.removed)).is_some_and(|minor| minor <= u32::from(release.minor))

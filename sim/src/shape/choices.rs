@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 /// An operating system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum System {
+pub enum OperatingSystem {
     /// Linux, with a POSIX shell and a package manager.
     #[default]
     Linux,
@@ -16,7 +16,7 @@ pub enum System {
 /// The way in which the components of Kubernetes run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Components {
+pub enum ComponentLayout {
     /// kubeadm: static pods, and a kubelet from a package.
     #[default]
     Kubeadm,
@@ -29,14 +29,14 @@ pub enum Components {
     Kubespray,
 }
 
-impl Components {
+impl ComponentLayout {
     /// Returns whether each component has its own systemd unit.
     pub fn are_units(self) -> bool {
-        matches!(self, Components::Systemd | Components::HardWay)
+        matches!(self, ComponentLayout::Systemd | ComponentLayout::HardWay)
     }
 
     pub(super) fn is_kubeadm(&self) -> bool {
-        *self == Components::Kubeadm
+        *self == ComponentLayout::Kubeadm
     }
 }
 

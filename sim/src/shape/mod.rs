@@ -27,8 +27,8 @@ use runtime::syntax::toml_mistake;
 use serde::{Deserialize, Serialize};
 
 pub use self::choices::{
-    Components, Distribution, EtcdHosts, EtcdLayout, EtcdPlace, PackageManager, Provider, System,
-    VirtualAddress,
+    ComponentLayout, Distribution, EtcdHosts, EtcdLayout, EtcdPlace, OperatingSystem, PackageManager,
+    Provider, VirtualAddress,
 };
 pub use self::scenario::{Answer, Join, Leave};
 pub use self::workload::{Budget, PodCount, Spread, Workload, WorkloadKind};
@@ -101,8 +101,8 @@ pub struct Shape {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd_patch: Option<String>,
     /// The way in which the control plane and the kubelets run. Not used for k3s and RKE2.
-    #[serde(skip_serializing_if = "Components::is_kubeadm")]
-    pub components: Components,
+    #[serde(skip_serializing_if = "ComponentLayout::is_kubeadm")]
+    pub components: ComponentLayout,
     /// The operating system that the API reports, such as `Debian GNU/Linux 12 (bookworm)`.
     pub os: String,
     /// The package manager of the control plane nodes, or of the hosts.
@@ -179,7 +179,7 @@ impl Default for Shape {
             etcd: EtcdPlace::default(),
             sqlite: false,
             etcd_patch: None,
-            components: Components::default(),
+            components: ComponentLayout::default(),
             os: "Debian GNU/Linux 12 (bookworm)".to_string(),
             packages: PackageManager::default(),
             versionlock: false,
@@ -254,7 +254,7 @@ pub struct Pool {
     pub packages: PackageManager,
     /// The operating system of the nodes.
     #[serde(default)]
-    pub os: System,
+    pub os: OperatingSystem,
     /// The version of the kubelets, if it differs from the cluster's version. Workers can be older than the
     /// control plane.
     pub version: Option<String>,
@@ -381,8 +381,8 @@ impl Shape {
     /// Returns the distribution of the cluster. The version identifies it, unless the cluster is self-built.
     pub fn distribution(&self) -> Distribution {
         match self.components {
-            Components::Systemd | Components::HardWay => Distribution::SelfBuilt,
-            Components::Kubeadm | Components::Kubespray => Distribution::of(&self.version),
+            ComponentLayout::Systemd | ComponentLayout::HardWay => Distribution::SelfBuilt,
+            ComponentLayout::Kubeadm | ComponentLayout::Kubespray => Distribution::of(&self.version),
         }
     }
 
@@ -557,7 +557,10 @@ mod tests {
             "#,
         )
         .unwrap();
-        assert_eq!((shape.pools[0].os, shape.pools[1].os), (System::Linux, System::Windows));
+        assert_eq!(
+            (shape.pools[0].os, shape.pools[1].os),
+            (OperatingSystem::Linux, OperatingSystem::Windows)
+        );
         let rancher = "version = \"v1.33.4+k3s1\"\ncontrol_plane = 1\n[[pool]]\nname = \"win\"\ncount = 1\nos = \"windows\"\n";
         assert!(Shape::from_toml(rancher).is_err());
         assert_eq!(shape.pools[0].gpu, 8);

@@ -1,6 +1,6 @@
 //! Parses the `objects` of a shape.
 
-use runtime::yaml::{self, Dialect};
+use runtime::yaml::{self, YamlDialect};
 use serde_json::Value;
 
 use super::validation::invalid;
@@ -14,7 +14,7 @@ pub(crate) fn parse(shape: &Shape) -> Result<Vec<Value>, ShapeError> {
         return Ok(objects);
     }
 
-    let documents = yaml::documents(&shape.objects, Dialect::Manifest);
+    let documents = yaml::documents(&shape.objects, YamlDialect::Manifest);
     for document in documents.map_err(|error| ShapeError(error.about("`objects`").message))? {
         if document["kind"] == "List" {
             objects.extend(object::items(&document["items"]).cloned());

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use dsl::written;
 
-use super::choices::{Distribution, EtcdLayout, EtcdPlace, Provider, System};
+use super::choices::{Distribution, EtcdLayout, EtcdPlace, OperatingSystem, Provider};
 use super::scenario::{self, LOCAL};
 use super::{Shape, ShapeError, minor, objects, workload};
 
@@ -65,7 +65,7 @@ impl Shape {
             return invalid(format!("`components` cannot be used with {}", self.version));
         }
         let is_kubeadm = self.distribution() == Distribution::Kubeadm && !is_managed;
-        let has_windows = self.pools.iter().any(|pool| pool.os == System::Windows);
+        let has_windows = self.pools.iter().any(|pool| pool.os == OperatingSystem::Windows);
         require(is_kubeadm || !has_windows, "`os = \"windows\"` is simulated for kubeadm workers only")?;
         if is_managed && has_nodes {
             return invalid(

@@ -8,9 +8,9 @@ use std::time::Duration;
 use serde_json::Value;
 use tokio::sync::watch;
 
-use super::Store;
+use super::ObjectStore;
 use super::pod_index::PodIndex;
-use super::version::Edition;
+use super::version::ObjectVersion;
 use crate::clock::Clock;
 use crate::object::{self, pod};
 
@@ -30,7 +30,7 @@ pub(super) const MANY_PODS: usize = 10_000;
 
 /// The log, and the data that follows from each change.
 #[derive(Default)]
-pub(super) struct Changes {
+pub(super) struct ChangeLog {
     pub(super) log: VecDeque<ObjectChange>,
     revision: u64,
     /// The last version that the controllers have read.
@@ -56,8 +56,8 @@ pub struct ObjectChange {
     /// The object before the change. `None` for a new object, and in a new cluster.
     pub before: Option<ObjectSummary>,
     /// The version after the change.
-    pub(crate) new: Edition,
-    old: Option<Old>,
+    pub(crate) new: ObjectVersion,
+    old: Option<OldObject>,
 }
 
 /// The kind of a change to an object.
@@ -86,9 +86,9 @@ pub struct ObjectSummary {
 
 /// An object before a change, for the selectors of watches. After a deletion, they can use its last state.
 #[derive(Clone, Debug)]
-enum Old {
+enum OldObject {
     /// The whole object.
-    Version(Edition),
+    Version(ObjectVersion),
     /// The phase. Selectors can see no other difference.
     Phase(String),
 }
@@ -114,7 +114,7 @@ impl ObjectSummary {
 }
 
 /// The functions that read the log.
-impl Store {
+impl ObjectStore {
     /// Returns the newest version.
     pub fn revision(&self) -> u64 {
         self.changes.revision
@@ -149,10 +149,10 @@ impl Store {
     }
 }
 
-impl Changes {
+impl ChangeLog {
     /// Creates the log of a new cluster.
-    pub(super) fn new(clock: Clock) -> Changes {
-        Changes { revision: 1, is_new: true, clock, ..Changes::default() }
+    pub(super) fn new(clock: Clock) -> ChangeLog {
+        ChangeLog { revision: 1, is_new: true, clock, ..ChangeLog::default() }
     }
 
     /// Begins the log for watches, because the cluster is complete. The controllers must have read all changes.
@@ -167,36 +167,43 @@ impl Changes {
     }
 
     /// Records a new object, or one that replaces an old version. Returns it with its new version.
-    pub(super) fn record(&mut self, resource: &str, object: Value, old: Option<Edition>) -> Edition {
+    pub(super) fn record(
+        &mut self,
+        resource: &str,
+        object: Value,
+        old: Option<ObjectVersion>,
+    ) -> ObjectVersion {
         let before = old.as_ref().map(|old| &**old.tree());
         if resource == "pods" {
             self.pods.change(before, Some(&object));
         }
         let kind = if before.is_some() { ChangeKind::Modified } else { ChangeKind::Added };
         let before = before.map(|before| ObjectSummary::of(before, &object));
-        self.add(kind, resource, Arc::new(object), before, old.map(Old::Version))
+        self.add(kind, resource, Arc::new(object), before, old.map(OldObject::Version))
     }
 
     /// Changes a pod without a copy of it, and records this if `change` returns true. `change` must only change the status and the
     /// marks of a deleted object.
-    pub(super) fn change_pod(&mut self, stored: &mut Edition, change: impl FnOnce(&mut Value) -> bool) {
+    pub(super) fn change_pod(&mut self, stored: &mut ObjectVersion, change: impl FnOnce(&mut Value) -> bool) {
         self.release_trees();
         let mut object = stored.take();
         let before = ObjectSummary::same(&object);
         let phase = pod::phase(&object).to_string();
         *stored = match change(Arc::make_mut(&mut object)) {
-            true => self.add(ChangeKind::Modified, "pods", object, Some(before), Some(Old::Phase(phase))),
+            true => {
+                self.add(ChangeKind::Modified, "pods", object, Some(before), Some(OldObject::Phase(phase)))
+            }
             false => stored.with_tree(object),
         };
     }
 
-    /// Records that an object was removed after a last change, which can change the same as in [`Changes::change_pod`].
+    /// Records that an object was removed after a last change, which can change the same as in [`ChangeLog::change_pod`].
     pub(super) fn remove(
         &mut self,
         resource: &str,
         mut object: Arc<Value>,
         change: impl FnOnce(&mut Value),
-    ) -> Edition {
+    ) -> ObjectVersion {
         self.release_trees();
         if resource == "pods" {
             self.pods.change(Some(&object), None);
@@ -214,11 +221,11 @@ impl Changes {
         resource: &str,
         mut object: Arc<Value>,
         before: Option<ObjectSummary>,
-        old: Option<Old>,
-    ) -> Edition {
+        old: Option<OldObject>,
+    ) -> ObjectVersion {
         self.revision += 1;
         Arc::make_mut(&mut object)["metadata"]["resourceVersion"] = Value::String(self.revision.to_string());
-        let new = Edition::new(object);
+        let new = ObjectVersion::new(object);
         self.log.push_back(ObjectChange {
             kind,
             resource: resource.to_string(),
@@ -278,8 +285,8 @@ impl ObjectChange {
     /// Returns the object before the change, as far as the selectors of a watch can see it.
     pub(crate) fn old(&self) -> Option<Arc<Value>> {
         match &self.old {
-            Some(Old::Version(old)) => Some(old.read()),
-            Some(Old::Phase(phase)) => {
+            Some(OldObject::Version(old)) => Some(old.read()),
+            Some(OldObject::Phase(phase)) => {
                 let mut object = self.object().clone();
                 Arc::make_mut(&mut object)["status"]["phase"] = Value::String(phase.clone());
                 Some(object)
@@ -291,7 +298,7 @@ impl ObjectChange {
     /// Removes the trees. The texts stay for watches.
     pub(super) fn rest(&mut self) {
         self.new.rest(&self.resource);
-        if let Some(Old::Version(old)) = &mut self.old {
+        if let Some(OldObject::Version(old)) = &mut self.old {
             old.rest(&self.resource);
         }
     }
@@ -310,10 +317,10 @@ mod tests {
     #[test]
     fn the_log_keeps_what_is_not_read() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             store.begin_log();
             let start = store.revision();
-            let add = |store: &mut Store, name: &str| store.insert("configmaps", pod(name, ""));
+            let add = |store: &mut ObjectStore, name: &str| store.insert("configmaps", pod(name, ""));
             (0..=LOG).for_each(|number| drop(add(&mut store, &number.to_string())));
             tokio::time::sleep(Duration::from_millis(1)).await;
             add(&mut store, "new");
@@ -334,7 +341,7 @@ mod tests {
     #[should_panic]
     fn a_part_of_the_simulation_cannot_miss_a_change_silently() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             let start = store.revision();
             store.insert("pods", pod("a", "w1"));
             store.begin_log();
@@ -345,7 +352,7 @@ mod tests {
     #[test]
     fn the_log_keeps_few_old_changes() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             store.begin_log();
             let start = store.revision();
             for number in 0..=SHORT_LOG {
@@ -365,12 +372,12 @@ mod tests {
     #[test]
     fn a_pod_of_a_large_cluster_is_changed_without_a_copy() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             (0..MANY_PODS).for_each(|number| drop(store.insert("pods", pod(&number.to_string(), "w1"))));
             store.mark_read();
             store.begin_log();
             let created = Arc::as_ptr(&store.insert("pods", pod("new", "w1")).unwrap());
-            let change = |store: &mut Store, change: fn(&mut Value) -> bool| {
+            let change = |store: &mut ObjectStore, change: fn(&mut Value) -> bool| {
                 Arc::as_ptr(&store.update_in_place("pods", "shop", "new", change).unwrap())
             };
             let start = |pod: &mut Value| {
@@ -411,7 +418,7 @@ mod tests {
     fn a_watch_knows_the_object_before_each_change() {
         crate::runtime().block_on(async {
             for others in [0, MANY_PODS] {
-                let mut store = Store::new(Clock::start(), 1);
+                let mut store = ObjectStore::new(Clock::start(), 1);
                 (0..others).for_each(|number| drop(store.insert("pods", pod(&number.to_string(), "w1"))));
                 store.mark_read();
                 store.begin_log();

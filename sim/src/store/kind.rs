@@ -6,13 +6,13 @@ use serde::Deserialize;
 use serde_json::Value;
 
 /// All built-in kinds.
-pub(crate) static KINDS: LazyLock<Vec<Arc<Kind>>> =
+pub(crate) static KINDS: LazyLock<Vec<Arc<ObjectKind>>> =
     LazyLock::new(|| serde_saphyr::from_str(include_str!("kinds.yaml")).expect("kinds.yaml is well formed"));
 
 /// A kind of object.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Kind {
+pub(crate) struct ObjectKind {
     /// The API group; empty for core.
     pub(crate) group: String,
     /// The API version, such as `v1`.
@@ -41,9 +41,9 @@ pub(crate) struct NewField {
     since: u16,
 }
 
-impl Kind {
+impl ObjectKind {
     /// Returns the built-in kind with this plural. The plurals of the built-in kinds are unique.
-    pub(crate) fn built_in(resource: &str) -> &'static Kind {
+    pub(crate) fn built_in(resource: &str) -> &'static ObjectKind {
         KINDS.iter().find(|kind| kind.resource == resource).expect("kinds.yaml has the kind")
     }
 

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use serde_json::{Map, Value, json};
 
 pub(crate) use self::changes::{ChangeKind, ObjectChange};
-use self::changes::{Changes, MANY_PODS};
+use self::changes::{ChangeLog, MANY_PODS};
 use self::kind::KINDS;
-pub(crate) use self::kind::Kind;
-use self::namespace_index::Named;
+pub(crate) use self::kind::ObjectKind;
+use self::namespace_index::VersionsByName;
 pub(crate) use self::pod_id::PodId;
-pub(crate) use self::text::Calculated;
-pub(crate) use self::version::Edition;
+pub(crate) use self::text::CalculatedValues;
+pub(crate) use self::version::ObjectVersion;
 use crate::clock::Clock;
 use crate::object::{self, pod};
 use crate::random::Random;
@@ -31,16 +31,16 @@ use crate::random::Random;
 const MAX_IN_USE: usize = 500;
 
 /// The namespace (empty for cluster-wide objects) and the name.
-pub(crate) type Key = (String, String);
+pub(crate) type ObjectKey = (String, String);
 
 /// All objects of the API.
 #[derive(Default)]
-pub struct Store {
+pub struct ObjectStore {
     objects: Objects,
-    changes: Changes,
+    changes: ChangeLog,
     random: Random,
     /// The pods that have settled and got a tree again, in this order.
-    in_use: RefCell<VecDeque<Key>>,
+    in_use: RefCell<VecDeque<ObjectKey>>,
 }
 
 /// A copy of all objects at one moment.
@@ -48,15 +48,19 @@ pub struct Store {
 pub struct StoreSnapshot(Objects);
 
 /// The objects by plural resource, namespace and name.
-type Objects = BTreeMap<String, BTreeMap<String, Named>>;
+type Objects = BTreeMap<String, BTreeMap<String, VersionsByName>>;
 
 /// A stored object with its namespace and its name.
-pub(crate) type Stored<'s> = (&'s str, &'s str, &'s Edition);
+pub(crate) type StoredObject<'s> = (&'s str, &'s str, &'s ObjectVersion);
 
-impl Store {
+impl ObjectStore {
     /// Creates an empty store.
-    pub fn new(clock: Clock, seed: u64) -> Store {
-        Store { changes: Changes::new(clock), random: Random::new(seed ^ 0x75_6964), ..Store::default() }
+    pub fn new(clock: Clock, seed: u64) -> ObjectStore {
+        ObjectStore {
+            changes: ChangeLog::new(clock),
+            random: Random::new(seed ^ 0x75_6964),
+            ..ObjectStore::default()
+        }
     }
 
     /// Returns an object. For cluster-wide objects the namespace is empty.
@@ -81,7 +85,7 @@ impl Store {
 
     /// Returns the same objects for a look at each of them. The trees of thousands of pods do not stay in memory.
     pub fn read_in(&self, resource: &str, namespace: &str) -> impl Iterator<Item = Arc<Value>> {
-        self.versions_in(resource, namespace).map(Edition::read)
+        self.versions_in(resource, namespace).map(ObjectVersion::read)
     }
 
     /// Returns the pods with a label such as `app=web` in one namespace, in the same way.
@@ -104,7 +108,7 @@ impl Store {
     }
 
     /// Returns the stored version of an object.
-    pub(crate) fn version(&self, resource: &str, namespace: &str, name: &str) -> Option<&Edition> {
+    pub(crate) fn version(&self, resource: &str, namespace: &str, name: &str) -> Option<&ObjectVersion> {
         self.objects.get(resource)?.get(namespace)?.get(name)
     }
 
@@ -114,7 +118,7 @@ impl Store {
         resource: &str,
         namespace: &str,
         name: &str,
-    ) -> impl Iterator<Item = Stored<'_>> {
+    ) -> impl Iterator<Item = StoredObject<'_>> {
         let all = self.objects.get(resource).into_iter();
         let first: (Bound<&str>, Bound<&str>) = (Bound::Included(namespace), Bound::Unbounded);
         let all = all.flat_map(move |all| all.range::<str, _>(first));
@@ -124,22 +128,25 @@ impl Store {
         })
     }
 
-    fn versions_in(&self, resource: &str, namespace: &str) -> impl Iterator<Item = &Edition> {
+    fn versions_in(&self, resource: &str, namespace: &str) -> impl Iterator<Item = &ObjectVersion> {
         let named = self.objects.get(resource).and_then(|all| all.get(namespace));
         named.into_iter().flat_map(|named| named.after("")).map(|(_, version)| version)
     }
 
     /// Returns the pods of a node, sorted by namespace and name.
-    pub(crate) fn versions_on(&self, node: &str) -> impl Iterator<Item = Stored<'_>> {
+    pub(crate) fn versions_on(&self, node: &str) -> impl Iterator<Item = StoredObject<'_>> {
         self.pods(self.changes.pods.on_node(node))
     }
 
     /// Returns the pods with a label such as `tier=control-plane`, sorted by namespace and name.
-    pub(crate) fn versions_with(&self, label: &str) -> impl Iterator<Item = Stored<'_>> {
+    pub(crate) fn versions_with(&self, label: &str) -> impl Iterator<Item = StoredObject<'_>> {
         self.pods(self.changes.pods.with_label(label).into_iter())
     }
 
-    fn pods<'s>(&'s self, keys: impl Iterator<Item = &'s Key>) -> impl Iterator<Item = Stored<'s>> {
+    fn pods<'s>(
+        &'s self,
+        keys: impl Iterator<Item = &'s ObjectKey>,
+    ) -> impl Iterator<Item = StoredObject<'s>> {
         let all = self.objects.get("pods");
         keys.filter_map(move |(namespace, name)| {
             Some((namespace.as_str(), name.as_str(), all?.get(namespace)?.get(name)?))
@@ -147,7 +154,7 @@ impl Store {
     }
 
     /// Returns the tree of a stored version. A pod that was at rest is in use then.
-    fn tree<'s>(&'s self, version: &'s Edition) -> &'s Arc<Value> {
+    fn tree<'s>(&'s self, version: &'s ObjectVersion) -> &'s Arc<Value> {
         let was_at_rest = version.is_at_rest();
         let tree = version.tree();
         if was_at_rest {
@@ -255,7 +262,7 @@ impl Store {
         });
     }
 
-    /// Changes an object like [`Store::update`], but needs no copy of a pod in a large cluster. `change` must only change the status
+    /// Changes an object like [`ObjectStore::update`], but needs no copy of a pod in a large cluster. `change` must only change the status
     /// and the marks of a deleted object. It returns whether it has changed anything.
     pub(crate) fn update_in_place(
         &mut self,
@@ -292,7 +299,7 @@ impl Store {
         self.remove_after(resource, namespace, name, |_| ())
     }
 
-    /// Removes an object after a last change, which can change the same as [`Store::update_in_place`]. Both have the same version.
+    /// Removes an object after a last change, which can change the same as [`ObjectStore::update_in_place`]. Both have the same version.
     pub(crate) fn remove_after(
         &mut self,
         resource: &str,
@@ -328,7 +335,7 @@ impl Store {
             if now.is_some_and(|now| now.is(wanted)) {
                 continue;
             }
-            let old = now.map(Edition::awake);
+            let old = now.map(ObjectVersion::awake);
             let object = Arc::unwrap_or_clone(wanted.read());
             let mut stored = self.changes.record(&resource, object, old);
             settle(&mut stored, &resource, self.changes.has_many_pods());
@@ -374,16 +381,16 @@ fn changed(resource: &str, before: &Value, mut object: Value) -> Option<Value> {
 }
 
 /// Removes the trees of the objects of a resource, if there are many.
-fn rest_many(resource: &str, all: &mut BTreeMap<String, Named>) {
-    if all.values().map(Named::len).sum::<usize>() > MANY_PODS {
-        all.values_mut().flat_map(Named::all_mut).for_each(|version| version.rest(resource));
+fn rest_many(resource: &str, all: &mut BTreeMap<String, VersionsByName>) {
+    if all.values().map(VersionsByName::len).sum::<usize>() > MANY_PODS {
+        all.values_mut().flat_map(VersionsByName::all_mut).for_each(|version| version.rest(resource));
     }
 }
 
 /// Returns a stored object. If there are many pods, a pod that has settled keeps only its text: no kubelet works on it, because it
 /// has no node, is Ready or has finished, and is not being deleted. The pods of `kube-system` keep their trees, because each test of
 /// a node reads them.
-fn settle(stored: &mut Edition, resource: &str, has_many_pods: bool) -> Arc<Value> {
+fn settle(stored: &mut ObjectVersion, resource: &str, has_many_pods: bool) -> Arc<Value> {
     let object = stored.read();
     let is_idle = || pod::node(&object).is_empty() || pod::ready(&object) || pod::finished(&object);
     let may_rest = has_many_pods && resource == "pods" && object::namespace(&object) != "kube-system";
@@ -438,7 +445,7 @@ mod tests {
     #[test]
     fn changes_have_versions_and_pods_are_found_by_node() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             let start = store.revision();
             assert!(store.insert("pods", pod("a", "w1")).is_some());
             assert!(store.insert("pods", pod("a", "w1")).is_none(), "the name is taken");
@@ -455,7 +462,7 @@ mod tests {
     #[test]
     fn one_tree_can_become_several_objects() {
         crate::runtime().block_on(async {
-            let [mut texts, mut trees] = [(); 2].map(|()| Store::new(Clock::start(), 1));
+            let [mut texts, mut trees] = [(); 2].map(|()| ObjectStore::new(Clock::start(), 1));
             let mut tree = pod("", "w1");
             for (name, is_free) in [("a", true), ("b", true), ("a", false)] {
                 tree["metadata"]["name"] = json!(name);
@@ -463,7 +470,7 @@ mod tests {
                 trees.insert("pods", pod(name, "w1"));
             }
             assert!(texts.versions_on("w1").all(|(.., version)| version.is_at_rest()));
-            let all = |store: &Store| store.pods_on("w1").cloned().collect::<Vec<_>>();
+            let all = |store: &ObjectStore| store.pods_on("w1").cloned().collect::<Vec<_>>();
             assert_eq!((all(&texts), texts.revision()), (all(&trees), trees.revision()));
         });
     }
@@ -471,13 +478,13 @@ mod tests {
     #[test]
     fn pods_are_found_by_their_labels() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             for (name, tier) in [("c", "node"), ("b", "control-plane"), ("a", "control-plane")] {
                 let mut pod = pod(name, "cp1");
                 pod["metadata"]["labels"] = json!({"tier": tier, "app": name});
                 store.insert("pods", pod);
             }
-            let found = |store: &Store| {
+            let found = |store: &ObjectStore| {
                 let pods = store.versions_with("tier=control-plane");
                 pods.map(|(_, name, _)| name.to_string()).collect::<Vec<_>>()
             };
@@ -492,7 +499,7 @@ mod tests {
     #[test]
     fn objects_are_listed_in_order_from_every_place() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             for (namespace, name) in [("b", "1"), ("a", "2"), ("c", "1"), ("a", "10"), ("b", "3")] {
                 store.insert("pods", json!({"metadata": {"name": name, "namespace": namespace}}));
             }
@@ -517,7 +524,7 @@ mod tests {
     #[test]
     fn what_was_stored_once_is_stored_again_under_new_versions() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             store.insert("pods", pod("a", "w1"));
             store.insert("pods", pod("b", "w1"));
             let snapshot = store.snapshot();
@@ -536,7 +543,7 @@ mod tests {
     #[test]
     fn a_snapshot_of_many_objects_has_all_their_fields() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             for number in 0..=MANY_PODS {
                 store.insert("pods", pod(&number.to_string(), "w1"));
             }
@@ -554,7 +561,7 @@ mod tests {
     #[test]
     fn in_a_large_cluster_pods_rest_after_they_have_settled() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             let start = store.revision();
             let ready = json!({"conditions": [{"type": "Ready", "status": "True"}]});
             let pods: Vec<Arc<Value>> = (0..=MANY_PODS)
@@ -564,7 +571,7 @@ mod tests {
                     store.insert("pods", pod).unwrap()
                 })
                 .collect();
-            let rests = |store: &Store, number: usize| {
+            let rests = |store: &ObjectStore, number: usize| {
                 store.version("pods", "shop", &number.to_string()).unwrap().is_at_rest()
             };
             assert!(!rests(&store, 0) && rests(&store, MANY_PODS));
@@ -596,11 +603,11 @@ mod tests {
     #[test]
     fn a_status_that_is_already_there_creates_no_version() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             let set =
                 json!({"metadata": {"name": "web", "namespace": "shop"}, "spec": {"replicas": 2}, "status": {}});
             store.insert("replicasets", set);
-            let count = |store: &mut Store| {
+            let count = |store: &mut ObjectStore| {
                 let set = store.get("replicasets", "shop", "web").unwrap().clone();
                 let ready = |status: &mut Value| status["ready"] = set["spec"]["replicas"].clone();
                 store.update_status("replicasets", &set, ready);
@@ -621,7 +628,7 @@ mod tests {
     #[test]
     fn a_spec_that_changes_has_a_new_generation() {
         crate::runtime().block_on(async {
-            let mut store = Store::new(Clock::start(), 1);
+            let mut store = ObjectStore::new(Clock::start(), 1);
             store
                 .insert("deployments", json!({"metadata": {"name": "web", "namespace": "shop"}, "spec": {}}));
             store.update("deployments", "shop", "web", |d| d["status"] = json!({"replicas": 1}));

@@ -7,52 +7,52 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use super::version::Edition;
+use super::version::ObjectVersion;
 
 /// The stored versions by the names of their objects.
 #[derive(Clone, Default)]
-pub(super) struct Named {
-    versions: FxHashMap<Arc<str>, Edition>,
+pub(super) struct VersionsByName {
+    versions: FxHashMap<Arc<str>, ObjectVersion>,
     sorted: BTreeSet<Arc<str>>,
 }
 
-impl Named {
+impl VersionsByName {
     /// Returns the number of objects.
     pub(super) fn len(&self) -> usize {
         self.versions.len()
     }
 
     /// Returns an object.
-    pub(super) fn get(&self, name: &str) -> Option<&Edition> {
+    pub(super) fn get(&self, name: &str) -> Option<&ObjectVersion> {
         self.versions.get(name)
     }
 
     /// Returns an object to replace it.
-    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut Edition> {
+    pub(super) fn get_mut(&mut self, name: &str) -> Option<&mut ObjectVersion> {
         self.versions.get_mut(name)
     }
 
     /// Returns the objects after a name, sorted.
-    pub(super) fn after(&self, name: &str) -> impl Iterator<Item = (&str, &Edition)> {
+    pub(super) fn after(&self, name: &str) -> impl Iterator<Item = (&str, &ObjectVersion)> {
         let rest: (Bound<&str>, Bound<&str>) = (Bound::Excluded(name), Bound::Unbounded);
         let names = self.sorted.range::<str, _>(rest);
         names.filter_map(move |name| Some((&**name, self.versions.get(name)?)))
     }
 
     /// Returns all objects in any order.
-    pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut Edition> {
+    pub(super) fn all_mut(&mut self) -> impl Iterator<Item = &mut ObjectVersion> {
         self.versions.values_mut()
     }
 
     /// Stores an object.
-    pub(super) fn insert(&mut self, name: &str, version: Edition) {
+    pub(super) fn insert(&mut self, name: &str, version: ObjectVersion) {
         let name: Arc<str> = name.into();
         self.sorted.insert(name.clone());
         self.versions.insert(name, version);
     }
 
     /// Removes an object and returns it.
-    pub(super) fn remove(&mut self, name: &str) -> Option<Edition> {
+    pub(super) fn remove(&mut self, name: &str) -> Option<ObjectVersion> {
         self.sorted.remove(name);
         self.versions.remove(name)
     }
@@ -66,11 +66,11 @@ mod tests {
 
     #[test]
     fn objects_are_found_by_name_and_listed_in_order() {
-        let mut named = Named::default();
+        let mut named = VersionsByName::default();
         for (number, name) in ["b", "a", "c", "b"].into_iter().enumerate() {
-            named.insert(name, Edition::new(json!(number)));
+            named.insert(name, ObjectVersion::new(json!(number)));
         }
-        let after = |named: &Named, name: &str| {
+        let after = |named: &VersionsByName, name: &str| {
             named.after(name).map(|(name, version)| format!("{name}{}", version.tree())).collect::<String>()
         };
         assert_eq!((named.len(), after(&named, "")), (3, "a1b3c2".to_string()));

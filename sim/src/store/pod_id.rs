@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
-use super::Store;
+use super::ObjectStore;
 use crate::object::{self, pod};
 
 /// The identity of a pod, and its node. The tasks of kubelets keep only this, because thousands of pods can start or stop at the
@@ -28,7 +28,7 @@ impl PodId {
     }
 
     /// Returns the pod, unless it was removed or replaced.
-    pub(crate) fn find<'s>(&self, store: &'s Store) -> Option<&'s Arc<Value>> {
+    pub(crate) fn find<'s>(&self, store: &'s ObjectStore) -> Option<&'s Arc<Value>> {
         store.get("pods", &self.namespace, &self.name).filter(|pod| self.is(pod))
     }
 }

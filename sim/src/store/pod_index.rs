@@ -6,7 +6,7 @@ use std::sync::Arc;
 use rustc_hash::{FxHashMap, FxHashSet};
 use serde_json::Value;
 
-use super::Key;
+use super::ObjectKey;
 use crate::object::{self, pod};
 
 /// The pods by their nodes and labels.
@@ -15,15 +15,15 @@ pub(super) struct PodIndex {
     /// The number of all pods.
     pub(super) count: usize,
     /// Pods by `spec.nodeName`. Unscheduled pods have the empty name.
-    on_nodes: FxHashMap<String, BTreeSet<Arc<Key>>>,
+    on_nodes: FxHashMap<String, BTreeSet<Arc<ObjectKey>>>,
     /// Pods by each of their labels, such as `tier=control-plane`. Thousands of pods can have the same label, and few requests need
     /// their order.
-    labelled: FxHashMap<String, FxHashSet<Arc<Key>>>,
+    labelled: FxHashMap<String, FxHashSet<Arc<ObjectKey>>>,
 }
 
 impl PodIndex {
     /// Returns the pods of a node, sorted by namespace and name.
-    pub(super) fn on_node(&self, node: &str) -> impl Iterator<Item = &Key> {
+    pub(super) fn on_node(&self, node: &str) -> impl Iterator<Item = &ObjectKey> {
         self.on_nodes.get(node).into_iter().flatten().map(|key| &**key)
     }
 
@@ -33,9 +33,9 @@ impl PodIndex {
     }
 
     /// Returns the pods with a label, sorted by namespace and name.
-    pub(super) fn with_label(&self, label: &str) -> Vec<&Key> {
+    pub(super) fn with_label(&self, label: &str) -> Vec<&ObjectKey> {
         let pods = self.labelled.get(label).into_iter().flatten();
-        let mut pods: Vec<&Key> = pods.map(|key| &**key).collect();
+        let mut pods: Vec<&ObjectKey> = pods.map(|key| &**key).collect();
         pods.sort_unstable();
         pods
     }

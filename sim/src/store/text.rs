@@ -13,62 +13,64 @@ const TYPICAL_LENGTH: usize = 2048;
 
 /// An object as JSON. It begins with `kind` and `apiVersion`.
 #[derive(Debug)]
-pub(crate) struct Text {
+pub(crate) struct ObjectText {
     json: String,
     /// The offset of the first field after `kind` and `apiVersion`. The objects in a list do not have these two.
     start: usize,
-    gaps: Vec<Gap>,
+    gaps: Vec<FieldGap>,
 }
 
 /// A field that the simulation calculates for each answer.
 #[derive(Debug)]
-struct Gap {
-    field: Field,
+struct FieldGap {
+    field: CalculatedField,
     /// The range of the stored field. It is empty if the object does not have the field.
     range: Range<usize>,
 }
 
 /// The fields that the simulation calculates.
 #[derive(Clone, Copy, Debug)]
-enum Field {
+enum CalculatedField {
     Images,
     LastHeartbeatTime,
     RenewTime,
 }
 
-impl Field {
+impl CalculatedField {
     fn name(self) -> &'static str {
         match self {
-            Field::Images => "images",
-            Field::LastHeartbeatTime => "lastHeartbeatTime",
-            Field::RenewTime => "renewTime",
+            CalculatedField::Images => "images",
+            CalculatedField::LastHeartbeatTime => "lastHeartbeatTime",
+            CalculatedField::RenewTime => "renewTime",
         }
     }
 }
 
 /// A part of an object: its field that the simulation calculates, and the parts that have such a field.
-struct Part {
-    calculated: Option<Field>,
-    parts: &'static [(&'static str, Part)],
+struct ObjectPart {
+    calculated: Option<CalculatedField>,
+    parts: &'static [(&'static str, ObjectPart)],
 }
 
-static PLAIN: Part = Part { calculated: None, parts: &[] };
-static NODE: Part = Part { calculated: None, parts: &[("status", NODE_STATUS)] };
-const NODE_STATUS: Part = Part { calculated: Some(Field::Images), parts: &[("conditions", NODE_CONDITION)] };
-const NODE_CONDITION: Part = Part { calculated: Some(Field::LastHeartbeatTime), parts: &[] };
-static LEASE: Part = Part { calculated: None, parts: &[("spec", LEASE_SPEC)] };
-const LEASE_SPEC: Part = Part { calculated: Some(Field::RenewTime), parts: &[] };
+static PLAIN: ObjectPart = ObjectPart { calculated: None, parts: &[] };
+static NODE: ObjectPart = ObjectPart { calculated: None, parts: &[("status", NODE_STATUS)] };
+const NODE_STATUS: ObjectPart =
+    ObjectPart { calculated: Some(CalculatedField::Images), parts: &[("conditions", NODE_CONDITION)] };
+const NODE_CONDITION: ObjectPart =
+    ObjectPart { calculated: Some(CalculatedField::LastHeartbeatTime), parts: &[] };
+static LEASE: ObjectPart = ObjectPart { calculated: None, parts: &[("spec", LEASE_SPEC)] };
+const LEASE_SPEC: ObjectPart = ObjectPart { calculated: Some(CalculatedField::RenewTime), parts: &[] };
 
 /// The values of the calculated fields as JSON. If one is empty, the stored field is sent.
 #[derive(Default)]
-pub(crate) struct Calculated<'w> {
+pub(crate) struct CalculatedValues<'w> {
     pub(crate) images: &'w str,
     pub(crate) time: String,
 }
 
 /// An object without all but its labels.
 #[derive(Deserialize)]
-struct Labelled {
+struct LabelsOnly {
     metadata: Metadata,
 }
 
@@ -78,16 +80,16 @@ struct Metadata {
     labels: Value,
 }
 
-impl Text {
+impl ObjectText {
     /// Writes an object. It has `metadata`, so another field follows `kind` and `apiVersion`.
-    pub(super) fn new(resource: &str, object: &Value) -> Text {
+    pub(super) fn new(resource: &str, object: &Value) -> ObjectText {
         let part = match resource {
             "nodes" => &NODE,
             "leases" => &LEASE,
             _ => &PLAIN,
         };
         let is_type = |(name, _): &(&String, &Value)| matches!(name.as_str(), "kind" | "apiVersion");
-        let mut text = Text { json: String::with_capacity(TYPICAL_LENGTH), start: 0, gaps: Vec::new() };
+        let mut text = ObjectText { json: String::with_capacity(TYPICAL_LENGTH), start: 0, gaps: Vec::new() };
         text.json.push('{');
         text.add_fields(object::fields(object).filter(is_type), part);
         let has_comma = text.json.len() > 1;
@@ -117,10 +119,14 @@ impl Text {
 
     /// Returns the labels of the object. This is several times faster than to parse all of it.
     pub(super) fn labels(&self) -> Value {
-        serde_json::from_str(&self.json).map_or(Value::Null, |object: Labelled| object.metadata.labels)
+        serde_json::from_str(&self.json).map_or(Value::Null, |object: LabelsOnly| object.metadata.labels)
     }
 
-    fn add_fields<'a>(&mut self, fields: impl Iterator<Item = (&'a String, &'a Value)>, part: &'static Part) {
+    fn add_fields<'a>(
+        &mut self,
+        fields: impl Iterator<Item = (&'a String, &'a Value)>,
+        part: &'static ObjectPart,
+    ) {
         let mut missing = part.calculated;
         for (name, value) in fields {
             let start = self.json.len();
@@ -128,15 +134,15 @@ impl Text {
             add_name(name, &mut self.json);
             self.add_value(value, inner.map_or(&PLAIN, |(_, inner)| inner));
             if let Some(field) = missing.take_if(|field| field.name() == name.as_str()) {
-                self.gaps.push(Gap { field, range: start..self.json.len() });
+                self.gaps.push(FieldGap { field, range: start..self.json.len() });
             }
         }
         if let Some(field) = missing {
-            self.gaps.push(Gap { field, range: self.json.len()..self.json.len() });
+            self.gaps.push(FieldGap { field, range: self.json.len()..self.json.len() });
         }
     }
 
-    fn add_value(&mut self, value: &Value, part: &'static Part) {
+    fn add_value(&mut self, value: &Value, part: &'static ObjectPart) {
         match value {
             Value::Null => self.json.push_str("null"),
             Value::Bool(value) => self.json.push_str(if *value { "true" } else { "false" }),
@@ -161,15 +167,15 @@ impl Text {
     }
 
     /// Adds this text to an answer, without `kind` and `apiVersion`, and fills the gaps.
-    pub(crate) fn copy(&self, calculated: &Calculated<'_>, answer: &mut String) {
+    pub(crate) fn copy(&self, calculated: &CalculatedValues<'_>, answer: &mut String) {
         let mut from = self.start;
         // The name of a field is not longer than a time.
         let times = 2 * calculated.time.len() * self.gaps.len();
         answer.reserve(self.json.len() + calculated.images.len() + times);
         for gap in &self.gaps {
             let value = match gap.field {
-                Field::Images => calculated.images,
-                Field::LastHeartbeatTime | Field::RenewTime => calculated.time.as_str(),
+                CalculatedField::Images => calculated.images,
+                CalculatedField::LastHeartbeatTime | CalculatedField::RenewTime => calculated.time.as_str(),
             };
             if !value.is_empty() {
                 answer.push_str(&self.json[from..gap.range.start]);
@@ -213,9 +219,9 @@ mod tests {
     #[test]
     fn a_text_is_json_with_the_calculated_fields() {
         let text = |resource: &str, object: &Value, time: &str, images: &str| {
-            let calculated = Calculated { time: time.to_string(), images };
+            let calculated = CalculatedValues { time: time.to_string(), images };
             let mut answer = "{".to_string();
-            Text::new(resource, object).copy(&calculated, &mut answer);
+            ObjectText::new(resource, object).copy(&calculated, &mut answer);
             answer
         };
         let odd = json!({"data": {"a\"b": "c\\d\n\u{1}ä", "": [[], {}, [1, -2.5, true, null]]}, "x": ""});

@@ -7,24 +7,24 @@ use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
-use super::text::Text;
+use super::text::ObjectText;
 use crate::object;
 
 /// A version of an object. At least one of its parts is there. Copies share the text, so it is written only once.
 #[derive(Clone, Debug)]
-pub(crate) struct Edition {
+pub(crate) struct ObjectVersion {
     tree: OnceCell<Arc<Value>>,
-    text: Arc<OnceLock<Text>>,
+    text: Arc<OnceLock<ObjectText>>,
 }
 
-impl Edition {
+impl ObjectVersion {
     /// Creates a version from a tree.
-    pub(crate) fn new(object: impl Into<Arc<Value>>) -> Edition {
-        Edition { tree: OnceCell::from(object.into()), text: Arc::default() }
+    pub(crate) fn new(object: impl Into<Arc<Value>>) -> ObjectVersion {
+        ObjectVersion { tree: OnceCell::from(object.into()), text: Arc::default() }
     }
 
     /// Returns whether this is the same version, and not only an equal one.
-    pub(super) fn is(&self, other: &Edition) -> bool {
+    pub(super) fn is(&self, other: &ObjectVersion) -> bool {
         Arc::ptr_eq(&self.text, &other.text)
     }
 
@@ -47,12 +47,12 @@ impl Edition {
     pub(crate) fn labels(&self) -> Cow<'_, Value> {
         match self.tree.get() {
             Some(tree) => Cow::Borrowed(object::labels(tree)),
-            None => Cow::Owned(self.text.get().map(Text::labels).unwrap_or_default()),
+            None => Cow::Owned(self.text.get().map(ObjectText::labels).unwrap_or_default()),
         }
     }
 
     fn parse(&self) -> Arc<Value> {
-        Arc::new(self.text.get().map(Text::parse).unwrap_or_default())
+        Arc::new(self.text.get().map(ObjectText::parse).unwrap_or_default())
     }
 
     /// Takes the tree out. The version must be replaced afterwards.
@@ -61,18 +61,18 @@ impl Edition {
     }
 
     /// Returns a copy that has this tree of the object.
-    pub(super) fn with_tree(&self, object: Arc<Value>) -> Edition {
-        Edition { tree: OnceCell::from(object), text: self.text.clone() }
+    pub(super) fn with_tree(&self, object: Arc<Value>) -> ObjectVersion {
+        ObjectVersion { tree: OnceCell::from(object), text: self.text.clone() }
     }
 
     /// Returns a copy that has the tree.
-    pub(super) fn awake(&self) -> Edition {
+    pub(super) fn awake(&self) -> ObjectVersion {
         self.with_tree(self.read())
     }
 
     /// Returns the text.
-    pub(crate) fn text(&self, resource: &str) -> &Text {
-        self.text.get_or_init(|| Text::new(resource, &self.read()))
+    pub(crate) fn text(&self, resource: &str) -> &ObjectText {
+        self.text.get_or_init(|| ObjectText::new(resource, &self.read()))
     }
 
     /// Removes the tree. The text stays.
@@ -94,11 +94,11 @@ mod tests {
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "labels": {"app": "\"ä\"\n"}},
             "spec": {"priority": -5, "overhead": null, "containers": [{}, {"tty": true, "weight": 0.25}]},
         });
-        let awake = Edition::new(object.clone());
+        let awake = ObjectVersion::new(object.clone());
         let mut resting = awake.clone();
         resting.rest("pods");
         assert!(resting.is_at_rest() && !awake.is_at_rest() && resting.is(&awake));
-        assert!(!resting.is(&Edition::new(object.clone())));
+        assert!(!resting.is(&ObjectVersion::new(object.clone())));
         assert_eq!([&*resting.labels(), &*awake.labels()], [&object["metadata"]["labels"]; 2]);
         assert_eq!((&*resting.read(), resting.is_at_rest()), (&object, true));
         assert_eq!((&**resting.tree(), resting.is_at_rest()), (&object, false));

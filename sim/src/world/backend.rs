@@ -11,7 +11,7 @@ use crate::object::{self, pod};
 
 /// The behaviour of a Service's pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Backend {
+pub enum ServiceBackend {
     /// They accept every request.
     Accepts,
     /// They add a sidecar to each pod.
@@ -24,12 +24,12 @@ pub enum Backend {
     OnlyAdministrators,
 }
 
-impl Backend {
+impl ServiceBackend {
     /// The annotation of the Service.
     pub const ANNOTATION: &str = "sim.kup.dev/backend";
 
-    pub(crate) fn of(service: &Value) -> Option<Backend> {
-        Backend::deserialize(&service["metadata"]["annotations"][Backend::ANNOTATION]).ok()
+    pub(crate) fn of(service: &Value) -> Option<ServiceBackend> {
+        ServiceBackend::deserialize(&service["metadata"]["annotations"][ServiceBackend::ANNOTATION]).ok()
     }
 }
 

@@ -2,7 +2,7 @@
 
 /// A part of a line or a script that the simulator has left out.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Gap {
+pub struct SimulationGap {
     /// The node on which the part would run, or `local` for the computer that runs kup.
     pub machine: String,
     /// The whole command as kup has sent it, such as `sh -c LINE`.

@@ -8,11 +8,11 @@ use serde_json::Value;
 pub(crate) type ReleaseKey = (String, String);
 
 /// The releases. Each has all its revisions, the first one first.
-pub(crate) type Releases = BTreeMap<ReleaseKey, Vec<Revision>>;
+pub(crate) type HelmReleases = BTreeMap<ReleaseKey, Vec<HelmRevision>>;
 
 /// One revision of a release.
 #[derive(Clone, Debug)]
-pub(crate) struct Revision {
+pub(crate) struct HelmRevision {
     pub(crate) status: &'static str,
     pub(crate) updated: String,
     /// The name of the chart, without the version.

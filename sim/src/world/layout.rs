@@ -1,6 +1,6 @@
 //! The addresses, the port and the folder in which clusters of kubeadm differ from each other.
 
-use crate::shape::{Components, Shape};
+use crate::shape::{ComponentLayout, Shape};
 
 /// The port of an API server, unless its configuration names another one.
 pub(crate) const API_PORT: u16 = 6443;
@@ -32,7 +32,7 @@ impl KubeadmLayout {
     pub(crate) fn of(shape: &Shape) -> KubeadmLayout {
         let certificates = match &shape.certificates_dir {
             Some(folder) => folder.clone(),
-            None if shape.components == Components::Kubespray => "/etc/kubernetes/ssl".to_string(),
+            None if shape.components == ComponentLayout::Kubespray => "/etc/kubernetes/ssl".to_string(),
             None => KubeadmLayout::default().certificates,
         };
         KubeadmLayout { ipv6: shape.ipv6, api_port: shape.api_port.unwrap_or(API_PORT), certificates }

@@ -10,15 +10,15 @@ use crate::shape::Provider;
 
 /// The state of a managed cluster at its provider.
 #[derive(Clone, Debug)]
-pub struct Cloud {
+pub struct ManagedCluster {
     /// The provider of the cluster.
     pub provider: Provider,
     /// How long one minute of a provider's operation takes in the simulation.
     pub minute: Duration,
     /// The control plane under the empty name, and the pools and add-ons under their names.
-    pub(crate) parts: IndexMap<String, Part>,
+    pub(crate) parts: IndexMap<String, ManagedPart>,
     /// All operations, the oldest first.
-    pub(crate) operations: Vec<Operation>,
+    pub(crate) operations: Vec<ProviderOperation>,
     /// The old version of a GKE control plane that still behaves like it, and until when it can go back.
     pub(crate) emulated: Option<(String, Duration)>,
     /// Wakes the provider when an operation begins.
@@ -27,7 +27,7 @@ pub struct Cloud {
 
 /// A part of the cluster that is upgraded separately.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Part {
+pub(crate) struct ManagedPart {
     pub(crate) kind: PartKind,
     /// The Kubernetes version, such as `1.33.4`. For an add-on, its own version.
     pub(crate) version: String,
@@ -43,7 +43,7 @@ pub(crate) enum PartKind {
 
 /// An upgrade operation of the provider.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Operation {
+pub(crate) struct ProviderOperation {
     pub(crate) id: String,
     pub(crate) part: String,
     /// The version of the part before the operation.
@@ -63,7 +63,7 @@ pub(crate) struct Operation {
     pub(crate) build: String,
     /// The node that the upgrade of a pool replaces now.
     pub(crate) turn: Option<NodeReplacement>,
-    pub(crate) state: Status,
+    pub(crate) state: OperationStatus,
 }
 
 /// The replacement of one node.
@@ -75,7 +75,7 @@ pub(crate) struct NodeReplacement {
     pub(crate) pods: Option<Vec<String>>,
 }
 
-impl Operation {
+impl ProviderOperation {
     /// Returns the target as the components report it.
     pub(crate) fn shown(&self, provider: Provider) -> String {
         if self.build.is_empty() {
@@ -88,7 +88,7 @@ impl Operation {
 
 /// The state of an operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Status {
+pub(crate) enum OperationStatus {
     #[default]
     Running,
     Done,
@@ -99,10 +99,10 @@ pub(crate) enum Status {
 /// The resource group that AKS creates for the nodes.
 pub(crate) const RESOURCE_GROUP: &str = "MC_rg_sim_germanywestcentral";
 
-impl Cloud {
+impl ManagedCluster {
     /// Returns one line for each operation, the oldest first, with its part and version. Tests compare runs with it.
     pub fn started_operations(&self) -> Vec<String> {
-        let line = |op: &Operation| format!("provider upgrades `{}` to {}", op.part, op.to);
+        let line = |op: &ProviderOperation| format!("provider upgrades `{}` to {}", op.part, op.to);
         self.operations.iter().map(line).collect()
     }
 
@@ -112,13 +112,13 @@ impl Cloud {
     }
 
     /// Returns the running operation of a part, if there is one.
-    pub(crate) fn running(&self, part: &str) -> Option<&Operation> {
-        self.operations.iter().rev().find(|op| op.part == part && op.state == Status::Running)
+    pub(crate) fn running(&self, part: &str) -> Option<&ProviderOperation> {
+        self.operations.iter().rev().find(|op| op.part == part && op.state == OperationStatus::Running)
     }
 
     /// Returns a version such as `1.33.4` as the components of a part report it.
     pub(crate) fn shown(&self, part: &str, version: &str) -> String {
-        let asked = self.operations.iter().rfind(|op| op.part == part && op.state == Status::Done);
+        let asked = self.operations.iter().rfind(|op| op.part == part && op.state == OperationStatus::Done);
         match asked.filter(|op| op.to == version.trim_start_matches('v')) {
             Some(operation) => operation.shown(self.provider),
             None => self.provider.version(version),
@@ -127,7 +127,7 @@ impl Cloud {
 
     /// Returns whether any operation is running.
     pub(crate) fn is_busy(&self) -> bool {
-        self.operations.iter().any(|op| op.state == Status::Running)
+        self.operations.iter().any(|op| op.state == OperationStatus::Running)
     }
 
     /// Returns the names and versions of all parts of a kind.

@@ -28,27 +28,27 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
-pub use self::backend::Backend;
-use self::etcd::Etcd;
+pub use self::backend::ServiceBackend;
+use self::etcd::EtcdCluster;
 pub(crate) use self::fault::FaultPlace;
 pub use self::fault::{ActiveFault, Fault, FaultKind};
 pub use self::files::{File, Files};
-pub use self::gap::{Gap, GapCause};
+pub use self::gap::{GapCause, SimulationGap};
 pub(crate) use self::heartbeat::Heartbeat;
-use self::helm::Releases;
+use self::helm::HelmReleases;
 pub use self::images::Images;
-use self::managed::Cloud;
+use self::managed::ManagedCluster;
 pub use self::node::{CommandRecord, Node};
 use self::nodes::Nodes;
 pub use self::packages::{Packages, Repository};
-pub use self::registry::Withheld;
-pub use self::service::Service;
+pub use self::registry::PullFailure;
+pub use self::service::SystemdService;
 pub use self::unit::{TransientUnit, UnitState};
 use crate::clock::Clock;
 use crate::object::{self, pod};
 use crate::random::Random;
 use crate::shape::Shape;
-use crate::store::{Store, StoreSnapshot};
+use crate::store::{ObjectStore, StoreSnapshot};
 
 /// The state of the whole simulation.
 #[derive(Default)]
@@ -56,7 +56,7 @@ pub struct World {
     /// The shape from which the cluster was created.
     pub shape: Shape,
     /// The objects in the API.
-    pub store: Store,
+    pub store: ObjectStore,
     /// The nodes by name, control planes first.
     pub nodes: Nodes,
     /// The static pods by node and component (`etcd`, `kube-apiserver`, ...).
@@ -64,15 +64,15 @@ pub struct World {
     /// The files of the computer that runs kup. They exist only in memory.
     pub local_files: Files,
     /// The provider's state of a managed cluster.
-    pub managed: Option<Cloud>,
+    pub managed: Option<ManagedCluster>,
     /// The etcd cluster.
-    pub etcd: Etcd,
+    pub etcd: EtcdCluster,
     /// The objects that the API had at the start.
     pub(crate) initial_objects: StoreSnapshot,
     /// The objects that the API had when each snapshot was saved, by revision.
     pub(crate) snapshots: BTreeMap<u64, StoreSnapshot>,
     /// The releases that helm has installed.
-    pub(crate) releases: Releases,
+    pub(crate) releases: HelmReleases,
     /// The bootstrap tokens that `kubeadm token create` has created.
     pub(crate) tokens: Vec<String>,
     /// The key of the last upload of the control plane certificates.
@@ -80,7 +80,7 @@ pub struct World {
     /// Whether this upload lacks the certificates for an external etcd.
     pub(crate) lacks_etcd_certificates: bool,
     /// The images that their registries do not serve to everyone.
-    pub withheld_images: BTreeMap<String, Withheld>,
+    pub withheld_images: BTreeMap<String, PullFailure>,
     /// The faults of this simulation.
     pub faults: Vec<Fault>,
     /// The source of random numbers.
@@ -100,7 +100,7 @@ pub struct World {
     /// The evicted pods that were the last ready one of a workload with several replicas. A large cluster does not record them.
     pub last_pods: Vec<String>,
     /// The parts of changing commands that the simulator has left out, in order.
-    pub gaps: Vec<Gap>,
+    pub gaps: Vec<SimulationGap>,
     /// The read-only lines that succeed after some time if the simulator does not know them. Others fail.
     pub trusted_probes: BTreeSet<String>,
     /// Whether `sh -ec` goes on after a failed line. A rehearsal assumes that such a line only fails in its model.
@@ -138,7 +138,7 @@ pub struct StaticPod {
 }
 
 /// The shared state. Its lock is never held across an await.
-pub type Shared = Arc<Mutex<World>>;
+pub type SharedWorld = Arc<Mutex<World>>;
 
 /// Locks a shared state. Ignores a poisoned lock, because a panic in a task already fails the whole simulation.
 pub fn lock<T>(shared: &Arc<Mutex<T>>) -> MutexGuard<'_, T> {
@@ -149,7 +149,7 @@ impl World {
     /// Creates the state without nodes.
     pub fn new(shape: Shape, seed: u64, faults: Vec<Fault>) -> World {
         let clock = Clock::start();
-        let store = Store::new(clock, seed);
+        let store = ObjectStore::new(clock, seed);
         let random = Random::new(seed);
         World { shape, store, faults, random, clock, ..World::default() }
     }

@@ -12,7 +12,7 @@ use super::images::Images;
 use super::layout::KubeadmLayout;
 use super::manifests::{image, manifest_path};
 use super::packages::{CONTAINERD, CRI_TOOLS, Packages};
-use super::service::Service;
+use super::service::SystemdService;
 use super::unit::TransientUnit;
 use crate::random::Random;
 use crate::release::Release;
@@ -130,7 +130,7 @@ pub struct Node {
     /// The units that `systemd-run` created.
     pub units: IndexMap<String, TransientUnit>,
     /// The services of the user, as far as a command line has named them.
-    pub services: BTreeMap<String, Service>,
+    pub services: BTreeMap<String, SystemdService>,
     /// The faults that are set at this node.
     pub faults: Vec<ActiveFault>,
     /// The commands that could change something on this node, in order.

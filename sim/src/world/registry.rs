@@ -2,7 +2,7 @@
 
 /// Why a pull fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Withheld {
+pub enum PullFailure {
     /// The tag was deleted.
     Deleted,
     /// The pull needs credentials. Kubelets have them, but `crictl` does not.

@@ -6,14 +6,14 @@ use super::unit;
 
 /// A systemd service of the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Service {
+pub struct SystemdService {
     /// Whether the service is running.
     pub active: bool,
     /// Whether the service starts at the next boot.
     pub enabled: bool,
 }
 
-impl Service {
+impl SystemdService {
     /// Returns the properties that `systemctl show` prints.
     pub(crate) fn properties(self) -> String {
         let (state, pid) = if self.active { (unit::RUNNING, 1203) } else { (unit::INACTIVE, 0) };

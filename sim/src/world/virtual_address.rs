@@ -4,7 +4,7 @@ use super::World;
 use super::layout::KubeadmLayout;
 use super::manifests::manifest_path;
 use super::node::Node;
-use super::service::Service;
+use super::service::SystemdService;
 use crate::shape::VirtualAddress;
 
 /// The name in the `controlPlaneEndpoint`.
@@ -51,7 +51,8 @@ impl VirtualAddress {
     pub(crate) fn set_up(self, node: &mut Node) {
         match self {
             VirtualAddress::Keepalived => {
-                node.services.insert("keepalived".to_string(), Service { active: true, enabled: true });
+                node.services
+                    .insert("keepalived".to_string(), SystemdService { active: true, enabled: true });
             }
             VirtualAddress::KubeVip => {
                 let pod =

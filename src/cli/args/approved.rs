@@ -2,13 +2,13 @@
 
 use std::str::FromStr;
 
-use operations::plan::reviewed::Reviewed;
+use operations::plan::reviewed::ReviewedForecast;
 
 /// The hash of the steps, and after a dot the forecast, if the plan has one: `9bdda89b8c42.v2.95m.6c0e48`.
 #[derive(Clone, Debug)]
 pub(crate) struct ApprovedPlan {
     pub(crate) hash: String,
-    pub(crate) forecast: Option<Reviewed>,
+    pub(crate) forecast: Option<ReviewedForecast>,
 }
 
 impl FromStr for ApprovedPlan {

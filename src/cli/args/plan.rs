@@ -2,7 +2,7 @@
 
 use operations::shell_word;
 
-use crate::report::plan::People;
+use crate::report::plan::AuthorFields;
 
 /// The form of a plan.
 #[derive(Clone, Debug, clap::Args)]
@@ -46,9 +46,9 @@ impl PlanForm {
     }
 
     /// Returns the people of the change request.
-    pub(crate) fn people(&self) -> People {
+    pub(crate) fn people(&self) -> AuthorFields {
         let PlanForm { ticket, owner, approver, on_call, reason, .. } = self.clone();
-        People { ticket, owner, approver, on_call, reason }
+        AuthorFields { ticket, owner, approver, on_call, reason }
     }
 
     /// Returns the options, each after a space.

@@ -4,13 +4,13 @@
 //! After you add a field to `RunArgs`, the compiler asks for it in `RunOptions`. It does not check
 //! `with_paths` (for a path), `keyed_request` (if the option distinguishes runs with the same key), or
 //! `for_rehearsal` (if `kup rehearse` must reject it). An option that only changes how a plan is shown
-//! belongs in `PlanForm`. One that `kup plan` must not have belongs in `RunCommand`; add it to `Entered`,
+//! belongs in `PlanForm`. One that `kup plan` must not have belongs in `RunCommand`; add it to `EnteredCommand`,
 //! `print_blockers` and `run_line` too, so that suggested commands keep it.
 
 use std::path::PathBuf;
 
 use dsl::program::TARGET;
-use dsl::written::Desired;
+use dsl::written::WantedVersion;
 use operations::options::sim::{DEFAULT_SHAPE, is_shape_file};
 use operations::options::{Job, RunOptions, UpgradeRequest, sets};
 use operations::plan::default_cluster;
@@ -101,7 +101,7 @@ fn version(text: &str) -> Result<String, &'static str> {
     if ["latest", "newest", "next", "stable"].contains(&text) {
         return Ok(text.to_string());
     }
-    Desired::read(text)
+    WantedVersion::read(text)
         .map(|_| text.to_string())
         .map_err(|_| "only a version such as v1.37 can follow the playbook")
 }
@@ -119,7 +119,7 @@ impl RunArgs {
 
     /// Returns the upgrade to a version with these options.
     pub(crate) fn upgrade(&self, version: &str) -> Result<UpgradeRequest> {
-        if let Some(other) = self.target.as_ref().filter(|_| Desired::read(version).is_ok()) {
+        if let Some(other) = self.target.as_ref().filter(|_| WantedVersion::read(version).is_ok()) {
             return Err(Error::usage(format!("two versions were given: `{version}` and `{other}`"))
                 .hint("remove one of them"));
         }
@@ -130,7 +130,7 @@ impl RunArgs {
     /// Returns whether a version is in the place of the playbook. A file with such a name is still a playbook.
     pub(crate) fn names_a_version(&self) -> bool {
         let Some(word) = self.options().file else { return false };
-        !word.is_file() && Desired::read(&word.to_string_lossy()).is_ok()
+        !word.is_file() && WantedVersion::read(&word.to_string_lossy()).is_ok()
     }
 
     /// Gives `--sim` its shape, if it has none.

@@ -4,24 +4,24 @@ use serde::Serialize;
 
 use crate::layout::Layout;
 use crate::report::line;
-use crate::style::Style;
+use crate::style::OutputStyle;
 use crate::terminal::{Console, pager};
 
 /// The output of `kup doc`.
-pub(super) struct Answer {
+pub(super) struct DocAnswer {
     console: Console,
     parts: Vec<String>,
     /// The messages for stderr. They come after the text, because a pager would hide them.
     notes: Vec<String>,
 }
 
-impl Answer {
-    pub(super) fn new(console: Console) -> Answer {
-        Answer { console, parts: Vec::new(), notes: Vec::new() }
+impl DocAnswer {
+    pub(super) fn new(console: Console) -> DocAnswer {
+        DocAnswer { console, parts: Vec::new(), notes: Vec::new() }
     }
 
     pub(super) fn is_json(&self) -> bool {
-        self.console.style == Style::Json
+        self.console.style == OutputStyle::Json
     }
 
     pub(super) fn layout(&self) -> Layout {

@@ -10,10 +10,10 @@ use operations::options::RunOptions;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster};
 use operations::wording::count;
 
-use super::answer::Answer;
+use super::answer::DocAnswer;
 use crate::cli::Cli;
 use crate::doc::pages::{self, PageGroup};
-use crate::doc::search::Hit;
+use crate::doc::search::SearchHit;
 use crate::doc::{FullReference, PlaybookDoc, VerbDoc, WordDoc};
 use crate::layout::{Layout, padded, prose_rows};
 use crate::report::line;
@@ -27,7 +27,7 @@ const MAX_EXCERPTS: usize = 5;
 const EXCERPT_INDENT: &str = "    ";
 
 /// Lists the pages on one screen. Only those of the first group have a description.
-pub(super) fn index(answer: &mut Answer) {
+pub(super) fn index(answer: &mut DocAnswer) {
     let groups = pages::groups();
     describe(answer, &groups[0]);
     for group in &groups[1..] {
@@ -41,7 +41,7 @@ pub(super) fn index(answer: &mut Answer) {
 }
 
 /// Lists the verbs, the playbooks and the words of the language for programs.
-pub(super) fn as_json(answer: &mut Answer, reference: &FullReference) {
+pub(super) fn as_json(answer: &mut DocAnswer, reference: &FullReference) {
     verbs(answer, reference.verbs());
     for playbook in &reference.playbooks {
         answer.text(&line(playbook));
@@ -52,7 +52,7 @@ pub(super) fn as_json(answer: &mut Answer, reference: &FullReference) {
 }
 
 /// Lists all pages with their descriptions.
-pub(super) fn all_pages(answer: &mut Answer) {
+pub(super) fn all_pages(answer: &mut DocAnswer) {
     for group in pages::groups() {
         describe(answer, &group);
         answer.text("");
@@ -60,7 +60,7 @@ pub(super) fn all_pages(answer: &mut Answer) {
     answer.prose("`kup doc NAME` prints a page. `kup doc --site DIR` exports all pages as HTML.");
 }
 
-fn describe(answer: &mut Answer, group: &PageGroup) {
+fn describe(answer: &mut DocAnswer, group: &PageGroup) {
     let width = group.pages.iter().map(|(page, _)| page.name.len()).max().unwrap_or(0);
     answer.prose(&format!("{}:", group.title));
     for (page, about) in &group.pages {
@@ -70,7 +70,7 @@ fn describe(answer: &mut Answer, group: &PageGroup) {
 }
 
 /// Lists the playbooks that fit the cluster, and the extensions.
-pub(super) fn playbooks(answer: &mut Answer, cli: &Cli, reference: &FullReference) {
+pub(super) fn playbooks(answer: &mut DocAnswer, cli: &Cli, reference: &FullReference) {
     let layout = answer.layout();
     let kind = kind_of_cluster(cli);
     let (fitting, others): (Vec<&PlaybookDoc>, Vec<&PlaybookDoc>) =
@@ -112,7 +112,7 @@ fn kind_of_cluster(cli: &Cli) -> Option<ClusterKind> {
 }
 
 /// Lists some verbs, each with its first sentence and its module.
-pub(super) fn verbs<'v>(answer: &mut Answer, verbs: impl IntoIterator<Item = &'v VerbDoc>) {
+pub(super) fn verbs<'v>(answer: &mut DocAnswer, verbs: impl IntoIterator<Item = &'v VerbDoc>) {
     for verb @ VerbDoc { name, module, .. } in verbs {
         answer.object(verb, |layout| {
             row(layout, name, &format!("{}  {DIM}{module}{RESET}", verb.first_sentence()))
@@ -125,12 +125,12 @@ fn row(layout: Layout, name: &str, about: &str) -> String {
 }
 
 /// Lists the pages that a search has found, each with the command that prints it.
-pub(super) fn hits(answer: &mut Answer, query: &str, hits: &[Hit<'_>]) {
+pub(super) fn hits(answer: &mut DocAnswer, query: &str, hits: &[SearchHit<'_>]) {
     let layout = answer.layout();
     let (best, others) = hits.split_at(hits.len().min(MAX_EXCERPTS));
     answer.prose(&format!("`{query}` appears on {}:", count(hits.len(), "page")));
 
-    for Hit { page, heading, excerpt, .. } in best {
+    for SearchHit { page, heading, excerpt, .. } in best {
         answer.text(&layout.wrap(&format!("  {CYAN}kup doc {}{RESET}  ", page.name), heading));
         for row in prose_rows(excerpt, layout.width().saturating_sub(EXCERPT_INDENT.len())) {
             answer.text(&format!("{EXCERPT_INDENT}{row}"));

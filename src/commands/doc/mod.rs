@@ -8,7 +8,7 @@ use std::fs;
 use std::path::Path;
 
 use dsl::explanation::explanations;
-use dsl::vocabulary::{self, Word};
+use dsl::vocabulary::{self, LanguageWord};
 use operations::library::shipped;
 use operations::options::run::is_extension_file;
 use operations::playbook::compile;
@@ -16,7 +16,7 @@ use operations::wording::count;
 use operations::{Error, Exit, Result, one_line, printable, shell_word};
 use stdlib::scripts;
 
-use self::answer::Answer;
+use self::answer::DocAnswer;
 use crate::cli::Cli;
 use crate::doc::pages::{self, ManualPage};
 use crate::doc::search::search;
@@ -38,7 +38,7 @@ pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Pat
         return write(cli.console, &reference, folder);
     }
 
-    let mut answer = Answer::new(cli.console);
+    let mut answer = DocAnswer::new(cli.console);
     match (words.join(" ").as_str(), answer.is_json()) {
         ("", true) => lists::as_json(&mut answer, &reference),
         ("", false) => lists::index(&mut answer),
@@ -53,7 +53,7 @@ pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Pat
 
 /// Adds what a topic means, and where else it appears. Of several meanings, a person gets the page, and a program gets the
 /// verbs. Files, playbooks and modules are printed alone, because people copy them.
-fn look_up(answer: &mut Answer, reference: &FullReference, topic: &str, source: bool) -> Result<()> {
+fn look_up(answer: &mut DocAnswer, reference: &FullReference, topic: &str, source: bool) -> Result<()> {
     if let Some(text) = shipped_file(topic) {
         answer.text(text);
         return Ok(());
@@ -101,7 +101,7 @@ fn shipped_file(name: &str) -> Option<&'static str> {
     scripts::ALL.iter().find(|script| script.name() == name).map(|script| script.text())
 }
 
-fn add_page(answer: &mut Answer, page: &ManualPage, source: bool) {
+fn add_page(answer: &mut DocAnswer, page: &ManualPage, source: bool) {
     if page.is_section() {
         add_section(answer, page, source);
     } else {
@@ -109,7 +109,7 @@ fn add_page(answer: &mut Answer, page: &ManualPage, source: bool) {
     }
 }
 
-fn add_section(answer: &mut Answer, section: &ManualPage, source: bool) {
+fn add_section(answer: &mut DocAnswer, section: &ManualPage, source: bool) {
     answer.object(&PageLine::from(section), |_| page_text(section, source));
     answer.note(format!("full page: kup doc {}", section.name));
 }
@@ -120,7 +120,7 @@ fn page_text(page: &ManualPage, source: bool) -> String {
 }
 
 /// Adds the module or the playbook with a name. Returns false if there is none.
-fn add_library(answer: &mut Answer, reference: &FullReference, name: &str, source: bool) -> Result<bool> {
+fn add_library(answer: &mut DocAnswer, reference: &FullReference, name: &str, source: bool) -> Result<bool> {
     let playbook = reference.playbooks.iter().find(|playbook| playbook.name == name);
     if let Some(module) = reference.modules.iter().find(|module| module.name == name) {
         // A module without verbs has only settings.
@@ -164,7 +164,7 @@ fn same_name(playbook: &PlaybookDoc) -> String {
 }
 
 /// Adds the parameters and settings of a playbook of the user.
-fn add_settings(answer: &mut Answer, file: &str) -> Result<()> {
+fn add_settings(answer: &mut DocAnswer, file: &str) -> Result<()> {
     let checked = compile::read(Path::new(file), &[], &[])?;
     if checked.program.is_none() {
         let hint = format!("run `kup check {}` to see the errors", shell_word(file));
@@ -176,7 +176,7 @@ fn add_settings(answer: &mut Answer, file: &str) -> Result<()> {
 }
 
 /// Adds the verb with a name, or else lists those that begin with it. Returns false if there are none.
-fn add_verbs(answer: &mut Answer, reference: &FullReference, name: &str, source: bool) -> bool {
+fn add_verbs(answer: &mut DocAnswer, reference: &FullReference, name: &str, source: bool) -> bool {
     if let Some(verb) = reference.verbs().find(|verb| verb.name == name) {
         match reference.modules.iter().find(|module| source && module.name == verb.module) {
             Some(module) => answer.text(module.text),
@@ -221,9 +221,9 @@ fn with_wrapped_comments(code: &str, layout: Layout) -> String {
 }
 
 /// Adds the words of the language with a name, and the concept or the command. Returns false if there is none.
-fn add_words(answer: &mut Answer, topic: &str, source: bool) -> bool {
+fn add_words(answer: &mut DocAnswer, topic: &str, source: bool) -> bool {
     let words = vocabulary::words();
-    let found: Vec<&Word> = words.iter().filter(|word| word.name == topic).collect();
+    let found: Vec<&LanguageWord> = words.iter().filter(|word| word.name == topic).collect();
     let section = pages::definition(topic).or_else(|| pages::command(topic));
     if found.is_empty() {
         let Some(section) = section else { return false };
@@ -246,7 +246,7 @@ fn add_words(answer: &mut Answer, topic: &str, source: bool) -> bool {
 }
 
 /// Adds the playbook or the error with this name, and the pages that mention it. Returns false if there are none.
-fn add_search(answer: &mut Answer, reference: &FullReference, topic: &str, has_entry: bool) -> bool {
+fn add_search(answer: &mut DocAnswer, reference: &FullReference, topic: &str, has_entry: bool) -> bool {
     let namesake = namesake(reference, topic);
     let hits = search(pages::all(), topic);
     if namesake.is_none() && hits.is_empty() {
@@ -266,7 +266,7 @@ fn add_search(answer: &mut Answer, reference: &FullReference, topic: &str, has_e
 }
 
 /// Does the same after a page. This is a short note, so that it is still visible when the pager has closed.
-fn note_other_places(answer: &mut Answer, reference: &FullReference, page: &ManualPage, topic: &str) {
+fn note_other_places(answer: &mut DocAnswer, reference: &FullReference, page: &ManualPage, topic: &str) {
     let layout = answer.layout();
     if let Some(namesake) = namesake(reference, topic) {
         answer.note(layout.line(&namesake));

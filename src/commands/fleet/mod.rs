@@ -5,7 +5,7 @@ mod progress;
 
 use std::path::Path;
 
-use operations::fleet::{self, Caller, Fleet, Rollout, command};
+use operations::fleet::{self, Fleet, FleetCaller, FleetProgress, command};
 use operations::options::GlobalOptions;
 use operations::plan::checks::snapshots;
 use operations::wording::count;
@@ -30,7 +30,7 @@ pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit> {
         FleetAction::Apply { file, set, again, .. } => apply(cli, read(file, set)?, again),
         FleetAction::Status { file, metrics } => {
             let fleet = read_with_goals(cli, file)?;
-            let progress = Rollout::read(&cli.context, &fleet)?;
+            let progress = FleetProgress::read(&cli.context, &fleet)?;
             if *metrics {
                 cli.console.result(&fleet_metrics::metrics(&fleet.name, &progress));
             } else {
@@ -103,10 +103,10 @@ fn run(cli: &Cli, mut fleet: Fleet, again: &[String], yes: bool) -> Result<Exit>
     let clusters = count(fleet.clusters().count(), "cluster");
     let waves = count(fleet.waves.len(), "wave");
     cli.console.confirm(yes, &format!("Run the fleet `{}`: {clusters} in {waves}?", fleet.name))?;
-    let exit = fleet::run(&cli.context, &mut fleet, again, Caller::Person, &|event| {
+    let exit = fleet::run(&cli.context, &mut fleet, again, FleetCaller::Person, &|event| {
         print_event(cli.console, event)
     })?;
-    print_progress(cli.console, &Rollout::read(&cli.context, &fleet)?);
+    print_progress(cli.console, &FleetProgress::read(&cli.context, &fleet)?);
     Ok(exit)
 }
 
@@ -122,7 +122,7 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
         }
 
         fleet::create(&cli.context, &fleet, jobs)?;
-        let closed = Rollout::read(&cli.context, &fleet)?.closed_wave();
+        let closed = FleetProgress::read(&cli.context, &fleet)?.closed_wave();
         if let Some(wave) = closed
             && fleet.waves[wave].is_opened_by_file()
         {
@@ -135,12 +135,12 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
             cli.console.warn(&warning.line());
         }
 
-        fleet::run(&cli.context, &mut fleet, again, Caller::Schedule, &|event| {
+        fleet::run(&cli.context, &mut fleet, again, FleetCaller::Schedule, &|event| {
             print_event(cli.console, event)
         })?;
     }
 
-    let progress = Rollout::read(&cli.context, &fleet)?;
+    let progress = FleetProgress::read(&cli.context, &fleet)?;
     print_progress(cli.console, &progress);
     Ok(progress.exit())
 }
@@ -148,7 +148,7 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
 /// Opens a closed wave.
 fn open_wave(cli: &Cli, fleet: &Fleet, name: &str) -> Result<Exit> {
     let wave = fleet.wave(name)?;
-    if !Rollout::read(&cli.context, fleet)?.can_open(wave)? {
+    if !FleetProgress::read(&cli.context, fleet)?.can_open(wave)? {
         cli.console.say(&format!("wave `{name}` is already open"));
         return Ok(Exit::Done);
     }

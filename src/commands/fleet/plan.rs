@@ -8,18 +8,18 @@ use operations::{Exit, Result, one_line};
 use crate::cli::Cli;
 use crate::layout::Layout;
 use crate::report::typed_line;
-use crate::style::{RED, RESET, Style, YELLOW};
+use crate::style::{OutputStyle, RED, RESET, YELLOW};
 
 /// Plans all clusters, and prints a table.
 pub(super) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit> {
     let rows = fleet::plan(&cli.context, fleet)?;
     match cli.console.style {
-        Style::Json => {
+        OutputStyle::Json => {
             for row in &rows {
                 cli.console.result(&typed_line("fleet_plan", row));
             }
         }
-        Style::Human | Style::Plain => cli.console.result(&text(fleet, &rows)),
+        OutputStyle::Human | OutputStyle::Plain => cli.console.result(&text(fleet, &rows)),
     }
     print_reasons(cli, fleet, &rows);
     cli.console.next(&fleet::command_after_plan(&cli.context, fleet, &rows)?);

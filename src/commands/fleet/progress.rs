@@ -1,15 +1,15 @@
 //! Prints how far a fleet is: while its waves run, and as tables.
 
 use indexmap::IndexSet;
-use operations::fleet::goals::Drift;
-use operations::fleet::progress::{ClusterLine, ClusterStage, time, word};
-use operations::fleet::{Rollout, WaveEvent};
+use operations::fleet::goals::ClusterDrift;
+use operations::fleet::progress::{ClusterLine, ClusterProgress, time, word};
+use operations::fleet::{FleetProgress, WaveEvent};
 use operations::one_line;
 use operations::wording::count;
 
 use crate::layout::Layout;
 use crate::report::typed_line;
-use crate::style::{CYAN, RESET, Style, YELLOW};
+use crate::style::{CYAN, OutputStyle, RESET, YELLOW};
 use crate::terminal::Console;
 
 /// The messages after the first signal and after further ones.
@@ -18,8 +18,8 @@ const STOPPING: &str = "stopping: running steps will finish, and no more cluster
 const CANCELLING: &str = "canceling running steps where safe";
 
 /// Prints the progress, what waits, and the next commands.
-pub(super) fn print_progress(console: Console, progress: &Rollout) {
-    if console.style == Style::Json {
+pub(super) fn print_progress(console: Console, progress: &FleetProgress) {
+    if console.style == OutputStyle::Json {
         for wave in &progress.waves {
             console.result(&typed_line("fleet_wave", wave));
             for cluster in &wave.clusters {
@@ -48,7 +48,7 @@ pub(super) fn print_progress(console: Console, progress: &Rollout) {
             console.result(&format!("{}: {command}", if i == 0 { "next" } else { "or" }));
         }
         if let Some(hint) = &progress.other_upgrade
-            && cluster.state == ClusterStage::Failed
+            && cluster.state == ClusterProgress::Failed
             && cluster.next.is_empty()
         {
             // Its run belongs to another request, and a key has only one run.
@@ -66,7 +66,7 @@ pub(super) fn print_progress(console: Console, progress: &Rollout) {
 
 /// Returns the row of a cluster in the table of versions.
 fn drift_row(line: &ClusterLine) -> Option<[String; 5]> {
-    let Drift { version, target, behind, since, mixed } = line.drift.as_ref()?;
+    let ClusterDrift { version, target, behind, since, mixed } = line.drift.as_ref()?;
     let unknown = || "unknown".to_string();
     let day = since.map_or_else(unknown, |day| day.to_string());
     let since = if *behind == Some(false) { "-".to_string() } else { day };
@@ -78,7 +78,7 @@ fn drift_row(line: &ClusterLine) -> Option<[String; 5]> {
 
 /// Returns how many clusters are in each state: `3 done, 1 paused`.
 fn counts(clusters: &[ClusterLine]) -> String {
-    use ClusterStage::{Done, Failed, Paused, Running, Unreachable, Waiting};
+    use ClusterProgress::{Done, Failed, Paused, Running, Unreachable, Waiting};
     let states = [Done, Running, Paused, Failed, Unreachable, Waiting];
     let counted = states.map(|state| (clusters.iter().filter(|one| one.state == state).count(), state));
     let parts = counted.iter().filter(|(count, _)| *count > 0);
@@ -94,7 +94,7 @@ fn counts(clusters: &[ClusterLine]) -> String {
 
 /// Returns whether the cluster gets a line of its own below the tables.
 fn needs_a_look(cluster: &ClusterLine) -> bool {
-    let is_open = ![ClusterStage::Waiting, ClusterStage::Done].contains(&cluster.state);
+    let is_open = ![ClusterProgress::Waiting, ClusterProgress::Done].contains(&cluster.state);
     (is_open && cluster.reason.is_none()) || cluster.is_done_with_exceptions()
 }
 
@@ -121,8 +121,8 @@ pub(super) fn print_event(console: Console, event: WaveEvent<'_>) {
             say(format!("{wave}: {}{reason}", count(clusters, "cluster")));
         }
         WaveEvent::Cluster(cluster) => console.result(&match console.style {
-            Style::Json => json(cluster),
-            Style::Human | Style::Plain => painted(cluster),
+            OutputStyle::Json => json(cluster),
+            OutputStyle::Human | OutputStyle::Plain => painted(cluster),
         }),
         WaveEvent::Soaking { wave, until } => {
             say(format!("{wave} is done; the next wave starts at {}", time(until)))

@@ -11,10 +11,10 @@ use operations::error::reason;
 use operations::files::loader;
 use operations::{Error, Exit, Result};
 use runtime::file;
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use runtime::syntax::{is_odd_space, toml_mistake};
 
-use super::inventory::{Entry, Inventory};
+use super::inventory::{AnsibleInventory, InventoryEntry};
 use super::variables::{VAULT, Variables, is_secret};
 use super::{ini, tree};
 use crate::cli::stdin::is_stdin;
@@ -38,7 +38,7 @@ const ASK_ANSIBLE: &str =
 
 /// The format of a file.
 #[derive(Clone, Copy, PartialEq)]
-enum Format {
+enum InventoryFormat {
     Ini,
     Yaml,
     Toml,
@@ -47,10 +47,10 @@ enum Format {
 }
 
 /// Reads a file, all files of a folder, or stdin.
-pub(super) fn read(path: &Path) -> Result<Inventory> {
-    let mut inventory = Inventory::new();
+pub(super) fn read(path: &Path) -> Result<AnsibleInventory> {
+    let mut inventory = AnsibleInventory::new();
     let is_stdin = is_stdin(path);
-    let mistake = |why: Hinted| Error::in_file(if is_stdin { Path::new("stdin") } else { path }, why);
+    let mistake = |why: HintedError| Error::in_file(if is_stdin { Path::new("stdin") } else { path }, why);
 
     let folder = if path.is_dir() && !is_stdin {
         add_folder(&mut inventory, path)?;
@@ -62,7 +62,7 @@ pub(super) fn read(path: &Path) -> Result<Inventory> {
             file::read_at_most(path, MAX_BYTES)
         };
         let text = decode(bytes.map_err(|e| loader::unreadable(path, &e))?).map_err(mistake)?;
-        inventory.add(parse(&text, Format::of(path, &text), &inventory).map_err(mistake)?);
+        inventory.add(parse(&text, InventoryFormat::of(path, &text), &inventory).map_err(mistake)?);
         path.parent().unwrap_or(path)
     };
 
@@ -76,7 +76,7 @@ pub(super) fn read(path: &Path) -> Result<Inventory> {
 }
 
 /// Decodes a file. As in Ansible, a line with a comment can have any encoding.
-fn decode(mut bytes: Vec<u8>) -> Result<String, Hinted> {
+fn decode(mut bytes: Vec<u8>) -> Result<String, HintedError> {
     let is_utf16 = bytes.contains(&0);
     if !is_utf16 && str::from_utf8(&bytes).is_err() {
         for line in bytes.split_mut(|byte| b"\r\n".contains(byte)) {
@@ -85,12 +85,12 @@ fn decode(mut bytes: Vec<u8>) -> Result<String, Hinted> {
             }
         }
     }
-    file::text(bytes).map_err(|why| Hinted::new(format!("it {why}"), why.hint()))
+    file::text(bytes).map_err(|why| HintedError::new(format!("it {why}"), why.hint()))
 }
 
-impl Format {
+impl InventoryFormat {
     /// Recognizes a format, mostly by the first line.
-    fn of(path: &Path, text: &str) -> Format {
+    fn of(path: &Path, text: &str) -> InventoryFormat {
         let mut words = ini::lines(text).take(1).flat_map(|(_, line)| line.split_whitespace());
         let first = words.next().unwrap_or_default();
         let is_key = first.ends_with(':') || words.next() == Some(":");
@@ -98,33 +98,37 @@ impl Format {
         let is_plugin = text.starts_with("plugin:") || text.contains("\nplugin:");
 
         if text.starts_with("#!") || text.starts_with(VAULT) || is_plugin {
-            Format::NeedsAnsible
+            InventoryFormat::NeedsAnsible
         } else if is_yaml {
-            Format::Yaml
+            InventoryFormat::Yaml
         } else if has_ending(path, &[".toml"]) {
-            Format::Toml
+            InventoryFormat::Toml
         } else {
-            Format::Ini
+            InventoryFormat::Ini
         }
     }
 }
 
-fn parse(text: &str, format: Format, earlier: &Inventory) -> Result<Vec<Entry>, Hinted> {
+fn parse(
+    text: &str,
+    format: InventoryFormat,
+    earlier: &AnsibleInventory,
+) -> Result<Vec<InventoryEntry>, HintedError> {
     let entries = match format {
-        Format::Ini => ini::parse(text, earlier),
-        Format::Yaml => tree::parse(tree::document(text).map_err(|why| with_odd_space(why, text))?),
-        Format::Toml => {
+        InventoryFormat::Ini => ini::parse(text, earlier),
+        InventoryFormat::Yaml => tree::parse(tree::document(text).map_err(|why| with_odd_space(why, text))?),
+        InventoryFormat::Toml => {
             tree::parse(toml::from_str(text).map_err(|e| toml_mistake(text, e.span(), e.message()))?)
         }
-        Format::NeedsAnsible => {
-            return Err(Hinted::new("this inventory is dynamic or encrypted", ASK_ANSIBLE));
+        InventoryFormat::NeedsAnsible => {
+            return Err(HintedError::new("this inventory is dynamic or encrypted", ASK_ANSIBLE));
         }
     };
     entries.map_err(|why| with_odd_space(why.into(), text))
 }
 
 /// Adds a likely cause that a reader cannot see, if a mistake has no hint yet.
-fn with_odd_space(why: Hinted, text: &str) -> Hinted {
+fn with_odd_space(why: HintedError, text: &str) -> HintedError {
     let has_one = |line: &str| line.split('#').next().unwrap_or_default().contains(is_odd_space);
     match text.lines().position(has_one).filter(|_| why.hints.is_empty()) {
         Some(index) => why.hint(&format!(
@@ -136,14 +140,14 @@ fn with_odd_space(why: Hinted, text: &str) -> Hinted {
 }
 
 /// Adds the files of a folder. As in Ansible, a file that is not an inventory only causes a warning.
-fn add_folder(inventory: &mut Inventory, folder: &Path) -> Result<()> {
+fn add_folder(inventory: &mut AnsibleInventory, folder: &Path) -> Result<()> {
     let is_wanted = |path: &Path| {
         !has_ending(path, &IGNORED_ENDINGS) && !IGNORED_FOLDERS.iter().any(|name| path.ends_with(name))
     };
     for path in files_in(folder, is_wanted, &mut HashSet::new())? {
         match parse_in_folder(folder, &path, inventory) {
             Ok(entries) => inventory.add(entries),
-            Err(Hinted { message, hints }) => {
+            Err(HintedError { message, hints }) => {
                 let why = [vec![message], hints].concat().join("; ");
                 inventory.skipped.push(format!("skipping `{}`: {why}", path.display()));
             }
@@ -153,23 +157,27 @@ fn add_folder(inventory: &mut Inventory, folder: &Path) -> Result<()> {
 }
 
 /// Parses a file that the user has not named, so it can have any content.
-fn parse_in_folder(folder: &Path, path: &Path, earlier: &Inventory) -> Result<Vec<Entry>, Hinted> {
+fn parse_in_folder(
+    folder: &Path,
+    path: &Path,
+    earlier: &AnsibleInventory,
+) -> Result<Vec<InventoryEntry>, HintedError> {
     if !path.is_file() {
         return Err("it is not a regular file".to_string().into());
     }
     let text = decode(file::read_at_most(path, MAX_BYTES).map_err(|e| reason(&e))?)?;
-    let format = Format::of(path, &text);
-    if format == Format::Yaml && !has_ending(path, &ENDINGS) && !has_ending(path, &[".ini"]) {
+    let format = InventoryFormat::of(path, &text);
+    if format == InventoryFormat::Yaml && !has_ending(path, &ENDINGS) && !has_ending(path, &[".ini"]) {
         return Err("Ansible does not read YAML from files with this extension".to_string().into());
     }
     let entries = parse(&text, format, earlier);
 
     // Almost any text is a valid INI file, so other files of the folder would become hosts.
-    if format == Format::Ini && !has_sign_of_inventory(&text) {
+    if format == InventoryFormat::Ini && !has_sign_of_inventory(&text) {
         let name = path.strip_prefix(folder).unwrap_or(path).to_string_lossy().to_lowercase();
         return match entries {
             Ok(entries) if is_list_of_hosts(&name, &entries) => Ok(entries),
-            _ => Err(Hinted::new(
+            _ => Err(HintedError::new(
                 "it has no groups and could contain a password",
                 "if it lists hosts, start it with `[all]`",
             )),
@@ -177,8 +185,9 @@ fn parse_in_folder(folder: &Path, path: &Path, earlier: &Inventory) -> Result<Ve
     }
 
     let entries = entries?;
-    let is_empty = entries.iter().all(|entry| matches!(entry, Entry::Group(_) | Entry::Skipped(_)));
-    if is_empty && entries.iter().any(|entry| matches!(entry, Entry::Skipped(_))) {
+    let is_empty =
+        entries.iter().all(|entry| matches!(entry, InventoryEntry::Group(_) | InventoryEntry::Skipped(_)));
+    if is_empty && entries.iter().any(|entry| matches!(entry, InventoryEntry::Skipped(_))) {
         return Err("it has no group with `hosts`, `children` or `vars`".to_string().into());
     }
     Ok(entries)
@@ -196,10 +205,10 @@ fn has_sign_of_inventory(text: &str) -> bool {
 }
 
 /// Returns whether the lines of a file without groups are hosts. Ansible also takes a password for a host, and prints it.
-fn is_list_of_hosts(file: &str, entries: &[Entry]) -> bool {
+fn is_list_of_hosts(file: &str, entries: &[InventoryEntry]) -> bool {
     let mut names = Vec::new();
     for entry in entries {
-        if let Entry::Hosts { hosts, .. } = entry {
+        if let InventoryEntry::Hosts { hosts, .. } = entry {
             names.extend(hosts.names.iter().map(String::as_str));
         }
     }
@@ -212,7 +221,7 @@ fn is_list_of_hosts(file: &str, entries: &[Entry]) -> bool {
 }
 
 /// Adds the variables in `group_vars` and `host_vars`.
-fn add_variables(inventory: &mut Inventory, folder: &Path) -> Result<()> {
+fn add_variables(inventory: &mut AnsibleInventory, folder: &Path) -> Result<()> {
     for (name, group) in &mut inventory.groups {
         group.from_files = variable_files(&folder.join("group_vars"), name, &mut inventory.notes)?;
     }
@@ -248,7 +257,7 @@ fn variable_files(folder: &Path, name: &str, notes: &mut IndexSet<String>) -> Re
     };
 
     for path in paths {
-        let mistake = |why: Hinted| Error::in_file(&path, why);
+        let mistake = |why: HintedError| Error::in_file(&path, why);
         let bytes = file::read_at_most(&path, MAX_BYTES).map_err(|e| loader::unreadable(&path, &e))?;
         let text = decode(bytes).map_err(mistake)?;
         if text.starts_with(VAULT) {
@@ -261,7 +270,7 @@ fn variable_files(folder: &Path, name: &str, notes: &mut IndexSet<String>) -> Re
 }
 
 /// Warns of the settings that Ansible takes from other places than the inventory.
-fn note_other_settings(inventory: &mut Inventory, folder: &Path) {
+fn note_other_settings(inventory: &mut AnsibleInventory, folder: &Path) {
     // Ansible also reads these folders beside the playbook.
     for name in ["group_vars", "host_vars"] {
         let Ok(here) = fs::canonicalize(name) else { continue };

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use serde_json::Value as Json;
 
-use super::inventory::{Entry, Inventory, UNGROUPED};
+use super::inventory::{AnsibleInventory, InventoryEntry, UNGROUPED};
 use super::pattern;
 
 /// Parses sections such as `[group]`, `[group:children]` and `[group:vars]`. They can name the groups of `earlier` files.
-pub(super) fn parse(text: &str, earlier: &Inventory) -> Result<Vec<Entry>, String> {
+pub(super) fn parse(text: &str, earlier: &AnsibleInventory) -> Result<Vec<InventoryEntry>, String> {
     const SECTIONS: &str = "expected `[NAME]`, `[NAME:children]` or `[NAME:vars]`";
     let mut group = UNGROUPED;
     let mut kind = "hosts";
@@ -26,11 +26,11 @@ pub(super) fn parse(text: &str, earlier: &Inventory) -> Result<Vec<Entry>, Strin
                 "vars" => used.push((number, group)),
                 _ => return Err(in_line(SECTIONS)),
             }
-            entries.push(Entry::Group(group.into()));
+            entries.push(InventoryEntry::Group(group.into()));
         } else if kind == "children" {
             let child = without_separate_comment(line);
             used.push((number, child));
-            entries.push(Entry::Child { group: group.into(), child: child.into() });
+            entries.push(InventoryEntry::Child { group: group.into(), child: child.into() });
         } else if kind == "vars" {
             let Some(entry) = variable(group, line) else {
                 return Err(in_line("expected a variable such as `ansible_user=ops`"));
@@ -86,7 +86,7 @@ fn without_separate_comment(line: &str) -> &str {
 }
 
 /// Parses a line such as `w1 ansible_host=10.0.0.1`.
-fn hosts(group: &str, line: &str) -> Result<Entry, String> {
+fn hosts(group: &str, line: &str) -> Result<InventoryEntry, String> {
     const FORMAT: &str = "expected a host such as `w1 ansible_host=10.0.0.1`, with balanced quotes";
     let words = shlex::split(without_comment(line)).unwrap_or_default();
     let (first, pairs) = words.split_first().filter(|(first, _)| !first.contains('=')).ok_or(FORMAT)?;
@@ -95,16 +95,16 @@ fn hosts(group: &str, line: &str) -> Result<Entry, String> {
         Some((name.to_string(), literal(value).unwrap_or_else(|| value.into())))
     };
     let variables = pairs.iter().map(variable).collect::<Option<_>>().ok_or(FORMAT)?;
-    Ok(Entry::Hosts { group: group.into(), hosts: pattern::parse(first)?, variables })
+    Ok(InventoryEntry::Hosts { group: group.into(), hosts: pattern::parse(first)?, variables })
 }
 
 /// Parses a line such as `ansible_user = ops`.
-fn variable(group: &str, line: &str) -> Option<Entry> {
+fn variable(group: &str, line: &str) -> Option<InventoryEntry> {
     let (name, text) = line.split_once('=')?;
     let text = text.trim();
     // After a plain word, Ansible keeps a comment as a part of the value. No login works with that.
     let value = literal(text).unwrap_or_else(|| without_separate_comment(text).into());
-    Some(Entry::Variable { group: group.into(), name: name.trim().into(), value })
+    Some(InventoryEntry::Variable { group: group.into(), name: name.trim().into(), value })
 }
 
 /// Reads a value that is a literal of Python, as Ansible does: `None`, an integer, or a text in quotes.

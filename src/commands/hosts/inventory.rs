@@ -6,7 +6,7 @@ use std::collections::{HashMap, HashSet};
 use indexmap::{IndexMap, IndexSet};
 use serde_json::Value as Json;
 
-use super::pattern::Hosts;
+use super::pattern::MatchedHosts;
 use super::variables::{Variables, text};
 
 /// The group that has all hosts.
@@ -15,8 +15,8 @@ pub(super) const ALL: &str = "all";
 /// The group of the hosts that have no other group than [`ALL`].
 pub(super) const UNGROUPED: &str = "ungrouped";
 
-/// A statement of a file, in any format.
-pub(super) enum Entry {
+/// An entry of an inventory file, in any format.
+pub(super) enum InventoryEntry {
     Group(String),
     Child {
         group: String,
@@ -29,7 +29,7 @@ pub(super) enum Entry {
     },
     Hosts {
         group: String,
-        hosts: Hosts,
+        hosts: MatchedHosts,
         variables: Variables,
     },
     /// A warning about a part without a meaning.
@@ -37,9 +37,9 @@ pub(super) enum Entry {
 }
 
 /// A parsed inventory.
-pub(super) struct Inventory {
-    pub(super) hosts: IndexMap<String, Member>,
-    pub(super) groups: IndexMap<String, Group>,
+pub(super) struct AnsibleInventory {
+    pub(super) hosts: IndexMap<String, InventoryHost>,
+    pub(super) groups: IndexMap<String, HostGroup>,
     /// Warnings about settings that kup has not used.
     pub(super) notes: IndexSet<String>,
     /// Warnings about files and keys that kup has skipped. Hosts can be missing because of them.
@@ -48,14 +48,14 @@ pub(super) struct Inventory {
 
 /// A host, with its own variables and the groups that name it.
 #[derive(Default)]
-pub(super) struct Member {
+pub(super) struct InventoryHost {
     pub(super) variables: Variables,
     groups: IndexSet<String>,
 }
 
 /// A group of hosts.
 #[derive(Default)]
-pub(super) struct Group {
+pub(super) struct HostGroup {
     parents: IndexSet<String>,
     /// The length of the longest way from `all` to this group.
     depth: usize,
@@ -65,32 +65,34 @@ pub(super) struct Group {
     pub(super) from_files: Variables,
 }
 
-impl Inventory {
+impl AnsibleInventory {
     /// Creates an inventory without hosts.
-    pub(super) fn new() -> Inventory {
-        let groups = [ALL, UNGROUPED].map(|name| (name.to_string(), Group::default())).into();
-        Inventory { hosts: IndexMap::new(), groups, notes: IndexSet::new(), skipped: Vec::new() }
+    pub(super) fn new() -> AnsibleInventory {
+        let groups = [ALL, UNGROUPED].map(|name| (name.to_string(), HostGroup::default())).into();
+        AnsibleInventory { hosts: IndexMap::new(), groups, notes: IndexSet::new(), skipped: Vec::new() }
     }
 
     /// Adds the entries of a file.
-    pub(super) fn add(&mut self, entries: Vec<Entry>) {
+    pub(super) fn add(&mut self, entries: Vec<InventoryEntry>) {
         for entry in entries {
             match entry {
-                Entry::Group(name) => _ = self.group(name),
-                Entry::Child { group, child } => _ = self.group(child).parents.insert(group),
-                Entry::Variable { group, name, value } => _ = self.group(group).variables.insert(name, value),
-                Entry::Hosts { group, hosts, variables } => {
+                InventoryEntry::Group(name) => _ = self.group(name),
+                InventoryEntry::Child { group, child } => _ = self.group(child).parents.insert(group),
+                InventoryEntry::Variable { group, name, value } => {
+                    _ = self.group(group).variables.insert(name, value)
+                }
+                InventoryEntry::Hosts { group, hosts, variables } => {
                     for name in &hosts.names {
                         self.add_host(&group, name, hosts.port.as_deref(), &variables);
                     }
                 }
-                Entry::Skipped(why) => self.skipped.push(why),
+                InventoryEntry::Skipped(why) => self.skipped.push(why),
             }
         }
     }
 
     /// Returns a group, which is created if necessary.
-    fn group(&mut self, name: String) -> &mut Group {
+    fn group(&mut self, name: String) -> &mut HostGroup {
         self.groups.entry(name).or_default()
     }
 
@@ -168,7 +170,7 @@ impl Inventory {
     }
 
     /// Returns the groups of a host, in the order in which their variables override each other: `all`, then the outer ones.
-    pub(super) fn groups_of<'i>(&'i self, host: &'i Member) -> Vec<&'i str> {
+    pub(super) fn groups_of<'i>(&'i self, host: &'i InventoryHost) -> Vec<&'i str> {
         let mut names: IndexSet<&str> = host.groups.iter().map(String::as_str).chain([ALL]).collect();
         if host.groups.is_empty() {
             names.insert(UNGROUPED);

@@ -16,11 +16,11 @@ use operations::files::atomic_write;
 use operations::plan::params::pairs;
 use operations::{Error, Exit, Result, shell_word};
 use runtime::file;
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use stdlib::hosts::HostRole;
 
-use self::inventory::{ALL, Inventory, UNGROUPED};
-use self::ssh::Login;
+use self::inventory::{ALL, AnsibleInventory, UNGROUPED};
+use self::ssh::SshLogin;
 use self::variables::{Variables, is_secret, lookup};
 use super::new::{self, hosts_file};
 use crate::cli::Cli;
@@ -33,7 +33,7 @@ const NODE_NAMES: [&str; 2] = ["kube_override_hostname", "k8s_nodename"];
 struct Host {
     /// The name of its node.
     name: String,
-    login: Login,
+    login: SshLogin,
     roles: Vec<HostRole>,
     groups: IndexSet<String>,
     /// The names and addresses that its node can have.
@@ -42,7 +42,7 @@ struct Host {
 
 /// The meaning of the name of a group for its hosts.
 #[derive(PartialEq)]
-enum Meaning {
+enum GroupMeaning {
     Role(HostRole),
     /// A group such as `nodes`. Some inventories have the workers in it, and others all machines.
     Nodes,
@@ -61,7 +61,7 @@ pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
 
     // Choose the hosts, and their names.
     let set = pairs("--set", "VALUE", &args.set)?.into_iter().map(|(name, value)| (name, value.into()));
-    let mistake = |why: Hinted| Error::in_file(&args.inventory, why);
+    let mistake = |why: HintedError| Error::in_file(&args.inventory, why);
     let mut notes = inventory.notes.clone();
     let (mut hosts, bastions) = select(&inventory, &set.collect(), args.all, &mut notes).map_err(mistake)?;
     if args.match_nodes {
@@ -106,22 +106,24 @@ pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
 /// Returns the hosts for the hosts file, and the bastions. If the inventory has a cluster, other hosts are left out, because
 /// kup refuses hosts that do not belong to it.
 fn select(
-    inventory: &Inventory,
+    inventory: &AnsibleInventory,
     set: &Variables,
     all: bool,
     notes: &mut IndexSet<String>,
-) -> Result<(Vec<Host>, Vec<Login>), Hinted> {
+) -> Result<(Vec<Host>, Vec<SshLogin>), HintedError> {
     let mut found = Vec::new();
     for (name, host) in &inventory.hosts {
         let groups = inventory.groups_of(host);
-        let meanings: Vec<Meaning> = groups.iter().filter_map(|group| meaning(group, inventory)).collect();
+        let meanings: Vec<GroupMeaning> =
+            groups.iter().filter_map(|group| meaning(group, inventory)).collect();
         found.push((name, groups, meanings));
     }
 
     // If kup knows none of the groups, it takes all hosts.
-    let is_member = |meanings: &[Meaning]| meanings.iter().any(|meaning| *meaning != Meaning::Bastion);
+    let is_member =
+        |meanings: &[GroupMeaning]| meanings.iter().any(|meaning| *meaning != GroupMeaning::Bastion);
     let takes_all = all || !found.iter().any(|(.., meanings)| is_member(meanings));
-    let of_hosts: Vec<&[Meaning]> = found.iter().map(|(.., meanings)| meanings.as_slice()).collect();
+    let of_hosts: Vec<&[GroupMeaning]> = found.iter().map(|(.., meanings)| meanings.as_slice()).collect();
     let nodes_are_workers = nodes_are_workers(&of_hosts);
 
     let mut hosts = Vec::new();
@@ -129,16 +131,16 @@ fn select(
     let mut outside = Vec::new();
     let mut without_ssh = Vec::new();
     for (name, groups, mut meanings) in found {
-        if meanings.contains(&Meaning::Nodes) {
+        if meanings.contains(&GroupMeaning::Nodes) {
             add_role_of_nodes(&mut meanings, nodes_are_workers, notes);
         }
         let mut variables = inventory.variables(name, &groups);
         variables.extend(set.clone());
-        let of_host = |why: Hinted| why.about(&format!("host `{name}`"));
+        let of_host = |why: HintedError| why.about(&format!("host `{name}`"));
 
-        let is_bastion = name == "bastion" || meanings.contains(&Meaning::Bastion);
+        let is_bastion = name == "bastion" || meanings.contains(&GroupMeaning::Bastion);
         if is_bastion {
-            bastions.push(Login::of(&variables, notes).map_err(of_host)?);
+            bastions.push(SshLogin::of(&variables, notes).map_err(of_host)?);
         }
         if is_member(&meanings) || (takes_all && !is_bastion) {
             match other_connection(&variables).map_err(of_host)? {
@@ -166,20 +168,24 @@ fn select(
 }
 
 /// Returns whether the group of nodes means only the workers, from the meanings of each host's groups.
-fn nodes_are_workers(of_hosts: &[&[Meaning]]) -> bool {
-    let has_host_with = |wanted: &[Meaning]| {
+fn nodes_are_workers(of_hosts: &[&[GroupMeaning]]) -> bool {
+    let has_host_with = |wanted: &[GroupMeaning]| {
         of_hosts.iter().any(|meanings| wanted.iter().all(|meaning| meanings.contains(meaning)))
     };
-    let nodes_are_all = has_host_with(&[Meaning::Nodes, Meaning::Role(HostRole::ControlPlane)])
-        && has_host_with(&[Meaning::Role(HostRole::Worker)]);
-    has_host_with(&[Meaning::Role(HostRole::ControlPlane)]) && !nodes_are_all
+    let nodes_are_all = has_host_with(&[GroupMeaning::Nodes, GroupMeaning::Role(HostRole::ControlPlane)])
+        && has_host_with(&[GroupMeaning::Role(HostRole::Worker)]);
+    has_host_with(&[GroupMeaning::Role(HostRole::ControlPlane)]) && !nodes_are_all
 }
 
 /// Gives a host in a group such as `nodes` the role of a worker, or notes that its role is unknown.
-fn add_role_of_nodes(meanings: &mut Vec<Meaning>, nodes_are_workers: bool, notes: &mut IndexSet<String>) {
+fn add_role_of_nodes(
+    meanings: &mut Vec<GroupMeaning>,
+    nodes_are_workers: bool,
+    notes: &mut IndexSet<String>,
+) {
     if nodes_are_workers {
-        meanings.push(Meaning::Role(HostRole::Worker));
-    } else if !meanings.iter().any(|meaning| matches!(meaning, Meaning::Role(_))) {
+        meanings.push(GroupMeaning::Role(HostRole::Worker));
+    } else if !meanings.iter().any(|meaning| matches!(meaning, GroupMeaning::Role(_))) {
         let advice = "add `roles` to the hosts file, or use the groups `control_plane` and `workers`";
         notes.insert(format!(
             "a group such as `nodes` can contain any kind of machine, so some hosts have no role; {advice}"
@@ -188,7 +194,7 @@ fn add_role_of_nodes(meanings: &mut Vec<Meaning>, nodes_are_workers: bool, notes
 }
 
 /// Lets ssh reach all hosts through the first bastion, if there is one.
-fn use_first_bastion(hosts: &mut [Host], bastions: &[Login], notes: &mut IndexSet<String>) {
+fn use_first_bastion(hosts: &mut [Host], bastions: &[SshLogin], notes: &mut IndexSet<String>) {
     if let Some(bastion) = bastions.first() {
         for host in hosts.iter_mut() {
             host.login.through(bastion);
@@ -200,22 +206,22 @@ fn use_first_bastion(hosts: &mut [Host], bastions: &[Login], notes: &mut IndexSe
 }
 
 /// Explains why an inventory gives no host.
-fn no_host(inventory: &Inventory, without_ssh: &[String], bastions: &[Login]) -> Hinted {
+fn no_host(inventory: &AnsibleInventory, without_ssh: &[String], bastions: &[SshLogin]) -> HintedError {
     match without_ssh.first() {
-        Some(why) => Hinted::new(
+        Some(why) => HintedError::new(
             format!("it has no SSH hosts: {why}"),
             "if these hosts are also reachable over SSH, add `--set ansible_connection=ssh`",
         ),
         None if !bastions.is_empty() => "it contains only bastions".to_string().into(),
         None if !inventory.skipped.is_empty() => {
-            Hinted::new("it has no hosts", "see the warnings for what was skipped")
+            HintedError::new("it has no hosts", "see the warnings for what was skipped")
         }
-        None => Hinted::new("it has no hosts", "lines that start with `#` are comments"),
+        None => HintedError::new("it has no hosts", "lines that start with `#` are comments"),
     }
 }
 
 /// Returns the connection of a host that Ansible does not reach with ssh.
-fn other_connection(variables: &Variables) -> Result<Option<String>, Hinted> {
+fn other_connection(variables: &Variables) -> Result<Option<String>, HintedError> {
     let connection = lookup(variables, &["ansible_connection"])?;
     Ok(connection.filter(|kind| !["ssh", "smart", "paramiko"].iter().any(|ssh| kind.ends_with(ssh))))
 }
@@ -230,7 +236,7 @@ fn label(group: &str, notes: &mut IndexSet<String>) -> String {
 }
 
 /// Returns the meaning of the usual names of groups, such as `kube_control_plane`, `k3s-masters` or `agent`.
-fn meaning(group: &str, inventory: &Inventory) -> Option<Meaning> {
+fn meaning(group: &str, inventory: &AnsibleInventory) -> Option<GroupMeaning> {
     let name = group.to_lowercase().replace(['-', '_'], "");
     let short =
         ["kubernetes", "kube", "k8s", "k3s", "rke2"].iter().find_map(|prefix| name.strip_prefix(prefix));
@@ -238,15 +244,15 @@ fn meaning(group: &str, inventory: &Inventory) -> Option<Meaning> {
     let has_k3s = ["agent", "agents", "k3s_cluster"].iter().any(|name| inventory.groups.contains_key(*name));
 
     Some(match short.unwrap_or(&name).trim_end_matches('s').trim_end_matches("node") {
-        "controlplane" | "master" | "controller" | "cp" => Meaning::Role(HostRole::ControlPlane),
-        "server" if short.is_some() || has_k3s => Meaning::Role(HostRole::ControlPlane),
-        "etcd" => Meaning::Role(HostRole::Etcd),
-        "" if !name.trim_end_matches('s').ends_with("node") => Meaning::Cluster,
+        "controlplane" | "master" | "controller" | "cp" => GroupMeaning::Role(HostRole::ControlPlane),
+        "server" if short.is_some() || has_k3s => GroupMeaning::Role(HostRole::ControlPlane),
+        "etcd" => GroupMeaning::Role(HostRole::Etcd),
+        "" if !name.trim_end_matches('s').ends_with("node") => GroupMeaning::Cluster,
         // In Kubespray and kubeasz, `kube_node` always has the workers.
-        "" if name != "kubenode" => Meaning::Nodes,
-        "" | "worker" | "agent" | "minion" => Meaning::Role(HostRole::Worker),
-        "cluster" => Meaning::Cluster,
-        "bastion" => Meaning::Bastion,
+        "" if name != "kubenode" => GroupMeaning::Nodes,
+        "" | "worker" | "agent" | "minion" => GroupMeaning::Role(HostRole::Worker),
+        "cluster" => GroupMeaning::Cluster,
+        "bastion" => GroupMeaning::Bastion,
         _ => return None,
     })
 }
@@ -255,9 +261,9 @@ impl Host {
     fn new(
         variables: &Variables,
         groups: &[&str],
-        meanings: &[Meaning],
+        meanings: &[GroupMeaning],
         notes: &mut IndexSet<String>,
-    ) -> Result<Host, Hinted> {
+    ) -> Result<Host, HintedError> {
         let own = lookup(variables, &["inventory_hostname"])?.unwrap_or_default();
         let own = pattern::split_user(&own)?.1.to_string();
 
@@ -268,7 +274,7 @@ impl Host {
         }
 
         let mut roles = vec![HostRole::ControlPlane, HostRole::Etcd, HostRole::Worker];
-        roles.retain(|role| meanings.contains(&Meaning::Role(*role)));
+        roles.retain(|role| meanings.contains(&GroupMeaning::Role(*role)));
         // For Ansible, a control plane node that runs pods is also a worker.
         if roles.contains(&HostRole::ControlPlane) {
             roles.retain(|role| *role != HostRole::Worker);
@@ -276,7 +282,7 @@ impl Host {
 
         let name =
             lookup(variables, &NODE_NAMES)?.unwrap_or(own.clone()).to_lowercase().replace(['_', ':'], "-");
-        let login = Login::of(variables, notes)?;
+        let login = SshLogin::of(variables, notes)?;
 
         // `--match-nodes` finds the node of the host by these names and addresses.
         let inner = ["ip", "access_ip"].into_iter().filter_map(|name| lookup(variables, &[name]).ok()?);

@@ -1,16 +1,16 @@
 //! The patterns for hosts in an Ansible inventory, such as `w[1:3]:2222`.
 
 /// The hosts of a pattern.
-pub(super) struct Hosts {
+pub(super) struct MatchedHosts {
     pub(super) names: Vec<String>,
     pub(super) port: Option<String>,
 }
 
 /// Parses a pattern.
-pub(super) fn parse(pattern: &str) -> Result<Hosts, String> {
+pub(super) fn parse(pattern: &str) -> Result<MatchedHosts, String> {
     split_user(pattern)?;
     let (pattern, port) = split_port(pattern);
-    Ok(Hosts { names: expand(pattern)?, port: port.map(String::from) })
+    Ok(MatchedHosts { names: expand(pattern)?, port: port.map(String::from) })
 }
 
 /// Splits `ops@w1`. Fails if a password follows the user.

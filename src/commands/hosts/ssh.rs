@@ -3,13 +3,13 @@
 
 use indexmap::{IndexMap, IndexSet};
 use runtime::address::Address;
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 
 use super::pattern::split_user;
 use super::variables::{Variables, is_secret, lookup};
 
 /// The login at a host.
-pub(super) struct Login {
+pub(super) struct SshLogin {
     pub(super) address: String,
     user: Option<String>,
     port: Option<String>,
@@ -18,13 +18,13 @@ pub(super) struct Login {
     keys: Vec<String>,
 }
 
-impl Login {
+impl SshLogin {
     /// Reads the variables of a host. Ansible prefers their old names, such as `ansible_ssh_host`.
-    pub(super) fn of(variables: &Variables, notes: &mut IndexSet<String>) -> Result<Login, Hinted> {
+    pub(super) fn of(variables: &Variables, notes: &mut IndexSet<String>) -> Result<SshLogin, HintedError> {
         let get = |names: &[&str]| lookup(variables, names);
         let host = get(&["ansible_ssh_host", "ansible_host", "inventory_hostname"])?.unwrap_or_default();
         let (user, address) = split_user(&host)?;
-        let mut login = Login {
+        let mut login = SshLogin {
             address: address.to_string(),
             user: get(&["ansible_ssh_user", "ansible_user"])?,
             port: get(&["ansible_ssh_port", "ansible_port"])?,
@@ -111,7 +111,7 @@ impl Login {
     }
 
     /// Leads the login through a bastion, unless it has its own.
-    pub(super) fn through(&mut self, bastion: &Login) {
+    pub(super) fn through(&mut self, bastion: &SshLogin) {
         if self.address != bastion.address {
             let mut jump = bastion.destination();
             // Only here, an IPv6 address without a port needs brackets.
@@ -134,10 +134,10 @@ impl Login {
 }
 
 /// Returns the configuration of ssh for some logins. It is empty if they need none.
-pub(super) fn config<'l>(logins: impl Iterator<Item = &'l Login>) -> Result<String, Hinted> {
+pub(super) fn config<'l>(logins: impl Iterator<Item = &'l SshLogin>) -> Result<String, HintedError> {
     let mut blocks: IndexMap<String, IndexSet<&str>> = IndexMap::new();
     let mut proxies = IndexMap::new();
-    for Login { address, proxy, keys, .. } in logins {
+    for SshLogin { address, proxy, keys, .. } in logins {
         if *proxies.entry(address).or_insert(proxy) != proxy {
             return Err(format!("two hosts have the address {address}, but different bastions").into());
         }

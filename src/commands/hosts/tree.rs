@@ -1,27 +1,27 @@
 //! Parses an Ansible inventory that is a tree of groups: YAML, JSON or TOML. It can contain passwords, so a message never
 //! quotes a value.
 
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use runtime::syntax::is_odd_space;
-use runtime::yaml::{self, Dialect};
+use runtime::yaml::{self, YamlDialect};
 use serde_json::Value as Json;
 
-use super::inventory::{ALL, Entry};
+use super::inventory::{ALL, InventoryEntry};
 use super::pattern;
 use super::variables::{Variables, text};
 
 /// Parses a mapping in YAML or JSON.
-pub(super) fn document(text: &str) -> Result<Variables, Hinted> {
-    let mut documents = yaml::documents(text, Dialect::Ansible)?;
+pub(super) fn document(text: &str) -> Result<Variables, HintedError> {
+    let mut documents = yaml::documents(text, YamlDialect::Ansible)?;
     documents.retain(|document| !document.is_null());
     if documents.len() > 1 {
-        return Err(Hinted::new("it contains several YAML documents", "remove the `---` between them"));
+        return Err(HintedError::new("it contains several YAML documents", "remove the `---` between them"));
     }
     Ok(mapping(documents.pop().unwrap_or_default(), "the file")?)
 }
 
 /// Returns the entries of the groups in a file.
-pub(super) fn parse(mut groups: Variables) -> Result<Vec<Entry>, String> {
+pub(super) fn parse(mut groups: Variables) -> Result<Vec<InventoryEntry>, String> {
     let mut meta = mapping(groups.shift_remove("_meta").unwrap_or_default(), "`_meta`")?;
     let mut entries = Vec::new();
     for (name, group) in groups {
@@ -34,15 +34,15 @@ pub(super) fn parse(mut groups: Variables) -> Result<Vec<Entry>, String> {
 }
 
 /// Adds a group with its inner groups. As in Ansible, other keys are skipped: they often only hold an anchor.
-fn add_group(name: &str, group: Json, entries: &mut Vec<Entry>) -> Result<(), String> {
+fn add_group(name: &str, group: Json, entries: &mut Vec<InventoryEntry>) -> Result<(), String> {
     if !group.is_object() && !group.is_null() {
-        entries.push(Entry::Skipped(format!(
+        entries.push(InventoryEntry::Skipped(format!(
             "the group `{name}` must have entries such as `hosts:`, so it was skipped"
         )));
         return Ok(());
     }
 
-    entries.push(Entry::Group(name.into()));
+    entries.push(InventoryEntry::Group(name.into()));
     let mut unknown = Vec::new();
     for (part, value) in mapping(group, &format!("the group `{name}`"))? {
         let what = format!("`{part}` of the group `{name}`");
@@ -55,12 +55,12 @@ fn add_group(name: &str, group: Json, entries: &mut Vec<Entry>) -> Result<(), St
             "children" => {
                 for (child, content) in members(value, &what)? {
                     add_group(&child, content, entries)?;
-                    entries.push(Entry::Child { group: name.into(), child });
+                    entries.push(InventoryEntry::Child { group: name.into(), child });
                 }
             }
             "vars" => {
                 for (key, value) in mapping(value, &what)? {
-                    entries.push(Entry::Variable { group: name.into(), name: key, value });
+                    entries.push(InventoryEntry::Variable { group: name.into(), name: key, value });
                 }
             }
             _ => unknown.push(part),
@@ -69,17 +69,17 @@ fn add_group(name: &str, group: Json, entries: &mut Vec<Entry>) -> Result<(), St
 
     if !unknown.is_empty() {
         let unknown = unknown.join("`, `");
-        entries.push(Entry::Skipped(format!(
+        entries.push(InventoryEntry::Skipped(format!(
             "the group `{name}` contains `{unknown}`; as in Ansible, only `hosts`, `children` and `vars` are read"
         )));
     }
     Ok(())
 }
 
-fn hosts(group: &str, host: &str, variables: Json) -> Result<Entry, String> {
+fn hosts(group: &str, host: &str, variables: Json) -> Result<InventoryEntry, String> {
     let hosts = pattern::parse(host)?;
     let variables = mapping(variables, &format!("the host `{host}`"))?;
-    Ok(Entry::Hosts { group: group.into(), hosts, variables })
+    Ok(InventoryEntry::Hosts { group: group.into(), hosts, variables })
 }
 
 /// Returns the entries of a mapping. Messages quote their names, so a name must not contain a value.

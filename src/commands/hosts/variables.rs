@@ -1,6 +1,6 @@
 //! The values of Ansible's variables, which can refer to each other.
 
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use serde_json::Value as Json;
 
 /// Variables by their names.
@@ -17,7 +17,7 @@ const MAX_REFERENCES: usize = 200;
 
 /// Returns the first of some variables that a host has, with its `{{ variables }}` replaced. An error has no values, because
 /// they can be secret.
-pub(super) fn lookup(variables: &Variables, names: &[&str]) -> Result<Option<String>, Hinted> {
+pub(super) fn lookup(variables: &Variables, names: &[&str]) -> Result<Option<String>, HintedError> {
     let found =
         names.iter().find_map(|name| Some((name, variables.get(*name).filter(|value| !value.is_null())?)));
     let Some((name, value)) = found else { return Ok(None) };
@@ -25,11 +25,11 @@ pub(super) fn lookup(variables: &Variables, names: &[&str]) -> Result<Option<Str
     let mut references = 0;
     match resolve(variables, value, &mut references) {
         Some(text) => Ok(Some(text).filter(|text| !text.is_empty())),
-        None if references > MAX_REFERENCES => Err(Hinted::new(
+        None if references > MAX_REFERENCES => Err(HintedError::new(
             format!("cannot resolve `{name}`: it references more than {MAX_REFERENCES} variables"),
             "check whether a variable refers to itself",
         )),
-        None => Err(Hinted::new(
+        None => Err(HintedError::new(
             format!(
                 "cannot resolve `{name}`: it is encrypted, or uses more than simple, non-secret variables"
             ),

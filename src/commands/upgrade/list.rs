@@ -1,10 +1,10 @@
 //! `kup upgrade` without a version: makes a plan for the latest usable patch of each minor version, and prints the verdicts.
 
 use dsl::value::Minor;
-use dsl::written::Desired;
+use dsl::written::WantedVersion;
 use engine::params;
 use jiff::civil::Date;
-use operations::advice::before_run::WayOut;
+use operations::advice::before_run::CommandFix;
 use operations::environment::Environment;
 use operations::options::RunOptions;
 use operations::plan::issue::PlanIssue;
@@ -14,7 +14,7 @@ use operations::plan::request::RunRequest;
 use operations::prepare::{Connection, Connector};
 use operations::record::cluster_summary::ClusterSummary;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
-use operations::upgrade::target::{Target, must_be_supported, reachable_minors};
+use operations::upgrade::target::{UpgradeTarget, must_be_supported, reachable_minors};
 use operations::wording::count;
 use operations::{Exit, Result, one_line};
 use serde::Serialize;
@@ -25,7 +25,7 @@ use crate::cli::args::RunArgs;
 use crate::report::plan::summary::cluster_heading;
 use crate::report::typed_line;
 use crate::run::findings::shows_summary;
-use crate::style::{BOLD, GREEN, RED, RESET, Style, YELLOW};
+use crate::style::{BOLD, GREEN, OutputStyle, RED, RESET, YELLOW};
 use crate::terminal::Console;
 
 /// The verdict of a version for which kup has no plan.
@@ -33,7 +33,7 @@ const NOT_CHECKED: &str = "not_checked";
 
 /// A version that the cluster can reach. `docs/json.md` documents its fields.
 #[derive(Serialize)]
-struct Row {
+struct VersionRow {
     version: String,
     /// The number of minor versions between the cluster and this version.
     minors: u32,
@@ -67,7 +67,8 @@ pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
     let cluster = &cluster;
     let console = cli.console;
     let environment = Environment::new(&cli.context, args)?;
-    let mut rows: Vec<Row> = reachable_minors(cluster).map(|minor| Row::new(cluster, minor, typed)).collect();
+    let mut rows: Vec<VersionRow> =
+        reachable_minors(cluster).map(|minor| VersionRow::new(cluster, minor, typed)).collect();
 
     let support = support_text(support_ended(cluster.version.minor(), today()));
     let kind = format!(" ({}){support}", cluster.kind.name());
@@ -125,7 +126,7 @@ pub(super) fn list(cli: &Cli, typed: &RunArgs) -> Result<Exit> {
             console.next(&args.command("run", &global));
             continue;
         }
-        let decided = WayOut::of_offers(&row.decisions).apply(&args);
+        let decided = CommandFix::of_offers(&row.decisions).apply(&args);
         console.propose(&decided.label(&args), &decided.command("plan", &global));
     }
     Ok(Exit::Done)
@@ -143,11 +144,11 @@ fn support_text(ended: Option<Date>) -> String {
     ended.map_or(String::new(), |day| format!("; {YELLOW}support ended on {day}{RESET}"))
 }
 
-impl Row {
-    fn new(cluster: &KnownCluster, minor: Minor, args: &RunArgs) -> Row {
+impl VersionRow {
+    fn new(cluster: &KnownCluster, minor: Minor, args: &RunArgs) -> VersionRow {
         let version = minor.to_string();
         let minors = minor.minor - cluster.version.minor;
-        let mut row = Row {
+        let mut row = VersionRow {
             version,
             minors,
             playbook: None,
@@ -160,7 +161,7 @@ impl Row {
             takes: None,
         };
 
-        let args = Target::choose(cluster, &Desired::Minor(minor)).and_then(|target| {
+        let args = UpgradeTarget::choose(cluster, &WantedVersion::Minor(minor)).and_then(|target| {
             row.version = target.version.clone();
             row.playbook = Some(format!("std/{}", target.playbook.name));
             target.options(&args.upgrade(&target.version)?)
@@ -202,7 +203,7 @@ impl Row {
     fn print(&self, console: Console) {
         /// How many reasons a row shows. The plan has all of them.
         const SHOWN: usize = 3;
-        if console.style == Style::Json {
+        if console.style == OutputStyle::Json {
             return console.result(&typed_line("upgrade_target", self));
         }
 

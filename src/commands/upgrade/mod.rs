@@ -17,7 +17,7 @@ use crate::cli::Cli;
 use crate::cli::args::{PlanForm, RunCommandArgs, UpgradeArgs};
 use crate::report::plan::plan_value;
 use crate::run::findings::shows_summary;
-use crate::style::{CYAN, RESET, Style};
+use crate::style::{CYAN, OutputStyle, RESET};
 
 /// Upgrades the cluster, or lists its possible versions.
 pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
@@ -82,8 +82,11 @@ fn run_line(cli: &Cli, command: &NewRun) -> String {
         }
     }
 
-    let flags =
-        [(command.stay, " --stay"), (command.yes, " --yes"), (cli.console.style == Style::Json, " --json")];
+    let flags = [
+        (command.stay, " --stay"),
+        (command.yes, " --yes"),
+        (cli.console.style == OutputStyle::Json, " --json"),
+    ];
     for (is_set, flag) in flags {
         if is_set {
             line += flag;

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use dsl::eval::Data;
+use dsl::eval::ValuesFileData;
 use dsl::program::TARGET;
 use dsl::value::Minor;
-use dsl::written::Desired;
-use engine::params::{Origin, RawValue};
+use dsl::written::WantedVersion;
+use engine::params::{RawValue, ValueOrigin};
 use operations::options::{Job, RunOptions, UpgradeRequest};
 use operations::plan::params::today;
 use operations::plan::request::RunRequest;
@@ -15,7 +15,7 @@ use operations::prepare::Connector;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::upgrade::cluster_kind::KnownCluster;
 use operations::upgrade::parameter;
-use operations::upgrade::target::Target;
+use operations::upgrade::target::UpgradeTarget;
 use operations::{Error, Result, one_line};
 use stdlib::release::support_ended;
 
@@ -41,7 +41,7 @@ pub(super) fn resolve(
     connector: Option<&mut Connector>,
 ) -> Result<RunOptions> {
     compile::open_project(Path::new("."))?;
-    let target = Target::resolve(&cli.context, upgrade, key, connector)?;
+    let target = UpgradeTarget::resolve(&cli.context, upgrade, key, connector)?;
     let options = target.options(upgrade)?;
     explain(cli, &target, upgrade.release.minor());
     Ok(options)
@@ -76,7 +76,7 @@ pub(crate) fn require(
     let message = match given.get(TARGET) {
         Some(value) if value.value(&param.ty).is_ok() => return Ok(()),
         Some(value) => {
-            let (RawValue::Text(text) | RawValue::Data(Data::Text(text))) = &value.written else {
+            let (RawValue::Text(text) | RawValue::Data(ValuesFileData::Text(text))) = &value.written else {
                 return Ok(());
             };
             format!("`{TARGET}` ({}): expected a version, found `{text}`", value.origin)
@@ -89,7 +89,7 @@ pub(crate) fn require(
     for (name, value) in &given {
         let is_mistake = match request.program.params.iter().find(|param| param.name == *name) {
             Some(other) => name != TARGET && value.value(&other.ty).is_err(),
-            None => value.origin == Origin::Set || dsl::nearest(name, [TARGET]).is_some(),
+            None => value.origin == ValueOrigin::Set || dsl::nearest(name, [TARGET]).is_some(),
         };
         if is_mistake {
             return Ok(());
@@ -122,15 +122,15 @@ pub(crate) fn require(
 }
 
 /// Prompts until the answer is a version. Returns `None` at the end of the input.
-fn prompt(cli: &Cli, cluster: &KnownCluster) -> Option<Target> {
+fn prompt(cli: &Cli, cluster: &KnownCluster) -> Option<UpgradeTarget> {
     loop {
         let answer = cli.console.ask_text(&format!("{BOLD}Target version{RESET}: "))?;
-        let Ok(wanted) = Desired::read(&answer) else {
+        let Ok(wanted) = WantedVersion::read(&answer) else {
             cli.console.alarm("enter a version, or press Ctrl-C to cancel");
             continue;
         };
 
-        match Target::choose(cluster, &wanted) {
+        match UpgradeTarget::choose(cluster, &wanted) {
             Ok(target) => {
                 explain(cli, &target, wanted.minor());
                 return Some(target);
@@ -141,7 +141,7 @@ fn prompt(cli: &Cli, cluster: &KnownCluster) -> Option<Target> {
 }
 
 /// Says why kup has chosen a release, and warns if it may lack fixes.
-fn explain(cli: &Cli, target: &Target, minor: Minor) {
+fn explain(cli: &Cli, target: &UpgradeTarget, minor: Minor) {
     for reason in &target.reasons {
         cli.console.note(&one_line(reason));
     }

@@ -15,13 +15,13 @@ const STILL_FACTOR: u64 = 4;
 const NARROW: f64 = 0.04;
 
 /// Converts times to positions, in percent of the page width.
-pub(super) struct Axis {
-    pieces: Vec<Piece>,
+pub(super) struct TimeAxis {
+    pieces: Vec<AxisSegment>,
 }
 
-/// A period that is drawn at a constant scale.
+/// A segment of the axis that is drawn at a constant scale.
 #[derive(Debug)]
-struct Piece {
+struct AxisSegment {
     from: u64,
     to: u64,
     left: f64,
@@ -29,16 +29,16 @@ struct Piece {
     is_short: bool,
 }
 
-impl Axis {
+impl TimeAxis {
     /// Creates the axis for a run.
-    pub(super) fn of(run: &RunSummary) -> Axis {
+    pub(super) fn of(run: &RunSummary) -> TimeAxis {
         let end = run.end.max(1);
         let periods = run.steps.values().flat_map(|step| &step.periods);
-        Axis::new(periods.map(|period| (period.from, period.to.unwrap_or(end))).collect(), end)
+        TimeAxis::new(periods.map(|period| (period.from, period.to.unwrap_or(end))).collect(), end)
     }
 
     /// Creates the axis from 0 to `end`. `work` has the start and the end of each period in which a step was active.
-    fn new(work: Vec<(u64, u64)>, end: u64) -> Axis {
+    fn new(work: Vec<(u64, u64)>, end: u64) -> TimeAxis {
         // Long periods in which nothing happens are drawn short.
         let mut short = [idle_periods(&work, end), still_periods(&work, end)].concat();
         short.sort_unstable();
@@ -67,10 +67,10 @@ impl Axis {
         for (from, to, is_short) in periods {
             let length = if is_short { short_length } else { (to - from) as f64 };
             let width = length * 100.0 / total_length;
-            pieces.push(Piece { from, to, left, width, is_short });
+            pieces.push(AxisSegment { from, to, left, width, is_short });
             left += width;
         }
-        Axis { pieces }
+        TimeAxis { pieces }
     }
 
     /// Returns the position of a time.
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn a_run_without_long_waits_has_one_scale() {
-        let axis = Axis::new(vec![(0, 40), (50, 100)], 100);
+        let axis = TimeAxis::new(vec![(0, 40), (50, 100)], 100);
         assert_eq!(axis.position(25), 25.0);
         assert_eq!(axis.ticks(), [0, 25, 50, 75, 100]);
         assert_eq!(axis.short().count(), 0);
@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_wait_of_days_leaves_the_work_wide() {
-        let axis = Axis::new(vec![(0, HOUR), (70 * HOUR, 71 * HOUR)], 71 * HOUR);
+        let axis = TimeAxis::new(vec![(0, HOUR), (70 * HOUR, 71 * HOUR)], 71 * HOUR);
         assert_eq!(axis.short().collect::<Vec<_>>(), [(HOUR, 70 * HOUR)]);
         assert!((48.0..49.0).contains(&axis.position(HOUR)), "{}", axis.position(HOUR));
         assert!((51.0..52.0).contains(&axis.position(70 * HOUR)), "{}", axis.position(70 * HOUR));
@@ -177,17 +177,17 @@ mod tests {
     fn a_step_that_waits_for_days_leaves_the_others_wide() {
         let half = HOUR / 2;
         let work = vec![(0, half), (half, 70 * HOUR), (70 * HOUR, 70 * HOUR + half)];
-        let axis = Axis::new(work, 70 * HOUR + half);
+        let axis = TimeAxis::new(work, 70 * HOUR + half);
         assert_eq!(axis.short().collect::<Vec<_>>(), [(half, 70 * HOUR)]);
         assert!((48.0..49.0).contains(&axis.position(half)), "{}", axis.position(half));
         // One of several hours keeps its length, because the others are long, too.
-        let axis = Axis::new(vec![(0, HOUR), (HOUR, 4 * HOUR)], 4 * HOUR);
+        let axis = TimeAxis::new(vec![(0, HOUR), (HOUR, 4 * HOUR)], 4 * HOUR);
         assert_eq!((axis.short().count(), axis.position(HOUR)), (0, 25.0));
     }
 
     #[test]
     fn a_run_that_only_waited_has_an_axis() {
-        let axis = Axis::new(vec![], 5 * HOUR);
+        let axis = TimeAxis::new(vec![], 5 * HOUR);
         assert!((0.0..=100.0).contains(&axis.position(HOUR)));
         assert!(axis.ticks().is_empty());
     }

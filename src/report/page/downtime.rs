@@ -1,13 +1,13 @@
 //! The downtime of a run on the page: its rows in the timeline, and its table.
 
-use engine::downtime_totals::{Reading, WORKLOADS};
+use engine::downtime_totals::{MeasuredState, WORKLOADS};
 use engine::plan::Plan;
 use maud::{Html, html};
 use operations::one_line;
 use operations::wording::took;
 
-use super::axis::Axis;
-use super::history::History;
+use super::axis::TimeAxis;
+use super::history::RunHistory;
 use super::table;
 use crate::report::downtime::DowntimeLine;
 
@@ -19,7 +19,7 @@ pub(super) const LEGEND: [(&str, &str); 3] =
     [("measured", "measured"), ("outage", "outage"), ("few-pods", "degraded")];
 
 /// Draws a row for the API, for each address, and for the workloads that have lacked the most pods.
-pub(super) fn rows(history: &History, axis: &Axis) -> Html {
+pub(super) fn rows(history: &RunHistory, axis: &TimeAxis) -> Html {
     let downtime = &history.summary.downtime;
     html! {
         @for (address, _) in downtime.outages() { (row(history, axis, address)) }
@@ -29,7 +29,7 @@ pub(super) fn rows(history: &History, axis: &Axis) -> Html {
 }
 
 /// Draws the readings of an address or a workload as a row of the timeline. A workload only gets bars while it lacks pods.
-fn row(history: &History, axis: &Axis, name: &str) -> Html {
+fn row(history: &RunHistory, axis: &TimeAxis, name: &str) -> Html {
     let downtime = &history.summary.downtime;
     let is_workload = name.contains('/') && !name.contains("://");
 
@@ -42,14 +42,14 @@ fn row(history: &History, axis: &Axis, name: &str) -> Html {
     let mut bars = Vec::new();
     for period in &downtime.periods[name] {
         let (class, what) = match period.state {
-            Reading::Ok if is_workload => continue,
-            Reading::Ok => ("measured", "measured".to_string()),
-            Reading::Failed => ("outage", "failed".to_string()),
-            Reading::Low { ready: 0, .. } => ("outage", "no ready pods".to_string()),
-            Reading::Low { ready, before } | Reading::Short { ready, before } => {
+            MeasuredState::Ok if is_workload => continue,
+            MeasuredState::Ok => ("measured", "measured".to_string()),
+            MeasuredState::Failed => ("outage", "failed".to_string()),
+            MeasuredState::Low { ready: 0, .. } => ("outage", "no ready pods".to_string()),
+            MeasuredState::Low { ready, before } | MeasuredState::Short { ready, before } => {
                 ("few-pods", format!("{ready} of {before} pods ready"))
             }
-            Reading::NotMeasured => continue,
+            MeasuredState::NotMeasured => continue,
         };
 
         let length = downtime.length(period);
@@ -64,7 +64,7 @@ fn row(history: &History, axis: &Axis, name: &str) -> Html {
 }
 
 /// Lists the totals.
-pub(super) fn totals(plan: &Plan, history: &History) -> Html {
+pub(super) fn totals(plan: &Plan, history: &RunHistory) -> Html {
     let rows = DowntimeLine::of(plan, &history.summary, usize::MAX).map_or(Vec::new(), |line| line.rows());
     let rows = Vec::from_iter(rows.iter().map(|(name, text)| [one_line(name), one_line(text)]));
     table("Availability", ["target", "result"], &rows)

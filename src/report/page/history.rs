@@ -1,15 +1,15 @@
 //! The events of a run by the clock. The time in the journal stops during a pause, but the time on the page does not.
 
 use engine::event::Event;
-use engine::scheduler::Mode;
+use engine::scheduler::RunMode;
 use operations::record::run_record::RunRecord;
-use operations::record::summary::{Period, RunSummary};
+use operations::record::summary::{RunSummary, StepPeriod};
 use operations::wording::{clock, local_time};
 
 use crate::report::{for_people, mode_word};
 
 /// A run with its pauses. All times are in milliseconds since its first event.
-pub(super) struct History {
+pub(super) struct RunHistory {
     pub(super) summary: RunSummary,
     pub(super) pauses: Vec<Pause>,
     /// The clock time of the first event. Runs of older versions have none, and their pauses have no length.
@@ -25,9 +25,9 @@ pub(super) struct Pause {
     pub(super) why: String,
 }
 
-impl History {
+impl RunHistory {
     /// Reads the history of a run. A pause lasts from the end of one kup process to the start of the next one.
-    pub(super) fn of(saved: &RunRecord) -> History {
+    pub(super) fn of(saved: &RunRecord) -> RunHistory {
         let start = saved.recorded.time(0);
         let mut summary = RunSummary::default();
         let mut pauses = Vec::new();
@@ -54,7 +54,7 @@ impl History {
                 if let Some(pause) = open_pause {
                     pauses.push(Pause { to: Some(at), ..pause });
                 }
-                let state = for_people(mode_word(Mode::Finished(*outcome)));
+                let state = for_people(mode_word(RunMode::Finished(*outcome)));
                 let why = if state == "paused" { summary.pause().unwrap_or(state) } else { state };
                 open_pause = Some(Pause { from: at, to: None, why: why.to_string() });
             } else if let Event::RunResumed { .. } = event {
@@ -74,7 +74,7 @@ impl History {
 
         let has_several_days =
             start.is_some_and(|start| local_time(start, "%F") != local_time(start + summary.end, "%F"));
-        History { summary, pauses, start, has_several_days }
+        RunHistory { summary, pauses, start, has_several_days }
     }
 
     /// Formats a time of the run, with its day if the run has several.
@@ -95,7 +95,7 @@ impl History {
     }
 
     /// Returns the length of a period of a step without the pauses in it. After a crash, a period continues until the resume.
-    pub(super) fn work(&self, period: &Period) -> u64 {
+    pub(super) fn work(&self, period: &StepPeriod) -> u64 {
         let to = period.to.unwrap_or(self.summary.end);
         let mut work = to.saturating_sub(period.from);
         for pause in &self.pauses {

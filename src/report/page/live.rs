@@ -15,12 +15,12 @@ use crate::report::{NodesByPool, RunSnapshot};
 const SHOWN: usize = 8;
 
 /// The data that only the page of `kup watch` has.
-pub(crate) struct Live {
+pub(crate) struct LiveData {
     /// The estimated time until the end, in milliseconds. `None` if it is unknown.
     pub(crate) left: Option<u64>,
 }
 
-impl Live {
+impl LiveData {
     /// Renders how many nodes and steps are done. The script shows the first paragraph when the server does not answer.
     pub(super) fn progress(&self, run: &RunSnapshot<'_>) -> Html {
         let plan = run.saved.plan();

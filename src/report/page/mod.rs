@@ -11,7 +11,7 @@ mod live;
 mod output;
 
 use engine::event::Event;
-use engine::params::Origin;
+use engine::params::ValueOrigin;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
@@ -19,18 +19,20 @@ use maud::{Html, ToHtml, html};
 use operations::plan::laws;
 use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
-use operations::record::summary::{Activity, Attempt, Period, RecordedDecision, StepResult, StepSummary};
+use operations::record::summary::{
+    AttemptNumber, RecordedDecision, StepActivity, StepPeriod, StepResult, StepSummary,
+};
 use operations::wording::{clock, count, took};
 use operations::{one_line, printable};
 use stdlib::host::log_cause::chain;
 
-use self::axis::Axis;
-use self::history::History;
-use super::text::Text;
+use self::axis::TimeAxis;
+use self::history::RunHistory;
+use super::text::TextReporter;
 use super::{NodesByPool, RunSnapshot, ending, node_lines, state_text, warning_lines};
-use crate::report::why::Cause;
+use crate::report::why::WhyCause;
 
-pub(crate) use self::live::Live;
+pub(crate) use self::live::LiveData;
 
 /// The maximum number of rows in the timeline. The table contains all nodes.
 const MAX_ROWS: usize = 300;
@@ -43,10 +45,10 @@ pub(crate) fn page(
     snapshot: &RunSnapshot<'_>,
     remaining: &[String],
     next: &[Proposal],
-    live: Option<&Live>,
+    live: Option<&LiveData>,
 ) -> String {
     let saved = snapshot.saved;
-    let history = &History::of(snapshot.saved);
+    let history = &RunHistory::of(snapshot.saved);
     let plan = saved.plan();
     let log = log(saved, history);
 
@@ -122,7 +124,12 @@ fn section(title: &str, content: Html) -> Html {
 }
 
 /// Renders what needs attention: nodes, warnings, the causes of waits and failures, and the next commands.
-fn state(snapshot: &RunSnapshot<'_>, remaining: &[String], next: &[Proposal], live: Option<&Live>) -> Html {
+fn state(
+    snapshot: &RunSnapshot<'_>,
+    remaining: &[String],
+    next: &[Proposal],
+    live: Option<&LiveData>,
+) -> Html {
     let why = snapshot.explain();
     let mut notices = node_lines(snapshot.saved, snapshot.alive);
     notices.extend(warning_lines(snapshot.saved).iter().map(|warning| format!("warning: {warning}")));
@@ -173,7 +180,7 @@ fn printable_rows<const N: usize>(rows: &[[String; N]]) -> Vec<[String; N]> {
 }
 
 /// Renders the section "Run": who began it, how long it took, and its parameters and exceptions.
-fn facts(snapshot: &RunSnapshot<'_>, history: &History) -> Html {
+fn facts(snapshot: &RunSnapshot<'_>, history: &RunHistory) -> Html {
     let saved = snapshot.saved;
     let header = &saved.recorded.header;
     let plan = saved.plan();
@@ -236,7 +243,7 @@ fn tally(saved: &RunRecord) -> String {
 
 /// Lists the parameters that have their default values, or the others.
 fn parameters(plan: &Plan, are_defaults: bool) -> String {
-    let default = Origin::Default.to_string();
+    let default = ValueOrigin::Default.to_string();
     let mut params = Vec::new();
     for (name, value) in &plan.params {
         let origin = plan.origins.get(name);
@@ -253,7 +260,7 @@ fn parameters(plan: &Plan, are_defaults: bool) -> String {
     params.join("; ")
 }
 
-fn causes(all: &[&Cause]) -> Html {
+fn causes(all: &[&WhyCause]) -> Html {
     if all.is_empty() {
         return Html::default();
     }
@@ -271,9 +278,9 @@ fn causes(all: &[&Cause]) -> Html {
 }
 
 /// Draws one row for each node. It shows when steps were running, waiting, retried or undone.
-fn timeline(plan: &Plan, history: &History) -> Html {
+fn timeline(plan: &Plan, history: &RunHistory) -> Html {
     let run = &history.summary;
-    let mut rows: IndexMap<&str, Vec<(StepId, &StepSummary, &Period)>> = IndexMap::new();
+    let mut rows: IndexMap<&str, Vec<(StepId, &StepSummary, &StepPeriod)>> = IndexMap::new();
     for (id, step) in &run.steps {
         let node = plan.step(*id).node.as_deref().unwrap_or("-");
         for period in &step.periods {
@@ -285,10 +292,10 @@ fn timeline(plan: &Plan, history: &History) -> Html {
     }
     // Draw waits last, so that they are on top of the running steps.
     for bars in rows.values_mut() {
-        bars.sort_by_key(|(_, _, period)| period.activity != Activity::Running);
+        bars.sort_by_key(|(_, _, period)| period.activity != StepActivity::Running);
     }
 
-    let axis = Axis::of(run);
+    let axis = TimeAxis::of(run);
     let content = html! {
         (legend(history, &axis))
         div class="timeline" { "\n"
@@ -316,7 +323,7 @@ fn timeline(plan: &Plan, history: &History) -> Html {
     section("Timeline", content)
 }
 
-fn legend(history: &History, axis: &Axis) -> Html {
+fn legend(history: &RunHistory, axis: &TimeAxis) -> Html {
     let mut entries = vec![
         ("changed", "changed"),
         ("looked", "unchanged"),
@@ -338,7 +345,7 @@ fn legend(history: &History, axis: &Axis) -> Html {
 }
 
 /// Marks the shortened periods and the pauses in the row of a node.
-fn background(history: &History, axis: &Axis) -> Html {
+fn background(history: &RunHistory, axis: &TimeAxis) -> Html {
     html! {
         @for (from, to) in axis.short() {
             i class="quiet" style=(axis.style(from, to, 2)) title={ "idle for " (took(to - from)) } {}
@@ -349,14 +356,14 @@ fn background(history: &History, axis: &Axis) -> Html {
     }
 }
 
-fn bar(name: &str, step: &StepSummary, period: &Period, history: &History, axis: &Axis) -> Html {
+fn bar(name: &str, step: &StepSummary, period: &StepPeriod, history: &RunHistory, axis: &TimeAxis) -> Html {
     let (from, to) = (period.from, period.to.unwrap_or(history.summary.end));
     let (class, what) = match period.activity {
-        Activity::Running if step.failed || step.failed_in(period) => ("failed", String::new()),
-        Activity::Running => (result(step).0, String::new()),
-        Activity::Waiting => ("waits", format!(" waiting: {}", period.reason)),
-        Activity::BackingOff => ("backs-off", format!(" failed: {}", period.reason)),
-        Activity::Undoing => ("takes-back", " is being undone".to_string()),
+        StepActivity::Running if step.failed || step.failed_in(period) => ("failed", String::new()),
+        StepActivity::Running => (result(step).0, String::new()),
+        StepActivity::Waiting => ("waits", format!(" waiting: {}", period.reason)),
+        StepActivity::BackingOff => ("backs-off", format!(" failed: {}", period.reason)),
+        StepActivity::Undoing => ("takes-back", " is being undone".to_string()),
     };
     let title =
         one_line(&format!("{name}{what} ({} from {})", took(history.work(period)), history.clock(from)));
@@ -400,7 +407,7 @@ fn node(plan: &Plan, id: StepId) -> String {
     one_line(plan.step(id).node.as_deref().unwrap_or("-"))
 }
 
-fn steps(plan: &Plan, history: &History, has_started: impl Fn(StepId) -> bool) -> Html {
+fn steps(plan: &Plan, history: &RunHistory, has_started: impl Fn(StepId) -> bool) -> Html {
     let mut rows = Vec::new();
     for (id, step) in &history.summary.steps {
         if !has_started(*id) {
@@ -408,8 +415,8 @@ fn steps(plan: &Plan, history: &History, has_started: impl Fn(StepId) -> bool) -
         }
 
         let (class, word) = result(step);
-        let worked: u64 = step.periods_of(Activity::Running).map(|period| history.work(period)).sum();
-        let waited: u64 = step.periods_of(Activity::Waiting).map(|period| history.work(period)).sum();
+        let worked: u64 = step.periods_of(StepActivity::Running).map(|period| history.work(period)).sum();
+        let waited: u64 = step.periods_of(StepActivity::Waiting).map(|period| history.work(period)).sum();
         rows.push([
             html! { @if let Some(first) = step.periods.first() { (history.clock(first.from)) } },
             node(plan, *id).to_html(),
@@ -424,10 +431,10 @@ fn steps(plan: &Plan, history: &History, has_started: impl Fn(StepId) -> bool) -
     table("Steps", ["at", "node", "step", "result", "details", "took", "waited", "attempts"], &rows)
 }
 
-fn waits(plan: &Plan, history: &History) -> Html {
+fn waits(plan: &Plan, history: &RunHistory) -> Html {
     let mut rows = Vec::new();
     for (id, step) in &history.summary.steps {
-        for wait in step.periods_of(Activity::Waiting).filter(|wait| history.work(wait) >= MIN_WAIT_MS) {
+        for wait in step.periods_of(StepActivity::Waiting).filter(|wait| history.work(wait) >= MIN_WAIT_MS) {
             let length = took(history.work(wait));
             let name = one_line(&plan.step(*id).text);
             rows.push([history.clock(wait.from), length, node(plan, *id), name, one_line(&wait.reason)]);
@@ -436,7 +443,7 @@ fn waits(plan: &Plan, history: &History) -> Html {
     table("Waits", ["at", "for", "node", "step", "reason"], &rows)
 }
 
-fn pauses(history: &History) -> Html {
+fn pauses(history: &RunHistory) -> Html {
     let mut rows = Vec::new();
     for pause in &history.pauses {
         let until = pause.to.map_or("ongoing".to_string(), |to| history.clock(to));
@@ -446,14 +453,14 @@ fn pauses(history: &History) -> Html {
     table("Pauses", ["from", "until", "for", "reason"], &rows)
 }
 
-fn failures(plan: &Plan, history: &History) -> Html {
+fn failures(plan: &Plan, history: &RunHistory) -> Html {
     let mut rows = Vec::new();
     for (id, failed) in history.summary.failed_attempts() {
         let which = match failed.attempt {
-            Attempt::Retried(attempt) => format!("attempt {attempt}"),
-            Attempt::Last(attempt) => format!("attempt {attempt} (final)"),
-            Attempt::UndoRetried(attempt) => format!("undo attempt {attempt}"),
-            Attempt::LastUndo => "final undo attempt".to_string(),
+            AttemptNumber::Retried(attempt) => format!("attempt {attempt}"),
+            AttemptNumber::Last(attempt) => format!("attempt {attempt} (final)"),
+            AttemptNumber::UndoRetried(attempt) => format!("undo attempt {attempt}"),
+            AttemptNumber::LastUndo => "final undo attempt".to_string(),
         };
         let name = one_line(&plan.step(id).text);
         let message = one_line(&chain(&failed.failure));
@@ -463,14 +470,14 @@ fn failures(plan: &Plan, history: &History) -> Html {
 }
 
 /// Lists what the tests of nodes have found to be different after the changes.
-fn differences(history: &History) -> Html {
+fn differences(history: &RunHistory) -> Html {
     let all = history.summary.differences.iter();
     let rows = Vec::from_iter(all.map(|(difference, node)| [one_line(node), one_line(difference)]));
     table("Differences on nodes", ["first seen on", "difference"], &rows)
 }
 
 /// Lists each command that may have changed a host, and each write to the API. The list is long, so it is folded.
-fn commands(saved: &RunRecord, history: &History) -> Html {
+fn commands(saved: &RunRecord, history: &RunHistory) -> Html {
     let mut rows = Vec::new();
     for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
         if let Event::CommandSent(sent) = event {
@@ -492,7 +499,7 @@ fn commands(saved: &RunRecord, history: &History) -> Html {
 }
 
 /// Lists the decisions of users.
-fn decisions(history: &History) -> Html {
+fn decisions(history: &RunHistory) -> Html {
     let mut rows = Vec::new();
     for RecordedDecision { at, what, about, by, why } in &history.summary.decisions {
         if *what != "paused" {
@@ -503,8 +510,8 @@ fn decisions(history: &History) -> Html {
 }
 
 /// Returns the log of the run.
-fn log(saved: &RunRecord, history: &History) -> String {
-    let mut reporter = Text::log(saved.exceptions());
+fn log(saved: &RunRecord, history: &RunHistory) -> String {
+    let mut reporter = TextReporter::log(saved.exceptions());
     let mut out = String::new();
     for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
         let stamp = saved.recorded.time(index).map_or_else(|| clock(*at), |time| history.time(time));

@@ -7,7 +7,7 @@ use maud::{Html, html};
 use operations::plan::names::step_name;
 use operations::record::run_record::RunRecord;
 use operations::{one_line, printable};
-use runtime::logs::{EntryKind, Reader};
+use runtime::logs::{EntryKind, LogReader};
 
 use super::section;
 use crate::report::logs::entry_text;
@@ -25,7 +25,7 @@ pub(super) fn of_failed_steps(saved: &RunRecord) -> Html {
     }
 
     let mut notices = Vec::new();
-    let entries = Reader::new(saved.folder.path()).read_new().unwrap_or_else(|error| {
+    let entries = LogReader::new(saved.folder.path()).read_new().unwrap_or_else(|error| {
         notices.push(format!("cannot read the log: {error}"));
         Vec::new()
     });

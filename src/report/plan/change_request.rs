@@ -1,6 +1,6 @@
 //! A plan as a change request in Markdown: what a board needs for its decision, and what the person on call needs in the night.
 
-use dsl::maintenance_window::Window;
+use dsl::maintenance_window::MaintenanceWindow;
 use dsl::value::Value;
 use engine::plan;
 use indexmap::{IndexMap, IndexSet};
@@ -13,12 +13,12 @@ use operations::plan::review::PlanReview;
 use operations::plan::rollback_options::RUN;
 use operations::record::cluster_summary::ClusterSummary;
 use operations::wording::count;
-use stdlib::drain_forecast::Impact;
+use stdlib::drain_forecast::WorkloadImpact;
 use stdlib::release;
 use stdlib::tables::Tables;
 
 use super::impact::{self, COMPLETE_LIST, MOST_WORKLOADS, interruptions};
-use super::markdown::{Page, literal, prose, sentence};
+use super::markdown::{MarkdownPage, literal, prose, sentence};
 use super::{PlanView, node_kinds, procedure, safeguards};
 
 /// How many workloads the request has before its appendix. Those that stop can extend this to [`MOST_WORKLOADS`].
@@ -28,7 +28,7 @@ const WORKLOADS_SHOWN: usize = 15;
 const BLANK: &str = "(fill in)";
 
 /// The parts of a change request that only its author knows.
-pub(crate) struct People {
+pub(crate) struct AuthorFields {
     pub(crate) ticket: Option<String>,
     pub(crate) owner: Option<String>,
     pub(crate) approver: Option<String>,
@@ -38,11 +38,11 @@ pub(crate) struct People {
 
 impl PlanView<'_> {
     /// Returns the change request. With `has_steps`, its appendix lists every step and command.
-    pub(crate) fn change_request(&self, people: &People, has_steps: bool) -> String {
+    pub(crate) fn change_request(&self, author_fields: &AuthorFields, has_steps: bool) -> String {
         // The commands are entered days later, when the current context may be a different one.
         let context = self.global.context.as_deref().or(self.review.cluster.context()).map(String::from);
         let global = GlobalOptions { context, ..self.global.clone() };
-        PlanView { global: &global, ..*self }.document(people, has_steps)
+        PlanView { global: &global, ..*self }.document(author_fields, has_steps)
     }
 
     /// Completes a command that acts on the planned run.
@@ -50,11 +50,11 @@ impl PlanView<'_> {
         self.global.complete_before_run(command, self.args)
     }
 
-    fn document(&self, people: &People, has_steps: bool) -> String {
-        let mut page = Page::default();
-        let mut appendix = Page::default();
+    fn document(&self, author_fields: &AuthorFields, has_steps: bool) -> String {
+        let mut page = MarkdownPage::default();
+        let mut appendix = MarkdownPage::default();
 
-        self.summary(&mut page, people);
+        self.summary(&mut page, author_fields);
         self.open_points(&mut page, &mut appendix);
         if self.review.plan.has_work() {
             self.rehearsal(&mut page);
@@ -63,7 +63,7 @@ impl PlanView<'_> {
         if self.review.plan.has_work() {
             self.schedule(&mut page);
             self.procedure(&mut page);
-            self.when_to_stop(&mut page, people);
+            self.when_to_stop(&mut page, author_fields);
             self.backup(&mut page);
             self.rollback_options(&mut page);
             self.verification(&mut page);
@@ -82,7 +82,7 @@ impl PlanView<'_> {
     }
 
     /// Adds the title, and the table with the people, the risk and the main facts of the change.
-    fn summary(&self, page: &mut Page, people: &People) {
+    fn summary(&self, page: &mut MarkdownPage, author_fields: &AuthorFields) {
         let PlanReview { plan, session, cluster, forecast: Forecast { times, .. }, .. } = self.review;
         let title = match self.upgrade() {
             Some((now, new)) => format!("Kubernetes {now} to {new}"),
@@ -93,15 +93,15 @@ impl PlanView<'_> {
             page.paragraph(&format!("Status: {}", prose(status)));
         }
 
-        let reason = people.reason.clone().or_else(|| self.end_of_support());
+        let reason = author_fields.reason.clone().or_else(|| self.end_of_support());
         let versions = ClusterSummary::of(&session.inventory);
         let (rating, risks) = self.risk();
         let risks: Vec<String> = risks.iter().map(|risk| sentence(risk)).collect();
         page.facts(&[
-            ("ticket", or_blank(people.ticket.as_deref())),
-            ("owner", or_blank(people.owner.as_deref())),
-            ("approver", or_blank(people.approver.as_deref())),
-            ("on call", or_blank(people.on_call.as_deref())),
+            ("ticket", or_blank(author_fields.ticket.as_deref())),
+            ("owner", or_blank(author_fields.owner.as_deref())),
+            ("approver", or_blank(author_fields.approver.as_deref())),
+            ("on call", or_blank(author_fields.on_call.as_deref())),
             ("reason", or_blank(reason.as_deref())),
             ("risk", format!("**{rating}**. {}", risks.join(" "))),
             ("preflight", prose(&self.review.issues.verdict())),
@@ -133,7 +133,7 @@ impl PlanView<'_> {
     }
 
     /// Adds the blockers, the warnings and the accepted findings. Long lists of workloads continue in the appendix.
-    fn open_points(&self, page: &mut Page, appendix: &mut Page) {
+    fn open_points(&self, page: &mut MarkdownPage, appendix: &mut MarkdownPage) {
         let issues = &self.review.issues;
         let warnings = issues.warnings();
         // The warnings are sorted by their topic, the most urgent one first.
@@ -165,7 +165,7 @@ impl PlanView<'_> {
     }
 
     /// Adds the result of the plan's rehearsal, and the command for a rehearsal with faults.
-    fn rehearsal(&self, page: &mut Page) {
+    fn rehearsal(&self, page: &mut MarkdownPage) {
         let rehearsed = &self.review.rehearsed;
         let has_findings =
             self.review.issues.is_blocked() || self.review.issues.has_source(&IssueSource::Rehearsal);
@@ -193,7 +193,7 @@ impl PlanView<'_> {
     }
 
     /// Adds the table of the workloads that lose pods, and the other interruptions.
-    fn impact(&self, page: &mut Page, appendix: &mut Page) {
+    fn impact(&self, page: &mut MarkdownPage, appendix: &mut MarkdownPage) {
         let drains = &self.review.forecast.drains;
         let all = &drains.workloads;
         // The worst ones come first.
@@ -226,7 +226,7 @@ impl PlanView<'_> {
     }
 
     /// Adds the windows, the duration and the expected end, if the plan has an estimate.
-    fn schedule(&self, page: &mut Page) {
+    fn schedule(&self, page: &mut MarkdownPage) {
         let PlanReview { plan, cluster, forecast: Forecast { times, .. }, .. } = self.review;
         let Some(times) = times else { return };
 
@@ -260,7 +260,7 @@ impl PlanView<'_> {
         page.paragraph(&explanation);
     }
 
-    fn procedure(&self, page: &mut Page) {
+    fn procedure(&self, page: &mut MarkdownPage) {
         let mut nodes = Vec::new();
         for (kind, names) in node_kinds::all(self.review) {
             nodes.push(format!("**{kind}** {}", literal(&names)));
@@ -299,13 +299,13 @@ impl PlanView<'_> {
         page.code(&PlanView { args, ..*self }.run_command());
     }
 
-    fn when_to_stop(&self, page: &mut Page, people: &People) {
+    fn when_to_stop(&self, page: &mut MarkdownPage, author_fields: &AuthorFields) {
         let stops: Vec<String> =
             safeguards::stops(&self.review.plan).iter().map(|text| prose(text)).collect();
         page.heading("When to stop");
         page.list(&stops);
 
-        let who = match people.owner.as_ref().or(people.on_call.as_ref()) {
+        let who = match author_fields.owner.as_ref().or(author_fields.on_call.as_ref()) {
             Some(name) => literal(name),
             None => "The owner".to_string(),
         };
@@ -320,7 +320,7 @@ impl PlanView<'_> {
         ]);
     }
 
-    fn backup(&self, page: &mut Page) {
+    fn backup(&self, page: &mut MarkdownPage) {
         page.heading("Backup");
         let Some(backup) = self.afterwards().backup() else {
             return page.paragraph("The run does not save an etcd snapshot on the machine that runs kup.");
@@ -345,7 +345,7 @@ impl PlanView<'_> {
     }
 
     /// Adds the way back from each phase of the run, and from the loss of a control plane node.
-    fn rollback_options(&self, page: &mut Page) {
+    fn rollback_options(&self, page: &mut MarkdownPage) {
         page.heading("Rollback");
         let phases = self.afterwards().phases();
         for phase in &phases {
@@ -391,7 +391,7 @@ impl PlanView<'_> {
         }
     }
 
-    fn verification(&self, page: &mut Page) {
+    fn verification(&self, page: &mut MarkdownPage) {
         let verifications = safeguards::verifications(&self.review.plan);
         page.heading("Verification");
         page.list(&verifications.iter().map(|text| prose(text)).collect::<Vec<String>>());
@@ -413,13 +413,13 @@ fn or_blank(text: Option<&str>) -> String {
     text.map_or(BLANK.to_string(), literal)
 }
 
-fn impact_table(page: &mut Page, workloads: &[Impact]) {
+fn impact_table(page: &mut MarkdownPage, workloads: &[WorkloadImpact]) {
     let rows: Vec<[String; 4]> =
         workloads.iter().map(|workload| impact::row(workload).map(|cell| literal(&cell))).collect();
     page.table(impact::COLUMNS, &rows);
 }
 
-fn procedure_item(item: &procedure::Item) -> String {
+fn procedure_item(item: &procedure::ProcedureItem) -> String {
     let mut text = literal(&item.text);
     for line in &item.below {
         text += &format!("\n  - {}", literal(line));
@@ -428,7 +428,7 @@ fn procedure_item(item: &procedure::Item) -> String {
 }
 
 /// Describes a warning as an item of a list, with the entries that stand out. The appendix gets the others.
-fn open_point(warning: &PlanIssue, appendix: &mut Page) -> String {
+fn open_point(warning: &PlanIssue, appendix: &mut MarkdownPage) -> String {
     let mut point = prose(&PlanIssue { entries: Vec::new(), ..warning.clone() }.line());
     for line in warning.entry_lines(MOST_WORKLOADS) {
         point += &format!("\n  - {}", prose(&line));
@@ -473,7 +473,7 @@ fn windows(review: &PlanReview) -> String {
 
 /// Returns when a window opens or closes next, if it ever does.
 fn next_change(window: &str, now: i64) -> Option<String> {
-    let window = Window::parse(window).ok()?;
+    let window = MaintenanceWindow::parse(window).ok()?;
     let state = window.at(now);
     if state.until == i64::MAX {
         return None;

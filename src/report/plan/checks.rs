@@ -7,8 +7,8 @@ use operations::wording::count;
 
 use super::PlanView;
 use super::impact::entry_lines;
-use super::section::{Line, Section};
-use super::summary::Depth;
+use super::section::{Section, SectionLine};
+use super::summary::PlanDepth;
 use super::verdict::color;
 use crate::style::{CYAN, DIM, GREEN, RED, RESET, YELLOW};
 
@@ -17,18 +17,18 @@ const FEW_ENTRIES: usize = 3;
 
 impl PlanView<'_> {
     /// Returns the verdict with all warnings and notes, the most urgent one first.
-    pub(super) fn checks(&self, depth: Depth, notes: &[String]) -> Section {
+    pub(super) fn checks(&self, depth: PlanDepth, notes: &[String]) -> Section {
         let (blockers, warnings) = (self.review.issues.blockers(), self.review.issues.warnings());
         let mut section =
             Section::new("Checks", self.counted_verdict(blockers.len(), warnings.len(), notes.len()));
 
         // The findings that block the run follow the plan.
         let subjects: IndexSet<String> = blockers.iter().map(|why| one_line(&why.about)).collect();
-        if depth >= Depth::Details && !blockers.is_empty() {
+        if depth >= PlanDepth::Details && !blockers.is_empty() {
             let text = format!("blocked by {}; see below", Vec::from_iter(subjects).join(", "));
-            section.lines.push(Line::Text(mark(RED, "✗"), text));
+            section.lines.push(SectionLine::Text(mark(RED, "✗"), text));
             for entry in blockers.iter().flat_map(entry_lines) {
-                section.lines.push(Line::Text("    ".to_string(), one_line(&entry)));
+                section.lines.push(SectionLine::Text("    ".to_string(), one_line(&entry)));
             }
         }
 
@@ -36,14 +36,14 @@ impl PlanView<'_> {
             section.lines.extend(warning_lines(warning, depth));
             // Neighbours with the same advice share it.
             if !warning.fix.is_empty() && warnings.get(at + 1).is_none_or(|next| next.fix != warning.fix) {
-                section.lines.push(Line::Text(
+                section.lines.push(SectionLine::Text(
                     "  ".to_string(),
                     format!("{CYAN}fix{RESET}: {}", one_line(&warning.fix)),
                 ));
             }
         }
         for note in notes {
-            section.lines.push(Line::Text(mark(DIM, "-"), one_line(note)));
+            section.lines.push(SectionLine::Text(mark(DIM, "-"), one_line(note)));
         }
         section
     }
@@ -76,21 +76,21 @@ fn mark(color: &str, symbol: &str) -> String {
 }
 
 /// Describes a warning, with the workloads that it is about.
-fn warning_lines(warning: &PlanIssue, depth: Depth) -> Vec<Line> {
+fn warning_lines(warning: &PlanIssue, depth: PlanDepth) -> Vec<SectionLine> {
     // The text of a check names its subject.
     let mut text = if warning.topic == Topic::Check {
         warning.text.clone()
     } else {
         format!("{}: {}", warning.about, warning.text)
     };
-    if depth < Depth::Details && !warning.entries.is_empty() {
+    if depth < PlanDepth::Details && !warning.entries.is_empty() {
         text += &format!(" ({})", warning.entry_lines(FEW_ENTRIES).join("; "));
     }
 
-    let mut lines = vec![Line::Text(mark(YELLOW, "!"), one_line(&text))];
-    if depth >= Depth::Details {
+    let mut lines = vec![SectionLine::Text(mark(YELLOW, "!"), one_line(&text))];
+    if depth >= PlanDepth::Details {
         let more = entry_lines(warning).into_iter().chain(warning.output.lines().map(str::to_string));
-        lines.extend(more.map(|text| Line::Text("    ".to_string(), one_line(&text))));
+        lines.extend(more.map(|text| SectionLine::Text("    ".to_string(), one_line(&text))));
     }
     lines
 }

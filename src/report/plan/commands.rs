@@ -2,7 +2,7 @@
 //! the real verbs.
 
 use engine::plan::Step;
-use engine::sent_commands::{Port, Sent};
+use engine::sent_commands::{Port, SentCommand};
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::review::PlanReview;
 use operations::wording::with_node_as;
@@ -22,14 +22,14 @@ const ID_DIGITS: usize = 8;
 
 /// The different commands for one kind of node, in the order of their first use.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Commands {
+pub(crate) struct NodeCommands {
     /// The kind of node, `local` or `API`.
     pub(crate) on: String,
     pub(crate) commands: Vec<String>,
 }
 
 /// Returns the commands of a plan.
-pub(crate) fn all(review: &PlanReview) -> Vec<Commands> {
+pub(crate) fn all(review: &PlanReview) -> Vec<NodeCommands> {
     let mut kinds: IndexMap<&str, IndexSet<String>> = IndexMap::new();
     for sent in &review.rehearsed.commands {
         let node = sent.node.as_ref().and_then(|name| review.session.inventory.nodes.get(name));
@@ -48,7 +48,7 @@ pub(crate) fn all(review: &PlanReview) -> Vec<Commands> {
     kinds.sort_by_cached_key(|kind, _| *kind == "API");
     kinds
         .into_iter()
-        .map(|(on, all)| Commands { on: on.to_string(), commands: all.into_iter().collect() })
+        .map(|(on, all)| NodeCommands { on: on.to_string(), commands: all.into_iter().collect() })
         .collect()
 }
 
@@ -69,7 +69,7 @@ pub(super) fn may_pull_images(step: &Step) -> bool {
 }
 
 /// Returns a command without the names that differ from node to node, and from run to run.
-pub(super) fn pattern(sent: &Sent) -> String {
+pub(super) fn pattern(sent: &SentCommand) -> String {
     if sent.port == Port::Api {
         let mut parts: Vec<&str> = sent.command.split('/').collect();
         for at in 1..parts.len() {

@@ -1,11 +1,11 @@
 //! What the users of a cluster may notice during a run.
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use dsl::value::Value;
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::Inventory;
 use engine::law::{Law, all_workers_leave};
-use engine::plan::{Plan, Step, Work};
+use engine::plan::{ExpectedWork, Plan, Step};
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::estimate::{about, rounded};
@@ -14,7 +14,7 @@ use operations::plan::forecast::nodes_without_pods;
 use operations::plan::issue::{Affected, PlanIssue, Topic};
 use operations::plan::review::PlanReview;
 use operations::wording::{count, first_of};
-use stdlib::drain_forecast::{Impact, LossDecision, LossKind, Provider, ReplacedNodes};
+use stdlib::drain_forecast::{LossDecision, LossKind, ProviderDefaults, ReplacedNodes, WorkloadImpact};
 
 use crate::layout::Layout;
 
@@ -28,9 +28,20 @@ pub(super) const COMPLETE_LIST: &str = "`--json` lists all";
 pub(super) const COLUMNS: [&str; 4] = ["workload", "min ready pods", "total time", "first at"];
 
 /// Describes the impact on a workload.
-pub(super) fn row(impact: &Impact) -> [String; 4] {
-    let Impact { workload, before, at_worst, at_best, node, at, ms, stays, lowest, until_back, balancer } =
-        impact;
+pub(super) fn row(impact: &WorkloadImpact) -> [String; 4] {
+    let WorkloadImpact {
+        workload,
+        before,
+        at_worst,
+        at_best,
+        node,
+        at,
+        ms,
+        stays,
+        lowest,
+        until_back,
+        balancer,
+    } = impact;
     let ready = match (at_worst, at_best) {
         (0, 0) => format!("0 of {before}: down"),
         _ if at_worst == at_best => format!("{at_worst} of {before}"),
@@ -46,7 +57,7 @@ pub(super) fn row(impact: &Impact) -> [String; 4] {
 }
 
 /// Returns the table of some workloads, with its headings.
-pub(super) fn rows(all: &[Impact]) -> Vec<[String; 4]> {
+pub(super) fn rows(all: &[WorkloadImpact]) -> Vec<[String; 4]> {
     [COLUMNS.map(String::from)].into_iter().chain(all.iter().map(row)).collect()
 }
 
@@ -62,7 +73,7 @@ pub(super) fn chosen_losses(review: &PlanReview) -> Vec<String> {
 }
 
 /// Returns a table of the workloads that suffer most.
-pub(crate) fn workload_lines(all: &[Impact], most: usize) -> Vec<String> {
+pub(crate) fn workload_lines(all: &[WorkloadImpact], most: usize) -> Vec<String> {
     if all.is_empty() {
         return Vec::new();
     }
@@ -74,7 +85,7 @@ pub(crate) fn workload_lines(all: &[Impact], most: usize) -> Vec<String> {
 }
 
 /// Counts the workloads that a table leaves out, if there are any.
-pub(super) fn count_of_rest(rest: &[Impact]) -> Option<String> {
+pub(super) fn count_of_rest(rest: &[WorkloadImpact]) -> Option<String> {
     let down = rest.iter().filter(|workload| workload.at_worst == 0).count();
     let down = if down == 0 { "none".to_string() } else { down.to_string() };
     (!rest.is_empty()).then(|| format!("{}, {down} of them down", count(rest.len(), "more workload")))
@@ -95,7 +106,7 @@ fn shortened(mut lines: Vec<String>) -> Vec<String> {
 }
 
 /// One sentence about the impact of a run, for the summary.
-pub(super) struct Headline {
+pub(super) struct ImpactHeadline {
     pub(super) text: String,
     /// The workloads that it is about, the most affected one first.
     pub(super) names: Vec<String>,
@@ -103,54 +114,60 @@ pub(super) struct Headline {
     pub(super) is_disruptive: bool,
 }
 
-impl Headline {
-    fn risk(text: String, names: Vec<String>) -> Headline {
-        Headline { text, names, is_disruptive: true }
+impl ImpactHeadline {
+    fn risk(text: String, names: Vec<String>) -> ImpactHeadline {
+        ImpactHeadline { text, names, is_disruptive: true }
     }
 
-    fn remark(text: String) -> Headline {
-        Headline { text, names: Vec::new(), is_disruptive: false }
+    fn remark(text: String) -> ImpactHeadline {
+        ImpactHeadline { text, names: Vec::new(), is_disruptive: false }
     }
 }
 
 /// Returns a sentence for each kind of impact, the worst first. Their number does not grow with the cluster.
-pub(super) fn headlines(review: &PlanReview) -> Vec<Headline> {
+pub(super) fn headlines(review: &PlanReview) -> Vec<ImpactHeadline> {
     let PlanReview { plan, session, forecast: Forecast { drains, .. }, .. } = review;
     let mut all = Vec::new();
-    if let Some(restore) = plan.steps.iter().find(|step| step.changes() && step.kind == Kind::Restore) {
-        all.push(Headline::risk("all writes to etcd since the snapshot will be lost".into(), Vec::new()));
-        if let Work::Change { desired, .. } = &restore.work
+    if let Some(restore) = plan.steps.iter().find(|step| step.changes() && step.kind == VerbKind::Restore) {
+        all.push(ImpactHeadline::risk(
+            "all writes to etcd since the snapshot will be lost".into(),
+            Vec::new(),
+        ));
+        if let ExpectedWork::Change { desired, .. } = &restore.work
             && !desired.is_empty()
         {
-            all.push(Headline::remark(format!("the snapshot: {desired}")));
+            all.push(ImpactHeadline::remark(format!("the snapshot: {desired}")));
         }
     }
 
     // Without a forecast of the drains, kup cannot name workloads, and only describes the interruptions.
     if drains.cluster.is_none() {
-        all.extend(interruptions(review).into_iter().map(Headline::remark));
+        all.extend(interruptions(review).into_iter().map(ImpactHeadline::remark));
     } else {
         all.extend(of_workloads(&drains.workloads));
         all.extend(of_emptydirs(review));
         all.extend(of_bare_pods(review));
         all.extend(of_jobs(review));
         if stops_the_api(review) {
-            all.push(Headline::risk("the API will be down while the API server restarts".into(), Vec::new()));
+            all.push(ImpactHeadline::risk(
+                "the API will be down while the API server restarts".into(),
+                Vec::new(),
+            ));
         }
         if !drains.surged.is_empty() {
             let text = format!("{} will briefly run a second pod", count(drains.surged.len(), "workload"));
-            all.push(Headline { names: drains.surged.clone(), ..Headline::remark(text) });
+            all.push(ImpactHeadline { names: drains.surged.clone(), ..ImpactHeadline::remark(text) });
         }
-        all.extend(drains.replacement.iter().flat_map(of_provider).map(Headline::remark));
+        all.extend(drains.replacement.iter().flat_map(of_provider).map(ImpactHeadline::remark));
         let others = unsafe_moves(plan, &session.inventory).into_iter().chain(changed_settings(plan));
-        all.extend(others.map(Headline::remark));
+        all.extend(others.map(ImpactHeadline::remark));
     }
 
-    if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Command) {
-        all.push(Headline::remark("the impact of your own commands is unknown".into()));
+    if plan.steps.iter().any(|step| step.changes() && step.kind == VerbKind::Command) {
+        all.push(ImpactHeadline::remark("the impact of your own commands is unknown".into()));
     }
     if all.is_empty() {
-        all.push(Headline::remark("no disruption expected".into()));
+        all.push(ImpactHeadline::remark("no disruption expected".into()));
     }
     all
 }
@@ -162,7 +179,7 @@ fn of_provider(replacement: &ReplacedNodes) -> Vec<String> {
     let mut lines =
         vec![format!("{name} replaces {nodes}; within a node group, only PDBs protect workloads")];
 
-    if let Some(Provider { patience, deletes_pods, .. }) = replacement.provider {
+    if let Some(ProviderDefaults { patience, deletes_pods, .. }) = replacement.provider {
         let result = if deletes_pods { "deletes its pods" } else { "gives up and the run pauses" };
         lines.push(format!("if a PDB blocks a drain for {}, {name} {result}", rounded(patience)));
     }
@@ -175,19 +192,20 @@ fn of_provider(replacement: &ReplacedNodes) -> Vec<String> {
 }
 
 /// Sums up the workloads that stop, and counts the others.
-fn of_workloads(all: &[Impact]) -> Vec<Headline> {
+fn of_workloads(all: &[WorkloadImpact]) -> Vec<ImpactHeadline> {
     // Each workload is in the first group that fits: it lacks pods even after the run (`lasting`), has no ready pod for a
     // while (`stopped`), has none only with bad luck (`unlucky`), or always keeps some (`weakened`).
-    let (lasting, passing): (Vec<&Impact>, Vec<&Impact>) = all.iter().partition(|workload| workload.stays);
-    let (at_risk, weakened): (Vec<&Impact>, Vec<&Impact>) =
+    let (lasting, passing): (Vec<&WorkloadImpact>, Vec<&WorkloadImpact>) =
+        all.iter().partition(|workload| workload.stays);
+    let (at_risk, weakened): (Vec<&WorkloadImpact>, Vec<&WorkloadImpact>) =
         passing.into_iter().partition(|workload| workload.at_worst == 0);
-    let (stopped, unlucky): (Vec<&Impact>, Vec<&Impact>) =
+    let (stopped, unlucky): (Vec<&WorkloadImpact>, Vec<&WorkloadImpact>) =
         at_risk.into_iter().partition(|workload| workload.lowest == 0);
 
     let mut lines = Vec::new();
     if !lasting.is_empty() {
         let text = format!("{} will stay degraded after the run", count(lasting.len(), "workload"));
-        lines.push(Headline::risk(text, names_of(&lasting)));
+        lines.push(ImpactHeadline::risk(text, names_of(&lasting)));
     }
     if let Some(longest) = stopped.iter().map(|workload| workload.ms).max() {
         let text = format!(
@@ -195,11 +213,11 @@ fn of_workloads(all: &[Impact]) -> Vec<Headline> {
             count(stopped.len(), "workload"),
             rounded(longest.max(1))
         );
-        lines.push(Headline::risk(text, names_of(&stopped)));
+        lines.push(ImpactHeadline::risk(text, names_of(&stopped)));
     }
     if !unlucky.is_empty() {
         let text = format!("{} may go down in the worst case", count(unlucky.len(), "workload"));
-        lines.push(Headline::risk(text, names_of(&unlucky)));
+        lines.push(ImpactHeadline::risk(text, names_of(&unlucky)));
     }
 
     let is_harmless = lines.is_empty();
@@ -211,16 +229,16 @@ fn of_workloads(all: &[Impact]) -> Vec<Headline> {
         (false, 1) => "1 other will be temporarily degraded".to_string(),
         (false, some) => format!("{some} others will be temporarily degraded"),
     };
-    lines.push(Headline::remark(text));
+    lines.push(ImpactHeadline::remark(text));
     lines
 }
 
-fn names_of(workloads: &[&Impact]) -> Vec<String> {
+fn names_of(workloads: &[&WorkloadImpact]) -> Vec<String> {
     workloads.iter().map(|impact| impact.workload.clone()).collect()
 }
 
 /// Sums up the emptyDirs that the drains delete.
-fn of_emptydirs(review: &PlanReview) -> Option<Headline> {
+fn of_emptydirs(review: &PlanReview) -> Option<ImpactHeadline> {
     let losses = &review.forecast.drains.losses;
     let mut deleted = [losses.with(LossDecision::Allowed), losses.with(LossDecision::Accepted)].concat();
     deleted.retain(|loss| loss.kind == LossKind::EmptyDirs);
@@ -230,26 +248,26 @@ fn of_emptydirs(review: &PlanReview) -> Option<Headline> {
 
     deleted.sort_by_key(|loss| !loss.stands_out());
     let text = format!("{} will lose emptyDir data", count(deleted.len(), "workload"));
-    Some(Headline::risk(text, deleted.iter().map(|loss| loss.workload.clone()).collect()))
+    Some(ImpactHeadline::risk(text, deleted.iter().map(|loss| loss.workload.clone()).collect()))
 }
 
 /// Sums up the pods without a controller whose loss the user has chosen. The others are warnings.
-fn of_bare_pods(review: &PlanReview) -> Option<Headline> {
+fn of_bare_pods(review: &PlanReview) -> Option<ImpactHeadline> {
     let mut deleted = review.forecast.drains.losses.with(LossDecision::Allowed);
     deleted.retain(|loss| loss.kind == LossKind::BarePod && loss.is_chosen_in(&review.plan));
     let names: Vec<String> = deleted.iter().map(|loss| loss.workload.clone()).collect();
     (!names.is_empty())
-        .then(|| Headline::risk("pods without a controller will not be recreated".to_string(), names))
+        .then(|| ImpactHeadline::risk("pods without a controller will not be recreated".to_string(), names))
 }
 
 /// Sums up the Jobs for which drains wait.
-fn of_jobs(review: &PlanReview) -> Option<Headline> {
+fn of_jobs(review: &PlanReview) -> Option<ImpactHeadline> {
     let awaited = review.forecast.drains.losses.with(LossDecision::Awaited);
     let longest = awaited.iter().map(|loss| loss.wait).max()?;
     let text = format!("drains wait up to {} for running Jobs", Value::Duration(longest.as_millis() as u64));
-    Some(Headline {
+    Some(ImpactHeadline {
         names: awaited.iter().map(|loss| loss.workload.clone()).collect(),
-        ..Headline::remark(text)
+        ..ImpactHeadline::remark(text)
     })
 }
 
@@ -288,11 +306,11 @@ fn restarted_servers(review: &PlanReview) -> Vec<&str> {
         // restarts the API server.
         is_control_plane
             && disrupts
-            && (ensures(step, Name::ApiServer, node) || !ensures(step, Name::Kubelet, node))
+            && (ensures(step, ClaimName::ApiServer, node) || !ensures(step, ClaimName::Kubelet, node))
     })
 }
 
-fn ensures(step: &Step, name: Name, node: &str) -> bool {
+fn ensures(step: &Step, name: ClaimName, node: &str) -> bool {
     step.ensures.iter().any(|claim| claim.is(name, node))
 }
 
@@ -319,7 +337,7 @@ pub(super) fn interruptions(review: &PlanReview) -> Vec<String> {
     // The drain of a node without pods interrupts nothing.
     let empty = nodes_without_pods(drains);
     let drained =
-        nodes_with_step(plan, |step, node| !empty.contains(node) && ensures(step, Name::Drained, node));
+        nodes_with_step(plan, |step, node| !empty.contains(node) && ensures(step, ClaimName::Drained, node));
     if !drained.is_empty() {
         let again = where_pods_start(inventory);
         found.push(format!("pods on {} are evicted and rescheduled {again}", name_or_count(&drained)));
@@ -370,7 +388,7 @@ fn changed_settings(plan: &Plan) -> Vec<String> {
             continue;
         };
 
-        if let Work::Change { desired, .. } = &step.work
+        if let ExpectedWork::Change { desired, .. } = &step.work
             && !desired.is_empty()
         {
             found.push(format!("in the {kind}: {desired}"));

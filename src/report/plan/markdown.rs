@@ -4,11 +4,11 @@ use operations::{one_line, printable};
 
 /// A page of Markdown. Texts must be escaped before, but not code.
 #[derive(Default)]
-pub(super) struct Page {
+pub(super) struct MarkdownPage {
     pub(super) text: String,
 }
 
-impl Page {
+impl MarkdownPage {
     pub(super) fn paragraph(&mut self, text: &str) {
         self.text.extend([text, "\n\n"]);
     }
@@ -134,7 +134,7 @@ mod tests {
     }
 
     fn in_each_place(escaped: &str) -> [String; 3] {
-        let mut cell = Page::default();
+        let mut cell = MarkdownPage::default();
         cell.table([""], &[[escaped.to_string()]]);
         [format!("# {escaped}"), format!("- {escaped}"), cell.text].map(|markdown| rendered(&markdown))
     }

@@ -18,8 +18,8 @@ pub(crate) mod summary;
 pub(crate) mod verdict;
 
 use dsl::value::Version;
-use engine::plan::{self, Work};
-use engine::problem::Accepted;
+use engine::plan::{self, ExpectedWork};
+use engine::problem::AcceptedFinding;
 use engine::version_skew::versioned;
 use indexmap::IndexSet;
 use operations::library::shipped;
@@ -29,17 +29,17 @@ use operations::plan::forecast::Forecast;
 use operations::plan::hash::SHOWN_DIGITS;
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
-use operations::plan::reviewed::Reviewed;
-use operations::plan::rollback_options::Afterwards;
+use operations::plan::reviewed::ReviewedForecast;
+use operations::plan::rollback_options::FollowUpCommands;
 use operations::printable;
 use operations::wording::{count, first_of};
 
-pub(crate) use self::change_request::People;
+pub(crate) use self::change_request::AuthorFields;
 use self::step_commands::CommandLines;
 use crate::layout::Layout;
 
 /// Returns the value of `--plan` for the hash of a plan and its forecast.
-pub(crate) fn plan_value(hash: &str, forecast: Option<&Reviewed>) -> String {
+pub(crate) fn plan_value(hash: &str, forecast: Option<&ReviewedForecast>) -> String {
     match forecast {
         Some(forecast) => format!("{hash}.{forecast}"),
         None => hash.to_string(),
@@ -61,7 +61,7 @@ impl PlanView<'_> {
         let run = self.args.command("run", self.global);
         format!(
             "{run} --plan {}",
-            plan_value(&self.review.hash()[..SHOWN_DIGITS], Reviewed::of(self.review).as_ref())
+            plan_value(&self.review.hash()[..SHOWN_DIGITS], ReviewedForecast::of(self.review).as_ref())
         )
     }
 
@@ -135,7 +135,7 @@ impl PlanView<'_> {
     /// Counts the checks that have passed.
     fn passed_checks(&self) -> usize {
         let steps = self.review.plan.steps.iter();
-        steps.filter(|step| !step.can_change() && matches!(step.work, Work::Done(_))).count()
+        steps.filter(|step| !step.can_change() && matches!(step.work, ExpectedWork::Done(_))).count()
     }
 
     /// Counts the steps.
@@ -158,8 +158,8 @@ impl PlanView<'_> {
         text
     }
 
-    fn afterwards(&self) -> Afterwards<'_> {
-        Afterwards {
+    fn afterwards(&self) -> FollowUpCommands<'_> {
+        FollowUpCommands {
             review: self.review,
             args: self.args,
             environment: &self.request.environment,
@@ -169,7 +169,7 @@ impl PlanView<'_> {
 }
 
 /// Describes a finding that a person has accepted.
-fn accepted(Accepted { finding, by, why, found }: &Accepted) -> String {
+fn accepted(AcceptedFinding { finding, by, why, found }: &AcceptedFinding) -> String {
     format!("accepted: {finding} by {by}: {why}{}", if *found { "" } else { "; no check reports it now" })
 }
 

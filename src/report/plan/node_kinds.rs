@@ -1,9 +1,9 @@
 //! The kinds of nodes in a plan, such as GPU workers: their names, their versions, their updates and their order.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::value::{Value, Version};
 use engine::inventory::Node;
-use engine::plan::{self, Gate, Lanes, Plan, ScopeId, Step, Work, at_a_time};
+use engine::plan::{self, ExpectedWork, Gate, Lanes, Plan, ScopeId, Step, at_a_time};
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::review::PlanReview;
 use operations::wording::{count, first_of, step_label, with_node_as};
@@ -51,7 +51,7 @@ pub(super) fn all(review: &PlanReview) -> Vec<(&'static str, String)> {
 pub(super) fn os_updates(plan: &Plan, most: usize) -> Vec<String> {
     let mut sets: IndexMap<&str, Vec<String>> = IndexMap::new();
     for step in plan.steps.iter().filter(|step| OsUpgradeArgs::is_of(step)) {
-        if let Work::Change { current, .. } = &step.work {
+        if let ExpectedWork::Change { current, .. } = &step.work {
             sets.entry(current.as_str()).or_default().extend(step.node.clone());
         }
     }
@@ -71,7 +71,7 @@ pub(super) fn os_updates(plan: &Plan, most: usize) -> Vec<String> {
 pub(super) fn runtimes<'p>(steps: impl Iterator<Item = &'p Step>) -> IndexSet<String> {
     let mut all = IndexSet::new();
     for step in steps.filter(|step| InstallRuntimeArgs::is_of(step)) {
-        if let Work::Change { current, desired } = &step.work {
+        if let ExpectedWork::Change { current, desired } = &step.work {
             all.insert(format!("{current} to {desired}"));
         }
     }
@@ -92,7 +92,7 @@ pub(super) fn kind_of(node: &Node) -> &'static str {
 
 /// Returns a step without its named arguments and its node.
 pub(super) fn text_of(step: &Step, node: &str) -> String {
-    if step.kind == Kind::Wait && !step.later.is_empty() {
+    if step.kind == VerbKind::Wait && !step.later.is_empty() {
         return step.action.clone();
     }
     let text = with_node_as(&step_label(step), node, "<node>");

@@ -19,19 +19,19 @@ const ORDERED_LINES: usize = 7;
 const MOST_LINES: usize = 20;
 
 /// A stage, or its part for one version.
-pub(super) struct Phase {
+pub(super) struct ProcedurePhase {
     pub(super) name: String,
-    pub(super) items: Vec<Item>,
+    pub(super) items: Vec<ProcedureItem>,
 }
 
 /// A line of a phase, with the lines below it. They are not escaped.
-pub(super) struct Item {
+pub(super) struct ProcedureItem {
     pub(super) text: String,
     pub(super) below: Vec<String>,
 }
 
 /// Returns the phases in the order of the plan.
-pub(super) fn phases(review: &PlanReview) -> Vec<Phase> {
+pub(super) fn phases(review: &PlanReview) -> Vec<ProcedurePhase> {
     let plan = &*review.plan;
     let steps: Vec<StepId> = plan.ids().filter(|id| plan.step(*id).work.is_wanted()).collect();
     let stage_orders = plan::stage_orders(plan);
@@ -49,10 +49,10 @@ pub(super) fn phases(review: &PlanReview) -> Vec<Phase> {
         for block in of_phase.chunk_by(|a, b| each_around(plan, *a) == each_around(plan, *b)) {
             match each_around(plan, block[0]) {
                 Some(each) => items.extend(items_of_each(review, each, block)),
-                None => items.push(Item { text: sequence(plan, block, ""), below: Vec::new() }),
+                None => items.push(ProcedureItem { text: sequence(plan, block, ""), below: Vec::new() }),
             }
         }
-        phases.push(Phase { name, items });
+        phases.push(ProcedurePhase { name, items });
     }
     phases
 }
@@ -64,7 +64,7 @@ fn phase_of(plan: &Plan, id: StepId) -> (ScopeId, Option<&str>) {
 }
 
 /// Describes the steps of an `each`, with the order of each kind of node.
-fn items_of_each(review: &PlanReview, each: ScopeId, steps: &[StepId]) -> Vec<Item> {
+fn items_of_each(review: &PlanReview, each: ScopeId, steps: &[StepId]) -> Vec<ProcedureItem> {
     let plan = &*review.plan;
     // Nobody reviews the order of downloads and checks.
     let order_matters = steps.iter().any(|id| plan.step(*id).changes() && !plan.step(*id).only_downloads());
@@ -81,8 +81,8 @@ fn items_of_each(review: &PlanReview, each: ScopeId, steps: &[StepId]) -> Vec<It
         let lines = merge_equal_nodes(review, lanes);
         let nodes = NodeSet { nodes: lanes.iter().map(|(node, _)| *node).collect() };
         match nodes.order(plan, each).filter(|_| order_matters) {
-            Some(order) => items.push(Item { text: order, below: lines }),
-            None => items.extend(lines.into_iter().map(|text| Item { text, below: Vec::new() })),
+            Some(order) => items.push(ProcedureItem { text: order, below: lines }),
+            None => items.extend(lines.into_iter().map(|text| ProcedureItem { text, below: Vec::new() })),
         }
     }
     items

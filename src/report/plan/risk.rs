@@ -6,12 +6,12 @@
 //!   undo or runs a user's command. There is a warning, an accepted finding or accepted data loss.
 //! - low: None of these is true.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use operations::plan::forecast::Forecast;
 use operations::plan::issue::Topic;
 use operations::plan::review::PlanReview;
 use operations::wording::first_of;
-use stdlib::drain_forecast::{DangerKind, DrainVerdict, Impact};
+use stdlib::drain_forecast::{DangerKind, DrainVerdict, WorkloadImpact};
 
 use super::PlanView;
 use super::impact::stops_the_api;
@@ -38,7 +38,7 @@ impl PlanView<'_> {
             risks.push("kup refuses to start the run".to_string());
         }
 
-        if self.has_change(Kind::Restore) {
+        if self.has_change(VerbKind::Restore) {
             risks.push("data loss: all writes to etcd since the snapshot".to_string());
         }
         risks.extend(naming("data loss in", &self.endangered(DangerKind::DataLoss, true)));
@@ -50,7 +50,7 @@ impl PlanView<'_> {
         }
 
         risks.extend(naming("all replicas may go down in", &self.stopping(|workload| workload.before > 1)));
-        if drains.cluster.is_none() && self.has_change(Kind::Drain) {
+        if drains.cluster.is_none() && self.has_change(VerbKind::Drain) {
             risks.push("kup has no forecast for the workloads".to_string());
         }
         risks
@@ -72,7 +72,7 @@ impl PlanView<'_> {
             (stops_the_api(self.review), "the API will be down while the API server restarts"),
             (self.review.issues.warns_of(Topic::Overrun), "the work does not fit in the maintenance window"),
             (!plan.points_of_no_return().is_empty(), "`kup rollback` cannot undo all steps"),
-            (self.has_change(Kind::Command), "the impact of your own commands is unknown"),
+            (self.has_change(VerbKind::Command), "the impact of your own commands is unknown"),
             (!plan.accepted.is_empty(), "a finding was accepted"),
             (self.review.issues.has_warnings(), "there are open issues"),
         ];
@@ -84,7 +84,7 @@ impl PlanView<'_> {
         risks
     }
 
-    fn has_change(&self, kind: Kind) -> bool {
+    fn has_change(&self, kind: VerbKind) -> bool {
         self.review.plan.steps.iter().any(|step| step.changes() && step.kind == kind)
     }
 
@@ -100,7 +100,7 @@ impl PlanView<'_> {
     }
 
     /// Returns those of some workloads that can be without a ready pod.
-    fn stopping(&self, is_meant: fn(&Impact) -> bool) -> Vec<String> {
+    fn stopping(&self, is_meant: fn(&WorkloadImpact) -> bool) -> Vec<String> {
         let workloads = self.review.forecast.drains.workloads.iter();
         workloads
             .filter(|workload| workload.at_worst == 0 && is_meant(workload))

@@ -1,6 +1,6 @@
 //! Prints the plan of a rollback: its steps in order, and the steps that it omits.
 
-use dsl::program::{Kind, OnFailure};
+use dsl::program::{OnFailure, VerbKind};
 use engine::law::{expected_rollback, expected_stage_rollbacks, expected_worker_rollback};
 use engine::plan::rollback::RollbackStep;
 use engine::plan::{Plan, StepId, Undo, names, service};
@@ -11,8 +11,8 @@ use operations::record::run_record::RunRecord;
 
 use super::PlanView;
 use super::node_kinds::text_of;
-use super::section::Line;
-use super::summary::Depth;
+use super::section::SectionLine;
+use super::summary::PlanDepth;
 use crate::layout::Layout;
 
 /// How many rows of the rollback the summary of a plan shows.
@@ -36,36 +36,36 @@ pub(crate) fn undos(layout: Layout, saved: &RunRecord, node: Option<&str>) -> St
 
 impl PlanView<'_> {
     /// Returns the expected rollback of a user's playbook, and what its `on failure` does past the point of no return.
-    pub(super) fn rollback_lines(&self, depth: Depth) -> Vec<Line> {
+    pub(super) fn rollback_lines(&self, depth: PlanDepth) -> Vec<SectionLine> {
         let plan = &self.review.plan;
         let inventory = &self.review.session.inventory;
         let mut all = Vec::new();
         let has_command =
-            |id: StepId| plan.step(id).undo_block().iter().any(|undo| undo.kind == Kind::Command);
+            |id: StepId| plan.step(id).undo_block().iter().any(|undo| undo.kind == VerbKind::Command);
         if !is_shipped(&self.request.sources) && plan.ids().any(|id| plan.needs_replay(id) || has_command(id))
         {
             all = rows(plan, &expected_rollback(plan, inventory));
         }
-        if depth == Depth::Summary && all.len() > SUMMARY_ROWS {
+        if depth == PlanDepth::Summary && all.len() > SUMMARY_ROWS {
             all.truncate(SUMMARY_ROWS - 1);
             all.push("use `--steps` to list the rest".to_string());
         }
-        let mut lines: Vec<Line> = all.iter().map(|row| Line::below(row)).collect();
+        let mut lines: Vec<SectionLine> = all.iter().map(|row| SectionLine::below(row)).collect();
 
         if plan.on_failure == OnFailure::Rollback {
             let worker = rows(plan, &expected_worker_rollback(plan, inventory));
             if !worker.is_empty() {
-                lines.push(Line::of("past that point, `on failure` rolls back only the failed workers and pauses, for example:"));
-                lines.extend(worker.iter().map(|row| Line::below(row)));
+                lines.push(SectionLine::of("past that point, `on failure` rolls back only the failed workers and pauses, for example:"));
+                lines.extend(worker.iter().map(|row| SectionLine::below(row)));
             }
         }
         for (stage, steps) in expected_stage_rollbacks(plan, inventory) {
             let name = &plan.scope(stage).key;
-            lines.push(Line::of(&format!(
+            lines.push(SectionLine::of(&format!(
                 "a failure in stage `{name}` rolls back only that stage, and pauses"
             )));
-            if depth > Depth::Summary {
-                lines.extend(rows(plan, &steps).iter().map(|row| Line::below(row)));
+            if depth > PlanDepth::Summary {
+                lines.extend(rows(plan, &steps).iter().map(|row| SectionLine::below(row)));
             }
         }
         lines

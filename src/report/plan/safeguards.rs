@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use dsl::program::{Effect, Kind, OnFailure};
+use dsl::program::{Effect, OnFailure, VerbKind};
 use dsl::value::duration;
-use engine::plan::{Gate, Plan, ScopeId, Step, Work, names};
+use engine::plan::{ExpectedWork, Gate, Plan, ScopeId, Step, names};
 use indexmap::IndexSet;
 use operations::wording::count;
 
@@ -92,7 +92,9 @@ fn usual_handler(plan: &Plan) -> String {
 /// Returns a sentence for each thing that the run verifies.
 pub(super) fn verifications(plan: &Plan) -> Vec<String> {
     let mut all = Vec::new();
-    if let Some(test) = plan.steps.iter().find(|step| step.kind == Kind::NodeTest && step.work.is_wanted()) {
+    if let Some(test) =
+        plan.steps.iter().find(|step| step.kind == VerbKind::NodeTest && step.work.is_wanted())
+    {
         let text = if test.is_turned_off() {
             "Node tests are disabled, because `turn_off` includes `node_test`."
         } else {
@@ -102,8 +104,10 @@ pub(super) fn verifications(plan: &Plan) -> Vec<String> {
         all.push(text.to_string());
     }
     let settings = &plan.workloads;
-    let waits_for_recovery =
-        plan.steps.iter().any(|step| is_check(step) && step.kind == Kind::Recovery && step.node.is_some());
+    let waits_for_recovery = plan
+        .steps
+        .iter()
+        .any(|step| is_check(step) && step.kind == VerbKind::Recovery && step.node.is_some());
     if waits_for_recovery && !settings.only_warns {
         let text = "After each node, kup waits until its workloads have as many ready pods as before.";
         all.push(text.to_string());
@@ -117,7 +121,10 @@ pub(super) fn verifications(plan: &Plan) -> Vec<String> {
     let after_changes = plan.steps.iter().rposition(Step::changes).map_or(0, |last| last + 1);
     let mut last_checks = IndexSet::new();
     for step in &plan.steps[after_changes..] {
-        if is_check(step) && !matches!(step.kind, Kind::Recovery | Kind::NodeTest) && step.later.is_empty() {
+        if is_check(step)
+            && !matches!(step.kind, VerbKind::Recovery | VerbKind::NodeTest)
+            && step.later.is_empty()
+        {
             last_checks.insert(format!("`{}`", step.action));
         }
     }
@@ -151,5 +158,5 @@ pub(super) fn canary_load(plan: &Plan) -> Option<&'static str> {
 
 /// Returns whether a step only reads, and is a part of the run. A check that has passed in the plan runs again.
 fn is_check(step: &Step) -> bool {
-    step.effect == Effect::Reads && (step.work.is_wanted() || matches!(step.work, Work::Done(_)))
+    step.effect == Effect::Reads && (step.work.is_wanted() || matches!(step.work, ExpectedWork::Done(_)))
 }

@@ -14,32 +14,32 @@ pub(super) struct Section {
     pub(super) label: &'static str,
     /// The text after the label. It can be empty.
     pub(super) head: String,
-    pub(super) lines: Vec<Line>,
+    pub(super) lines: Vec<SectionLine>,
 }
 
 /// A line of a section. Its texts are escaped.
-pub(super) enum Line {
+pub(super) enum SectionLine {
     /// A mark or an indent, and a text that wraps after it.
     Text(String, String),
     /// A table whose third column wraps.
     Table(Vec<[String; 4]>),
 }
 
-impl Line {
+impl SectionLine {
     /// Returns a line without a mark, and escapes its text.
-    pub(super) fn of(text: &str) -> Line {
-        Line::Text(String::new(), one_line(text))
+    pub(super) fn of(text: &str) -> SectionLine {
+        SectionLine::Text(String::new(), one_line(text))
     }
 
     /// Returns a line that belongs to the one before it, and escapes its text.
-    pub(super) fn below(text: &str) -> Line {
-        Line::Text("  ".to_string(), one_line(text))
+    pub(super) fn below(text: &str) -> SectionLine {
+        SectionLine::Text("  ".to_string(), one_line(text))
     }
 
     fn rows(&self, layout: Layout, start: &str) -> String {
         match self {
-            Line::Text(mark, text) => layout.wrap(&format!("{start}{mark}"), text),
-            Line::Table(rows) => {
+            SectionLine::Text(mark, text) => layout.wrap(&format!("{start}{mark}"), text),
+            SectionLine::Table(rows) => {
                 // Beside the labels, a narrow terminal has no room for all columns.
                 let widest =
                     |column: usize| rows.iter().map(|row| width_of(&row[column]) + 2).max().unwrap_or(0);

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use dsl::value::{Value, Version};
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::{Inventory, Node};
 use engine::plan::{Gate, Lanes, Plan, ScopeId, ScopeKind, Step, StepId};
 use indexmap::{IndexMap, IndexSet};
@@ -13,7 +13,7 @@ use operations::plan::names;
 use operations::wording::{count, snapshot_place};
 
 use super::node_kinds::{MOST_UPDATES, os_updates, text_of};
-use super::summary::{Depth, with_names};
+use super::summary::{PlanDepth, with_names};
 use super::{PlanView, safeguards};
 use crate::layout::width_of;
 use crate::style::{BOLD, DIM, RESET};
@@ -29,7 +29,7 @@ const OTHER_COLUMNS: usize = 15;
 
 /// The changes of a stage, or of one version in a stage that has several.
 #[derive(Default)]
-struct Changes<'p> {
+struct StageChanges<'p> {
     /// The nodes with a lane, by their role.
     roles: IndexMap<&'static str, NodesInLanes<'p>>,
     /// The steps that the row names.
@@ -45,7 +45,7 @@ struct NodesInLanes<'p> {
 
 impl PlanView<'_> {
     /// Returns the table of the stages that change something. It is empty if there are none.
-    pub(super) fn stage_table(&self, depth: Depth) -> String {
+    pub(super) fn stage_table(&self, depth: PlanDepth) -> String {
         // Downloads and kup's own files only get rows if the plan changes nothing else.
         let mut all = self.changes(is_major);
         if all.is_empty() {
@@ -58,7 +58,7 @@ impl PlanView<'_> {
         let plan = &self.review.plan;
         // If there are too many stages, the last row only names the rest.
         let shown =
-            if all.len() > MOST_STAGES && depth < Depth::Details { MOST_STAGES - 1 } else { all.len() };
+            if all.len() > MOST_STAGES && depth < PlanDepth::Details { MOST_STAGES - 1 } else { all.len() };
         let names: Vec<String> = all.keys().map(|scope| row_name(plan, *scope)).collect();
         let (names, others) = names.split_at(shown);
         let widest = names.iter().map(|name| width_of(name)).max().unwrap_or(0);
@@ -76,7 +76,7 @@ impl PlanView<'_> {
         if let Some(text) = safeguards::canary_load(&self.review.plan) {
             table += &format!("\n{}", self.layout.wrap("  ", text));
         }
-        for line in os_updates(plan, if depth >= Depth::Details { MOST_UPDATES } else { 2 }) {
+        for line in os_updates(plan, if depth >= PlanDepth::Details { MOST_UPDATES } else { 2 }) {
             table += &format!("\n{}", self.layout.wrap("  ", &one_line(&line)));
         }
         table
@@ -84,12 +84,12 @@ impl PlanView<'_> {
 
     /// Collects the steps that `is_meant` selects, for the rows of the table. A row is a stage, or one version if the stage has a
     /// lane for each of several versions.
-    fn changes(&self, is_meant: fn(&Step) -> bool) -> IndexMap<ScopeId, Changes<'_>> {
+    fn changes(&self, is_meant: fn(&Step) -> bool) -> IndexMap<ScopeId, StageChanges<'_>> {
         let plan = &*self.review.plan;
         let inventory = &self.review.session.inventory;
         let is_upgrade = self.upgrade().is_some();
 
-        let mut all: IndexMap<ScopeId, Changes<'_>> = IndexMap::new();
+        let mut all: IndexMap<ScopeId, StageChanges<'_>> = IndexMap::new();
         for id in plan.ids().filter(|id| is_meant(plan.step(*id))) {
             let step = plan.step(id);
             let version = plan.around(step.scope).find(|scope| version_of(plan, *scope).is_some());
@@ -115,7 +115,7 @@ impl PlanView<'_> {
     }
 
     /// Returns the nodes with their order, and below them the steps. The rest of the row needs `taken` columns.
-    fn describe(&self, name: &str, changes: &Changes<'_>, depth: Depth, taken: usize) -> String {
+    fn describe(&self, name: &str, changes: &StageChanges<'_>, depth: PlanDepth, taken: usize) -> String {
         let plan = &self.review.plan;
         let mut roles = Vec::new();
         for (role, nodes) in &changes.roles {
@@ -225,7 +225,7 @@ impl NodesInLanes<'_> {
 /// Returns whether a step is a change that deserves a row. Downloads and kup's own files do not.
 fn is_major(step: &Step) -> bool {
     let changes_cluster = step.touches_cluster() && !step.only_downloads();
-    step.changes() && (changes_cluster || step.is_custom() || Name::Snapshot.is_in(&step.ensures))
+    step.changes() && (changes_cluster || step.is_custom() || ClaimName::Snapshot.is_in(&step.ensures))
 }
 
 /// Returns the name of a stage, or the version of a lane.

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use engine::plan::StepId;
-use engine::sent_commands::{Port, Sent, SentResult};
+use engine::sent_commands::{Port, SentCommand, SentResult};
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::review::{PlanReview, StepCommands};
@@ -17,7 +17,7 @@ use super::node_kinds::kind_of;
 const PROMPT: &str = "$ ";
 
 /// What the same step has in common on two nodes: its key and its text without the node, and the node's kind and OS.
-type Likeness<'p> = (String, String, &'static str, &'p str);
+type StepSignature<'p> = (String, String, &'static str, &'p str);
 
 /// The commands of a plan's steps.
 pub(super) struct CommandLines<'p> {
@@ -25,7 +25,7 @@ pub(super) struct CommandLines<'p> {
     /// The nodes on which the rehearsal has run a step.
     rehearsed_nodes: HashSet<&'p str>,
     /// The steps that stand in for those of all other nodes.
-    stand_ins: HashMap<Likeness<'p>, StepId>,
+    stand_ins: HashMap<StepSignature<'p>, StepId>,
 }
 
 /// Returns whether a line of [`CommandLines`] is a command.
@@ -118,7 +118,7 @@ impl<'p> CommandLines<'p> {
         Some((source, self.review.rehearsed.by_step.steps.get(&source)?))
     }
 
-    fn likeness(&self, id: StepId) -> Option<Likeness<'p>> {
+    fn likeness(&self, id: StepId) -> Option<StepSignature<'p>> {
         let PlanReview { plan, session, .. } = self.review;
         let step = plan.step(id);
         let node = session.inventory.nodes.get(plan.subject(id)?)?;
@@ -128,14 +128,14 @@ impl<'p> CommandLines<'p> {
 }
 
 /// Removes the second record of each command that runs in a transient unit.
-fn without_unit_ends(all: &[Sent]) -> impl Iterator<Item = &Sent> {
+fn without_unit_ends(all: &[SentCommand]) -> impl Iterator<Item = &SentCommand> {
     let started = all.iter().filter(|sent| sent.result == SentResult::Started);
     let units: HashSet<&str> = started.map(|sent| sent.unit.as_str()).collect();
     all.iter().filter(move |sent| sent.result == SentResult::Started || !units.contains(sent.unit.as_str()))
 }
 
 /// Returns the line of a command. It names the place, unless that is the node of the `lane` around the step.
-fn line(sent: &Sent, lane: Option<&str>) -> String {
+fn line(sent: &SentCommand, lane: Option<&str>) -> String {
     let node = sent.node.as_deref();
     let command = pattern(sent).replace(NODE, node.unwrap_or(NODE));
     let is_here = sent.port == Port::Ssh && node == lane;

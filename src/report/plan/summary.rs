@@ -13,8 +13,8 @@ use operations::record::cluster_summary::ClusterSummary;
 use operations::wording::first_of;
 use stdlib::tables::Tables;
 
-use super::impact::{self, COMPLETE_LIST, Headline, MOST_WORKLOADS};
-use super::section::{LABEL_WIDTH, Line, Section};
+use super::impact::{self, COMPLETE_LIST, ImpactHeadline, MOST_WORKLOADS};
+use super::section::{LABEL_WIDTH, Section, SectionLine};
 use super::step_commands::is_command;
 use super::{PlanView, node_kinds, procedure};
 use crate::layout::{Layout, width_of};
@@ -25,7 +25,7 @@ const MOST_NAMES: usize = 8;
 
 /// How much of a plan is shown.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Depth {
+pub(crate) enum PlanDepth {
     /// The summary.
     Summary,
     /// The details, with the procedure.
@@ -36,7 +36,7 @@ pub(crate) enum Depth {
 
 impl PlanView<'_> {
     /// Returns the plan with all its warnings, and these notes.
-    pub(crate) fn text(&self, depth: Depth, notes: &[String]) -> String {
+    pub(crate) fn text(&self, depth: PlanDepth, notes: &[String]) -> String {
         let mut blocks = vec![self.heading(), self.stage_table(depth)];
 
         let mut sections = vec![self.settings(depth), self.checks(depth, notes)];
@@ -48,21 +48,21 @@ impl PlanView<'_> {
                 self.rollback_section(depth),
             ]);
         }
-        if depth == Depth::Details {
+        if depth == PlanDepth::Details {
             sections.push(self.procedure_section());
         }
         let texts = sections.iter().map(|section| section.text(self.layout));
-        let gap = if depth >= Depth::Details { "\n\n" } else { "\n" };
+        let gap = if depth >= PlanDepth::Details { "\n\n" } else { "\n" };
         blocks.push(Vec::from_iter(texts.filter(|text| !text.is_empty())).join(gap));
 
-        if depth == Depth::Steps {
+        if depth == PlanDepth::Steps {
             blocks.push(self.wrapped_steps());
         }
-        if depth >= Depth::Details {
+        if depth >= PlanDepth::Details {
             let mut last = Tables::in_use().notes();
             last.push(
                 self.counts()
-                    + if depth == Depth::Steps {
+                    + if depth == PlanDepth::Steps {
                         ""
                     } else {
                         "; use `--steps` to list every step and command"
@@ -77,7 +77,7 @@ impl PlanView<'_> {
     /// Returns the lines that the manual promises to scripts.
     pub(crate) fn script_lines(&self) -> String {
         let mut text = format!("verdict: {}", self.review.issues.verdict());
-        let way_back = self.rollback_section(Depth::Summary).head;
+        let way_back = self.rollback_section(PlanDepth::Summary).head;
         if self.review.plan.has_work() && !way_back.is_empty() {
             text += &format!("\nway back: {way_back}");
         }
@@ -112,20 +112,20 @@ impl PlanView<'_> {
     /// Ends a text with names. The summary has as many as fit into some rows.
     pub(super) fn named(
         &self,
-        depth: Depth,
+        depth: PlanDepth,
         taken: usize,
         text: &str,
         names: &[String],
         rows: usize,
     ) -> String {
-        if depth >= Depth::Details {
+        if depth >= PlanDepth::Details {
             return format!("{text}{}", one_line(&dsl::wording::first_of(names, MOST_WORKLOADS)));
         }
         with_names(self.layout, taken, text, names, rows)
     }
 
     /// Returns the values that the user has given, and the other choices.
-    fn settings(&self, depth: Depth) -> Section {
+    fn settings(&self, depth: PlanDepth) -> Section {
         let plan = &self.review.plan;
         let mut section = Section::new("Settings", "");
         let mut values = Vec::new();
@@ -139,20 +139,20 @@ impl PlanView<'_> {
         );
 
         // The details also say where each value comes from.
-        if depth >= Depth::Details {
+        if depth >= PlanDepth::Details {
             values = Vec::from_iter(Some(plan::params(plan)).filter(|text| !text.is_empty()));
         }
 
         for text in [values.join(", "), self.choices().join(", ")].iter().filter(|text| !text.is_empty()) {
-            section.lines.push(Line::of(text));
+            section.lines.push(SectionLine::of(text));
         }
         section
     }
 
-    fn impact_section(&self, depth: Depth) -> Section {
+    fn impact_section(&self, depth: PlanDepth) -> Section {
         let mut section = Section::new("Impact", "");
         let mut said = IndexSet::new();
-        for Headline { text, names, is_disruptive } in impact::headlines(self.review) {
+        for ImpactHeadline { text, names, is_disruptive } in impact::headlines(self.review) {
             let is_first = section.lines.is_empty();
             let mut line =
                 if is_disruptive { format!("{YELLOW}{}{RESET}", one_line(&text)) } else { one_line(&text) };
@@ -166,54 +166,56 @@ impl PlanView<'_> {
                     if is_first { 2 } else { 1 },
                 );
             }
-            section.lines.push(Line::Text(String::new(), line));
+            section.lines.push(SectionLine::Text(String::new(), line));
             said.insert(text);
         }
-        if depth < Depth::Details {
+        if depth < PlanDepth::Details {
             return section;
         }
 
         let drains = &self.review.forecast.drains;
         let (worst, rest) = drains.workloads.split_at(MOST_WORKLOADS.min(drains.workloads.len()));
         if !worst.is_empty() {
-            section.lines.push(Line::Table(impact::rows(worst)));
+            section.lines.push(SectionLine::Table(impact::rows(worst)));
         }
         let mut more =
             Vec::from_iter(impact::count_of_rest(rest).map(|rest| format!("{rest}; {COMPLETE_LIST}")));
         more.extend(impact::chosen_losses(self.review));
         more.extend(impact::interruptions(self.review));
-        section.lines.extend(more.iter().filter(|text| !said.contains(*text)).map(|text| Line::of(text)));
+        section
+            .lines
+            .extend(more.iter().filter(|text| !said.contains(*text)).map(|text| SectionLine::of(text)));
         section
     }
 
     /// Returns what kup does beyond the Kubernetes documentation.
-    fn extras(&self, depth: Depth) -> Section {
+    fn extras(&self, depth: PlanDepth) -> Section {
         let steps = &self.review.own_steps;
         if steps.is_empty() {
             return Section::default();
         }
 
         let mut section = Section::new("Extras", format!("kup {}", one_line(&steps.join(", "))));
-        if depth >= Depth::Details {
+        if depth >= PlanDepth::Details {
             let text = "these steps are not part of the upstream procedure; see `kup doc how-it-works`";
-            section.lines.push(Line::of(text));
+            section.lines.push(SectionLine::of(text));
         }
         section
     }
 
-    fn duration(&self, depth: Depth) -> Section {
+    fn duration(&self, depth: PlanDepth) -> Section {
         let Some(times) = &self.review.forecast.times else { return Section::default() };
         let mut section = Section::new("Duration", times.with_range());
         let mut lines = Vec::new();
 
-        if depth >= Depth::Details {
+        if depth >= PlanDepth::Details {
             lines.extend(times.parts());
             let stages =
-                times.stages.iter().filter(|stage| depth == Depth::Steps || stage.takes.time >= 60_000);
+                times.stages.iter().filter(|stage| depth == PlanDepth::Steps || stage.takes.time >= 60_000);
             let stages: Vec<String> =
                 stages.map(|stage| format!("{} {}", stage.name, stage.takes.text())).collect();
             // The table at the top has the stages too.
-            if stages.len() > 1 && depth == Depth::Steps {
+            if stages.len() > 1 && depth == PlanDepth::Steps {
                 lines.push(format!("stages: {}", stages.join("; ")));
             }
             lines.extend(times.not_included());
@@ -227,15 +229,15 @@ impl PlanView<'_> {
             lines.push(format!("excludes approvals: the run {asks}"));
         }
         lines.extend(match depth {
-            Depth::Summary => None,
-            Depth::Details => times.measured_by(),
-            Depth::Steps => Some(times.explanation()),
+            PlanDepth::Summary => None,
+            PlanDepth::Details => times.measured_by(),
+            PlanDepth::Steps => Some(times.explanation()),
         });
-        section.lines = lines.iter().map(|text| Line::of(text)).collect();
+        section.lines = lines.iter().map(|text| SectionLine::of(text)).collect();
         section
     }
 
-    fn rollback_section(&self, depth: Depth) -> Section {
+    fn rollback_section(&self, depth: PlanDepth) -> Section {
         let phases = self.afterwards().phases();
         let Some((first, later)) = phases.split_first() else { return Section::default() };
 
@@ -252,15 +254,13 @@ impl PlanView<'_> {
         let mut section = Section::new("Rollback", one_line(&head));
         section.lines = self.rollback_lines(depth);
 
-        if depth < Depth::Details {
+        if depth < PlanDepth::Details {
             if !later.iter().any(|phase| phase.command.is_some()) {
-                section.lines.extend(
-                    later.last().map(|last| {
-                        Line::of(&format!("after that, rollback is not possible: {}", last.loses))
-                    }),
-                );
+                section.lines.extend(later.last().map(|last| {
+                    SectionLine::of(&format!("after that, rollback is not possible: {}", last.loses))
+                }));
             } else {
-                section.lines.push(Line::of("after that, see `kup doc roll-back`"));
+                section.lines.push(SectionLine::of("after that, see `kup doc roll-back`"));
             }
             return section;
         }
@@ -268,24 +268,26 @@ impl PlanView<'_> {
         for phase in &phases {
             let when = phase.label();
             // A terminal wraps lines, but never between backticks.
-            section.lines.push(Line::of(
-                &match phase.command.as_ref().map(|command| format!("`{command}`")) {
-                    Some(command) if phase.is_new_run || phase.loses.is_empty() => {
-                        format!("{when}: {command}")
-                    }
-                    Some(command) => format!("{when}: {command}; {}", phase.loses),
-                    None => format!("{when}: rollback is not possible: {}", phase.loses),
-                },
-            ));
+            section.lines.push(SectionLine::of(&match phase
+                .command
+                .as_ref()
+                .map(|command| format!("`{command}`"))
+            {
+                Some(command) if phase.is_new_run || phase.loses.is_empty() => {
+                    format!("{when}: {command}")
+                }
+                Some(command) => format!("{when}: {command}; {}", phase.loses),
+                None => format!("{when}: rollback is not possible: {}", phase.loses),
+            }));
         }
         if self.args.sim.is_some() && phases.iter().any(|phase| phase.is_new_run) {
-            section.lines.push(Line::of(&format!("{RUN} is the run ID")));
+            section.lines.push(SectionLine::of(&format!("{RUN} is the run ID")));
         }
         let params = &self.review.plan.params;
         let now = self.review.session.inventory.version.as_ref();
         let is_patch = self.review.plan.target().zip(now).is_some_and(|(to, now)| to.minor() == now.minor());
         if !later.is_empty() && !is_patch && params.get("rollback_window") == Some(&Value::Duration(0)) {
-            section.lines.push(Line::of("with `--set rollback_window=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`"));
+            section.lines.push(SectionLine::of("with `--set rollback_window=7d`, `kup rollback` can undo a minor upgrade for 7 days; see `kup doc roll-back`"));
         }
         section
     }
@@ -294,17 +296,17 @@ impl PlanView<'_> {
     fn procedure_section(&self) -> Section {
         let mut section = Section::new("Steps", "");
         for (kind, nodes) in node_kinds::all(self.review) {
-            section.lines.push(Line::Text(format!("{BOLD}{kind}{RESET}: "), one_line(&nodes)));
+            section.lines.push(SectionLine::Text(format!("{BOLD}{kind}{RESET}: "), one_line(&nodes)));
         }
 
         for (number, phase) in (1..).zip(procedure::phases(self.review)) {
             let name = format!("{BOLD}{}{RESET}", one_line(&phase.name));
-            section.lines.push(Line::Text(format!("{number}. "), name));
+            section.lines.push(SectionLine::Text(format!("{number}. "), name));
             for item in &phase.items {
-                section.lines.push(Line::Text("  - ".to_string(), one_line(&item.text)));
-                section
-                    .lines
-                    .extend(item.below.iter().map(|text| Line::Text("    - ".to_string(), one_line(text))));
+                section.lines.push(SectionLine::Text("  - ".to_string(), one_line(&item.text)));
+                section.lines.extend(
+                    item.below.iter().map(|text| SectionLine::Text("    - ".to_string(), one_line(text))),
+                );
             }
         }
         section

@@ -5,10 +5,10 @@ use std::collections::HashSet;
 
 use dsl::wording::and_more;
 use engine::plan::{Gate, Lanes, ScopeId, ScopeKind, StepId, Vertex};
-use engine::scheduler::{Hold, Mode, StepState};
+use engine::scheduler::{Hold, RunMode, StepState};
 use operations::wording::took;
 
-use super::{Cause, Kind, shortened};
+use super::{CauseKind, WhyCause, shortened};
 use crate::report::RunSnapshot;
 
 /// The maximum number of causes to show for a step.
@@ -16,9 +16,9 @@ const SHOWN: usize = 5;
 
 impl RunSnapshot<'_> {
     /// Explains why a waiting step has not started.
-    pub(super) fn blocked_by(&self, id: StepId) -> Vec<Cause> {
+    pub(super) fn blocked_by(&self, id: StepId) -> Vec<WhyCause> {
         let around: Vec<ScopeId> = self.around(id).collect();
-        if !self.alive || self.saved.state().mode != Mode::Going {
+        if !self.alive || self.saved.state().mode != RunMode::Going {
             return vec![self.explain()];
         }
 
@@ -37,7 +37,7 @@ impl RunSnapshot<'_> {
     }
 
     /// Describes the hold of a step whose turn has come. Approvals, windows and hooks have their own causes.
-    fn held(&self, id: StepId) -> Option<Cause> {
+    fn held(&self, id: StepId) -> Option<WhyCause> {
         let scheduler = self.saved.scheduler();
         let text = match scheduler.hold(id)? {
             Hold::Redo => "earlier steps must run again first",
@@ -48,7 +48,11 @@ impl RunSnapshot<'_> {
             Hold::Hook | Hold::Approval(_) | Hold::ApprovalAround | Hold::Window(_) => return None,
         };
         let active = self.plan().ids().filter_map(|id| self.step(id)).take(SHOWN).collect();
-        Some(Cause::new(Kind::Turn, format!("`{}` is waiting: {text}", self.plan().step(id).key), active))
+        Some(WhyCause::new(
+            CauseKind::Turn,
+            format!("`{}` is waiting: {text}", self.plan().step(id).key),
+            active,
+        ))
     }
 
     /// Returns whether a step waits for an approval or a maintenance window.
@@ -67,7 +71,7 @@ impl RunSnapshot<'_> {
 
     /// Finds the active and failed steps that must complete before a step, by a search backwards through the plan. `around` are the
     /// scopes that contain the step.
-    fn before(&self, id: StepId, around: &[ScopeId]) -> Vec<Cause> {
+    fn before(&self, id: StepId, around: &[ScopeId]) -> Vec<WhyCause> {
         let mut found = Vec::new();
         let mut seen = HashSet::new();
         let mut stack = vec![Vertex::Step(id)];
@@ -107,12 +111,12 @@ impl RunSnapshot<'_> {
     }
 
     /// Describes an active or failed step. Returns nothing for a step that is itself waiting to start.
-    fn active_or_failed(&self, id: StepId) -> Vec<Cause> {
+    fn active_or_failed(&self, id: StepId) -> Vec<WhyCause> {
         self.step(id).map_or_else(|| self.failures(|failed| failed == id), |cause| vec![cause])
     }
 
     /// Explains which lanes come before a lane that has not started.
-    fn lanes_first(&self, each: ScopeId, lanes: &Lanes) -> Cause {
+    fn lanes_first(&self, each: ScopeId, lanes: &Lanes) -> WhyCause {
         let state = self.saved.state();
         let record = *state.scope(each);
         let mut open_lanes = lanes.lanes.clone();
@@ -136,7 +140,7 @@ impl RunSnapshot<'_> {
         // The steps of the open lanes explain why these have not ended.
         let inside = self.plan().ids().filter(|id| self.around(*id).any(|scope| open_lanes.contains(&scope)));
         let causes = inside.flat_map(|id| self.active_or_failed(id)).take(SHOWN).collect();
-        Cause::new(Kind::Turn, text, causes)
+        WhyCause::new(CauseKind::Turn, text, causes)
     }
 
     fn lanes_of(&self, scope: ScopeId) -> Option<(ScopeId, &Lanes)> {

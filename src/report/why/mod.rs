@@ -6,13 +6,13 @@ mod blocked_by;
 
 use dsl::wording::and_more;
 use engine::event::Outcome;
-use engine::excluded_nodes::Exception;
+use engine::excluded_nodes::NodeException;
 use engine::plan::{Gate, Plan, StepId};
 use engine::problem::{Failure, Reason};
-use engine::scheduler::{Mode, OpenHook, StepState};
+use engine::scheduler::{OpenHook, RunMode, StepState};
 use operations::record::root_causes;
 use operations::record::run_location::store_of;
-use operations::record::summary::Attempt;
+use operations::record::summary::AttemptNumber;
 use operations::wording::{said_by, took};
 use runtime::lock;
 use serde::{Deserialize, Serialize};
@@ -27,9 +27,9 @@ const EXCLUDED: &str = "was excluded from the run";
 
 /// Something that is waiting or has failed, with its causes. `--json` prints it in this form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Cause {
+pub(crate) struct WhyCause {
     /// The kind of the cause.
-    pub(crate) kind: Kind,
+    pub(crate) kind: CauseKind,
     /// The description. It can contain text from other sources.
     pub(crate) text: String,
     /// The key of the step, if the cause is about a step.
@@ -39,7 +39,7 @@ pub(crate) struct Cause {
     /// The suggestion. Empty if there is none.
     pub(crate) hint: String,
     /// The causes of this one.
-    pub(crate) causes: Vec<Cause>,
+    pub(crate) causes: Vec<WhyCause>,
     /// Whether this is a line of output that adds nothing to the cause. Only the JSON has it.
     #[serde(skip)]
     is_context: bool,
@@ -48,7 +48,7 @@ pub(crate) struct Cause {
 /// The kind of a cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Kind {
+pub(crate) enum CauseKind {
     /// The run as a whole.
     Run,
     /// An active step.
@@ -69,9 +69,9 @@ pub(crate) enum Kind {
     Reason,
 }
 
-impl Cause {
-    fn new(kind: Kind, text: impl Into<String>, causes: Vec<Cause>) -> Cause {
-        Cause {
+impl WhyCause {
+    fn new(kind: CauseKind, text: impl Into<String>, causes: Vec<WhyCause>) -> WhyCause {
+        WhyCause {
             kind,
             text: text.into(),
             step: None,
@@ -83,16 +83,16 @@ impl Cause {
     }
 
     /// Returns the causes of this one that people see.
-    pub(crate) fn shown(&self) -> Vec<&Cause> {
+    pub(crate) fn shown(&self) -> Vec<&WhyCause> {
         self.causes.iter().filter(|cause| !cause.is_context).collect()
     }
 
     /// Nests the parts of a reason. `last_causes` are the causes of the last one.
-    fn chain(reason: &Reason, last_causes: Vec<Cause>) -> Vec<Cause> {
+    fn chain(reason: &Reason, last_causes: Vec<WhyCause>) -> Vec<WhyCause> {
         let mut causes = last_causes;
         for part in reason.parts().into_iter().rev() {
             if !part.trim().is_empty() {
-                causes = vec![Cause::new(Kind::Reason, part, causes)];
+                causes = vec![WhyCause::new(CauseKind::Reason, part, causes)];
             }
         }
         causes
@@ -105,7 +105,7 @@ impl RunSnapshot<'_> {
     }
 
     /// Explains the state of the run.
-    pub(crate) fn explain(&self) -> Cause {
+    pub(crate) fn explain(&self) -> WhyCause {
         let mut causes = self.gates(|_| true);
         causes.extend(self.hooks(|_| true));
         causes.extend(self.failures(|_| true));
@@ -120,10 +120,10 @@ impl RunSnapshot<'_> {
         if causes.is_empty()
             && let Some(text) = self.saved.pause()
         {
-            causes = Cause::chain(&text.into(), Vec::new());
+            causes = WhyCause::chain(&text.into(), Vec::new());
         }
-        Cause::new(
-            Kind::Run,
+        WhyCause::new(
+            CauseKind::Run,
             format!("run {} {}", self.saved.recorded.header.run, self.state_in_words()),
             causes,
         )
@@ -146,37 +146,37 @@ impl RunSnapshot<'_> {
         };
 
         match state.mode {
-            Mode::Finished(Outcome::Done) if self.saved.is_done_with_exceptions() => {
+            RunMode::Finished(Outcome::Done) if self.saved.is_done_with_exceptions() => {
                 format!("is {}", state_text(self.saved))
             }
-            Mode::Finished(Outcome::Done) => "is done".to_string(),
-            Mode::Finished(Outcome::Compensated) if !self.saved.summary().has_failed() => {
+            RunMode::Finished(Outcome::Done) => "is done".to_string(),
+            RunMode::Finished(Outcome::Compensated) if !self.saved.summary().has_failed() => {
                 "was rolled back".to_string()
             }
-            Mode::Finished(Outcome::Compensated) => "failed, and was rolled back".to_string(),
-            Mode::Finished(Outcome::Failed) if state.aborted => format!("was aborted{by}"),
-            Mode::Finished(Outcome::Failed) => "failed, and some changes remain".to_string(),
-            Mode::Paused | Mode::Finished(Outcome::Paused) => "is paused".to_string(),
-            Mode::Going | Mode::Stopping | Mode::RollingBack if !self.alive => {
+            RunMode::Finished(Outcome::Compensated) => "failed, and was rolled back".to_string(),
+            RunMode::Finished(Outcome::Failed) if state.aborted => format!("was aborted{by}"),
+            RunMode::Finished(Outcome::Failed) => "failed, and some changes remain".to_string(),
+            RunMode::Paused | RunMode::Finished(Outcome::Paused) => "is paused".to_string(),
+            RunMode::Going | RunMode::Stopping | RunMode::RollingBack if !self.alive => {
                 "was interrupted: its kup process exited".to_string()
             }
-            Mode::Going => "is in progress".to_string(),
-            Mode::Stopping => format!("is stopping{by}"),
-            Mode::RollingBack => format!("is being rolled back{by}"),
+            RunMode::Going => "is in progress".to_string(),
+            RunMode::Stopping => format!("is stopping{by}"),
+            RunMode::RollingBack => format!("is being rolled back{by}"),
         }
     }
 
     /// Explains the state of a node. Returns `None` if the run has no steps on this node.
-    pub(crate) fn explain_node(&self, node: &str) -> Option<Vec<Cause>> {
+    pub(crate) fn explain_node(&self, node: &str) -> Option<Vec<WhyCause>> {
         let steps: Vec<StepId> =
             self.plan().ids().filter(|id| self.plan().step(*id).node.as_deref() == Some(node)).collect();
         if steps.is_empty() {
-            let excluded = Cause::new(Kind::Turn, format!("{node} {EXCLUDED}"), Vec::new());
+            let excluded = WhyCause::new(CauseKind::Turn, format!("{node} {EXCLUDED}"), Vec::new());
             return self
                 .saved
                 .exceptions()
                 .of(node)
-                .filter(|why| *why != Exception::Joined)
+                .filter(|why| *why != NodeException::Joined)
                 .map(|_| vec![excluded]);
         }
 
@@ -190,13 +190,13 @@ impl RunSnapshot<'_> {
         causes.extend(steps.iter().chain(&blamed).filter_map(|id| self.step(*id)));
         if causes.is_empty() {
             let (how, reasons) = self.idle_node(node, &steps);
-            causes.push(Cause::new(Kind::Turn, format!("{node} {how}"), reasons));
+            causes.push(WhyCause::new(CauseKind::Turn, format!("{node} {how}"), reasons));
         }
         Some(causes)
     }
 
     /// Explains a node without an active or failed step. Returns the end of a sentence that begins with its name, and the causes.
-    fn idle_node(&self, node: &str, steps: &[StepId]) -> (String, Vec<Cause>) {
+    fn idle_node(&self, node: &str, steps: &[StepId]) -> (String, Vec<WhyCause>) {
         let state = self.saved.state();
         if state.excluded_nodes.iter().any(|excluded| excluded == node) {
             return (EXCLUDED.to_string(), Vec::new());
@@ -207,7 +207,7 @@ impl RunSnapshot<'_> {
 
         if state.rollback_started && steps.iter().any(|id| self.saved.scheduler().can_undo(*id)) {
             // Until the rollback ends, the node may only wait for its turn.
-            let is_over = state.mode == Mode::Finished(Outcome::Failed);
+            let is_over = state.mode == RunMode::Finished(Outcome::Failed);
             let failed = self.failures(|id| is_over && self.step_state(id) == StepState::UndoFailed);
             return ("is not rolled back yet".to_string(), failed);
         }
@@ -230,12 +230,12 @@ impl RunSnapshot<'_> {
     }
 
     /// Describes an active step and its causes. Returns `None` for any other step.
-    fn step(&self, id: StepId) -> Option<Cause> {
+    fn step(&self, id: StepId) -> Option<WhyCause> {
         let record = self.saved.state().step(id);
         let summary = self.saved.summary().steps.get(&id);
         // If kup retries the step or its undo, the last failure is a cause.
         let failure = summary.and_then(|step| step.retried_failure());
-        let failure = failure.map_or(Vec::new(), |failure| Cause::chain(&chain(failure), Vec::new()));
+        let failure = failure.map_or(Vec::new(), |failure| WhyCause::chain(&chain(failure), Vec::new()));
 
         let (what, causes) = match self.step_state(id) {
             StepState::Running { .. } => {
@@ -249,18 +249,27 @@ impl RunSnapshot<'_> {
                     }
                     (_, false) => "was waiting when kup exited".to_string(),
                 };
-                (what, Cause::chain(&record.reason, Vec::new()))
+                (what, WhyCause::chain(&record.reason, Vec::new()))
             }
             StepState::BackingOff { until, .. } => {
-                let what = if self.alive && self.saved.state().mode == Mode::Going {
+                let what = if self.alive && self.saved.state().mode == RunMode::Going {
                     format!("will retry in {}", took(until.saturating_sub(self.now)))
                 } else {
                     "will be retried".to_string()
                 };
-                (what, vec![Cause::new(Kind::Failure, format!("attempt {} failed", record.attempt), failure)])
+                (
+                    what,
+                    vec![WhyCause::new(
+                        CauseKind::Failure,
+                        format!("attempt {} failed", record.attempt),
+                        failure,
+                    )],
+                )
             }
             StepState::Undoing if record.reason.is_empty() => ("is being undone".to_string(), failure),
-            StepState::Undoing => ("is being undone".to_string(), Cause::chain(&record.reason, Vec::new())),
+            StepState::Undoing => {
+                ("is being undone".to_string(), WhyCause::chain(&record.reason, Vec::new()))
+            }
             StepState::Waiting
             | StepState::Done
             | StepState::Failed
@@ -268,10 +277,10 @@ impl RunSnapshot<'_> {
             | StepState::Undone
             | StepState::UndoFailed => return None,
         };
-        Some(self.named(Kind::Step, id, &what, causes))
+        Some(self.named(CauseKind::Step, id, &what, causes))
     }
 
-    fn failures(&self, wanted: impl Fn(StepId) -> bool) -> Vec<Cause> {
+    fn failures(&self, wanted: impl Fn(StepId) -> bool) -> Vec<WhyCause> {
         let mut all = Vec::new();
         for (step, failed) in self.saved.summary().failures() {
             if !wanted(step) {
@@ -279,8 +288,10 @@ impl RunSnapshot<'_> {
             }
 
             let what = match (failed.attempt, self.saved.state().step(step).state) {
-                (Attempt::LastUndo, _) if self.saved.plan().step(step).is_wait() => "failed during rollback",
-                (Attempt::LastUndo, _) => "cannot be undone",
+                (AttemptNumber::LastUndo, _) if self.saved.plan().step(step).is_wait() => {
+                    "failed during rollback"
+                }
+                (AttemptNumber::LastUndo, _) => "cannot be undone",
                 (_, StepState::Undone) => "failed, and was undone",
                 (_, StepState::Skipped) if !self.saved.summary().to_skip.contains(&step) => {
                     "failed, and was excluded"
@@ -288,35 +299,36 @@ impl RunSnapshot<'_> {
                 _ => "failed",
             };
             let failure = &failed.failure;
-            let causes = Cause::chain(&failure.reason(), output(failure));
+            let causes = WhyCause::chain(&failure.reason(), output(failure));
             let hint = failed.hint(self.saved.state()).to_string();
-            all.push(Cause { hint, ..self.named(Kind::Failure, step, what, causes) });
+            all.push(WhyCause { hint, ..self.named(CauseKind::Failure, step, what, causes) });
         }
         all
     }
 
     /// Describes the approvals that the run waits for, and then the maintenance windows.
-    fn gates(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<Cause> {
+    fn gates(&self, wanted: impl Fn(&Gate) -> bool) -> Vec<WhyCause> {
         let plan = self.plan();
         let state = self.saved.state();
         let mut all = Vec::new();
         for gate in state.open_approvals.iter().filter(|gate| wanted(gate)) {
             let question = plan.approvals.get(gate).map_or("", String::as_str);
             let text = format!("{} is waiting for approval", plan.gate_key(*gate));
-            let cause = Cause::new(Kind::Question, text, Cause::chain(&question.into(), Vec::new()));
-            all.push(Cause { hint: self.saved.command("approve"), ..cause });
+            let cause =
+                WhyCause::new(CauseKind::Question, text, WhyCause::chain(&question.into(), Vec::new()));
+            all.push(WhyCause { hint: self.saved.command("approve"), ..cause });
         }
 
         for (gate, opens) in state.awaited_windows.iter().filter(|(gate, _)| wanted(gate)) {
             let window = plan.window_at(*gate).map_or("", String::as_str);
             let text = format!("{} is waiting for the maintenance window", plan.gate_key(*gate));
-            let opens = Cause::new(Kind::Reason, format!("{window} opens {opens}"), Vec::new());
-            all.push(Cause::new(Kind::Window, text, vec![opens]));
+            let opens = WhyCause::new(CauseKind::Reason, format!("{window} opens {opens}"), Vec::new());
+            all.push(WhyCause::new(CauseKind::Window, text, vec![opens]));
         }
         all
     }
 
-    fn hooks(&self, wanted: impl Fn(&OpenHook) -> bool) -> Vec<Cause> {
+    fn hooks(&self, wanted: impl Fn(&OpenHook) -> bool) -> Vec<WhyCause> {
         let mut all = Vec::new();
         for open in self.saved.state().open_hooks().filter(|open| wanted(open)) {
             let event = &self.plan().hooks[open.fired.hook as usize].text;
@@ -326,15 +338,15 @@ impl RunSnapshot<'_> {
                 (false, true) => "is holding up the run",
                 (false, false) => "was holding up the run when kup exited",
             };
-            let causes = Cause::chain(&open.waits.as_str().into(), Vec::new());
-            all.push(Cause::new(Kind::Hook, format!("on {event} {how}"), causes));
+            let causes = WhyCause::chain(&open.waits.as_str().into(), Vec::new());
+            all.push(WhyCause::new(CauseKind::Hook, format!("on {event} {how}"), causes));
         }
         all
     }
 
     /// Returns the run that holds the local lock of the cluster, if this prevents the current run from
     /// continuing.
-    fn lock(&self) -> Option<Cause> {
+    fn lock(&self) -> Option<WhyCause> {
         let over = self.saved.is_stopped() && !self.saved.is_paused();
         if self.alive || over || self.saved.is_simulated() {
             return None;
@@ -345,37 +357,37 @@ impl RunSnapshot<'_> {
         let text = format!("run {} has held the cluster lock since {}", holder.run, holder.since);
         let status = self.saved.options.complete(&format!("kup status {}", holder.run));
         let hint = format!("wait for it to finish: {status}");
-        Some(Cause { hint, ..Cause::new(Kind::Lock, text, Vec::new()) })
+        Some(WhyCause { hint, ..WhyCause::new(CauseKind::Lock, text, Vec::new()) })
     }
 
     /// Describes a step. If it has a node, the node comes first.
-    fn named(&self, kind: Kind, id: StepId, what: &str, causes: Vec<Cause>) -> Cause {
+    fn named(&self, kind: CauseKind, id: StepId, what: &str, causes: Vec<WhyCause>) -> WhyCause {
         let step = self.plan().step(id);
-        let about = Cause {
+        let about = WhyCause {
             step: Some(step.key.clone()),
             node: step.node.clone(),
-            ..Cause::new(kind, "", Vec::new())
+            ..WhyCause::new(kind, "", Vec::new())
         };
         match &step.node {
             Some(node) => {
-                let of_step = Cause { text: step.text.clone(), causes, ..about.clone() };
-                Cause { text: format!("{node} {what}"), causes: vec![of_step], ..about }
+                let of_step = WhyCause { text: step.text.clone(), causes, ..about.clone() };
+                WhyCause { text: format!("{node} {what}"), causes: vec![of_step], ..about }
             }
-            None => Cause { text: format!("{} {what}", step.text), causes, ..about },
+            None => WhyCause { text: format!("{} {what}", step.text), causes, ..about },
         }
     }
 }
 
 /// Replaces the causes after the first ones by their number.
-fn shortened(mut causes: Vec<Cause>, shown: usize) -> Vec<Cause> {
+fn shortened(mut causes: Vec<WhyCause>, shown: usize) -> Vec<WhyCause> {
     let more = and_more(causes.len(), shown);
     causes.truncate(shown);
-    causes.extend(more.map(|more| Cause::new(Kind::Reason, more, Vec::new())));
+    causes.extend(more.map(|more| WhyCause::new(CauseKind::Reason, more, Vec::new())));
     causes
 }
 
 /// Returns some lines of the output of a failed command: those at its decisive line, or else the last ones.
-fn output(failure: &Failure) -> Vec<Cause> {
+fn output(failure: &Failure) -> Vec<WhyCause> {
     const LINES: usize = 3;
     let lines: Vec<&str> = failure.output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
 
@@ -389,7 +401,7 @@ fn output(failure: &Failure) -> Vec<Cause> {
     for (index, line) in lines.iter().enumerate().skip(first).take(LINES) {
         let is_beside_decisive = place.is_some_and(|place| !(place..place + length).contains(&index));
         let is_context = has_cause || is_beside_decisive;
-        causes.push(Cause { is_context, ..Cause::new(Kind::Reason, *line, Vec::new()) });
+        causes.push(WhyCause { is_context, ..WhyCause::new(CauseKind::Reason, *line, Vec::new()) });
     }
     causes
 }

@@ -21,16 +21,16 @@ pub(crate) struct TaggedPage {
 }
 
 /// Returns the newest page, or `None` if this tag is still the newest. An error is a text for the reader.
-pub(crate) type Newest = dyn Fn(&str) -> Result<Option<TaggedPage>, String> + Send + Sync;
+pub(crate) type NewestPage = dyn Fn(&str) -> Result<Option<TaggedPage>, String> + Send + Sync;
 
 /// Serves the page at `/KEY/` until the process ends.
-pub(crate) async fn serve(listener: TcpListener, key: String, newest: Arc<Newest>) {
+pub(crate) async fn serve(listener: TcpListener, key: String, newest: Arc<NewestPage>) {
     let router =
         Router::new().fallback(move |request: Request| ready(answer(&key, newest.as_ref(), &request)));
     drop(axum::serve(listener, router).await);
 }
 
-fn answer(key: &str, newest: &Newest, request: &Request) -> Response {
+fn answer(key: &str, newest: &NewestPage, request: &Request) -> Response {
     // A foreign web page can let its own name lead to this address. The browser would then let it read the answers,
     // but it still sends the foreign name.
     let host = sent(request, header::HOST).split(':').next().unwrap_or_default();
@@ -54,7 +54,7 @@ fn answer(key: &str, newest: &Newest, request: &Request) -> Response {
 }
 
 /// Answers with the newest page, unless the browser has it already.
-fn page(newest: &Newest, known_tag: &str) -> Response {
+fn page(newest: &NewestPage, known_tag: &str) -> Response {
     match newest(known_tag) {
         Ok(Some(TaggedPage { tag, html })) => {
             let headers = [

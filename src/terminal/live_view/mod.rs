@@ -14,12 +14,12 @@ use anstream::ColorChoice;
 use anstream::adapter::strip_str;
 use engine::event::Event;
 use engine::inventory::Inventory;
-use operations::plan::estimate::Durations;
+use operations::plan::estimate::StepDurations;
 use operations::record::run_record::RunRecord;
 use runtime::driver::millis;
 use rustix::termios::tcgetwinsize;
 
-use self::progress::Progress;
+use self::progress::LiveProgress;
 use crate::layout::Layout;
 
 /// The minimum size of the terminal.
@@ -47,7 +47,7 @@ const NO_WRAP: &str = "\x1b[?7l";
 const WRAP: &str = "\x1b[?7h";
 
 struct Screen {
-    view: Progress,
+    view: LiveProgress,
     is_ascii: bool,
     /// The time of the last event in milliseconds of the run, and the time when it was received.
     at: u64,
@@ -77,7 +77,7 @@ impl LiveView {
         run: &RunRecord,
         nodes: &Arc<Inventory>,
         layout: Layout,
-        durations: impl FnOnce() -> Durations,
+        durations: impl FnOnce() -> StepDurations,
     ) {
         if !io::stdout().is_terminal() || std::env::var_os("TERM").is_none_or(|term| term == "dumb") {
             return;
@@ -85,7 +85,7 @@ impl LiveView {
 
         let is_real = !run.is_simulated();
         *self.screen() = Some(Screen {
-            view: Progress::new(run, nodes.clone(), durations()),
+            view: LiveProgress::new(run, nodes.clone(), durations()),
             is_ascii: layout.is_ascii(),
             at: run.summary().end,
             heard: Instant::now(),

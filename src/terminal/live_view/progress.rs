@@ -9,18 +9,18 @@ use dsl::wording::and_more;
 use engine::event::Event;
 use engine::inventory::Inventory;
 use engine::plan::StepId;
-use engine::scheduler::{Mode, Scheduler, StepState};
+use engine::scheduler::{RunMode, Scheduler, StepState};
 use engine::soak::SoakPhase;
 use operations::one_line;
-use operations::plan::estimate::{Durations, about, time_left};
+use operations::plan::estimate::{StepDurations, about, time_left};
 use operations::record::run_record::RunRecord;
 use operations::record::state::step_state;
 use operations::record::summary::{RunSummary, StepSummary};
 use operations::wording::{count, step_label, took, without_node};
 
 use crate::layout::{Layout, width_of};
-use crate::report::row_steps::{Form, Part, Parts, is_done};
-use crate::report::rows::{Mark, Rows};
+use crate::report::row_steps::{RowContent, RowPart, RowParts, is_done};
+use crate::report::rows::{RowFormatter, RowMark};
 use crate::report::{downtime_now, name_of_gate, root_cause};
 use crate::style::{CYAN, DIM, GREEN, RED, RESET, YELLOW};
 
@@ -38,20 +38,20 @@ const SPINNER: [&str; 10] = ["⠋", "⠙", "⠹", "⠸", "⠼", "⠴", "⠦", "�
 const ASCII_SPINNER: [&str; 4] = ["|", "/", "-", "\\"];
 
 /// The state of the live view.
-pub(super) struct Progress {
+pub(super) struct LiveProgress {
     /// The scheduler and the summary, with all events so far.
     scheduler: Scheduler,
     summary: RunSummary,
     inventory: Arc<Inventory>,
-    parts: Parts,
+    parts: RowParts,
     /// The durations of steps that were known when this view started.
-    durations: Durations,
+    durations: StepDurations,
 }
 
 /// A row of the view.
-struct Row {
+struct ProgressRow {
     /// `None` for the spinner.
-    mark: Option<Mark>,
+    mark: Option<RowMark>,
     name: String,
     text: String,
     /// The last cause of a wait, which gets a second row if there is room.
@@ -63,22 +63,22 @@ struct Row {
     steps: usize,
 }
 
-impl Row {
-    fn new(mark: Option<Mark>, name: String, text: String, since: Option<u64>) -> Row {
-        Row { mark, name, text, cause: None, since, pattern: String::new(), steps: 1 }
+impl ProgressRow {
+    fn new(mark: Option<RowMark>, name: String, text: String, since: Option<u64>) -> ProgressRow {
+        ProgressRow { mark, name, text, cause: None, since, pattern: String::new(), steps: 1 }
     }
 }
 
-impl Progress {
+impl LiveProgress {
     /// Creates the view of a run that starts or continues.
-    pub(super) fn new(run: &RunRecord, inventory: Arc<Inventory>, durations: Durations) -> Progress {
+    pub(super) fn new(run: &RunRecord, inventory: Arc<Inventory>, durations: StepDurations) -> LiveProgress {
         let mut summary = RunSummary::default();
         for (at, event) in &run.recorded.events {
             summary.add(run.plan(), *at, event);
         }
 
-        let parts = Parts::of(run.plan(), &run.stored.inventory);
-        Progress { scheduler: run.scheduler().clone(), summary, inventory, parts, durations }
+        let parts = RowParts::of(run.plan(), &run.stored.inventory);
+        LiveProgress { scheduler: run.scheduler().clone(), summary, inventory, parts, durations }
     }
 
     /// Updates the state with an event.
@@ -89,7 +89,7 @@ impl Progress {
 
     /// Estimates when the run ends, in milliseconds since its start. Returns `None` if too little is known.
     pub(super) fn estimate(&self, now: u64, time_of_day: Option<Duration>) -> Option<u64> {
-        let Progress { scheduler, summary, inventory, durations, .. } = self;
+        let LiveProgress { scheduler, summary, inventory, durations, .. } = self;
         Some(now + time_left(scheduler, summary, inventory, durations.clone(), now, time_of_day)?)
     }
 
@@ -102,7 +102,7 @@ impl Progress {
         end: Option<u64>,
         frame: usize,
     ) -> Vec<String> {
-        let columns = Rows::new(layout, self.parts.longest_name);
+        let columns = RowFormatter::new(layout, self.parts.longest_name);
         let spinner: &[&str] = if layout.is_ascii() { &ASCII_SPINNER } else { &SPINNER };
         let spinner = spinner[frame % spinner.len()];
 
@@ -143,11 +143,16 @@ impl Progress {
     }
 
     /// Returns a row for the first failed steps, with their causes. The run can continue long after their rows have left the screen.
-    fn failures(&self) -> Vec<Row> {
+    fn failures(&self) -> Vec<ProgressRow> {
         let mut rows = Vec::new();
         for (id, failed) in self.open_failures().into_iter().take(MOST_FAILURES) {
             let text = format!("{RED}{}{RESET}", one_line(&failed));
-            rows.push(Row::new(Some((RED, "✗")), self.parts.name_for(self.scheduler.plan(), id), text, None));
+            rows.push(ProgressRow::new(
+                Some((RED, "✗")),
+                self.parts.name_for(self.scheduler.plan(), id),
+                text,
+                None,
+            ));
         }
         rows
     }
@@ -160,16 +165,16 @@ impl Progress {
     }
 
     /// Returns a row for each window, approval and hook that the run waits for.
-    fn gates(&self) -> Vec<Row> {
+    fn gates(&self) -> Vec<ProgressRow> {
         let plan = self.scheduler.plan();
         let state = self.scheduler.state();
 
-        let mut rows: Vec<Row> = Vec::new();
+        let mut rows: Vec<ProgressRow> = Vec::new();
         for (gate, opens) in &state.awaited_windows {
             let text = format!("waiting for the maintenance window, which opens {}", one_line(opens));
             // Gates whose windows open at the same time share a row.
             if rows.iter().all(|row| row.text != text) {
-                rows.push(Row::new(
+                rows.push(ProgressRow::new(
                     None,
                     name_of_gate(plan, *gate),
                     text,
@@ -181,46 +186,46 @@ impl Progress {
             let question = plan.approvals.get(gate).map_or("", String::as_str);
             let text = format!("{YELLOW}needs approval: {}{RESET}", one_line(question));
             let since = self.summary.approvals.get(gate).copied();
-            rows.push(Row::new(Some((YELLOW, "?")), name_of_gate(plan, *gate), text, since));
+            rows.push(ProgressRow::new(Some((YELLOW, "?")), name_of_gate(plan, *gate), text, since));
         }
         for hook in state.open_hooks().filter(|hook| !hook.waits.is_empty()) {
             let text = format!("on {}: {}", plan.hooks[hook.fired.hook as usize].text, hook.waits);
-            rows.push(Row::new(None, "hook".to_string(), one_line(&text), None));
+            rows.push(ProgressRow::new(None, "hook".to_string(), one_line(&text), None));
         }
         rows
     }
 
     /// Returns the row for the time after the canaries, in which no step runs.
-    fn soak(&self) -> Option<Row> {
+    fn soak(&self) -> Option<ProgressRow> {
         let plan = self.scheduler.plan();
         let state = self.scheduler.state();
         if let Some(report) = &state.soaks.last
-            && state.mode == Mode::Going
+            && state.mode == RunMode::Going
             && report.phase == SoakPhase::Waiting
             && !report.message.is_empty()
         {
-            return Some(Row::new(None, "soak".to_string(), one_line(&report.message), None));
+            return Some(ProgressRow::new(None, "soak".to_string(), one_line(&report.message), None));
         }
 
         for id in plan.scope_ids() {
             let each = state.scope(id);
             if let Some(lanes) = plan.lanes(id)
-                && state.mode == Mode::Going
+                && state.mode == RunMode::Going
                 && lanes.soak > 0
                 && !each.closed
                 && each.lanes_closed > 0
                 && each.lanes_opened == each.lanes_closed
             {
                 let text = format!("waiting {} after the canaries", took(lanes.soak));
-                return Some(Row::new(None, "soak".to_string(), text, None));
+                return Some(ProgressRow::new(None, "soak".to_string(), text, None));
             }
         }
         None
     }
 
     /// Returns the rows for the active steps of a part. Nodes that do the same share a row.
-    fn rows_of(&self, part: &Part, now: u64) -> Vec<Row> {
-        let mut rows: Vec<Row> = Vec::new();
+    fn rows_of(&self, part: &RowPart, now: u64) -> Vec<ProgressRow> {
+        let mut rows: Vec<ProgressRow> = Vec::new();
         for id in &part.steps {
             let Some(row) = self.row_of(part, *id, now) else { continue };
             match rows.iter_mut().find(|other| other.pattern == row.pattern) {
@@ -235,9 +240,9 @@ impl Progress {
         // A shared row says how many nodes it stands for.
         for row in rows.iter_mut().filter(|row| row.steps > 1) {
             match part.form {
-                Form::Stage => row.text = format!("{}: {}", count(row.steps, "node"), row.pattern),
-                Form::Pool => row.name = format!("{} +{}", row.name, row.steps - 1),
-                Form::Lane => {}
+                RowContent::Stage => row.text = format!("{}: {}", count(row.steps, "node"), row.pattern),
+                RowContent::Pool => row.name = format!("{} +{}", row.name, row.steps - 1),
+                RowContent::Lane => {}
             }
         }
 
@@ -245,16 +250,16 @@ impl Progress {
         rows.sort_by_key(|row| row.cause.is_none());
 
         // The rows of a pool have the names of its nodes, so the pool gets a heading.
-        if part.form == Form::Pool && !rows.is_empty() && !self.scheduler.state().goes_back() {
+        if part.form == RowContent::Pool && !rows.is_empty() && !self.scheduler.state().goes_back() {
             let done = part.done(self.scheduler.plan(), self.scheduler.state());
             let text = format!("{DIM}{done} of {} done{RESET}", count(part.scopes.len(), "node"));
-            rows.insert(0, Row::new(Some((DIM, "▸")), part.name.clone(), text, None));
+            rows.insert(0, ProgressRow::new(Some((DIM, "▸")), part.name.clone(), text, None));
         }
         rows
     }
 
     /// Returns the row of a step, if it is active.
-    fn row_of(&self, part: &Part, id: StepId, now: u64) -> Option<Row> {
+    fn row_of(&self, part: &RowPart, id: StepId, now: u64) -> Option<ProgressRow> {
         let plan = self.scheduler.plan();
 
         // Without a mark, the row has the spinner.
@@ -273,17 +278,19 @@ impl Progress {
 
         // Steps with the same pattern share a row. In a stage, their waits may differ, unless they have a cause or a retry.
         let node = plan.subject(id).unwrap_or_default();
-        let ignores_wait = part.form == Form::Stage && cause.is_none() && mark.is_none();
+        let ignores_wait = part.form == RowContent::Stage && cause.is_none() && mark.is_none();
         let pattern = without_node(if ignores_wait { &step } else { &text }, node);
 
         // The row names its node once: in the text for a stage, and otherwise in the first column.
         let (name, text) = match part.form {
-            Form::Stage if !node.is_empty() => (part.name.clone(), format!("{}: {text}", one_line(node))),
-            Form::Stage | Form::Lane => (part.name.clone(), text),
-            Form::Pool => (one_line(node), text),
+            RowContent::Stage if !node.is_empty() => {
+                (part.name.clone(), format!("{}: {text}", one_line(node)))
+            }
+            RowContent::Stage | RowContent::Lane => (part.name.clone(), text),
+            RowContent::Pool => (one_line(node), text),
         };
         let since = self.summary.steps.get(&id).and_then(|step| step.active_since);
-        Some(Row { cause, pattern, ..Row::new(mark, name, text, since) })
+        Some(ProgressRow { cause, pattern, ..ProgressRow::new(mark, name, text, since) })
     }
 
     /// Returns the text of a step with what it waits for, and the last cause of this wait.
@@ -316,14 +323,14 @@ impl Progress {
         let mut texts = Vec::new();
         if state.goes_back() {
             texts.push(format!("{YELLOW}rolling back{RESET}"));
-        } else if state.mode != Mode::Going {
+        } else if state.mode != RunMode::Going {
             texts.push(format!("{YELLOW}stopping{RESET}"));
         }
         texts.extend(self.nodes());
         if failed > 0 {
             texts.push(format!("{RED}{failed} failed{RESET}"));
         }
-        let goes_forward = state.mode == Mode::Going && !state.goes_back();
+        let goes_forward = state.mode == RunMode::Going && !state.goes_back();
         let end = if goes_forward { end } else { None };
         if let Some(end) = end {
             texts.push(format!("{} left", about(end.saturating_sub(now))));
@@ -341,7 +348,7 @@ impl Progress {
         // Without an estimate, the bar counts steps. It is never full while the run continues.
         let (done, all) = end.map_or_else(|| self.steps(), |end| (now, end));
         let full = ((done * width as u64 / all.max(1)) as usize).min(width - 1);
-        let color = if failed > 0 || state.mode != Mode::Going { YELLOW } else { GREEN };
+        let color = if failed > 0 || state.mode != RunMode::Going { YELLOW } else { GREEN };
         let bar = format!("{color}{}{RESET}{DIM}{}{RESET}", "━".repeat(full), "─".repeat(width - full));
         layout.symbols(&format!("{bar}  {text}")).into_owned()
     }

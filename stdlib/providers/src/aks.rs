@@ -20,8 +20,8 @@ use stdlib::{api, args};
 
 use crate::budgets::protected_pod;
 use crate::managed::{
-    Managed, Operation, PartVersions, ask, change, cluster_version, items, target, text, too_old, version,
-    warn_of_unknown_offer,
+    ManagedPart, OperationState, PartVersions, ask, change, cluster_version, items, target, text, too_old,
+    version, warn_of_unknown_offer,
 };
 use crate::node_groups::{NodeGroups, add_broken, check_leave, excluded};
 use crate::same_cluster::{self, ProviderCluster};
@@ -232,14 +232,14 @@ fn is_failed(state: &str) -> bool {
 }
 
 /// Converts the state of a cluster or a pool. An upgrade that has neither succeeded nor failed is still running.
-fn judge(what: &str, shown: &Json, group: &str) -> Operation {
+fn judge(what: &str, shown: &Json, group: &str) -> OperationState {
     let reason = format!("{what} is {}", state_with_cause(shown));
     match text(shown, "/provisioningState") {
-        "Succeeded" => Operation::Done,
-        state if is_failed(state) => Operation::Failed(Failure::last(reason).with_hint(format!(
+        "Succeeded" => OperationState::Done,
+        state if is_failed(state) => OperationState::Failed(Failure::last(reason).with_hint(format!(
             "see `az monitor activity-log list --resource-group {group} --status Failed`; fix the cause, then run `kup resume` to retry the upgrade"
         ))),
-        _ => Operation::Runs(reason),
+        _ => OperationState::Runs(reason),
     }
 }
 
@@ -269,7 +269,7 @@ impl AksPart {
 }
 
 #[async_trait]
-impl Managed for AksPart {
+impl ManagedPart for AksPart {
     async fn versions(&self, cx: &Context) -> Result<PartVersions> {
         let field = match self {
             AksPart::ControlPlane => "/currentKubernetesVersion",
@@ -300,9 +300,11 @@ impl Managed for AksPart {
         Ok(BY_STATE.to_string())
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState> {
         if id == OTHER {
-            return Ok(self.other_operation(cx, &show(cx).await?).map_or(Operation::Done, Operation::Runs));
+            return Ok(self
+                .other_operation(cx, &show(cx).await?)
+                .map_or(OperationState::Done, OperationState::Runs));
         }
         let what = match self {
             AksPart::ControlPlane => "the cluster".to_string(),
@@ -445,7 +447,7 @@ mod tests {
     fn a_failure_has_the_cause_that_aks_reports() {
         let error = json!({ "code": "UpgradeFailed", "message": "Drain node aks-web-1 failed" });
         let shown = json!({ "provisioningState": "Failed", "status": { "provisioningError": error } });
-        let Operation::Failed(failure) = judge("node pool web", &shown, "rg") else { panic!() };
+        let OperationState::Failed(failure) = judge("node pool web", &shown, "rg") else { panic!() };
         assert_eq!(failure.message, "node pool web is Failed (UpgradeFailed: Drain node aks-web-1 failed)");
     }
 

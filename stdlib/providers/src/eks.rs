@@ -21,7 +21,7 @@ use stdlib::verb::{Result, first_of};
 
 use crate::budgets::protected_pod;
 use crate::managed::{
-    Managed, Operation, PartVersions, ask, change, check_rollback_window, cluster_version, items,
+    ManagedPart, OperationState, PartVersions, ask, change, check_rollback_window, cluster_version, items,
     rollback_window, text, too_old, warn_of_unknown_offer,
 };
 use crate::node_groups::{NodeGroups, add_broken, check_leave, excluded};
@@ -317,7 +317,7 @@ impl EksPart {
 }
 
 #[async_trait]
-impl Managed for EksPart {
+impl ManagedPart for EksPart {
     async fn versions(&self, cx: &Context) -> Result<PartVersions> {
         let now = match self {
             EksPart::ControlPlane => text(&describe(cx).await?, "/cluster/version").to_string(),
@@ -381,11 +381,11 @@ impl Managed for EksPart {
         }
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState> {
         let answer = self.update(cx, id).await?;
         // An unknown state counts as running.
         Ok(match text(&answer, "/update/status") {
-            "Successful" => Operation::Done,
+            "Successful" => OperationState::Done,
             state @ ("Failed" | "Cancelled") => {
                 let mut failure = failed(id, state, &answer);
                 let is_blocked = text(&answer, "/update/errors/0/errorCode") == "PodEvictionFailure";
@@ -394,9 +394,9 @@ impl Managed for EksPart {
                     let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
                     failure.message += &protected_pod(cx, &names).await;
                 }
-                Operation::Failed(failure)
+                OperationState::Failed(failure)
             }
-            state => Operation::Runs(format!("update {id} is {state}")),
+            state => OperationState::Runs(format!("update {id} is {state}")),
         })
     }
 }
@@ -420,7 +420,7 @@ impl NodeGroups for EksPart {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
     use fixtures::fixture::{Fixture, perform};
     use runtime::action::{Action, Progress};
     use stdlib::verb::record;
@@ -486,7 +486,7 @@ mod tests {
             fixture.says(UPDATE, &state_of("InProgress", "")).says(UPDATE, &state_of("Failed", error));
         let failure = perform(&UpgradePart(EksPart::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
         assert_eq!(failure.message, "update u1 is Failed: PodEvictionFailure: Reached max retries (i-1)");
-        assert!(failure.class == Class::Final && failure.hint.contains("force=allow"));
+        assert!(failure.class == FailureClass::Final && failure.hint.contains("force=allow"));
     }
 
     #[tokio::test]
@@ -634,7 +634,7 @@ mod tests {
             .says(UPDATE, &state_of("InProgress", ""))
             .ends(UPDATE, 255, "", timeout);
         let failure = perform(&UpgradePart(EksPart::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient, "{failure:?}");
+        assert_eq!(failure.class, FailureClass::Transient, "{failure:?}");
         assert!(fixture.sent().matches(UPDATE).count() > 40);
     }
 

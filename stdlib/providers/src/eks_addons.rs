@@ -14,7 +14,7 @@ use stdlib::verb::Result;
 use crate::eks::{EksPart, target};
 use crate::managed::{PartVersions, ask, items, text};
 use crate::node_groups::named_in_leave;
-use crate::one_by_one::Several;
+use crate::one_by_one::PartList;
 
 /// The add-ons that each cluster has, unless it uses Auto Mode. `eks.kup` has a step for each.
 const BASIC: [&str; 3] = ["vpc-cni", "kube-proxy", "coredns"];
@@ -146,7 +146,7 @@ pub(crate) async fn check(
 pub(crate) struct OtherAddons;
 
 #[async_trait]
-impl Several for OtherAddons {
+impl PartList for OtherAddons {
     type One = EksPart;
     const ARGUMENT: &'static str = "addon";
 

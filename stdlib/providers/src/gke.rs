@@ -16,8 +16,8 @@ use stdlib::checks::{Findings, nameless};
 use stdlib::verb::{Result, first_of};
 
 use crate::managed::{
-    self, Managed, Operation, PartVersions, ask, change, check_rollback_window, cluster_version, items,
-    rollback_window, text, too_old, version, warn_of_unknown_offer,
+    self, ManagedPart, OperationState, PartVersions, ask, change, check_rollback_window, cluster_version,
+    items, rollback_window, text, too_old, version, warn_of_unknown_offer,
 };
 use crate::node_groups::{NodeGroups, add_broken, check_leave, excluded};
 use crate::same_cluster::{self, ProviderCluster};
@@ -313,7 +313,7 @@ impl GkePart {
 }
 
 #[async_trait]
-impl Managed for GkePart {
+impl ManagedPart for GkePart {
     async fn versions(&self, cx: &Context) -> Result<PartVersions> {
         let cluster = describe(cx).await?;
         let part = self.pool(cx)?;
@@ -360,16 +360,18 @@ impl Managed for GkePart {
         begin(cx, None, old, false).await
     }
 
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation> {
+    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState> {
         let line = "gcloud container operations describe {} --location {location} --format=json";
         let answer = ask(cx, line, &[id]).await?;
         let error = text(&answer, "/error/message");
         Ok(match text(&answer, "/status") {
-            "DONE" if error.is_empty() => Operation::Done,
-            "DONE" => Operation::Failed(Failure::last(format!("operation {id} failed: {error}")).with_hint(
-                "fix the cause, then run `kup resume` to retry the upgrade; upgraded nodes are kept",
-            )),
-            state => Operation::Runs(format!("operation {id} is {state}")),
+            "DONE" if error.is_empty() => OperationState::Done,
+            "DONE" => {
+                OperationState::Failed(Failure::last(format!("operation {id} failed: {error}")).with_hint(
+                    "fix the cause, then run `kup resume` to retry the upgrade; upgraded nodes are kept",
+                ))
+            }
+            state => OperationState::Runs(format!("operation {id} is {state}")),
         })
     }
 }
@@ -516,7 +518,7 @@ mod tests {
         let operation = r#"{"name":"op1","operationType":"UPGRADE_MASTER","status":"DONE","error":{"code":13,"message":"internal"}}"#;
         let fixture = Fixture::default()
             .says("gcloud container operations describe op1 --location eu --format=json", operation);
-        let Ok(Operation::Failed(failure)) = GkePart::ControlPlane.follow(&step(&fixture), "op1").await
+        let Ok(OperationState::Failed(failure)) = GkePart::ControlPlane.follow(&step(&fixture), "op1").await
         else {
             panic!()
         };

@@ -33,7 +33,7 @@ const LONGEST_SILENCE: Duration = Duration::from_secs(15 * 60);
 
 /// A part of a cluster that a provider upgrades.
 #[async_trait]
-pub(crate) trait Managed: Send + Sync {
+pub(crate) trait ManagedPart: Send + Sync {
     /// Returns the current version, in the provider's format, and the target version.
     async fn versions(&self, cx: &Context) -> Result<PartVersions>;
 
@@ -44,7 +44,7 @@ pub(crate) trait Managed: Send + Sync {
     async fn begin(&self, cx: &Context) -> Result<String>;
 
     /// Returns the state of an upgrade.
-    async fn follow(&self, cx: &Context, id: &str) -> Result<Operation>;
+    async fn follow(&self, cx: &Context, id: &str) -> Result<OperationState>;
 
     /// Returns the name of the node group whose nodes the provider drains for this part.
     fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str>;
@@ -100,7 +100,7 @@ impl PartVersions {
 }
 
 /// The state of an operation.
-pub(crate) enum Operation {
+pub(crate) enum OperationState {
     /// The operation is running. Contains a description for the user.
     Runs(String),
     /// The operation has succeeded.
@@ -113,7 +113,7 @@ pub(crate) enum Operation {
 pub(crate) struct UpgradePart<M>(pub(crate) M);
 
 #[async_trait]
-impl<M: Managed> Action for UpgradePart<M> {
+impl<M: ManagedPart> Action for UpgradePart<M> {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let seen = self.0.versions(cx).await?;
         if let Some(why) = seen.done() {
@@ -139,14 +139,14 @@ impl<M: Managed> Action for UpgradePart<M> {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let Handle { operation, was_found, .. } = handle::read(handle)?;
+        let UpgradeHandle { operation, was_found, .. } = handle::read(handle)?;
         let id = operation.as_str();
         let has_ended = was_found && id.is_empty();
 
-        match if has_ended { Ok(Operation::Done) } else { self.0.follow(cx, id).await } {
-            Ok(Operation::Runs(reason)) => Ok(following(id, was_found, &reason)),
-            Ok(Operation::Failed(failure)) => Err(failure),
-            Ok(Operation::Done) => match self.0.versions(cx).await {
+        match if has_ended { Ok(OperationState::Done) } else { self.0.follow(cx, id).await } {
+            Ok(OperationState::Runs(reason)) => Ok(following(id, was_found, &reason)),
+            Ok(OperationState::Failed(failure)) => Err(failure),
+            Ok(OperationState::Done) => match self.0.versions(cx).await {
                 Ok(seen) if seen.done().is_some() => Ok(self.finish(cx).await),
                 Ok(_) if has_ended => self.start(cx, &Value::None).await,
                 // The operation was for something else, or the provider shows the new version a little later.
@@ -177,7 +177,7 @@ impl<M: Managed> Action for UpgradePart<M> {
     }
 }
 
-impl<M: Managed> UpgradePart<M> {
+impl<M: ManagedPart> UpgradePart<M> {
     /// Ends the step with its result. The provider has done its work, so a missing result is only a warning.
     async fn finish(&self, cx: &Context) -> Progress {
         match self.0.result(cx).await {
@@ -194,9 +194,9 @@ impl<M: Managed> UpgradePart<M> {
         let mut handle = Value::None;
         loop {
             handle = match self.0.follow(cx, id).await {
-                Ok(Operation::Done) => return Ok(()),
-                Ok(Operation::Failed(failure)) => return Err(failure),
-                Ok(Operation::Runs(_)) => Value::None,
+                Ok(OperationState::Done) => return Ok(()),
+                Ok(OperationState::Failed(failure)) => return Err(failure),
+                Ok(OperationState::Runs(_)) => Value::None,
                 Err(failure) => note_silence(cx, &handle, failure)?,
             };
             cx.ports.clock.sleep(POLL_INTERVAL).await;
@@ -207,7 +207,7 @@ impl<M: Managed> UpgradePart<M> {
 /// The handle of an upgrade by a provider.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Handle {
+pub(crate) struct UpgradeHandle {
     /// The ID of the operation.
     operation: String,
     /// Whether this attempt has not started the operation.
@@ -219,7 +219,7 @@ pub(crate) struct Handle {
 }
 
 fn following(id: &str, was_found: bool, reason: &str) -> Progress {
-    let handle = handle::write(&Handle { operation: id.to_string(), was_found, unanswered: None });
+    let handle = handle::write(&UpgradeHandle { operation: id.to_string(), was_found, unanswered: None });
     Progress::Pending { handle, reason: reason.into(), again: POLL_INTERVAL }
 }
 
@@ -232,13 +232,13 @@ fn unanswered(cx: &Context, handle: &Value, failure: Failure) -> Result<Progress
 
 /// Returns the handle with the time at which the errors started, or the failure if they last too long.
 fn note_silence(cx: &Context, handle: &Value, failure: Failure) -> Result<Value> {
-    let known: Handle = handle::read(handle)?;
+    let known: UpgradeHandle = handle::read(handle)?;
     let now = cx.ports.clock.wall().as_secs();
     let since = known.unanswered.unwrap_or(now);
     if now.abs_diff(since) >= LONGEST_SILENCE.as_secs() {
         return Err(failure);
     }
-    Ok(handle::write(&Handle { unanswered: Some(since), ..known }))
+    Ok(handle::write(&UpgradeHandle { unanswered: Some(since), ..known }))
 }
 
 /// Returns the rollback window, which is zero for a verb without one.

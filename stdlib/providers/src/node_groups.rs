@@ -13,15 +13,15 @@ use stdlib::checks::{Findings, nameless};
 use stdlib::verb::{Result, count};
 use stdlib::{api, args};
 
-use crate::managed::{Managed, PartVersions};
-use crate::one_by_one::Several;
+use crate::managed::{ManagedPart, PartVersions};
+use crate::one_by_one::PartList;
 use crate::{other_nodes, owning_tool};
 
 const HINT: &str = "run the playbook again to upgrade the rest";
 
 /// A verb that upgrades one node group, and can list all groups.
 #[async_trait]
-pub(crate) trait NodeGroups: Managed + Copy {
+pub(crate) trait NodeGroups: ManagedPart + Copy {
     /// The provider's name for a node group.
     const WHAT: &'static str;
     /// The argument with the name of a group.
@@ -99,7 +99,7 @@ pub(crate) async fn excluded<G: NodeGroups>(cx: &Context) -> Result<BTreeSet<Str
 pub(crate) struct EmptyGroups<G>(pub(crate) G);
 
 #[async_trait]
-impl<G: NodeGroups> Several for EmptyGroups<G> {
+impl<G: NodeGroups> PartList for EmptyGroups<G> {
     type One = G;
     const ARGUMENT: &'static str = G::ARGUMENT;
 

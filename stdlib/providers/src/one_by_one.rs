@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 use stdlib::handle;
 use stdlib::verb::{Result, done, needs_with};
 
-use crate::managed::{self, Managed, PartVersions, UpgradePart};
+use crate::managed::{self, ManagedPart, PartVersions, UpgradePart};
 
 /// The parts that such a step upgrades.
 #[async_trait]
-pub(crate) trait Several: Send + Sync {
+pub(crate) trait PartList: Send + Sync {
     /// The upgrade of one part.
-    type One: Managed;
+    type One: ManagedPart;
     /// The argument with the name of one part.
     const ARGUMENT: &'static str;
 
@@ -39,10 +39,10 @@ struct Handle {
     /// The part that is being upgraded.
     #[serde(rename = "group")]
     part: String,
-    upgrade: managed::Handle,
+    upgrade: managed::UpgradeHandle,
 }
 
-impl<S: Several> OneByOne<S> {
+impl<S: PartList> OneByOne<S> {
     /// Returns the context of the step for a single part.
     fn of(cx: &Context, part: &str) -> Context {
         let mut args = (*cx.args).clone();
@@ -61,7 +61,7 @@ fn named(name: &str, progress: Progress) -> Result<Progress> {
 }
 
 #[async_trait]
-impl<S: Several> Action for OneByOne<S> {
+impl<S: PartList> Action for OneByOne<S> {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let left = self.0.left(cx).await?;
         if left.is_empty() {

@@ -52,15 +52,15 @@ pub(crate) async fn compare(
     let known = host(&cx.ports.server);
     let at = if known.is_empty() { String::new() } else { format!(" at {known}") };
     match (evidence(cx, kube, provided).await?, provided.hosts().next()) {
-        (Evidence::Same, _) => {}
-        (Evidence::Other(why), _) => findings.refuse(OTHER_CLUSTER.here(format!(
+        (ClusterComparison::Same, _) => {}
+        (ClusterComparison::Other(why), _) => findings.refuse(OTHER_CLUSTER.here(format!(
             "the kubeconfig points to a different cluster{at} than {name}: {why}; switch with `{login}`"
         ))),
-        (Evidence::None, Some(endpoint)) if !known.is_empty() => findings.refuse(UNPROVEN_CLUSTER.here(format!(
+        (ClusterComparison::None, Some(endpoint)) if !known.is_empty() => findings.refuse(UNPROVEN_CLUSTER.here(format!(
             "cannot verify that the kubeconfig points to {name}: it points to {known}, but {name} is at {endpoint}; switch with `{login}`"
         ))),
-        (Evidence::None, _) if cx.inventory.version.is_none() => {}
-        (Evidence::None, _) => {
+        (ClusterComparison::None, _) if cx.inventory.version.is_none() => {}
+        (ClusterComparison::None, _) => {
             let text = format!("only the version suggests that the kubeconfig points to {name}");
             findings.warn(UNPROVEN_CLUSTER.here(text).with_hint(format!("to be sure, run `{login}`")));
         }
@@ -69,7 +69,7 @@ pub(crate) async fn compare(
 }
 
 /// The result of a comparison of the two clusters.
-enum Evidence {
+enum ClusterComparison {
     Same,
     /// They differ in this way.
     Other(String),
@@ -77,12 +77,17 @@ enum Evidence {
 }
 
 /// Looks for evidence, the strongest first.
-async fn evidence(cx: &Context, kube: &kube::Client, provided: &ProviderCluster<'_>) -> Result<Evidence> {
+async fn evidence(
+    cx: &Context,
+    kube: &kube::Client,
+    provided: &ProviderCluster<'_>,
+) -> Result<ClusterComparison> {
     if provided.hosts().any(|endpoint| endpoint.eq_ignore_ascii_case(host(&cx.ports.server))) {
-        return Ok(Evidence::Same);
+        return Ok(ClusterComparison::Same);
     }
-    let same_or =
-        |is_same: bool, why: String| Ok(if is_same { Evidence::Same } else { Evidence::Other(why) });
+    let same_or = |is_same: bool, why: String| {
+        Ok(if is_same { ClusterComparison::Same } else { ClusterComparison::Other(why) })
+    };
     if let Some(wanted) = certificates_of_base64(provided.authority) {
         let map = api::find_in::<ConfigMap>("read kube-root-ca.crt", kube, api::SYSTEM, "kube-root-ca.crt");
         let found = certificates(&map.await?.and_then(|map| map.data?.remove("ca.crt")).unwrap_or_default());
@@ -98,8 +103,10 @@ async fn evidence(cx: &Context, kube: &kube::Client, provided: &ProviderCluster<
         return same_or(is_same, format!("its nodes are in the resource group {group}, not {wanted}"));
     }
     Ok(match cx.inventory.version.as_ref().map(|version| version.minor()).zip(provided.version) {
-        Some((found, wanted)) if found != wanted => Evidence::Other(format!("it runs {found}, not {wanted}")),
-        _ => Evidence::None,
+        Some((found, wanted)) if found != wanted => {
+            ClusterComparison::Other(format!("it runs {found}, not {wanted}"))
+        }
+        _ => ClusterComparison::None,
     })
 }
 

@@ -21,11 +21,13 @@ use serde_json::{Map, Value as Json, json};
 
 use crate::addons::field_diff::{changes, listing};
 use crate::addons::manifest::{ApiLookup, DEFINITION, ManifestObject, ObjectName, of_file, unknown};
-use crate::addons::ownership::{self, MANAGER, Takeover, UNDO};
+use crate::addons::ownership::{self, FieldTakeover, MANAGER, UNDO};
 use crate::addons::wait_rollout;
 use crate::api::{self, LAST_APPLIED};
 use crate::args;
-use crate::verb::{Result, Trouble, done, first_of, needs_with, pending, read_text, read_texts, record};
+use crate::verb::{
+    HealthProblem, Result, done, first_of, needs_with, pending, read_text, read_texts, record,
+};
 
 /// How often kup checks whether definitions are established.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,7 +41,7 @@ const KEPT_KINDS: [&str; 4] = [DEFINITION, "Namespace", "PersistentVolumeClaim",
 pub(crate) struct ApplyManifest;
 
 /// How an object in the cluster compares with the file.
-enum Comparison {
+enum ObjectComparison {
     Missing,
     Same,
     /// The object differs. Contains a summary of the changes, and the merge patch that restores the object.
@@ -67,17 +69,17 @@ impl Action for ApplyManifest {
             let seen = compare(cx, &mut lookup, object, &all).await?;
             let key = Value::Text(object.name.key());
             let change = match seen {
-                Comparison::Same => continue,
-                Comparison::Missing => {
+                ObjectComparison::Same => continue,
+                ObjectComparison::Missing => {
                     made.push(key);
                     "new".to_string()
                 }
                 // The content of a Secret must not be written to the journal.
-                Comparison::Differs { changes, .. } if object.name.kind == "Secret" => {
+                ObjectComparison::Differs { changes, .. } if object.name.kind == "Secret" => {
                     secrets.push(key);
                     changes
                 }
-                Comparison::Differs { changes, patch } => {
+                ObjectComparison::Differs { changes, patch } => {
                     changed.push(record([("object", key), ("patch", Value::Text(patch.to_string()))]));
                     changes
                 }
@@ -104,7 +106,7 @@ impl Action for ApplyManifest {
             if let Some(client) = client
                 && let Some(live) = read(&client, &object.name).await?
             {
-                let would = Applier::new(cx, client, &object).preview(&live).await?;
+                let would = ObjectApplier::new(cx, client, &object).preview(&live).await?;
                 let live = plain(&live);
                 if object.name.kind == "Secret" {
                     preview.note = Some(changes(&live, &would)).filter(|fields| !fields.is_empty());
@@ -141,7 +143,7 @@ impl Action for ApplyManifest {
         send(cx, &mut lookup, &rest, &definitions).await.map(|()| Progress::Done(Value::None))
     }
 
-    async fn poll_undo(&self, cx: &Context, before: &Value) -> Result<Trouble> {
+    async fn poll_undo(&self, cx: &Context, before: &Value) -> Result<HealthProblem> {
         let restored = Vec::from_iter(objects_to_restore(before).into_iter().map(|(name, _)| name));
         wait_rollout::unfinished(cx, &restored).await
     }
@@ -196,13 +198,13 @@ async fn compare(
     lookup: &mut ApiLookup,
     object: &mut ManifestObject,
     all: &[ManifestObject],
-) -> Result<Comparison> {
+) -> Result<ObjectComparison> {
     let Some(client) = lookup.api_of(&mut object.name).await? else {
         // The same file may contain the definition of this kind.
         let defined = all.iter().any(|other| other.defines(&object.name));
-        return if defined { Ok(Comparison::Missing) } else { Err(unknown(&object.name)) };
+        return if defined { Ok(ObjectComparison::Missing) } else { Err(unknown(&object.name)) };
     };
-    let applier = Applier::new(cx, client, object);
+    let applier = ObjectApplier::new(cx, client, object);
     let Some(live) = read(&applier.client, &object.name).await? else {
         let is_namespace = |other: &ManifestObject| {
             other.name.kind == "Namespace" && other.name.name == object.name.namespace
@@ -210,15 +212,15 @@ async fn compare(
         if !all.iter().any(is_namespace) {
             applier.apply(&object.json, applier.params().dry_run()).await?;
         }
-        return Ok(Comparison::Missing);
+        return Ok(ObjectComparison::Missing);
     };
     let would = applier.preview(&live).await?;
     let live = plain(&live);
     let changes = changes(&live, &would);
     Ok(match merge_patch(&would, &live) {
         // Without changes, only the annotation of `kubectl apply` differs.
-        Some(patch) if !changes.is_empty() => Comparison::Differs { changes, patch },
-        _ => Comparison::Same,
+        Some(patch) if !changes.is_empty() => ObjectComparison::Differs { changes, patch },
+        _ => ObjectComparison::Same,
     })
 }
 
@@ -238,7 +240,7 @@ async fn send(
                 false => unknown(name),
             });
         };
-        let applier = Applier::new(cx, client, &object);
+        let applier = ObjectApplier::new(cx, client, &object);
         let live = applier.take_over().await?;
         applier.apply(&ownership::annotated(&object, live.as_ref()), applier.params()).await?;
     }
@@ -246,16 +248,16 @@ async fn send(
 }
 
 /// Sends one object of the file to its API.
-struct Applier<'o> {
+struct ObjectApplier<'o> {
     client: Api<DynamicObject>,
     object: &'o ManifestObject,
     /// Whether the step may overwrite fields that other managers own.
     is_forced: bool,
 }
 
-impl<'o> Applier<'o> {
-    fn new(cx: &Context, client: Api<DynamicObject>, object: &'o ManifestObject) -> Applier<'o> {
-        Applier { client, object, is_forced: args::is(cx, "conflicts", "take") }
+impl<'o> ObjectApplier<'o> {
+    fn new(cx: &Context, client: Api<DynamicObject>, object: &'o ManifestObject) -> ObjectApplier<'o> {
+        ObjectApplier { client, object, is_forced: args::is(cx, "conflicts", "take") }
     }
 
     /// Returns the parameters with which the step applies objects.
@@ -292,7 +294,7 @@ impl<'o> Applier<'o> {
     }
 
     /// Returns which fields kup takes over before it applies a file.
-    async fn plan_takeover(&self, live: &DynamicObject) -> Result<Option<Takeover>> {
+    async fn plan_takeover(&self, live: &DynamicObject) -> Result<Option<FieldTakeover>> {
         let mut managers = ownership::managers(live).to_vec();
         if managers.is_empty() && api::annotation(&live.metadata, LAST_APPLIED).is_some() {
             // The object has no field managers. At the next apply, the API creates one that owns every field.
@@ -337,7 +339,7 @@ async fn read(client: &Api<DynamicObject>, name: &ObjectName) -> Result<Option<D
 }
 
 /// Returns a failure that lists the fields in conflict and their managers. It leaves out the managers whose fields kup takes over.
-fn conflict(name: &ObjectName, error: &kube::Error, takeover: Option<&Takeover>) -> Option<Failure> {
+fn conflict(name: &ObjectName, error: &kube::Error, takeover: Option<&FieldTakeover>) -> Option<Failure> {
     let kube::Error::Api(status) = error else { return None };
     let causes = &status.details.as_ref()?.causes;
     let ends = |message: &str| {
@@ -431,7 +433,7 @@ fn merge_patch(from: &Json, to: &Json) -> Option<Json> {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::document::merge;
@@ -497,7 +499,7 @@ mod tests {
             "details": { "causes": [{ "reason": "FieldManagerConflict", "message": "conflict with \"helm\" using v1", "field": ".data.mtu" }] } });
         fixture.cluster.answer(&format!("PATCH {MAP}"), 409, status);
         let failure = ApplyManifest.check(&step(&fixture)).await.unwrap_err();
-        assert_eq!(failure.class, Class::Final);
+        assert_eq!(failure.class, FailureClass::Final);
         assert_eq!(
             failure.message,
             "fields of ConfigMap net/cni conflict with other field managers: .data.mtu (\"helm\" using v1)"

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Advice, Class, Failure, Remedy};
+use engine::problem::{Advice, Failure, FailureClass, Remedy};
 use kube::api::{Api, DynamicObject, Patch, PatchParams};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::credentials::{self, MASK, OLD_CREDENTIAL};
@@ -36,20 +36,20 @@ const OLD_VALUE: &str = "value";
 
 /// Implements the three verbs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ensure {
+pub(crate) enum EnsureField {
     Label,
     Annotation,
     Field,
 }
 
 #[async_trait]
-impl Action for Ensure {
+impl Action for EnsureField {
     fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
         false
     }
 
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let (path, target) = (self.path(cx)?, Target::of(cx, *self).await?);
+        let (path, target) = (self.path(cx)?, TargetObject::of(cx, *self).await?);
         let object = target.read().await?.ok_or_else(|| target.missing())?;
 
         let now = at(&object, &path);
@@ -69,7 +69,7 @@ impl Action for Ensure {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let (path, target) = (self.path(cx)?, Target::of(cx, *self).await?);
+        let (path, target) = (self.path(cx)?, TargetObject::of(cx, *self).await?);
         let object = target.read().await?.ok_or_else(|| target.missing())?;
         let mut wanted = self.wanted(cx, &target, at(&object, &path));
         if !target.stores_verbatim {
@@ -82,7 +82,7 @@ impl Action for Ensure {
     }
 
     async fn preview(&self, cx: &Context) -> Result<Vec<Preview>> {
-        let (path, target) = (self.path(cx)?, Target::of(cx, *self).await?);
+        let (path, target) = (self.path(cx)?, TargetObject::of(cx, *self).await?);
         let object = target.read().await?.ok_or_else(|| target.missing())?;
         let now = at(&object, &path);
         let wanted = self.wanted(cx, &target, now);
@@ -101,7 +101,7 @@ impl Action for Ensure {
             serde_json::from_str(read_text(before.get(OLD_VALUE).or(Some(before)))).map_err(|error| {
                 Failure::last(format!("cannot read the previous value from the journal: {error}"))
             })?;
-        let (path, target) = (self.path(cx)?, Target::of(cx, *self).await?);
+        let (path, target) = (self.path(cx)?, TargetObject::of(cx, *self).await?);
         let Some(object) = target.read().await? else { return Ok(()) };
         let now = at(&object, &path);
         credential(&object, &path, now);
@@ -130,14 +130,14 @@ impl Action for Ensure {
     }
 }
 
-impl Ensure {
+impl EnsureField {
     /// Returns the name of the value in messages, such as `Node w1 label zone`.
     fn subject(self, cx: &Context, object: &str) -> Result<String> {
         let key = args::text(cx, "key")?;
         Ok(match self {
-            Ensure::Label => format!("{object} label {key}"),
-            Ensure::Annotation => format!("{object} annotation {key}"),
-            Ensure::Field => format!("{object} {key}"),
+            EnsureField::Label => format!("{object} label {key}"),
+            EnsureField::Annotation => format!("{object} annotation {key}"),
+            EnsureField::Field => format!("{object} {key}"),
         })
     }
 
@@ -145,9 +145,9 @@ impl Ensure {
     fn path(self, cx: &Context) -> Result<Vec<String>> {
         let key = args::text(cx, "key")?;
         let path: Vec<String> = match self {
-            Ensure::Label => vec!["metadata".into(), "labels".into(), key.into()],
-            Ensure::Annotation => vec!["metadata".into(), "annotations".into(), key.into()],
-            Ensure::Field => {
+            EnsureField::Label => vec!["metadata".into(), "labels".into(), key.into()],
+            EnsureField::Annotation => vec!["metadata".into(), "annotations".into(), key.into()],
+            EnsureField::Field => {
                 // Each second part is in brackets, and can contain dots.
                 let mut path = Vec::new();
                 for (index, part) in key.split(['[', ']']).enumerate() {
@@ -170,7 +170,7 @@ impl Ensure {
     }
 
     /// Returns the value of the step. In a field, `3` and `true` are no texts, unless the field has a text now.
-    fn wanted(self, cx: &Context, target: &Target, now: &Json) -> Json {
+    fn wanted(self, cx: &Context, target: &TargetObject, now: &Json) -> Json {
         let Some(text) = args::optional_text(cx, "value") else { return Json::Null };
         match serde_json::from_str::<Json>(text) {
             _ if target.stores_verbatim => json!(text),
@@ -182,15 +182,15 @@ impl Ensure {
 }
 
 /// The object of a step.
-struct Target {
+struct TargetObject {
     name: ObjectName,
     api: Api<DynamicObject>,
     /// Whether the value is a string that the API never converts.
     stores_verbatim: bool,
 }
 
-impl Target {
-    async fn of(cx: &Context, verb: Ensure) -> Result<Target> {
+impl TargetObject {
+    async fn of(cx: &Context, verb: EnsureField) -> Result<TargetObject> {
         let written = args::optional_text(cx, "of");
         let (kind, name) = match (written, args::node(cx, "node")) {
             (None, Some(node)) => ("Node", node),
@@ -199,7 +199,7 @@ impl Target {
                 Failure::last("the step does not specify an object").with_hint(hint).for_certain()
             })?,
         };
-        if verb == Ensure::Field && kind.eq_ignore_ascii_case("Secret") {
+        if verb == EnsureField::Field && kind.eq_ignore_ascii_case("Secret") {
             let text = "the plan and the journal would expose the Secret's value";
             return Err(Failure::last(text).with_hint("use `apply manifest` for Secrets").for_certain());
         }
@@ -211,8 +211,8 @@ impl Target {
             let mut name =
                 ObjectName { version: version.into(), kind, namespace: namespace.into(), name: name.into() };
             if let Some(api) = lookup.api_of(&mut name).await? {
-                let stores_verbatim = verb != Ensure::Field || name.kind == "ConfigMap";
-                return Ok(Target { name, api, stores_verbatim });
+                let stores_verbatim = verb != EnsureField::Field || name.kind == "ConfigMap";
+                return Ok(TargetObject { name, api, stores_verbatim });
             }
         }
         let hint = "specify its API version, such as `api=\"cilium.io/v2\"`; `kubectl api-resources` lists all kinds";
@@ -244,7 +244,7 @@ impl Target {
     /// Returns the value as a string or as JSON, whichever the API accepts. Fails if the API would store something else.
     async fn accepted_form(&self, object: &Json, path: &[String], mut value: Json) -> Result<Json> {
         let mut answer = self.dry_run(object, path, &value).await;
-        if answer.as_ref().is_err_and(|failure| failure.class == Class::Final)
+        if answer.as_ref().is_err_and(|failure| failure.class == FailureClass::Final)
             && let Some(other) = other_type(&value)
             && let Some(stored) = if_available(self.dry_run(object, path, &other).await)?
         {

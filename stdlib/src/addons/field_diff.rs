@@ -14,7 +14,7 @@ const POD: &str = "spec.template.spec.";
 
 /// The fields that change.
 #[derive(Default)]
-struct Changes {
+struct FieldChanges {
     removed: Vec<String>,
     added: Vec<String>,
     changed: Vec<String>,
@@ -22,7 +22,7 @@ struct Changes {
 
 /// Returns the changes, such as `removes hostNetwork; changes containers[main].image`. Empty if nothing changes.
 pub(crate) fn changes(from: &Json, to: &Json) -> String {
-    let mut found = Changes::default();
+    let mut found = FieldChanges::default();
     found.compare("", from, to);
     let parts = [("removes", found.removed), ("adds", found.added), ("changes", found.changed)];
     let parts = parts.iter().filter(|(_, fields)| !fields.is_empty());
@@ -64,7 +64,7 @@ fn list(path: &str, value: &Json, out: &mut String) {
     }
 }
 
-impl Changes {
+impl FieldChanges {
     fn compare(&mut self, path: &str, from: &Json, to: &Json) {
         let children = children(path, from).zip(children(path, to));
         let Some((old, new)) = children.filter(|_| from.is_object() == to.is_object()) else {

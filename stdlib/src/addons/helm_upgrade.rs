@@ -12,7 +12,7 @@ use serde_json::Value as Json;
 use crate::addons::helm::{self, Revision};
 use crate::addons::wait_rollout::{self, WaitRollout};
 use crate::args::{HelmUpgradeArgs, VerbArgs};
-use crate::verb::{Result, Trouble, done, needs_with, number, record};
+use crate::verb::{HealthProblem, Result, done, needs_with, number, record};
 use crate::{args, document};
 
 pub(crate) struct HelmUpgrade;
@@ -87,7 +87,7 @@ impl Action for HelmUpgrade {
         }
     }
 
-    async fn poll_undo(&self, cx: &Context, before: &Value) -> Result<Trouble> {
+    async fn poll_undo(&self, cx: &Context, before: &Value) -> Result<HealthProblem> {
         // Without an earlier revision, the release is uninstalled.
         if before.get("revision").is_none() {
             return Ok(None);
@@ -263,7 +263,7 @@ fn same(one: &Json, other: &Json) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
     use serde_json::json;
 
     use super::*;
@@ -405,7 +405,7 @@ mod tests {
         let failure = HelmUpgrade.check(&step(&fixture)).await.unwrap_err();
         assert_eq!(
             (failure.class, failure.message.as_str()),
-            (Class::Transient, "revision 5 of cilium has been `pending-upgrade` since 2026")
+            (FailureClass::Transient, "revision 5 of cilium has been `pending-upgrade` since 2026")
         );
         assert!(failure.hint.contains("helm rollback cilium 4 --namespace kube-system"));
     }
@@ -425,7 +425,7 @@ mod tests {
         let missing = "Error: chart \"cilium\" matching 1.18.2 not found in cilium index. (try 'helm repo update'): no chart version found for cilium-1.18.2\n";
         let fixture = fixture(&[(1, "deployed", "cilium-1.17.4")]).ends(UPGRADE, 1, "", missing);
         let failure = perform(&HelmUpgrade, &step(&fixture)).await.unwrap_err();
-        assert_eq!(failure.class, Class::Final);
+        assert_eq!(failure.class, FailureClass::Final);
         assert!(failure.hint.contains("helm repo update"), "{failure:?}");
     }
 
@@ -454,7 +454,7 @@ mod tests {
         let failure = HelmUpgrade.check(&cx).await.unwrap_err();
         assert_eq!(
             (failure.class, failure.message.as_str()),
-            (Class::Final, "`~1.18` is not an exact chart version")
+            (FailureClass::Final, "`~1.18` is not an exact chart version")
         );
     }
 

@@ -40,7 +40,7 @@ const FROM_FILES: [(&str, &str); 6] = [
 const CONTROLLER: &str = "argocd";
 
 /// The field managers of an object after kup has taken over the fields that others wrote from files.
-pub(crate) struct Takeover {
+pub(crate) struct FieldTakeover {
     /// All field managers, including kup with the fields that it takes over.
     pub(crate) managers: Vec<ManagedFieldsEntry>,
     /// The field managers that lose their fields.
@@ -49,7 +49,7 @@ pub(crate) struct Takeover {
 
 /// Returns the field managers of an object after kup has taken over fields, or `None` if there is
 /// nothing to take over. With `force`, kup also takes over the fields of a controller.
-pub(crate) fn takeover(managers: &[ManagedFieldsEntry], force: bool) -> Option<Takeover> {
+pub(crate) fn takeover(managers: &[ManagedFieldsEntry], force: bool) -> Option<FieldTakeover> {
     let applied: Vec<&str> = managers
         .iter()
         .filter(|entry| operation(entry) == "Update" && is_whole(entry) && owns_annotation(entry))
@@ -79,10 +79,10 @@ pub(crate) fn takeover(managers: &[ManagedFieldsEntry], force: bool) -> Option<T
         subresource: None,
         time,
     });
-    Some(Takeover { managers: rest, taken })
+    Some(FieldTakeover { managers: rest, taken })
 }
 
-impl Takeover {
+impl FieldTakeover {
     /// Removes the fields from an object that an apply will remove after the takeover. These are the fields that kup took over, that
     /// are no longer in the file, and that no other manager owns. `after` has the managers that the dry run of the apply returned.
     pub(crate) fn drop_fields(&self, object: &mut Json, after: &[ManagedFieldsEntry]) {
@@ -216,7 +216,7 @@ mod tests {
         serde_json::from_value(entry).unwrap()
     }
 
-    fn names(takeover: &Takeover) -> Vec<(&str, &str)> {
+    fn names(takeover: &FieldTakeover) -> Vec<(&str, &str)> {
         takeover.managers.iter().map(|entry| (operation(entry), name(entry))).collect()
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Class, Failure, Reason};
+use engine::problem::{Failure, FailureClass, Reason};
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -23,7 +23,7 @@ use crate::health::heartbeat::stale_pod;
 use crate::health::pod::not_ready;
 use crate::health::rollout;
 use crate::health::unready_pod::find_unready;
-use crate::verb::{Result, Trouble, needs, pending};
+use crate::verb::{HealthProblem, Result, needs, pending};
 use crate::{args, handle};
 
 /// How often the workloads are polled.
@@ -134,11 +134,11 @@ fn is_workload(name: &ObjectName) -> bool {
 }
 
 /// Returns what is missing from the rollouts of some restored objects. A deleted one needs no rollout.
-pub(super) async fn unfinished(cx: &Context, objects: &[ObjectName]) -> Result<Trouble> {
+pub(super) async fn unfinished(cx: &Context, objects: &[ObjectName]) -> Result<HealthProblem> {
     let kube = api::client(&cx.ports)?;
     for name in objects.iter().filter(|name| is_workload(name)) {
         let rollout = match read_rollout(&kube, name, &cx.inventory.excluded).await {
-            Err(failure) if failure.class != Class::Final => return Ok(Some(failure.reason())),
+            Err(failure) if failure.class != FailureClass::Final => return Ok(Some(failure.reason())),
             rollout => rollout?,
         };
         // A Deployment can still show the exceeded deadline of the undone revision.
@@ -153,14 +153,14 @@ pub(super) async fn unfinished(cx: &Context, objects: &[ObjectName]) -> Result<T
 }
 
 /// The missing part of a rollout or its failure, and the selector of the pods.
-type Rollout = (Result<Option<String>>, LabelSelector);
+type RolloutState = (Result<Option<String>>, LabelSelector);
 
 /// Reads the rollout of one workload. Returns `None` if the workload does not exist.
 async fn read_rollout(
     kube: &kube::Client,
     name: &ObjectName,
     excluded: &[String],
-) -> Result<Option<Rollout>> {
+) -> Result<Option<RolloutState>> {
     Ok(match name.kind.as_str() {
         "Deployment" => {
             let found = read::<Deployment>(kube, name).await?;

@@ -1,7 +1,7 @@
 //! Classifies error responses of the Kubernetes API with the table `errors.toml`: whether the
 //! error may go away by itself, and what the user can do. Errors that the table does not list are final.
 
-use engine::problem::Class;
+use engine::problem::FailureClass;
 use serde::Deserialize;
 
 use crate::dated_table::{DatedTable, table};
@@ -17,7 +17,7 @@ pub(crate) struct KnownError {
     #[serde(default)]
     tokens: Vec<String>,
     /// Whether the error is transient or final.
-    pub(crate) class: Class,
+    pub(crate) class: FailureClass,
     /// Whether the API or its etcd is temporarily down. kup then retries for as long as the step's timeout allows.
     #[serde(default)]
     pub(crate) busy: bool,
@@ -29,11 +29,11 @@ pub(crate) struct KnownError {
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct KnownErrorTable {
     answer: Vec<KnownError>,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("errors.toml");
+pub(crate) static TABLE: DatedTable<KnownErrorTable> = table!("errors.toml");
 
 /// Returns the first table entry that matches a status code and a message.
 pub(crate) fn known(code: u16, message: &str) -> Option<&'static KnownError> {
@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn each_entry_is_unique_and_has_a_source() {
         for answer in &TABLE.answer {
-            assert!(!answer.source.is_empty() && answer.class != Class::Unknown, "{}", answer.name);
+            assert!(!answer.source.is_empty() && answer.class != FailureClass::Unknown, "{}", answer.name);
             assert!(!answer.codes.is_empty() || !answer.tokens.is_empty(), "{} fits everything", answer.name);
             let code = answer.codes.first().copied().unwrap_or(500);
             let found = known(code, &answer.tokens.join(" ")).unwrap();
@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn classifies_known_errors() {
-        let class = |code: u16, message: &str| known(code, message).map_or(Class::Final, |known| known.class);
+        let class =
+            |code: u16, message: &str| known(code, message).map_or(FailureClass::Final, |known| known.class);
         for (code, message) in [
             (
                 409,
@@ -73,7 +74,7 @@ mod tests {
             (503, "apiserver is shutting down"),
             (504, "Timeout: request did not complete within requested timeout"),
         ] {
-            assert_eq!(class(code, message), Class::Transient, "{code} {message}");
+            assert_eq!(class(code, message), FailureClass::Transient, "{code} {message}");
         }
         for (code, message) in [
             (400, "admission webhook \"x\" denied the request: no"),
@@ -85,7 +86,7 @@ mod tests {
             (500, "etcdserver: mvcc: database space exceeded"),
             (418, "an unknown answer"),
         ] {
-            assert_eq!(class(code, message), Class::Final, "{code} {message}");
+            assert_eq!(class(code, message), FailureClass::Final, "{code} {message}");
         }
     }
 }

@@ -28,19 +28,19 @@ pub(crate) const AFTER: &str = "kup.dev/after-";
 pub(crate) const PENDING: &str = "kup.dev/pending-";
 
 /// The content of a record. Each reader decides whether it can continue without an unparsable one.
-pub(crate) enum Content<T> {
+pub(crate) enum RecordContent<T> {
     Absent,
     Valid(T),
-    Unparsable(Unparsable),
+    Unparsable(UnparsableRecord),
 }
 
 /// Describes an unparsable record.
-pub(crate) struct Unparsable {
+pub(crate) struct UnparsableRecord {
     message: String,
     hint: String,
 }
 
-impl Unparsable {
+impl UnparsableRecord {
     pub(crate) fn failure(self) -> Failure {
         Failure::last(self.message).with_hint(self.hint)
     }
@@ -51,14 +51,14 @@ impl Unparsable {
 }
 
 /// An annotation that holds a `T`: as JSON, or verbatim for `str`.
-pub(crate) struct Record<'k, T: ?Sized> {
+pub(crate) struct LeaseRecord<'k, T: ?Sized> {
     key: &'k str,
     content: PhantomData<T>,
 }
 
-impl<'k, T: ?Sized> Record<'k, T> {
+impl<'k, T: ?Sized> LeaseRecord<'k, T> {
     pub(crate) const fn at(key: &'k str) -> Self {
-        Record { key, content: PhantomData }
+        LeaseRecord { key, content: PhantomData }
     }
 
     pub(crate) async fn remove(&self, kube: &kube::Client) -> Result<()> {
@@ -66,7 +66,7 @@ impl<'k, T: ?Sized> Record<'k, T> {
     }
 }
 
-impl Record<'_, str> {
+impl LeaseRecord<'_, str> {
     pub(crate) async fn read_text(&self, kube: &kube::Client) -> Result<Option<String>> {
         Ok(annotations(kube).await?.remove(self.key))
     }
@@ -76,9 +76,9 @@ impl Record<'_, str> {
     }
 }
 
-impl<T: Serialize + DeserializeOwned> Record<'_, T> {
-    pub(crate) async fn read(&self, kube: &kube::Client) -> Result<Content<T>> {
-        Ok(annotations(kube).await?.get(self.key).map_or(Content::Absent, |text| parse(self.key, text)))
+impl<T: Serialize + DeserializeOwned> LeaseRecord<'_, T> {
+    pub(crate) async fn read(&self, kube: &kube::Client) -> Result<RecordContent<T>> {
+        Ok(annotations(kube).await?.get(self.key).map_or(RecordContent::Absent, |text| parse(self.key, text)))
     }
 
     pub(crate) async fn write(&self, kube: &kube::Client, value: &T) -> Result<()> {
@@ -87,7 +87,10 @@ impl<T: Serialize + DeserializeOwned> Record<'_, T> {
 }
 
 /// Reads all records with a prefix.
-pub(crate) async fn list<T: DeserializeOwned>(kube: &kube::Client, prefix: &str) -> Result<Vec<Content<T>>> {
+pub(crate) async fn list<T: DeserializeOwned>(
+    kube: &kube::Client,
+    prefix: &str,
+) -> Result<Vec<RecordContent<T>>> {
     let all = annotations(kube).await?;
     Ok(all.iter().filter(|(key, _)| key.starts_with(prefix)).map(|(key, text)| parse(key, text)).collect())
 }
@@ -97,10 +100,10 @@ pub(crate) fn remove_command(key: &str) -> String {
     format!("kubectl -n {SYSTEM} annotate lease {LEASE} {key}-")
 }
 
-fn parse<T: DeserializeOwned>(key: &str, text: &str) -> Content<T> {
+fn parse<T: DeserializeOwned>(key: &str, text: &str) -> RecordContent<T> {
     match serde_json::from_str(text) {
-        Ok(value) => Content::Valid(value),
-        Err(error) => Content::Unparsable(Unparsable {
+        Ok(value) => RecordContent::Valid(value),
+        Err(error) => RecordContent::Unparsable(UnparsableRecord {
             message: format!("cannot parse the annotation `{key}` on Lease {SYSTEM}/{LEASE}: {error}"),
             hint: format!(
                 "it records a problem left by an earlier run; once that is resolved, run `{}`",
@@ -143,21 +146,21 @@ mod tests {
     async fn both_records_survive_a_race_to_create_the_lease() {
         let cluster = Cluster::new();
         let kube = cluster.client();
-        Record::<u32>::at("a").write(&kube, &1).await.unwrap();
+        LeaseRecord::<u32>::at("a").write(&kube, &1).await.unwrap();
 
         let missing = json!({ "kind": "Status", "code": 404, "message": "not found" });
         cluster.answer(&format!("PATCH {PATH}"), 404, missing);
-        Record::<u32>::at("b").write(&kube, &2).await.unwrap();
+        LeaseRecord::<u32>::at("b").write(&kube, &2).await.unwrap();
         assert_eq!(cluster.get(PATH)["metadata"]["annotations"], json!({ "a": "1", "b": "2" }));
     }
 
     #[tokio::test]
     async fn an_unparsable_record_does_not_hide_the_others() {
         let kube = Cluster::new().client();
-        Record::<str>::at("a-1").write_text(&kube, "{").await.unwrap();
-        Record::<str>::at("a-2").write_text(&kube, "2").await.unwrap();
+        LeaseRecord::<str>::at("a-1").write_text(&kube, "{").await.unwrap();
+        LeaseRecord::<str>::at("a-2").write_text(&kube, "2").await.unwrap();
 
         let all = list::<u32>(&kube, "a-").await.unwrap();
-        assert!(matches!(all[..], [Content::Unparsable(_), Content::Valid(2)]));
+        assert!(matches!(all[..], [RecordContent::Unparsable(_), RecordContent::Valid(2)]));
     }
 }

@@ -11,7 +11,7 @@ use kube::api::ListParams;
 use kube::core::ObjectList;
 use serde::de::IgnoredAny;
 
-use super::{Listed, NOT_STATIC, PAGE, ResourceKind, STATIC, SYSTEM, call, next_page, page, unreadable};
+use super::{ListItem, NOT_STATIC, PAGE, ResourceKind, STATIC, SYSTEM, call, next_page, page, unreadable};
 use crate::verb::Result;
 
 /// The maximum size of a kept answer in bytes. Each thread keeps its own answers, and large clusters have very long ones.
@@ -21,13 +21,13 @@ const KEPT_SIZE: usize = 256 << 10;
 const OBJECTS: &str = "\"items\":";
 
 /// The last answer from its objects on, and the parsed objects.
-pub(crate) type Last<T> = RefCell<(String, Arc<Vec<T>>)>;
+pub(crate) type LastAnswer<T> = RefCell<(String, Arc<Vec<T>>)>;
 
 thread_local! {
-    static STATIC_PODS: Last<Pod> = RefCell::default();
-    static OTHER_SYSTEM_PODS: Last<Pod> = RefCell::default();
-    static PODS_OF_A_NODE: Last<Pod> = RefCell::default();
-    static DAEMON_SETS: Last<DaemonSet> = RefCell::default();
+    static STATIC_PODS: LastAnswer<Pod> = RefCell::default();
+    static OTHER_SYSTEM_PODS: LastAnswer<Pod> = RefCell::default();
+    static PODS_OF_A_NODE: LastAnswer<Pod> = RefCell::default();
+    static DAEMON_SETS: LastAnswer<DaemonSet> = RefCell::default();
 }
 
 /// Lists the static pods of all control plane nodes.
@@ -60,11 +60,11 @@ pub(crate) enum ListSource {
 }
 
 /// Lists the pods of a node, with the fields that `T` has. `last` is the place for the last answer.
-pub(crate) async fn list_pods<T: Listed>(
+pub(crate) async fn list_pods<T: ListItem>(
     kube: &kube::Client,
     node: &str,
     source: ListSource,
-    last: &'static LocalKey<Last<T>>,
+    last: &'static LocalKey<LastAnswer<T>>,
 ) -> Result<Arc<Vec<T>>> {
     let params = ListParams::default().fields(&format!("spec.nodeName={node}"));
     let params = match source {
@@ -81,12 +81,12 @@ pub async fn daemon_sets(kube: &kube::Client) -> Result<Arc<Vec<DaemonSet>>> {
 }
 
 /// Lists the objects of the kind `K` that the parameters select, with the fields that `T` has. `last` is the place for the last answer.
-pub(crate) async fn list_again<K: ResourceKind, T: Listed>(
+pub(crate) async fn list_again<K: ResourceKind, T: ListItem>(
     what: &str,
     kube: &kube::Client,
     namespace: Option<&str>,
     mut params: ListParams,
-    last: &'static LocalKey<Last<T>>,
+    last: &'static LocalKey<LastAnswer<T>>,
 ) -> Result<Arc<Vec<T>>> {
     let path = K::url_path(&(), namespace);
     let mut objects: Arc<Vec<T>> = Arc::default();
@@ -105,9 +105,9 @@ pub(crate) async fn list_again<K: ResourceKind, T: Listed>(
 }
 
 /// Returns the objects in an answer, and the token of the next page.
-fn read<T: Listed>(
+fn read<T: ListItem>(
     answer: &str,
-    last: &'static LocalKey<Last<T>>,
+    last: &'static LocalKey<LastAnswer<T>>,
 ) -> serde_json::Result<(Arc<Vec<T>>, Option<String>)> {
     let start = answer.find(OBJECTS).map_or(answer.len(), |at| at + OBJECTS.len());
     let (head, objects) = answer.split_at(start);

@@ -11,7 +11,7 @@ use kube::api::ListParams;
 use serde::de::{Error, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
-use super::{Last, PAGE, call, find, list_again, part};
+use super::{LastAnswer, PAGE, call, find, list_again, part};
 use crate::verb::Result;
 
 pub(crate) use engine::workloads::NO_TRAFFIC;
@@ -23,7 +23,7 @@ pub(crate) const NO_SCALE_DOWN: &str = "cluster-autoscaler.kubernetes.io/scale-d
 pub(crate) const NO_DISRUPTION: &str = "karpenter.sh/do-not-disrupt";
 
 thread_local! {
-    static NODES: Last<LiveNode> = RefCell::default();
+    static NODES: LastAnswer<LiveNode> = RefCell::default();
 }
 
 /// The state of a node, as the API shows it. It leaves out the longest parts of a Node object: most labels, the resources, the images,

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use engine::problem::{Class, Failure, RootCause};
+use engine::problem::{Failure, FailureClass, RootCause};
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use k8s_openapi::api::apps::v1::DaemonSet;
@@ -37,11 +37,13 @@ pub(crate) use self::fields::{
 };
 pub use self::fields::{budget_selector, full_name, is_ready, kubelet_version, label, name};
 pub use lists::daemon_sets;
-pub(crate) use lists::{Last, ListSource, list_again, list_pods, other_system_pods, pods_of, static_pods};
+pub(crate) use lists::{
+    LastAnswer, ListSource, list_again, list_pods, other_system_pods, pods_of, static_pods,
+};
 pub use live_node::{LiveNode, live_node};
 pub(crate) use live_node::{NO_DISRUPTION, NO_SCALE_DOWN, NO_TRAFFIC, find_live_node, live_nodes};
 pub(crate) use pod::{ContainerExit, PodObject};
-pub use view::View;
+pub use view::CachedView;
 
 /// The timeout of one call. The client itself has no read timeout, so an API server that hangs would block the step forever.
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -136,7 +138,7 @@ pub(crate) fn silent(what: &str) -> Failure {
 /// Converts an API error to a failure, with its class and a hint.
 pub(crate) fn failure(what: &str, error: &kube::Error) -> Failure {
     let failure = classify(what, error);
-    let waiting_helps = failure.class != Class::Final;
+    let waiting_helps = failure.class != FailureClass::Final;
     // The node of the step is not at fault if the API does not answer, or refuses kup.
     match error {
         kube::Error::Api(status) if !waiting_helps && !matches!(status.code, 401 | 403) => failure,
@@ -191,7 +193,7 @@ fn with_sources(error: &dyn std::error::Error) -> String {
 }
 
 /// Calls `each` for every object of a list, with the fields that `T` has. It reads page by page, so only one page is in memory.
-pub(crate) async fn pages<K: Resource + Clone, T: Listed>(
+pub(crate) async fn pages<K: Resource + Clone, T: ListItem>(
     what: &str,
     api: &Api<K>,
     params: ListParams,
@@ -201,7 +203,7 @@ pub(crate) async fn pages<K: Resource + Clone, T: Listed>(
 }
 
 /// Calls `each` like [`pages`], but stops at an answer with one of these error codes. Returns whether the list is complete.
-pub(crate) async fn pages_unless<K: Resource + Clone, T: Listed>(
+pub(crate) async fn pages_unless<K: Resource + Clone, T: ListItem>(
     codes: &[u16],
     what: &str,
     api: &Api<K>,
@@ -239,7 +241,7 @@ pub(crate) fn unreadable(what: &str, error: serde_json::Error) -> Failure {
 }
 
 /// Lists all objects that the parameters select.
-pub async fn list<K: Resource + Listed>(what: &str, api: &Api<K>, params: ListParams) -> Result<Vec<K>> {
+pub async fn list<K: Resource + ListItem>(what: &str, api: &Api<K>, params: ListParams) -> Result<Vec<K>> {
     let mut items = Vec::new();
     pages(what, api, params, |item| items.push(item)).await?;
     Ok(items)
@@ -293,14 +295,14 @@ pub(crate) async fn get(kube: &kube::Client, path: &str) -> kube::Result<Json> {
 }
 
 /// An object that the client can read from a list.
-pub trait Listed: Clone + DeserializeOwned {}
+pub trait ListItem: Clone + DeserializeOwned {}
 
-impl<K: Clone + DeserializeOwned> Listed for K {}
+impl<K: Clone + DeserializeOwned> ListItem for K {}
 
 /// A kind of object that the client knows.
-pub trait ResourceKind: Resource<DynamicType = ()> + Listed {}
+pub trait ResourceKind: Resource<DynamicType = ()> + ListItem {}
 
-impl<K: Resource<DynamicType = ()> + Listed> ResourceKind for K {}
+impl<K: Resource<DynamicType = ()> + ListItem> ResourceKind for K {}
 
 /// Reads an object in a namespace. Returns `None` if it does not exist.
 pub async fn find_in<K: ResourceKind>(
@@ -323,7 +325,7 @@ pub async fn each<K: ResourceKind>(what: &str, kube: &kube::Client, each: impl F
 }
 
 /// Lists all objects of the kind `K`, with the fields that `T` has. The parser of a whole kind takes long to compile.
-pub(crate) async fn parts<K: ResourceKind, T: Listed>(what: &str, kube: &kube::Client) -> Result<Vec<T>> {
+pub(crate) async fn parts<K: ResourceKind, T: ListItem>(what: &str, kube: &kube::Client) -> Result<Vec<T>> {
     let mut items = Vec::new();
     pages(what, &Api::<K>::all(kube.clone()), ListParams::default(), |item| items.push(item)).await?;
     Ok(items)
@@ -448,7 +450,7 @@ pub(crate) async fn readyz(kube: &kube::Client) -> Result<ReadyzResponse> {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
 
@@ -460,15 +462,15 @@ mod tests {
     #[test]
     fn temporary_errors_are_transient() {
         for code in [408, 409, 410, 429, 500, 503, 504] {
-            assert_eq!(answer(code, "").class, Class::Transient, "{code}");
+            assert_eq!(answer(code, "").class, FailureClass::Transient, "{code}");
         }
         for code in [400, 401, 403, 404, 405, 422] {
-            assert_eq!(answer(code, "").class, Class::Final, "{code}");
+            assert_eq!(answer(code, "").class, FailureClass::Final, "{code}");
         }
         let denied = answer(500, "admission webhook \"x\" denied the request: no");
-        assert_eq!(denied.class, Class::Final);
+        assert_eq!(denied.class, FailureClass::Final);
         let refused = answer(500, "failed calling webhook \"x\": connection refused");
-        assert_eq!(refused.class, Class::Transient);
+        assert_eq!(refused.class, FailureClass::Transient);
     }
 
     #[test]

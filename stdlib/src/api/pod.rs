@@ -62,11 +62,11 @@ impl ContainerExit {
 #[serde(default, rename_all = "camelCase")]
 struct ContainerShape<'a> {
     #[serde(borrow)]
-    resources: Part<'a>,
+    resources: UnparsedPart<'a>,
     #[serde(borrow)]
-    ports: Part<'a>,
+    ports: UnparsedPart<'a>,
     #[serde(borrow)]
-    restart_policy: Part<'a>,
+    restart_policy: UnparsedPart<'a>,
     #[serde(borrow)]
     name: Cow<'a, str>,
 }
@@ -75,7 +75,7 @@ impl PodObject<'_> {
     /// Returns the JSON of a pod with only the fields that decide where it fits, and whose it is. Replicas share this text.
     pub(crate) fn shape(&self) -> String {
         let PodObject { metadata, spec, .. } = self;
-        let containers = |part: Part<'_>| {
+        let containers = |part: UnparsedPart<'_>| {
             let all: Vec<ContainerShape<'_>> = serde_json::from_str(part.text()).unwrap_or_default();
             serde_json::to_string(&all).unwrap_or_default()
         };
@@ -113,7 +113,8 @@ impl PodObject<'_> {
     /// Returns a number that changes with the shape of a pod, and is much cheaper. Few of its fields can change.
     pub(crate) fn shape_digest(&self) -> u64 {
         let Spec { containers, resources, tolerations, .. } = self.spec;
-        FxBuildHasher.hash_one([self.metadata.labels, containers, resources, tolerations].map(Part::text))
+        FxBuildHasher
+            .hash_one([self.metadata.labels, containers, resources, tolerations].map(UnparsedPart::text))
     }
 
     pub(crate) fn last_exit(&self) -> Option<ContainerExit> {
@@ -160,15 +161,15 @@ fn seconds(time: &Json) -> Option<i64> {
 
 /// A part that is not parsed yet.
 #[derive(Clone, Copy, Default, Deserialize, Serialize)]
-pub(crate) struct Part<'a>(#[serde(borrow)] Option<&'a RawValue>);
+pub(crate) struct UnparsedPart<'a>(#[serde(borrow)] Option<&'a RawValue>);
 
-impl fmt::Display for Part<'_> {
+impl fmt::Display for UnparsedPart<'_> {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         to.write_str(self.text())
     }
 }
 
-impl<'a> Part<'a> {
+impl<'a> UnparsedPart<'a> {
     fn text(self) -> &'a str {
         self.0.map_or("null", RawValue::get)
     }
@@ -180,7 +181,7 @@ impl<'a> Part<'a> {
 
     /// Parses a list, but only if it contains a word.
     fn items_with(self, word: &str) -> Vec<Json> {
-        Part(self.0.filter(|_| self.contains(word))).parse().unwrap_or_default()
+        UnparsedPart(self.0.filter(|_| self.contains(word))).parse().unwrap_or_default()
     }
 
     pub(crate) fn contains(self, word: &str) -> bool {
@@ -200,13 +201,13 @@ pub(crate) struct Metadata<'a> {
     #[serde(borrow)]
     pub(crate) name: Cow<'a, str>,
     #[serde(borrow)]
-    pub(crate) generate_name: Part<'a>,
+    pub(crate) generate_name: UnparsedPart<'a>,
     #[serde(borrow)]
-    pub(crate) creation_timestamp: Part<'a>,
+    pub(crate) creation_timestamp: UnparsedPart<'a>,
     #[serde(borrow)]
-    pub(crate) labels: Part<'a>,
+    pub(crate) labels: UnparsedPart<'a>,
     #[serde(borrow)]
-    generation: Part<'a>,
+    generation: UnparsedPart<'a>,
     pub(crate) annotations: Annotations,
     pub(crate) owner_references: Option<Vec<OwnerReference>>,
     pub(crate) deletion_timestamp: Option<Time>,
@@ -238,34 +239,34 @@ pub(crate) struct Spec<'a> {
     pub(crate) priority: Option<i32>,
     pub(crate) termination_grace_period_seconds: Option<i64>,
     #[serde(borrow)]
-    node_selector: Part<'a>,
+    node_selector: UnparsedPart<'a>,
     #[serde(borrow)]
-    affinity: Part<'a>,
+    affinity: UnparsedPart<'a>,
     #[serde(borrow)]
-    pub(crate) tolerations: Part<'a>,
+    pub(crate) tolerations: UnparsedPart<'a>,
     #[serde(borrow)]
-    pub(crate) volumes: Part<'a>,
+    pub(crate) volumes: UnparsedPart<'a>,
     #[serde(borrow)]
-    pub(crate) containers: Part<'a>,
+    pub(crate) containers: UnparsedPart<'a>,
     #[serde(borrow)]
-    init_containers: Part<'a>,
+    init_containers: UnparsedPart<'a>,
     #[serde(borrow)]
-    resources: Part<'a>,
+    resources: UnparsedPart<'a>,
     #[serde(borrow)]
-    overhead: Part<'a>,
+    overhead: UnparsedPart<'a>,
     #[serde(borrow)]
-    topology_spread_constraints: Part<'a>,
+    topology_spread_constraints: UnparsedPart<'a>,
     #[serde(borrow)]
-    resource_claims: Part<'a>,
+    resource_claims: UnparsedPart<'a>,
     #[serde(borrow)]
-    scheduler_name: Part<'a>,
+    scheduler_name: UnparsedPart<'a>,
     #[serde(borrow)]
-    preemption_policy: Part<'a>,
+    preemption_policy: UnparsedPart<'a>,
 }
 
 impl<'a> Spec<'a> {
     /// Returns the fields that the scheduler reads whole.
-    fn constraints(&self) -> [(&'static str, Part<'a>); 9] {
+    fn constraints(&self) -> [(&'static str, UnparsedPart<'a>); 9] {
         [
             ("nodeSelector", self.node_selector),
             ("affinity", self.affinity),
@@ -300,9 +301,9 @@ pub(crate) struct Status<'a> {
     #[serde(borrow)]
     conditions: Option<Vec<Condition<'a>>>,
     #[serde(borrow)]
-    init_container_statuses: Part<'a>,
+    init_container_statuses: UnparsedPart<'a>,
     #[serde(borrow)]
-    container_statuses: Part<'a>,
+    container_statuses: UnparsedPart<'a>,
 }
 
 impl<'a> Status<'a> {
@@ -338,9 +339,9 @@ pub(crate) struct Condition<'a> {
     #[serde(borrow)]
     pub(crate) status: Cow<'a, str>,
     #[serde(borrow)]
-    pub(crate) reason: Part<'a>,
+    pub(crate) reason: UnparsedPart<'a>,
     #[serde(borrow)]
-    last_transition_time: Part<'a>,
+    last_transition_time: UnparsedPart<'a>,
 }
 
 impl Condition<'_> {

@@ -22,13 +22,13 @@ const PODS: &str = "/api/v1/pods";
 const ON_NODE: &str = "fieldSelector=spec.nodeName%3D";
 
 /// The view of one plan. A later plan needs a new one.
-pub struct View {
+pub struct CachedView {
     ports: Ports,
-    known: Option<Arc<Known>>,
+    known: Option<Arc<KnownAnswers>>,
 }
 
 /// What the API has answered so far.
-struct Known {
+struct KnownAnswers {
     kube: kube::Client,
     /// The objects and the pages of lists, by their address.
     pages: Mutex<HashMap<String, KeptPage>>,
@@ -59,18 +59,22 @@ struct Name {
     name: String,
 }
 
-impl View {
+impl CachedView {
     /// Creates a view that has read nothing yet.
-    pub fn new(ports: &Ports) -> View {
-        let Some(kube) = ports.kube.clone() else { return View { ports: ports.clone(), known: None } };
+    pub fn new(ports: &Ports) -> CachedView {
+        let Some(kube) = ports.kube.clone() else { return CachedView { ports: ports.clone(), known: None } };
         let namespace = kube.default_namespace().to_string();
-        let known =
-            Arc::new(Known { kube, pages: Mutex::default(), nodes: OnceLock::new(), pods: OnceLock::new() });
+        let known = Arc::new(KnownAnswers {
+            kube,
+            pages: Mutex::default(),
+            nodes: OnceLock::new(),
+            pods: OnceLock::new(),
+        });
 
         let shared = known.clone();
         let service = tower::service_fn(move |request: Request<Body>| shared.clone().answer(request));
         let kube = Some(kube::Client::new(service, namespace));
-        View { ports: Ports { kube, ..ports.clone() }, known: Some(known) }
+        CachedView { ports: Ports { kube, ..ports.clone() }, known: Some(known) }
     }
 
     /// Returns the ports whose API answers from the view. They are only for the plan: a step that waits would never see a change.
@@ -120,7 +124,7 @@ impl View {
     }
 }
 
-impl Known {
+impl KnownAnswers {
     async fn answer(self: Arc<Self>, request: Request<Body>) -> kube::Result<Response<Body>> {
         // The header `Accept` asks for another form of the objects.
         if request.method() != Method::GET || request.headers().contains_key(http::header::ACCEPT) {
@@ -200,7 +204,7 @@ mod tests {
     use crate::testing::fixture::Fixture;
     use crate::verb::Result;
 
-    fn cluster() -> (Cluster, View) {
+    fn cluster() -> (Cluster, CachedView) {
         let cluster = Cluster::new();
         for node in ["w1", "w2", "w3"] {
             cluster.node(node, "v1.34.4", false);
@@ -208,11 +212,11 @@ mod tests {
         for (pod, node) in [("a", "w1"), ("b", "w2"), ("c", "w1"), ("d", "w1")] {
             cluster.pod("shop", pod, node, |_| {});
         }
-        let view = View::new(&Fixture::unreachable().ports(Some(&cluster)));
+        let view = CachedView::new(&Fixture::unreachable().ports(Some(&cluster)));
         (cluster, view)
     }
 
-    async fn pods_of(view: &View, node: &str) -> Result<Vec<String>> {
+    async fn pods_of(view: &CachedView, node: &str) -> Result<Vec<String>> {
         let pods = api::pods_of(&api::client(view.ports())?, node, ListSource::Etcd).await?;
         Ok(pods.iter().map(|pod| api::name(&pod.metadata).to_string()).collect())
     }

@@ -19,11 +19,11 @@ use crate::verb::Result;
 pub use self::typed::{ArgsStruct, VerbArgs, verify};
 pub(crate) use self::verbs::WaitRolloutArgs;
 pub use self::verbs::{
-    ARGS_STRUCTS, DrainArgs, EksNodeGroupArgs, EmulationArgs, EnsurePackagesArgs, EtcdSnapshotArgs, Force,
-    HealthScope, HelmUpgradeArgs, InstallRuntimeArgs, K3sArgs, KubeadmApplyArgs, KubeadmUpgradeArgs,
-    KubeletRestartArgs, LeaveServiceArgs, NodeGroupArgs, OsUpgradeArgs, OverwriteEditsArgs, Permission,
-    RancherSnapshotArgs, RebootArgs, RestartComponentArgs, SoakArgs, TryNewNodeArgs, TryNodeArgs,
-    UpgradeRange, VersionSkewArgs, WaitHealthyArgs, snapshot_directory,
+    ARGS_STRUCTS, DrainArgs, EksNodeGroupArgs, EmulationArgs, EnsurePackagesArgs, EtcdSnapshotArgs,
+    EvictionPermission, Force, HealthScope, HelmUpgradeArgs, InstallRuntimeArgs, K3sArgs, KubeadmApplyArgs,
+    KubeadmUpgradeArgs, KubeletRestartArgs, LeaveServiceArgs, NodeGroupArgs, OsUpgradeArgs,
+    OverwriteEditsArgs, RancherSnapshotArgs, RebootArgs, RestartComponentArgs, SoakArgs, TryNewNodeArgs,
+    TryNodeArgs, UpgradeRange, VersionSkewArgs, WaitHealthyArgs, snapshot_directory,
 };
 
 fn wrong(name: &str, wanted: &str) -> Failure {

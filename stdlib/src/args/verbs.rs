@@ -47,7 +47,7 @@ fn on() -> bool {
 /// The policy for a pod whose eviction loses data or work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Permission {
+pub enum EvictionPermission {
     /// It fails before the first eviction.
     #[default]
     Refuse,
@@ -62,10 +62,10 @@ pub struct DrainArgs {
     pub grace: Option<Duration>,
     /// For pods with data in an emptyDir.
     #[serde(default)]
-    pub emptydir: Permission,
+    pub emptydir: EvictionPermission,
     /// For pods without a controller.
     #[serde(default)]
-    pub unmanaged: Permission,
+    pub unmanaged: EvictionPermission,
     /// Whether a Deployment with one replica gets its new pod first.
     #[serde(default)]
     pub surge: bool,
@@ -109,8 +109,8 @@ impl DrainArgs {
         let known = DrainArgs::of_step(step).or_else(|| NodeGroupArgs::of_step(step)?.drain());
         // A command of the user has its own options, and probably evicts all pods.
         known.unwrap_or(DrainArgs {
-            emptydir: Permission::Delete,
-            unmanaged: Permission::Delete,
+            emptydir: EvictionPermission::Delete,
+            unmanaged: EvictionPermission::Delete,
             ..DrainArgs::default()
         })
     }
@@ -138,9 +138,9 @@ impl DrainArgs {
 #[derive(Clone, Debug, Deserialize)]
 pub struct NodeGroupArgs {
     /// See [`DrainArgs::emptydir`].
-    pub emptydir: Option<Permission>,
+    pub emptydir: Option<EvictionPermission>,
     /// See [`DrainArgs::unmanaged`].
-    pub unmanaged: Option<Permission>,
+    pub unmanaged: Option<EvictionPermission>,
 }
 
 impl VerbArgs for NodeGroupArgs {

@@ -130,7 +130,7 @@ async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<()
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
@@ -181,7 +181,7 @@ mod tests {
         assert!(sent.ends_with(&end) && !sent.contains("restart"), "{sent}");
         let other = node("00");
         let failure = perform(&InstallBinaries, &other.step(&args())).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient);
+        assert_eq!(failure.class, FailureClass::Transient);
         assert!(!other.sent().contains("mv -f"));
     }
 
@@ -191,7 +191,7 @@ mod tests {
         let fixture = node(HASH).ends(&help, 1, "", "Error: unknown flag: --secure-port\n");
         let mut cx = fixture.step(&args());
         let unit = Some("kube-apiserver".to_string());
-        let program = engine::inventory::Program { path: BIN.into(), unit, version: None };
+        let program = engine::inventory::InstalledBinary { path: BIN.into(), unit, version: None };
         crate::testing::fixture::node(&mut cx).programs.insert("kube-apiserver".into(), program);
         let failure = perform(&InstallBinaries, &cx).await.unwrap_err();
         assert!(failure.message.contains("does not support the flag --secure-port"), "{failure:?}");

@@ -11,9 +11,9 @@ use runtime::failed_read::OrLog;
 use runtime::port::Command;
 
 use crate::args::{RestartComponentArgs, VerbArgs};
-use crate::components::component::{HostState, SERVER, server_port};
+use crate::components::component::{ComponentState, SERVER, server_port};
 use crate::host::Host;
-use crate::node::service::firewall::{self, Rule};
+use crate::node::service::firewall::{self, FirewallRule};
 use crate::node::service::peers;
 use crate::verb::Result;
 
@@ -35,7 +35,7 @@ fn has_other_server(cx: &Context, component: &str) -> bool {
     component == SERVER && cx.inventory.nodes.values().filter(|node| node.control_plane).count() > 1
 }
 
-fn needs_closing(cx: &Context, component: &str, state: &HostState) -> bool {
+fn needs_closing(cx: &Context, component: &str, state: &ComponentState) -> bool {
     let has_delay = state.flags.get(DELAY).is_some_and(|delay| !["0", "0s"].contains(&delay.as_str()));
     has_other_server(cx, component)
         && !has_delay
@@ -43,7 +43,12 @@ fn needs_closing(cx: &Context, component: &str, state: &HostState) -> bool {
 }
 
 /// Returns a warning if kup cannot take a component out of its load balancer.
-pub(super) async fn warning(cx: &Context, host: &Host, component: &str, state: &HostState) -> Option<String> {
+pub(super) async fn warning(
+    cx: &Context,
+    host: &Host,
+    component: &str,
+    state: &ComponentState,
+) -> Option<String> {
     let ask = || host.ask(Command::read(["iptables", "--version"]).as_root());
     (needs_closing(cx, component, state) && ask().await.is_err()).then(|| {
         format!(
@@ -56,7 +61,7 @@ pub(super) async fn warning(cx: &Context, host: &Host, component: &str, state: &
 
 /// Closes the port of an API server for new connections from other hosts. It stays open without iptables, or if no other
 /// server works.
-pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &HostState) -> Result<()> {
+pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &ComponentState) -> Result<()> {
     if !needs_closing(cx, component, state) {
         return Ok(());
     }
@@ -73,7 +78,8 @@ pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &Ho
     }
 
     let packets = format!("! -i lo {only_to}-p tcp --syn --dport {port}");
-    let rules = BTreeSet::from([Rule { binary: firewall::binary(reached_at), parent: "INPUT", packets }]);
+    let rules =
+        BTreeSet::from([FirewallRule { binary: firewall::binary(reached_at), parent: "INPUT", packets }]);
     let main = ["sleep", LONGEST].map(String::from);
     if firewall::start_unit(host, &rules, &firewall::additions(&rules), &main).await? {
         cx.ports.clock.sleep(LAST_REQUESTS).await;
@@ -113,7 +119,7 @@ mod tests {
         let server = |number: usize| (format!("cp{number}"), Node { control_plane: true, ..Node::default() });
         Arc::make_mut(&mut Arc::make_mut(&mut cx.session).inventory).nodes.extend((0..servers).map(server));
         let host = Host::of(&cx).unwrap();
-        let state = HostState { flags: flags::of_line(line), ..HostState::default() };
+        let state = ComponentState { flags: flags::of_line(line), ..ComponentState::default() };
         leave(&cx, &host, SERVER, &state).await.unwrap();
         (fixture.sent(), warning(&cx, &host, SERVER, &state).await)
     }
@@ -140,7 +146,7 @@ mod tests {
             Arc::make_mut(&mut Arc::make_mut(&mut cx.session).inventory)
                 .nodes
                 .extend(["cp1", "cp2"].map(server));
-            leave(&cx, &Host::of(&cx).unwrap(), SERVER, &HostState::default()).await.unwrap();
+            leave(&cx, &Host::of(&cx).unwrap(), SERVER, &ComponentState::default()).await.unwrap();
             assert!(!fixture.sent().contains("iptables"));
         }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::OrLog;
 
@@ -71,7 +71,8 @@ impl Action for RestartComponent {
         if loops > 0 || is.unit.starts_with("failed") {
             let looping = format!("{name} on {} is crash-looping: {}", host.name, is.unit);
             let failure = with_journal(&host, Failure::transient(looping.clone()), host.unit(name)).await;
-            if failure.class == Class::Final || loops >= MOST_RESTARTS || is.unit.starts_with("failed") {
+            if failure.class == FailureClass::Final || loops >= MOST_RESTARTS || is.unit.starts_with("failed")
+            {
                 load_balancer::come_back(cx, &host, name).await?;
                 return Err(failure);
             }

@@ -10,15 +10,15 @@ use runtime::failed_read::OrLog;
 use runtime::step_warnings::warn_in_step;
 use serde::{Deserialize, Serialize};
 
-use crate::commands::file::{self, File, beside};
-use crate::commands::file_states::{self, GLOB, State, States, differences};
+use crate::commands::file::{self, HostFile, beside};
+use crate::commands::file_states::{self, FileState, FileStates, GLOB, differences};
 use crate::commands::own_edits::OwnEdits;
 use crate::commands::{backup_directory, host_notes};
 use crate::host::{FOLDER, Host};
 use crate::verb::{Result, first_of};
 
 #[derive(Serialize, Deserialize)]
-pub(super) struct Backup {
+pub(super) struct FileBackup {
     /// The run and the step, as the names of the copies contain them.
     id: String,
     /// The files, directories and patterns.
@@ -27,22 +27,32 @@ pub(super) struct Backup {
     directory: Option<String>,
     #[serde(default)]
     pub(super) is_restored: bool,
-    before: States,
+    before: FileStates,
     /// `None` if kup has not seen the step end.
-    pub(super) after: Option<States>,
+    pub(super) after: Option<FileStates>,
     has_failed: bool,
 }
 
-impl Backup {
-    pub(super) fn new(id: String, paths: Vec<String>, directory: Option<String>, before: States) -> Backup {
-        Backup { id, paths, directory, is_restored: false, before, after: None, has_failed: false }
+impl FileBackup {
+    pub(super) fn new(
+        id: String,
+        paths: Vec<String>,
+        directory: Option<String>,
+        before: FileStates,
+    ) -> FileBackup {
+        FileBackup { id, paths, directory, is_restored: false, before, after: None, has_failed: false }
     }
 
     /// Copies the files of a step that is about to start.
-    pub(super) async fn create(cx: &Context, host: &Host, id: String, paths: Vec<String>) -> Result<Backup> {
+    pub(super) async fn create(
+        cx: &Context,
+        host: &Host,
+        id: String,
+        paths: Vec<String>,
+    ) -> Result<FileBackup> {
         let before = file_states::read(host, &paths).await?;
         let directory = Some(format!("{}/original/{}", backup_directory::path(cx, host), step_of(&id)));
-        let backup = Backup::new(id, paths, directory, before);
+        let backup = FileBackup::new(id, paths, directory, before);
 
         if !backup.before.is_empty() {
             backup_directory::prune(cx, host).await.or_log();
@@ -68,7 +78,7 @@ impl Backup {
     }
 
     /// Reads the note of a step. There is none before its start.
-    pub(super) async fn read(host: &Host, id: &str) -> Result<Option<Backup>> {
+    pub(super) async fn read(host: &Host, id: &str) -> Result<Option<FileBackup>> {
         host_notes::read(host, &format!("{id}.backup")).await
     }
 
@@ -78,7 +88,7 @@ impl Backup {
     }
 
     /// Reads the current states of the files.
-    pub(super) async fn states(&self, host: &Host) -> Result<States> {
+    pub(super) async fn states(&self, host: &Host) -> Result<FileStates> {
         file_states::read(host, &self.paths).await
     }
 
@@ -186,10 +196,10 @@ impl Backup {
     }
 
     /// Returns the paths that are back at an older backup of this run. A later run restores one if it has adopted that change.
-    async fn reverted_further(&self, host: &Host, own: &OwnEdits, now: &States) -> Result<Vec<String>> {
+    async fn reverted_further(&self, host: &Host, own: &OwnEdits, now: &FileStates) -> Result<Vec<String>> {
         let mut reverted = Vec::new();
         for id in own.backups_before(&self.id) {
-            if let Some(older) = Backup::read(host, id).await?
+            if let Some(older) = FileBackup::read(host, id).await?
                 && older.is_restored
                 && let Some(after) = &older.after
             {
@@ -201,7 +211,7 @@ impl Backup {
     }
 
     /// Returns the paths to restore, and those among them that someone else may have edited.
-    fn compare(&self, host: &Host, own: &OwnEdits, now: &States) -> (Vec<String>, Vec<String>) {
+    fn compare(&self, host: &Host, own: &OwnEdits, now: &FileStates) -> (Vec<String>, Vec<String>) {
         let mut paths = differences(&self.before, now);
         paths.retain(|path| !(file::is_copy(path) && now.contains_key(path)));
         let Some(after) = &self.after else { return (paths.clone(), paths) };
@@ -231,7 +241,7 @@ impl Backup {
     }
 
     /// Returns the failure for files that were edited after the step. It shows no content, because the journal stores it.
-    fn conflict(&self, cx: &Context, host: &Host, edited: &[String], now: &States) -> Failure {
+    fn conflict(&self, cx: &Context, host: &Host, edited: &[String], now: &FileStates) -> Failure {
         let path = &edited[0];
         let how = match (self.after.as_ref().and_then(|after| after.get(path)), now.get(path)) {
             (_, None) => "deleted".to_string(),
@@ -270,7 +280,7 @@ impl Backup {
     /// Saves the files that the restore removes or replaces, and returns their new paths.
     async fn save_undone(&self, cx: &Context, host: &Host, files: &[String]) -> Result<Vec<String>> {
         let Some(first) = files.first() else { return Ok(Vec::new()) };
-        let first = File { host: host.clone(), path: first };
+        let first = HostFile { host: host.clone(), path: first };
         let prefix = format!("{}/undone/{}", backup_directory::path(cx, host), step_of(&self.id));
         let mut number = 1;
         while first.is("-e", &format!("{prefix}-{number}")).await? {
@@ -292,7 +302,7 @@ impl Backup {
     }
 
     /// Removes a new directory, or a saved file that is in the way of the original directory.
-    async fn remove_if_new(&self, host: &Host, path: &str, now: Option<&State>) -> Result<()> {
+    async fn remove_if_new(&self, host: &Host, path: &str, now: Option<&FileState>) -> Result<()> {
         let Some(now) = now else { return Ok(()) };
         if self.before.get(path).is_some_and(|old| old.is_directory() == now.is_directory()) {
             return Ok(());
@@ -306,12 +316,12 @@ impl Backup {
         Ok(())
     }
 
-    async fn put_back(&self, host: &Host, paths: &[String], now: &States) -> Result<()> {
+    async fn put_back(&self, host: &Host, paths: &[String], now: &FileStates) -> Result<()> {
         // A deleted directory is copied with its content, because `mkdir` would lose its ACL and extended attributes.
         let mut copied: Vec<String> = Vec::new();
         for path in paths {
             let Some(old) = self.before.get(path) else { continue };
-            if old.is_directory() && now.get(path).is_some_and(State::is_directory) {
+            if old.is_directory() && now.get(path).is_some_and(FileState::is_directory) {
                 file::change(host, &["chown", &old.owner, path]).await?;
                 file::change(host, &["chmod", &old.mode, path]).await?;
                 continue;
@@ -333,7 +343,7 @@ impl Backup {
     }
 
     /// Without root, `cp -a` silently makes the current user the owner of a copy.
-    fn warn_of_lost_owners(&self, paths: &[String], copies: &States) {
+    fn warn_of_lost_owners(&self, paths: &[String], copies: &FileStates) {
         for path in paths {
             if let Some(old) = self.before.get(path)
                 && copies.get(&self.copy_of(path)).is_some_and(|copy| copy.owner != old.owner)
@@ -355,7 +365,7 @@ impl Backup {
 
     fn root_of<'p>(&self, mut path: &'p str) -> &'p str {
         while let Some((outer, _)) = path.rsplit_once('/')
-            && self.before.get(outer).is_some_and(State::is_directory)
+            && self.before.get(outer).is_some_and(FileState::is_directory)
         {
             path = outer;
         }

@@ -11,8 +11,8 @@ use runtime::action::{Action, Check, Context, Progress};
 use runtime::preview::Preview;
 
 use crate::args;
-use crate::commands::file::{self, Attributes, File};
-use crate::commands::replace_file::{self, Content};
+use crate::commands::file::{self, FileAttributes, HostFile};
+use crate::commands::replace_file::{self, FileContent};
 use crate::verb::{Result, done, needs_with};
 
 pub(super) struct EnsureLine;
@@ -20,7 +20,7 @@ pub(super) struct EnsureLine;
 #[async_trait]
 impl Action for EnsureLine {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let file = File::at(cx, args::text(cx, "path")?)?;
+        let file = HostFile::at(cx, args::text(cx, "path")?)?;
         let is_wanted = args::optional_text(cx, "text").is_some();
         let Some((old, _)) = edit(cx, &file).await? else {
             let has = if is_wanted { "this line" } else { "no such line" };
@@ -32,11 +32,11 @@ impl Action for EnsureLine {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let file = File::at(cx, args::text(cx, "path")?)?;
+        let file = HostFile::at(cx, args::text(cx, "path")?)?;
         let _guard = lock_of(cx, &file).lock_owned().await;
         if let Some((old, content)) = edit(cx, &file).await? {
             let mode = old.as_ref().map_or(0o644, |old| old.mode);
-            replace_file::replace(cx, &file, old.is_some(), &Content::Bytes(content), mode).await?;
+            replace_file::replace(cx, &file, old.is_some(), &FileContent::Bytes(content), mode).await?;
         }
         Ok(Progress::Done(Value::None))
     }
@@ -46,16 +46,16 @@ impl Action for EnsureLine {
     }
 
     async fn preview(&self, cx: &Context) -> Result<Vec<Preview>> {
-        let file = File::at(cx, args::text(cx, "path")?)?;
+        let file = HostFile::at(cx, args::text(cx, "path")?)?;
         let Some((old, content)) = edit(cx, &file).await? else { return Ok(Vec::new()) };
-        Ok(vec![replace_file::preview(&file, old.as_ref(), Content::Bytes(content)).await?])
+        Ok(vec![replace_file::preview(&file, old.as_ref(), FileContent::Bytes(content)).await?])
     }
 }
 
 type FileLock = tokio::sync::Mutex<()>;
 
 /// Returns the lock of a file. Without it, parallel steps would overwrite each other's lines.
-fn lock_of(cx: &Context, file: &File<'_>) -> Arc<FileLock> {
+fn lock_of(cx: &Context, file: &HostFile<'_>) -> Arc<FileLock> {
     static LOCKS: Mutex<BTreeMap<String, Weak<FileLock>>> = Mutex::new(BTreeMap::new());
 
     // Simulations in one process have the same host names, but each has its own clock.
@@ -68,8 +68,8 @@ fn lock_of(cx: &Context, file: &File<'_>) -> Arc<FileLock> {
 }
 
 /// Returns the attributes of the file and its new content, or `None` if nothing changes.
-async fn edit(cx: &Context, file: &File<'_>) -> Result<Option<(Option<Attributes>, Vec<u8>)>> {
-    let edit = Edit::new(args::optional_text(cx, "text"), args::optional_text(cx, "replaces"))?;
+async fn edit(cx: &Context, file: &HostFile<'_>) -> Result<Option<(Option<FileAttributes>, Vec<u8>)>> {
+    let edit = LineEdit::new(args::optional_text(cx, "text"), args::optional_text(cx, "replaces"))?;
     let edit = edit.anchored(args::optional_text(cx, "after"), args::optional_text(cx, "before"))?;
     let attributes = file.attributes().await?;
     file::expect_size(file.path, attributes.as_ref().map_or(0, |old| old.size))?;
@@ -82,27 +82,27 @@ async fn edit(cx: &Context, file: &File<'_>) -> Result<Option<(Option<Attributes
     Ok(if new == old { None } else { Some((attributes, new)) })
 }
 
-struct Edit<'c> {
+struct LineEdit<'c> {
     /// `None` removes the matching lines.
     line: Option<&'c str>,
     replaces: Option<Regex>,
-    anchor: Option<Anchor>,
+    anchor: Option<LineAnchor>,
 }
 
 /// The line next to which a new line goes.
-struct Anchor {
+struct LineAnchor {
     pattern: Regex,
     is_after: bool,
 }
 
-impl Anchor {
+impl LineAnchor {
     fn side(&self) -> &'static str {
         if self.is_after { "after" } else { "before" }
     }
 }
 
-impl<'c> Edit<'c> {
-    fn new(line: Option<&'c str>, replaces: Option<&str>) -> Result<Edit<'c>> {
+impl<'c> LineEdit<'c> {
+    fn new(line: Option<&'c str>, replaces: Option<&str>) -> Result<LineEdit<'c>> {
         if line.is_some_and(|line| line.contains(['\n', '\r'])) {
             return Err(wrong("the line contains a line break", "use one step per line, or `write file`"));
         }
@@ -110,10 +110,10 @@ impl<'c> Edit<'c> {
             return Err(wrong("the line is empty", "to remove lines, use `none replaces=\"^REGEX\"`"));
         }
         let replaces = replaces.map(|pattern| compile("replaces", pattern)).transpose()?;
-        Ok(Edit { line, replaces, anchor: None })
+        Ok(LineEdit { line, replaces, anchor: None })
     }
 
-    fn anchored(self, after: Option<&str>, before: Option<&str>) -> Result<Edit<'c>> {
+    fn anchored(self, after: Option<&str>, before: Option<&str>) -> Result<LineEdit<'c>> {
         let (name, pattern) = match (after, before) {
             (None, None) => return Ok(self),
             (Some(_), Some(_)) => {
@@ -128,8 +128,8 @@ impl<'c> Edit<'c> {
                 "to remove lines, use only `replaces`",
             ));
         }
-        Ok(Edit {
-            anchor: Some(Anchor { pattern: compile(name, pattern)?, is_after: after.is_some() }),
+        Ok(LineEdit {
+            anchor: Some(LineAnchor { pattern: compile(name, pattern)?, is_after: after.is_some() }),
             ..self
         })
     }
@@ -151,12 +151,12 @@ impl<'c> Edit<'c> {
         let found: Vec<usize> = (0..lines.len()).filter(|at| self.matches(lines[*at])).collect();
         let position = match &self.anchor {
             Some(anchor) => position_at(anchor, &lines, found, wanted)?,
-            None => found.last().map_or(Position::Insert(lines.len()), |at| Position::Replace(*at)),
+            None => found.last().map_or(LinePosition::Insert(lines.len()), |at| LinePosition::Replace(*at)),
         };
 
-        let (Position::Replace(at) | Position::Insert(at)) = position;
+        let (LinePosition::Replace(at) | LinePosition::Insert(at)) = position;
         let (head, tail) = content.split_at(lines[..at].iter().map(|line| line.len()).sum());
-        if let Position::Replace(_) = position {
+        if let LinePosition::Replace(_) = position {
             return Ok([head, wanted, &tail[without_ending(lines[at]).len()..]].concat());
         }
         let last = lines.iter().rfind(|line| line.ends_with(b"\n"));
@@ -168,14 +168,19 @@ impl<'c> Edit<'c> {
 
 /// The index that the wanted line gets.
 #[derive(Clone, Copy)]
-enum Position {
+enum LinePosition {
     Replace(usize),
     Insert(usize),
 }
 
 /// Finds the position for a line with an anchor. `found` has the lines that it could replace. These need not be next to the
 /// anchor, because several steps can share one.
-fn position_at(anchor: &Anchor, lines: &[&[u8]], mut found: Vec<usize>, wanted: &[u8]) -> Result<Position> {
+fn position_at(
+    anchor: &LineAnchor,
+    lines: &[&[u8]],
+    mut found: Vec<usize>,
+    wanted: &[u8],
+) -> Result<LinePosition> {
     let side = anchor.side();
     let pattern = anchor.pattern.as_str();
     let is_anchor = |at: &usize| anchor.pattern.is_match(without_ending(lines[*at])) && !found.contains(at);
@@ -198,9 +203,9 @@ fn position_at(anchor: &Anchor, lines: &[&[u8]], mut found: Vec<usize>, wanted: 
     let is_placed = |line: usize| (line > at) == anchor.is_after;
     let are_equal = found.iter().all(|line| without_ending(lines[*line]) == wanted);
     match (&found[..], found.iter().find(|line| is_placed(**line))) {
-        ([], _) => Ok(Position::Insert(at + usize::from(anchor.is_after))),
+        ([], _) => Ok(LinePosition::Insert(at + usize::from(anchor.is_after))),
         ([first, second, ..], _) if !are_equal => Err(ambiguous("replaces", *first, *second)),
-        (_, Some(line)) => Ok(Position::Replace(*line)),
+        (_, Some(line)) => Ok(LinePosition::Replace(*line)),
         ([line, ..], None) => {
             Err(Failure::last(format!("it is on line {}, which is not {side} line {}", line + 1, at + 1))
                 .with_hint("remove it from the file, or use `write file`"))
@@ -256,7 +261,7 @@ mod tests {
             ("x swap\nb\ny swap", None, Some(r"\sswap"), "b\n"),
             ("", None, Some("a"), ""),
         ] {
-            let edit = Edit::new(line, replaces).unwrap();
+            let edit = LineEdit::new(line, replaces).unwrap();
             assert_eq!(edit.apply(old.as_bytes()).unwrap(), new.as_bytes(), "{old:?}");
             assert_eq!(edit.apply(new.as_bytes()).unwrap(), new.as_bytes(), "{old:?} again");
         }
@@ -271,7 +276,7 @@ mod tests {
             ("x\nb=1\na=0\n", Some("x"), None, "x\nb=1\na=1\n"),
             ("[w]\na=0\n[x]\n[y]\na=1\n", Some("x"), None, "[w]\na=0\n[x]\na=1\n[y]\na=1\n"),
         ] {
-            let edit = Edit::new(Some("a=1"), Some("^a=")).unwrap().anchored(after, before).unwrap();
+            let edit = LineEdit::new(Some("a=1"), Some("^a=")).unwrap().anchored(after, before).unwrap();
             assert_eq!(edit.apply(old.as_bytes()).unwrap(), new.as_bytes(), "{old:?}");
             assert_eq!(edit.apply(new.as_bytes()).unwrap(), new.as_bytes(), "{old:?} again");
         }
@@ -279,7 +284,7 @@ mod tests {
 
     #[test]
     fn an_unclear_position_is_an_error() {
-        let edit = Edit::new(Some("a=1"), Some("^a=")).unwrap().anchored(Some("x"), None).unwrap();
+        let edit = LineEdit::new(Some("a=1"), Some("^a=")).unwrap().anchored(Some("x"), None).unwrap();
         for (old, message) in [
             ("", "no line matches `x`"),
             ("x\nxx\n", "`after` matches lines 1 and 2"),
@@ -289,14 +294,14 @@ mod tests {
             assert_eq!(edit.apply(old.as_bytes()).unwrap_err().message, message);
         }
         assert!(edit.anchored(Some("x"), Some("y")).is_err());
-        assert!(Edit::new(None, Some("a")).unwrap().anchored(Some("x"), None).is_err());
+        assert!(LineEdit::new(None, Some("a")).unwrap().anchored(Some("x"), None).is_err());
     }
 
     #[test]
     fn wrong_arguments_block_the_plan() {
         for (line, replaces) in [(Some("a\nb"), None), (None, None), (None, Some("")), (Some("a"), Some("("))]
         {
-            assert!(Edit::new(line, replaces).is_err_and(|failure| failure.certain));
+            assert!(LineEdit::new(line, replaces).is_err_and(|failure| failure.certain));
         }
     }
 }

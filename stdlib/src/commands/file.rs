@@ -12,17 +12,17 @@ use crate::verb::Result;
 const FORMAT: &str = "%a|%u|%g|%U|%G|%s|%F";
 
 /// A file on its host.
-pub(super) struct File<'c> {
+pub(super) struct HostFile<'c> {
     pub(super) host: Host,
     pub(super) path: &'c str,
 }
 
-impl<'c> File<'c> {
-    pub(super) fn at(cx: &Context, path: &'c str) -> Result<File<'c>> {
+impl<'c> HostFile<'c> {
+    pub(super) fn at(cx: &Context, path: &'c str) -> Result<HostFile<'c>> {
         if !path.starts_with('/') || path.ends_with('/') {
             return Err(not_a_full_path(path));
         }
-        Ok(File { host: Host::of(cx)?, path })
+        Ok(HostFile { host: Host::of(cx)?, path })
     }
 
     fn reading<const N: usize>(&self, argv: [&str; N]) -> Command {
@@ -35,7 +35,7 @@ impl<'c> File<'c> {
     }
 
     /// Returns the attributes of the file, or `None` if it does not exist.
-    pub(super) async fn attributes(&self) -> Result<Option<Attributes>> {
+    pub(super) async fn attributes(&self) -> Result<Option<FileAttributes>> {
         let output = self.host.run(self.reading(["stat", "-c", FORMAT, self.path])).await?;
         if !output.ok() && output.stderr.contains("No such file or directory") {
             return Ok(None);
@@ -52,7 +52,7 @@ impl<'c> File<'c> {
         }
         let user = [uid, user].map(str::to_string);
         let group = [gid, group].map(str::to_string);
-        Ok(Some(Attributes { mode, size, user, group }))
+        Ok(Some(FileAttributes { mode, size, user, group }))
     }
 
     pub(super) async fn hash(&self) -> Result<String> {
@@ -134,14 +134,14 @@ pub(super) fn backup_id(cx: &Context) -> String {
 }
 
 /// The attributes of a file. The user and the group have a number and a name.
-pub(super) struct Attributes {
+pub(super) struct FileAttributes {
     pub(super) mode: u32,
     pub(super) size: usize,
     user: [String; 2],
     group: [String; 2],
 }
 
-impl Attributes {
+impl FileAttributes {
     pub(super) fn owner(&self) -> String {
         format!("{}:{}", self.user[1], self.group[1])
     }

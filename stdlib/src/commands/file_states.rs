@@ -17,10 +17,10 @@ pub(super) const GLOB: &str = "glob:";
 const TOO_MANY: i32 = 3;
 
 /// The states of files by path, so a directory comes before its content. A missing file has no entry.
-pub(super) type States = BTreeMap<String, State>;
+pub(super) type FileStates = BTreeMap<String, FileState>;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct State {
+pub(super) struct FileState {
     /// `file`, `directory`, `symlink` or `special`.
     pub(super) kind: String,
     pub(super) mode: String,
@@ -28,20 +28,20 @@ pub(super) struct State {
     pub(super) hash: String,
 }
 
-impl State {
+impl FileState {
     pub(super) fn is_directory(&self) -> bool {
         self.kind == "directory"
     }
 }
 
 /// Reads the states of some paths, and of everything below them.
-pub(super) async fn read(host: &Host, paths: &[String]) -> Result<States> {
+pub(super) async fn read(host: &Host, paths: &[String]) -> Result<FileStates> {
     read_at_most(host, paths, 0).await
 }
 
 /// Does the same, but fails if there are more than `limit` files. 0 means no limit.
-pub(super) async fn read_at_most(host: &Host, paths: &[String], limit: usize) -> Result<States> {
-    let mut states = States::new();
+pub(super) async fn read_at_most(host: &Host, paths: &[String], limit: usize) -> Result<FileStates> {
+    let mut states = FileStates::new();
     if paths.is_empty() {
         return Ok(states);
     }
@@ -62,7 +62,8 @@ pub(super) async fn read_at_most(host: &Host, paths: &[String], limit: usize) ->
         if !path.starts_with('/') || path.contains(char::REPLACEMENT_CHARACTER) {
             return Err(odd_name(host, line));
         }
-        let state = State { kind: kind.into(), mode: mode.into(), owner: owner.into(), hash: hash.into() };
+        let state =
+            FileState { kind: kind.into(), mode: mode.into(), owner: owner.into(), hash: hash.into() };
         states.insert(path.to_string(), state);
     }
     Ok(states)
@@ -74,7 +75,7 @@ fn odd_name(host: &Host, line: &str) -> Failure {
 }
 
 /// Returns the paths whose states differ, in order.
-pub(super) fn differences(old: &States, new: &States) -> Vec<String> {
+pub(super) fn differences(old: &FileStates, new: &FileStates) -> Vec<String> {
     let mut paths: Vec<String> = old.keys().chain(new.keys()).cloned().collect();
     paths.retain(|path| old.get(path) != new.get(path));
     paths.sort();

@@ -5,7 +5,7 @@ use dsl::value::Value;
 use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 
-use crate::commands::backup::Backup;
+use crate::commands::backup::FileBackup;
 use crate::commands::file;
 use crate::commands::file_states::{self, GLOB};
 use crate::host::{Host, hash};
@@ -39,7 +39,7 @@ pub(super) async fn is_half_done(cx: &Context, host: &Host) -> Result<bool> {
     if !has_any(cx) || cx.is_plan() {
         return Ok(false);
     }
-    match Backup::read(host, &id_of_command(cx)).await? {
+    match FileBackup::read(host, &id_of_command(cx)).await? {
         Some(backup) => backup.is_half_done(host).await,
         None => Ok(false),
     }
@@ -53,7 +53,7 @@ pub(super) async fn keep(cx: &Context, host: &Host) -> Result<()> {
     if let Some(earlier) = find(cx, host, id_of_command(cx), "keeps").await? {
         earlier.restore(cx, host).await?;
     }
-    Backup::create(cx, host, id_of_command(cx), paths(cx)?).await?.save(host).await
+    FileBackup::create(cx, host, id_of_command(cx), paths(cx)?).await?.save(host).await
 }
 
 /// Records how a command has left its files.
@@ -61,7 +61,7 @@ pub(super) async fn finish(cx: &Context, host: &Host, has_failed: bool) -> Resul
     if !has_any(cx) {
         return Ok(());
     }
-    match Backup::read(host, &id_of_command(cx)).await? {
+    match FileBackup::read(host, &id_of_command(cx)).await? {
         Some(backup) if backup.after.is_none() => backup.finish(host, has_failed).await,
         Some(_) | None => Ok(()),
     }
@@ -88,8 +88,8 @@ impl Action for RestoreKeptFiles {
 }
 
 /// Finds the backup of a command, whose paths are in an argument.
-async fn find(cx: &Context, host: &Host, id: String, argument: &str) -> Result<Option<Backup>> {
-    if let Some(backup) = Backup::read(host, &id).await? {
+async fn find(cx: &Context, host: &Host, id: String, argument: &str) -> Result<Option<FileBackup>> {
+    if let Some(backup) = FileBackup::read(host, &id).await? {
         return Ok(if backup.is_restored { None } else { Some(backup) });
     }
     super::migration::of_command(host, id, read_texts(cx.args.get(argument))).await

@@ -3,15 +3,15 @@
 use dsl::value::Value;
 use runtime::action::Context;
 
-use crate::commands::backup::{Backup, lost};
-use crate::commands::file::{File, backup_id, beside};
-use crate::commands::file_states::{self, States};
+use crate::commands::backup::{FileBackup, lost};
+use crate::commands::file::{HostFile, backup_id, beside};
+use crate::commands::file_states::{self, FileStates};
 use crate::commands::host_notes;
 use crate::host::Host;
 use crate::verb::Result;
 
 /// Finds the backup of a command. Its list has only the files that did not exist.
-pub(super) async fn of_command(host: &Host, id: String, paths: Vec<String>) -> Result<Option<Backup>> {
+pub(super) async fn of_command(host: &Host, id: String, paths: Vec<String>) -> Result<Option<FileBackup>> {
     let Some(list) = host.read(&host_notes::path(host, &format!("{id}.kept"))).await? else {
         return Ok(None);
     };
@@ -21,10 +21,10 @@ pub(super) async fn of_command(host: &Host, id: String, paths: Vec<String>) -> R
 /// Finds the backup of a replaced file. There is none if the step failed early, or is already undone.
 pub(super) async fn of_file(
     cx: &Context,
-    file: &File<'_>,
+    file: &HostFile<'_>,
     before: &Value,
     is_written: bool,
-) -> Result<Option<Backup>> {
+) -> Result<Option<FileBackup>> {
     let is_new = before.get("new") == Some(&Value::Bool(true));
     if !is_new && !is_written && !file.is("-e", &beside(file.path, &backup_id(cx))).await? {
         return Ok(None);
@@ -38,12 +38,12 @@ pub(super) async fn of_file(
     Ok(Some(backup))
 }
 
-async fn from_copies(host: &Host, id: String, paths: Vec<String>, created: &[&str]) -> Result<Backup> {
-    let mut before = States::new();
+async fn from_copies(host: &Host, id: String, paths: Vec<String>, created: &[&str]) -> Result<FileBackup> {
+    let mut before = FileStates::new();
     for path in paths.iter().filter(|path| !created.contains(&path.as_str())) {
         let copy = beside(path, &id);
         let state = file_states::read(host, std::slice::from_ref(&copy)).await?.remove(&copy);
         before.insert(path.clone(), state.ok_or_else(|| lost(host, path, &copy))?);
     }
-    Ok(Backup::new(id, paths, None, before))
+    Ok(FileBackup::new(id, paths, None, before))
 }

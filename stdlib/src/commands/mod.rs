@@ -3,7 +3,7 @@
 use runtime::action::{Context, Verb, verb};
 use runtime::port::Command;
 
-use crate::addons::ensure_field::Ensure;
+use crate::addons::ensure_field::EnsureField;
 use crate::checks::api_check;
 use crate::host::Host;
 use crate::packages::ensure::EnsurePackages;
@@ -35,9 +35,9 @@ mod write_file;
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
-        verb("ensure annotation", Ensure::Annotation),
-        verb("ensure field", Ensure::Field),
-        verb("ensure label", Ensure::Label),
+        verb("ensure annotation", EnsureField::Annotation),
+        verb("ensure field", EnsureField::Field),
+        verb("ensure label", EnsureField::Label),
         verb("ensure line", ensure_line::EnsureLine),
         verb("ensure packages", EnsurePackages),
         verb("ensure service", service::EnsureService),

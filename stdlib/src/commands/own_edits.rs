@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use runtime::action::Context;
 use serde::{Deserialize, Serialize};
 
-use crate::commands::file_states::{self, State, States};
+use crate::commands::file_states::{self, FileState, FileStates};
 use crate::commands::host_notes;
 use crate::host::Host;
 use crate::verb::Result;
@@ -22,10 +22,10 @@ pub(super) struct OwnEdits {
     #[serde(default)]
     backups: Vec<String>,
     /// Each edit, as a path with its old and new state.
-    edits: Vec<(String, Option<State>, Option<State>)>,
+    edits: Vec<(String, Option<FileState>, Option<FileState>)>,
     /// The files before each unfinished `long` command, by step.
     #[serde(default)]
-    running: BTreeMap<String, Before>,
+    running: BTreeMap<String, FilesBefore>,
     /// The files that changed during a `long` command.
     #[serde(default)]
     pub(super) uncertain: BTreeSet<String>,
@@ -33,9 +33,9 @@ pub(super) struct OwnEdits {
 
 /// The watched files before a command.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Before {
+pub(super) struct FilesBefore {
     paths: Vec<String>,
-    states: States,
+    states: FileStates,
 }
 
 impl OwnEdits {
@@ -61,17 +61,17 @@ impl OwnEdits {
     }
 
     /// Reads the states of the watched files before a command.
-    pub(super) async fn before(cx: &Context, host: &Host) -> Result<Before> {
+    pub(super) async fn before(cx: &Context, host: &Host) -> Result<FilesBefore> {
         // The read costs a round trip, which doubles the time of a short command.
         if !cx.has_backups {
-            return Ok(Before::default());
+            return Ok(FilesBefore::default());
         }
         let paths = OwnEdits::read(cx, host).await?.paths;
-        Ok(Before { states: file_states::read(host, &paths).await?, paths })
+        Ok(FilesBefore { states: file_states::read(host, &paths).await?, paths })
     }
 
     /// Stores these states on the host, because another kup process may see a `long` command end.
-    pub(super) async fn store(cx: &Context, host: &Host, before: Before) -> Result<()> {
+    pub(super) async fn store(cx: &Context, host: &Host, before: FilesBefore) -> Result<()> {
         if before.paths.is_empty() {
             return Ok(());
         }
@@ -82,14 +82,14 @@ impl OwnEdits {
     }
 
     /// Records what a command has changed since `before`, or since the stored states.
-    pub(super) async fn record(cx: &Context, host: &Host, before: Option<Before>) -> Result<()> {
+    pub(super) async fn record(cx: &Context, host: &Host, before: Option<FilesBefore>) -> Result<()> {
         if !cx.has_backups || before.as_ref().is_some_and(|before| before.paths.is_empty()) {
             return Ok(());
         }
         let mut own = OwnEdits::read(cx, host).await?;
         let stored = own.running.remove(&cx.key);
         let is_long = stored.is_some();
-        let Some(Before { paths, states: mut old }) = stored.or(before) else { return Ok(()) };
+        let Some(FilesBefore { paths, states: mut old }) = stored.or(before) else { return Ok(()) };
 
         let mut new = file_states::read(host, &paths).await?;
         if new == old && !is_long {
@@ -105,7 +105,7 @@ impl OwnEdits {
     }
 
     /// Returns whether two states of a file are equal, or the run's own edits lead from the first to the second.
-    pub(super) fn explains(&self, path: &str, from: Option<&State>, to: Option<&State>) -> bool {
+    pub(super) fn explains(&self, path: &str, from: Option<&FileState>, to: Option<&FileState>) -> bool {
         let mut reached = vec![from];
         for (edited, old, new) in &self.edits {
             if edited == path && reached.contains(&old.as_ref()) {

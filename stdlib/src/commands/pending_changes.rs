@@ -14,7 +14,7 @@ use runtime::action::{Context, PendingChange, PendingChanges};
 use runtime::session::Session;
 
 use crate::api::lease;
-use crate::commands::backup::Backup;
+use crate::commands::backup::FileBackup;
 use crate::commands::{file, kept_files, replace_file};
 use crate::host::{FOLDER, Host};
 use crate::leftovers::on_host;
@@ -24,7 +24,7 @@ use crate::verb::Result;
 pub(crate) const PREFIX: &str = "pending-";
 
 /// The driver parses the record.
-type OnLease<'k> = lease::Record<'k, str>;
+type OnLease<'k> = lease::LeaseRecord<'k, str>;
 
 pub(crate) struct PendingRecords;
 
@@ -85,11 +85,11 @@ pub(crate) async fn is_in_place(cx: &Context, host: &Host, change: &UnfinishedCh
 }
 
 /// Reads the backup of a file verb or a command. There is none if the step stopped before its change.
-async fn backup(cx: &Context, host: &Host) -> Result<Option<Backup>> {
-    if let Some(backup) = Backup::read(host, &file::backup_id(cx)).await? {
+async fn backup(cx: &Context, host: &Host) -> Result<Option<FileBackup>> {
+    if let Some(backup) = FileBackup::read(host, &file::backup_id(cx)).await? {
         return Ok(Some(backup));
     }
-    Backup::read(host, &kept_files::id_of_step(cx)).await
+    FileBackup::read(host, &kept_files::id_of_step(cx)).await
 }
 
 /// Returns the path of a record on its host.

@@ -10,15 +10,15 @@ use runtime::failed_read::if_available;
 use runtime::preview::{MAX_SIZE, Preview};
 
 use crate::args;
-use crate::commands::backup::Backup;
-use crate::commands::file::{self, Attributes, File, backup_id, beside};
+use crate::commands::backup::FileBackup;
+use crate::commands::file::{self, FileAttributes, HostFile, backup_id, beside};
 use crate::commands::file_states;
 use crate::host::{Host, failure, hash};
 use crate::verb::{Result, read_texts, record, texts};
 
 /// The new content of a file.
 #[derive(Debug, PartialEq)]
-pub(super) enum Content {
+pub(super) enum FileContent {
     Bytes(Vec<u8>),
     /// A local file that is too large for the memory.
     Large {
@@ -27,17 +27,17 @@ pub(super) enum Content {
     },
 }
 
-impl Content {
+impl FileContent {
     pub(super) fn checksum(&self) -> String {
         match self {
-            Content::Bytes(bytes) => hash::of(bytes),
-            Content::Large { checksum, .. } => checksum.clone(),
+            FileContent::Bytes(bytes) => hash::of(bytes),
+            FileContent::Large { checksum, .. } => checksum.clone(),
         }
     }
 }
 
 /// Returns what an undo must know about a file before its change.
-pub(super) async fn undo_state(file: &File<'_>, exists: bool) -> Result<Value> {
+pub(super) async fn undo_state(file: &HostFile<'_>, exists: bool) -> Result<Value> {
     if exists {
         return Ok(record([("new", Value::Bool(false))]));
     }
@@ -48,9 +48,9 @@ pub(super) async fn undo_state(file: &File<'_>, exists: bool) -> Result<Value> {
 /// Backs up a file and replaces it. Without the argument `owner`, an existing file keeps its owner.
 pub(super) async fn replace(
     cx: &Context,
-    file: &File<'_>,
+    file: &HostFile<'_>,
     exists: bool,
-    content: &Content,
+    content: &FileContent,
     mode: u32,
 ) -> Result<()> {
     let host = &file.host;
@@ -61,7 +61,7 @@ pub(super) async fn replace(
     }
 
     // If an earlier attempt has replaced the file, its backup has the original.
-    let mut earlier = Backup::read(host, &backup_id(cx)).await?;
+    let mut earlier = FileBackup::read(host, &backup_id(cx)).await?;
     if let Some(backup) = &earlier
         && (backup.is_restored || backup.after != Some(backup.states(host).await?))
     {
@@ -69,13 +69,13 @@ pub(super) async fn replace(
     }
     let mut backup = match earlier {
         Some(backup) => backup,
-        None => Backup::create(cx, host, backup_id(cx), vec![file.path.to_string()]).await?,
+        None => FileBackup::create(cx, host, backup_id(cx), vec![file.path.to_string()]).await?,
     };
 
     let part = part_of(cx, file);
     let written = match content {
-        Content::Bytes(bytes) => host.shell.write(&part, bytes, 0o600).await,
-        Content::Large { source, .. } => host.shell.upload(source, &part, 0o600).await,
+        FileContent::Bytes(bytes) => host.shell.write(&part, bytes, 0o600).await,
+        FileContent::Large { source, .. } => host.shell.upload(source, &part, 0o600).await,
     };
     written.map_err(|error| failure::shell(&error))?;
     if let Some(owner) = args::optional_text(cx, "owner") {
@@ -88,7 +88,7 @@ pub(super) async fn replace(
 
     // The note has the new state before the file does, so that a crash leaves no doubt.
     let new = file_states::read(host, std::slice::from_ref(&part)).await?;
-    if let Content::Large { source, checksum } = content
+    if let FileContent::Large { source, checksum } = content
         && new.values().any(|state| state.hash != *checksum)
     {
         return Err(Failure::transient(format!(
@@ -104,9 +104,9 @@ pub(super) async fn replace(
 
 /// Restores the file that `verb` has replaced, or moves away the one that it has created.
 pub(super) async fn undo(verb: &dyn Action, cx: &Context, before: &Value) -> Result<()> {
-    let file = File::at(cx, args::text(cx, "path")?)?;
+    let file = HostFile::at(cx, args::text(cx, "path")?)?;
     let host = &file.host;
-    let backup = match Backup::read(host, &backup_id(cx)).await? {
+    let backup = match FileBackup::read(host, &backup_id(cx)).await? {
         // The key of an adopted step can be a guess.
         Some(backup) if backup.paths == [file.path] => Some(backup),
         Some(_) | None => {
@@ -130,16 +130,20 @@ pub(super) async fn remove_new_folders(host: &Host, before: &Value) -> Result<()
     Ok(())
 }
 
-fn part_of(cx: &Context, file: &File<'_>) -> String {
+fn part_of(cx: &Context, file: &HostFile<'_>) -> String {
     beside(file.path, &format!("{}-new", backup_id(cx)))
 }
 
 /// Returns the old and the new content of a file, if both are short texts.
-pub(super) async fn preview(file: &File<'_>, old: Option<&Attributes>, new: Content) -> Result<Preview> {
+pub(super) async fn preview(
+    file: &HostFile<'_>,
+    old: Option<&FileAttributes>,
+    new: FileContent,
+) -> Result<Preview> {
     let empty = Preview { subject: file.path.to_string(), ..Preview::default() };
     let new = match new {
-        Content::Bytes(new) if new.len() <= MAX_SIZE && old.is_none_or(|old| old.size <= MAX_SIZE) => new,
-        Content::Bytes(_) | Content::Large { .. } => {
+        FileContent::Bytes(new) if new.len() <= MAX_SIZE && old.is_none_or(|old| old.size <= MAX_SIZE) => new,
+        FileContent::Bytes(_) | FileContent::Large { .. } => {
             return Ok(Preview { note: Some("the file is too large for a diff".to_string()), ..empty });
         }
     };

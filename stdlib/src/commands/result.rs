@@ -89,7 +89,7 @@ pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::Fixture;
@@ -127,7 +127,7 @@ mod tests {
     #[tokio::test]
     async fn an_output_that_cannot_be_whole_fails_only_if_a_step_uses_it() {
         for output in ["a".repeat(LARGEST + 1), "a\0b".to_string(), String::from_utf8_lossy(&[0xff]).into()] {
-            assert_eq!(result(&output, true).unwrap_err().class, Class::Final);
+            assert_eq!(result(&output, true).unwrap_err().class, FailureClass::Final);
             assert!(result(&output, false).is_ok());
         }
         assert_eq!(result("1\n2\n3\n4\n", false).as_deref(), Ok("2\n3\n4"));

@@ -38,7 +38,7 @@ impl Action for RunCommand {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(perform(&RunCommand, &cx).await, Ok(Value::Text(String::new())));
         cx.gives = true;
         let failure = perform(&RunCommand, &cx).await.unwrap_err();
-        assert_eq!(failure.class, Class::Unknown);
+        assert_eq!(failure.class, FailureClass::Unknown);
         assert_eq!(
             (failure.message.as_str(), &*failure.hint),
             (
@@ -92,11 +92,11 @@ mod tests {
     async fn does_not_repeat_a_command_with_an_unknown_result() {
         let fixture = Fixture::default().loses(DOES);
         let mut cx = fixture.step(&[line("uptime; true")]);
-        assert_eq!(perform(&RunCommand, &cx).await.unwrap_err().class, Class::Unknown);
+        assert_eq!(perform(&RunCommand, &cx).await.unwrap_err().class, FailureClass::Unknown);
         fixture.sent();
         cx.attempt = 2;
         let failure = perform(&RunCommand, &cx).await.unwrap_err();
-        assert_eq!(failure.class, Class::Unknown);
+        assert_eq!(failure.class, FailureClass::Unknown);
         assert!(failure.hint.contains("`kup retry` runs it again"));
         assert_eq!(fixture.sent(), "");
     }
@@ -105,7 +105,7 @@ mod tests {
     async fn a_user_can_run_a_command_with_an_unknown_result_again() {
         let fixture = Fixture::default().loses(DOES).says(DOES, "done\n");
         let mut cx = fixture.step(&[line("uptime; true")]);
-        assert_eq!(perform(&RunCommand, &cx).await.unwrap_err().class, Class::Unknown);
+        assert_eq!(perform(&RunCommand, &cx).await.unwrap_err().class, FailureClass::Unknown);
         cx.attempt = 2;
         cx.again = true;
         perform(&RunCommand, &cx).await.unwrap();
@@ -122,7 +122,7 @@ mod tests {
             .says("systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus", "LoadState=not-found\n");
         let mut cx = fixture.step(&[line("sleep 600")]);
         cx.long = true;
-        assert_eq!(RunCommand.start(&cx, &Value::None).await.unwrap_err().class, Class::Unknown);
+        assert_eq!(RunCommand.start(&cx, &Value::None).await.unwrap_err().class, FailureClass::Unknown);
         assert!(!fixture.sent().contains("systemd-run"));
         cx.again = true;
         RunCommand.start(&cx, &Value::None).await.unwrap();
@@ -134,7 +134,7 @@ mod tests {
         let fixture = Fixture::default().ends(DOES, 3, "", "no\u{1b}[2J").says(DOES, "");
         let cx = fixture.step(&[line("uptime; true")]);
         let failure = perform(&RunCommand, &cx).await.unwrap_err();
-        assert_eq!((failure.class, failure.output.as_str()), (Class::Transient, "no"));
+        assert_eq!((failure.class, failure.output.as_str()), (FailureClass::Transient, "no"));
         perform(&RunCommand, &cx).await.unwrap();
     }
 
@@ -143,7 +143,7 @@ mod tests {
         let fixture =
             Fixture::default().ends("sh -c test -e /x", 1, "", "").says("sh -c test -e /x", "").loses(DOES);
         let cx = fixture.step(&[line("uptime; true"), ("unless", Value::Text("test -e /x".into()))]);
-        assert_eq!(perform(&RunCommand, &cx).await.unwrap_err().class, Class::Unknown);
+        assert_eq!(perform(&RunCommand, &cx).await.unwrap_err().class, FailureClass::Unknown);
         let done = RunCommand.check(&cx).await.unwrap();
         assert!(matches!(done, Check::Done(_)));
     }

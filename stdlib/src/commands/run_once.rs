@@ -12,9 +12,9 @@ use runtime::failed_read::{OrLog, retried};
 use runtime::port::{Command, NOT_STARTED, OnceOutput, Output, STARTED, SUCCEEDED, ShellError};
 
 use crate::args;
-use crate::commands::own_edits::{Before, OwnEdits};
+use crate::commands::own_edits::{FilesBefore, OwnEdits};
 use crate::commands::{host_notes, kept_files, read_secret, reading_line, result};
-use crate::host::background::{self, Unit};
+use crate::host::background::{self, UnitState};
 use crate::host::{FOLDER, Host, failure, unit_log};
 use crate::verb::{Result, done, needs};
 
@@ -62,7 +62,7 @@ pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Resul
 
     let output = match run(cx, host, command).await? {
         OnceOutput::Ran(output) => output,
-        OnceOutput::StartedBefore(text) => return earlier_result(cx, host, Marker::of(&text)),
+        OnceOutput::StartedBefore(text) => return earlier_result(cx, host, RunOnceMarker::of(&text)),
     };
     ended(cx, host, output, Some(before)).await
 }
@@ -74,13 +74,13 @@ async fn run(cx: &Context, host: &Host, command: Command) -> Result<OnceOutput> 
         return host.run(command).await.map(OnceOutput::Ran);
     }
 
-    if cx.again && Marker::read(cx, host).await?.is_unclear(cx) {
-        Marker::None.write(cx, host).await?;
+    if cx.again && RunOnceMarker::read(cx, host).await?.is_unclear(cx) {
+        RunOnceMarker::None.write(cx, host).await?;
     }
-    if kept_files::has_any(cx) && Marker::read(cx, host).await? == Marker::None {
+    if kept_files::has_any(cx) && RunOnceMarker::read(cx, host).await? == RunOnceMarker::None {
         kept_files::keep(cx, host).await?;
     }
-    match host.shell.once(&command, &Marker::path(cx, host)).await {
+    match host.shell.once(&command, &RunOnceMarker::path(cx, host)).await {
         Ok(output) => Ok(output),
         Err(ShellError::Lost { .. }) => Err(half_done(host)),
         Err(error) => Err(failure::shell(&error)),
@@ -103,31 +103,31 @@ async fn start_detached(cx: &Context, host: &Host, command: Command) -> Result<P
 /// Returns the progress of a long command that was started before, and does not have to start again. Otherwise writes the
 /// marker for it.
 async fn begun_before(cx: &Context, host: &Host) -> Result<Option<Progress>> {
-    let marker = Marker::read(cx, host).await?;
+    let marker = RunOnceMarker::read(cx, host).await?;
     // If its unit still exists, its result is available.
-    if marker == Marker::Started
+    if marker == RunOnceMarker::Started
         && let Some(handle) = background::find_any(cx, host).await?
     {
         return Ok(Some(background::started(cx, &handle, host, WHAT)));
     }
-    if marker == Marker::None || (cx.again && marker.is_unclear(cx)) {
+    if marker == RunOnceMarker::None || (cx.again && marker.is_unclear(cx)) {
         kept_files::keep(cx, host).await?;
-        Marker::Started.write(cx, host).await?;
+        RunOnceMarker::Started.write(cx, host).await?;
         return Ok(None);
     }
     earlier_result(cx, host, marker).map(Some)
 }
 
 /// Returns the result of a command that was started before kup stopped.
-fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress> {
+fn earlier_result(cx: &Context, host: &Host, marker: RunOnceMarker) -> Result<Progress> {
     match marker {
-        Marker::Ended(None) if cx.gives => {
+        RunOnceMarker::Ended(None) if cx.gives => {
             let text =
                 format!("the command succeeded on {}, but its output was lost when kup stopped", host.name);
             Err(Failure::unknown(text).with_hint(Advice::new("", Remedy::RETRY, " runs it again")))
         }
-        Marker::Ended(said) => Ok(Progress::Done(Value::Text(said.unwrap_or_default()))),
-        Marker::None | Marker::Started => Err(half_done(host)),
+        RunOnceMarker::Ended(said) => Ok(Progress::Done(Value::Text(said.unwrap_or_default()))),
+        RunOnceMarker::None | RunOnceMarker::Started => Err(half_done(host)),
     }
 }
 
@@ -135,13 +135,15 @@ fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress>
 pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
     let host = Host::of(cx)?;
     match background::poll(cx, &host, handle, WHAT).await? {
-        Unit::Ended(output) => ended(cx, &host, output, None).await,
-        Unit::Runs(_) if result::is_sensitive(cx) => Ok(background::started(cx, handle, &host, WHAT)),
-        unit @ (Unit::Runs(_) | Unit::Away) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
+        UnitState::Ended(output) => ended(cx, &host, output, None).await,
+        UnitState::Runs(_) if result::is_sensitive(cx) => Ok(background::started(cx, handle, &host, WHAT)),
+        unit @ (UnitState::Runs(_) | UnitState::Away) => {
+            Ok(background::pending(cx, handle, &host, WHAT, &unit))
+        }
     }
 }
 
-async fn ended(cx: &Context, host: &Host, output: Output, before: Option<Before>) -> Result<Progress> {
+async fn ended(cx: &Context, host: &Host, output: Output, before: Option<FilesBefore>) -> Result<Progress> {
     unit_log::log_failed_jobs(host, &output);
     OwnEdits::record(cx, host, before).await.or_log();
 
@@ -155,12 +157,12 @@ async fn ended(cx: &Context, host: &Host, output: Output, before: Option<Before>
         let said = result::of(cx, output)?;
         // The host already records the success, in the marker or in the unit. This also stores the output for a later process.
         if marked && (detached || cx.gives) {
-            Marker::Ended(Some(said.clone())).write(cx, host).await?;
+            RunOnceMarker::Ended(Some(said.clone())).write(cx, host).await?;
         }
         return Ok(Progress::Done(Value::Text(said)));
     }
     if marked && detached {
-        Marker::None.write(cx, host).await?;
+        RunOnceMarker::None.write(cx, host).await?;
     }
     Err(failure::exit_code(&result::shown(cx, output)))
 }
@@ -174,7 +176,7 @@ fn half_done(host: &Host) -> Failure {
 
 /// The marker for a command without `unless`.
 #[derive(Clone, Debug, PartialEq)]
-enum Marker {
+enum RunOnceMarker {
     /// The command was not started, or it failed and may run again.
     None,
     /// The command was started.
@@ -183,7 +185,7 @@ enum Marker {
     Ended(Option<String>),
 }
 
-impl Marker {
+impl RunOnceMarker {
     fn path(cx: &Context, host: &Host) -> String {
         host_notes::path(host, &background::step_file(cx, "once"))
     }
@@ -191,39 +193,39 @@ impl Marker {
     /// Returns whether only a user can decide if the command must run again.
     fn is_unclear(&self, cx: &Context) -> bool {
         match self {
-            Marker::None => false,
+            RunOnceMarker::None => false,
             // The stored output may be what has failed the step, because it does not fit its type.
-            Marker::Ended(Some(_)) => cx.result_use == ResultUse::Content,
-            Marker::Started => true,
-            Marker::Ended(None) => cx.gives,
+            RunOnceMarker::Ended(Some(_)) => cx.result_use == ResultUse::Content,
+            RunOnceMarker::Started => true,
+            RunOnceMarker::Ended(None) => cx.gives,
         }
     }
 
-    async fn read(cx: &Context, host: &Host) -> Result<Marker> {
-        let text = host.read(&Marker::path(cx, host)).await?;
-        Ok(text.as_deref().map_or(Marker::None, Marker::of))
+    async fn read(cx: &Context, host: &Host) -> Result<RunOnceMarker> {
+        let text = host.read(&RunOnceMarker::path(cx, host)).await?;
+        Ok(text.as_deref().map_or(RunOnceMarker::None, RunOnceMarker::of))
     }
 
-    fn of(text: &str) -> Marker {
+    fn of(text: &str) -> RunOnceMarker {
         let (word, said) = text.split_once('\n').unwrap_or((text, ""));
         match word.trim() {
-            NOT_STARTED => Marker::None,
-            SUCCEEDED => Marker::Ended(None),
-            "done" => Marker::Ended(Some(said.to_string())),
-            _ => Marker::Started,
+            NOT_STARTED => RunOnceMarker::None,
+            SUCCEEDED => RunOnceMarker::Ended(None),
+            "done" => RunOnceMarker::Ended(Some(said.to_string())),
+            _ => RunOnceMarker::Started,
         }
     }
 
     async fn write(self, cx: &Context, host: &Host) -> Result<()> {
         let text = match &self {
-            Marker::None => format!("{NOT_STARTED}\n"),
-            Marker::Started => format!("{STARTED}\n"),
-            Marker::Ended(None) => format!("{SUCCEEDED}\n"),
-            Marker::Ended(Some(said)) => format!("done\n{said}"),
+            RunOnceMarker::None => format!("{NOT_STARTED}\n"),
+            RunOnceMarker::Started => format!("{STARTED}\n"),
+            RunOnceMarker::Ended(None) => format!("{SUCCEEDED}\n"),
+            RunOnceMarker::Ended(Some(said)) => format!("done\n{said}"),
         };
-        if !host.is_local() && self == Marker::Started {
+        if !host.is_local() && self == RunOnceMarker::Started {
             host.make_folder(FOLDER).await?;
         }
-        host.write(&Marker::path(cx, host), &text, 0o600).await
+        host.write(&RunOnceMarker::path(cx, host), &text, 0o600).await
     }
 }

@@ -22,17 +22,17 @@ const SETTLE: Duration = Duration::from_secs(2);
 /// The state of a service. `None` is a part that does not matter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-struct State {
+struct ServiceState {
     running: Option<bool>,
     enabled: Option<bool>,
 }
 
-impl State {
-    fn wanted(cx: &Context) -> Result<State> {
+impl ServiceState {
+    fn wanted(cx: &Context) -> Result<ServiceState> {
         let given =
             |name: &str| if let Some(Value::Bool(value)) = cx.args.get(name) { Some(*value) } else { None };
-        let wanted = State { running: given("running"), enabled: given("enabled") };
-        if wanted == State::default() {
+        let wanted = ServiceState { running: given("running"), enabled: given("enabled") };
+        if wanted == ServiceState::default() {
             let hint = "set `running`, `enabled` or both to `true` or `false`";
             return Err(Failure::last("the step specifies no state for the service")
                 .with_hint(hint)
@@ -51,19 +51,19 @@ impl State {
 /// Whether each unit in `Also=` was enabled. systemctl enables and disables these units together with the service.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Companions {
+struct CompanionUnits {
     also: BTreeMap<String, bool>,
 }
 
 /// A service on its host.
-struct Service<'c> {
+struct HostService<'c> {
     cx: &'c Context,
     host: Host,
     name: &'c str,
 }
 
-impl<'c> Service<'c> {
-    fn of(cx: &'c Context) -> Result<Service<'c>> {
+impl<'c> HostService<'c> {
+    fn of(cx: &'c Context) -> Result<HostService<'c>> {
         let name = args::text(cx, "name")?;
         // systemctl would take a pattern for many units.
         if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || ":_.-@\\".contains(c)) {
@@ -72,7 +72,7 @@ impl<'c> Service<'c> {
                 .with_hint(hint)
                 .for_certain());
         }
-        Ok(Service { cx, host: Host::of(cx)?, name })
+        Ok(HostService { cx, host: Host::of(cx)?, name })
     }
 
     /// Returns the properties of the unit, or `None` if it does not exist.
@@ -85,15 +85,15 @@ impl<'c> Service<'c> {
     }
 
     /// Returns those parts of the state that `wanted` has. A missing service is stopped and disabled.
-    async fn state(&self, wanted: State) -> Result<State> {
+    async fn state(&self, wanted: ServiceState) -> Result<ServiceState> {
         let shown = self.show().await?.unwrap_or_default();
-        Ok(State {
+        Ok(ServiceState {
             running: wanted.running.map(|_| is_active(&shown)),
             enabled: wanted.enabled.map(|_| is_enabled(&shown)),
         })
     }
 
-    async fn companions(&self) -> Result<Companions> {
+    async fn companions(&self) -> Result<CompanionUnits> {
         // `systemctl show` lacks the section `[Install]`. A missing unit prints nothing.
         let files =
             self.host.run(Command::read(["systemctl", "cat", "--", self.name]).as_root()).await?.stdout;
@@ -105,11 +105,11 @@ impl<'c> Service<'c> {
                 if name.contains('%') || name.contains("@.") {
                     continue;
                 }
-                let unit = Service { cx: self.cx, host: self.host.clone(), name };
+                let unit = HostService { cx: self.cx, host: self.host.clone(), name };
                 also.insert(name.to_string(), is_enabled(&unit.show().await?.unwrap_or_default()));
             }
         }
-        Ok(Companions { also })
+        Ok(CompanionUnits { also })
     }
 
     async fn control(&self, verb: &str) -> Result<()> {
@@ -134,7 +134,7 @@ impl<'c> Service<'c> {
         self.host.run(Command::change(["systemctl", "reset-failed", "--", self.name])).await.map(drop)
     }
 
-    async fn change_to(&self, wanted: State) -> Result<()> {
+    async fn change_to(&self, wanted: ServiceState) -> Result<()> {
         self.host.change(&["systemctl", "daemon-reload"]).await?;
         let now = self.state(wanted).await?;
         if now.enabled != wanted.enabled {
@@ -152,7 +152,7 @@ impl<'c> Service<'c> {
     }
 
     /// Fails unless the service has a state.
-    async fn expect(&self, wanted: State) -> Result<()> {
+    async fn expect(&self, wanted: ServiceState) -> Result<()> {
         let now = self.state(wanted).await?;
         if now == wanted {
             return Ok(());
@@ -180,8 +180,8 @@ pub(super) struct EnsureService;
 #[async_trait]
 impl Action for EnsureService {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let service = Service::of(cx)?;
-        let wanted = State::wanted(cx)?;
+        let service = HostService::of(cx)?;
+        let wanted = ServiceState::wanted(cx)?;
         let now = service.state(wanted).await?;
         if now == wanted {
             return Ok(done(format!("{} is {}", service.name, now.text())));
@@ -195,18 +195,18 @@ impl Action for EnsureService {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        Service::of(cx)?.change_to(State::wanted(cx)?).await?;
+        HostService::of(cx)?.change_to(ServiceState::wanted(cx)?).await?;
         Ok(Progress::Done(Value::None))
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        let service = Service::of(cx)?;
+        let service = HostService::of(cx)?;
         service.change_to(handle::read(before)?).await?;
 
-        let companions: Companions = handle::read(before)?;
+        let companions: CompanionUnits = handle::read(before)?;
         for (name, was_enabled) in &companions.also {
-            let unit = Service { cx, host: service.host.clone(), name };
-            unit.change_to(State { running: None, enabled: Some(*was_enabled) }).await?;
+            let unit = HostService { cx, host: service.host.clone(), name };
+            unit.change_to(ServiceState { running: None, enabled: Some(*was_enabled) }).await?;
         }
         Ok(())
     }
@@ -217,7 +217,7 @@ pub(super) struct RestartService;
 #[async_trait]
 impl Action for RestartService {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let service = Service::of(cx)?;
+        let service = HostService::of(cx)?;
         if args::is(cx, "stopped", "skip") {
             // A service that has failed was not stopped on purpose.
             let shown = service.show().await?;
@@ -229,10 +229,10 @@ impl Action for RestartService {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let service = Service::of(cx)?;
+        let service = HostService::of(cx)?;
         service.host.change(&["systemctl", "daemon-reload"]).await?;
         service.start("restart").await?;
-        service.expect(State { running: Some(true), enabled: None }).await?;
+        service.expect(ServiceState { running: Some(true), enabled: None }).await?;
         Ok(Progress::Done(Value::None))
     }
 }

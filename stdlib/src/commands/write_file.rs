@@ -10,8 +10,8 @@ use runtime::local_files::{self, MAX_COPY, MAX_IN_MEMORY};
 use runtime::preview::Preview;
 use runtime::secret::MASK;
 
-use crate::commands::file::{self, Attributes, File};
-use crate::commands::replace_file::{self, Content};
+use crate::commands::file::{self, FileAttributes, HostFile};
+use crate::commands::replace_file::{self, FileContent};
 use crate::commands::{read_secret, template};
 use crate::host::{Host, failure};
 use crate::verb::{Result, done, needs_with, read_text};
@@ -22,11 +22,11 @@ pub(crate) struct WriteFile;
 #[async_trait]
 impl Action for WriteFile {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let file = File::at(cx, args::text(cx, "path")?)?;
-        let content = match content(cx, Secrets::Revealed).await {
+        let file = HostFile::at(cx, args::text(cx, "path")?)?;
+        let content = match content(cx, SecretEmbedding::Revealed).await {
             // A plan cannot read every secret. Only the run then finds out whether the file already has this content.
             Err(failure) if is_secret(cx) && cx.is_plan() && !failure.certain => {
-                content(cx, Secrets::Masked).await?;
+                content(cx, SecretEmbedding::Masked).await?;
                 None
             }
             content => Some(content?),
@@ -49,8 +49,8 @@ impl Action for WriteFile {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let file = File::at(cx, args::text(cx, "path")?)?;
-        let content = content(cx, Secrets::Revealed).await?;
+        let file = HostFile::at(cx, args::text(cx, "path")?)?;
+        let content = content(cx, SecretEmbedding::Revealed).await?;
         let old = file.attributes().await?;
         replace_file::replace(cx, &file, old.is_some(), &content, mode(cx, old.as_ref())?).await?;
         Ok(Progress::Done(Value::Text(String::new())))
@@ -62,13 +62,14 @@ impl Action for WriteFile {
 
     async fn preview(&self, cx: &Context) -> Result<Vec<Preview>> {
         let Check::Needs { desired, .. } = self.check(cx).await? else { return Ok(Vec::new()) };
-        let file = File::at(cx, args::text(cx, "path")?)?;
+        let file = HostFile::at(cx, args::text(cx, "path")?)?;
         let old = file.attributes().await?;
 
         // `check` describes the desired state only if the content stays the same.
         let mut preview = Preview { subject: file.path.to_string(), ..Preview::default() };
         if desired.is_empty() {
-            preview = replace_file::preview(&file, old.as_ref(), content(cx, Secrets::Masked).await?).await?;
+            preview = replace_file::preview(&file, old.as_ref(), content(cx, SecretEmbedding::Masked).await?)
+                .await?;
         }
 
         let mut notes = Vec::from_iter(preview.note.take());
@@ -90,7 +91,7 @@ impl Action for WriteFile {
 
 /// How a content contains its secrets.
 #[derive(Clone, Copy, PartialEq)]
-enum Secrets {
+enum SecretEmbedding {
     Revealed,
     Masked,
 }
@@ -105,7 +106,7 @@ fn named_secrets(cx: &Context) -> &[Value] {
 }
 
 /// Returns the content that the file should have.
-async fn content(cx: &Context, secrets: Secrets) -> Result<Content> {
+async fn content(cx: &Context, secrets: SecretEmbedding) -> Result<FileContent> {
     let from = args::optional_text(cx, "from");
     let text = args::optional_text(cx, "text");
     let secret = cx.args.get("secret");
@@ -115,21 +116,21 @@ async fn content(cx: &Context, secrets: Secrets) -> Result<Content> {
         // The plan has rendered the template into `text`.
         (None, Some(text), false) if let Some(template) = args::optional_text(cx, "template") => {
             return if values.is_empty() {
-                Ok(Content::Bytes(text.into()))
+                Ok(FileContent::Bytes(text.into()))
             } else {
                 fill(template, text, &values, "$")
             };
         }
         // Without values, `${NAME}` is meant for the program that reads the file.
         (None, Some(text), false) if values.is_empty() => {
-            return Ok(Content::Bytes(text.replace("$${", "${").into_bytes()));
+            return Ok(FileContent::Bytes(text.replace("$${", "${").into_bytes()));
         }
         (None, Some(text), false) => return fill("`text`", text, &values, "\\$"),
-        (None, None, true) if values.is_empty() && secrets == Secrets::Masked => {
-            return Ok(Content::Bytes(MASK.into()));
+        (None, None, true) if values.is_empty() && secrets == SecretEmbedding::Masked => {
+            return Ok(FileContent::Bytes(MASK.into()));
         }
         (None, None, true) if values.is_empty() => {
-            return Ok(Content::Bytes(
+            return Ok(FileContent::Bytes(
                 read_secret::reveal(cx, secret).await?.unwrap_or_default().into_bytes(),
             ));
         }
@@ -148,12 +149,12 @@ async fn content(cx: &Context, secrets: Secrets) -> Result<Content> {
     file::expect_size(&path, size as usize)?;
     if values.is_empty() {
         let bytes = Host::here(cx).shell.read(&path).await.map_err(|error| failure::shell(&error))?;
-        return bytes.map(Content::Bytes).ok_or_else(missing);
+        return bytes.map(FileContent::Bytes).ok_or_else(missing);
     }
     fill(&path, &document::read(cx, &path).await?.ok_or_else(missing)?, &values, "$")
 }
 
-async fn large_content(path: &str, size: u64) -> Result<Content> {
+async fn large_content(path: &str, size: u64) -> Result<FileContent> {
     if size > MAX_COPY {
         let text = format!("{path} exceeds the {} GiB limit for copied files", MAX_COPY >> 30);
         return Err(Failure::last(text)
@@ -162,13 +163,13 @@ async fn large_content(path: &str, size: u64) -> Result<Content> {
     }
 
     let source = PathBuf::from(path);
-    let read = move || local_files::checksum(&source).map(|checksum| Content::Large { source, checksum });
+    let read = move || local_files::checksum(&source).map(|checksum| FileContent::Large { source, checksum });
     let content = tokio::task::spawn_blocking(read).await.map_err(std::io::Error::other).flatten();
     content.map_err(|error| Failure::last(format!("cannot read `{path}`: {error}")))
 }
 
 /// Returns the values and the secrets of a template, each as `NAME=value`.
-async fn values(cx: &Context, secrets: Secrets) -> Result<Vec<String>> {
+async fn values(cx: &Context, secrets: SecretEmbedding) -> Result<Vec<String>> {
     let mut values = args::words(cx, "values")?;
     for named in named_secrets(cx) {
         let name = read_text(named.get("name"));
@@ -178,7 +179,7 @@ async fn values(cx: &Context, secrets: Secrets) -> Result<Vec<String>> {
         }
 
         let content = match named.get("value") {
-            _ if secrets == Secrets::Masked => Some(MASK.to_string()),
+            _ if secrets == SecretEmbedding::Masked => Some(MASK.to_string()),
             Some(Value::Secret(secret)) if cx.is_plan() => cx.secrets.remembered(secret),
             value => read_secret::reveal(cx, value).await?,
         };
@@ -189,8 +190,8 @@ async fn values(cx: &Context, secrets: Secrets) -> Result<Vec<String>> {
 }
 
 /// Replaces the names in a text by their values. `dollar` is how the user writes a `$` before a `{` in this place.
-fn fill(place: &str, text: &str, values: &[String], dollar: &str) -> Result<Content> {
-    template::fill(text, values).map(|text| Content::Bytes(text.into_bytes())).map_err(|why| {
+fn fill(place: &str, text: &str, values: &[String], dollar: &str) -> Result<FileContent> {
+    template::fill(text, values).map(|text| FileContent::Bytes(text.into_bytes())).map_err(|why| {
         let hint = format!("`values=\"PORT=80\"` replaces `{dollar}{{PORT}}`; to keep it in the file, write `${dollar}{{PORT}}`");
         Failure::last(format!("{place}: {why}")).with_hint(hint).for_certain()
     })
@@ -198,7 +199,7 @@ fn fill(place: &str, text: &str, values: &[String], dollar: &str) -> Result<Cont
 
 /// Returns the mode that the file should have. Without the argument `mode`, a file keeps its mode, but a secret is never
 /// readable for everyone.
-fn mode(cx: &Context, old: Option<&Attributes>) -> Result<u32> {
+fn mode(cx: &Context, old: Option<&FileAttributes>) -> Result<u32> {
     let Some(text) = args::optional_text(cx, "mode") else {
         return Ok(match (old, is_secret(cx)) {
             (Some(old), false) => old.mode,
@@ -388,8 +389,8 @@ mod tests {
         on_host(|cluster| async move {
             let cx = step(&cluster, &[("text", text("${ARGS} $${MORE}"))]);
             assert_eq!(
-                content(&cx, Secrets::Revealed).await.unwrap(),
-                Content::Bytes(b"${ARGS} ${MORE}".into())
+                content(&cx, SecretEmbedding::Revealed).await.unwrap(),
+                FileContent::Bytes(b"${ARGS} ${MORE}".into())
             );
         });
     }

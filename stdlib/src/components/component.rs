@@ -122,7 +122,7 @@ pub(crate) fn release(cx: &Context, host: &Host, name: &str, path: String) -> Re
 
 /// The state of a component on its host.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct HostState {
+pub(crate) struct ComponentState {
     /// The state of the unit: `active (running)`.
     pub(crate) unit: String,
     /// How often systemd has restarted the unit.
@@ -133,7 +133,7 @@ pub(crate) struct HostState {
     pub(crate) flags: Flags,
 }
 
-impl HostState {
+impl ComponentState {
     /// Returns whether the unit is active.
     pub(crate) fn is_active(&self) -> bool {
         self.unit.starts_with("active")
@@ -141,7 +141,7 @@ impl HostState {
 }
 
 /// Reads the unit of a component, and checks which file its process runs.
-pub(crate) async fn state(host: &Host, name: &str) -> Result<HostState, ShellError> {
+pub(crate) async fn state(host: &Host, name: &str) -> Result<ComponentState, ShellError> {
     let wanted = "ActiveState,SubState,NRestarts,MainPID,ExecStart";
     let shown = host.shell.run(&systemd::show(host.unit(name), wanted)).await?;
     let of = |name: &str| systemd::property(&shown.stdout, name);
@@ -158,7 +158,7 @@ pub(crate) async fn state(host: &Host, name: &str) -> Result<HostState, ShellErr
     }
     let restarts = of("NRestarts").parse().unwrap_or(0);
     let flags = flags_of(host, &shown.stdout).await?;
-    Ok(HostState { unit: systemd::state(&shown.stdout), restarts, current, flags })
+    Ok(ComponentState { unit: systemd::state(&shown.stdout), restarts, current, flags })
 }
 
 /// Returns the version of the API server of a host. If its process does not run the installed file, only the process knows it.

@@ -9,19 +9,19 @@ use crate::document::leaves;
 
 /// The settings with a value, by their paths.
 #[derive(Default)]
-pub(crate) struct Settings(BTreeMap<String, String>);
+pub(crate) struct ContainerdSettings(BTreeMap<String, String>);
 
-impl Settings {
-    pub(crate) fn of(document: &Json) -> Settings {
+impl ContainerdSettings {
+    pub(crate) fn of(document: &Json) -> ContainerdSettings {
         let mut all = leaves(document);
         // These only describe the file.
         all.retain(|path, _| !matches!(path.as_str(), "version" | "imports"));
-        Settings(all)
+        ContainerdSettings(all)
     }
 
     /// Reads TOML. Other text has no settings.
-    pub(crate) fn parse(text: &str) -> Settings {
-        Settings::of(&toml::from_str(text).unwrap_or_default())
+    pub(crate) fn parse(text: &str) -> ContainerdSettings {
+        ContainerdSettings::of(&toml::from_str(text).unwrap_or_default())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -48,13 +48,18 @@ impl Settings {
             if is_text {
                 known.contains(value)
             } else {
-                known == value && Settings::name(other) == Settings::name(path)
+                known == value && ContainerdSettings::name(other) == ContainerdSettings::name(path)
             }
         })
     }
 
     /// Returns the paths of the user's settings that a new release does not use: it warns of them, or it does not print them.
-    pub(crate) fn ignored_by(&self, new: &Settings, defaults: &Settings, warnings: &str) -> Vec<&str> {
+    pub(crate) fn ignored_by(
+        &self,
+        new: &ContainerdSettings,
+        defaults: &ContainerdSettings,
+        warnings: &str,
+    ) -> Vec<&str> {
         let unknown = unknown_keys(warnings);
         let mut paths = Vec::new();
         for (path, value) in self.active() {
@@ -68,13 +73,13 @@ impl Settings {
     }
 
     /// Returns the switches that have the other value in a new release, as `NAME=VALUE`.
-    pub(crate) fn switched_in(&self, new: &Settings) -> Vec<String> {
+    pub(crate) fn switched_in(&self, new: &ContainerdSettings) -> Vec<String> {
         let mut all = Vec::new();
         for (path, value) in &self.0 {
             let other = if value == "true" { "false" } else { "true" };
             if matches!(value.as_str(), "true" | "false") && new.has(path, other) && !new.has(path, value) {
                 // A single word, such as `disable`, means nothing without its plugin.
-                let words = if Settings::name(path).contains('_') { 1 } else { 2 };
+                let words = if ContainerdSettings::name(path).contains('_') { 1 } else { 2 };
                 let start = path.rmatch_indices('.').nth(words - 1).map_or(0, |(at, _)| at + 1);
                 all.push(format!("{}={other}", &path[start..]));
             }
@@ -121,13 +126,16 @@ mod tests {
     fn only_a_value_of_the_user_counts_as_ignored() {
         let own = DEFAULTS.replace("k8s.example/pause:3.8", "hub.example/pause:3.9")
             + "disable_cgroup = false\nno_pivot = true\n[plugins.cri.configs.'harbor.example'.tls]\nca_file = '/ca.crt'\n";
-        let (old, new) = (Settings::parse(&own), Settings::parse(NEW));
+        let (old, new) = (ContainerdSettings::parse(&own), ContainerdSettings::parse(NEW));
         let warnings = "msg=\"Ignoring unknown key in TOML\" key=disable_cgroup plugin=a\n\
                         msg=\"Ignoring unknown key in TOML\" key=\"configs harbor.example tls\" plugin=a\n";
         let ca = "plugins.cri.configs.harbor.example.tls.ca_file";
 
-        assert_eq!(old.ignored_by(&new, &Settings::parse(DEFAULTS), ""), [ca, "plugins.cri.no_pivot"]);
-        assert_eq!(old.ignored_by(&new, &Settings::default(), warnings), [ca]);
+        assert_eq!(
+            old.ignored_by(&new, &ContainerdSettings::parse(DEFAULTS), ""),
+            [ca, "plugins.cri.no_pivot"]
+        );
+        assert_eq!(old.ignored_by(&new, &ContainerdSettings::default(), warnings), [ca]);
         assert_eq!(old.switched_in(&new), ["enable_cdi=true"]);
         assert_eq!(old.sandbox(), new.sandbox());
     }

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use crate::dated_table::{DatedTable, table};
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct InstallerTable {
     known_until: Date,
     installer: Vec<Installer>,
 }
@@ -31,7 +31,7 @@ pub(crate) struct Installer {
     releases: BTreeMap<String, Vec<Version>>,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("installers.toml");
+pub(crate) static TABLE: DatedTable<InstallerTable> = table!("installers.toml");
 
 impl Installer {
     /// Returns the tool that has written the unit of a kubelet, from the output of `systemctl show`.

@@ -11,14 +11,14 @@ use serde_json::Value as Json;
 use crate::api;
 use crate::dated_table::{DatedTable, table};
 use crate::document::{self, merge};
-use crate::host::facts::{self, Facts, Query};
+use crate::host::facts::{self, FactQuery, HostFacts};
 use crate::host::flags::{self, Flags};
 use crate::host::quote::quoted_if_needed;
 use crate::host::{systemd, try_together};
 use crate::verb::Result;
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct SettingsTable {
     kubelet: KubeletUnit,
     proxy: ProxyMap,
     place: Vec<Place>,
@@ -42,14 +42,14 @@ struct ProxyMap {
 struct Place {
     component: String,
     flags: Vec<String>,
-    holds: Holds,
+    holds: PathContent,
     default: Option<String>,
 }
 
 /// The content of a file or a folder that a flag names.
 #[derive(Clone, Copy, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Holds {
+pub(crate) enum PathContent {
     Configuration,
     DropIns,
     Keys,
@@ -57,7 +57,7 @@ pub(crate) enum Holds {
     Data,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("settings.toml" in "../kubeadm");
+pub(crate) static TABLE: DatedTable<SettingsTable> = table!("settings.toml" in "../kubeadm");
 
 const KUBELET: &str = "kubelet";
 
@@ -70,12 +70,12 @@ pub(crate) const OMITTED_IF_FALSE: [&str; 5] = [
     "serverTLSBootstrap",
 ];
 
-fn places(component: &str, holds: Holds) -> impl Iterator<Item = &'static Place> {
+fn places(component: &str, holds: PathContent) -> impl Iterator<Item = &'static Place> {
     TABLE.place.iter().filter(move |place| place.component == component && place.holds == holds)
 }
 
 /// Returns the path that a component uses without a flag; empty if there is none.
-pub(crate) fn usual(component: &str, holds: Holds) -> &'static str {
+pub(crate) fn usual(component: &str, holds: PathContent) -> &'static str {
     places(component, holds).find_map(|place| place.default.as_deref()).unwrap_or_default()
 }
 
@@ -89,9 +89,9 @@ pub(crate) struct FlagSource {
 }
 
 /// The settings with which the kubelet of a node starts next time.
-pub(crate) struct Kubelet {
+pub(crate) struct KubeletSettings {
     /// All answers of the node.
-    pub(crate) facts: Facts,
+    pub(crate) facts: HostFacts,
     /// Its flags, in the order of its command line.
     pub(crate) sources: Vec<FlagSource>,
     /// Its configuration file and the drop-ins, each with its path, in the order in which they apply.
@@ -101,32 +101,40 @@ pub(crate) struct Kubelet {
 }
 
 /// Reads the kubelets of many nodes, except on Windows. The first command also runs `queries`.
-pub(crate) async fn kubelets(cx: &Context, nodes: Vec<&Node>, queries: &[Query]) -> Result<Vec<Kubelet>> {
+pub(crate) async fn kubelets(
+    cx: &Context,
+    nodes: Vec<&Node>,
+    queries: &[FactQuery],
+) -> Result<Vec<KubeletSettings>> {
     let nodes = nodes.into_iter().filter(|node| !node.windows);
-    try_together(nodes.map(|node| Kubelet::read(cx, node, queries.to_vec())).collect()).await
+    try_together(nodes.map(|node| KubeletSettings::read(cx, node, queries.to_vec())).collect()).await
 }
 
 /// The name of the command that shows the unit.
 const UNIT: &str = "unit";
 
-impl Kubelet {
+impl KubeletSettings {
     /// Reads the kubelet of a node. The first command also runs `queries`.
-    pub(crate) async fn read(cx: &Context, node: &Node, mut queries: Vec<Query>) -> Result<Kubelet> {
+    pub(crate) async fn read(
+        cx: &Context,
+        node: &Node,
+        mut queries: Vec<FactQuery>,
+    ) -> Result<KubeletSettings> {
         const PROPERTIES: &str =
             "ExecStart,Environment,EnvironmentFiles,DropInPaths,MainPID,NeedDaemonReload";
         let show = format!("systemctl show {} -p {PROPERTIES}", quoted_if_needed(&TABLE.kubelet.unit));
         queries.push((UNIT.to_string(), show));
         queries.extend(environment_files("").into_iter().map(facts::file));
-        queries.push(facts::file(usual(KUBELET, Holds::Configuration)));
-        let mut facts = Facts::read(cx, node, queries).await?;
+        queries.push(facts::file(usual(KUBELET, PathContent::Configuration)));
+        let mut facts = HostFacts::read(cx, node, queries).await?;
         let unit = facts.of(UNIT);
-        let mut more: Vec<Query> = environment_files(unit).into_iter().map(facts::file).collect();
+        let mut more: Vec<FactQuery> = environment_files(unit).into_iter().map(facts::file).collect();
         more.extend(running(unit).as_deref().map(facts::file));
         facts.add(cx, more).await?;
         let sources = flag_sources(&facts);
-        let mut kubelet = Kubelet { facts, sources, files: Vec::new(), configuration: Json::Null };
-        let file = kubelet.path(Holds::Configuration);
-        let folder = kubelet.path(Holds::DropIns);
+        let mut kubelet = KubeletSettings { facts, sources, files: Vec::new(), configuration: Json::Null };
+        let file = kubelet.path(PathContent::Configuration);
+        let folder = kubelet.path(PathContent::DropIns);
         let mut more = vec![facts::file(&file)];
         more.extend((!folder.is_empty()).then(|| facts::folder(&folder)));
         kubelet.facts.add(cx, more).await?;
@@ -157,7 +165,7 @@ impl Kubelet {
     }
 
     /// Returns the path of a file or a folder of the kubelet; empty if it has none.
-    pub(crate) fn path(&self, holds: Holds) -> String {
+    pub(crate) fn path(&self, holds: PathContent) -> String {
         let given = places(KUBELET, holds).flat_map(|place| &place.flags).find_map(|flag| self.flag(flag));
         given.unwrap_or(usual(KUBELET, holds)).trim_end_matches('/').to_string()
     }
@@ -195,7 +203,7 @@ fn running(unit: &str) -> Option<String> {
 }
 
 /// Returns the flags of the kubelet by the places that they come from.
-fn flag_sources(facts: &Facts) -> Vec<FlagSource> {
+fn flag_sources(facts: &HostFacts) -> Vec<FlagSource> {
     let unit = facts.of(UNIT);
     let in_unit = match systemd::property(unit, "DropInPaths") {
         "" => format!("the unit {}", TABLE.kubelet.unit),
@@ -218,7 +226,7 @@ fn flag_sources(facts: &Facts) -> Vec<FlagSource> {
 
 /// Builds the command line as systemd does. Each part has the place that it comes from; `in_unit` is that of the unit itself.
 /// A variable of a file replaces the one of the unit (systemd.exec(5)).
-fn command_line<'a>(facts: &'a Facts, in_unit: &'a str) -> Vec<(&'a str, String)> {
+fn command_line<'a>(facts: &'a HostFacts, in_unit: &'a str) -> Vec<(&'a str, String)> {
     let unit = facts.of(UNIT);
     let mut variables: IndexMap<String, (&str, String)> = IndexMap::new();
     // Only new versions of systemd quote a value with spaces. So each word counts as a line of a file.
@@ -260,7 +268,7 @@ pub(crate) struct PodPath {
 }
 
 /// Returns the files or folders that the flags of a static pod name.
-pub(crate) fn of_pod(component: &str, pod: &Json, holds: Holds) -> Vec<PodPath> {
+pub(crate) fn of_pod(component: &str, pod: &Json, holds: PathContent) -> Vec<PodPath> {
     let flags = flags_of(component, pod);
     let named = places(component, holds).flat_map(|place| &place.flags).filter_map(|flag| flags.get(flag));
     named.map(|inside| through_mounts(component, pod, inside)).collect()
@@ -269,8 +277,8 @@ pub(crate) fn of_pod(component: &str, pod: &Json, holds: Holds) -> Vec<PodPath> 
 /// Returns the data folder of a static pod of etcd.
 pub(crate) fn etcd_data(manifest: &str) -> PodPath {
     let pod = document::object(manifest).unwrap_or_default();
-    let named = of_pod("etcd", &pod, Holds::Data).pop();
-    named.unwrap_or_else(|| through_mounts("etcd", &pod, usual("etcd", Holds::Data)))
+    let named = of_pod("etcd", &pod, PathContent::Data).pop();
+    named.unwrap_or_else(|| through_mounts("etcd", &pod, usual("etcd", PathContent::Data)))
 }
 
 /// Returns the flags of a component in its pod.
@@ -304,10 +312,10 @@ fn through_mounts(component: &str, pod: &Json, inside: &str) -> PodPath {
 
 /// Returns the commands that read the configuration files of a static pod. Of a file with keys, they only read the lines
 /// that describe its providers.
-pub(crate) fn queries_of_pod(component: &str, pod: &Json) -> Vec<Query> {
+pub(crate) fn queries_of_pod(component: &str, pod: &Json) -> Vec<FactQuery> {
     let whole =
-        of_pod(component, pod, Holds::Configuration).into_iter().map(|path| facts::file(&path.on_node));
-    let keys = of_pod(component, pod, Holds::Keys).into_iter();
+        of_pod(component, pod, PathContent::Configuration).into_iter().map(|path| facts::file(&path.on_node));
+    let keys = of_pod(component, pod, PathContent::Keys).into_iter();
     whole.chain(keys.map(|path| facts::lines(&path.on_node, &["apiVersion", "kms", "endpoint"]))).collect()
 }
 

@@ -5,9 +5,9 @@ use dsl::value::Minor;
 
 use super::configuration;
 use crate::checks::Findings;
-use crate::components::settings::Kubelet;
+use crate::components::settings::KubeletSettings;
 use crate::finding::CGROUPS;
-use crate::host::facts::{self, Facts, Query};
+use crate::host::facts::{self, FactQuery, HostFacts};
 use crate::host::failure;
 use crate::host::runtimes::{self, CONTAINERD, Runtime};
 use crate::release::is_older;
@@ -23,7 +23,7 @@ const DUMP: &str = "runtimes of containerd";
 const ASKS_RUNTIME: Minor = Minor { major: 1, minor: 31 };
 
 /// Returns the command that reads the driver of a runtime.
-pub(super) fn query(runtime: &Runtime) -> Option<Query> {
+pub(super) fn query(runtime: &Runtime) -> Option<FactQuery> {
     if runtime.name == CONTAINERD {
         let words = r"SystemdCgroup\|systemd_cgroup\|default_runtime_name\|.runtimes.";
         return Some((DUMP.to_string(), format!("containerd config dump | grep '{words}'")));
@@ -32,7 +32,7 @@ pub(super) fn query(runtime: &Runtime) -> Option<Query> {
 }
 
 /// Warns of a node whose kubelet and runtime have different drivers. The facts must have [`configuration::queries`].
-pub(crate) fn check(kubelet: &Kubelet, findings: &mut Findings) {
+pub(crate) fn check(kubelet: &KubeletSettings, findings: &mut Findings) {
     let facts = &kubelet.facts;
     let node = &facts.node;
     let Some(runtime) = Runtime::of(node) else { return };
@@ -78,7 +78,7 @@ fn value_of<'a>(line: &'a str, key: &str) -> Option<&'a str> {
 }
 
 /// Returns the driver of containerd's default runtime, or `None` if it is unknown.
-fn of_containerd(facts: &Facts) -> Option<&'static str> {
+fn of_containerd(facts: &HostFacts) -> Option<&'static str> {
     let file = configuration::usual_text(facts)?;
     // sudo may not find the program. The file is enough then, unless it imports others.
     let text = match facts.of(DUMP) {
@@ -106,7 +106,7 @@ fn of_containerd(facts: &Facts) -> Option<&'static str> {
 }
 
 /// Returns the driver of CRI-O, or `None` if the node has no configuration for it. The last file counts (crio.conf.d(5)).
-fn of_crio(facts: &Facts, folder: &str) -> Option<&'static str> {
+fn of_crio(facts: &HostFacts, folder: &str) -> Option<&'static str> {
     let files = facts.files_in(folder);
     let lines =
         files.iter().filter(|(path, _)| path.contains("/crio.conf")).flat_map(|(_, text)| text.lines());

@@ -8,11 +8,11 @@ use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use runtime::action::Context;
 use serde_json::Value as Json;
 
-use super::installed::Installed;
+use super::installed::InstalledProgram;
 use crate::api;
 use crate::checks::Findings;
 use crate::finding::RUNTIME;
-use crate::host::facts::{self, Facts};
+use crate::host::facts::{self, HostFacts};
 use crate::host::runtimes::{CONTAINERD, Runtime};
 use crate::pod_owner::Workload;
 use crate::release::is_older;
@@ -36,7 +36,7 @@ impl ChangedDefault {
         cx: &Context,
         node: &Node,
         runtime: &Runtime,
-        installed: &Installed,
+        installed: &InstalledProgram,
     ) -> Result<Option<ChangedDefault>> {
         let passes =
             |release: &str| is_older(&installed.release, release) && !is_older(&installed.goal.0, release);
@@ -52,7 +52,7 @@ impl ChangedDefault {
             facts::folder(MORE_REGISTRIES),
             facts::folder(&runtime.configuration),
         ];
-        let facts = Facts::read(cx, node, queries).await?;
+        let facts = HostFacts::read(cx, node, queries).await?;
         let mut files = vec![facts.of(REGISTRIES).to_string()];
         for folder in [MORE_REGISTRIES, &runtime.configuration] {
             files.extend(

@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use super::cgroup_driver;
 use crate::checks::Findings;
 use crate::finding::{BROKEN_CONFIGURATION, RUNTIME};
-use crate::host::facts::{self, Facts, Query};
+use crate::host::facts::{self, FactQuery, HostFacts};
 use crate::host::runtimes::containerd_file;
 use crate::host::runtimes::{BrokenSetting, CONTAINERD, Runtime, TABLE};
 use crate::host::{Host, binary, failure, rancher, systemd};
@@ -28,7 +28,7 @@ const NO_LIST: &str = "unknown";
 const START: &str = "start of containerd";
 
 /// Returns the commands that read the settings of a node's runtime.
-pub(crate) fn queries(node: &Node) -> Vec<Query> {
+pub(crate) fn queries(node: &Node) -> Vec<FactQuery> {
     let Some(runtime) = Runtime::of(node) else { return Vec::new() };
     let mut queries = Vec::from_iter(runtime.images_query());
 
@@ -59,14 +59,14 @@ pub(super) fn file_in(shown: &str) -> &str {
 }
 
 /// Returns the text of the usual configuration file. Returns `None` unless the node has a containerd that reads it.
-pub(super) fn usual_text(facts: &Facts) -> Option<&str> {
+pub(super) fn usual_text(facts: &HostFacts) -> Option<&str> {
     let is_containerd = Runtime::of(&facts.node).is_some_and(|runtime| runtime.name == CONTAINERD);
     let is_own = is_containerd && rancher::distribution(&facts.node).is_none();
     (is_own && file_in(facts.of(START)) == containerd_file()).then(|| facts.of(containerd_file()))
 }
 
 /// Reports a configuration with which containerd does not start, or has no CRI.
-pub(crate) fn check_start(facts: &Facts, findings: &mut Findings) {
+pub(crate) fn check_start(facts: &HostFacts, findings: &mut Findings) {
     let Some(text) = usual_text(facts) else { return };
     let node = &facts.node.name;
     let file = containerd_file();
@@ -105,7 +105,7 @@ pub(super) async fn check_upgrade(
 ) -> Result<Findings> {
     let mut all = queries(node);
     all.push((DEPRECATIONS.to_string(), format!("{DEPRECATIONS} --format json || echo {NO_LIST}")));
-    let facts = Facts::read(cx, node, all).await?;
+    let facts = HostFacts::read(cx, node, all).await?;
     let mut findings = Findings::default();
 
     let configuration: Json = toml::from_str(usual_text(&facts).unwrap_or_default()).unwrap_or_default();

@@ -9,15 +9,15 @@ use runtime::download::Download;
 use runtime::port::{Command, Output};
 use serde::{Deserialize, Serialize};
 
-use super::installed::{Installed, Source, Subject, runtime_of};
+use super::installed::{InstalledProgram, ProgramSource, RuntimeProgram, runtime_of};
 use super::releases::{AUTO, follows_kubernetes, step_to};
-use super::tarball::{self, GITHUB, Store};
+use super::tarball::{self, GITHUB, ReleaseDirectory};
 use super::{configuration, new_program, upgrade_path};
 use crate::host::runtimes::CONTAINERD;
 use crate::host::{Host, background, failure};
 use crate::node::package_repository;
-use crate::packages::installation::{Versions, from_versions, to_versions};
-use crate::packages::{InstallMode, Package, Packages, downloaded};
+use crate::packages::installation::{PackageVersions, from_versions, to_versions};
+use crate::packages::{InstallMode, NodePackages, Package, downloaded};
 use crate::verb::{Result, done, needs};
 use crate::{args, handle};
 
@@ -26,13 +26,13 @@ const WHAT: &str = "the download";
 /// The approximate size of a package with its dependencies.
 const SIZE: u64 = 150 << 20;
 
-pub(super) struct DownloadProgram(pub(super) Subject);
+pub(super) struct DownloadProgram(pub(super) RuntimeProgram);
 
 /// The field that the download of a package adds to the handle of its unit.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Handle {
-    package: Versions,
+    package: PackageVersions,
 }
 
 #[async_trait]
@@ -55,15 +55,15 @@ impl Action for DownloadProgram {
 
         let mut exact = None;
         let command = match &installed.source {
-            Source::Files(folder) => {
-                let store = Store::of_goal(cx, &host, &installed, folder).await?;
+            ProgramSource::Files(folder) => {
+                let store = ReleaseDirectory::of_goal(cx, &host, &installed, folder).await?;
                 if store.exists(&host).await? { None } else { Some(store.fetch_command(cx, &host).await?) }
             }
-            Source::Package(_) if installed.goal.is_below(&installed.release) => {
+            ProgramSource::Package(_) if installed.goal.is_below(&installed.release) => {
                 let warning = format!("{} can download an older package only while installing it", host.name);
                 return Ok(Progress::Noted(Note::from("not downloaded").with_warnings([warning])));
             }
-            Source::Package(name) => {
+            ProgramSource::Package(name) => {
                 let mut packages = self.0.packages(&host).await?;
                 let Some(package) = self.find(cx, &mut packages, &installed, name).await? else {
                     return installed.without_package(&host, name);
@@ -91,7 +91,7 @@ impl Action for DownloadProgram {
         let Handle { package } = handle::read(handle)?;
         let exact = from_versions(package).pop();
         match background::poll(cx, &host, handle, WHAT).await? {
-            background::Unit::Ended(output) => self.ended(cx, &host, exact, Some(output)).await,
+            background::UnitState::Ended(output) => self.ended(cx, &host, exact, Some(output)).await,
             unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
         }
     }
@@ -105,17 +105,17 @@ impl Action for DownloadProgram {
         let (Some(node), Some(installed)) = (&host.node, self.0.read(cx, &host).await?) else {
             return Ok(Vec::new());
         };
-        let Installed { program, release, source, goal } = &installed;
+        let InstalledProgram { program, release, source, goal } = &installed;
         if goal.0 == *release {
             return Ok(Vec::new());
         }
 
         let mut all = Vec::new();
         match source {
-            Source::Package(name) => all.push(Download::package(node, name, &goal.0, "")),
-            Source::Files(folder) => {
+            ProgramSource::Package(name) => all.push(Download::package(node, name, &goal.0, "")),
+            ProgramSource::Files(folder) => {
                 let mirror = tarball::mirror(cx)?;
-                let Ok(store) = Store::of_goal(cx, &host, &installed, folder).await else {
+                let Ok(store) = ReleaseDirectory::of_goal(cx, &host, &installed, folder).await else {
                     let text = format!(
                         "cannot find the latest {program} {goal} on the mirror; set an exact version to list its files"
                     );
@@ -144,11 +144,11 @@ impl DownloadProgram {
     async fn find(
         &self,
         cx: &Context,
-        packages: &mut Packages<'_>,
-        installed: &Installed,
+        packages: &mut NodePackages<'_>,
+        installed: &InstalledProgram,
         name: &str,
     ) -> Result<Option<Package>> {
-        let has_minors = self.0 == Subject::Crictl || follows_kubernetes(runtime_of(packages.host)?);
+        let has_minors = self.0 == RuntimeProgram::Crictl || follows_kubernetes(runtime_of(packages.host)?);
         let mut is_fresh = false;
         if has_minors && let Ok(to) = args::minor(cx, "to") {
             is_fresh = packages.use_other(to, package_repository::base(cx)?).await?;
@@ -160,7 +160,7 @@ impl DownloadProgram {
         let mut package = installed.choose(&available);
 
         // `auto` chooses from the index, and the plan has only seen the old one.
-        if self.0 == Subject::Runtime
+        if self.0 == RuntimeProgram::Runtime
             && args::is(cx, "release", AUTO)
             && !has_minors
             && let Some(again) = self.0.read(cx, packages.host).await?
@@ -192,16 +192,16 @@ impl DownloadProgram {
         let Some(installed) = self.0.read(cx, host).await? else { return Ok(Progress::Done(Value::None)) };
 
         let (file, release) = match (&installed.source, exact) {
-            (Source::Files(folder), _) => {
-                let store = Store::of_goal(cx, host, &installed, folder).await?;
+            (ProgramSource::Files(folder), _) => {
+                let store = ReleaseDirectory::of_goal(cx, host, &installed, folder).await?;
                 store.verify(host).await?;
                 (Some(store.file()), store.release)
             }
-            (Source::Package(_), Some(package)) => {
+            (ProgramSource::Package(_), Some(package)) => {
                 let packages = self.0.packages(host).await?;
                 (downloaded::file_of(&packages, &package).await?, package.release().to_string())
             }
-            (Source::Package(_), None) => (None, installed.goal.to_string()),
+            (ProgramSource::Package(_), None) => (None, installed.goal.to_string()),
         };
 
         let title = format!("{} {release}", installed.program);
@@ -217,7 +217,7 @@ impl DownloadProgram {
 }
 
 /// Returns the command that downloads a package, unless the node has it already.
-async fn package_command(packages: &Packages<'_>, package: &Package) -> Result<Option<Command>> {
+async fn package_command(packages: &NodePackages<'_>, package: &Package) -> Result<Option<Command>> {
     if downloaded::file_of(packages, package).await?.is_some() {
         return Ok(None);
     }

@@ -7,14 +7,14 @@ use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::OrLog;
 use serde::{Deserialize, Serialize};
 
-use super::installed::{CRICTL, Installed, Source, Subject, release_of, runtime_of};
-use super::tarball::Store;
+use super::installed::{CRICTL, InstalledProgram, ProgramSource, RuntimeProgram, release_of, runtime_of};
+use super::tarball::ReleaseDirectory;
 use super::{open_files, restart};
 use crate::args::{InstallRuntimeArgs, VerbArgs};
 use crate::handle;
 use crate::host::{Host, background, failure};
 use crate::packages::Package;
-use crate::packages::installation::{self, Before};
+use crate::packages::installation::{self, PreviousPackages};
 use crate::verb::{Result, done, needs_with};
 
 const WHAT: &str = "the download";
@@ -42,7 +42,7 @@ struct Handle {
     limits: Option<String>,
 }
 
-pub(super) struct InstallProgram(pub(super) Subject);
+pub(super) struct InstallProgram(pub(super) RuntimeProgram);
 
 #[async_trait]
 impl Action for InstallProgram {
@@ -51,14 +51,14 @@ impl Action for InstallProgram {
         let Some(installed) = self.0.read(cx, &host).await? else {
             return Ok(done(format!("{} has no crictl that kup can upgrade", host.name)));
         };
-        let Installed { program, release, source, goal } = &installed;
+        let InstalledProgram { program, release, source, goal } = &installed;
 
         let mut is_done = installed.is_done();
         let (folder, of_package) = match source {
-            Source::Files(folder) => (Some(folder.clone()), Value::None),
-            Source::Package(name) => {
+            ProgramSource::Files(folder) => (Some(folder.clone()), Value::None),
+            ProgramSource::Package(name) => {
                 let packages = self.0.packages(&host).await?;
-                let before = Before::read(cx, &packages, std::slice::from_ref(name)).await?;
+                let before = PreviousPackages::read(cx, &packages, std::slice::from_ref(name)).await?;
                 is_done &= !before.has_notes;
                 (None, before.state(goal.is_below(release)))
             }
@@ -76,8 +76,8 @@ impl Action for InstallProgram {
         let Some(installed) = self.0.read(cx, &host).await? else { return Ok(Progress::Done(Value::None)) };
 
         match &installed.source {
-            Source::Files(folder) => {
-                let store = Store::of_goal(cx, &host, &installed, folder).await?;
+            ProgramSource::Files(folder) => {
+                let store = ReleaseDirectory::of_goal(cx, &host, &installed, folder).await?;
                 if !store.exists(&host).await? {
                     let command = store.fetch_command(cx, &host).await?;
                     if cx.long {
@@ -90,7 +90,7 @@ impl Action for InstallProgram {
                 }
                 replace(cx, &host, &installed, folder).await
             }
-            Source::Package(name) => match self.0.find_package(cx, &host, &installed, name).await? {
+            ProgramSource::Package(name) => match self.0.find_package(cx, &host, &installed, name).await? {
                 Some(exact) => self.install(cx, &host, exact, before).await,
                 None => installed.without_package(&host, name),
             },
@@ -105,7 +105,7 @@ impl Action for InstallProgram {
         };
 
         match background::poll(cx, &host, handle, WHAT).await? {
-            background::Unit::Ended(output) => failure::expect_work(WHAT, &output)?,
+            background::UnitState::Ended(output) => failure::expect_work(WHAT, &output)?,
             unit => return Ok(background::pending(cx, handle, &host, WHAT, &unit)),
         }
         match self.0.read(cx, &host).await? {
@@ -118,16 +118,16 @@ impl Action for InstallProgram {
         let host = Host::of(cx)?;
         let UndoState { folder, release } = handle::read(before)?;
         let program = match self.0 {
-            Subject::Runtime => runtime_of(&host)?.unit(),
-            Subject::Crictl => CRICTL,
+            RuntimeProgram::Runtime => runtime_of(&host)?.unit(),
+            RuntimeProgram::Crictl => CRICTL,
         };
 
         let drop_in = open_files::drop_in(program, &release);
         match folder.as_deref() {
-            Some(folder) => put_back(&host, &Store { folder, program, release }).await?,
+            Some(folder) => put_back(&host, &ReleaseDirectory { folder, program, release }).await?,
             None => drop(installation::undo(cx, self.0.packages(&host).await?, before).await?),
         }
-        if self.0 == Subject::Crictl {
+        if self.0 == RuntimeProgram::Crictl {
             return Ok(());
         }
 
@@ -144,17 +144,17 @@ impl Action for InstallProgram {
 
 impl InstallProgram {
     /// Returns the release that the step installs, and what it keeps. The plan shows this.
-    async fn describe(&self, cx: &Context, host: &Host, installed: &Installed) -> Result<String> {
+    async fn describe(&self, cx: &Context, host: &Host, installed: &InstalledProgram) -> Result<String> {
         let goal = installed.goal.to_string();
         let name = match &installed.source {
-            _ if self.0 == Subject::Crictl => return Ok(goal),
-            Source::Files(folder) => {
-                return Ok(Store::of_goal(cx, host, installed, folder)
+            _ if self.0 == RuntimeProgram::Crictl => return Ok(goal),
+            ProgramSource::Files(folder) => {
+                return Ok(ReleaseDirectory::of_goal(cx, host, installed, folder)
                     .await
                     .or_log()
                     .map_or(goal, |store| store.release));
             }
-            Source::Package(name) => name,
+            ProgramSource::Package(name) => name,
         };
 
         let available = self.0.packages(host).await?.available(std::slice::from_ref(name)).await?;
@@ -177,7 +177,7 @@ impl InstallProgram {
         self.0.keep(cx, &packages, &installation::replaced(&exact, before)?).await?;
 
         let mut drop_in = None;
-        if self.0 == Subject::Runtime && InstallRuntimeArgs::of(cx)?.keeps_limits {
+        if self.0 == RuntimeProgram::Runtime && InstallRuntimeArgs::of(cx)?.keeps_limits {
             let UndoState { release, .. } = handle::read(before)?;
             let unit = runtime_of(host)?.unit();
             open_files::keep(cx, host, unit, drop_in.insert(open_files::drop_in(unit, &release))).await?;
@@ -203,9 +203,9 @@ async fn follow(
 }
 
 /// Replaces the programs in a folder with the downloaded ones, and keeps the old ones.
-async fn replace(cx: &Context, host: &Host, installed: &Installed, folder: &str) -> Result<Progress> {
-    let new = Store::of_goal(cx, host, installed, folder).await?;
-    let old = Store { folder, program: installed.program, release: installed.release.clone() };
+async fn replace(cx: &Context, host: &Host, installed: &InstalledProgram, folder: &str) -> Result<Progress> {
+    let new = ReleaseDirectory::of_goal(cx, host, installed, folder).await?;
+    let old = ReleaseDirectory { folder, program: installed.program, release: installed.release.clone() };
 
     new.verify(host).await?;
     new.put(host, Some(&old)).await?;
@@ -213,7 +213,7 @@ async fn replace(cx: &Context, host: &Host, installed: &Installed, folder: &str)
 }
 
 /// Restores the programs that were kept. Without them, the installation has not begun, or a user has deleted them.
-async fn put_back(host: &Host, old: &Store<'_>) -> Result<()> {
+async fn put_back(host: &Host, old: &ReleaseDirectory<'_>) -> Result<()> {
     if old.exists(host).await? {
         return old.put(host, None).await;
     }

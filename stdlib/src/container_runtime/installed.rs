@@ -6,11 +6,11 @@ use engine::problem::{Advice, Failure, Note, Remedy};
 use runtime::action::{Context, Progress};
 use runtime::port::Command;
 
-use super::releases::{self, AUTO, Goal, follows_kubernetes};
+use super::releases::{self, AUTO, ReleaseGoal, follows_kubernetes};
 use crate::args;
 use crate::host::runtimes::{self, Runtime};
 use crate::host::{Host, binary, failure, rancher};
-use crate::packages::{Package, Packages, Product, old_packages};
+use crate::packages::{NodePackages, Package, PackageProject, old_packages};
 use crate::release::numbers;
 use crate::verb::Result;
 
@@ -22,14 +22,14 @@ const SYSTEM_FOLDERS: [&str; 4] = ["/usr/bin", "/usr/sbin", "/bin", "/sbin"];
 
 /// What a verb downloads or installs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Subject {
+pub(super) enum RuntimeProgram {
     Runtime,
     Crictl,
 }
 
 /// Where a program comes from.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum ProgramSource {
     /// A package, with its name.
     Package(String),
     /// Plain files, with their folder.
@@ -37,19 +37,19 @@ pub(super) enum Source {
 }
 
 /// A program on a node.
-pub(super) struct Installed {
+pub(super) struct InstalledProgram {
     pub(super) program: &'static str,
     /// Its release; empty while its package is only half installed.
     pub(super) release: String,
-    pub(super) source: Source,
+    pub(super) source: ProgramSource,
     /// The release that the step gives it.
-    pub(super) goal: Goal,
+    pub(super) goal: ReleaseGoal,
 }
 
-impl Subject {
+impl RuntimeProgram {
     /// Reads the program of a host. Returns `None` for a host without crictl.
-    pub(super) async fn read(self, cx: &Context, host: &Host) -> Result<Option<Installed>> {
-        if self == Subject::Crictl {
+    pub(super) async fn read(self, cx: &Context, host: &Host) -> Result<Option<InstalledProgram>> {
+        if self == RuntimeProgram::Crictl {
             return crictl(host, args::minor(cx, "to")?).await;
         }
         match runtime(cx, host, args::text(cx, "release")?).await? {
@@ -59,13 +59,13 @@ impl Subject {
     }
 
     /// Returns the package manager of a host, for the repository with this program.
-    pub(super) async fn packages(self, host: &Host) -> Result<Packages<'_>> {
+    pub(super) async fn packages(self, host: &Host) -> Result<NodePackages<'_>> {
         let project = match self {
-            Subject::Crictl => Product::Kubernetes,
-            Subject::Runtime if follows_kubernetes(runtime_of(host)?) => Product::CriO,
-            Subject::Runtime => Product::Other,
+            RuntimeProgram::Crictl => PackageProject::Kubernetes,
+            RuntimeProgram::Runtime if follows_kubernetes(runtime_of(host)?) => PackageProject::CriO,
+            RuntimeProgram::Runtime => PackageProject::Other,
         };
-        Ok(Packages::of(host).await?.of_project(project))
+        Ok(NodePackages::of(host).await?.of_project(project))
     }
 
     /// Finds the package of the goal. If the index lacks it, `auto` chooses again from a new index.
@@ -73,7 +73,7 @@ impl Subject {
         self,
         cx: &Context,
         host: &Host,
-        installed: &Installed,
+        installed: &InstalledProgram,
         name: &str,
     ) -> Result<Option<Package>> {
         let packages = self.packages(host).await?;
@@ -92,25 +92,26 @@ impl Subject {
     }
 
     /// Keeps the installed packages for an undo. Kubernetes also works with a newer crictl, so this one needs no decision.
-    pub(super) async fn keep(self, cx: &Context, packages: &Packages<'_>, old: &[Package]) -> Result<()> {
+    pub(super) async fn keep(self, cx: &Context, packages: &NodePackages<'_>, old: &[Package]) -> Result<()> {
         match self {
-            Subject::Runtime => old_packages::keep(cx, packages, old).await,
-            Subject::Crictl => old_packages::try_to_keep(packages, old).await.map(drop),
+            RuntimeProgram::Runtime => old_packages::keep(cx, packages, old).await,
+            RuntimeProgram::Crictl => old_packages::try_to_keep(packages, old).await.map(drop),
         }
     }
 }
 
-impl Installed {
+impl InstalledProgram {
     pub(super) fn is_done(&self) -> bool {
         self.goal.is_met_by(&self.release)
     }
 
     /// Returns the releases of a runtime that a host can get. For plain files, these are the minor versions of the table.
     pub(super) async fn offered(&self, host: &Host) -> Result<Vec<String>> {
-        let Source::Package(name) = &self.source else {
+        let ProgramSource::Package(name) = &self.source else {
             return Ok(releases::known_minors(runtime_of(host)?));
         };
-        let available = Subject::Runtime.packages(host).await?.available(std::slice::from_ref(name)).await?;
+        let available =
+            RuntimeProgram::Runtime.packages(host).await?.available(std::slice::from_ref(name)).await?;
         Ok(available.iter().map(|package| package.release().to_string()).collect())
     }
 
@@ -185,7 +186,7 @@ pub(super) fn no_package(cx: &Context, runtime: &Runtime, nodes: &str) -> Failur
 
 /// Reads the runtime of a host, with the goal of a setting. Returns `None` if it is neither a known package nor plain files that kup
 /// can replace.
-pub(super) async fn runtime(cx: &Context, host: &Host, setting: &str) -> Result<Option<Installed>> {
+pub(super) async fn runtime(cx: &Context, host: &Host, setting: &str) -> Result<Option<InstalledProgram>> {
     let runtime = runtime_of(host)?;
     let program = runtime.unit();
     let path = binary::find_in_unit(host, program, program).await?;
@@ -196,21 +197,21 @@ pub(super) async fn runtime(cx: &Context, host: &Host, setting: &str) -> Result<
     let reported = host.node.as_deref().map_or("", |node| runtimes::reported(&node.runtime).1);
     let now = if release.is_empty() { reported } else { &release }.to_string();
     let to = args::minor(cx, "to").ok();
-    let goal = Goal::of(runtime, &now, setting, to)?;
-    let mut installed = Installed { program, release, source, goal };
+    let goal = ReleaseGoal::of(runtime, &now, setting, to)?;
+    let mut installed = InstalledProgram { program, release, source, goal };
 
     if let Some(to) = to
         && setting == AUTO
         && !follows_kubernetes(runtime)
         && !installed.goal.is_met_by(&now)
-        && let Some(goal) = Goal::among(runtime, &now, to, &installed.offered(host).await?)
+        && let Some(goal) = ReleaseGoal::among(runtime, &now, to, &installed.offered(host).await?)
     {
         installed.goal = goal;
     }
     Ok(Some(installed))
 }
 
-async fn crictl(host: &Host, to: Minor) -> Result<Option<Installed>> {
+async fn crictl(host: &Host, to: Minor) -> Result<Option<InstalledProgram>> {
     // A file in such a folder comes before that of a package on the search path.
     let folder = host.node.as_deref().and_then(Node::folder).unwrap_or("/usr/local/bin");
     let file = format!("{folder}/{CRICTL}");
@@ -219,11 +220,11 @@ async fn crictl(host: &Host, to: Minor) -> Result<Option<Installed>> {
     let found = source_of(host, CRICTL, Some(path), &[CRI_TOOLS.to_string()]).await?;
     let Some((source, release)) = found else { return Ok(None) };
     // Without the packages of Kubernetes, a package of crictl is that of the distribution.
-    if host.has_kubeadm_files() && matches!(source, Source::Package(_)) {
+    if host.has_kubeadm_files() && matches!(source, ProgramSource::Package(_)) {
         return Ok(None);
     }
-    let goal = Goal::at_least(&release, to);
-    Ok(Some(Installed { program: CRICTL, release, source, goal }))
+    let goal = ReleaseGoal::at_least(&release, to);
+    Ok(Some(InstalledProgram { program: CRICTL, release, source, goal }))
 }
 
 /// Returns the source and the release of a program. `path` is the file that runs, and `names` are its possible packages.
@@ -232,14 +233,14 @@ async fn source_of(
     program: &str,
     path: Option<String>,
     names: &[String],
-) -> Result<Option<(Source, String)>> {
+) -> Result<Option<(ProgramSource, String)>> {
     let folder = path.as_deref().and_then(|path| path.rsplit_once('/')).map(|(folder, _)| folder.to_string());
     let is_system = folder.as_deref().is_none_or(|folder| SYSTEM_FOLDERS.contains(&folder));
 
     if host.packages().is_some() {
-        let packages = Packages::of(host).await?;
+        let packages = NodePackages::of(host).await?;
         if is_system && let Some(package) = packages.installed(names).await?.first() {
-            return Ok(Some((Source::Package(package.name.clone()), package.release().to_string())));
+            return Ok(Some((ProgramSource::Package(package.name.clone()), package.release().to_string())));
         }
         if let Some(path) = &path
             && let Some(owner) = packages.owner(path).await?
@@ -249,7 +250,7 @@ async fn source_of(
             }
             let installed = packages.installed(std::slice::from_ref(&owner)).await?;
             let release = installed.first().map_or("", Package::release).to_string();
-            return Ok(Some((Source::Package(owner), release)));
+            return Ok(Some((ProgramSource::Package(owner), release)));
         }
     } else if is_system {
         // On a system without packages, such as Flatcar, these folders belong to its image.
@@ -261,7 +262,7 @@ async fn source_of(
     if !has_archive || !host.exists(&path).await? {
         return Ok(None);
     }
-    Ok(Some((Source::Files(folder), release_of(host, &path).await?)))
+    Ok(Some((ProgramSource::Files(folder), release_of(host, &path).await?)))
 }
 
 /// Asks a program for its release: `containerd github.com/containerd/containerd/v2 v2.3.4 HASH`, `crio version 1.37.1`.

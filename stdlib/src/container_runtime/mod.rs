@@ -9,7 +9,7 @@
 
 use runtime::action::{Verb, verb};
 
-use self::installed::Subject;
+use self::installed::RuntimeProgram;
 use crate::checks::check;
 
 pub(crate) mod cgroup_driver;
@@ -31,10 +31,10 @@ pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         check("check containerd", |cx| Box::pin(preflight::check_containerd(cx))),
         check("check runtime", |cx| Box::pin(preflight::check_runtime(cx))),
-        verb("download crictl", download::DownloadProgram(Subject::Crictl)),
-        verb("download runtime", download::DownloadProgram(Subject::Runtime)),
-        verb("install crictl", install::InstallProgram(Subject::Crictl)),
-        verb("install runtime", install::InstallProgram(Subject::Runtime)),
+        verb("download crictl", download::DownloadProgram(RuntimeProgram::Crictl)),
+        verb("download runtime", download::DownloadProgram(RuntimeProgram::Runtime)),
+        verb("install crictl", install::InstallProgram(RuntimeProgram::Crictl)),
+        verb("install runtime", install::InstallProgram(RuntimeProgram::Runtime)),
         verb("restart runtime", restart::RestartRuntime),
     ]
 }

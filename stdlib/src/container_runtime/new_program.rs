@@ -8,11 +8,11 @@ use runtime::port::{Command, Output};
 use serde_json::Value as Json;
 
 use super::configuration::{broken_settings, disables_cri, file_in, without_cri};
-use crate::components::containerd::Settings;
+use crate::components::containerd::ContainerdSettings;
 use crate::finding::{BROKEN_CONFIGURATION, IGNORED_SETTING};
 use crate::host::runtimes::CONTAINERD;
 use crate::host::{Host, binary, failure, systemd};
-use crate::packages::downloaded::{BinaryAnswer, Downloaded};
+use crate::packages::downloaded::{BinaryAnswer, DownloadedBinary};
 use crate::verb::Result;
 
 /// Asks the new containerd, and pulls its sandbox image. `program` is its file or its package.
@@ -22,7 +22,7 @@ pub(super) async fn ask(cx: &Context, host: &Host, program: String, release: &st
     let file = file_in(&shown);
     let dump = ["--config", file, "config", "dump"].map(String::from);
 
-    let said = match Downloaded::in_file(CONTAINERD, program).ask(host, &dump, "").await? {
+    let said = match DownloadedBinary::in_file(CONTAINERD, program).ask(host, &dump, "").await? {
         BinaryAnswer::Accepted(said) => said,
         BinaryAnswer::Unasked(warning) => return Ok(Note::from(title).with_warnings([warning])),
         BinaryAnswer::Refused(errors) => {
@@ -37,14 +37,14 @@ pub(super) async fn ask(cx: &Context, host: &Host, program: String, release: &st
         let warning = format!("cannot parse the {title} config dump of {file} on {}", host.name);
         return Ok(Note::from(title).with_warnings([warning]));
     };
-    let new = Settings::of(&configuration);
+    let new = ContainerdSettings::of(&configuration);
 
     let installed = binary::find_in_unit(host, CONTAINERD, CONTAINERD).await?;
-    let installed = Downloaded::in_file(CONTAINERD, installed.as_deref().unwrap_or(CONTAINERD));
+    let installed = DownloadedBinary::in_file(CONTAINERD, installed.as_deref().unwrap_or(CONTAINERD));
     let mut old = settings(host, &installed, &dump).await?;
     let is_printed = !old.is_empty();
     if !is_printed {
-        old = Settings::parse(&host.read(file).await?.unwrap_or_default());
+        old = ContainerdSettings::parse(&host.read(file).await?.unwrap_or_default());
     }
     let defaults = settings(host, &installed, &["config", "default"].map(String::from)).await?;
 
@@ -74,10 +74,10 @@ pub(super) async fn ask(cx: &Context, host: &Host, program: String, release: &st
     Ok(Note::from(text).with_warnings(warnings))
 }
 
-async fn settings(host: &Host, program: &Downloaded, args: &[String]) -> Result<Settings> {
+async fn settings(host: &Host, program: &DownloadedBinary, args: &[String]) -> Result<ContainerdSettings> {
     Ok(match program.ask(host, args, "").await? {
-        BinaryAnswer::Accepted(said) => Settings::parse(&said.stdout),
-        BinaryAnswer::Refused(_) | BinaryAnswer::Unasked(_) => Settings::default(),
+        BinaryAnswer::Accepted(said) => ContainerdSettings::parse(&said.stdout),
+        BinaryAnswer::Refused(_) | BinaryAnswer::Unasked(_) => ContainerdSettings::default(),
     })
 }
 
@@ -88,7 +88,7 @@ fn ignored(node: &str, title: &str, file: &str, path: &str) -> Finding {
     } else {
         "replace the setting, or remove it if you do not need it"
     };
-    IGNORED_SETTING.at(Settings::name(path), text).with_hint(hint)
+    IGNORED_SETTING.at(ContainerdSettings::name(path), text).with_hint(hint)
 }
 
 fn expect_accepted(cx: &Context, mut found: Vec<Finding>) -> Result<()> {

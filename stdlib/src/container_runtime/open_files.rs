@@ -7,7 +7,7 @@
 use runtime::action::Context;
 
 use crate::host::Host;
-use crate::host::facts::Facts;
+use crate::host::facts::HostFacts;
 use crate::verb::Result;
 
 /// The files of a unit, as `systemctl cat` prints them: the unit itself, and then its drop-ins.
@@ -16,7 +16,8 @@ struct UnitFiles(Vec<(String, Vec<String>)>);
 impl UnitFiles {
     async fn read(cx: &Context, host: &Host, unit: &str) -> Result<UnitFiles> {
         let Some(node) = &host.node else { return Ok(UnitFiles(Vec::new())) };
-        let facts = Facts::read(cx, node, vec![(unit.to_string(), format!("systemctl cat {unit}"))]).await?;
+        let facts =
+            HostFacts::read(cx, node, vec![(unit.to_string(), format!("systemctl cat {unit}"))]).await?;
         Ok(UnitFiles::parse(facts.of(unit)))
     }
 

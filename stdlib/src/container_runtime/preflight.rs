@@ -7,9 +7,9 @@ use indexmap::IndexMap;
 use runtime::action::Context;
 
 use super::changed_defaults::{self, ChangedDefault};
-use super::installed::{self, Installed, Source, Subject, runtime_of};
+use super::installed::{self, InstalledProgram, ProgramSource, RuntimeProgram, runtime_of};
 use super::releases::{self, AUTO, follows_kubernetes, line, line_of};
-use super::tarball::{self, Store};
+use super::tarball::{self, ReleaseDirectory};
 use super::{configuration, open_files, upgrade_path};
 use crate::args::{self, InstallRuntimeArgs, VerbArgs};
 use crate::checks::{Findings, nameless};
@@ -50,7 +50,7 @@ fn nodes(cx: &Context) -> impl Iterator<Item = &Node> {
 
 /// What the check has found on one node.
 #[derive(Default)]
-struct Checked {
+struct CheckedNode {
     findings: Findings,
     /// The step, such as `containerd 1.7.28 -> 2.2.1`.
     step: Option<String>,
@@ -94,7 +94,7 @@ async fn check(cx: &Context, nodes: Vec<&Node>, is_strict: bool) -> Result<Note>
 }
 
 /// Returns `None` if kup cannot change the source of the node's runtime.
-async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option<Checked>> {
+async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option<CheckedNode>> {
     let host = Host::named(cx, node);
     let runtime = runtime_of(&host)?;
     let setting = args::text(cx, "release")?;
@@ -105,12 +105,14 @@ async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option
         check_fit(cx, node, runtime, &installed, to, &mut findings)?;
     }
     if installed.is_done() {
-        return Ok(Some(Checked { findings, ..Checked::default() }));
+        return Ok(Some(CheckedNode { findings, ..CheckedNode::default() }));
     }
 
     let release = match &installed.source {
-        Source::Package(_) => check_package(cx, &host, &mut installed, &mut findings).await?,
-        Source::Files(folder) => Some(Store::of_goal(cx, &host, &installed, folder).await?.release),
+        ProgramSource::Package(_) => check_package(cx, &host, &mut installed, &mut findings).await?,
+        ProgramSource::Files(folder) => {
+            Some(ReleaseDirectory::of_goal(cx, &host, &installed, folder).await?.release)
+        }
     };
     // Without an offered release, `auto` has no step to judge.
     if (release.is_some() || setting != AUTO)
@@ -121,7 +123,7 @@ async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option
     if let Some(release) = release.as_ref().filter(|_| runtime.name == CONTAINERD) {
         findings.extend(configuration::check_upgrade(cx, node, release, is_strict).await?);
     }
-    if matches!(installed.source, Source::Package(_)) {
+    if matches!(installed.source, ProgramSource::Package(_)) {
         check_limits(cx, &host, &installed, &mut findings).await?;
     }
 
@@ -141,14 +143,14 @@ async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option
         release.as_ref().unwrap_or(&installed.goal.0)
     );
     let changed_default = ChangedDefault::of(cx, node, runtime, &installed).await?;
-    Ok(Some(Checked { findings, step: Some(step), changed_default }))
+    Ok(Some(CheckedNode { findings, step: Some(step), changed_default }))
 }
 
 /// Says what happens to the limit of open files, if it comes from the unit in the installed package.
 async fn check_limits(
     cx: &Context,
     host: &Host,
-    installed: &Installed,
+    installed: &InstalledProgram,
     findings: &mut Findings,
 ) -> Result<()> {
     let Some(limit) = open_files::of_open_files(cx, host, installed.program).await? else { return Ok(()) };
@@ -174,7 +176,7 @@ fn check_fit(
     cx: &Context,
     node: &Node,
     runtime: &Runtime,
-    installed: &Installed,
+    installed: &InstalledProgram,
     to: Minor,
     findings: &mut Findings,
 ) -> Result<()> {
@@ -197,11 +199,11 @@ fn check_fit(
 async fn check_package(
     cx: &Context,
     host: &Host,
-    installed: &mut Installed,
+    installed: &mut InstalledProgram,
     findings: &mut Findings,
 ) -> Result<Option<String>> {
-    let Source::Package(name) = &installed.source else { return Ok(None) };
-    let packages = Subject::Runtime.packages(host).await?;
+    let ProgramSource::Package(name) = &installed.source else { return Ok(None) };
+    let packages = RuntimeProgram::Runtime.packages(host).await?;
     let names = [name.clone()];
     if let Some(package) = installed.choose(&packages.available(&names).await?) {
         return Ok(Some(package.release().to_string()));
@@ -213,7 +215,7 @@ async fn check_package(
         None => packages.available_fresh(&names).await?,
     };
     let is_auto = to.is_none() && args::is(cx, "release", AUTO);
-    if is_auto && let Some(again) = Subject::Runtime.read(cx, host).await? {
+    if is_auto && let Some(again) = RuntimeProgram::Runtime.read(cx, host).await? {
         installed.goal = again.goal;
     }
     if let Some(package) = installed.choose(&offered) {

@@ -7,7 +7,7 @@ use engine::problem::{Advice, Failure, Finding, Remedy};
 use crate::checks::Findings;
 use crate::host::failure;
 use crate::host::runtimes::{self, AgeSeverity, Need, Runtime, RuntimeHop, TABLE, UpgradeRule};
-use crate::release::{Dated, is_older, numbers};
+use crate::release::{TableDates, is_older, numbers};
 use crate::verb::Result;
 
 /// The setting that upgrades the runtime, and its value for the release that Kubernetes needs.
@@ -16,12 +16,12 @@ pub(super) const AUTO: &str = "auto";
 
 /// The release that a node must have: an exact one such as `2.3.4`, or any patch of a minor version such as `2.3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Goal(pub(super) String);
+pub(super) struct ReleaseGoal(pub(super) String);
 
-impl Goal {
+impl ReleaseGoal {
     /// Returns the goal of a setting for a runtime that has the release `now`. For `auto`, it is the least that Kubernetes needs,
-    /// and [`Goal::among`] then chooses the release.
-    pub(super) fn of(runtime: &Runtime, now: &str, setting: &str, to: Option<Minor>) -> Result<Goal> {
+    /// and [`ReleaseGoal::among`] then chooses the release.
+    pub(super) fn of(runtime: &Runtime, now: &str, setting: &str, to: Option<Minor>) -> Result<ReleaseGoal> {
         let named = setting.trim_start_matches('v');
         let is_plain = named.chars().all(|c| c.is_ascii_alphanumeric() || ".~+-".contains(c));
         let is_release = is_plain && numbers(named).len() >= 2;
@@ -32,7 +32,7 @@ impl Goal {
             Some(to) if is_release && follows_kubernetes(runtime) && line(named) > line_of(to) => {
                 Ok(needed(runtime, now, to))
             }
-            _ if is_release => Ok(Goal(named.to_string())),
+            _ if is_release => Ok(ReleaseGoal(named.to_string())),
             _ => {
                 let text =
                     format!("`{}` is not a valid {} version", failure::printable(setting), runtime.name);
@@ -46,7 +46,7 @@ impl Goal {
     }
 
     /// Returns the goal of `auto` among the releases that a node can get, if one of them fits Kubernetes better than `now`.
-    pub(super) fn among(runtime: &Runtime, now: &str, to: Minor, offered: &[String]) -> Option<Goal> {
+    pub(super) fn among(runtime: &Runtime, now: &str, to: Minor, offered: &[String]) -> Option<ReleaseGoal> {
         let fit = |release: &str| {
             unmet_need(&runtime.name, release, to, None)
                 .map_or((true, AgeSeverity::Note), |need| (false, need.weight))
@@ -58,19 +58,19 @@ impl Goal {
 
         let better = offered.iter().filter(|release| !is_candidate(release) && fit(release) > fit(now));
         match better.max_by_key(rank) {
-            Some(best) => Some(Goal(best.clone())),
+            Some(best) => Some(ReleaseGoal(best.clone())),
             // A recommendation of its makers does not block the upgrade.
-            None if fit(now).1 == AgeSeverity::Note => Some(Goal(now.to_string())),
+            None if fit(now).1 == AgeSeverity::Note => Some(ReleaseGoal(now.to_string())),
             None => None,
         }
     }
 
     /// Returns the minor version of Kubernetes, unless the release `now` has it already, or a newer one.
-    pub(super) fn at_least(now: &str, to: Minor) -> Goal {
+    pub(super) fn at_least(now: &str, to: Minor) -> ReleaseGoal {
         if line(now) >= line_of(to) {
-            return Goal(now.to_string());
+            return ReleaseGoal(now.to_string());
         }
-        Goal(format!("{}.{}", to.major, to.minor))
+        ReleaseGoal(format!("{}.{}", to.major, to.minor))
     }
 
     pub(super) fn is_exact(&self) -> bool {
@@ -90,7 +90,7 @@ impl Goal {
     }
 }
 
-impl std::fmt::Display for Goal {
+impl std::fmt::Display for ReleaseGoal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
@@ -135,13 +135,13 @@ pub(super) fn is_supported(runtime: &Runtime, now: &str, release: &str) -> bool 
 }
 
 /// Returns the oldest minor version that a version of Kubernetes needs. A release that is new enough stays.
-fn needed(runtime: &Runtime, now: &str, to: Minor) -> Goal {
+fn needed(runtime: &Runtime, now: &str, to: Minor) -> ReleaseGoal {
     if follows_kubernetes(runtime) {
-        return Goal::at_least(now, to);
+        return ReleaseGoal::at_least(now, to);
     }
     let mut all = std::iter::once(now.to_string()).chain(known_minors(runtime));
     let enough = all.find(|release| unmet_need(&runtime.name, release, to, None).is_none());
-    Goal(enough.unwrap_or_else(|| now.to_string()))
+    ReleaseGoal(enough.unwrap_or_else(|| now.to_string()))
 }
 
 /// Returns the most serious row of the table that a release does not meet.
@@ -179,11 +179,16 @@ pub(super) fn report(weight: AgeSeverity, finding: Finding, findings: &mut Findi
 
 /// Returns a note if the table does not know a version of Kubernetes yet.
 pub(super) fn age_note(to: Minor) -> Option<String> {
-    Dated { known_until: TABLE.known_until, newest: TABLE.newest }.note("container runtimes", to)
+    TableDates { known_until: TABLE.known_until, newest: TABLE.newest }.note("container runtimes", to)
 }
 
 /// Returns the advice for a goal to which no supported step leads, if one of the offered releases helps.
-pub(super) fn step_hint(runtime: &Runtime, now: &str, goal: &Goal, offered: &[String]) -> Option<Advice> {
+pub(super) fn step_hint(
+    runtime: &Runtime,
+    now: &str,
+    goal: &ReleaseGoal,
+    offered: &[String],
+) -> Option<Advice> {
     let helps = |release: &&String| {
         !is_candidate(release) && line(release) > line(now) && is_supported(runtime, now, release)
     };
@@ -205,7 +210,7 @@ mod tests {
 
     fn goal(reported: &str, setting: &str, to: &str) -> String {
         let (name, now) = runtimes::reported(reported);
-        match Goal::of(Runtime::named(name).unwrap(), now, setting, to.parse().ok()) {
+        match ReleaseGoal::of(Runtime::named(name).unwrap(), now, setting, to.parse().ok()) {
             Ok(goal) => goal.0,
             Err(failure) => failure.message,
         }
@@ -233,7 +238,7 @@ mod tests {
             ("2.1.4", "2.1.5", Some("2.1.4")),
         ] {
             let offered: Vec<String> = offered.split(' ').map(String::from).collect();
-            let goal = Goal::among(containerd, now, "v1.36".parse().unwrap(), &offered);
+            let goal = ReleaseGoal::among(containerd, now, "v1.36".parse().unwrap(), &offered);
             assert_eq!(goal.map(|goal| goal.0).as_deref(), chosen, "{now} {offered:?}");
         }
     }
@@ -242,7 +247,7 @@ mod tests {
     fn a_hint_names_only_offered_releases() {
         let hint = |now: &str, goal: &str, offered: &[&str]| {
             let offered: Vec<String> = offered.iter().map(ToString::to_string).collect();
-            step_hint(Runtime::named("containerd").unwrap(), now, &Goal(goal.into()), &offered)
+            step_hint(Runtime::named("containerd").unwrap(), now, &ReleaseGoal(goal.into()), &offered)
                 .map(|hint| hint.to_string())
         };
         assert_eq!(hint("1.7.28", "2.2", &["2.2.1", "1.7.12"]), None);
@@ -260,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_goal_matches_whole_numbers_and_no_candidate() {
-        let is_met = |goal: &str, release: &str| Goal(goal.to_string()).is_met_by(release);
+        let is_met = |goal: &str, release: &str| ReleaseGoal(goal.to_string()).is_met_by(release);
 
         assert!(is_met("2.3", "2.3.4") && is_met("1.6.20", "1.6.20~ds1"));
         assert!(!is_met("2.3", "2.30.1") && !is_met("2.3.1", "2.3.10") && !is_met("2.3", "2.3.0~rc.1"));

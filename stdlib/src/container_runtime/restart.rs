@@ -15,7 +15,7 @@ use crate::api;
 use crate::host::{Host, binary, failure, runtimes, systemd, unit_log};
 use crate::node::restart_kubelet::{self, POLL_INTERVAL};
 use crate::release::numbers;
-use crate::verb::{Result, Trouble, done, needs, next_poll, pending, read_text};
+use crate::verb::{HealthProblem, Result, done, needs, next_poll, pending, read_text};
 
 /// How long a rollback waits for the report of the kubelet.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ impl Action for RestartRuntime {
     // Each upgrade changes the node before this step, so `has_new_settings` would restart a runtime that keeps its release.
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
-        let unit = Unit::of(&host).await?;
+        let unit = RuntimeUnit::of(&host).await?;
         if retried(&cx.ports, || unit.problem(cx)).await.or_log() == Some(None) {
             return Ok(done(format!("{} is running", unit.title())));
         }
@@ -36,7 +36,7 @@ impl Action for RestartRuntime {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let unit = Unit::of(&host).await?;
+        let unit = RuntimeUnit::of(&host).await?;
         unit.restart().await?;
 
         let handle = Value::Text(unit.release);
@@ -45,7 +45,7 @@ impl Action for RestartRuntime {
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let unit = Unit {
+        let unit = RuntimeUnit {
             host: &host,
             name: runtime_of(&host)?.unit(),
             release: read_text(Some(handle)).to_string(),
@@ -59,7 +59,7 @@ impl Action for RestartRuntime {
 
 /// Starts the runtime that an undo has restored. The kubelet restarts too, because it may have the cgroup driver of the other one.
 pub(super) async fn go_back(cx: &Context, host: &Host) -> Result<()> {
-    let unit = Unit::of(host).await?;
+    let unit = RuntimeUnit::of(host).await?;
     unit.restart().await?;
 
     // The old runtime ends the pods that the new one has started, and the running kubelet must start them again. A new kubelet
@@ -71,7 +71,7 @@ pub(super) async fn go_back(cx: &Context, host: &Host) -> Result<()> {
 }
 
 /// Gives the kubelet time to report the release. A later undo may repair what stops it, so only an error of the runtime fails.
-async fn wait_for_report(cx: &Context, unit: &Unit<'_>) -> Result<()> {
+async fn wait_for_report(cx: &Context, unit: &RuntimeUnit<'_>) -> Result<()> {
     let since = cx.ports.clock.now();
     while unit.problem(cx).await?.is_some() && cx.ports.clock.now().saturating_sub(since) < ROLLBACK_TIMEOUT {
         cx.ports.clock.sleep(POLL_INTERVAL).await;
@@ -80,20 +80,20 @@ async fn wait_for_report(cx: &Context, unit: &Unit<'_>) -> Result<()> {
 }
 
 /// The unit of a runtime.
-struct Unit<'a> {
+struct RuntimeUnit<'a> {
     host: &'a Host,
     name: &'static str,
     /// The release of its program.
     release: String,
 }
 
-impl<'a> Unit<'a> {
-    async fn of(host: &'a Host) -> Result<Unit<'a>> {
+impl<'a> RuntimeUnit<'a> {
+    async fn of(host: &'a Host) -> Result<RuntimeUnit<'a>> {
         let name = runtime_of(host)?.unit();
         // The unit can start the program through a script.
         let path = binary::find_in_unit(host, name, name).await?;
         let release = release_of(host, path.as_deref().unwrap_or(name)).await?;
-        Ok(Unit { host, name, release })
+        Ok(RuntimeUnit { host, name, release })
     }
 
     fn title(&self) -> String {
@@ -109,7 +109,7 @@ impl<'a> Unit<'a> {
     }
 
     /// Returns what is still missing until the kubelet can use the release. Fails if the runtime has reported an error.
-    async fn problem(&self, cx: &Context) -> Result<Trouble> {
+    async fn problem(&self, cx: &Context) -> Result<HealthProblem> {
         let host = self.host;
         let show = systemd::show(self.name, "ActiveState,SubState");
         let shown = match host.answered(host.shell.run(&show).await)? {

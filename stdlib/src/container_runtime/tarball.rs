@@ -6,7 +6,7 @@ use runtime::action::Context;
 use runtime::address::Address;
 use runtime::port::Command;
 
-use super::installed::{CRICTL, Installed, release_of};
+use super::installed::{CRICTL, InstalledProgram, release_of};
 use crate::host::runtimes::TABLE;
 use crate::host::{Host, binary, failure};
 use crate::release::numbers;
@@ -22,25 +22,25 @@ const SIZE: u64 = 400 << 20;
 /// How many patches of a minor version kup looks for. containerd 1.6 had 40.
 const MOST_PATCHES: u32 = 60;
 
-/// The folder with one release of a program.
-pub(super) struct Store<'a> {
+/// The directory with one release of a program.
+pub(super) struct ReleaseDirectory<'a> {
     /// The folder of the programs that run.
     pub(super) folder: &'a str,
     pub(super) program: &'a str,
     pub(super) release: String,
 }
 
-impl<'a> Store<'a> {
+impl<'a> ReleaseDirectory<'a> {
     /// Returns the store of the release that a step installs. For a minor version, it is the newest patch that the node has
     /// downloaded, or else the newest one of the mirror.
     pub(super) async fn of_goal(
         cx: &Context,
         host: &Host,
-        installed: &Installed,
+        installed: &InstalledProgram,
         folder: &'a str,
-    ) -> Result<Store<'a>> {
-        let Installed { program, goal, .. } = installed;
-        let store = |release: String| Store { folder, program, release };
+    ) -> Result<ReleaseDirectory<'a>> {
+        let InstalledProgram { program, goal, .. } = installed;
+        let store = |release: String| ReleaseDirectory { folder, program, release };
         if goal.is_exact() {
             return Ok(store(goal.0.clone()));
         }
@@ -48,11 +48,12 @@ impl<'a> Store<'a> {
             return Ok(store(format!("{goal}.0")));
         }
 
-        let mut patches: Vec<Store> =
+        let mut patches: Vec<ReleaseDirectory> =
             (0..MOST_PATCHES).map(|patch| store(format!("{goal}.{patch}"))).collect();
         let downloaded = host.run(Command::read(["ls", "-A", &format!("{folder}/.kup")])).await?.stdout;
-        let is_downloaded =
-            |patch: &Store| downloaded.lines().any(|name| name == format!("{program}-{}", patch.release));
+        let is_downloaded = |patch: &ReleaseDirectory| {
+            downloaded.lines().any(|name| name == format!("{program}-{}", patch.release))
+        };
         let newest = match patches.iter().rposition(is_downloaded) {
             Some(newest) => newest,
             None => newest_offered(cx, host, installed, &patches).await?,
@@ -112,8 +113,8 @@ impl<'a> Store<'a> {
     }
 
     /// Replaces the programs with those of the store. `keep` gets the old ones.
-    pub(super) async fn put(&self, host: &Host, keep: Option<&Store<'_>>) -> Result<()> {
-        let keep = keep.map(Store::path).unwrap_or_default();
+    pub(super) async fn put(&self, host: &Host, keep: Option<&ReleaseDirectory<'_>>) -> Result<()> {
+        let keep = keep.map(ReleaseDirectory::path).unwrap_or_default();
         let output = host.run(script(&["put", &self.path(), self.folder, self.program, &keep])).await?;
         failure::expect_work(&format!("the installation of {}", self.program), &output)
     }
@@ -123,10 +124,10 @@ impl<'a> Store<'a> {
 async fn newest_offered(
     cx: &Context,
     host: &Host,
-    installed: &Installed,
-    patches: &[Store<'_>],
+    installed: &InstalledProgram,
+    patches: &[ReleaseDirectory<'_>],
 ) -> Result<usize> {
-    let Installed { program, goal, .. } = installed;
+    let InstalledProgram { program, goal, .. } = installed;
     let hint = format!("set an exact version, such as {goal}.0, or a different `runtime_mirror`");
 
     let mut hashes = Vec::new();

@@ -9,8 +9,8 @@ use engine::problem::{Advice, Failure, Finding, Remedy};
 use runtime::action::Context;
 use runtime::failed_read::OrLog;
 
-use super::installed::{self, Installed, runtime_of};
-use super::releases::{self, AUTO, Goal, SETTING, follows_kubernetes, is_supported, line, step_hint};
+use super::installed::{self, InstalledProgram, runtime_of};
+use super::releases::{self, AUTO, ReleaseGoal, SETTING, follows_kubernetes, is_supported, line, step_hint};
 use crate::checks::Findings;
 use crate::finding::RUNTIME;
 use crate::host::Host;
@@ -18,8 +18,8 @@ use crate::host::runtimes::{self, AgeSeverity};
 use crate::verb::Result;
 
 /// Returns the finding for a step that the makers of a runtime do not support. Its name is the same on all nodes with this step.
-pub(super) async fn judge(host: &Host, installed: &Installed) -> Result<Option<Finding>> {
-    let Installed { release: now, goal, .. } = installed;
+pub(super) async fn judge(host: &Host, installed: &InstalledProgram) -> Result<Option<Finding>> {
+    let InstalledProgram { release: now, goal, .. } = installed;
     let runtime = runtime_of(host)?;
     let name = &runtime.name;
 
@@ -42,7 +42,7 @@ pub(super) async fn judge(host: &Host, installed: &Installed) -> Result<Option<F
 }
 
 /// Fails if the step is not supported, and nobody has accepted this.
-pub(super) async fn expect_decided(cx: &Context, host: &Host, installed: &Installed) -> Result<()> {
+pub(super) async fn expect_decided(cx: &Context, host: &Host, installed: &InstalledProgram) -> Result<()> {
     match judge(host, installed).await? {
         Some(finding) if !cx.accepted.contains(&finding.name()) => Err(Failure::of(vec![finding])),
         _ => Ok(()),
@@ -84,10 +84,10 @@ async fn advise(cx: &Context, node: &Node, to: Minor) -> Advice {
             ", which upgrades it during the same drain",
         )
     };
-    let offer = |goal: &Goal| setting(format!("Upgrade {name} to {goal} during the same drain?"));
+    let offer = |goal: &ReleaseGoal| setting(format!("Upgrade {name} to {goal} during the same drain?"));
 
     if follows_kubernetes(runtime) {
-        let goal = Goal::at_least(now, to);
+        let goal = ReleaseGoal::at_least(now, to);
         return if goal.is_met_by(now) { Advice::default() } else { offer(&goal) };
     }
 

@@ -2,26 +2,28 @@
 
 use std::collections::BTreeSet;
 
-use super::cluster::Cluster;
+use super::cluster::ForecastCluster;
 use super::ids::{BudgetId, PodId};
-use super::timeline::{BlockedPods, Seen};
-use super::{DrainStep, Impact, Pace, Turn};
+use super::timeline::{BlockedPods, TimelineEffects};
+use super::{AvailabilityChange, DrainStep, Pace, WorkloadImpact};
 
 /// A PDB that does not protect its pods in a run.
 #[derive(Clone, Debug)]
-pub struct Bypass {
+pub struct BypassedPdb {
     /// `NAMESPACE/NAME`
     pub budget: String,
     /// The operator that would otherwise move the pods.
     pub operator: Option<String>,
     /// Its workloads that lose pods.
-    pub workloads: Vec<Impact>,
+    pub workloads: Vec<WorkloadImpact>,
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Returns the existing PDBs that some drains bypass.
-    fn bypassed_by(&self, turns: &[Turn]) -> BTreeSet<BudgetId> {
-        let lists = turns.iter().filter_map(|turn| turn.drain.as_ref()?.bypass_pdbs.as_ref());
+    fn bypassed_by(&self, availability_changes: &[AvailabilityChange]) -> BTreeSet<BudgetId> {
+        let lists = availability_changes
+            .iter()
+            .filter_map(|availability_change| availability_change.drain.as_ref()?.bypass_pdbs.as_ref());
         let names: BTreeSet<&String> = lists.flatten().collect();
         (0..self.budgets.len())
             .map(BudgetId)
@@ -30,8 +32,8 @@ impl Cluster {
     }
 
     /// Applies kup's own rules to the workloads whose PDB some drains bypass.
-    pub(crate) fn expect_bypass(&mut self, turns: &[Turn]) {
-        for budget in self.bypassed_by(turns) {
+    pub(crate) fn expect_bypass(&mut self, availability_changes: &[AvailabilityChange]) {
+        for budget in self.bypassed_by(availability_changes) {
             for workload in &self.budgets[budget].workloads {
                 self.workloads[*workload].is_bypassed = true;
             }
@@ -45,14 +47,18 @@ impl Cluster {
         names.any(|name| *name == self.budgets[budget].to_string()).then_some(budget)
     }
 
-    pub(super) fn bypass_costs(&self, turns: &[Turn], impacts: &[Impact]) -> Vec<Bypass> {
+    pub(super) fn bypass_costs(
+        &self,
+        availability_changes: &[AvailabilityChange],
+        impacts: &[WorkloadImpact],
+    ) -> Vec<BypassedPdb> {
         let mut all = Vec::new();
-        for id in self.bypassed_by(turns) {
+        for id in self.bypassed_by(availability_changes) {
             let budget = &self.budgets[id];
-            let is_own = |impact: &&Impact| {
+            let is_own = |impact: &&WorkloadImpact| {
                 budget.workloads.iter().any(|workload| self.workloads[*workload].name == impact.workload)
             };
-            all.push(Bypass {
+            all.push(BypassedPdb {
                 budget: budget.to_string(),
                 operator: budget.operator.map(|operator| operator.name.to_string()),
                 workloads: impacts.iter().filter(is_own).cloned().collect(),
@@ -63,14 +69,17 @@ impl Cluster {
 
     /// Returns the value of `bypass_pdbs` that also covers the PDBs that never allow an eviction, or whose pods find no node. A
     /// PDB with an unhealthy pod is left out, because one more deletion can break a quorum.
-    pub(super) fn bypass_proposal(&self, seen: &Seen) -> Vec<String> {
-        let mut drains = seen.turns.iter().filter_map(|turn| turn.drain.as_ref());
+    pub(super) fn bypass_proposal(&self, seen: &TimelineEffects) -> Vec<String> {
+        let mut drains = seen
+            .availability_changes
+            .iter()
+            .filter_map(|availability_change| availability_change.drain.as_ref());
         if drains.any(|drain| drain.bypass_pdbs.is_none()) {
             return Vec::new();
         }
 
         // The deleted pods start on other nodes than the evicted ones would, so further PDBs can block then.
-        let mut all = self.bypassed_by(&seen.turns);
+        let mut all = self.bypassed_by(&seen.availability_changes);
         let mut blocked = seen.blocked.clone();
         loop {
             let known = all.len();
@@ -80,15 +89,18 @@ impl Cluster {
                 return names;
             }
 
-            let mut turns = seen.turns.clone();
-            for drain in turns.iter_mut().filter_map(|turn| turn.drain.as_mut()) {
+            let mut availability_changes = seen.availability_changes.clone();
+            for drain in availability_changes
+                .iter_mut()
+                .filter_map(|availability_change| availability_change.drain.as_mut())
+            {
                 drain.bypass_pdbs = Some(names.clone());
             }
             let mut cluster = self.clone();
-            cluster.expect_bypass(&turns);
+            cluster.expect_bypass(&availability_changes);
             blocked = [Pace::Usual, Pace::Fast]
                 .into_iter()
-                .flat_map(|pace| cluster.play_at(&turns, pace).blocked)
+                .flat_map(|pace| cluster.play_at(&availability_changes, pace).blocked)
                 .collect();
         }
     }

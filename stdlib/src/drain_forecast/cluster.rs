@@ -17,11 +17,11 @@ use super::pdb::BudgetState;
 use super::workload::ForecastWorkload;
 use crate::health::lost_node::NodeAbsence;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
-use crate::node::drain::pods::{DrainedPod, Migration};
+use crate::node::drain::pods::{DrainedPod, VmMigration};
 use crate::pod_owner::{Workload, has_equal_pods};
 use crate::scheduling::pdb_index::BudgetIndex;
-use crate::scheduling::placement::requests::{Requests, Resized};
-use crate::scheduling::placement::{Demand, Placement};
+use crate::scheduling::placement::requests::{PodRequests, ResizeState};
+use crate::scheduling::placement::{Placement, PodDemand};
 use crate::scheduling::volumes::Volumes;
 use crate::scheduling::webhooks::Webhook;
 use crate::workloads::wait::startup_allowance;
@@ -36,7 +36,7 @@ const USUAL_START: u64 = 300;
 
 /// The objects that a forecast needs besides the pods.
 #[derive(Default)]
-pub(super) struct Objects {
+pub(super) struct ForecastObjects {
     pub(super) nodes: Vec<Node>,
     pub(super) budgets: Vec<PodDisruptionBudget>,
     /// The `namespace/name` of all DaemonSets.
@@ -52,7 +52,7 @@ pub(super) struct Objects {
 
 /// A cluster whose drains can be forecast.
 #[derive(Clone, Default)]
-pub struct Cluster {
+pub struct ForecastCluster {
     pub(super) placement: Placement,
     pub(super) pods: Vec<PodState>,
     pub(super) budgets: Vec<BudgetState>,
@@ -84,9 +84,9 @@ pub(super) struct PodState {
     pub(super) workload: WorkloadIndex,
     /// Its node. A pod that waits for a node has none.
     pub(super) node: Option<NodeId>,
-    pub(super) demand: Demand,
-    pub(super) requests: Arc<Requests>,
-    resized: Resized,
+    pub(super) demand: PodDemand,
+    pub(super) requests: Arc<PodRequests>,
+    resized: ResizeState,
     /// The driver of each of its CSI volumes.
     pub(super) drivers: Vec<String>,
     pub(super) priority: i32,
@@ -111,7 +111,7 @@ pub(super) struct PodState {
     /// The grace period in seconds.
     pub(super) grace: u64,
     /// What an eviction does to its virtual machine, unless it shuts the machine down.
-    pub(super) migration: Option<Migration>,
+    pub(super) migration: Option<VmMigration>,
 }
 
 index!(Vec<PodState>, PodId => PodState);
@@ -134,11 +134,12 @@ impl PodState {
     }
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Creates a cluster without pods.
-    pub(super) fn new(objects: Objects) -> Cluster {
-        let Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at } = objects;
-        Cluster {
+    pub(super) fn new(objects: ForecastObjects) -> ForecastCluster {
+        let ForecastObjects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at } =
+            objects;
+        ForecastCluster {
             placement: Placement::new(nodes),
             daemon_sets,
             volumes,
@@ -147,7 +148,7 @@ impl Cluster {
             read_at,
             budget_index: BudgetIndex::new(&budgets),
             budgets: budgets.into_iter().map(BudgetState::new).collect(),
-            ..Cluster::default()
+            ..ForecastCluster::default()
         }
     }
 
@@ -193,7 +194,7 @@ impl Cluster {
         let reachable = self.volumes.selectors(pod);
         let has_exclusive_volume = self.volumes.has_exclusive(pod);
         let demand = self.placement.demand(workload, &namespace, &labels, spec, &reachable);
-        let requests = Requests::of(spec);
+        let requests = PodRequests::of(spec);
         if *self.workloads[workload].requests != requests {
             self.workloads[workload].requests = Arc::new(requests);
         }
@@ -212,7 +213,7 @@ impl Cluster {
             node,
             demand,
             requests: self.workloads[workload].requests.clone(),
-            resized: Resized::of(&pod.metadata),
+            resized: ResizeState::of(&pod.metadata),
             drivers: self.volumes.drivers(pod),
             priority: spec.priority.unwrap_or(0),
             preempts: spec.priority.filter(|_| spec.preemption_policy.as_deref() != Some("Never")),
@@ -425,7 +426,7 @@ impl Cluster {
         // A pod that was resized in place returns with the requests of its template.
         for (place, pod) in self.pods.iter_mut().enumerate().filter(|(_, pod)| pod.node.is_some()) {
             let template = &self.workloads[pod.workload].controller.requests;
-            if pod.resized != Resized::No && *pod.requests != *template {
+            if pod.resized != ResizeState::No && *pod.requests != *template {
                 let new = pod.requests.of_replacement(template, pod.resized);
                 if new != *pod.requests {
                     self.placement.expect_requests(&mut pod.demand, &new, Some(PodId(place)));

@@ -3,13 +3,13 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::plan::Plan;
 use k8s_openapi::api::core::v1::Pod;
 
 use super::{Pace, ReplacedNodes};
-use crate::node::drain::allowed_deletions::{JobWait, Permissions};
-use crate::node::drain::emptydir_and_jobs::Losses;
+use crate::node::drain::allowed_deletions::{DrainPermissions, JobWait};
+use crate::node::drain::emptydir_and_jobs::DrainLosses;
 use crate::node::drain::job_failure;
 use crate::node::drain::pods::DrainedPod;
 
@@ -17,10 +17,10 @@ use crate::node::drain::pods::DrainedPod;
 #[derive(Default)]
 pub(super) struct PlannedLosses {
     /// The permissions of the first drain of each node.
-    permissions: HashMap<String, Permissions>,
+    permissions: HashMap<String, DrainPermissions>,
     /// The `namespace/name` of all DaemonSets.
     pub(super) daemon_sets: BTreeSet<String>,
-    pub(super) losses: Losses,
+    pub(super) losses: DrainLosses,
     pub(super) awaited: AwaitedPods,
 }
 
@@ -56,14 +56,14 @@ impl PlannedLosses {
         let mut permissions = HashMap::new();
         for step in plan.steps.iter().filter(|step| step.changes()) {
             // A drain with a wrong argument blocks the plan itself.
-            if let Some(node) = Name::Drained.subject_in(&step.ensures)
-                && let Ok(own) = Permissions::of_step(plan, step, now)
+            if let Some(node) = ClaimName::Drained.subject_in(&step.ensures)
+                && let Ok(own) = DrainPermissions::of_step(plan, step, now)
             {
                 permissions.entry(node.to_string()).or_insert(own);
             }
         }
         for (step, nodes) in replacement.iter().flat_map(|replacement| &replacement.groups) {
-            if let Ok(own) = Permissions::of_step(plan, step, now) {
+            if let Ok(own) = DrainPermissions::of_step(plan, step, now) {
                 permissions.extend(nodes.iter().map(|node| (node.clone(), own.clone())));
             }
         }

@@ -5,15 +5,15 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::path::Path;
 
-use dsl::program::{HookEvent, HookSubject, Kind, Property, Role};
-use engine::plan::effects::{Change, HostEffects};
+use dsl::program::{ArgumentRole, HookEvent, HookSubject, VerbKind, VerbProperty};
+use engine::plan::effects::{HostChange, HostEffects};
 use engine::plan::{Gate, Plan, PlanHook, ScopeId, Step, UndoStep};
 use engine::shell::commands_in;
 use runtime::{local_files, script};
 
 /// What a stop depends on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Blocker {
+pub enum StopObstacle {
     /// The spec of a PDB or a workload.
     Spec,
     /// New pods fit on no node.
@@ -25,37 +25,43 @@ pub enum Blocker {
 }
 
 /// The changes to a host that remove no blocker.
-const INERT: [Change; 4] = [Change::Files, Change::Harmless, Change::Download, Change::Holds];
+const INERT: [HostChange; 4] =
+    [HostChange::Files, HostChange::Harmless, HostChange::Download, HostChange::Holds];
 
 /// Those that start nothing, so they bring a node no software.
-const STOPS: [Change; 3] = [Change::Stop, Change::Interrupt, Change::Disable];
+const STOPS: [HostChange; 3] = [HostChange::Stop, HostChange::Interrupt, HostChange::Disable];
 
 /// Those that reach neither the objects of the cluster nor the capacity of a node.
-const LOCAL: [Change; 12] = [
-    Change::Repositories,
-    Change::Packages,
-    Change::Certificates,
-    Change::ControlPlane,
-    Change::Reboot,
-    Change::Mount,
-    Change::Unmount,
-    Change::Disks,
-    Change::Swap,
-    Change::Mtu,
-    Change::RemoveRoute,
-    Change::ClosePort,
+const LOCAL: [HostChange; 12] = [
+    HostChange::Repositories,
+    HostChange::Packages,
+    HostChange::Certificates,
+    HostChange::ControlPlane,
+    HostChange::Reboot,
+    HostChange::Mount,
+    HostChange::Unmount,
+    HostChange::Disks,
+    HostChange::Swap,
+    HostChange::Mtu,
+    HostChange::RemoveRoute,
+    HostChange::ClosePort,
 ];
 
-/// The first part of a run that may remove a blocker.
-pub(crate) struct Doubt {
+/// The first part of a run that may remove an obstacle.
+pub(crate) struct PossibleFix {
     /// The index of the first step after it.
     pub(crate) from: usize,
     pub(crate) text: String,
 }
 
-impl Blocker {
+impl StopObstacle {
     /// Returns the first step, approval or hook that may remove it. `node` is the one that has it, if only one does.
-    pub(crate) fn first_doubt(self, plan: &Plan, playbook_dir: &Path, node: Option<&str>) -> Option<Doubt> {
+    pub(crate) fn first_doubt(
+        self,
+        plan: &Plan,
+        playbook_dir: &Path,
+        node: Option<&str>,
+    ) -> Option<PossibleFix> {
         let inert_scripts = inert_scripts(plan);
         let script_cannot_help =
             |action: &str| plan.scripts.contains_key(action).then(|| inert_scripts.contains(action));
@@ -63,7 +69,7 @@ impl Blocker {
         let may_help = |step: &Step| {
             // Only what leaves a host can help on another one.
             let is_elsewhere = step.node.as_deref().zip(node).is_some_and(|(own, node)| own != node);
-            let blocker = if is_elsewhere { Blocker::Spec } else { self };
+            let blocker = if is_elsewhere { StopObstacle::Spec } else { self };
             step.work.is_wanted()
                 && !script_cannot_help(&step.action).unwrap_or_else(|| blocker.outlasts(step, playbook_dir))
         };
@@ -79,7 +85,8 @@ impl Blocker {
         for hook in &plan.hooks {
             // kup's own verbs only read here, but the user's command may be a wait.
             let may_help = |step: &UndoStep| {
-                !script_cannot_help(&step.action).unwrap_or(step.traits.param(Role::Command).is_none())
+                !script_cannot_help(&step.action)
+                    .unwrap_or(step.traits.param(ArgumentRole::Command).is_none())
             };
             if hook.steps.iter().any(may_help) {
                 let from = first_after_hook(plan, &ranges, hook);
@@ -88,44 +95,46 @@ impl Blocker {
         }
 
         let (from, text) = doubts.into_iter().min()?;
-        Some(Doubt { from, text })
+        Some(PossibleFix { from, text })
     }
 
     /// Returns whether a step other than a script cannot remove it.
     fn outlasts(self, step: &Step, playbook_dir: &Path) -> bool {
-        let line = step.text_arg(Role::Command);
+        let line = step.text_arg(ArgumentRole::Command);
         match step.kind {
-            Kind::Command | Kind::File | Kind::Setup | Kind::Query => {
+            VerbKind::Command | VerbKind::File | VerbKind::Setup | VerbKind::Query => {
                 let effects = match line {
                     Some(line) => HostEffects::of_line(line),
-                    None if step.kind == Kind::Query => return false,
+                    None if step.kind == VerbKind::Query => return false,
                     None => local_files::effects(step, playbook_dir),
                 };
                 // A test that is retried is a wait.
                 let is_retried = step.own_retry && step.retry.times > 0 && effects.only(&[]);
-                step.arg(Role::Interval).is_none() && !is_retried && self.outlasts_commands(&effects, line)
+                step.arg(ArgumentRole::Interval).is_none()
+                    && !is_retried
+                    && self.outlasts_commands(&effects, line)
             }
-            Kind::Soak | Kind::Restore => false,
+            VerbKind::Soak | VerbKind::Restore => false,
             // The user's own unit can do anything.
-            Kind::Restart => step.arg(Role::Service).is_none(),
+            VerbKind::Restart => step.arg(ArgumentRole::Service).is_none(),
             // Moving the etcd leader counts as an object change, but has no namespace.
-            Kind::Object => {
-                step.traits.param(Role::Namespace).is_none() && !step.has(Property::InstallsAddon)
+            VerbKind::Object => {
+                step.traits.param(ArgumentRole::Namespace).is_none() && !step.has(VerbProperty::InstallsAddon)
             }
             // kup knows what its other verbs do.
-            Kind::Ordinary
-            | Kind::Condition
-            | Kind::Drain
-            | Kind::Wait
-            | Kind::DrainCheck
-            | Kind::Recovery
-            | Kind::NodeTest
-            | Kind::AttachmentBegin
-            | Kind::AttachmentEnd
-            | Kind::Release => match self {
-                Blocker::Room => !step.has(Property::ConfiguresKubelet),
-                Blocker::Health => !step.has(Property::AwaitsRollout),
-                Blocker::Spec | Blocker::Software => true,
+            VerbKind::Ordinary
+            | VerbKind::Condition
+            | VerbKind::Drain
+            | VerbKind::Wait
+            | VerbKind::DrainCheck
+            | VerbKind::Recovery
+            | VerbKind::NodeTest
+            | VerbKind::AttachmentBegin
+            | VerbKind::AttachmentEnd
+            | VerbKind::Release => match self {
+                StopObstacle::Room => !step.has(VerbProperty::ConfiguresKubelet),
+                StopObstacle::Health => !step.has(VerbProperty::AwaitsRollout),
+                StopObstacle::Spec | StopObstacle::Software => true,
             },
         }
     }
@@ -133,10 +142,10 @@ impl Blocker {
     /// Does the same for a user's commands. A script has no `line`.
     fn outlasts_commands(self, effects: &HostEffects, line: Option<&str>) -> bool {
         let allowed = match self {
-            Blocker::Spec | Blocker::Room => [&INERT[..], &STOPS, &LOCAL].concat(),
-            Blocker::Software => [&INERT[..], &STOPS].concat(),
+            StopObstacle::Spec | StopObstacle::Room => [&INERT[..], &STOPS, &LOCAL].concat(),
+            StopObstacle::Software => [&INERT[..], &STOPS].concat(),
             // Almost any change to a host can end a crash loop.
-            Blocker::Health => INERT.to_vec(),
+            StopObstacle::Health => INERT.to_vec(),
         };
 
         let is_wait = |word: &String| ["wait", "status"].contains(&word.as_str());
@@ -159,10 +168,10 @@ fn inert_scripts(plan: &Plan) -> HashSet<&str> {
 }
 
 /// The indices of the steps in each scope that has any.
-type Ranges = HashMap<ScopeId, Range<usize>>;
+type StepRanges = HashMap<ScopeId, Range<usize>>;
 
-fn step_ranges(plan: &Plan) -> Ranges {
-    let mut ranges = Ranges::new();
+fn step_ranges(plan: &Plan) -> StepRanges {
+    let mut ranges = StepRanges::new();
     if plan.approvals.is_empty() && plan.hooks.is_empty() {
         return ranges;
     }
@@ -176,7 +185,7 @@ fn step_ranges(plan: &Plan) -> Ranges {
 }
 
 /// Returns the first step that waits for an approval. The canaries of an `each` do not.
-fn first_after_gate(plan: &Plan, ranges: &Ranges, gate: Gate) -> Option<usize> {
+fn first_after_gate(plan: &Plan, ranges: &StepRanges, gate: Gate) -> Option<usize> {
     let start = |scope: &ScopeId| Some(ranges.get(scope)?.start);
     match gate {
         Gate::Step(id) => Some(id.0 as usize),
@@ -188,7 +197,7 @@ fn first_after_gate(plan: &Plan, ranges: &Ranges, gate: Gate) -> Option<usize> {
 }
 
 /// Returns the first step that a hook can precede. A hook for a failure comes too late, unless a retry follows.
-fn first_after_hook(plan: &Plan, ranges: &Ranges, hook: &PlanHook) -> Option<usize> {
+fn first_after_hook(plan: &Plan, ranges: &StepRanges, hook: &PlanHook) -> Option<usize> {
     let first_stage = || plan.stage_of(plan.steps.first()?.scope).filter(|_| hook.on == HookSubject::Stage);
     let steps = match hook.scope.or_else(first_stage) {
         Some(scope) => ranges.get(&scope)?.clone(),

@@ -4,14 +4,14 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-use super::cluster::Cluster;
+use super::cluster::ForecastCluster;
 use super::ids::WorkloadIndex;
-use super::timeline::Seen;
+use super::timeline::TimelineEffects;
 use super::workload::ForecastWorkload;
 
 /// The worst moment of a workload in a run without faults.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Impact {
+pub struct WorkloadImpact {
     /// The namespace and the name of the workload.
     #[serde(rename = "application")]
     pub workload: String,
@@ -47,7 +47,7 @@ impl ForecastWorkload {
     }
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Returns how many ready pods each workload keeps as long as its new pods find nodes: by kup's rounds, or by its budget.
     pub(super) fn floors(&self) -> Vec<usize> {
         let of_rounds = |workload: &ForecastWorkload| {
@@ -68,14 +68,17 @@ impl Cluster {
 }
 
 /// Returns the workloads that lose pods: those behind a load balancer first, and then the worst one. `all` has a timeline for each pace, the usual one first.
-pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
+pub(super) fn of_all(cluster: &ForecastCluster, all: &[&TimelineEffects]) -> Vec<WorkloadImpact> {
     let mut found = Vec::from_iter(by_workload(cluster, all).map(|(_, impact)| impact));
     found.sort_by_key(|impact| (!impact.balancer, impact.lowest * 1000 / impact.before, Reverse(impact.ms)));
     found
 }
 
 /// Returns the same in the order of the cluster.
-pub(super) fn by_workload(cluster: &Cluster, all: &[&Seen]) -> impl Iterator<Item = (WorkloadIndex, Impact)> {
+pub(super) fn by_workload(
+    cluster: &ForecastCluster,
+    all: &[&TimelineEffects],
+) -> impl Iterator<Item = (WorkloadIndex, WorkloadImpact)> {
     let floors = cluster.floors();
     let nodes = all.iter().map(|seen| seen.most_nodes).max().unwrap_or(0);
     let moving = cluster.all_workloads().filter(|(_, workload)| workload.moves);
@@ -85,12 +88,12 @@ pub(super) fn by_workload(cluster: &Cluster, all: &[&Seen]) -> impl Iterator<Ite
 /// Returns the impact on one workload, if it loses pods. `nodes` is the most nodes that are drained at the same time.
 /// `all` has a timeline for each pace, the usual one first. `floor` is how many ready pods it keeps as long as new ones find nodes.
 fn of_one(
-    cluster: &Cluster,
+    cluster: &ForecastCluster,
     index: WorkloadIndex,
-    all: &[&Seen],
+    all: &[&TimelineEffects],
     floor: usize,
     nodes: usize,
-) -> Option<Impact> {
+) -> Option<WorkloadImpact> {
     let workload = &cluster.workloads[index];
     let at_each_pace = all.iter().map(|seen| &seen.workloads[index]);
     let usual = at_each_pace.clone().find(|seen| seen.first.is_some())?;
@@ -111,7 +114,7 @@ fn of_one(
     let after_certain_loss = workload.need.saturating_sub(usual.most_unmoved).max(floor);
     let at_best = if highest < floor { highest } else { highest.max(after_certain_loss) };
 
-    Some(Impact {
+    Some(WorkloadImpact {
         workload: workload.name.clone(),
         before: workload.need,
         lowest: usual.lowest,

@@ -6,8 +6,8 @@ use engine::plan::Plan;
 use engine::problem::Finding;
 use kube::api::ListParams;
 
-use super::Turn;
-use super::cluster::Cluster;
+use super::AvailabilityChange;
+use super::cluster::ForecastCluster;
 use crate::api;
 use crate::checks::MOST_NAMED;
 use crate::finding::DATA_LOSS;
@@ -18,8 +18,8 @@ use crate::workloads::controller::{has_emptydir, parts};
 /// Names the PDBs that allow no eviction once an HPA has scaled their workload down.
 pub(super) async fn of_autoscalers(
     kube: &kube::Client,
-    cluster: &Cluster,
-    turns: &[Turn],
+    cluster: &ForecastCluster,
+    availability_changes: &[AvailabilityChange],
 ) -> Result<Vec<Finding>> {
     let mut warnings = Vec::new();
     let path = "/apis/autoscaling/v2/horizontalpodautoscalers";
@@ -41,9 +41,9 @@ pub(super) async fn of_autoscalers(
             continue;
         };
         let least = hpa["spec"]["minReplicas"].as_i64().unwrap_or(1).max(1) as i32;
-        let surges = turns
+        let surges = availability_changes
             .iter()
-            .filter_map(|turn| turn.drain.as_ref())
+            .filter_map(|availability_change| availability_change.drain.as_ref())
             .any(|drain| workload.controller.surge.unwrap_or(drain.surge));
 
         for budget in
@@ -71,11 +71,15 @@ pub(super) async fn of_autoscalers(
 pub(super) async fn of_emptydirs(
     kube: &kube::Client,
     plan: &Plan,
-    cluster: &Cluster,
-    turns: &[Turn],
+    cluster: &ForecastCluster,
+    availability_changes: &[AvailabilityChange],
     controllers: &HashMap<String, Controller>,
 ) -> Result<Vec<Finding>> {
-    if turns.iter().filter_map(|turn| turn.drain.as_ref()).all(|drain| drain.emptydir) {
+    if availability_changes
+        .iter()
+        .filter_map(|availability_change| availability_change.drain.as_ref())
+        .all(|drain| drain.emptydir)
+    {
         return Ok(Vec::new());
     }
 

@@ -38,9 +38,9 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use dsl::program::{self, Kind};
+use dsl::program::{self, VerbKind};
 use dsl::value::Value;
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Advice, Failure, Finding};
@@ -54,11 +54,11 @@ use runtime::port::Ports;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use self::cluster::Objects;
+use self::cluster::ForecastObjects;
 use self::data_loss::PlannedLosses;
 use self::ids::{DrainId, WorkloadIndex, index};
 use crate::api;
-use crate::args::{DrainArgs, Permission};
+use crate::args::{DrainArgs, EvictionPermission};
 use crate::node::drain::pods::{DrainedPod, WholePod};
 use crate::node::drain::{self, job_failure, kubevirt};
 use crate::scheduling::webhooks::{self, Webhook};
@@ -69,20 +69,22 @@ use crate::workloads::gates::GateMatches;
 use crate::workloads::pre_cordon::node_labels::has_autoscaler_status;
 
 pub(crate) use self::batches::stopped_by_batches;
-pub use self::by_provider::{Provider, ReplacedNodes};
-pub use self::bypass::Bypass;
-pub use self::cluster::Cluster;
+pub use self::by_provider::{ProviderDefaults, ReplacedNodes};
+pub use self::bypass::BypassedPdb;
+pub use self::cluster::ForecastCluster;
 pub use self::duration_range::Pace;
-pub use self::earlier_steps::Blocker;
-pub use self::impact::Impact;
+pub use self::earlier_steps::StopObstacle;
+pub use self::impact::WorkloadImpact;
 pub use self::order::{BetterOrder, Disruption};
 pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
 pub(crate) use self::pdb_outlook::{BudgetOutlook, read_budgets};
-pub use self::predicted_stops::{Danger, DangerKind};
+pub use self::predicted_stops::{DangerKind, PredictedDanger};
 pub(crate) use self::preemption::foresee as foresee_preemptions;
 pub use self::stop_certainty::is_repair;
-pub use self::timeline::{Seen, Timeline};
-pub use crate::node::drain::emptydir_and_jobs::{Loss, LossDecision, LossKind, Losses, is_refusal};
+pub use self::timeline::{Timeline, TimelineEffects};
+pub use crate::node::drain::emptydir_and_jobs::{
+    DrainLosses, LossDecision, LossKind, WorkloadLoss, is_refusal,
+};
 pub use crate::node::drain::filters::allow_emptydir;
 pub use crate::scheduling::pdb_index::BudgetIndex;
 pub use crate::scheduling::pdbs::for_the_run;
@@ -90,7 +92,7 @@ pub use crate::scheduling::volumes::Volumes;
 
 /// A change of a node's availability: it is drained, or it returns to service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Turn {
+pub struct AvailabilityChange {
     /// The time since the start of the run, in milliseconds. A drain begins later if the nodes that return before it need longer.
     pub at: u64,
     /// The name of the node.
@@ -132,9 +134,9 @@ impl DrainStep {
         let drain = DrainArgs::of_planned(step);
         DrainStep {
             step: step.key.clone(),
-            emptydir: drain.emptydir == Permission::Delete,
-            unmanaged: drain.unmanaged == Permission::Delete,
-            has_rounds: step.kind == Kind::Drain,
+            emptydir: drain.emptydir == EvictionPermission::Delete,
+            unmanaged: drain.unmanaged == EvictionPermission::Delete,
+            has_rounds: step.kind == VerbKind::Drain,
             orders_injectors: drain.orders_injectors,
             surge: drain.surge,
             grace: drain.grace_seconds(),
@@ -149,21 +151,21 @@ impl DrainStep {
 #[derive(Clone, Default)]
 pub struct PlanForecast {
     /// The cluster before the run. `None` if the plan drains no node, or if kup cannot read the pods.
-    pub cluster: Option<Arc<Cluster>>,
+    pub cluster: Option<Arc<ForecastCluster>>,
     /// The nodes that a provider drains and replaces, if kup drains none itself.
     pub replacement: Option<ReplacedNodes>,
     /// The workloads that lose pods: those behind a load balancer first, and then the worst one.
-    pub workloads: Vec<Impact>,
+    pub workloads: Vec<WorkloadImpact>,
     /// The Deployments with one replica that get a second pod for a moment, instead of an outage.
     pub surged: Vec<String>,
     /// The PDBs in `bypass_pdbs`, with the cost.
-    pub bypassed: Vec<Bypass>,
+    pub bypassed: Vec<BypassedPdb>,
     /// The workloads with a pod that is still starting. The forecast assumes that it becomes Ready.
     pub starting: Vec<String>,
     /// The pauses and the losses of data, the worst one first.
-    pub dangers: Vec<Danger>,
+    pub dangers: Vec<PredictedDanger>,
     /// The emptyDirs, the Jobs and the pods without a controller on the drained nodes.
-    pub losses: Losses,
+    pub losses: DrainLosses,
     /// The drains in the order of the run.
     pub drains: Vec<DrainForecast>,
     /// An order that disrupts less, if the playbook lets the user choose it.
@@ -194,12 +196,13 @@ impl PlanForecast {
         if self.replacement.is_some() {
             return None;
         }
-        Some(Timeline::new(Cluster::clone(self.cluster.as_ref()?), pace))
+        Some(Timeline::new(ForecastCluster::clone(self.cluster.as_ref()?), pace))
     }
 
     /// Returns the PDBs whose pods alone need at least half of a time to move, and a timeline in which they are relaxed.
     pub fn with_relaxed_budgets(&self, time: u64) -> Option<(Vec<String>, Timeline)> {
-        let mut cluster = Cluster::clone(self.cluster.as_ref().filter(|_| self.replacement.is_none())?);
+        let mut cluster =
+            ForecastCluster::clone(self.cluster.as_ref().filter(|_| self.replacement.is_none())?);
         let mut names = Vec::new();
         for budget in cluster.budgets.iter_mut().filter(|budget| budget.spare() > 0 && !budget.is_listed()) {
             let workloads = budget
@@ -219,21 +222,32 @@ impl PlanForecast {
     }
 
     /// Adds the drains, the workloads and the dangers. `all` has a timeline for each pace, the usual one first.
-    pub fn conclude(&mut self, plan: &Plan, inventory: &Inventory, playbook_dir: &Path, all: &[&Seen]) {
+    pub fn conclude(
+        &mut self,
+        plan: &Plan,
+        inventory: &Inventory,
+        playbook_dir: &Path,
+        all: &[&TimelineEffects],
+    ) {
         let Some(cluster) = &self.cluster else { return };
         let mut of_provider = Vec::new();
         if let Some(replacement) = &self.replacement {
             of_provider
                 .extend([Pace::Usual, Pace::Fast, Pace::Slow].map(|pace| replacement.play(cluster, pace)));
         }
-        let all: &[&Seen] = &all.iter().copied().chain(&of_provider).collect::<Vec<&Seen>>();
+        let all: &[&TimelineEffects] =
+            &all.iter().copied().chain(&of_provider).collect::<Vec<&TimelineEffects>>();
         let Some(usual) = all.first() else { return };
 
         self.drains = relax_pdb::propose(cluster, usual);
-        self.stopped = stopped_by_batches(cluster, &usual.turns, &self.drains);
+        self.stopped = stopped_by_batches(cluster, &usual.availability_changes, &self.drains);
         let is_by_provider = self.replacement.is_some();
-        let doubts =
-            stop_certainty::Doubts::new(plan, inventory, playbook_dir, is_by_provider || self.has_autoscaler);
+        let doubts = stop_certainty::StopCertainty::new(
+            plan,
+            inventory,
+            playbook_dir,
+            is_by_provider || self.has_autoscaler,
+        );
         // No PDB stops a provider that deletes the pods.
         if self.replacement.as_ref().is_none_or(|own| own.provider.is_some_and(|known| !known.deletes_pods)) {
             for DrainForecast { step, causes, .. } in &mut self.drains {
@@ -247,26 +261,26 @@ impl PlanForecast {
         let first = plan.params.get(program::FIRST_WORKERS).filter(|_| !plan.implies_first_workers);
         let can_choose = matches!(first, Some(Value::Nodes(_) | Value::List(_)));
         if can_choose && self.drains.len() <= order::MOST_DRAINS {
-            self.order = order::better(cluster, inventory, &usual.turns, &self.drains);
+            self.order = order::better(cluster, inventory, &usual.availability_changes, &self.drains);
         }
 
         self.workloads = impact::of_all(cluster, all);
         self.room = Some(cluster.planned_room(all));
-        self.bypassed = cluster.bypass_costs(&usual.turns, &self.workloads);
+        self.bypassed = cluster.bypass_costs(&usual.availability_changes, &self.workloads);
         let surged: BTreeSet<&WorkloadIndex> = all.iter().flat_map(|seen| &seen.surged).collect();
         self.surged = surged.into_iter().map(|workload| cluster.workloads[*workload].name.clone()).collect();
         let drains = &self.drains;
         let played =
-            predicted_stops::Played { plan, inventory, cluster, drains, all, doubts, is_by_provider };
+            predicted_stops::PlayedRun { plan, inventory, cluster, drains, all, doubts, is_by_provider };
         self.dangers = played.dangers(&self.losses);
     }
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Forecasts some drains. After a blocked drain, the forecast continues as if a person had moved the blocked pods to a node
     /// that is not drained.
-    pub fn forecast(&self, turns: &[Turn]) -> Vec<DrainForecast> {
-        relax_pdb::propose(self, &self.play(turns))
+    pub fn forecast(&self, availability_changes: &[AvailabilityChange]) -> Vec<DrainForecast> {
+        relax_pdb::propose(self, &self.play(availability_changes))
     }
 }
 
@@ -295,7 +309,7 @@ pub struct DrainForecast {
     #[serde(default)]
     pub recovery_ms: u64,
     /// The causes that slow the drain down or block it.
-    pub causes: Vec<Delay>,
+    pub causes: Vec<DelayCause>,
     /// The workloads that are short of pods.
     pub short: Vec<ForecastShortage>,
     /// The pods that are deleted and do not come back, because they have no controller.
@@ -323,7 +337,7 @@ pub enum DrainVerdict {
 
 /// A cause that slows a drain down or blocks it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Delay {
+pub struct DelayCause {
     /// The description. It contains no pods, so that it is the same for all nodes with this cause.
     pub text: String,
     /// The pods that it blocks.
@@ -374,8 +388,8 @@ pub async fn of_plan(
     started: &[(u64, StepId)],
     replacement: Option<ReplacedNodes>,
 ) -> PlanForecast {
-    let turns = turns(plan, started);
-    let mut replaced = replaced(plan, started, &turns);
+    let availability_changes = availability_changes(plan, started);
+    let mut replaced = replaced(plan, started, &availability_changes);
     replaced.extend(replacement.iter().flat_map(ReplacedNodes::nodes));
     let read = || async {
         let mut losses = PlannedLosses::new(plan, replacement.as_ref(), ports.clock.wall());
@@ -399,8 +413,11 @@ pub async fn of_plan(
             "the plan deletes {nodes}; kup assumes that your commands add as many identical nodes"
         ));
     }
-    for turn in turns.iter().filter(|turn| turn.drain.as_ref().is_some_and(|drain| drain.leaves)) {
-        if let Some(node) = cluster.placement.nodes.get_mut(&turn.node) {
+    for availability_change in availability_changes
+        .iter()
+        .filter(|availability_change| availability_change.drain.as_ref().is_some_and(|drain| drain.leaves))
+    {
+        if let Some(node) = cluster.placement.nodes.get_mut(&availability_change.node) {
             node.leaves = true;
         }
     }
@@ -410,19 +427,30 @@ pub async fn of_plan(
     let waits_at = |node: &str| !plan.workloads.only_warns_at(node);
     let controllers = or_unknown(retried(ports, || controllers(kube)).await, &mut unknown);
     let mut of_controllers = warnings::of_annotations(&controllers);
-    let idle = retried(ports, || later_pods::of_emptydirs(kube, plan, &cluster, &turns, &controllers)).await;
+    let idle = retried(ports, || {
+        later_pods::of_emptydirs(kube, plan, &cluster, &availability_changes, &controllers)
+    })
+    .await;
     of_controllers.extend(or_unknown(idle, &mut unknown));
-    cluster.expect_waits(turns.iter().any(|turn| waits_at(&turn.node)), controllers);
+    cluster.expect_waits(
+        availability_changes.iter().any(|availability_change| waits_at(&availability_change.node)),
+        controllers,
+    );
     cluster.expect_waits_only(waits_at);
-    cluster.expect_bypass(&turns);
+    cluster.expect_bypass(&availability_changes);
     of_controllers.extend(or_unknown(
-        retried(ports, || later_pods::of_autoscalers(kube, &cluster, &turns)).await,
+        retried(ports, || later_pods::of_autoscalers(kube, &cluster, &availability_changes)).await,
         &mut unknown,
     ));
     let given_up = cluster.give_up_last_pods(plan);
 
     let mut drained = replaced;
-    drained.extend(turns.iter().filter(|turn| turn.drain.is_some()).map(|turn| turn.node.as_str()));
+    drained.extend(
+        availability_changes
+            .iter()
+            .filter(|availability_change| availability_change.drain.is_some())
+            .map(|availability_change| availability_change.node.as_str()),
+    );
     let drivers = or_unknown(retried(ports, || unchecked::tight_drivers(kube, &cluster)).await, &mut unknown);
     unknown.extend(cluster.unchecked_room(&drained, &drivers));
 
@@ -436,8 +464,12 @@ pub async fn of_plan(
     // Only kup's own drains ask the gates.
     let gates =
         if replacement.is_some() { GateMatches::default() } else { warnings::of_gates(kube, plan).await };
-    let warnings =
-        [warnings::all(kube, &cluster, &turns, &mut unknown).await, gates.warnings, of_controllers].concat();
+    let warnings = [
+        warnings::all(kube, &cluster, &availability_changes, &mut unknown).await,
+        gates.warnings,
+        of_controllers,
+    ]
+    .concat();
     let starting = cluster.workloads.values().filter(|workload| workload.moves && workload.has_young_pod);
     let starting = starting.map(|workload| workload.name.clone()).collect();
 
@@ -468,7 +500,11 @@ fn or_unknown<T: Default>(read: Result<T>, unknown: &mut Vec<String>) -> T {
 }
 
 /// Lets the forecast of a cluster follow the setting `health`, and what its controllers want.
-pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, waits: bool) -> Result<()> {
+pub(crate) async fn expect_waits(
+    kube: &kube::Client,
+    cluster: &mut ForecastCluster,
+    waits: bool,
+) -> Result<()> {
     cluster.expect_waits(waits, controllers(kube).await?);
     Ok(())
 }
@@ -496,14 +532,20 @@ async fn controllers(kube: &kube::Client) -> Result<HashMap<String, Controller>>
 }
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.
-fn replaced<'t>(plan: &Plan, started: &[(u64, StepId)], turns: &'t [Turn]) -> HashSet<&'t str> {
-    let is_command = |step: &Step| step.kind == Kind::Command;
+fn replaced<'t>(
+    plan: &Plan,
+    started: &[(u64, StepId)],
+    availability_changes: &'t [AvailabilityChange],
+) -> HashSet<&'t str> {
+    let is_command = |step: &Step| step.kind == VerbKind::Command;
     let first = started.iter().position(|(_, id)| is_command(plan.step(*id))).unwrap_or(started.len());
     let later: HashSet<&str> =
         started.iter().skip(first + 1).map(|(_, id)| plan.step(*id).key.as_str()).collect();
     let is_replaced = |drain: &DrainStep| drain.leaves && later.contains(drain.step.as_str());
-    let drains = turns.iter().filter(|turn| turn.drain.as_ref().is_some_and(is_replaced));
-    drains.map(|turn| turn.node.as_str()).collect()
+    let drains = availability_changes
+        .iter()
+        .filter(|availability_change| availability_change.drain.as_ref().is_some_and(is_replaced));
+    drains.map(|availability_change| availability_change.node.as_str()).collect()
 }
 
 /// Returns the domain of the operator that manages a budget, for example `longhorn.io`.
@@ -513,7 +555,7 @@ pub fn budget_operator(budget: &PodDisruptionBudget) -> Option<&'static str> {
 
 /// Reads a cluster. Also returns the errors of optional objects, which the forecast does not consider then.
 #[runtime::boxed]
-pub async fn read(ports: &Ports) -> Result<(Cluster, Vec<String>)> {
+pub async fn read(ports: &Ports) -> Result<(ForecastCluster, Vec<String>)> {
     read_with_new_nodes(ports, &HashSet::new(), &mut PlannedLosses::default()).await
 }
 
@@ -523,7 +565,7 @@ async fn read_with_new_nodes(
     ports: &Ports,
     replaced: &HashSet<&str>,
     losses: &mut PlannedLosses,
-) -> Result<(Cluster, Vec<String>)> {
+) -> Result<(ForecastCluster, Vec<String>)> {
     let kube = api::client(ports)?;
     let (mut nodes, budgets, daemon_sets) = futures::try_join!(
         nodes(&kube),
@@ -545,8 +587,15 @@ async fn read_with_new_nodes(
 
     let read_at = ports.clock.wall();
     losses.daemon_sets.clone_from(&daemon_sets);
-    let mut cluster =
-        Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at });
+    let mut cluster = ForecastCluster::new(ForecastObjects {
+        nodes,
+        budgets,
+        daemon_sets,
+        volumes,
+        webhooks,
+        webhook_names,
+        read_at,
+    });
 
     unread.extend(add_pods(&kube, &mut cluster, losses).await?);
     cluster.awaited_pods = Arc::new(std::mem::take(&mut losses.awaited));
@@ -557,7 +606,7 @@ async fn read_with_new_nodes(
 /// Adds all pods to a cluster. Returns why it does not know their virtual machines, if so.
 async fn add_pods(
     kube: &kube::Client,
-    cluster: &mut Cluster,
+    cluster: &mut ForecastCluster,
     losses: &mut PlannedLosses,
 ) -> Result<Option<String>> {
     // The pods of virtual machines and Jobs need another request, so they are added later. `losses.add` is false for a pod that ends before
@@ -640,31 +689,42 @@ async fn required_webhooks(kube: &kube::Client, all: Vec<Webhook>) -> Result<Vec
 }
 
 /// Returns what a plan does with its nodes.
-fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<Turn> {
+fn availability_changes(plan: &Plan, started: &[(u64, StepId)]) -> Vec<AvailabilityChange> {
     let steps = || started.iter().map(|(_, id)| plan.step(*id));
-    let joined: HashSet<&str> = steps().filter_map(|step| Name::Deleted.subject_in(&step.follows)).collect();
-    let deleted = steps().filter_map(|step| Name::Deleted.subject_in(&step.ensures));
+    let joined: HashSet<&str> =
+        steps().filter_map(|step| ClaimName::Deleted.subject_in(&step.follows)).collect();
+    let deleted = steps().filter_map(|step| ClaimName::Deleted.subject_in(&step.ensures));
     let leaving: HashSet<&str> = deleted.filter(|node| !joined.contains(node)).collect();
 
-    let mut turns = Vec::new();
+    let mut availability_changes = Vec::new();
     for (at, id) in started {
         let step = plan.step(*id);
-        if let Some(node) = Name::Drained.subject_in(&step.ensures) {
+        if let Some(node) = ClaimName::Drained.subject_in(&step.ensures) {
             let drain = DrainStep { leaves: leaving.contains(node), ..DrainStep::of(step) };
-            turns.push(Turn { at: *at, node: node.to_string(), drain: Some(drain), is_new: false });
+            availability_changes.push(AvailabilityChange {
+                at: *at,
+                node: node.to_string(),
+                drain: Some(drain),
+                is_new: false,
+            });
         } else if let Some((node, is_new)) = returned_node(step) {
-            turns.push(Turn { at: *at, node: node.to_string(), drain: None, is_new });
+            availability_changes.push(AvailabilityChange {
+                at: *at,
+                node: node.to_string(),
+                drain: None,
+                is_new,
+            });
         }
     }
-    turns
+    availability_changes
 }
 
 /// Returns the node that a step returns to service, and whether it is a new one. A deleted node returns when its host joins again.
 fn returned_node(step: &Step) -> Option<(&str, bool)> {
-    if !Name::Deleted.is_in(&step.ensures)
-        && let Some(node) = Name::Drained.subject_in(&step.ends)
+    if !ClaimName::Deleted.is_in(&step.ensures)
+        && let Some(node) = ClaimName::Drained.subject_in(&step.ends)
     {
         return Some((node, false));
     }
-    Some((Name::Deleted.subject_in(&step.follows)?, true))
+    Some((ClaimName::Deleted.subject_in(&step.follows)?, true))
 }

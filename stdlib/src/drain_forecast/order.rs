@@ -6,8 +6,8 @@ use std::collections::{HashMap, HashSet};
 use engine::inventory::Inventory;
 use serde::{Deserialize, Serialize};
 
-use super::cluster::Cluster;
-use super::{DrainForecast, DrainVerdict, Turn};
+use super::cluster::ForecastCluster;
+use super::{AvailabilityChange, DrainForecast, DrainVerdict};
 
 /// The most drains for which another order is tried. In a larger cluster, the first few nodes make little difference.
 pub(super) const MOST_DRAINS: usize = 500;
@@ -48,11 +48,11 @@ fn lasting_shortages(drain: &DrainForecast) -> usize {
     drain.short.iter().filter(|short| !short.why.is_empty()).count()
 }
 
-/// Returns a better order than that of `turns`, if there is one. `planned` is their forecast for this cluster.
+/// Returns a better order than that of `availability_changes`, if there is one. `planned` is their forecast for this cluster.
 pub(super) fn better(
-    cluster: &Cluster,
+    cluster: &ForecastCluster,
     inventory: &Inventory,
-    turns: &[Turn],
+    availability_changes: &[AvailabilityChange],
     planned: &[DrainForecast],
 ) -> Option<BetterOrder> {
     let mut seen = HashSet::new();
@@ -83,14 +83,16 @@ pub(super) fn better(
 
     // Give the turn of each worker to the one that has its place in the new order.
     let replacements: HashMap<&str, &str> = workers.iter().copied().zip(order).collect();
-    let moved = turns.iter().map(|turn| {
-        let node = replacements.get(turn.node.as_str()).map_or(turn.node.clone(), |other| other.to_string());
-        Turn { node, ..turn.clone() }
+    let moved = availability_changes.iter().map(|availability_change| {
+        let node = replacements
+            .get(availability_change.node.as_str())
+            .map_or(availability_change.node.clone(), |other| other.to_string());
+        AvailabilityChange { node, ..availability_change.clone() }
     });
 
     // Both orders are played in the same way, so that only the order makes a difference.
-    let before = Disruption::of(&cluster.play(turns).drains);
-    let then = Disruption::of(&cluster.play(&moved.collect::<Vec<Turn>>()).drains);
+    let before = Disruption::of(&cluster.play(availability_changes).drains);
+    let then = Disruption::of(&cluster.play(&moved.collect::<Vec<AvailabilityChange>>()).drains);
     let first = first.into_iter().map(str::to_string).collect();
     (then < before).then_some(BetterOrder { first, planned: before, then })
 }

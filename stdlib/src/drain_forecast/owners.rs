@@ -9,7 +9,7 @@ use kube::api::Api;
 use runtime::failed_read::OrLog;
 use runtime::port::Ports;
 
-use super::{DrainVerdict, read, turns};
+use super::{DrainVerdict, availability_changes, read};
 use crate::api::{self, ListSource};
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::{daemon_sets, pods_on};
@@ -30,8 +30,8 @@ pub struct MovedNamespace {
 
 /// Returns the node that a step drains, or `None` if it drains none.
 pub fn drained_node(plan: &Plan, step: StepId) -> Option<String> {
-    let turn = turns(plan, &[(0, step)]).pop()?;
-    turn.drain.map(|_| turn.node)
+    let availability_change = availability_changes(plan, &[(0, step)]).pop()?;
+    availability_change.drain.map(|_| availability_change.node)
 }
 
 /// Returns the namespaces that have pods on a node which a drain moves, without those that are already `known`.
@@ -68,7 +68,7 @@ pub async fn moved_namespaces(
 #[runtime::boxed]
 pub async fn drain_time(ports: &Ports, plan: &Plan, step: StepId) -> Option<u64> {
     let (cluster, _) = read(ports).await.or_log()?;
-    let drain = cluster.forecast(&turns(plan, &[(0, step)])).pop()?;
+    let drain = cluster.forecast(&availability_changes(plan, &[(0, step)])).pop()?;
     (drain.verdict != DrainVerdict::Blocked).then_some(drain.ms)
 }
 

@@ -9,7 +9,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use serde_json::json;
 
 use super::ids::{BudgetId, PodId, WorkloadIndex};
-use super::pdb_node_down::Stranded;
+use super::pdb_node_down::StrandedPods;
 use crate::scheduling::pdb_operators::{self, PdbOperator};
 use crate::scheduling::pdbs::{self, expected, never, sync_failure, uncounted};
 use crate::scheduling::selects;
@@ -36,7 +36,7 @@ pub(super) struct BudgetChange {
 
 /// The change with which a budget releases the pods of one drain.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Loosening {
+pub(super) struct BudgetLoosening {
     pub(super) budget: BudgetId,
     /// How many pods must stay healthy instead.
     pub(super) needed: Option<i32>,
@@ -73,7 +73,7 @@ pub(super) struct BudgetState {
     pub(super) healthy: i32,
     /// Why the first pod that is not Ready is not.
     sick: Option<Reason>,
-    pub(super) stranded: Stranded,
+    pub(super) stranded: StrandedPods,
     /// The pods that have been failing for a long time before the run.
     pub(super) failing: Vec<PodId>,
     /// The pods that have no node before the run.
@@ -256,7 +256,7 @@ impl BudgetState {
     }
 
     /// Adds the change that one drain needs to those of the others.
-    pub(super) fn loosen(&mut self, Loosening { needed, frees_unready, .. }: Loosening) {
+    pub(super) fn loosen(&mut self, BudgetLoosening { needed, frees_unready, .. }: BudgetLoosening) {
         if self.is_managed() {
             // Only its operator can free the pods, and the forecast continues as if it had.
             self.change.is_deleted = true;

@@ -5,13 +5,13 @@ use engine::inventory::Inventory;
 use engine::problem::Advice;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::Cluster;
+use super::ForecastCluster;
 use crate::health::lost_node::NodeAbsence;
 use crate::{api, health};
 
 /// The pods of one PDB that have no working node before the run.
 #[derive(Clone, Default)]
-pub(super) struct Stranded {
+pub(super) struct StrandedPods {
     /// A node that is down, and still holds one of them.
     held: Option<(String, NodeAbsence)>,
     /// A node that is down, and whose pod has a replacement. It only matters while a pod is unschedulable.
@@ -25,7 +25,7 @@ pub(super) struct Stranded {
     stateful: Option<String>,
 }
 
-impl Stranded {
+impl StrandedPods {
     /// Adds a pod that the PDB selects, even if it is terminating. `absence` is that of its node.
     pub(super) fn add(&mut self, pod: &Pod, absence: Option<NodeAbsence>, is_stateful: bool) {
         if let (Some(node), Some(absence)) = (api::node_name(pod), absence) {
@@ -62,11 +62,11 @@ impl Stranded {
     }
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Notes which NotReady nodes kup has logged in to, so that no advice removes them.
     pub fn note_logins(&mut self, inventory: &Inventory) {
         for budget in &mut self.budgets {
-            let Stranded { held, replaced, .. } = &mut budget.stranded;
+            let StrandedPods { held, replaced, .. } = &mut budget.stranded;
             for (node, absence) in held.iter_mut().chain(replaced) {
                 *absence = absence.with_login(inventory, node);
             }

@@ -12,7 +12,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 use runtime::port::Ports;
 
-use super::cluster::{Cluster, Objects, PodState};
+use super::cluster::{ForecastCluster, ForecastObjects, PodState};
 use super::ids::{BudgetId, NodeId};
 use crate::api;
 use crate::node::drain::pods::WholePod;
@@ -54,9 +54,13 @@ pub(crate) async fn read_budgets<'b>(
 ) -> Result<Vec<BudgetOutlook<'b>>> {
     let kube = api::client(ports)?;
     let nodes = api::nodes(&kube).await?.to_vec();
-    let objects =
-        Objects { nodes, budgets: budgets.to_vec(), read_at: ports.clock.wall(), ..Objects::default() };
-    let cluster = Mutex::new(Cluster::new(objects));
+    let objects = ForecastObjects {
+        nodes,
+        budgets: budgets.to_vec(),
+        read_at: ports.clock.wall(),
+        ..ForecastObjects::default()
+    };
+    let cluster = Mutex::new(ForecastCluster::new(objects));
 
     let namespaces: BTreeSet<&str> = budgets.iter().map(|budget| api::namespace(&budget.metadata)).collect();
     let reads: Vec<_> = namespaces.into_iter().map(|name| add_namespace(&kube, name, &cluster)).collect();
@@ -76,7 +80,7 @@ pub(crate) async fn read_budgets<'b>(
     Ok(evicted.into_iter().map(|(id, pods)| cluster.outlook(id, budgets, &pods)).collect())
 }
 
-async fn add_namespace(kube: &kube::Client, namespace: &str, cluster: &Mutex<Cluster>) -> Result<()> {
+async fn add_namespace(kube: &kube::Client, namespace: &str, cluster: &Mutex<ForecastCluster>) -> Result<()> {
     let add = |WholePod(pod, drained): WholePod| {
         // Without the list of DaemonSets, the model would take their pods for orphans.
         if !api::is_owned_by(&pod, "DaemonSet") {
@@ -87,7 +91,7 @@ async fn add_namespace(kube: &kube::Client, namespace: &str, cluster: &Mutex<Clu
     api::pages(&format!("list the pods of {namespace}"), &pods, ListParams::default(), add).await
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Returns the outlook of a budget. `pods` are those of its pods that a drain can evict.
     fn outlook<'b>(
         &self,

@@ -2,13 +2,13 @@
 
 use engine::workloads::PlannedRoom;
 
-use super::cluster::Cluster;
+use super::cluster::ForecastCluster;
 use super::impact;
-use super::timeline::Seen;
+use super::timeline::TimelineEffects;
 
-impl Cluster {
+impl ForecastCluster {
     /// `all` has a timeline for each pace, the usual one first.
-    pub(super) fn planned_room(&self, all: &[&Seen]) -> PlannedRoom {
+    pub(super) fn planned_room(&self, all: &[&TimelineEffects]) -> PlannedRoom {
         let mut room = PlannedRoom::default();
         for pod in &self.pods {
             room.usage

@@ -8,14 +8,14 @@ use engine::plan::{self, Plan, StepId};
 use engine::problem::{Advice, Remedy};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::Cluster;
+use super::cluster::ForecastCluster;
 use super::ids::{NodeId, WorkloadIndex};
-use super::stop_certainty::Doubts;
-use super::timeline::{Pause, Seen, Timeout};
+use super::stop_certainty::StopCertainty;
+use super::timeline::{DrainTimeout, PauseCause, TimelineEffects};
 use super::workload::ForecastWorkload;
-use super::{Blocker, DrainForecast, DrainVerdict, Pace};
+use super::{DrainForecast, DrainVerdict, Pace, StopObstacle};
 use crate::finding::DATA_LOSS;
-use crate::node::drain::emptydir_and_jobs::{Loss, LossDecision, LossKind, Losses};
+use crate::node::drain::emptydir_and_jobs::{DrainLosses, LossDecision, LossKind, WorkloadLoss};
 use crate::workloads::pre_cordon::preemption;
 
 /// The step in which a longer timeout is proposed, in milliseconds.
@@ -23,7 +23,7 @@ const TEN_MINUTES: u64 = 600_000;
 
 /// Something that happens in a run without faults, and that a person must know before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Danger {
+pub struct PredictedDanger {
     /// The kind.
     pub kind: DangerKind,
     /// The namespace and the name of the workload.
@@ -43,9 +43,9 @@ pub struct Danger {
     pub accepted: bool,
 }
 
-impl Danger {
+impl PredictedDanger {
     /// Returns the loss of data that a drain causes, if it does.
-    fn of_loss(loss: &Loss, plan: &Plan) -> Option<Danger> {
+    fn of_loss(loss: &WorkloadLoss, plan: &Plan) -> Option<PredictedDanger> {
         let accepted = match loss.decision {
             LossDecision::Allowed => loss.is_chosen_in(plan),
             LossDecision::Accepted => true,
@@ -65,7 +65,7 @@ impl Danger {
         };
 
         let finding = DATA_LOSS.at(&loss.workload, "").name();
-        Some(Danger {
+        Some(PredictedDanger {
             kind: DangerKind::DataLoss,
             workload: loss.workload.clone(),
             certain: true,
@@ -88,22 +88,22 @@ pub enum DangerKind {
 }
 
 /// A run, as it was played through at each pace.
-pub(super) struct Played<'p> {
+pub(super) struct PlayedRun<'p> {
     pub(super) plan: &'p Plan,
     pub(super) inventory: &'p Inventory,
-    pub(super) cluster: &'p Cluster,
+    pub(super) cluster: &'p ForecastCluster,
     pub(super) drains: &'p [DrainForecast],
-    pub(super) all: &'p [&'p Seen],
-    pub(super) doubts: Doubts<'p>,
+    pub(super) all: &'p [&'p TimelineEffects],
+    pub(super) doubts: StopCertainty<'p>,
     /// Whether a provider drains the nodes, so that the playbook cannot give a drain more time.
     pub(super) is_by_provider: bool,
 }
 
-impl Played<'_> {
+impl PlayedRun<'_> {
     /// Returns the dangers, the worst one first.
-    pub(super) fn dangers(&self, losses: &Losses) -> Vec<Danger> {
-        let mut found: Vec<Danger> =
-            losses.all().filter_map(|loss| Danger::of_loss(loss, self.plan)).collect();
+    pub(super) fn dangers(&self, losses: &DrainLosses) -> Vec<PredictedDanger> {
+        let mut found: Vec<PredictedDanger> =
+            losses.all().filter_map(|loss| PredictedDanger::of_loss(loss, self.plan)).collect();
         found.extend(self.pauses());
         found.extend(
             self.cluster.all_workloads().filter_map(|(index, workload)| self.slow_start(index, workload)),
@@ -113,8 +113,8 @@ impl Played<'_> {
     }
 
     /// Returns a danger for each workload and cause at which the run pauses at some pace, or can pause with bad luck.
-    fn pauses(&self) -> Vec<Danger> {
-        let mut nodes: BTreeMap<(WorkloadIndex, Pause), BTreeSet<NodeId>> = BTreeMap::new();
+    fn pauses(&self) -> Vec<PredictedDanger> {
+        let mut nodes: BTreeMap<(WorkloadIndex, PauseCause), BTreeSet<NodeId>> = BTreeMap::new();
         for (key, at) in self.all.iter().flat_map(|seen| &seen.pauses) {
             nodes.entry(*key).or_default().extend(at);
         }
@@ -123,15 +123,15 @@ impl Played<'_> {
         let is_explained = self.drains.iter().any(|drain| drain.verdict == DrainVerdict::Blocked);
         let blocked: Vec<WorkloadIndex> = nodes
             .keys()
-            .filter(|(_, cause)| *cause == Pause::Blocked)
+            .filter(|(_, cause)| *cause == PauseCause::Blocked)
             .map(|(workload, _)| *workload)
             .collect();
         nodes.retain(|(workload, cause), _| match cause {
-            Pause::Blocked => !is_explained,
+            PauseCause::Blocked => !is_explained,
             // A longer timeout would not help.
-            Pause::Budget => !blocked.contains(workload),
-            Pause::SlowStop | Pause::Preempted | Pause::LastPod => true,
-            Pause::NoNode | Pause::Displaced | Pause::EarlyWait => true,
+            PauseCause::Budget => !blocked.contains(workload),
+            PauseCause::SlowStop | PauseCause::Preempted | PauseCause::LastPod => true,
+            PauseCause::NoNode | PauseCause::Displaced | PauseCause::EarlyWait => true,
         });
 
         let mut dangers = Vec::new();
@@ -143,38 +143,44 @@ impl Played<'_> {
 
     /// Describes one pause, with its fix.
     /// Returns `None` if no drain has a timeout for the workload.
-    fn pause(&self, (index, cause): (WorkloadIndex, Pause), nodes: &BTreeSet<NodeId>) -> Option<Danger> {
+    fn pause(
+        &self,
+        (index, cause): (WorkloadIndex, PauseCause),
+        nodes: &BTreeSet<NodeId>,
+    ) -> Option<PredictedDanger> {
         let workload = &self.cluster.workloads[index];
         let timeout = self.timeout(index)?;
         let limit = duration(timeout.ms);
         let obstacle = match cause {
             // No pod stays Pending before a preemption, so an autoscaler adds no node.
-            Pause::Budget | Pause::SlowStop | Pause::Preempted => Blocker::Spec,
-            Pause::NoNode | Pause::Displaced | Pause::EarlyWait | Pause::Blocked => Blocker::Room,
-            Pause::LastPod => Blocker::Health,
+            PauseCause::Budget | PauseCause::SlowStop | PauseCause::Preempted => StopObstacle::Spec,
+            PauseCause::NoNode | PauseCause::Displaced | PauseCause::EarlyWait | PauseCause::Blocked => {
+                StopObstacle::Room
+            }
+            PauseCause::LastPod => StopObstacle::Health,
         };
         let is_at_each_pace = self.all.iter().all(|seen| seen.pauses.contains_key(&(index, cause)));
         // A step between the drain and the wait may make room.
-        let may_pass = cause == Pause::EarlyWait && !self.doubts.left.contains(&obstacle);
-        let is_certain = is_at_each_pace && cause != Pause::Displaced && !may_pass;
+        let may_pass = cause == PauseCause::EarlyWait && !self.doubts.left.contains(&obstacle);
+        let is_certain = is_at_each_pace && cause != PauseCause::Displaced && !may_pass;
         let usual = self.all.first()?.pauses.get(&(index, cause)).filter(|_| is_certain);
         let stops = usual.and_then(|nodes| self.certain_at(*nodes.first()?, obstacle));
 
         let (why, fix) = match cause {
-            Pause::Budget => {
+            PauseCause::Budget => {
                 let start = duration(workload.start_ms());
                 let why = format!(
                     "its PDB blocks the drain until new pods are Ready. Each takes {start} to start, and the drain times out after {limit}"
                 );
                 (why, self.longer_drain(timeout, slowest_move(workload)))
             }
-            Pause::SlowStop => {
+            PauseCause::SlowStop => {
                 let grace = duration(workload.grace * 1000);
                 let why =
                     format!("its pods may take {grace} to terminate, and the drain times out after {limit}");
                 (why, self.longer_drain(timeout, timeout.ms + workload.grace * 1000))
             }
-            Pause::NoNode | Pause::Displaced => {
+            PauseCause::NoNode | PauseCause::Displaced => {
                 let mut shortages = self.drains.iter().flat_map(|drain| &drain.short);
                 let fix = match shortages
                     .find(|short| short.workload == workload.name && !short.cordoned.is_empty())
@@ -186,19 +192,19 @@ impl Played<'_> {
                 };
                 ("its new pods would stay Pending".to_string(), fix)
             }
-            Pause::EarlyWait => (
+            PauseCause::EarlyWait => (
                 "the playbook waits for its pods before the uncordon, and no other node can run them".into(),
                 "move the wait after `uncordon`".into(),
             ),
-            Pause::Preempted => {
+            PauseCause::Preempted => {
                 let by = self.all.iter().find_map(|seen| seen.preemptions.get(&index))?;
                 (preemption::why(&self.cluster.workloads[*by].name), preemption::fix(&workload.full_name))
             }
-            Pause::Blocked => (
+            PauseCause::Blocked => (
                 "its PDB blocks the eviction of its pods".to_string(),
                 "add a node that can run them, or use a smaller `batch`".into(),
             ),
-            Pause::LastPod => (
+            PauseCause::LastPod => (
                 "only one of its pods is Ready, and kup will not evict it until another one is".to_string(),
                 format!(
                     "fix the workload, or accept its downtime with `--accept {} --why \"...\"`",
@@ -213,7 +219,7 @@ impl Played<'_> {
     }
 
     /// Returns the pause for a workload whose pods need longer to start than kup waits.
-    fn slow_start(&self, index: WorkloadIndex, workload: &ForecastWorkload) -> Option<Danger> {
+    fn slow_start(&self, index: WorkloadIndex, workload: &ForecastWorkload) -> Option<PredictedDanger> {
         if !workload.is_awaited {
             return None;
         }
@@ -237,24 +243,24 @@ impl Played<'_> {
             "",
         );
         let (_, first) = self.all.first()?.workloads[index].first.unwrap_or((0, timeout.node));
-        let stops = self.certain_at(first, Blocker::Spec);
+        let stops = self.certain_at(first, StopObstacle::Spec);
         Some(pause(workload, stops.filter(|_| Pace::Fast.of_start(workload.start_ms()) > limit), &why, fix))
     }
 
     /// Returns the first drain of a node if it is certain to meet an obstacle. kup only assumes a provider's timeouts.
-    fn certain_at(&self, node: NodeId, obstacle: Blocker) -> Option<StepId> {
+    fn certain_at(&self, node: NodeId, obstacle: StopObstacle) -> Option<StepId> {
         let drain = self.drains.iter().find(|drain| drain.node == self.cluster.placement.name(node))?;
         // A later command may replace a deleted node before the run waits for its pods.
         let may_pass = self.is_by_provider || (drain.leaves && !self.doubts.left.contains(&obstacle));
         self.doubts.certain_at(&drain.step, obstacle).filter(|_| !may_pass)
     }
 
-    fn timeout(&self, workload: WorkloadIndex) -> Option<Timeout> {
+    fn timeout(&self, workload: WorkloadIndex) -> Option<DrainTimeout> {
         self.all.iter().filter_map(|seen| seen.workloads[workload].timeout).min()
     }
 
     /// Says how to give a drain more time.
-    fn longer_drain(&self, timeout: Timeout, needed: u64) -> Advice {
+    fn longer_drain(&self, timeout: DrainTimeout, needed: u64) -> Advice {
         if self.is_by_provider {
             return "allow more disruptions in its PDB, or make its pods stop and start faster".into();
         }
@@ -282,10 +288,10 @@ fn slowest_move(workload: &ForecastWorkload) -> u64 {
     workload.grace * 1000 + Pace::Slow.of_start(workload.start_ms()) + workload.settle()
 }
 
-fn pause(workload: &ForecastWorkload, stops: Option<StepId>, rest: &str, fix: Advice) -> Danger {
+fn pause(workload: &ForecastWorkload, stops: Option<StepId>, rest: &str, fix: Advice) -> PredictedDanger {
     let certain = stops.is_some();
     let text = format!("the run {} pause{rest}", if certain { "will" } else { "may" });
-    Danger {
+    PredictedDanger {
         kind: DangerKind::Pause,
         workload: workload.name.clone(),
         certain,

@@ -8,15 +8,15 @@ use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use runtime::port::Ports;
 
-use super::cluster::{Cluster, Objects};
+use super::cluster::{ForecastCluster, ForecastObjects};
 use super::ids::{NodeId, PodId};
-use super::{DrainStep, Turn, controllers};
+use super::{AvailabilityChange, DrainStep, controllers};
 use crate::api;
 use crate::node::drain::pods::{WholePod, daemon_sets};
 use crate::verb::Result;
 use crate::workloads::pre_cordon::preemption::{Preemption, PreemptionQuery};
 
-impl Cluster {
+impl ForecastCluster {
     /// Returns whether the loss of a pod breaks its PDB or its majority, or takes the last of several pods. A DaemonSet needs
     /// each pod, because no other node can replace it.
     pub(super) fn is_needed(&self, id: PodId) -> bool {
@@ -55,7 +55,7 @@ impl Cluster {
             });
 
             // The scheduler removes them all, and then spares as many as it can, the most important ones first.
-            let Cluster { placement, pods, .. } = self;
+            let ForecastCluster { placement, pods, .. } = self;
             lower.iter().for_each(|other| placement.lift(*other, &pods[*other].demand, node));
             let helps = placement.fits(&pods[id].demand, node);
             let mut victims = Vec::new();
@@ -92,8 +92,13 @@ pub(crate) fn foresee<'q>(
             controllers(&kube),
         )?;
         let (nodes, volumes) = (question.all_nodes, question.volumes);
-        let mut cluster =
-            Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, ..Objects::default() });
+        let mut cluster = ForecastCluster::new(ForecastObjects {
+            nodes,
+            budgets,
+            daemon_sets,
+            volumes,
+            ..ForecastObjects::default()
+        });
         for known in question.pods {
             let WholePod(mut pod, drained) =
                 serde_json::from_str(&known.shape).map_err(|error| api::unreadable("read a pod", error))?;
@@ -108,15 +113,20 @@ pub(crate) fn foresee<'q>(
         cluster.expect_waits(true, controllers);
 
         let drain = DrainStep { has_rounds: true, ..DrainStep::of(question.drain) };
-        let mut turns = Vec::new();
+        let mut availability_changes = Vec::new();
         for (at, drain) in [(0, Some(drain)), (60_000, None)] {
-            let turn = |node: &String| Turn { at, node: node.clone(), drain: drain.clone(), is_new: false };
-            turns.extend(question.nodes.iter().map(turn));
+            let availability_change = |node: &String| AvailabilityChange {
+                at,
+                node: node.clone(),
+                drain: drain.clone(),
+                is_new: false,
+            };
+            availability_changes.extend(question.nodes.iter().map(availability_change));
         }
-        cluster.expect_bypass(&turns);
+        cluster.expect_bypass(&availability_changes);
 
         let mut harmful = Vec::new();
-        for (victim, by) in cluster.play(&turns).preemptions {
+        for (victim, by) in cluster.play(&availability_changes).preemptions {
             harmful.push(Preemption {
                 victim: cluster.workloads[victim].full_name.clone(),
                 by: cluster.workloads[by].full_name.clone(),

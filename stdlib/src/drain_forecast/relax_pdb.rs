@@ -6,11 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use engine::problem::{Advice, Finding, Remedy};
 
-use super::cluster::{Cluster, existing};
+use super::cluster::{ForecastCluster, existing};
 use super::ids::{BudgetId, DrainId, NodeId, PodId, WorkloadIndex};
 use super::pdb::{BudgetChange, BudgetState};
-use super::timeline::{BlockedPods, NO_TARGET, Seen};
-use super::{Blocker, Delay, DrainForecast, DrainStep, DrainVerdict, ForecastShortage, PlanForecast, Turn};
+use super::timeline::{BlockedPods, NO_TARGET, TimelineEffects};
+use super::{
+    AvailabilityChange, DelayCause, DrainForecast, DrainStep, DrainVerdict, ForecastShortage, PlanForecast,
+    StopObstacle,
+};
 use crate::api;
 use crate::finding::NO_OTHER_NODE;
 use crate::scheduling::pdbs::{allow_second_pod, commands, or_bypass};
@@ -26,27 +29,27 @@ const MOST_CORDONED: usize = 5;
 const NO_CHANGE: &str = "changing the PDB does not help; move these pods manually, or exclude their node";
 
 /// Some changes, and the run that follows from them.
-struct Trial {
+struct BudgetTrial {
     /// The cluster before the run, with the changed budgets.
-    cluster: Cluster,
-    turns: Vec<Turn>,
-    seen: Seen,
+    cluster: ForecastCluster,
+    availability_changes: Vec<AvailabilityChange>,
+    seen: TimelineEffects,
     /// The budgets that release their pods as they are, each with what helps instead of a change.
     freed: BTreeMap<Vec<BudgetId>, Advice>,
 }
 
 /// Returns the drains of a timeline. Each blocked one has what blocks it, what helps, and which workloads are short of pods
 /// then. `cluster` has the state before the first drain.
-pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
+pub(super) fn propose(cluster: &ForecastCluster, seen: &TimelineEffects) -> Vec<DrainForecast> {
     let mut drains = seen.drains.clone();
     if seen.blocked.is_empty() {
         return drains;
     }
 
     // Try the changes on a copy of the cluster.
-    let mut trial = Trial {
+    let mut trial = BudgetTrial {
         cluster: cluster.clone(),
-        turns: seen.turns.clone(),
+        availability_changes: seen.availability_changes.clone(),
         seen: seen.clone(),
         freed: BTreeMap::new(),
     };
@@ -64,7 +67,7 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
         if !trial.change_budgets() {
             break;
         }
-        trial.seen = trial.cluster.play(&trial.turns);
+        trial.seen = trial.cluster.play(&trial.availability_changes);
     }
 
     // Mark each drain that was blocked in any of these tries.
@@ -91,22 +94,26 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
 }
 
 /// Returns what a cause depends on, if it blocks a drain at every pace.
-pub(super) fn at_every_pace(cluster: &Cluster, cause: &Delay, all: &[&Seen]) -> Option<Blocker> {
+pub(super) fn at_every_pace(
+    cluster: &ForecastCluster,
+    cause: &DelayCause,
+    all: &[&TimelineEffects],
+) -> Option<StopObstacle> {
     let is_own = |pods: &&BlockedPods| {
         pods.budgets.iter().map(|id| cluster.budgets[*id].to_string()).eq(cause.budgets.iter().cloned())
     };
-    let at_pace = |seen: &&Seen| match (&cause.pods[..], &cause.budgets[..]) {
+    let at_pace = |seen: &&TimelineEffects| match (&cause.pods[..], &cause.budgets[..]) {
         ([], _) => None,
         // Pods that the drain refuses, and virtual machines, do not depend on the pace.
-        (_, []) => Some(if *cause.fix == *NO_TARGET { Blocker::Room } else { Blocker::Spec }),
+        (_, []) => Some(if *cause.fix == *NO_TARGET { StopObstacle::Room } else { StopObstacle::Spec }),
         _ => seen.blocked.iter().filter(is_own).find_map(|pods| pods.obstacle),
     };
-    all.iter().map(at_pace).collect::<Option<Vec<Blocker>>>()?.into_iter().max()
+    all.iter().map(at_pace).collect::<Option<Vec<StopObstacle>>>()?.into_iter().max()
 }
 
 impl PlanForecast {
     /// Returns all that slows down or blocks the drains.
-    pub fn causes(&self) -> impl Iterator<Item = &Delay> {
+    pub fn causes(&self) -> impl Iterator<Item = &DelayCause> {
         self.drains.iter().flat_map(|drain| &drain.causes)
     }
 
@@ -123,19 +130,24 @@ impl PlanForecast {
     }
 }
 
-impl Cluster {
+impl ForecastCluster {
     /// Drains some nodes one after another. Returns the budgets that release all their pods because a second pod starts first,
     /// each with the advice that leads to this. `surge` is the setting of the drains.
     pub(crate) fn freed_by_surge(&self, nodes: &BTreeSet<String>, surge: bool) -> BTreeMap<String, Advice> {
         let drain = DrainStep { has_rounds: true, surge, timeout: u64::MAX, ..DrainStep::default() };
-        let mut turns = Vec::new();
+        let mut availability_changes = Vec::new();
         for node in nodes {
             for drain in [Some(drain.clone()), None] {
-                turns.push(Turn { at: 0, node: node.clone(), drain, is_new: false });
+                availability_changes.push(AvailabilityChange {
+                    at: 0,
+                    node: node.clone(),
+                    drain,
+                    is_new: false,
+                });
             }
         }
 
-        let seen = self.play(&turns);
+        let seen = self.play(&availability_changes);
         let mut freed = Vec::new();
         for (index, budget) in self.budgets.iter().enumerate() {
             let blocks = seen.blocked.iter().any(|pods| pods.budgets.contains(&BudgetId(index)));
@@ -180,7 +192,7 @@ impl Cluster {
     }
 }
 
-impl Trial {
+impl BudgetTrial {
     /// Returns the nodes that a person has cordoned to service, as far as this frees a budget. It comes first, because it
     /// changes no workload.
     fn try_uncordon(&mut self) {
@@ -198,7 +210,7 @@ impl Trial {
             let mut cluster = self.cluster.clone();
             cluster.placement.nodes[node].is_out = false;
             cluster.placement.nodes[node].comes_back = true;
-            let seen = cluster.play(&self.turns);
+            let seen = cluster.play(&self.availability_changes);
             freed.retain(|budgets| seen.blocked.iter().all(|pods| pods.budgets != *budgets));
             if !freed.is_empty() {
                 let advice =
@@ -223,7 +235,7 @@ impl Trial {
                 cluster.workloads[*workload].controller.surge.get_or_insert(true);
             }
 
-            let seen = cluster.play(&self.turns);
+            let seen = cluster.play(&self.availability_changes);
             let tried = freed.len();
             freed.retain(|budgets| seen.blocked.iter().all(|pods| pods.budgets != *budgets));
             if freed.len() == tried {
@@ -255,7 +267,7 @@ impl Trial {
     }
 
     /// Describes some blocked pods with their fix. `leaves` says whether the plan deletes their node.
-    fn cause(&self, blocked: BlockedPods, leaves: bool) -> Delay {
+    fn cause(&self, blocked: BlockedPods, leaves: bool) -> DelayCause {
         let BlockedPods { drain, budgets, text, webhook, lacks_room, pods, .. } = blocked;
         let stranded = budgets.iter().find_map(|budget| self.cluster.budgets[*budget].stranded.advice());
         let mut then = Vec::new();
@@ -273,7 +285,7 @@ impl Trial {
             fix(&self.cluster.budgets, &budgets, webhook.and_then(|name| self.cluster.webhook(&name)))
         };
         let budgets = budgets.iter().map(|budget| self.cluster.budgets[*budget].to_string()).collect();
-        Delay { text, pods, fix, budgets, then, stops: None }
+        DelayCause { text, pods, fix, budgets, then, stops: None }
     }
 
     fn is_changed(&self, budgets: &[BudgetId]) -> bool {
@@ -283,7 +295,7 @@ impl Trial {
 
 /// Continues as if the webhooks answered that refuse the new pods of some budgets. A person must repair them in any case, because a
 /// change of these budgets would leave the workloads without pods. Returns whether there are such webhooks.
-fn ignore_webhooks(cluster: &mut Cluster, blocked: &[BlockedPods]) -> bool {
+fn ignore_webhooks(cluster: &mut ForecastCluster, blocked: &[BlockedPods]) -> bool {
     let mut is_any = false;
     for BlockedPods { budgets, webhook, .. } in blocked {
         if let Some(webhook) = webhook {
@@ -298,7 +310,11 @@ fn ignore_webhooks(cluster: &mut Cluster, blocked: &[BlockedPods]) -> bool {
 }
 
 /// Returns the workloads of some budgets that are short of pods during a drain, or none if the budgets cannot be changed.
-fn shortages(cluster: &Cluster, budgets: &[BudgetId], drain: &DrainForecast) -> Vec<ForecastShortage> {
+fn shortages(
+    cluster: &ForecastCluster,
+    budgets: &[BudgetId],
+    drain: &DrainForecast,
+) -> Vec<ForecastShortage> {
     let budgets: Vec<&BudgetState> = budgets.iter().map(|budget| &cluster.budgets[*budget]).collect();
     if budgets.iter().any(|budget| budget.obstacle().is_some()) {
         return Vec::new();

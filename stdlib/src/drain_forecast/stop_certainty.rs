@@ -7,21 +7,26 @@ use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
 use engine::inventory::Inventory;
-use engine::plan::{Plan, Step, StepId, Work};
+use engine::plan::{ExpectedWork, Plan, Step, StepId};
 
-use super::Blocker;
+use super::StopObstacle;
 use crate::args::{OsUpgradeArgs, VerbArgs};
 
 /// How long each obstacle is certain to exist.
-pub(super) struct Doubts<'p> {
+pub(super) struct StopCertainty<'p> {
     /// The drains that meet it, by their keys.
-    certain: HashMap<(Blocker, &'p str), StepId>,
+    certain: HashMap<(StopObstacle, &'p str), StepId>,
     /// Those that no step of the plan can remove.
-    pub(super) left: Vec<Blocker>,
+    pub(super) left: Vec<StopObstacle>,
 }
 
-impl<'p> Doubts<'p> {
-    pub(super) fn new(plan: &'p Plan, inventory: &Inventory, dir: &Path, may_add_nodes: bool) -> Doubts<'p> {
+impl<'p> StopCertainty<'p> {
+    pub(super) fn new(
+        plan: &'p Plan,
+        inventory: &Inventory,
+        dir: &Path,
+        may_add_nodes: bool,
+    ) -> StopCertainty<'p> {
         let downgrades = plan.steps.iter().any(Step::may_downgrade);
         // The forecast lacks the room of a host that joins.
         let is_new_host =
@@ -30,12 +35,12 @@ impl<'p> Doubts<'p> {
             plan.steps.iter().position(|step| step.changes() && step.node.as_ref().is_some_and(is_new_host));
 
         // Find the first step that is no longer certain to meet each obstacle.
-        let ends = [Blocker::Spec, Blocker::Room, Blocker::Health].map(|obstacle| {
+        let ends = [StopObstacle::Spec, StopObstacle::Room, StopObstacle::Health].map(|obstacle| {
             let by_cluster = match obstacle {
                 _ if has_unready_node(inventory) => Some(0),
-                Blocker::Spec | Blocker::Software => None,
-                Blocker::Room => may_add_nodes.then_some(0).or(joins),
-                Blocker::Health => downgrades.then_some(0),
+                StopObstacle::Spec | StopObstacle::Software => None,
+                StopObstacle::Room => may_add_nodes.then_some(0).or(joins),
+                StopObstacle::Health => downgrades.then_some(0),
             };
             let by_plan = obstacle.first_doubt(plan, dir, None).map(|doubt| doubt.from);
             (obstacle, by_cluster.into_iter().chain(by_plan).min())
@@ -43,7 +48,7 @@ impl<'p> Doubts<'p> {
 
         // `patch os` drains a node only if it has updates, which the plan has found.
         let has_updates =
-            |step: &&Step| OsUpgradeArgs::is_of(step) && matches!(step.work, Work::Change { .. });
+            |step: &&Step| OsUpgradeArgs::is_of(step) && matches!(step.work, ExpectedWork::Change { .. });
         let patched =
             plan.steps.iter().filter(has_updates).filter(|step| plan.whens(step.scope).count() == 1);
         let patched: HashSet<_> =
@@ -59,11 +64,11 @@ impl<'p> Doubts<'p> {
             }
         }
         let left = ends.iter().filter(|(_, end)| end.is_none()).map(|(obstacle, _)| *obstacle).collect();
-        Doubts { certain, left }
+        StopCertainty { certain, left }
     }
 
     /// Returns the drain with this key if it is certain to meet an obstacle.
-    pub(super) fn certain_at(&self, key: &str, obstacle: Blocker) -> Option<StepId> {
+    pub(super) fn certain_at(&self, key: &str, obstacle: StopObstacle) -> Option<StepId> {
         self.certain.get(&(obstacle, key)).copied()
     }
 }

@@ -67,15 +67,15 @@ impl Table {
         }
     }
 
-    fn cluster(&self) -> Cluster {
+    fn cluster(&self) -> ForecastCluster {
         let nodes = read(&self.nodes);
         let budgets = read(&self.budgets);
         let volumes = Volumes::new(read(&self.volumes));
-        self.with_pods(Objects { nodes, budgets, volumes, ..Objects::default() })
+        self.with_pods(ForecastObjects { nodes, budgets, volumes, ..ForecastObjects::default() })
     }
 
-    fn with_pods(&self, objects: Objects) -> Cluster {
-        let mut cluster = Cluster::new(objects);
+    fn with_pods(&self, objects: ForecastObjects) -> ForecastCluster {
+        let mut cluster = ForecastCluster::new(objects);
         for pod in read::<Pod>(&self.pods) {
             cluster.add(&pod, &DrainedPod::of(&pod));
         }
@@ -93,7 +93,7 @@ impl Table {
     fn blocked(&self) -> (String, String) {
         let forecast = self.drains(&[&["w1"]]).remove(0);
         assert_eq!(forecast.verdict, DrainVerdict::Blocked, "{forecast:?}");
-        let [Delay { text, fix, .. }] = &forecast.causes[..] else { panic!("{forecast:?}") };
+        let [DelayCause { text, fix, .. }] = &forecast.causes[..] else { panic!("{forecast:?}") };
         let mut fixed = self.clone();
         fix.split(" && ").for_each(|command| fixed.run(command));
         let after = fixed.drains(&[&["w1"]]).remove(0);
@@ -148,16 +148,20 @@ impl Table {
     }
 }
 
-fn turns_of(batches: &[&[&str]], drain: &DrainStep) -> Vec<Turn> {
-    let mut turns = Vec::new();
+fn turns_of(batches: &[&[&str]], drain: &DrainStep) -> Vec<AvailabilityChange> {
+    let mut availability_changes = Vec::new();
     for (at, batch) in (0..).zip(batches) {
         for drain in [Some(drain), None] {
-            let turn =
-                |node: &&str| Turn { at, node: node.to_string(), drain: drain.cloned(), is_new: false };
-            turns.extend(batch.iter().map(turn));
+            let availability_change = |node: &&str| AvailabilityChange {
+                at,
+                node: node.to_string(),
+                drain: drain.cloned(),
+                is_new: false,
+            };
+            availability_changes.extend(batch.iter().map(availability_change));
         }
     }
-    turns
+    availability_changes
 }
 
 /// Returns the verdicts, each with the number of rounds.
@@ -450,9 +454,10 @@ fn a_node_that_a_person_has_cordoned_takes_no_pods_after_the_run() {
     assert_eq!(forecast.verdict, DrainVerdict::Slow);
     assert_eq!(forecast.causes[0].text, format!("some pods cannot be rescheduled <- {why}"));
     // A new node with the same name is not cordoned.
-    let mut turns = turns_of(&[&["w1"]], &DrainStep { timeout: u64::MAX, ..DrainStep::default() });
-    turns[1].is_new = true;
-    assert_eq!(table.cluster().forecast(&turns).remove(0).short, [web(0, why, "")]);
+    let mut availability_changes =
+        turns_of(&[&["w1"]], &DrainStep { timeout: u64::MAX, ..DrainStep::default() });
+    availability_changes[1].is_new = true;
+    assert_eq!(table.cluster().forecast(&availability_changes).remove(0).short, [web(0, why, "")]);
     // kup uncordons a node that another run of kup has cordoned.
     table.nodes[0]["metadata"]["annotations"] = json!({ "kup.dev/cordoned": "run-0" });
     assert_eq!(table.drains(&[&["w1"]]).remove(0).short, [web(0, why, "")]);
@@ -606,8 +611,13 @@ fn better_order(table: &Table) -> Option<BetterOrder> {
     let nodes = ["w1", "w2", "w3"].map(worker).into_iter().collect();
     let inventory = Inventory { nodes, ..Inventory::default() };
     let drain = DrainStep { timeout: u64::MAX, ..DrainStep::default() };
-    let turns = turns_of(&[&["w1"], &["w2"], &["w3"]], &drain);
-    order::better(&table.cluster(), &inventory, &turns, &table.cluster().forecast(&turns))
+    let availability_changes = turns_of(&[&["w1"], &["w2"], &["w3"]], &drain);
+    order::better(
+        &table.cluster(),
+        &inventory,
+        &availability_changes,
+        &table.cluster().forecast(&availability_changes),
+    )
 }
 
 #[test]
@@ -648,7 +658,7 @@ fn time_of_a_forecast(size: usize) -> f64 {
     let budgets = read(&budgets.collect::<Vec<_>>());
     let template: Pod = serde_json::from_value(pod("a-1", "w0")).unwrap();
     let mut start = used();
-    let mut cluster = Cluster::new(Objects { nodes, budgets, ..Objects::default() });
+    let mut cluster = ForecastCluster::new(ForecastObjects { nodes, budgets, ..ForecastObjects::default() });
     let mut time = used() - start;
     for first in (0..size * 30).step_by(size) {
         // The test creates the pods, so this time does not count.
@@ -697,7 +707,7 @@ fn a_forecast_for_150_000_pods_takes_linear_time() {
 
 /// Returns three nodes with one pod of a workload each, and drains with a minute between them. A pod needs `start` seconds until
 /// it is Ready.
-fn slow_pods(start: i64) -> (Table, Vec<Turn>) {
+fn slow_pods(start: i64) -> (Table, Vec<AvailabilityChange>) {
     let mut table = Table::new();
     // The last node is empty, so no two pods meet.
     table.nodes.extend(["w3", "w4"].map(node));
@@ -710,19 +720,19 @@ fn slow_pods(start: i64) -> (Table, Vec<Turn>) {
         ]);
     }
     let drain = DrainStep { timeout: 900_000, ..DrainStep::default() };
-    let mut turns = turns_of(&[&["w1"], &["w2"], &["w3"]], &drain);
-    turns.iter_mut().for_each(|turn| turn.at *= 60_000);
-    (table, turns)
+    let mut availability_changes = turns_of(&[&["w1"], &["w2"], &["w3"]], &drain);
+    availability_changes.iter_mut().for_each(|availability_change| availability_change.at *= 60_000);
+    (table, availability_changes)
 }
 
 #[test]
 fn a_workload_that_starts_slowly_is_missing_after_some_drains() {
     let ready = |start: i64| {
-        let (mut table, turns) = slow_pods(start);
+        let (mut table, availability_changes) = slow_pods(start);
         table.budgets.clear();
         let short: Vec<(String, usize, u64)> = table
             .cluster()
-            .forecast(&turns)
+            .forecast(&availability_changes)
             .into_iter()
             .flat_map(|drain| {
                 drain.short.into_iter().map(move |short| (drain.node.clone(), short.ready, short.ms))
@@ -739,8 +749,8 @@ fn a_workload_that_starts_slowly_is_missing_after_some_drains() {
 #[test]
 fn a_drain_waits_for_the_pods_of_the_one_before_it() {
     let verdicts = |start: i64| {
-        let (table, turns) = slow_pods(start);
-        table.cluster().forecast(&turns)
+        let (table, availability_changes) = slow_pods(start);
+        table.cluster().forecast(&availability_changes)
     };
     let quick: Vec<DrainVerdict> = verdicts(50).into_iter().map(|drain| drain.verdict).collect();
     assert_eq!(quick, [DrainVerdict::Ok; 3]);

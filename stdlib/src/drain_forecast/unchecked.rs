@@ -4,17 +4,17 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use runtime::failed_read::if_available;
 
-use super::cluster::Cluster;
+use super::cluster::ForecastCluster;
 use super::ids::NodeId;
 use crate::api;
 use crate::checks::MOST_NAMED;
-use crate::scheduling::placement::doubts::Unchecked;
+use crate::scheduling::placement::doubts::UncheckedReason;
 use crate::verb::{Result, first_of};
 
-impl Cluster {
+impl ForecastCluster {
     /// Returns a sentence for each reason, about the pods that leave the drained nodes.
     pub(super) fn unchecked_room(&self, drained: &HashSet<&str>, tight_drivers: &[String]) -> Vec<String> {
-        let mut workloads: BTreeMap<Unchecked, BTreeSet<String>> = BTreeMap::new();
+        let mut workloads: BTreeMap<UncheckedReason, BTreeSet<String>> = BTreeMap::new();
         for pod in self.pods.iter().filter(|pod| pod.is_replaced && !pod.stays) {
             let is_drained = pod.node.is_some_and(|node| drained.contains(self.placement.name(node)));
             if !is_drained || !self.placement.fits_elsewhere(&pod.demand, pod.node) {
@@ -22,7 +22,8 @@ impl Cluster {
             }
 
             let driver = pod.drivers.iter().find(|driver| tight_drivers.contains(driver));
-            let why = self.placement.unchecked(&pod.demand).or(driver.cloned().map(Unchecked::AttachLimit));
+            let why =
+                self.placement.unchecked(&pod.demand).or(driver.cloned().map(UncheckedReason::AttachLimit));
             if let Some(why) = why {
                 workloads.entry(why).or_default().insert(self.workloads[pod.workload].name.clone());
             }
@@ -39,7 +40,7 @@ impl Cluster {
 }
 
 /// Returns the CSI drivers whose fullest node could not attach its volumes twice. Other limits are unlikely to matter.
-pub(super) async fn tight_drivers(kube: &kube::Client, cluster: &Cluster) -> Result<Vec<String>> {
+pub(super) async fn tight_drivers(kube: &kube::Client, cluster: &ForecastCluster) -> Result<Vec<String>> {
     let mut volumes: BTreeMap<&str, BTreeMap<NodeId, u64>> = BTreeMap::new();
     for pod in &cluster.pods {
         let Some(node) = pod.node else { continue };

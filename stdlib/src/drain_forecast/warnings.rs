@@ -6,13 +6,13 @@ use engine::plan::Plan;
 use engine::problem::Finding;
 use kube::api::ListParams;
 
-use super::Turn;
-use super::cluster::Cluster;
+use super::AvailabilityChange;
+use super::cluster::ForecastCluster;
 use crate::api;
 use crate::checks::MOST_NAMED;
 use crate::scheduling::{kured, webhooks};
 use crate::verb::{Result, first_of};
-use crate::workloads::gates::{GateMatches, Operators};
+use crate::workloads::gates::{GateMatches, OperatorReader};
 use crate::workloads::{Controller, title};
 
 /// The API of Longhorn since its release 1.3.
@@ -27,8 +27,8 @@ const DEFAULT_POLICY: &str = "block-if-contains-last-replica";
 /// Returns the warnings for the drains of a plan.
 pub(super) async fn all(
     kube: &kube::Client,
-    cluster: &Cluster,
-    turns: &[Turn],
+    cluster: &ForecastCluster,
+    availability_changes: &[AvailabilityChange],
     unknown: &mut Vec<String>,
 ) -> Vec<Finding> {
     let daemon_sets = super::or_unknown(api::daemon_sets(kube).await, unknown);
@@ -38,7 +38,11 @@ pub(super) async fn all(
     warnings.extend(found.named.into_iter().chain(found.warnings));
 
     warnings.extend(broken_before(cluster));
-    let nodes = turns.iter().filter(|turn| turn.drain.is_some()).map(|turn| turn.node.as_str()).collect();
+    let nodes = availability_changes
+        .iter()
+        .filter(|availability_change| availability_change.drain.is_some())
+        .map(|availability_change| availability_change.node.as_str())
+        .collect();
     warnings.extend(fixed_nodes(cluster, &nodes));
     warnings.extend(super::or_unknown(last_replicas(kube, &nodes).await, unknown));
     warnings
@@ -47,7 +51,7 @@ pub(super) async fn all(
 /// Returns what the gates of a plan find.
 pub(super) async fn of_gates(kube: &kube::Client, plan: &Plan) -> GateMatches {
     let own = &plan.workloads.gates;
-    let found = Operators::for_plan(kube, own).await;
+    let found = OperatorReader::for_plan(kube, own).await;
     found.unwrap_or_else(|failure| GateMatches {
         lines: Vec::new(),
         warnings: vec![Finding::plain(failure.message)],
@@ -73,7 +77,7 @@ pub(super) fn of_annotations(controllers: &HashMap<String, Controller>) -> Vec<F
 }
 
 /// Names the workloads that have pods which are not Ready now.
-fn broken_before(cluster: &Cluster) -> Option<Finding> {
+fn broken_before(cluster: &ForecastCluster) -> Option<Finding> {
     let mut broken = Vec::new();
     for workload in
         cluster.workloads.values().filter(|workload| workload.is_awaited && !workload.has_last_pod())
@@ -92,7 +96,7 @@ fn broken_before(cluster: &Cluster) -> Option<Finding> {
 }
 
 /// Names the workloads whose pod template sets `nodeName` to a node that is drained.
-fn fixed_nodes(cluster: &Cluster, drained: &BTreeSet<&str>) -> Option<Finding> {
+fn fixed_nodes(cluster: &ForecastCluster, drained: &BTreeSet<&str>) -> Option<Finding> {
     let mut fixed = Vec::new();
     for workload in cluster.workloads.values() {
         if let Some(node) = workload.controller.node_name.as_deref().filter(|node| drained.contains(node)) {

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::cluster::Labels;
 use super::ids::BudgetId;
 use crate::finding::NOT_RECOVERED;
-use crate::scheduling::placement::requests::Requests;
-use crate::workloads::rules::Counts;
+use crate::scheduling::placement::requests::PodRequests;
+use crate::workloads::rules::WorkloadCounts;
 use crate::workloads::{Controller, SETTLE};
 
 /// The pods that have the same stable name.
@@ -57,7 +57,7 @@ pub(super) struct ForecastWorkload {
     /// The labels of its last pod, and the budgets that select them. Most pods of a controller have the same labels.
     pub(super) selected: Option<(Labels, Vec<BudgetId>)>,
     /// The requests of its last pod, which most of its pods share too.
-    pub(super) requests: Arc<Requests>,
+    pub(super) requests: Arc<PodRequests>,
 }
 
 impl ForecastWorkload {
@@ -67,8 +67,8 @@ impl ForecastWorkload {
     }
 
     /// Returns its numbers for the rules, as if all its ready pods had been Ready for long enough.
-    pub(super) fn counts(&self) -> Counts {
-        Counts {
+    pub(super) fn counts(&self) -> WorkloadCounts {
+        WorkloadCounts {
             size: self.size() as u32,
             need: if self.is_awaited { self.need as u32 } else { 0 },
             available: self.ready as u32,

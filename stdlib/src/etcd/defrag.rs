@@ -53,7 +53,7 @@ impl Action for EtcdDefrag {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
@@ -110,7 +110,7 @@ mod tests {
         let failure = perform(&EtcdDefrag, &fixture.step(&[waste()])).await.unwrap_err();
         assert_eq!(
             (failure.class, failure.message.as_str()),
-            (Class::Transient, "an etcd member is still 20000 entries behind")
+            (FailureClass::Transient, "an etcd member is still 20000 entries behind")
         );
         assert!(!fixture.sent().contains("defrag\n"));
     }
@@ -119,7 +119,7 @@ mod tests {
     async fn refuses_the_leader_of_several_members() {
         let fixture = member(1, 8192);
         let failure = perform(&EtcdDefrag, &fixture.step(&[waste()])).await.unwrap_err();
-        assert_eq!((failure.class, failure.message.as_str()), (Class::Final, "n1 is the etcd leader"));
+        assert_eq!((failure.class, failure.message.as_str()), (FailureClass::Final, "n1 is the etcd leader"));
         assert!(!fixture.sent().contains("defrag\n"));
     }
 }

@@ -9,7 +9,7 @@ use runtime::git_ignore;
 use runtime::port::{Command, Encryption};
 
 use crate::etcd::encrypt::{ENDING, Recipients};
-use crate::etcd::origin::{self, Origin};
+use crate::etcd::origin::{self, SnapshotOrigin};
 use crate::host::{Host, failure, hash};
 use crate::verb::Result;
 
@@ -20,7 +20,7 @@ const SAVED_FILES: &str = "/*-2???????-??????-????-*";
 const LONGEST_CONTEXT: usize = 80;
 
 /// The local file of a step's snapshot.
-pub struct Destination {
+pub struct SnapshotDestination {
     /// The path without the ending of an encrypted file.
     plain: PathBuf,
     recipients: Option<Recipients>,
@@ -36,12 +36,12 @@ pub struct CopiedSnapshot {
     pub size: u64,
 }
 
-impl Destination {
+impl SnapshotDestination {
     /// Returns the destination in a directory, for these public age keys.
-    pub fn of(cx: &Context, into: &str, encrypt_to: &[String]) -> Result<Destination> {
+    pub fn of(cx: &Context, into: &str, encrypt_to: &[String]) -> Result<SnapshotDestination> {
         let name = file_name(&cx.inventory, &cx.run_id, &Host::of(cx)?.name, &cx.key, false);
         let plain = engine::local_path(&cx.playbook_dir, into).map_err(Failure::last)?.join(name);
-        Ok(Destination { plain, recipients: Recipients::of(encrypt_to)? })
+        Ok(SnapshotDestination { plain, recipients: Recipients::of(encrypt_to)? })
     }
 
     /// Returns the path of the snapshot.
@@ -60,7 +60,7 @@ impl Destination {
         cx: &Context,
         host: &Host,
         file: &str,
-        origin: Option<&Origin>,
+        origin: Option<&SnapshotOrigin>,
     ) -> Result<CopiedSnapshot> {
         let copied = self.fetch(cx, host, file, "db").await?;
         let CopiedSnapshot { path, sha256, .. } = &copied;

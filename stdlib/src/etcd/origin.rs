@@ -30,7 +30,7 @@ const CERTIFICATE: &str = r"-----BEGIN CERTIFICATE-----([A-Za-z0-9+/=\s]+)-----E
 /// The known facts about a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Origin {
+pub struct SnapshotOrigin {
     /// The UID of `kube-system`.
     pub(super) cluster: Option<String>,
     /// The hash of the cluster's CA certificate.
@@ -50,15 +50,15 @@ pub struct Origin {
 
 /// The result of comparing a snapshot with a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ownership {
+pub(super) enum SnapshotOwnership {
     Own,
     Foreign,
     Unknown,
 }
 
-impl Origin {
+impl SnapshotOrigin {
     /// Describes the cluster of a run as it is now. `host` is one of its etcd hosts.
-    pub(super) async fn of_cluster(cx: &Context, host: &Host, etcd: &str) -> Result<Origin> {
+    pub(super) async fn of_cluster(cx: &Context, host: &Host, etcd: &str) -> Result<SnapshotOrigin> {
         let known = |text: &str| (!text.is_empty()).then(|| text.to_string());
         let members = cx.inventory.nodes.values().filter(|node| node.etcd);
         let authority = host.read(AUTHORITY_FILE).await?;
@@ -66,7 +66,7 @@ impl Origin {
         // The run may have upgraded the cluster since it read the inventory.
         let manifest = super::static_pods::manifest(host, "kube-apiserver").await?;
         let running = manifest.and_then(|text| find(r"/kube-apiserver[-\w]*:(v[\w.-]+)", text.as_bytes()));
-        Ok(Origin {
+        Ok(SnapshotOrigin {
             cluster: known(&cx.inventory.cluster),
             authority: authority.and_then(|pem| find(CERTIFICATE, pem.as_bytes())).map(fingerprint),
             context: known(&cx.inventory.context),
@@ -80,7 +80,7 @@ impl Origin {
     }
 
     /// Reads the file next to a snapshot, if there is one.
-    pub async fn beside(here: &Host, snapshot: &str) -> Result<Option<Origin>> {
+    pub async fn beside(here: &Host, snapshot: &str) -> Result<Option<SnapshotOrigin>> {
         let path = format!("{snapshot}{SUFFIX}");
         let Some(text) = here.read(&path).await? else { return Ok(None) };
         serde_json::from_str(&text).map(Some).map_err(|error| {
@@ -92,25 +92,25 @@ impl Origin {
 
     /// Finds what a snapshot's data shows. etcd stores each value right after its key, and the API server stores strings as they
     /// are, unless it encrypts their resource. The name of a snapshot from kup 0.10.0 starts with the UID.
-    pub(super) fn in_data(name: &str, data: &[u8]) -> Origin {
+    pub(super) fn in_data(name: &str, data: &[u8]) -> SnapshotOrigin {
         let cluster = find(&format!("/registry/namespaces/kube-system[^-a-z0-9/].{{0,200}}?({UID})"), data);
         let authority = format!("/configmaps/kube-system/kube-root-ca\\.crt.{{0,1500}}?{CERTIFICATE}");
         let members = find_all(r#""peerURLs":\["[^}]*"name":"([^"]+)""#, data);
-        Origin {
+        SnapshotOrigin {
             cluster: cluster.or_else(|| find(&format!("^({UID})-"), name.as_bytes())),
             authority: find(&authority, data).map(fingerprint),
             members: members.map(|name| (name, String::new())).collect(),
-            ..Origin::default()
+            ..SnapshotOrigin::default()
         }
     }
 
     /// Compares the snapshot with a cluster. The CA counts only without a UID, because clusters can share one.
-    pub(super) fn ownership(&self, cluster: &Origin) -> Ownership {
+    pub(super) fn ownership(&self, cluster: &SnapshotOrigin) -> SnapshotOwnership {
         let compare = |one: &Option<String>, other: &Option<String>| Some(one.as_ref()? == other.as_ref()?);
         match compare(&self.cluster, &cluster.cluster).or(compare(&self.authority, &cluster.authority)) {
-            Some(true) => Ownership::Own,
-            Some(false) => Ownership::Foreign,
-            None => Ownership::Unknown,
+            Some(true) => SnapshotOwnership::Own,
+            Some(false) => SnapshotOwnership::Foreign,
+            None => SnapshotOwnership::Unknown,
         }
     }
 
@@ -179,28 +179,29 @@ mod tests {
 
     #[test]
     fn a_snapshot_without_a_record_shows_its_cluster() {
-        let origin = Origin::in_data("etcd.db", &data(PROD, "QUJD\nREVG"));
+        let origin = SnapshotOrigin::in_data("etcd.db", &data(PROD, "QUJD\nREVG"));
         assert_eq!(origin.cluster.as_deref(), Some(PROD));
         assert_eq!(origin.authority, Some(fingerprint("QUJDREVG".into())));
         assert_eq!(Vec::from_iter(origin.members.keys()), ["cp2"]);
 
-        let old = Origin::in_data(&format!("{PROD}-20260101-020000-ab12-cp1-backup.db.age"), b"age");
+        let old = SnapshotOrigin::in_data(&format!("{PROD}-20260101-020000-ab12-cp1-backup.db.age"), b"age");
         assert_eq!(old.cluster.as_deref(), Some(PROD));
-        assert_eq!(Origin::in_data("etcd.db.age", b"age"), Origin::default());
+        assert_eq!(SnapshotOrigin::in_data("etcd.db.age", b"age"), SnapshotOrigin::default());
     }
 
     #[test]
     fn the_uid_decides_and_then_the_ca() {
-        let snapshot = Origin::in_data("", &data(PROD, "QUJD"));
+        let snapshot = SnapshotOrigin::in_data("", &data(PROD, "QUJD"));
         for (uid, certificate, expected) in [
-            (Some(PROD), Some("REVG"), Ownership::Own),
-            (Some(STAGING), Some("QUJD"), Ownership::Foreign),
-            (None, Some("QUJD"), Ownership::Own),
-            (None, Some("REVG"), Ownership::Foreign),
-            (None, None, Ownership::Unknown),
+            (Some(PROD), Some("REVG"), SnapshotOwnership::Own),
+            (Some(STAGING), Some("QUJD"), SnapshotOwnership::Foreign),
+            (None, Some("QUJD"), SnapshotOwnership::Own),
+            (None, Some("REVG"), SnapshotOwnership::Foreign),
+            (None, None, SnapshotOwnership::Unknown),
         ] {
             let authority = certificate.map(|text| fingerprint(text.into()));
-            let cluster = Origin { cluster: uid.map(String::from), authority, ..Origin::default() };
+            let cluster =
+                SnapshotOrigin { cluster: uid.map(String::from), authority, ..SnapshotOrigin::default() };
             assert_eq!(snapshot.ownership(&cluster), expected, "{uid:?} {certificate:?}");
         }
     }

@@ -13,7 +13,7 @@ use runtime::action::{Action, Check, Context, Progress};
 
 use crate::args;
 use crate::etcd::encrypt::{self, ENDING};
-use crate::etcd::origin::{Origin, Ownership};
+use crate::etcd::origin::{SnapshotOrigin, SnapshotOwnership};
 use crate::host::{Host, failure, hash};
 use crate::verb::{Result, needs};
 
@@ -39,7 +39,9 @@ impl Action for ReadEtcdSnapshot {
         let snapshot = origin_of(cx, &read(cx).await?).await?;
         // The plan has judged the origin, unless only the key reveals it.
         if check(cx).await? != snapshot
-            && target(cx).await?.is_some_and(|cluster| snapshot.ownership(&cluster) == Ownership::Foreign)
+            && target(cx)
+                .await?
+                .is_some_and(|cluster| snapshot.ownership(&cluster) == SnapshotOwnership::Foreign)
         {
             let finding = snapshot.foreign(cx);
             if !cx.accepted.contains(&finding.name()) {
@@ -51,16 +53,16 @@ impl Action for ReadEtcdSnapshot {
 }
 
 /// Describes the cluster that a run restores. Returns `None` if it has no etcd member.
-pub(super) async fn target(cx: &Context) -> Result<Option<Origin>> {
+pub(super) async fn target(cx: &Context) -> Result<Option<SnapshotOrigin>> {
     let Some(member) = cx.inventory.nodes.values().find(|node| node.etcd) else { return Ok(None) };
-    Origin::of_cluster(cx, &Host::named(cx, member), "").await.map(Some)
+    SnapshotOrigin::of_cluster(cx, &Host::named(cx, member), "").await.map(Some)
 }
 
-async fn origin_of(cx: &Context, content: &[u8]) -> Result<Origin> {
+async fn origin_of(cx: &Context, content: &[u8]) -> Result<SnapshotOrigin> {
     let path = args::path(cx, "from")?;
-    let recorded = Origin::beside(&Host::here(cx), &path.display().to_string()).await?;
+    let recorded = SnapshotOrigin::beside(&Host::here(cx), &path.display().to_string()).await?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    Ok(recorded.unwrap_or_else(|| Origin::in_data(&name, content)))
+    Ok(recorded.unwrap_or_else(|| SnapshotOrigin::in_data(&name, content)))
 }
 
 /// Reads the snapshot in the argument `from`, and decrypts it if necessary.
@@ -79,7 +81,7 @@ pub(super) async fn read(cx: &Context) -> Result<Vec<u8>> {
 }
 
 /// Checks the same snapshot and returns its origin. It does not decrypt it, because a plan cannot read the key.
-pub(super) async fn check(cx: &Context) -> Result<Origin> {
+pub(super) async fn check(cx: &Context) -> Result<SnapshotOrigin> {
     let (path, content) = stored(cx).await?;
     let has_key = matches!(cx.args.get("key"), Some(Value::Secret(_)));
     if encrypt::is_encrypted(&content) && !has_key {

@@ -10,10 +10,10 @@ use serde::Deserialize;
 use crate::checks::{Findings, nameless};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::ETCD_RELEASE;
-use crate::release::{self, Weight, numbers};
+use crate::release::{self, FactWeight, numbers};
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct EtcdReleaseTable {
     known_until: Date,
     newest: String,
     bad: Vec<BadRelease>,
@@ -27,7 +27,7 @@ pub(crate) struct Table {
 struct BadRelease {
     from: String,
     fixed: String,
-    weight: Weight,
+    weight: FactWeight,
     what: String,
     source: String,
 }
@@ -46,7 +46,7 @@ struct OldestStarted {
 struct OldestUpgraded {
     to: String,
     at_least: String,
-    weight: Weight,
+    weight: FactWeight,
     #[serde(default)]
     alone: bool,
     what: String,
@@ -60,13 +60,13 @@ struct BundledMinor {
     since: String,
     at_least: String,
     ready: Vec<String>,
-    weight: Weight,
+    weight: FactWeight,
     what: String,
     hint: String,
     source: String,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("releases.toml");
+pub(crate) static TABLE: DatedTable<EtcdReleaseTable> = table!("releases.toml");
 
 /// The setting that installs patches of etcd.
 pub const SETTING: &str = "etcd_patch";
@@ -109,8 +109,8 @@ impl EtcdUpgrade<'_> {
 }
 
 /// A known problem of a release.
-struct Flaw {
-    weight: Weight,
+struct KnownProblem {
+    weight: FactWeight,
     text: String,
     /// The patch that fixes it, if there is one.
     patch: Option<&'static str>,
@@ -162,12 +162,12 @@ pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgra
             // The setting is refused while the tag is there.
             finding.hint = if upgrade.pinned.is_none() { hint } else { hint.to_string().into() };
         }
-        findings.put(flaw.weight == Weight::Refuse, finding);
+        findings.put(flaw.weight == FactWeight::Refuse, finding);
     }
 }
 
 /// Returns the known bugs of a release. Their patch is the first one without any.
-fn bugs(release: &str) -> Vec<Flaw> {
+fn bugs(release: &str) -> Vec<KnownProblem> {
     let has = |bad: &BadRelease, release: &str| {
         (numbers(&bad.from)..numbers(&bad.fixed)).contains(&numbers(release))
     };
@@ -178,13 +178,13 @@ fn bugs(release: &str) -> Vec<Flaw> {
             patch = next.fixed.as_str();
         }
         let text = format!("etcd {release}: {} (fixed in {}); see {}", bad.what, bad.fixed, bad.source);
-        flaws.push(Flaw { weight: bad.weight, text, patch: Some(patch) });
+        flaws.push(KnownProblem { weight: bad.weight, text, patch: Some(patch) });
     }
     flaws
 }
 
 /// Returns why members cannot go from one release to another.
-fn too_old(now: &str, next: &str, members: usize) -> Option<Flaw> {
+fn too_old(now: &str, next: &str, members: usize) -> Option<KnownProblem> {
     if is_same_minor(now, next) {
         return None;
     }
@@ -206,11 +206,11 @@ fn too_old(now: &str, next: &str, members: usize) -> Option<Flaw> {
         first.to, first.at_least, first.what, first.source
     );
     let patch = if is_same_minor(&last.at_least, now) { Some(last.at_least.as_str()) } else { None };
-    Some(Flaw { weight: first.weight, text, patch })
+    Some(KnownProblem { weight: first.weight, text, patch })
 }
 
 /// Returns the value of the setting that fixes all flaws: the newest patch for each minor version.
-fn offer(flaws: &[Flaw], given: &[Version]) -> Option<Remedy> {
+fn offer(flaws: &[KnownProblem], given: &[Version]) -> Option<Remedy> {
     let mut patches: Vec<String> = flaws.iter().filter_map(|flaw| flaw.patch).map(str::to_string).collect();
     if patches.is_empty() {
         return None;
@@ -268,7 +268,7 @@ pub fn judge_bundled(findings: &mut Findings, servers: &[&Version], to: &Version
              {etcd}: without etcd {at_least} first, {what}; see {source}"
         );
         let hint = Advice::new("upgrade with ", Remedy::set("target", first), &format!(" first. {hint}"));
-        let forbids = *weight == Weight::Refuse && servers.len() > 1;
+        let forbids = *weight == FactWeight::Refuse && servers.len() > 1;
         findings.put(forbids, ETCD_RELEASE.here(text).with_hint(hint));
     }
 }

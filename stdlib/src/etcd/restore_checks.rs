@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::plan::{Plan, StepId};
 use runtime::action::Context;
 use runtime::failed_read::retried;
 
 use crate::checks::{Findings, nameless, unacceptable};
 use crate::components::etcd::member::EtcdFlags;
-use crate::etcd::origin::{Origin, Ownership};
+use crate::etcd::origin::{SnapshotOrigin, SnapshotOwnership};
 use crate::etcd::{read_snapshot, static_pods};
 use crate::finding::ETCD_MEMBERS;
 use crate::host::{Host, flags};
@@ -17,7 +17,7 @@ use crate::verb::Result;
 
 /// Returns a plan's first restore, and its findings.
 pub(crate) async fn check(cx: &Context, plan: &Plan) -> Option<(StepId, Findings)> {
-    let step = plan.ids().find(|id| plan.step(*id).kind == Kind::Restore)?;
+    let step = plan.ids().find(|id| plan.step(*id).kind == VerbKind::Restore)?;
     // The probe of the step reports a snapshot or a manifest that it cannot read.
     if !plan.step(step).changes() || !plan.step(step).later.is_empty() {
         return None;
@@ -41,12 +41,12 @@ async fn judge(cx: &Context) -> Result<Findings> {
 
     let mut snapshot = read_snapshot::check(cx).await?;
     match snapshot.ownership(&cluster) {
-        Ownership::Own => {}
-        Ownership::Foreign => {
+        SnapshotOwnership::Own => {}
+        SnapshotOwnership::Foreign => {
             findings.refuse(snapshot.foreign(cx));
             snapshot.members.clear();
         }
-        Ownership::Unknown => {
+        SnapshotOwnership::Unknown => {
             findings.warn(nameless("kup cannot tell which cluster the snapshot is from".into()))
         }
     }
@@ -75,7 +75,7 @@ async fn judge(cx: &Context) -> Result<Findings> {
 }
 
 /// Returns the members that the run lacks. A manifest lists those that existed when its own member joined.
-async fn missing_members(cx: &Context, snapshot: &Origin) -> Result<Vec<String>> {
+async fn missing_members(cx: &Context, snapshot: &SnapshotOrigin) -> Result<Vec<String>> {
     let mut named = BTreeSet::from_iter(snapshot.members.keys().cloned());
     let mut present = BTreeSet::new();
     for node in cx.inventory.nodes.values().filter(|node| node.etcd) {

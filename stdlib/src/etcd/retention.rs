@@ -6,28 +6,28 @@ use runtime::action::Context;
 use runtime::failed_read::OrLog;
 use runtime::port::Command;
 
-use crate::etcd::origin::{self, Origin, Ownership};
+use crate::etcd::origin::{self, SnapshotOrigin, SnapshotOwnership};
 use crate::host::Host;
 use crate::verb::Result;
 
 /// Keeps the new backup, and the newest others in its directory, up to `keep` in total.
-pub(super) async fn prune(cx: &Context, new: &Path, cluster: &Origin, keep: usize) -> Result<()> {
+pub(super) async fn prune(cx: &Context, new: &Path, cluster: &SnapshotOrigin, keep: usize) -> Result<()> {
     let here = Host::here(cx);
     let directory = new.parent().unwrap_or(new);
     let names = here.ask(Command::read(["ls", "-A", &directory.display().to_string()])).await?;
 
     // Plain etcd hosts have neither a UID nor a CA.
-    let is_own = |origin: &Origin| match origin.ownership(cluster) {
-        Ownership::Own => true,
-        Ownership::Foreign => false,
-        Ownership::Unknown => !origin.members.is_empty() && origin.members == cluster.members,
+    let is_own = |origin: &SnapshotOrigin| match origin.ownership(cluster) {
+        SnapshotOwnership::Own => true,
+        SnapshotOwnership::Foreign => false,
+        SnapshotOwnership::Unknown => !origin.members.is_empty() && origin.members == cluster.members,
     };
     let mut others = Vec::new();
     for name in names.lines().filter_map(|name| name.strip_suffix(".sha256")) {
         let path = directory.join(name).display().to_string();
         if Path::new(&path) != new
             && names.lines().any(|listed| listed == name)
-            && let Some(Some(origin)) = Origin::beside(&here, &path).await.or_log()
+            && let Some(Some(origin)) = SnapshotOrigin::beside(&here, &path).await.or_log()
             && origin.is_backup
             && is_own(&origin)
             // A file that a person has renamed is one to keep.

@@ -15,8 +15,8 @@ use serde::Deserialize;
 use crate::args::{EtcdSnapshotArgs, VerbArgs};
 use crate::components::etcd::cluster::{EtcdClient, MemberStatus};
 use crate::components::etcd::member::EtcdMember;
-use crate::etcd::destination::{CopiedSnapshot, Destination, is_copied};
-use crate::etcd::origin::Origin;
+use crate::etcd::destination::{CopiedSnapshot, SnapshotDestination, is_copied};
+use crate::etcd::origin::SnapshotOrigin;
 use crate::etcd::retention;
 use crate::etcd::snapshot_tool::SnapshotTool;
 use crate::host::pod_volume::must_outlive_pod;
@@ -45,7 +45,7 @@ impl Action for SaveEtcd {
             return Err(failure.with_hint("keep at least 1, or omit `keep` to delete nothing"));
         }
 
-        let path = Destination::of(cx, &into, &encrypt_to)?.path();
+        let path = SnapshotDestination::of(cx, &into, &encrypt_to)?.path();
         if is_copied(&Host::here(cx), &path).await? {
             return Ok(done(format!("{path} is verified")));
         }
@@ -106,15 +106,21 @@ impl SaveEtcd {
         (revision, version): (u64, String),
     ) -> Result<Value> {
         let host = &etcd.host;
-        let mut origin = Origin::of_cluster(cx, host, &version).await?;
+        let mut origin = SnapshotOrigin::of_cluster(cx, host, &version).await?;
         origin.is_backup = self == SaveEtcd::Backup;
 
         // The file stays on the node until it is copied.
         let (inside, folder) =
             etcd.member.folder(&*host.shell).await.map_err(|error| failure::shell(&error))?;
         let [inside, file] = [&inside, &folder].map(|folder| format!("{folder}/kup-{}.db", cx.run_id));
-        let saved =
-            save(cx, etcd, &Paths { inside: &inside, file: &file, folder: &folder }, revision, &origin).await;
+        let saved = save(
+            cx,
+            etcd,
+            &SnapshotPaths { inside: &inside, file: &file, folder: &folder },
+            revision,
+            &origin,
+        )
+        .await;
         // An interrupted save leaves a file with the ending `.part`.
         let left = ["rm", "-rf", &file, &format!("{file}.part"), &scratch(&file)];
         if let Err(failure) = host.change(&left).await {
@@ -125,14 +131,14 @@ impl SaveEtcd {
 }
 
 /// The place of a snapshot on its node.
-struct Paths<'a> {
+struct SnapshotPaths<'a> {
     /// The file as the tools of etcd see it. A container can have another path than the node.
     inside: &'a str,
     file: &'a str,
     folder: &'a str,
 }
 
-impl Paths<'_> {
+impl SnapshotPaths<'_> {
     fn seen_by(&self, tool: SnapshotTool) -> &str {
         match tool {
             SnapshotTool::OfMember(_) => self.inside,
@@ -144,9 +150,9 @@ impl Paths<'_> {
 async fn save(
     cx: &Context,
     etcd: &EtcdClient,
-    paths: &Paths<'_>,
+    paths: &SnapshotPaths<'_>,
     revision: u64,
-    origin: &Origin,
+    origin: &SnapshotOrigin,
 ) -> Result<Value> {
     let EtcdSnapshotArgs { into, encrypt_to, tested } = EtcdSnapshotArgs::of(cx)?;
     let host = &etcd.host;
@@ -179,7 +185,7 @@ async fn save(
         test(etcd, tool, paths, &status).await?;
     }
 
-    let destination = Destination::of(cx, &into, &encrypt_to)?;
+    let destination = SnapshotDestination::of(cx, &into, &encrypt_to)?;
     let CopiedSnapshot { path, sha256, size } = destination.copy(cx, host, paths.file, Some(origin)).await?;
     if let Some(keep) = keep(cx)
         && let Err(failure) = retention::prune(cx, path.as_ref(), origin, keep).await
@@ -201,7 +207,12 @@ async fn status(etcd: &EtcdClient, tool: SnapshotTool, file: &str) -> Result<Sta
 }
 
 /// Checks that a snapshot has keys, and is not older than a revision.
-async fn verify(etcd: &EtcdClient, tool: SnapshotTool, paths: &Paths<'_>, revision: u64) -> Result<Status> {
+async fn verify(
+    etcd: &EtcdClient,
+    tool: SnapshotTool,
+    paths: &SnapshotPaths<'_>,
+    revision: u64,
+) -> Result<Status> {
     let status = status(etcd, tool, paths.seen_by(tool)).await?;
     if status.total_key == 0 || status.revision < revision {
         let keys = status.total_key;
@@ -234,7 +245,7 @@ fn scratch(file: &str) -> String {
 }
 
 /// Returns why a node has no room for a test restore. A full disk could destroy the only good copy of the data.
-async fn lacks_space(host: &Host, paths: &Paths<'_>, saved: &Status) -> Result<Option<String>> {
+async fn lacks_space(host: &Host, paths: &SnapshotPaths<'_>, saved: &Status) -> Result<Option<String>> {
     let needs = saved.total_size + LOG_SIZE;
     let free = host.ask(Command::read(["df", "--output=avail", "-B1", paths.folder])).await?;
     let free: u64 = free.lines().last().and_then(|line| line.trim().parse().ok()).unwrap_or_default();
@@ -250,7 +261,12 @@ async fn lacks_space(host: &Host, paths: &Paths<'_>, saved: &Status) -> Result<O
 
 /// Restores the snapshot to a separate folder on the node, and compares the result with the snapshot. This does
 /// not change the member.
-async fn test(etcd: &EtcdClient, tool: SnapshotTool, paths: &Paths<'_>, saved: &Status) -> Result<()> {
+async fn test(
+    etcd: &EtcdClient,
+    tool: SnapshotTool,
+    paths: &SnapshotPaths<'_>,
+    saved: &Status,
+) -> Result<()> {
     let host = &etcd.host;
     let folder = scratch(paths.file);
     let inside = scratch(paths.seen_by(tool));
@@ -279,7 +295,7 @@ struct Status {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
@@ -402,7 +418,7 @@ mod tests {
             .says(&format!("sha256sum {COPY}.age"), &format!("{of_it}  x\n"));
         let failure =
             perform(&SaveEtcd::Snapshot, &fixture.step(&arguments(false, &[&key]))).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient);
+        assert_eq!(failure.class, FailureClass::Transient);
     }
 
     #[tokio::test]
@@ -452,14 +468,14 @@ mod tests {
                 .await;
         assert_eq!(
             (alarm.class, alarm.message.as_str()),
-            (Class::Final, "etcd has an active alarm: NOSPACE")
+            (FailureClass::Final, "etcd has an active alarm: NOSPACE")
         );
         let learner = refused(member(Fixture::default(), "{}", true, true)).await;
         assert_eq!(learner.message, "etcd member n2 is still a learner");
         let sick = refused(member(Fixture::default(), "{}", false, false)).await;
         assert_eq!(
             (sick.class, sick.message.as_str()),
-            (Class::Transient, "etcd at https://10.0.0.2:2379 is not healthy")
+            (FailureClass::Transient, "etcd at https://10.0.0.2:2379 is not healthy")
         );
     }
 
@@ -472,7 +488,7 @@ mod tests {
         // The last response to a command is repeated, so the response for the empty snapshot must come first.
         let fixture = member(empty, "{}", false, true);
         let failure = perform(&SaveEtcd::Snapshot, &fixture.step(&arguments(false, &[]))).await.unwrap_err();
-        assert_eq!(failure.class, Class::Final);
+        assert_eq!(failure.class, FailureClass::Final);
         assert!(fixture.sent().ends_with(&format!("rm -rf {FILE} {FILE}.part {TESTED}\n")));
     }
 
@@ -482,7 +498,7 @@ mod tests {
         let fixture = member(Fixture::default(), "{}", false, true)
             .says(&format!("sha256sum {COPY}"), &format!("{other}  x\n"));
         let cx = fixture.step(&arguments(false, &[]));
-        assert_eq!(perform(&SaveEtcd::Snapshot, &cx).await.unwrap_err().class, Class::Transient);
+        assert_eq!(perform(&SaveEtcd::Snapshot, &cx).await.unwrap_err().class, FailureClass::Transient);
         assert_eq!(fixture.content(&format!("{COPY}.sha256")), None);
     }
 

@@ -5,13 +5,18 @@ use runtime::action::Context;
 use runtime::port::Command;
 use runtime::step_warnings::warn_in_step;
 
-use crate::etcd::destination::{CopiedSnapshot, Destination};
+use crate::etcd::destination::{CopiedSnapshot, SnapshotDestination};
 use crate::host::{Host, failure};
 use crate::scripts;
 use crate::verb::Result;
 
 /// Copies a database and its write-ahead log to the local machine.
-pub async fn save(cx: &Context, host: &Host, database: &str, into: &Destination) -> Result<CopiedSnapshot> {
+pub async fn save(
+    cx: &Context,
+    host: &Host,
+    database: &str,
+    into: &SnapshotDestination,
+) -> Result<CopiedSnapshot> {
     let copy = format!("{database}.kup-{}", cx.run_id);
     let saved = save_through(cx, host, database, &copy, into).await;
     if let Err(failure) = host.change(&["rm", "-f", &copy, &log(&copy)]).await {
@@ -25,7 +30,7 @@ async fn save_through(
     host: &Host,
     database: &str,
     copy: &str,
-    into: &Destination,
+    into: &SnapshotDestination,
 ) -> Result<CopiedSnapshot> {
     let output = host.run(Command::change(scripts::COPY_SQLITE.argv(&[database, copy]))).await?;
     failure::expect("the SQLite backup", output)?;

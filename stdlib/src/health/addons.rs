@@ -10,7 +10,7 @@ use super::pod::not_ready_anywhere;
 use super::unready_pod::{self, find_unready};
 use super::{cluster, is_excluded, rollout};
 use crate::api;
-use crate::verb::{Result, Trouble};
+use crate::verb::{HealthProblem, Result};
 
 /// The names of the Deployment of CoreDNS: in kubeadm and k3s, and in RKE2.
 const DNS: [&str; 2] = ["coredns", "rke2-coredns-rke2-coredns"];
@@ -20,7 +20,7 @@ const DNS: [&str; 2] = ["coredns", "rke2-coredns-rke2-coredns"];
 const NEW_PROXIES: i32 = 2;
 
 /// Checks the add-ons, if the run has changed the version of a control plane node.
-pub(crate) async fn check(cx: &Context) -> Result<Trouble> {
+pub(crate) async fn check(cx: &Context) -> Result<HealthProblem> {
     let kube = &api::client(&cx.ports)?;
     if !is_upgraded(cx, kube).await? {
         return Ok(None);
@@ -50,7 +50,7 @@ async fn is_upgraded(cx: &Context, kube: &kube::Client) -> Result<bool> {
     Ok(false)
 }
 
-async fn dns(cx: &Context, kube: &kube::Client) -> Result<Trouble> {
+async fn dns(cx: &Context, kube: &kube::Client) -> Result<HealthProblem> {
     for name in DNS {
         let what = format!("read the Deployment {name}");
         let Some(dns) = api::find_in::<Deployment>(&what, kube, api::SYSTEM, name).await? else { continue };
@@ -64,7 +64,7 @@ async fn dns(cx: &Context, kube: &kube::Client) -> Result<Trouble> {
     Ok(None)
 }
 
-async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Trouble> {
+async fn proxy(cx: &Context, kube: &kube::Client) -> Result<HealthProblem> {
     let sets = api::daemon_sets(kube).await?;
     let Some(set) = sets.iter().find(|set| api::full_name(&set.metadata) == "kube-system/kube-proxy") else {
         return Ok(None);

@@ -24,7 +24,7 @@ use crate::api::{self, LiveNode};
 use crate::finding::CLUSTER_REGRESSION;
 use crate::host::Host;
 use crate::pod_owner::Workload;
-use crate::verb::{Result, Trouble};
+use crate::verb::{HealthProblem, Result};
 
 /// The reasons for which a container waits and which do not go away by themselves.
 const STUCK: [&str; 5] = [
@@ -50,7 +50,7 @@ const ABANDONED_API: i64 = 24 * 3600;
 /// The progress of the system's rollouts at the last check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(default)]
-pub(crate) struct Rollouts {
+pub(crate) struct SystemRollouts {
     /// The sum of the generations of all DaemonSets. It grows with each change.
     pub(crate) changes: i64,
     /// The highest number of updated pods since the last change.
@@ -66,10 +66,10 @@ pub(crate) struct Rollouts {
     pub(crate) old: i64,
 }
 
-impl Rollouts {
+impl SystemRollouts {
     /// Returns whether no check has looked at the rollouts.
     pub(crate) fn is_unknown(&self) -> bool {
-        *self == Rollouts::default()
+        *self == SystemRollouts::default()
     }
 
     fn wait(&mut self, now: Duration) {
@@ -97,14 +97,18 @@ impl Rollouts {
             self.old += status.map_or(0, |s| i64::from(s.desired_number_scheduled) - new);
         }
         if changes != self.changes || updated > self.updated {
-            *self = Rollouts { changes, updated, idle: Duration::ZERO, ..*self };
+            *self = SystemRollouts { changes, updated, idle: Duration::ZERO, ..*self };
         }
     }
 }
 
 /// Checks the cluster. A rollout on a thousand nodes takes hours. While it makes progress, kup avoids lists that grow with the
 /// number of nodes.
-pub(crate) async fn check(cx: &Context, starts: &mut PodStarts, rollouts: &mut Rollouts) -> Result<Trouble> {
+pub(crate) async fn check(
+    cx: &Context,
+    starts: &mut PodStarts,
+    rollouts: &mut SystemRollouts,
+) -> Result<HealthProblem> {
     rollouts.wait(cx.ports.clock.wall());
     let (found, pods, now) = check_system(cx, starts, rollouts).await?;
     if found.is_some() && rollouts.idle < IDLE_BEFORE_SEARCH {
@@ -114,8 +118,8 @@ pub(crate) async fn check(cx: &Context, starts: &mut PodStarts, rollouts: &mut R
 }
 
 /// Checks the cluster without waiting for its rollouts. A broken node comes first, because it also holds up the DaemonSets.
-pub(crate) async fn check_once(cx: &Context) -> Result<Trouble> {
-    let mut rollouts = Rollouts::default();
+pub(crate) async fn check_once(cx: &Context) -> Result<HealthProblem> {
+    let mut rollouts = SystemRollouts::default();
     let (found, pods, now) = check_system(cx, &mut PodStarts::new(), &mut rollouts).await?;
     match search(cx, found, &pods, now).await? {
         None => confirm(cx).await,
@@ -124,7 +128,12 @@ pub(crate) async fn check_once(cx: &Context) -> Result<Trouble> {
 }
 
 /// Returns the problem of a node or a pod, or else that of the system, which is `found`.
-async fn search(cx: &Context, found: Trouble, static_pods: &[Pod], now: Timestamp) -> Result<Trouble> {
+async fn search(
+    cx: &Context,
+    found: HealthProblem,
+    static_pods: &[Pod],
+    now: Timestamp,
+) -> Result<HealthProblem> {
     let awaited = found.as_ref().and_then(|found| found.cause.as_ref()).map(|cause| cause.name.as_str());
     let (sick, late) = check_nodes_and_pods(cx, static_pods, awaited, now).await?;
     let (None, Some(found)) = (&sick, found) else { return Ok(sick) };
@@ -134,7 +143,7 @@ async fn search(cx: &Context, found: Trouble, static_pods: &[Pod], now: Timestam
 }
 
 /// Asks the servers and the nodes themselves, because the API shows the last state of one that cannot report any more.
-pub(crate) async fn confirm(cx: &Context) -> Result<Trouble> {
+pub(crate) async fn confirm(cx: &Context) -> Result<HealthProblem> {
     if let Some(problem) = servers::check_all(cx).await? {
         return Ok(Some(problem));
     }
@@ -150,8 +159,8 @@ pub(crate) async fn confirm(cx: &Context) -> Result<Trouble> {
 async fn check_system(
     cx: &Context,
     starts: &mut PodStarts,
-    rollouts: &mut Rollouts,
-) -> Result<(Trouble, Arc<Vec<Pod>>, Timestamp)> {
+    rollouts: &mut SystemRollouts,
+) -> Result<(HealthProblem, Arc<Vec<Pod>>, Timestamp)> {
     let kube = &api::client(&cx.ports)?;
     let ((api, now), pods, sets) =
         futures::try_join!(ready(&cx.ports, kube), api::static_pods(kube), api::daemon_sets(kube))?;
@@ -168,7 +177,7 @@ async fn check_system(
 }
 
 /// Checks CoreDNS and the API services.
-async fn services(cx: &Context, kube: &kube::Client, now: Timestamp) -> Result<Trouble> {
+async fn services(cx: &Context, kube: &kube::Client, now: Timestamp) -> Result<HealthProblem> {
     let services = Api::<APIService>::all(kube.clone());
     let unpaged = ListParams::default();
     let (dns, services) = futures::try_join!(
@@ -188,7 +197,7 @@ async fn check_nodes_and_pods(
     static_pods: &[Pod],
     awaited: Option<&str>,
     now: Timestamp,
-) -> Result<(Trouble, Option<Pod>)> {
+) -> Result<(HealthProblem, Option<Pod>)> {
     let kube = &api::client(&cx.ports)?;
     let beats = Api::<Lease>::namespaced(kube.clone(), node::LEASES);
     let (nodes, beats, pods) = futures::try_join!(
@@ -209,7 +218,7 @@ async fn check_nodes_and_pods(
 }
 
 /// Checks the nodes of the inventory. Nodes that joined during the run are ignored.
-async fn check_nodes(cx: &Context, nodes: &[LiveNode], beats: &[Lease], now: Timestamp) -> Trouble {
+async fn check_nodes(cx: &Context, nodes: &[LiveNode], beats: &[Lease], now: Timestamp) -> HealthProblem {
     let beats: BTreeMap<&str, &Lease> =
         beats.iter().filter_map(|lease| Some((lease.metadata.name.as_deref()?, lease))).collect();
     let (known, problem) = nodes.iter().find_map(|node| {
@@ -226,7 +235,7 @@ fn is_system(set: &DaemonSet) -> bool {
 
 /// Checks the rollout of a DaemonSet, if it is critical for the system. The run cannot wait for a rollout that nodes
 /// hold up which it leaves out: [`held_up`] reports it at the end.
-fn rolled_out(set: &DaemonSet, excluded: &[String]) -> Trouble {
+fn rolled_out(set: &DaemonSet, excluded: &[String]) -> HealthProblem {
     let is_expected = is_system(set) && rollout::held_up(set, excluded).is_none();
     let found = rollout::daemon_set(set, excluded.len()).filter(|_| is_expected)?;
     Some(Reason::from(found).blaming(of_daemon_set(set)))
@@ -248,7 +257,7 @@ pub(crate) async fn held_up(cx: &Context) -> Result<Vec<String>> {
 }
 
 /// Checks the Deployment of CoreDNS.
-fn check_dns(dns: &Deployment) -> Trouble {
+fn check_dns(dns: &Deployment) -> HealthProblem {
     let status = dns.status.as_ref()?;
     let wanted = dns.spec.replicas.unwrap_or(1);
     let updated = status.updated_replicas.unwrap_or_default();
@@ -271,7 +280,7 @@ pub(crate) async fn stuck_pods(kube: &kube::Client) -> Result<Vec<String>> {
 }
 
 /// Checks whether a pod is stuck. Ignores it if the pod, or the one that it replaces, was stuck before the run.
-pub(super) fn stuck(cx: &Context, pod: &Pod) -> Trouble {
+pub(super) fn stuck(cx: &Context, pod: &Pod) -> HealthProblem {
     let reason = is_stuck(pod).filter(|_| must_run(cx, pod))?;
     let on = api::node_name(pod).map_or(String::new(), |node| format!(" on {node}"));
     let found = format!("{}{on} is in {reason}", api::name(&pod.metadata));
@@ -301,7 +310,7 @@ pub(super) fn owner(pod: &Pod) -> String {
 }
 
 /// Checks an API service. Ignores it if it was unavailable before the run, or if a user has accepted its regression.
-fn check_service(cx: &Context, service: &APIService, now: Timestamp) -> Trouble {
+fn check_service(cx: &Context, service: &APIService, now: Timestamp) -> HealthProblem {
     let conditions = service.status.as_ref()?.conditions.as_deref()?;
     let down = conditions.iter().find(|c| c.type_ == "Available" && c.status != "True")?;
     let name = api::name(&service.metadata);

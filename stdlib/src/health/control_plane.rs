@@ -12,7 +12,7 @@ use super::pod::{not_ready, runs};
 use super::unready_pod::{self, with_verdict};
 use super::{PodStarts, is_excluded, node, ready, renewed, restarted, servers};
 use crate::api;
-use crate::verb::{Result, Trouble};
+use crate::verb::{HealthProblem, Result};
 
 /// The static pods of a control plane node. etcd is only one of them if it is stacked.
 const COMPONENTS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -27,10 +27,10 @@ const SCHEDULER: &str = "kube-scheduler";
 const LEASE_SECONDS: i64 = 15;
 
 /// Returns why a static pod is not healthy.
-type Judge<'a> = &'a dyn Fn(&Pod) -> Trouble;
+type StaticPodJudge<'a> = &'a dyn Fn(&Pod) -> HealthProblem;
 
 /// Checks the control plane.
-pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Trouble> {
+pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<HealthProblem> {
     let kube = &api::client(&cx.ports)?;
     let ((api, now), pods) = futures::try_join!(ready(&cx.ports, kube), api::static_pods(kube))?;
     if let Some(problem) = api.or_else(|| of_all(cx, &pods, starts, &unfit)) {
@@ -51,7 +51,12 @@ pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Troubl
 }
 
 /// Checks the static pods of each control plane node.
-pub(crate) fn of_all(cx: &Context, pods: &[Pod], starts: &mut PodStarts, judge: Judge) -> Trouble {
+pub(crate) fn of_all(
+    cx: &Context,
+    pods: &[Pod],
+    starts: &mut PodStarts,
+    judge: StaticPodJudge,
+) -> HealthProblem {
     // This checks all pods, even after the first finding, so that it notices every restart.
     let mut findings = Vec::new();
     for node in node::control_planes(&cx.inventory) {
@@ -72,7 +77,12 @@ pub(super) fn components(node: &Node) -> impl Iterator<Item = &'static str> {
 }
 
 /// Checks the static pods of one node. `pods` are the pods of this node.
-pub(crate) fn of_node(node: &Node, pods: &[&Pod], starts: &mut PodStarts, judge: Judge) -> Trouble {
+pub(crate) fn of_node(
+    node: &Node,
+    pods: &[&Pod],
+    starts: &mut PodStarts,
+    judge: StaticPodJudge,
+) -> HealthProblem {
     // If the apiserver is not a static pod, there are no static pods to expect.
     node.apiserver.as_ref()?;
     let mut findings: Vec<Reason> = Vec::new();
@@ -89,7 +99,7 @@ pub(crate) fn of_node(node: &Node, pods: &[&Pod], starts: &mut PodStarts, judge:
 /// lead, and the others are on standby. One that has just started is therefore not a problem, even though its kubelet
 /// probes it only after 10 seconds. The leases show whether there is a leader. kup asks a running etcd or API server
 /// itself, which also gives the answer sooner.
-fn unfit(pod: &Pod) -> Trouble {
+fn unfit(pod: &Pod) -> HealthProblem {
     let stands_by = LEADERS.into_iter().any(|component| is_component(pod, component));
     let is_server = ["etcd", "kube-apiserver"].into_iter().any(|component| is_component(pod, component));
     let is_asked = is_server && runs(pod) && pod.metadata.deletion_timestamp.is_none();
@@ -114,7 +124,7 @@ fn is_component(pod: &Pod, component: &str) -> bool {
 /// Checks that each leader has renewed its lease within the duration that the lease specifies. This is only necessary if the
 /// pods are healthy. While a control plane restarts, they are not, and kup checks them every second.
 /// Managed control planes do not show their leases, so this ignores them.
-pub(super) async fn leaders(cx: &Context, pods: &[Pod], now: Timestamp) -> Result<Trouble> {
+pub(super) async fn leaders(cx: &Context, pods: &[Pod], now: Timestamp) -> Result<HealthProblem> {
     let kube = &api::client(&cx.ports)?;
     if node::control_planes(&cx.inventory).next().is_none() {
         return Ok(None);

@@ -9,13 +9,13 @@ use crate::components::etcd::cluster::EtcdClient;
 use crate::health::servers;
 use crate::host::Host;
 use crate::host::rancher::{embedded_etcd, kubelet_unit};
-use crate::verb::{Result, Trouble, failure_of};
+use crate::verb::{HealthProblem, Result, failure_of};
 
 /// The condition of a node that shows whether its member votes.
 const VOTES: &str = "EtcdIsVoter";
 
 /// Checks that every host that kup knows has an etcd member, and that all members are healthy.
-pub(crate) async fn check(cx: &Context) -> Result<Trouble> {
+pub(crate) async fn check(cx: &Context) -> Result<HealthProblem> {
     let embedded = embedded_etcd::members(&cx.inventory);
     if !embedded.is_empty() {
         return check_embedded(cx, &embedded).await.map(|_| None);

@@ -19,7 +19,7 @@ use serde::Deserialize;
 use super::node::LEASES;
 use crate::api::{self, ListSource};
 use crate::host::{Host, rancher, systemd};
-use crate::verb::{Result, Trouble};
+use crate::verb::{HealthProblem, Result};
 
 /// kup asks so many nodes directly. Of more nodes, it reads the leases.
 pub(crate) const FEW_NODES: usize = 32;
@@ -71,9 +71,9 @@ pub(crate) async fn silent_nodes(
     let mut suspects = Vec::new();
     for (name, kubelet) in futures::future::join_all(asks).await {
         match kubelet {
-            Kubelet::Running => {}
-            Kubelet::Absent => suspects.push(name),
-            Kubelet::Unknown => unknown.push(name),
+            KubeletReport::Running => {}
+            KubeletReport::Absent => suspects.push(name),
+            KubeletReport::Unknown => unknown.push(name),
         }
     }
     if suspects.is_empty() && unknown.is_empty() {
@@ -101,7 +101,7 @@ pub(crate) async fn silent_nodes(
 
 /// Returns the problem of an awaited pod that only looks Ready, because its node is silent. kup asks only the nodes with an
 /// overdue lease, so a wait on a healthy cluster needs no login.
-pub(crate) async fn stale_pod(cx: &Context, is_awaited: impl Fn(&Pod) -> bool) -> Trouble {
+pub(crate) async fn stale_pod(cx: &Context, is_awaited: impl Fn(&Pod) -> bool) -> HealthProblem {
     let search = async {
         let kube = api::client(&cx.ports)?;
         let ((_, now), leases) = futures::try_join!(super::ready(&cx.ports, &kube), leases(&kube))?;
@@ -147,7 +147,7 @@ pub(crate) async fn is_silent(ports: &Ports, name: &str) -> Result<bool> {
 }
 
 /// What a host says about its kubelet.
-enum Kubelet {
+enum KubeletReport {
     Running,
     /// The kubelet has stopped, or the host does not answer.
     Absent,
@@ -156,18 +156,18 @@ enum Kubelet {
 }
 
 /// Asks systemd for the state of the kubelet. This needs no root.
-async fn ask_for_kubelet(host: &Host) -> Kubelet {
+async fn ask_for_kubelet(host: &Host) -> KubeletReport {
     let unit = host.unit(rancher::kubelet_unit(host));
     let show = host.run(systemd::show(unit, "LoadState,ActiveState"));
-    let Ok(Ok(shown)) = tokio::time::timeout(TIMEOUT, show).await else { return Kubelet::Absent };
+    let Ok(Ok(shown)) = tokio::time::timeout(TIMEOUT, show).await else { return KubeletReport::Absent };
     // If the kubelet has a unit that kup does not know, a running host is all that kup can see.
     if systemd::property(&shown.stdout, "LoadState") == "not-found" {
-        return Kubelet::Running;
+        return KubeletReport::Running;
     }
     match systemd::property(&shown.stdout, "ActiveState") {
-        "active" => Kubelet::Running,
-        "" if shown.ok() => Kubelet::Unknown,
-        _ => Kubelet::Absent,
+        "active" => KubeletReport::Running,
+        "" if shown.ok() => KubeletReport::Unknown,
+        _ => KubeletReport::Absent,
     }
 }
 

@@ -7,7 +7,7 @@ use runtime::failed_read::OrLog;
 
 use crate::api::LiveNode;
 use crate::host::{Host, failure, rancher, systemd, unit_log};
-use crate::verb::{Result, Trouble};
+use crate::verb::{HealthProblem, Result};
 
 /// How many seconds a kubelet must run after systemd has restarted it. With some errors, it first reports that its node is Ready.
 const STABLE: i64 = 10;
@@ -15,7 +15,7 @@ const STABLE: i64 = 10;
 /// The service of a kubelet, as its node reports it.
 pub(crate) struct KubeletService {
     /// Why the kubelet does not work, if the service shows it.
-    pub(crate) problem: Trouble,
+    pub(crate) problem: HealthProblem,
     /// When the process started, in seconds. The time comes from the node's clock.
     started: Option<i64>,
 }

@@ -20,7 +20,7 @@ use crate::health::kubelet_service::KubeletService;
 use crate::host::containers::{self, ContainerSearch};
 use crate::host::failure::{self, printable};
 use crate::host::{Host, pod_log, rancher};
-use crate::verb::{Result, Trouble};
+use crate::verb::{HealthProblem, Result};
 
 /// How long the node must stay healthy.
 pub(crate) const SETTLE: Duration = Duration::from_secs(30);
@@ -40,7 +40,7 @@ struct Manifest {
 
 /// Checks the kubelet of a node, its manifests and their containers. The causes on the node come first, because they are also
 /// known while the API does not answer.
-pub(crate) async fn check(cx: &Context, node: &Node, starts: &mut PodStarts) -> Result<Trouble> {
+pub(crate) async fn check(cx: &Context, node: &Node, starts: &mut PodStarts) -> Result<HealthProblem> {
     let kube = &api::client(&cx.ports)?;
     let host = Host::named(cx, node);
     let mut manifests = Vec::new();
@@ -75,7 +75,7 @@ pub(crate) async fn check(cx: &Context, node: &Node, starts: &mut PodStarts) -> 
 }
 
 /// Checks that a static pod has the settings of its manifest, and that it works.
-fn check_pod(cx: &Context, node: &Node, all: &[Manifest], pod: &Pod) -> Trouble {
+fn check_pod(cx: &Context, node: &Node, all: &[Manifest], pod: &Pod) -> HealthProblem {
     let name = api::name(&pod.metadata);
     let name = name.strip_suffix(&format!("-{}", node.name)).unwrap_or(name);
     if let Some(Manifest { path, pod: Some(wanted) }) = manifest_of(all, name)
@@ -132,13 +132,13 @@ fn manifest_of<'m>(manifests: &'m [Manifest], name: &str) -> Option<&'m Manifest
 }
 
 /// Returns the problem of a component without a manifest.
-fn missing(node: &Node, folder: &str, manifests: &[Manifest]) -> Trouble {
+fn missing(node: &Node, folder: &str, manifests: &[Manifest]) -> HealthProblem {
     let lost = control_plane::components(node).find(|name| manifest_of(manifests, name).is_none())?;
     Some(format!("{} has no valid {lost} manifest in {}", node.name, printable(folder)).into())
 }
 
 /// Returns the problem of a component whose container does not run, or is another one than at the last check.
-async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Trouble> {
+async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<HealthProblem> {
     let mut found = None;
     let mut has_any = false;
     let on = &node.name;

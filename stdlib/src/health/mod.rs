@@ -13,7 +13,7 @@ use runtime::api_time;
 use runtime::port::Ports;
 
 use crate::api;
-use crate::verb::{Result, Trouble, timestamp};
+use crate::verb::{HealthProblem, Result, timestamp};
 
 pub(crate) mod addons;
 pub(crate) mod address;
@@ -38,7 +38,7 @@ pub(crate) type PodStarts = BTreeMap<String, String>;
 
 /// Asks whether the API is ready, and for the server's time. kup compares leases with the server's
 /// time if it is known, because the local clock may be wrong.
-async fn ready(ports: &Ports, kube: &kube::Client) -> Result<(Trouble, Timestamp)> {
+async fn ready(ports: &Ports, kube: &kube::Client) -> Result<(HealthProblem, Timestamp)> {
     let readiness = api::readyz(kube).await?;
     let finding = (!readiness.ok).then(|| {
         Reason::from(format!("the API server is not ready: {}", readiness.text)).blaming(RootCause::cluster())
@@ -58,7 +58,7 @@ fn renewed(lease: Option<&Lease>, now: Timestamp, within: i64) -> bool {
 }
 
 /// Returns a finding if a static pod has restarted since the last check, and stores its current start.
-fn restarted(pod: &Pod, starts: &mut PodStarts) -> Trouble {
+fn restarted(pod: &Pod, starts: &mut PodStarts) -> HealthProblem {
     let name = api::name(&pod.metadata);
     let restarts: i32 = api::statuses(pod).iter().map(|status| status.restart_count).sum();
     let mark = format!("{}/{restarts}", pod.metadata.uid.as_deref().unwrap_or_default());

@@ -15,7 +15,7 @@ use super::unready_pod::with_verdict;
 use super::{PodStarts, cluster, control_plane, ready, renewed};
 use crate::api::{self, ListSource, LiveNode};
 use crate::host::{Host, failure, rancher};
-use crate::verb::{Result, Trouble};
+use crate::verb::{HealthProblem, Result};
 
 /// The namespace of the node leases. Each kubelet renews its lease every 10 seconds.
 pub(crate) const LEASES: &str = "kube-node-lease";
@@ -33,7 +33,7 @@ pub(crate) async fn check(
     name: &str,
     pods: ListSource,
     starts: &mut PodStarts,
-) -> Result<(Trouble, LiveNode)> {
+) -> Result<(HealthProblem, LiveNode)> {
     let kube = &api::client(&cx.ports)?;
     let ((state, node), pods) = futures::try_join!(check_state(cx, name), api::pods_of(kube, name, pods))?;
     let pods: Vec<&Pod> = pods.iter().collect();
@@ -46,7 +46,7 @@ pub(crate) async fn check(
 }
 
 /// Checks the API and a node without its pods, and also returns the state of the node.
-pub(super) async fn check_state(cx: &Context, name: &str) -> Result<(Trouble, LiveNode)> {
+pub(super) async fn check_state(cx: &Context, name: &str) -> Result<(HealthProblem, LiveNode)> {
     let kube = &api::client(&cx.ports)?;
     let what = format!("read the lease of {name}");
     let lease = api::find_in::<Lease>(&what, kube, LEASES, name);
@@ -56,7 +56,7 @@ pub(super) async fn check_state(cx: &Context, name: &str) -> Result<(Trouble, Li
 }
 
 /// Checks the conditions of a node, and how recent its last heartbeat is.
-pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Timestamp) -> Trouble {
+pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Timestamp) -> HealthProblem {
     let name = &node.name;
     let beat = node.ready.as_ref().and_then(|ready| ready.last_heartbeat_time.as_ref());
     let beat = beat
@@ -76,7 +76,7 @@ pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Time
 }
 
 /// Returns [`unfit`] with its root cause. The control plane reports the status `Unknown` for a kubelet that does not answer.
-pub(crate) fn problem(node: &LiveNode) -> Trouble {
+pub(crate) fn problem(node: &LiveNode) -> HealthProblem {
     let reason = Reason::from(unfit(node)?);
     let is_down = node.ready.as_ref().is_some_and(|ready| ready.status == "Unknown");
     Some(reason.blaming(RootCause { is_down, ..RootCause::node(&node.name) }))
@@ -84,7 +84,7 @@ pub(crate) fn problem(node: &LiveNode) -> Trouble {
 
 /// Checks the system DaemonSet pods on the node, except those that were stuck before the run. Other DaemonSets may have been
 /// unhealthy for weeks, so they only count if they worked before a drain.
-fn own_pods(cx: &Context, pods: &[&Pod]) -> Trouble {
+fn own_pods(cx: &Context, pods: &[&Pod]) -> HealthProblem {
     let running = pods.iter().filter(|pod| api::is_owned_by(pod, "DaemonSet") && !api::is_finished(pod));
     let running = running.filter(|pod| !cx.inventory.unhealthy.contains(&cluster::owner(pod)));
     running.filter(|pod| is_critical(&pod.metadata, pod.spec.as_ref())).find_map(|pod| not_ready(pod))

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use kube::api::{Api, ListParams};
 use runtime::failed_read::OrLog;
 
-use super::{Trouble, since};
+use super::{HealthProblem, since};
 use crate::api;
 
 /// The maximum length of a quoted kubelet message.
@@ -23,10 +23,10 @@ pub(super) const NO_IMAGE: [&str; 4] =
 const NO_SANDBOX: [&str; 2] = ["FailedCreatePodSandBox", "NetworkNotReady"];
 
 /// Returns why a pod is not Ready, as far as its status shows it.
-pub(crate) type Explain = fn(&Pod) -> Trouble;
+pub(crate) type ExplainPod = fn(&Pod) -> HealthProblem;
 
 /// Returns why a pod is not Ready.
-pub(crate) fn not_ready(pod: &Pod) -> Trouble {
+pub(crate) fn not_ready(pod: &Pod) -> HealthProblem {
     unfit(pod, api::name(&pod.metadata), "")
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn is_running(status: &ContainerStatus) -> bool {
 }
 
 /// Returns why a pod is not Ready, and since when. The text includes the namespace and the node.
-pub(crate) fn not_ready_anywhere(pod: &Pod) -> Trouble {
+pub(crate) fn not_ready_anywhere(pod: &Pod) -> HealthProblem {
     let on = api::node_name(pod).map(|node| format!(" on {node}")).unwrap_or_default();
     let since = since(api::condition(pod, "Ready").and_then(|ready| ready.last_transition_time.as_ref()));
     unfit(pod, &format!("pod {}{on}", api::full_name(&pod.metadata)), &since)
@@ -118,7 +118,7 @@ fn network_error(event: &Event) -> Option<&str> {
     NO_SANDBOX.contains(&event.reason.as_deref()?).then_some(error)
 }
 
-fn unfit(pod: &Pod, name: &str, since: &str) -> Trouble {
+fn unfit(pod: &Pod, name: &str, since: &str) -> HealthProblem {
     if api::is_ready(pod) {
         return None;
     }

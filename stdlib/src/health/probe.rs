@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::problem::{Class, Failure, Reason};
+use engine::problem::{Failure, FailureClass, Reason};
 use runtime::port::{Command, Output, ShellError};
 
 use crate::components::component::{self, SERVER};
@@ -68,8 +68,8 @@ pub(crate) async fn api_server(host: &Host, node: &Node) -> Result<(), Symptom> 
     let ask = async {
         if let Some(distribution) = rancher::distribution(node) {
             let binary = distribution.binary(host).await.map_err(|failure| match failure.class {
-                Class::Final => unknown(&failure),
-                Class::Transient | Class::Unknown => Symptom::Unreachable(failure.reason()),
+                FailureClass::Final => unknown(&failure),
+                FailureClass::Transient | FailureClass::Unknown => Symptom::Unreachable(failure.reason()),
             })?;
             return from_kubectl(&distribution.ask_readyz(host, &binary).await?);
         }

@@ -19,7 +19,7 @@ use crate::api;
 use crate::components::component::SERVER;
 use crate::components::etcd::cluster::EtcdClient;
 use crate::host::{Host, failure, rancher};
-use crate::verb::{Result, Trouble, first_of};
+use crate::verb::{HealthProblem, Result, first_of};
 
 /// The timeout for the members on hosts that kup does not know.
 const TIMEOUT: Duration = Duration::from_secs(8);
@@ -59,7 +59,7 @@ pub(crate) async fn ask(
     nodes: &[&Node],
     api: &ApiView<'_>,
 ) -> ServerProblems {
-    let answers = Answers::of(ports, inventory, nodes).await;
+    let answers = ServerAnswers::of(ports, inventory, nodes).await;
     let mut problems = answers.problems(api);
     for (name, problem) in answers.other_members().await {
         add(&mut problems, &name, problem);
@@ -68,7 +68,7 @@ pub(crate) async fn ask(
 }
 
 /// Returns the worst problem of the servers of the cluster. A node that has left the cluster does not count.
-pub(crate) async fn check_all(cx: &Context) -> Result<Trouble> {
+pub(crate) async fn check_all(cx: &Context) -> Result<HealthProblem> {
     let kube = api::client(&cx.ports)?;
     let view = ApiView { answers: false, is_down: &|_| false };
     let mut nodes: Vec<&Node> = cx.inventory.nodes.values().filter(|node| is_server(node)).collect();
@@ -88,9 +88,9 @@ pub(crate) async fn check_all(cx: &Context) -> Result<Trouble> {
 }
 
 /// Returns the problem of the member and the API server on one node, if it has them.
-pub(crate) async fn check_one(cx: &Context, node: &Node) -> Trouble {
+pub(crate) async fn check_one(cx: &Context, node: &Node) -> HealthProblem {
     let view = ApiView { answers: false, is_down: &|_| false };
-    worst(Answers::of(&cx.ports, &cx.inventory, &[node]).await.problems(&view))
+    worst(ServerAnswers::of(&cx.ports, &cx.inventory, &[node]).await.problems(&view))
 }
 
 /// Returns the reason of a wait whose request has failed. If the API fails for long and the cluster has only one server, this
@@ -110,7 +110,7 @@ pub(crate) async fn explain_outage(cx: &Context, reason: Reason, since: &mut Opt
     }
 
     let view = ApiView { answers: false, is_down: &|_| false };
-    let mut problems = Answers::of(&cx.ports, &cx.inventory, &nodes).await.problems(&view);
+    let mut problems = ServerAnswers::of(&cx.ports, &cx.inventory, &nodes).await.problems(&view);
     problems.retain(|_, problem| problem.severity != ServerSeverity::Unknown);
     reason.because(worst(problems).unwrap_or_default())
 }
@@ -161,13 +161,13 @@ fn blind_spots(inventory: &Inventory) -> Vec<String> {
 }
 
 /// The answers of some servers.
-struct Answers<'n> {
+struct ServerAnswers<'n> {
     members: Vec<(&'n Node, Result<EtcdClient, Symptom>)>,
     api_servers: Vec<(&'n Node, Result<(), Symptom>)>,
 }
 
-impl<'n> Answers<'n> {
-    async fn of(ports: &Ports, inventory: &Inventory, nodes: &[&'n Node]) -> Answers<'n> {
+impl<'n> ServerAnswers<'n> {
+    async fn of(ports: &Ports, inventory: &Inventory, nodes: &[&'n Node]) -> ServerAnswers<'n> {
         let mut members = Vec::new();
         let mut api_servers = Vec::new();
         for node in nodes.iter().copied() {
@@ -180,7 +180,7 @@ impl<'n> Answers<'n> {
             }
         }
         let (members, api_servers) = futures::join!(join_all(members), join_all(api_servers));
-        Answers { members, api_servers }
+        ServerAnswers { members, api_servers }
     }
 
     /// Returns the worst problem of each server. Answers that contradict other evidence prove nothing: kup may use the wrong
@@ -301,7 +301,7 @@ fn add(problems: &mut ServerProblems, name: &str, problem: ServerProblem) {
 }
 
 /// Returns the first one of the worst problems.
-fn worst(problems: ServerProblems) -> Trouble {
+fn worst(problems: ServerProblems) -> HealthProblem {
     let worst = problems.into_values().min_by_key(|problem| Reverse(problem.severity));
     worst.map(|problem| problem.reason)
 }

@@ -13,13 +13,13 @@ use runtime::api_time;
 use runtime::failed_read::OrLog;
 use runtime::session::Session;
 
-use super::pod::{self, Explain, NO_IMAGE, STARTING, not_ready, not_ready_anywhere, waiting};
+use super::pod::{self, ExplainPod, NO_IMAGE, STARTING, not_ready, not_ready_anywhere, waiting};
 use super::{cluster, node};
 use crate::api::{self, ListSource};
 use crate::finding::{NODE_TEST, on_one_node};
 use crate::host::{Host, log_cause, pod_log};
 use crate::pod_owner::Workload;
-use crate::verb::{Trouble, timestamp};
+use crate::verb::{HealthProblem, timestamp};
 
 /// Most pods have their containers within this number of seconds, and need no explanation.
 const USUAL_START: i64 = 15;
@@ -38,7 +38,7 @@ pub(crate) const SCHEDULER_HINT: &str = "check `kubectl -n kube-system logs -l c
     kubeadm keeps the previous kube-scheduler.yaml in /etc/kubernetes/tmp";
 
 /// Returns why a pod is not Ready, with its causes and its root cause. This sends a few requests.
-pub(crate) async fn unready(session: &Session, pod: &Pod) -> Trouble {
+pub(crate) async fn unready(session: &Session, pod: &Pod) -> HealthProblem {
     Some(not_ready_anywhere(pod)?.because(judge(session, pod).await))
 }
 
@@ -47,8 +47,8 @@ pub(crate) async fn find_unready(
     session: &Session,
     namespace: &str,
     selector: &LabelSelector,
-    explain: Explain,
-) -> Trouble {
+    explain: ExplainPod,
+) -> HealthProblem {
     let selector = Selector::try_from(selector.clone()).ok()?;
     let pods = Api::<Pod>::namespaced(session.ports.kube.clone()?, namespace);
     let pods =
@@ -63,7 +63,7 @@ pub(crate) async fn find_unready(
 
 /// Adds the details of the pod that a problem is about, if it is one of these. Waits call this at each check, so it
 /// sends no request for a pod that only starts.
-pub(super) async fn with_verdict(cx: &Context, problem: Trouble, pods: &[&Pod]) -> Trouble {
+pub(super) async fn with_verdict(cx: &Context, problem: HealthProblem, pods: &[&Pod]) -> HealthProblem {
     let problem = problem?;
     let is_meant = |pod: &&&Pod| {
         let own = [not_ready(pod), not_ready_anywhere(pod), cluster::stuck(cx, pod)];

@@ -50,7 +50,7 @@ struct Handle {
 
 /// The state of a unit.
 #[derive(Debug)]
-pub(crate) enum Unit {
+pub(crate) enum UnitState {
     /// The unit is running. Contains the last line of its output.
     Runs(String),
     /// The unit has ended. Its output stays readable until it is cleaned up.
@@ -108,10 +108,10 @@ pub(crate) async fn find_any(cx: &Context, host: &Host) -> Result<Option<Value>>
 }
 
 /// Finds the running units of steps.
-pub(crate) struct Units;
+pub(crate) struct RunningUnits;
 
 #[async_trait]
-impl BackgroundWork for Units {
+impl BackgroundWork for RunningUnits {
     async fn is_running(&self, cx: &Context) -> Result<bool> {
         // This machine and Windows have no units.
         let Some(host) = Host::of(cx).ok().filter(|host| !host.is_local()) else { return Ok(false) };
@@ -203,7 +203,7 @@ pub(crate) async fn begin(cx: &Context, host: &Host, command: &Command) -> Resul
 
 /// Returns the state of a unit. If the unit no longer exists, this is a failure with an unknown
 /// result: the node was rebooted, or someone removed the unit.
-pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) -> Result<Unit> {
+pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) -> Result<UnitState> {
     let unit = unit_name(cx, handle)?;
     let properties = match state(host, &unit).await {
         Ok(Some(properties)) => properties,
@@ -211,7 +211,7 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
             return Err(Failure::unknown(format!("{} no longer has a record of {what}", host.name))
                 .with_hint(format!("check `uptime` on {}: it may have rebooted", host.name)));
         }
-        Err(error) if is_away(&error) => return Ok(Unit::Away),
+        Err(error) if is_away(&error) => return Ok(UnitState::Away),
         Err(error) => return Err(failure::shell(&error)),
     };
     let sensitive = args::is_true(cx, "sensitive");
@@ -226,8 +226,8 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
 
         let tail = Command::read(["tail", "-c", "4096", &path(&unit, "out")]).as_root();
         return Ok(match host.shell.run(&tail).await {
-            Ok(output) => Unit::Runs(last_line(&cx.secrets.mask(output.stdout))),
-            Err(_) => Unit::Away,
+            Ok(output) => UnitState::Runs(last_line(&cx.secrets.mask(output.stdout))),
+            Err(_) => UnitState::Away,
         });
     }
 
@@ -235,7 +235,7 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
     for (stream, name) in [(&mut output.stdout, "out"), (&mut output.stderr, "err")] {
         match host.shell.read(&path(&unit, name)).await {
             Ok(bytes) => *stream = String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned(),
-            Err(error) if is_away(&error) => return Ok(Unit::Away),
+            Err(error) if is_away(&error) => return Ok(UnitState::Away),
             Err(error) => return Err(failure::shell(&error)),
         }
     }
@@ -245,7 +245,7 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
         let logged = if sensitive { &output.hidden() } else { &output };
         cx.ports.shells.unit_has_ended(&node.ssh, &unit, logged);
     }
-    Ok(Unit::Ended(output))
+    Ok(UnitState::Ended(output))
 }
 
 /// Polls the command of a step. When it has ended, `ended` makes the progress of the step from its output.
@@ -257,25 +257,25 @@ pub(crate) async fn follow(
 ) -> Result<Progress> {
     let host = Host::of(cx)?;
     match poll(cx, &host, handle, what).await? {
-        Unit::Ended(output) => ended(host, output).await,
+        UnitState::Ended(output) => ended(host, output).await,
         unit => Ok(pending(cx, handle, &host, what, &unit)),
     }
 }
 
 /// Returns the progress of a running command: its last output, or that the node does not answer.
-pub(crate) fn pending(cx: &Context, handle: &Value, host: &Host, what: &str, unit: &Unit) -> Progress {
+pub(crate) fn pending(cx: &Context, handle: &Value, host: &Host, what: &str, unit: &UnitState) -> Progress {
     let reason = match unit {
-        Unit::Away => host.no_answer(),
-        Unit::Runs(line) if line.is_empty() => format!("{what} is running").into(),
-        Unit::Runs(line) => line.as_str().into(),
-        Unit::Ended(_) => format!("{what} has finished").into(),
+        UnitState::Away => host.no_answer(),
+        UnitState::Runs(line) if line.is_empty() => format!("{what} is running").into(),
+        UnitState::Runs(line) => line.as_str().into(),
+        UnitState::Ended(_) => format!("{what} has finished").into(),
     };
     Progress::Pending { handle: handle.clone(), reason, again: next_poll(cx, POLL_INTERVAL) }
 }
 
 /// Returns the progress of a command that has just started, or that an earlier process has started.
 pub(crate) fn started(cx: &Context, handle: &Value, host: &Host, what: &str) -> Progress {
-    pending(cx, handle, host, what, &Unit::Runs(String::new()))
+    pending(cx, handle, host, what, &UnitState::Runs(String::new()))
 }
 
 /// Starts a command and returns its progress.
@@ -284,9 +284,9 @@ pub(crate) async fn start(cx: &Context, host: &Host, command: &Command, what: &s
 }
 
 /// The output of `systemctl show` for a unit that exists.
-struct Properties(String);
+struct UnitProperties(String);
 
-impl Properties {
+impl UnitProperties {
     fn of(&self, name: &str) -> &str {
         property(&self.0, name)
     }
@@ -308,7 +308,7 @@ impl Properties {
 }
 
 /// Reads the properties of a unit, or returns `None` if it does not exist.
-async fn state(host: &Host, unit: &str) -> Result<Option<Properties>, ShellError> {
+async fn state(host: &Host, unit: &str) -> Result<Option<UnitProperties>, ShellError> {
     let wanted = "LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus";
     let output = host.shell.run(&systemd::show(&format!("{unit}.service"), wanted)).await?;
     match property(&output.stdout, "LoadState") {
@@ -320,12 +320,12 @@ async fn state(host: &Host, unit: &str) -> Result<Option<Properties>, ShellError
             obstacle: SshFault::NoAnswer,
         }),
         "not-found" => Ok(None),
-        _ => Ok(Some(Properties(output.stdout))),
+        _ => Ok(Some(UnitProperties(output.stdout))),
     }
 }
 
 /// Removes an ended unit and its output. The unit is removed last, so that it is found again if kup crashes in between.
-async fn remove(host: &Host, unit: &str, properties: &Properties) {
+async fn remove(host: &Host, unit: &str, properties: &UnitProperties) {
     let service = format!("{unit}.service");
     let mut commands = vec![
         Command::change(["rm", "-f", &path(unit, "out"), &path(unit, "err")]),
@@ -388,7 +388,7 @@ fn last_line(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::Fixture;
@@ -416,11 +416,11 @@ mod tests {
         let host = Host::of(&cx).unwrap();
         let handle = begin(&cx, &host, &command()).await.unwrap();
         assert!(
-            matches!(poll(&cx, &host, &handle, "x").await, Ok(Unit::Runs(line)) if line == "[upgrade] two")
+            matches!(poll(&cx, &host, &handle, "x").await, Ok(UnitState::Runs(line)) if line == "[upgrade] two")
         );
         // If kup crashes before the result is in the journal, the next process reads the same result.
         for _ in 0..2 {
-            let Ok(Unit::Ended(output)) = poll(&cx, &host, &handle, "x").await else { panic!() };
+            let Ok(UnitState::Ended(output)) = poll(&cx, &host, &handle, "x").await else { panic!() };
             assert_eq!((output.code, output.stderr.as_str()), (2, "broken"));
         }
         clean(&cx).await;
@@ -521,7 +521,7 @@ mod tests {
         let cx = fixture.step(&[]);
         let host = Host::of(&cx).unwrap();
         let handle = handle_of(&cx, cx.attempt);
-        assert!(matches!(poll(&cx, &host, &handle, "x").await, Ok(Unit::Away)));
-        assert_eq!(poll(&cx, &host, &handle, "x").await.unwrap_err().class, Class::Unknown);
+        assert!(matches!(poll(&cx, &host, &handle, "x").await, Ok(UnitState::Away)));
+        assert_eq!(poll(&cx, &host, &handle, "x").await.unwrap_err().class, FailureClass::Unknown);
     }
 }

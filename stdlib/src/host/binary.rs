@@ -13,7 +13,7 @@ use runtime::action::{Context, Progress};
 use runtime::download::Download;
 use runtime::port::Command;
 
-use crate::host::background::{self, Unit};
+use crate::host::background::{self, UnitState};
 use crate::host::{Host, failure, systemd};
 use crate::verb::Result;
 
@@ -195,7 +195,7 @@ pub async fn start_download(cx: &Context, host: &Host, binaries: &[Binary]) -> R
 /// Returns the progress of a download, unless it has finished.
 pub async fn poll_download(cx: &Context, host: &Host, handle: &Value) -> Result<Option<Progress>> {
     match background::poll(cx, host, handle, WHAT).await? {
-        Unit::Ended(output) => failure::expect("curl", output).map(|_| None),
+        UnitState::Ended(output) => failure::expect("curl", output).map(|_| None),
         unit => Ok(Some(background::pending(cx, handle, host, WHAT, &unit))),
     }
 }

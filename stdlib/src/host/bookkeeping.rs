@@ -1,11 +1,11 @@
 //! Recognizes the commands that only manage kup's own files and transient units on a node.
 
-use engine::sent_commands::{Port, Sent};
+use engine::sent_commands::{Port, SentCommand};
 
 use super::{FOLDER, background};
 
 /// Returns whether a command touches nothing but kup's own files and units. In doubt, it does not count as bookkeeping.
-pub fn is_bookkeeping(sent: &Sent) -> bool {
+pub fn is_bookkeeping(sent: &SentCommand) -> bool {
     sent.port == Port::Ssh && only_touches_own(&sent.command)
 }
 

@@ -16,7 +16,7 @@ const NAMESPACE: &str = "kube-system";
 
 /// The command-line client that reached a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Client {
+enum ContainerClient {
     Crictl,
     Ctr,
 }
@@ -25,7 +25,7 @@ enum Client {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Container {
     pub(crate) id: String,
-    client: Client,
+    client: ContainerClient,
     /// The ID of its process, if `ctr` has found it.
     pid: String,
 }
@@ -72,7 +72,7 @@ async fn search(
     }
     let found = shell.run(&Command::read(list).as_root()).await?;
     if !is_missing(&found) {
-        return Ok(read(found, Client::Crictl, |_| Some(String::new())));
+        return Ok(read(found, ContainerClient::Crictl, |_| Some(String::new())));
     }
 
     // https://github.com/containerd/containerd/blob/main/filters/filter.go
@@ -88,7 +88,7 @@ async fn search(
         return Ok(ContainerSearch::NoClient);
     }
     if !found.ok() || found.stdout.trim().is_empty() {
-        return Ok(read(found, Client::Ctr, |_| None));
+        return Ok(read(found, ContainerClient::Ctr, |_| None));
     }
 
     // `ctr containers ls` also lists containers that have ended. A running container has a task.
@@ -103,11 +103,11 @@ async fn search(
             _ => None,
         })
     };
-    Ok(read(found, Client::Ctr, pid_of))
+    Ok(read(found, ContainerClient::Ctr, pid_of))
 }
 
 /// Reads a list of containers. `pid_of` returns `None` for one that does not run.
-fn read(output: Output, client: Client, pid_of: impl Fn(&str) -> Option<String>) -> ContainerSearch {
+fn read(output: Output, client: ContainerClient, pid_of: impl Fn(&str) -> Option<String>) -> ContainerSearch {
     if !output.ok() {
         return ContainerSearch::Failed(output);
     }
@@ -125,8 +125,8 @@ impl Container {
         let id = self.id.as_str();
         let own = format!("kup-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let exec: &[&str] = match self.client {
-            Client::Crictl => &["crictl", "exec", id],
-            Client::Ctr => &["ctr", "-n", "k8s.io", "tasks", "exec", "--exec-id", &own, id],
+            ContainerClient::Crictl => &["crictl", "exec", id],
+            ContainerClient::Ctr => &["ctr", "-n", "k8s.io", "tasks", "exec", "--exec-id", &own, id],
         };
         exec.iter().chain(program).map(|word| (*word).to_string()).collect()
     }
@@ -134,8 +134,8 @@ impl Container {
     /// Returns the command that stops the container. The kubelet then starts a new one.
     pub(crate) fn stop(&self, grace: &str) -> Vec<String> {
         let stop: &[&str] = match self.client {
-            Client::Crictl => &["crictl", "stop", "-t", grace, &self.id],
-            Client::Ctr => &["ctr", "-n", "k8s.io", "tasks", "kill", "-s", "SIGTERM", &self.id],
+            ContainerClient::Crictl => &["crictl", "stop", "-t", grace, &self.id],
+            ContainerClient::Ctr => &["ctr", "-n", "k8s.io", "tasks", "kill", "-s", "SIGTERM", &self.id],
         };
         stop.iter().map(|word| (*word).to_string()).collect()
     }
@@ -143,8 +143,8 @@ impl Container {
     /// Returns the command that ends the container at once.
     pub(crate) fn kill(&self) -> Vec<String> {
         match self.client {
-            Client::Crictl => self.stop("0"),
-            Client::Ctr => {
+            ContainerClient::Crictl => self.stop("0"),
+            ContainerClient::Ctr => {
                 ["ctr", "-n", "k8s.io", "tasks", "kill", "-s", "SIGKILL", &self.id].map(String::from).into()
             }
         }
@@ -156,8 +156,8 @@ impl Container {
         let pid = format!("--pid={}", self.pid);
         let wait = ["timeout", grace, "tail", &pid, "-s", "0.2", "-f", "/dev/null"].map(String::from);
         match self.client {
-            Client::Crictl => vec![self.stop(grace)],
-            Client::Ctr => vec![self.stop(grace), wait.into(), self.kill()],
+            ContainerClient::Crictl => vec![self.stop(grace)],
+            ContainerClient::Ctr => vec![self.stop(grace), wait.into(), self.kill()],
         }
     }
 }

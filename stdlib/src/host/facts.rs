@@ -20,36 +20,36 @@ const MARK: &str = "== ";
 pub(crate) type NamedCommand = (&'static str, &'static str);
 
 /// The same for a command that is built at run time.
-pub(crate) type Query = (String, String);
+pub(crate) type FactQuery = (String, String);
 
 /// Returns the commands as a list that can grow.
-pub(crate) fn queries(commands: &[NamedCommand]) -> Vec<Query> {
+pub(crate) fn queries(commands: &[NamedCommand]) -> Vec<FactQuery> {
     commands.iter().map(|(name, line)| (name.to_string(), line.to_string())).collect()
 }
 
 /// Returns a command that ends with a path. The path may come from the node, so it is quoted.
-pub(crate) fn with_path(name: String, command: &str, path: &str) -> Query {
+pub(crate) fn with_path(name: String, command: &str, path: &str) -> FactQuery {
     (name, format!("{command} {}", quoted(path)))
 }
 
 /// Returns the command that reads a file. Its name is the path.
-pub(crate) fn file(path: &str) -> Query {
+pub(crate) fn file(path: &str) -> FactQuery {
     with_path(path.to_string(), "cat", path)
 }
 
 /// Returns the command that reads the lines of a file that contain one of the words. Its name is the path.
-pub(crate) fn lines(path: &str, words: &[&str]) -> Query {
+pub(crate) fn lines(path: &str, words: &[&str]) -> FactQuery {
     let (name, line) = file(path);
     (name, format!("{line} | grep {}", quoted(&words.join("\\|"))))
 }
 
-/// Returns the command that reads all files below a folder, for [`Facts::files_in`].
-pub(crate) fn folder(path: &str) -> Query {
+/// Returns the command that reads all files below a folder, for [`HostFacts::files_in`].
+pub(crate) fn folder(path: &str) -> FactQuery {
     with_path(path.to_string(), "grep -Ra ''", path)
 }
 
 /// The output of the commands on one node.
-pub(crate) struct Facts {
+pub(crate) struct HostFacts {
     pub(crate) node: Node,
     /// How many seconds the node's clock is ahead of kup's, and the uncertainty: half of the round
     /// trip. `None` if the commands did not include [`TIME`].
@@ -57,10 +57,10 @@ pub(crate) struct Facts {
     answers: BTreeMap<String, String>,
 }
 
-impl Facts {
+impl HostFacts {
     /// Runs the commands as root on a node. A missing file is not a failure.
-    pub(crate) async fn read(cx: &Context, node: &Node, queries: Vec<Query>) -> Result<Facts> {
-        let mut facts = Facts { node: node.clone(), ahead: None, answers: BTreeMap::new() };
+    pub(crate) async fn read(cx: &Context, node: &Node, queries: Vec<FactQuery>) -> Result<HostFacts> {
+        let mut facts = HostFacts { node: node.clone(), ahead: None, answers: BTreeMap::new() };
         let sent = cx.ports.clock.wall();
         facts.add(cx, queries).await?;
         let time = facts.of(TIME.0).trim().parse().ok();
@@ -69,7 +69,7 @@ impl Facts {
     }
 
     /// Runs those of the commands that have not run yet.
-    pub(crate) async fn add(&mut self, cx: &Context, mut queries: Vec<Query>) -> Result<()> {
+    pub(crate) async fn add(&mut self, cx: &Context, mut queries: Vec<FactQuery>) -> Result<()> {
         queries.retain(|(name, _)| {
             !self.answers.contains_key(name) && self.answers.insert(name.clone(), String::new()).is_none()
         });
@@ -112,7 +112,7 @@ pub(crate) const TIME: NamedCommand = ("time", "date +%s.%N");
 pub(crate) const SWAPS: NamedCommand = ("swaps", "cat /proc/swaps");
 
 /// Returns whether the output of [`SWAPS`] shows active swap.
-pub(crate) fn has_swap(facts: &Facts) -> bool {
+pub(crate) fn has_swap(facts: &HostFacts) -> bool {
     facts.of(SWAPS.0).lines().skip(1).any(|line| !line.trim().is_empty())
 }
 
@@ -122,13 +122,13 @@ pub(crate) fn control_planes(cx: &Context) -> impl Iterator<Item = &Node> {
 }
 
 /// Runs the commands. Many of them fail on a healthy node, so only their errors tell a breakdown from a missing file.
-async fn run(host: &Host, queries: &[Query]) -> Result<String> {
+async fn run(host: &Host, queries: &[FactQuery]) -> Result<String> {
     let output = host.run(Command::read(["sh", "-c", &script(queries)]).as_root()).await?;
     failure::expect_answer("reading the node's configuration", &output)?;
     Ok(failure::expect("sh", output)?.stdout)
 }
 
-fn script(queries: &[Query]) -> String {
+fn script(queries: &[FactQuery]) -> String {
     let mut script = String::new();
     for (name, line) in queries {
         let mark = quoted(&[MARK, name.as_str()].concat());
@@ -160,7 +160,7 @@ fn split(said: &str, answers: &mut BTreeMap<String, String>) {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::Fixture;
@@ -202,7 +202,7 @@ mod tests {
             let queries = vec![file("/etc/fstab")];
             let line = format!("sh -c {}", script(&queries));
             let cx = Fixture::default().ends(&line, 0, "== /etc/fstab\n", stderr).step(&[]);
-            assert_eq!(Facts::read(&cx, &Node::default(), queries).await.is_ok(), is_answer, "{stderr}");
+            assert_eq!(HostFacts::read(&cx, &Node::default(), queries).await.is_ok(), is_answer, "{stderr}");
         }
     }
 
@@ -211,6 +211,6 @@ mod tests {
         let cx = Fixture::default().ends("test -e /a", 1, "", "").ends("test -e /b", 137, "", "").step(&[]);
         let host = Host::of(&cx).unwrap();
         assert_eq!(host.exists("/a").await, Ok(false));
-        assert_eq!(host.exists("/b").await.unwrap_err().class, Class::Transient);
+        assert_eq!(host.exists("/b").await.unwrap_err().class, FailureClass::Transient);
     }
 }

@@ -3,7 +3,7 @@
 //! safe to repeat.
 
 pub use dsl::printed::printable;
-use engine::problem::{Advice, Class, Failure, Remedy, RootCause, Values};
+use engine::problem::{Advice, Failure, FailureClass, ParamValues, Remedy, RootCause};
 use runtime::credentials::mask;
 use runtime::port::{Output, ShellError, SshFault, advice};
 use serde::Deserialize;
@@ -22,14 +22,14 @@ pub(crate) struct KnownFailure {
     /// A suggestion for the user.
     hint: String,
     /// The values of parameters that the suggestion names.
-    set: Option<Values>,
+    set: Option<ParamValues>,
     /// The same for k3s and RKE2, if it is different.
     rancher: Option<String>,
     tokens: Vec<String>,
     #[serde(default)]
     any: Vec<String>,
     /// Whether a retry can help.
-    pub(crate) class: Class,
+    pub(crate) class: FailureClass,
     #[serde(default)]
     busy: bool,
 }
@@ -55,11 +55,11 @@ impl KnownFailure {
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct KnownFailureTable {
     failure: Vec<KnownFailure>,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("failures.toml");
+pub(crate) static TABLE: DatedTable<KnownFailureTable> = table!("failures.toml");
 
 /// Returns the table entry that matches an output.
 pub(crate) fn known(text: &str) -> Option<&'static KnownFailure> {
@@ -103,7 +103,7 @@ pub(crate) fn classify_work(what: &str, output: &Output) -> Failure {
 /// Does the same for work that is safe to repeat. Tools reword their errors, so an unknown one gets the step's retries.
 pub(crate) fn classify_repeatable(what: &str, output: &Output) -> Failure {
     let failure = classify_work(what, output);
-    if is_unexplained(output) { Failure { class: Class::Transient, ..failure } } else { failure }
+    if is_unexplained(output) { Failure { class: FailureClass::Transient, ..failure } } else { failure }
 }
 
 /// Returns whether a program has run, and failed for a reason that the table lacks.
@@ -243,7 +243,7 @@ fn last_lines(clean: &str) -> String {
 mod tests {
     use super::*;
 
-    fn class_of(stderr: &str) -> Class {
+    fn class_of(stderr: &str) -> FailureClass {
         classify("x", &Output { code: 100, stderr: stderr.to_string(), ..Output::default() }).class
     }
 
@@ -299,21 +299,25 @@ mod tests {
             "an unknown message",
         ];
         for text in transient {
-            assert_eq!(class_of(text), Class::Transient, "{text}");
+            assert_eq!(class_of(text), FailureClass::Transient, "{text}");
         }
         for text in last {
-            assert_eq!(class_of(text), Class::Final, "{text}");
+            assert_eq!(class_of(text), FailureClass::Final, "{text}");
         }
     }
 
     #[test]
     fn repeatable_work_is_retried_unless_the_cause_is_known_to_last() {
         for (code, stderr, class) in [
-            (100, "E: a message of a future apt", Class::Transient),
-            (100, "E: Version '1.34.3-1.1' for 'kubeadm' was not found", Class::Final),
-            (1, "Failed to download metadata: repomd.xml GPG signature verification error", Class::Final),
-            (1, "sudo: a password is required", Class::Final),
-            (127, "sh: 1: dnf: not found", Class::Final),
+            (100, "E: a message of a future apt", FailureClass::Transient),
+            (100, "E: Version '1.34.3-1.1' for 'kubeadm' was not found", FailureClass::Final),
+            (
+                1,
+                "Failed to download metadata: repomd.xml GPG signature verification error",
+                FailureClass::Final,
+            ),
+            (1, "sudo: a password is required", FailureClass::Final),
+            (127, "sh: 1: dnf: not found", FailureClass::Final),
         ] {
             let failure =
                 classify_repeatable("x", &Output { code, stderr: stderr.into(), ..Output::default() });

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dsl::value::{LOCAL, Value};
-use engine::inventory::{Node, PackageManager, Program};
+use engine::inventory::{InstalledBinary, Node, PackageManager};
 use engine::problem::{Awaited, Failure, Reason, RootCause};
 use futures::StreamExt;
 use runtime::action::Context;
@@ -107,7 +107,7 @@ impl Host {
     }
 
     /// Returns a program of Kubernetes, if it is a plain file on this host.
-    pub(crate) fn program(&self, name: &str) -> Option<&Program> {
+    pub(crate) fn program(&self, name: &str) -> Option<&InstalledBinary> {
         self.node.as_ref()?.programs.get(name)
     }
 

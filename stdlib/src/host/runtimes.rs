@@ -7,10 +7,10 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::dated_table::{DatedTable, table};
-use crate::host::facts::{self, Facts, Query};
+use crate::host::facts::{self, FactQuery, HostFacts};
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct RuntimeTable {
     pub(crate) known_until: Date,
     pub(crate) newest: Minor,
     pub(crate) runtime: Vec<Runtime>,
@@ -21,7 +21,7 @@ pub(crate) struct Table {
     pub(crate) removed: Vec<RemovedFeatures>,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("runtimes.toml");
+pub(crate) static TABLE: DatedTable<RuntimeTable> = table!("runtimes.toml");
 
 /// The name of the runtime whose configuration kup can judge.
 pub(crate) const CONTAINERD: &str = "containerd";
@@ -159,12 +159,12 @@ impl Runtime {
     }
 
     /// Returns the command that [`Runtime::images`] needs.
-    pub(crate) fn images_query(&self) -> Option<Query> {
+    pub(crate) fn images_query(&self) -> Option<FactQuery> {
         self.images.file.as_deref().map(facts::file)
     }
 
     /// Returns the folder of the images on a node.
-    pub(crate) fn images(&self, facts: &Facts) -> String {
+    pub(crate) fn images(&self, facts: &HostFacts) -> String {
         let text = self.images.file.as_deref().map_or("", |file| facts.of(file));
         let file: Json = toml::from_str(text).unwrap_or_default();
 

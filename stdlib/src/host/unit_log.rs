@@ -1,6 +1,6 @@
 //! Finds the cause of a failed systemd unit in its journal.
 
-use engine::problem::{Class, Failure, Reason};
+use engine::problem::{Failure, FailureClass, Reason};
 use runtime::failed_read::OrLog;
 use runtime::logs::{self, NodeLog};
 use runtime::port::{Command, Output};
@@ -102,8 +102,8 @@ async fn read(host: &Host, unit: &str) -> Option<String> {
 
 fn explain(mut failure: Failure, unit: &str, journal: &str) -> Failure {
     let (text, error) = last_process(journal);
-    if let Some(known) = failure::known(&text).filter(|known| known.class == Class::Final) {
-        failure.class = Class::Final;
+    if let Some(known) = failure::known(&text).filter(|known| known.class == FailureClass::Final) {
+        failure.class = FailureClass::Final;
         failure.message += &format!(": {}", known.message);
         failure.hint = known.hint_for(unit);
     }
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn a_failure_before_an_orderly_stop_is_not_the_cause() {
         let failure = explained("Error: unknown flag: --old", "Stopping kubelet.service...");
-        assert_eq!((failure.class, failure.message.as_str()), (Class::Transient, "no kubelet"));
+        assert_eq!((failure.class, failure.message.as_str()), (FailureClass::Transient, "no kubelet"));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use dsl::value::{LOCAL, Secret};
 use runtime::address::Address;
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use runtime::syntax::toml_mistake;
 use serde::Deserialize;
 
@@ -41,7 +41,7 @@ pub enum HostRole {
 }
 
 #[derive(Deserialize)]
-struct File {
+struct HostsFile {
     #[serde(default)]
     host: Vec<Entry>,
 }
@@ -64,23 +64,26 @@ struct Entry {
 const FORMAT: &str = "start each host with `[[host]]` and `name = \"w1\"`; `ssh`, `roles`, `labels`, `units` and `sudo_password` are optional";
 
 /// Parses a hosts file, which has a table `[[host]]` for each node.
-pub fn parse(text: &str) -> Result<Vec<HostEntry>, Hinted> {
+pub fn parse(text: &str) -> Result<Vec<HostEntry>, HintedError> {
     if ansible::is_inventory(text) {
         let hint = "convert it with `kup hosts INVENTORY > hosts.toml`, and pass the new file";
-        return Err(Hinted::new("this is an Ansible inventory, but kup expects a TOML hosts file", hint));
+        return Err(HintedError::new(
+            "this is an Ansible inventory, but kup expects a TOML hosts file",
+            hint,
+        ));
     }
-    let file: File =
-        toml::from_str(text).map_err(|e| Hinted::new(toml_mistake(text, e.span(), e.message()), FORMAT))?;
+    let file: HostsFile = toml::from_str(text)
+        .map_err(|e| HintedError::new(toml_mistake(text, e.span(), e.message()), FORMAT))?;
     // A values file has further keys. One that belongs to a host has lost its header, or is a typo.
     let is_misplaced = |(key, value): &(&String, &toml::Value)| {
         ["name", "roles", "labels", "units", "sudo_password"].contains(&key.as_str())
             || (*key != "host" && value.is_array() && dsl::nearest(key, ["host"]).is_some())
     };
     if let Some((key, _)) = text.parse::<toml::Table>().unwrap_or_default().iter().find(is_misplaced) {
-        return Err(Hinted::new(format!("unknown field `{key}` outside of `[[host]]`"), FORMAT));
+        return Err(HintedError::new(format!("unknown field `{key}` outside of `[[host]]`"), FORMAT));
     }
     if file.host.is_empty() {
-        return Err(Hinted::new("the hosts file lists no hosts", FORMAT));
+        return Err(HintedError::new("the hosts file lists no hosts", FORMAT));
     }
     let mut names = HashSet::new();
     let mut ways = HashMap::new();
@@ -93,7 +96,7 @@ pub fn parse(text: &str) -> Result<Vec<HostEntry>, Hinted> {
         let ssh = ssh.unwrap_or_else(|| name.clone());
         check_ssh(&name, &ssh)?;
         if let Some(other) = ways.insert(ssh.clone(), name.clone()) {
-            return Err(Hinted::new(
+            return Err(HintedError::new(
                 format!("hosts `{other}` and `{name}` have the same SSH destination `{ssh}`"),
                 "give each host a different `ssh`; list a machine with two roles once, with `roles = \
                  [\"control-plane\", \"etcd\"]`",
@@ -119,10 +122,10 @@ pub fn secret_reference(value: toml::Value) -> Option<Secret> {
     }
 }
 
-fn not_a_reference(host: &str) -> Hinted {
+fn not_a_reference(host: &str) -> HintedError {
     let hint = "use a reference: `sudo_password = { env = \"NAME\" }`, `{ file = \"PATH\" }` or `{ command \
         = \"LINE\" }`";
-    Hinted::new(format!("a hosts file must not contain a plain-text password (host `{host}`)"), hint)
+    HintedError::new(format!("a hosts file must not contain a plain-text password (host `{host}`)"), hint)
 }
 
 /// Rejects invalid node names, because names are used in commands, in file names and in terminal output.
@@ -147,15 +150,15 @@ pub(crate) fn is_label(key: &str, value: &str) -> bool {
     has_only(key, "-_./") && has_only(value, "-_.")
 }
 
-fn check_labels(name: &str, labels: &BTreeMap<String, String>) -> Result<(), Hinted> {
+fn check_labels(name: &str, labels: &BTreeMap<String, String>) -> Result<(), HintedError> {
     let Some((key, _)) = labels.iter().find(|(key, value)| !is_label(key, value)) else { return Ok(()) };
     let hint = "use letters, digits, `-`, `_` and `.`; a label key may also contain `/`";
     let message =
         format!("the label `{}` of host `{name}` contains an invalid character", key.escape_debug());
-    Err(Hinted::new(message, hint))
+    Err(HintedError::new(message, hint))
 }
 
-fn check_units(name: &str, units: &BTreeMap<String, String>) -> Result<(), Hinted> {
+fn check_units(name: &str, units: &BTreeMap<String, String>) -> Result<(), HintedError> {
     const PROGRAMS: [&str; 4] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy"];
     let is_unit = |unit: &str| unit.starts_with(|c: char| c.is_ascii_alphanumeric()) && is_label("", unit);
     let wrong = units.iter().find(|(program, unit)| !PROGRAMS.contains(&program.as_str()) || !is_unit(unit));
@@ -163,7 +166,7 @@ fn check_units(name: &str, units: &BTreeMap<String, String>) -> Result<(), Hinte
     let programs = PROGRAMS.join(", ");
     let hint = format!("use `units = {{ kube-apiserver = \"k8s-api\" }}`; valid components are {programs}");
     let message = format!("`units` of host `{name}` has an invalid entry `{}`", program.escape_debug());
-    Err(Hinted::new(message, &hint))
+    Err(HintedError::new(message, &hint))
 }
 
 /// Rejects a destination that ssh would read as an option, or that contains shell syntax.

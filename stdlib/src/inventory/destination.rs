@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use runtime::address::Address;
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use runtime::port::Ports;
 
 use super::error::{self, InventoryError};
@@ -49,7 +49,7 @@ pub async fn hosts_at(
 }
 
 /// Returns how ssh reaches each node. `written` is a pattern such as `ops@InternalIP`, or the destination of one of the nodes.
-pub fn destinations(nodes: &[ListedNode], written: &str) -> Result<Vec<String>, Hinted> {
+pub fn destinations(nodes: &[ListedNode], written: &str) -> Result<Vec<String>, HintedError> {
     let pattern = nodes.iter().find_map(|node| pattern_of(node, written)).unwrap_or(written.to_string());
     let pattern = with_scheme(pattern);
     let mut found = Vec::new();
@@ -64,7 +64,7 @@ pub fn destinations(nodes: &[ListedNode], written: &str) -> Result<Vec<String>, 
         if let Some(other) = owners.insert(ssh.clone(), &node.name) {
             let message =
                 format!("`{}` resolves to the same machine for {other} and {}", Address(&ssh), node.name);
-            return Err(Hinted::new(
+            return Err(HintedError::new(
                 message,
                 "use a different address from `kubectl get nodes -o wide`, or see `kup doc hosts`",
             ));
@@ -80,11 +80,11 @@ fn with_scheme(pattern: String) -> String {
     if has_port && !pattern.contains("://") { format!("ssh://{pattern}") } else { pattern }
 }
 
-fn no_address(node: &ListedNode, written: &str) -> Hinted {
+fn no_address(node: &ListedNode, written: &str) -> HintedError {
     let known: Vec<String> =
         node.name_and_addresses().map(|(word, value)| format!("{word} ({value})")).collect();
     let word = node.addresses.first().map_or(NAME, |(word, _)| word.as_str());
-    Hinted::new(
+    HintedError::new(
         format!("`{}` gives no SSH address for node {}", Address(written), node.name),
         &format!("use `--ssh USER@{word}`; this node has {}", known.join(", ")),
     )

@@ -11,14 +11,14 @@ use crate::api;
 use crate::verb::Result;
 
 /// The number of devices of each driver.
-pub(crate) type Devices = BTreeMap<String, u64>;
+pub(crate) type DeviceCounts = BTreeMap<String, u64>;
 
 /// Returns the devices of one node, or `None` if kup lacks the right.
 pub(crate) async fn of_node(
     kube: &kube::Client,
     inventory: &Inventory,
     node: &str,
-) -> Result<Option<Devices>> {
+) -> Result<Option<DeviceCounts>> {
     let slices =
         slices(kube, inventory, ListParams::default().fields(&format!("spec.nodeName={node}"))).await?;
     Ok(slices.map(|slices| by_node(&slices).remove(node).unwrap_or_default()))
@@ -31,7 +31,7 @@ pub(crate) async fn gpus_by_node(kube: &kube::Client, inventory: &Inventory) -> 
 }
 
 /// Returns the number of GPUs among some devices. The drivers of the vendors are `gpu.nvidia.com`, `gpu.amd.com` and `gpu.intel.com`.
-pub(crate) fn gpus(devices: &Devices) -> u64 {
+pub(crate) fn gpus(devices: &DeviceCounts) -> u64 {
     devices.iter().filter(|(driver, _)| driver.starts_with("gpu.")).map(|(_, count)| count).sum()
 }
 
@@ -51,7 +51,7 @@ async fn slices(kube: &kube::Client, inventory: &Inventory, params: ListParams) 
 }
 
 /// Counts the devices of each node. Only the newest generation of a pool counts.
-fn by_node(slices: &[Json]) -> HashMap<String, Devices> {
+fn by_node(slices: &[Json]) -> HashMap<String, DeviceCounts> {
     let mut pools: HashMap<(&str, &str, &str), (i64, u64)> = HashMap::new();
     for spec in slices.iter().map(|slice| &slice["spec"]) {
         let (Some(node), Some(driver)) = (spec["nodeName"].as_str(), spec["driver"].as_str()) else {
@@ -71,7 +71,7 @@ fn by_node(slices: &[Json]) -> HashMap<String, Devices> {
         }
     }
 
-    let mut nodes: HashMap<String, Devices> = HashMap::new();
+    let mut nodes: HashMap<String, DeviceCounts> = HashMap::new();
     for ((node, driver, _), (_, count)) in pools {
         *nodes.entry(node.to_string()).or_default().entry(driver.to_string()).or_default() += count;
     }

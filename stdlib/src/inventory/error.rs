@@ -4,7 +4,7 @@ use engine::inventory::{Inventory, Node};
 use engine::problem::Failure;
 use engine::selection::WORKERS;
 use indexmap::{IndexMap, IndexSet};
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use runtime::port::{SshFault, WITHOUT_API, advice};
 use thiserror::Error;
 
@@ -17,8 +17,8 @@ const COMPARED: usize = 20;
 
 /// Why the inventory could not be read. The text has a line for each problem, and for each hint.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{}", .0.iter().map(Hinted::to_string).collect::<Vec<_>>().join("\n"))]
-pub struct InventoryError(Vec<Hinted>);
+#[error("{}", .0.iter().map(HintedError::to_string).collect::<Vec<_>>().join("\n"))]
+pub struct InventoryError(Vec<HintedError>);
 
 impl InventoryError {
     /// Adds a hint that lists the pools.
@@ -34,9 +34,9 @@ impl InventoryError {
     }
 
     /// Returns all problems as one, with a line for each message.
-    pub fn hinted(self) -> Hinted {
+    pub fn hinted(self) -> HintedError {
         let (lines, hints): (Vec<_>, Vec<_>) = self.0.into_iter().map(|one| (one.message, one.hints)).unzip();
-        Hinted { message: lines.join("\n"), hints: hints.concat() }
+        HintedError { message: lines.join("\n"), hints: hints.concat() }
     }
 }
 
@@ -57,11 +57,11 @@ pub struct UnreachableNode {
 
 /// Returns an error with its hint, which can be empty.
 pub(super) fn with_hint(text: &str, hint: &str) -> InventoryError {
-    InventoryError(vec![Hinted::new(text, hint)])
+    InventoryError(vec![HintedError::new(text, hint)])
 }
 
 /// Returns an error with one problem.
-pub(super) fn of(problem: Hinted) -> InventoryError {
+pub(super) fn of(problem: HintedError) -> InventoryError {
     InventoryError(vec![problem])
 }
 
@@ -76,7 +76,8 @@ pub fn api(failure: Failure) -> InventoryError {
     if !is_silent {
         return with_hint(&failure.message, &failure.hint);
     }
-    of(Hinted::new(&failure.message, WITHOUT_API).hint(expiry_hint(&failure.message).unwrap_or_default()))
+    of(HintedError::new(&failure.message, WITHOUT_API)
+        .hint(expiry_hint(&failure.message).unwrap_or_default()))
 }
 
 /// Returns a hint if a connection error suggests that no API server runs, also behind a load balancer or a virtual IP. A kubelet
@@ -88,7 +89,7 @@ pub fn expiry_hint(error: &str) -> Option<&'static str> {
 }
 
 /// Fails if there are problems.
-pub(super) fn expect_none(problems: Vec<Hinted>) -> Result<(), InventoryError> {
+pub(super) fn expect_none(problems: Vec<HintedError>) -> Result<(), InventoryError> {
     if problems.is_empty() { Ok(()) } else { Err(InventoryError(problems)) }
 }
 
@@ -103,7 +104,7 @@ pub(super) fn expect_nodes(
         let hint = near
             .map(|node| format!("did you mean node `{node}`? If `{name}` was deleted, just omit it"))
             .unwrap_or_default();
-        Hinted::new(format!("{what} `{name}` is not a node in the cluster"), &hint)
+        HintedError::new(format!("{what} `{name}` is not a node in the cluster"), &hint)
     };
     expect_none(strays.iter().enumerate().map(problem).collect())
 }
@@ -119,7 +120,7 @@ pub(super) fn expect_servers(inventory: &Inventory) -> Result<(), InventoryError
         let hint = format!(
             "fix its `name` or `roles` in the hosts file, or specify its unit: `units = {{ {SERVER} = \"NAME\" }}`"
         );
-        Hinted::new(text, &hint)
+        HintedError::new(text, &hint)
     };
     expect_none(inventory.nodes.values().filter(is_stray).map(problem).collect())
 }
@@ -137,7 +138,7 @@ pub(super) fn needed(inventory: &Inventory, name: &str, absence: Option<NodeAbse
     let text = format!("node `{name}` cannot be excluded: the other nodes depend on it");
     let advice = absence.map(|absence| absence.advice(inventory, name));
     let advice = advice.or_else(|| renewal_without(inventory, &[name])).unwrap_or_default();
-    of(Hinted::new(text, "`--without` only applies to workers").hint(&advice))
+    of(HintedError::new(text, "`--without` only applies to workers").hint(&advice))
 }
 
 /// Returns the error for nodes that did not answer. There is at least one.
@@ -152,7 +153,7 @@ pub(super) fn no_answer(inventory: &Inventory, nodes: &[UnreachableNode]) -> Inv
     }
     let line = |(names, reason): &(Vec<&str>, &str)| format!("cannot reach {}: {reason}", names.join(", "));
     let lines: Vec<String> = alike.values().map(line).collect();
-    of(Hinted { message: lines.join("\n"), hints: ways_in(inventory, nodes) })
+    of(HintedError { message: lines.join("\n"), hints: ways_in(inventory, nodes) })
 }
 
 /// Returns what a user can do about nodes that did not answer.

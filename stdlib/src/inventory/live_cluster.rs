@@ -11,7 +11,7 @@ use engine::law::{
 };
 use engine::problem::{Failure, Reason, RootCause};
 use k8s_openapi::api::core::v1::Pod;
-use runtime::action::{Ensured, StateSources};
+use runtime::action::{IsEnsured, StateSources};
 use runtime::failed_read::{OrLog, retried};
 use runtime::port::Ports;
 use runtime::throttling;
@@ -40,7 +40,7 @@ const MISSING_LEASES: &str =
 pub(super) async fn read(
     inventory: &Inventory,
     ports: &Ports,
-    is_ensured: &Ensured<'_>,
+    is_ensured: &IsEnsured<'_>,
     sources: StateSources,
 ) -> Option<LiveCluster> {
     // No law is about hosts without a cluster.
@@ -58,7 +58,7 @@ pub(super) async fn read(
         None => Some(MISSING_LEASES.to_string()),
     };
     let objects = nodes.iter().map(|node| (node.name.as_str(), node)).collect();
-    let shown = Shown { objects, pods: &pods, silent: silent.unwrap_or_default() };
+    let shown = ShownNodes { objects, pods: &pods, silent: silent.unwrap_or_default() };
     // The run itself can replace a node. This looks through the whole plan, so it comes last.
     let is_replaced = |node: &Node| shown.has_left(node) && is_deleted(is_ensured, &node.name);
     // The servers come last, so that their answers are the newest.
@@ -80,7 +80,7 @@ pub(super) async fn read(
 fn add_node_problems(
     problems: &mut ServerProblems,
     inventory: &Inventory,
-    shown: &Shown<'_>,
+    shown: &ShownNodes<'_>,
     is_replaced: &dyn Fn(&Node) -> bool,
 ) {
     for node in inventory.nodes.values().filter(|node| is_server(node) && !node.outside_cluster) {
@@ -101,7 +101,7 @@ fn add_node_problems(
 }
 
 /// Returns what the servers themselves say while the API does not answer.
-async fn without_api(inventory: &Inventory, ports: &Ports, is_ensured: &Ensured<'_>) -> LiveCluster {
+async fn without_api(inventory: &Inventory, ports: &Ports, is_ensured: &IsEnsured<'_>) -> LiveCluster {
     let view = ApiView { answers: false, is_down: &|_| false };
     let problems = ask_servers(inventory, ports, is_ensured, &view, &|_| false).await;
     LiveCluster { is_api_silent: true, ..of_servers(inventory, problems, &|_| None) }
@@ -111,7 +111,7 @@ async fn without_api(inventory: &Inventory, ports: &Ports, is_ensured: &Ensured<
 async fn ask_servers(
     inventory: &Inventory,
     ports: &Ports,
-    is_ensured: &Ensured<'_>,
+    is_ensured: &IsEnsured<'_>,
     view: &ApiView<'_>,
     is_replaced: &(dyn Fn(&Node) -> bool + Sync),
 ) -> ServerProblems {
@@ -143,7 +143,7 @@ fn with_nodes(
     cluster: LiveCluster,
     inventory: &Inventory,
     nodes: &[LiveNode],
-    shown: &Shown<'_>,
+    shown: &ShownNodes<'_>,
 ) -> LiveCluster {
     let names = |has: &dyn Fn(&Node) -> bool| {
         let of_cluster = inventory.nodes.values().filter(|node| !node.outside_cluster);
@@ -174,7 +174,11 @@ fn with_nodes(
 
 /// Returns the worker with the newest kubelet, and its minor version. A worker that is not ready can show a version that it no
 /// longer has.
-fn newest_kubelet(inventory: &Inventory, nodes: &[LiveNode], shown: &Shown<'_>) -> Option<(String, u32)> {
+fn newest_kubelet(
+    inventory: &Inventory,
+    nodes: &[LiveNode],
+    shown: &ShownNodes<'_>,
+) -> Option<(String, u32)> {
     let mut newest: Option<(String, u32)> = None;
     for object in nodes.iter().filter(|object| shown.is_ready(object)) {
         let is_worker = inventory.nodes.get(&object.name).is_none_or(|known| !known.control_plane);
@@ -220,13 +224,13 @@ async fn external_versions(inventory: &Inventory, ports: &Ports) -> HashMap<Stri
 }
 
 /// What the API shows of the nodes, and the workers for which this is not true any more.
-struct Shown<'a> {
+struct ShownNodes<'a> {
     objects: FxHashMap<&'a str, &'a LiveNode>,
     pods: &'a [Pod],
     silent: SilentNodes,
 }
 
-impl Shown<'_> {
+impl ShownNodes<'_> {
     fn object(&self, node: &Node) -> Option<&LiveNode> {
         self.objects.get(node.name.as_str()).copied()
     }

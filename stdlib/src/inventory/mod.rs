@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::api::core::v1::Namespace;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::api::Api;
-use runtime::action::Ensured;
+use runtime::action::IsEnsured;
 use runtime::port::Ports;
 use runtime::throttling;
 
@@ -67,7 +67,7 @@ pub async fn read(
 pub fn check_lost(
     inventory: &Inventory,
     mut lost: Vec<UnreachableNode>,
-    is_ensured: &Ensured<'_>,
+    is_ensured: &IsEnsured<'_>,
 ) -> Result<(), InventoryError> {
     let has_twin = |name: &str| {
         let id = &inventory.nodes[name].machine_id;
@@ -128,7 +128,7 @@ pub async fn read_for(
     // Without a cluster, the roles of the hosts file are final.
     let mut claims = match &ports.kube {
         Some(_) => roles::weigh(&mut inventory, &serving, hosts)?,
-        None => roles::Claims::default(),
+        None => roles::RoleClaims::default(),
     };
 
     exclude(&mut inventory, without, &machines, ports.clock.wall())?;
@@ -217,7 +217,7 @@ struct ApiInventory {
     serving: BTreeSet<String>,
     /// The nodes that run an etcd member as a static pod.
     stacked: BTreeSet<String>,
-    machines: node_identity::Machines,
+    machines: node_identity::HostIdentities,
 }
 
 /// Reads the inventory from the Kubernetes API only, without connecting to the nodes.
@@ -281,7 +281,7 @@ async fn read_api(kube: &kube::Client) -> Result<ApiInventory> {
 fn find_servers(
     inventory: &mut Inventory,
     pods: &[core::Pod],
-    machines: &node_identity::Machines,
+    machines: &node_identity::HostIdentities,
     serving: &mut BTreeSet<String>,
 ) -> BTreeSet<String> {
     let mut stacked = BTreeSet::new();
@@ -425,7 +425,7 @@ fn join(inventory: &mut Inventory, hosts: &[HostEntry]) -> Result<(), InventoryE
 fn exclude(
     inventory: &mut Inventory,
     without: &[String],
-    machines: &node_identity::Machines,
+    machines: &node_identity::HostIdentities,
     now: Duration,
 ) -> Result<(), InventoryError> {
     for name in &select(inventory, "excluded node", without)? {

@@ -10,9 +10,9 @@ use engine::problem::Failure;
 use futures::future::join_all;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::{Node as Object, NodeCondition};
-use runtime::action::Ensured;
+use runtime::action::IsEnsured;
 use runtime::failed_read::{OrLog, retried};
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use runtime::port::{Command, Ports, ShellError, SshFault};
 use runtime::throttling;
 
@@ -45,7 +45,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The identity of each node's host, by the name of the node.
-pub(super) type Machines = BTreeMap<String, HostIdentity>;
+pub(super) type HostIdentities = BTreeMap<String, HostIdentity>;
 
 /// The identity of a node's host, as the API shows it.
 #[derive(Debug, Default)]
@@ -102,7 +102,7 @@ fn same(node: &Node, one: &str, other: &str) -> bool {
 pub(crate) async fn ask_all(
     ports: &Ports,
     inventory: &mut Inventory,
-    seen: &Machines,
+    seen: &HostIdentities,
 ) -> Result<Vec<UnreachableNode>, InventoryError> {
     let answers = join_all(inventory.nodes.values().map(|node| ask(ports, node))).await;
     let owners = owners(seen);
@@ -147,7 +147,7 @@ pub(crate) async fn ask_all(
 }
 
 /// Returns the nodes of each machine ID.
-fn owners(seen: &Machines) -> BTreeMap<&str, Vec<&str>> {
+fn owners(seen: &HostIdentities) -> BTreeMap<&str, Vec<&str>> {
     let mut owners: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (name, seen) in seen.iter().filter(|(_, seen)| !seen.id.is_empty()) {
         owners.entry(&seen.id).or_default().push(name);
@@ -169,7 +169,7 @@ fn former(node: &Node, owners: &BTreeMap<&str, Vec<&str>>) -> String {
 async fn tell_apart(
     ports: &Ports,
     inventory: &Inventory,
-    seen: &Machines,
+    seen: &HostIdentities,
     silent: &[UnreachableNode],
 ) -> Result<(), InventoryError> {
     let silent: BTreeSet<&str> = silent.iter().map(|node| node.node.as_str()).collect();
@@ -256,7 +256,7 @@ pub struct ChangedNode {
 pub async fn changed_nodes(
     ports: &Ports,
     inventory: &Inventory,
-    is_ensured: &Ensured<'_>,
+    is_ensured: &IsEnsured<'_>,
 ) -> Vec<ChangedNode> {
     let seen = &listed(ports).await;
     let is_kept = |node: &&Node| !is_deleted(is_ensured, &node.name);
@@ -286,16 +286,16 @@ async fn machine_id(ports: &Ports, node: &Node) -> Result<String> {
 }
 
 /// Lists the machines that the API shows now; none if it does not answer.
-pub(super) async fn listed(ports: &Ports) -> Machines {
-    let Some(kube) = &ports.kube else { return Machines::new() };
+pub(super) async fn listed(ports: &Ports) -> HostIdentities {
+    let Some(kube) = &ports.kube else { return HostIdentities::new() };
     let answer = throttling::timeout(LIST_TIMEOUT, retried(ports, || api::nodes(kube))).await;
-    let Some(found) = answer.and_then(|answer| answer.or_log()) else { return Machines::new() };
+    let Some(found) = answer.and_then(|answer| answer.or_log()) else { return HostIdentities::new() };
     found.iter().map(|node| (api::name(&node.metadata).to_string(), HostIdentity::of(node))).collect()
 }
 
 /// Checks nodes with the same machine ID. Each node comes with the boot ID that its host reports.
 /// `others` are nodes with this machine ID that the user left out.
-fn judge(nodes: &[(&Node, String)], others: &[&str], seen: &Machines) -> Option<Hinted> {
+fn judge(nodes: &[(&Node, String)], others: &[&str], seen: &HostIdentities) -> Option<HintedError> {
     let mut same: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (at, (_, boot)) in nodes.iter().enumerate().filter(|(_, (_, boot))| !boot.is_empty()) {
         same.entry(boot).or_default().push(at);
@@ -325,14 +325,14 @@ fn judge(nodes: &[(&Node, String)], others: &[&str], seen: &Machines) -> Option<
     };
     let hint =
         twin.and_then(|twin| left_over(node, twin)).map(|hint| hint + "; otherwise ").unwrap_or_default();
-    Some(Hinted::new(
+    Some(HintedError::new(
         format!("{name} and {other} have the same {what}: kup cannot tell which one `ssh {ssh}` connects to"),
         &format!("{hint}run this on {name} to make it unique: {renew}"),
     ))
 }
 
 /// Reports that two names lead to the same host, and suggests a fix.
-fn one_machine(node: &Node, twin: &Node) -> Hinted {
+fn one_machine(node: &Node, twin: &Node) -> HintedError {
     let (one, other) = (&node.name, &twin.name);
     let with_role = |node: &str, host: &Node| {
         let name = &host.name;
@@ -348,7 +348,7 @@ fn one_machine(node: &Node, twin: &Node) -> Hinted {
         }
     };
     let ways = format!("`ssh {}` and `ssh {}`", node.ssh, twin.ssh);
-    Hinted::new(format!("{one} and {other} are the same machine: {ways} both connect to it"), &hint)
+    HintedError::new(format!("{one} and {other} are the same machine: {ways} both connect to it"), &hint)
 }
 
 /// Suggests how to delete the old object of a renamed node. The old object is the one that is no longer Ready.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use async_trait::async_trait;
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
-use runtime::action::{Ensured, NodePresence, StateSources};
+use runtime::action::{IsEnsured, NodePresence, StateSources};
 use runtime::port::Ports;
 
 use crate::api;
@@ -20,7 +20,7 @@ pub(crate) const DELETED: &str = "deleted";
 pub(crate) const LEFT: &str = "left";
 
 /// Returns whether a step of the plan deletes a node. A new node may get the same name.
-pub(crate) fn is_deleted(is_ensured: &Ensured<'_>, node: &str) -> bool {
+pub(crate) fn is_deleted(is_ensured: &IsEnsured<'_>, node: &str) -> bool {
     is_ensured(&format!("{DELETED}({node})"))
 }
 
@@ -34,7 +34,7 @@ impl NodePresence for ApiPresence {
         node: &Node,
         inventory: &Inventory,
         ports: &Ports,
-        is_ensured: &Ensured<'_>,
+        is_ensured: &IsEnsured<'_>,
     ) -> bool {
         let may_leave = !node.outside_cluster && !inventory.cluster.is_empty();
         let name = node.name.as_str();
@@ -58,7 +58,7 @@ impl NodePresence for ApiPresence {
         &self,
         inventory: &Inventory,
         ports: &Ports,
-        is_ensured: &Ensured<'_>,
+        is_ensured: &IsEnsured<'_>,
     ) -> Vec<String> {
         let seen = node_identity::listed(ports).await;
         let mut gone = Vec::new();
@@ -79,7 +79,7 @@ impl NodePresence for ApiPresence {
         &self,
         inventory: &Inventory,
         ports: &Ports,
-        is_ensured: &Ensured<'_>,
+        is_ensured: &IsEnsured<'_>,
         sources: StateSources,
     ) -> Option<LiveCluster> {
         live_cluster::read(inventory, ports, is_ensured, sources).await
@@ -89,7 +89,7 @@ impl NodePresence for ApiPresence {
         &self,
         inventory: &Inventory,
         ports: &Ports,
-        is_ensured: &Ensured<'_>,
+        is_ensured: &IsEnsured<'_>,
     ) -> Vec<String> {
         if inventory.cluster.is_empty() || is_upgraded_by_provider(inventory, is_ensured) {
             return Vec::new();
@@ -105,7 +105,7 @@ impl NodePresence for ApiPresence {
 }
 
 /// Returns whether a provider upgrades the cluster in this run. New nodes are then its result, and need no steps.
-fn is_upgraded_by_provider(inventory: &Inventory, is_ensured: &Ensured<'_>) -> bool {
+fn is_upgraded_by_provider(inventory: &Inventory, is_ensured: &IsEnsured<'_>) -> bool {
     if !inventory.hides_control_plane() {
         return false;
     }

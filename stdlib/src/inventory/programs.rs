@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use engine::inventory::{Inventory, Node, Program};
+use engine::inventory::{InstalledBinary, Inventory, Node};
 use engine::law::is_combined;
 use engine::problem::Failure;
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use runtime::port::{Command, Ports};
 
 use super::error::{self, InventoryError};
@@ -15,11 +15,11 @@ use crate::components::component::{self, CONTROL_PLANE, SERVER};
 use crate::components::installers::Installer;
 use crate::host::{Host, binary, systemd, together};
 use crate::hosts::HostEntry;
-use crate::packages::Packages;
+use crate::packages::NodePackages;
 use crate::verb::Result;
 
 /// The names of systemd units by program, as the hosts file has them.
-type Units = BTreeMap<String, String>;
+type UnitNames = BTreeMap<String, String>;
 
 /// The programs without a unit. They are in the same folder as the others.
 const TOOLS: [&str; 2] = ["kubeadm", "kubectl"];
@@ -30,8 +30,9 @@ pub(super) async fn read(
     inventory: &mut Inventory,
     hosts: &[HostEntry],
 ) -> Result<(), InventoryError> {
-    let units: BTreeMap<&str, &Units> = hosts.iter().map(|host| (host.name.as_str(), &host.units)).collect();
-    let none = Units::new();
+    let units: BTreeMap<&str, &UnitNames> =
+        hosts.iter().map(|host| (host.name.as_str(), &host.units)).collect();
+    let none = UnitNames::new();
     let has_programs = |node: &&mut Node| {
         let is_linux = !node.windows && !node.cgroup.is_empty();
         is_linux && node.has_kubernetes() && !node.kubelet.as_ref().is_some_and(is_combined)
@@ -41,7 +42,7 @@ pub(super) async fn read(
         let name = node.name.clone();
         async move {
             let read = read_node(ports, node, units).await;
-            read.err().map(|failure| Hinted::new(failure.message, &failure.hint).about(&name))
+            read.err().map(|failure| HintedError::new(failure.message, &failure.hint).about(&name))
         }
     });
     error::expect_none(together(reads.collect()).await.into_iter().flatten().collect())?;
@@ -50,7 +51,7 @@ pub(super) async fn read(
     Ok(())
 }
 
-async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> {
+async fn read_node(ports: &Ports, node: &mut Node, units: &UnitNames) -> Result<()> {
     let host = Host::on(ports, node);
     if node.outside_cluster {
         let machine = host.run(Command::read(["uname", "-m"])).await?.stdout;
@@ -65,7 +66,7 @@ async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> 
     for name in CONTROL_PLANE.into_iter().filter(|_| has_own_server).chain(["kube-proxy"]) {
         let unit = units.get(name).map_or(name, String::as_str);
         let path = binary::find_in_unit(&host, unit, name).await?;
-        let program = |path| Program { path, unit: Some(unit.to_string()), version: None };
+        let program = |path| InstalledBinary { path, unit: Some(unit.to_string()), version: None };
         node.programs.extend(path.map(|path| (name.to_string(), program(path))));
     }
     if let Some((name, unit)) = units.iter().find(|(name, _)| !node.programs.contains_key(*name)) {
@@ -80,8 +81,9 @@ async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> 
     // A kubeadm next to the kubelet of a package is a copy, and the packages decide.
     let is_own = |name: &str| name != "kubeadm" || node.programs.contains_key("kubelet");
     let tools: Vec<&str> = listed.lines().filter(|name| TOOLS.contains(name) && is_own(name)).collect();
-    let tool =
-        |name: &str| (name.to_string(), Program { path: format!("{folder}/{name}"), ..Program::default() });
+    let tool = |name: &str| {
+        (name.to_string(), InstalledBinary { path: format!("{folder}/{name}"), ..InstalledBinary::default() })
+    };
     node.programs.extend(tools.into_iter().map(tool));
     Ok(())
 }
@@ -98,12 +100,14 @@ async fn read_kubelet(host: &Host, node: &mut Node) -> Result<()> {
         return Ok(());
     }
     // With a package and a file, it is not clear which of them an upgrade must change. `check packages` reports this.
-    if node.packages.is_some() && !Packages::of(host).await?.installed(&["kubelet".into()]).await?.is_empty()
+    if node.packages.is_some()
+        && !NodePackages::of(host).await?.installed(&["kubelet".into()]).await?.is_empty()
     {
         return Ok(());
     }
     node.installer = Installer::of_unit(&shown).map(|installer| installer.name.clone());
-    let kubelet = Program { path: path.to_string(), unit: Some("kubelet".to_string()), version: None };
+    let kubelet =
+        InstalledBinary { path: path.to_string(), unit: Some("kubelet".to_string()), version: None };
     node.programs.insert("kubelet".to_string(), kubelet);
     Ok(())
 }

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, ListParams};
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use runtime::port::{Command, Ports};
 
 use crate::host::failure;
@@ -30,7 +30,7 @@ const PROCESSES: [&str; 2] = ["kube-apiserver", "k3s-server"];
 const MANIFEST: &str = "kube-apiserver.yaml";
 
 /// The nodes that may be control planes by their label or the hosts file, although the API shows no apiserver there.
-pub(crate) type Claims = BTreeMap<String, RoleEvidence>;
+pub(crate) type RoleClaims = BTreeMap<String, RoleEvidence>;
 
 /// The reasons to take a node for a control plane node.
 pub(crate) struct RoleEvidence {
@@ -69,10 +69,10 @@ pub(crate) fn weigh(
     inventory: &mut Inventory,
     serving: &BTreeSet<String>,
     hosts: &[HostEntry],
-) -> Result<Claims, InventoryError> {
+) -> Result<RoleClaims, InventoryError> {
     let said: BTreeMap<&str, &[HostRole]> =
         hosts.iter().map(|host| (host.name.as_str(), host.roles.as_slice())).collect();
-    let mut claims = Claims::default();
+    let mut claims = RoleClaims::default();
     let mut against = Vec::new();
     for node in inventory.nodes.values_mut().filter(|node| !node.outside_cluster) {
         let hosts = match said.get(node.name.as_str()) {
@@ -102,7 +102,7 @@ pub(crate) fn weigh(
 pub(crate) async fn settle(
     ports: &Ports,
     inventory: &Inventory,
-    claims: &Claims,
+    claims: &RoleClaims,
 ) -> Result<(), InventoryError> {
     let asked = inventory.nodes.values().filter_map(|node| Some((node, claims.get(&node.name)?)));
     let problems = asked.map(|(node, claim)| async move {
@@ -117,15 +117,15 @@ pub(crate) async fn settle(
 
 impl RoleEvidence {
     /// Returns what is wrong if the node runs no apiserver. Nothing is wrong if the hosts file calls it a worker.
-    fn without_apiserver(&self, node: &str) -> Option<Hinted> {
+    fn without_apiserver(&self, node: &str) -> Option<HintedError> {
         match (self.hosts, self.label) {
-            (Some(true), _) => Some(Hinted::new(
+            (Some(true), _) => Some(HintedError::new(
                 format!(
                     "the hosts file gives {node} the role control-plane, but no API server was found on it"
                 ),
                 &format!("fix `roles` for {node} in the hosts file, or start its API server first"),
             )),
-            (None, Some(label)) => Some(Hinted::new(
+            (None, Some(label)) => Some(HintedError::new(
                 format!("node {node} has the label {label}, but no API server was found on it"),
                 &format!(
                     "if it is a worker, run `kubectl label node {node} {label}-`, or set `roles = \
@@ -138,9 +138,9 @@ impl RoleEvidence {
     }
 }
 
-fn no_worker(node: &str) -> Hinted {
+fn no_worker(node: &str) -> HintedError {
     let message = format!("the hosts file gives {node} the role worker, but it runs an API server");
-    Hinted::new(message, &format!("set `roles = [\"control-plane\"]` for {node} in the hosts file"))
+    HintedError::new(message, &format!("set `roles = [\"control-plane\"]` for {node} in the hosts file"))
 }
 
 /// Looks for an apiserver in the processes and manifests of a node.

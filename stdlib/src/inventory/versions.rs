@@ -11,7 +11,7 @@ const SERVERS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-s
 
 /// A component that runs.
 #[derive(Debug)]
-pub struct Running {
+pub struct RunningComponent {
     /// Its name, such as `kube-scheduler`.
     pub name: &'static str,
     /// Its node. The DaemonSet kube-proxy has none.
@@ -21,20 +21,20 @@ pub struct Running {
 }
 
 /// Returns the static pods of the control plane, and kube-proxy.
-pub async fn of_pods(kube: &kube::Client) -> Result<Vec<Running>> {
+pub async fn of_pods(kube: &kube::Client) -> Result<Vec<RunningComponent>> {
     let mut found = Vec::new();
     for pod in api::static_pods(kube).await?.iter() {
         if let Some(name) = SERVERS.into_iter().find(|name| api::component(pod) == Some(*name))
             && let Some(version) = api::image_version(pod, name)
         {
-            found.push(Running { name, node: api::node_name(pod).map(str::to_string), version });
+            found.push(RunningComponent { name, node: api::node_name(pod).map(str::to_string), version });
         }
     }
 
     if let Some(image) = api::proxy_image(kube).await?
         && let Some(Ok(version)) = api::tag(&image).map(str::parse::<Version>)
     {
-        found.push(Running { name: "kube-proxy", node: None, version });
+        found.push(RunningComponent { name: "kube-proxy", node: None, version });
     }
     Ok(found)
 }

@@ -14,7 +14,7 @@ use crate::components::configuration::{CLUSTER, ConfigurationKind, StoredConfigu
 use crate::components::yaml::yaml;
 use crate::finding::KUBEADM_CONFIGURATION;
 use crate::host::{Host, facts, failure};
-use crate::packages::downloaded::{BinaryAnswer, Downloaded};
+use crate::packages::downloaded::{BinaryAnswer, DownloadedBinary};
 use crate::verb::Result;
 
 /// Returns the images of a control plane, or `None` if the node has no kubeadm of this version that can list them.
@@ -23,7 +23,7 @@ pub(crate) async fn images(
     kept: &StoredConfiguration,
     to: &Version,
 ) -> Result<Option<Vec<String>>> {
-    let Some(kubeadm) = Downloaded::find(host, "kubeadm", to).await? else { return Ok(None) };
+    let Some(kubeadm) = DownloadedBinary::find(host, "kubeadm", to).await? else { return Ok(None) };
     let mut configuration = kept.value.clone();
     configuration["kubernetesVersion"] = json!(to.to_string());
     let args = ["config", "images", "list", "--config", "/dev/stdin"].map(String::from);
@@ -79,7 +79,7 @@ pub(super) async fn validate(
     let nodes: Vec<&Node> = facts::control_planes(cx).collect();
     for node in nodes {
         let host = Host::named(cx, node);
-        match Downloaded::installed(&host, "kubeadm").ask(&host, &args, &input).await {
+        match DownloadedBinary::installed(&host, "kubeadm").ask(&host, &args, &input).await {
             Ok(BinaryAnswer::Accepted(_)) => return Ok(()),
             Ok(BinaryAnswer::Refused(said)) => {
                 let text =

@@ -17,8 +17,8 @@ use crate::dated_table::{DatedTable, table};
 use crate::finding::VERSION_SKEW;
 use crate::host::flags;
 use crate::kubeadm::expected_pod;
-use crate::kubeadm::upgrade::{self, ServerPod};
-use crate::release::Dated;
+use crate::kubeadm::upgrade::{self, ControlPlanePod};
+use crate::release::TableDates;
 use crate::verb::Result;
 
 /// The name of the flag.
@@ -36,20 +36,20 @@ const COMPONENTS: [(&str, &str); 3] = [
 
 /// The releases that can emulate the minor version before their own.
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct EmulationTable {
     /// How current the table is.
     #[serde(flatten)]
-    pub(crate) dated: Dated,
+    pub(crate) dated: TableDates,
     /// The first of these releases.
     pub(crate) since: Minor,
 }
 
 /// The releases that can emulate the minor version before their own.
-pub(crate) static TABLE: DatedTable<Table> = table!("emulation.toml");
+pub(crate) static TABLE: DatedTable<EmulationTable> = table!("emulation.toml");
 
 /// An apiserver with the version of its program, and the minor version that it emulates.
 #[derive(Clone, Debug)]
-pub(crate) struct Server {
+pub(crate) struct ApiServerVersion {
     /// The node on which it runs.
     pub(crate) node: String,
     /// The version of its program.
@@ -58,7 +58,7 @@ pub(crate) struct Server {
     pub(crate) emulates: Option<Minor>,
 }
 
-impl Server {
+impl ApiServerVersion {
     /// Returns the minor version that the apiserver behaves like.
     pub(crate) fn behaves_like(&self) -> Minor {
         self.emulates.unwrap_or_else(|| self.version.minor())
@@ -66,10 +66,10 @@ impl Server {
 }
 
 /// Lists the apiservers that run as static pods.
-pub(crate) async fn servers(kube: &kube::Client) -> Result<Vec<Server>> {
+pub(crate) async fn servers(kube: &kube::Client) -> Result<Vec<ApiServerVersion>> {
     let pods = upgrade::static_pods(kube).await?.into_iter().filter(|pod| pod.name == "kube-apiserver");
-    let server = |pod: ServerPod| {
-        Some(Server { node: pod.node?, version: pod.version?.release(), emulates: pod.emulates })
+    let server = |pod: ControlPlanePod| {
+        Some(ApiServerVersion { node: pod.node?, version: pod.version?.release(), emulates: pod.emulates })
     };
     Ok(pods.filter_map(server).collect())
 }
@@ -136,7 +136,7 @@ fn with(cluster: &Json, wanted: Option<Minor>) -> Json {
 pub(crate) async fn check_servers(kube: &kube::Client, target: &Version, oldest: Minor) -> Result<()> {
     let servers = servers(kube).await?;
     let old = servers.iter().find_map(|server| Some((server, server.emulates.filter(|old| *old < oldest)?)));
-    let Some((Server { node, version, .. }, old)) = old else { return Ok(()) };
+    let Some((ApiServerVersion { node, version, .. }, old)) = old else { return Ok(()) };
     let new = target.minor();
     let text = format!("kube-apiserver {version} on {node} emulates {old}, which is too old for {new}");
     let upgrade = Remedy::run("std/kubeadm-minor", &[("target", &version.to_string())]);

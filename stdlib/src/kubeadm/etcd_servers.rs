@@ -21,8 +21,8 @@ use crate::finding::ETCD_SERVERS;
 use crate::host::{Host, flags};
 use crate::kubeadm::expected_pod;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
-use crate::kubeadm::patches::Patches;
-use crate::kubeadm::upgrade::{self, ServerPod};
+use crate::kubeadm::patches::KubeadmPatches;
+use crate::kubeadm::upgrade::{self, ControlPlanePod};
 use crate::node::service::member_list;
 use crate::verb::{Result, done, needs, pending, read_text};
 use crate::{api, args, document};
@@ -166,7 +166,7 @@ impl StaleLists {
             return Ok(None);
         }
 
-        let mut written = expected_pod::after_upgrade(SERVER, &pod, &cluster, &Patches::default())
+        let mut written = expected_pod::after_upgrade(SERVER, &pod, &cluster, &KubeadmPatches::default())
             .map_err(Failure::last)?;
         let members = written.remove(&format!("--{FLAG}")).unwrap_or_default();
         Ok(Some(StaleLists { members, configuration, manifest }))
@@ -211,7 +211,7 @@ impl Action for UpdateEtcdServers {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let is_new = |pod: &ServerPod| pod.hash != read_text(Some(handle));
+        let is_new = |pod: &ControlPlanePod| pod.hash != read_text(Some(handle));
         let new = format!("{SERVER} with the new list");
         Ok(match manifest::missing(cx, &Host::of(cx)?, SERVER, &new, is_new).await {
             Some(reason) => pending(handle, reason, POLL_INTERVAL),

@@ -6,23 +6,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
 
-use crate::components::settings::{Holds, of_pod, usual};
+use crate::components::settings::{PathContent, of_pod, usual};
 use crate::dated_table::{DatedTable, table};
 use crate::document::merge;
 use crate::host::flags;
 use crate::kubeadm::emulation;
-use crate::kubeadm::patches::Patches;
-use crate::release::Dated;
+use crate::kubeadm::patches::KubeadmPatches;
+use crate::release::TableDates;
 
 /// The settings of a pod by name. Flags start with `--`. Other settings have names such as `the variable HTTP_PROXY`.
-pub(crate) type PodFlags = BTreeMap<String, String>;
+pub(crate) type PodSettings = BTreeMap<String, String>;
 
 /// The defaults of kubeadm.
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct KubeadmDefaults {
     /// How current the table is.
     #[serde(flatten)]
-    pub(crate) dated: Dated,
+    pub(crate) dated: TableDates,
     spec: Vec<String>,
     container: Vec<String>,
     filled_in: Vec<String>,
@@ -34,7 +34,7 @@ pub(crate) struct Table {
 }
 
 /// The table of kubeadm's defaults.
-pub(crate) static TABLE: DatedTable<Table> = table!("flags.toml");
+pub(crate) static TABLE: DatedTable<KubeadmDefaults> = table!("flags.toml");
 
 /// The name of the setting for the folder on the node in which etcd has its data.
 pub(crate) const DATA_FOLDER: &str = "the data folder";
@@ -46,8 +46,8 @@ pub(crate) fn mount(path: &str) -> String {
 
 /// Returns the settings of a component's pod, without its image. The emulated version is left out too, because
 /// each upgrade sets or removes it.
-pub(crate) fn settings(component: &str, pod: &Json) -> PodFlags {
-    let mut all = PodFlags::new();
+pub(crate) fn settings(component: &str, pod: &Json) -> PodSettings {
+    let mut all = PodSettings::new();
     for (key, value) in fields(&pod["metadata"]["annotations"]) {
         all.insert(format!("the annotation {key}"), plain(value));
     }
@@ -65,7 +65,7 @@ pub(crate) fn settings(component: &str, pod: &Json) -> PodFlags {
         }
     }
     // Only the folder on the node matters, and not its path in the container.
-    for data in of_pod(component, pod, Holds::Data) {
+    for data in of_pod(component, pod, PathContent::Data) {
         all.retain(|name, _| {
             name != "--data-dir" && data.mount.as_ref().is_none_or(|path| *name != mount(path))
         });
@@ -74,7 +74,7 @@ pub(crate) fn settings(component: &str, pod: &Json) -> PodFlags {
     all
 }
 
-fn of_container(component: &str, container: &Json, volumes: &Json, all: &mut PodFlags) {
+fn of_container(component: &str, container: &Json, volumes: &Json, all: &mut PodSettings) {
     let words = words(container);
     if let Some(program) = words.first().filter(|word| word.rsplit('/').next() != Some(component)) {
         all.insert(format!("the command {program}"), String::new());
@@ -117,11 +117,14 @@ pub(crate) fn after_upgrade(
     component: &str,
     pod: &Json,
     cluster: &Json,
-    patches: &Patches,
-) -> Result<PodFlags, String> {
+    patches: &KubeadmPatches,
+) -> Result<PodSettings, String> {
     let mut cluster = cluster.clone();
     if component == "etcd" && cluster["etcd"]["local"]["dataDir"].as_str().is_none_or(str::is_empty) {
-        merge(&mut cluster, &json!({ "etcd": { "local": { "dataDir": usual(component, Holds::Data) } } }));
+        merge(
+            &mut cluster,
+            &json!({ "etcd": { "local": { "dataDir": usual(component, PathContent::Data) } } }),
+        );
     }
     let mut new = written(component, pod, &cluster);
     patches.apply(component, &mut new)?;
@@ -323,8 +326,8 @@ mod tests {
         let pod = read(pod);
         let cluster = read(cluster);
         let now = settings("kube-apiserver", &pod);
-        let then = after_upgrade("kube-apiserver", &pod, &cluster, &Patches::default()).unwrap();
-        let of = |mark: char, one: &PodFlags, other: &PodFlags| {
+        let then = after_upgrade("kube-apiserver", &pod, &cluster, &KubeadmPatches::default()).unwrap();
+        let of = |mark: char, one: &PodSettings, other: &PodSettings| {
             let differs = |(name, value): &(&String, &String)| other.get(*name) != Some(*value);
             one.iter()
                 .filter(differs)
@@ -405,7 +408,7 @@ mod tests {
         let probe = json!({ "failureThreshold": 20, "timeoutSeconds": 15 });
         let pod = json!({ "spec": { "containers": [{ "name": "etcd", "livenessProbe": probe }] } });
         let now = settings("etcd", &pod);
-        let then = after_upgrade("etcd", &pod, &json!({}), &Patches::default()).unwrap();
+        let then = after_upgrade("etcd", &pod, &json!({}), &KubeadmPatches::default()).unwrap();
         assert_eq!(
             [&now["livenessProbe.failureThreshold"], &then["livenessProbe.failureThreshold"]],
             ["20", "8"]

@@ -13,11 +13,11 @@ use runtime::certificate::read;
 use runtime::port::Command;
 
 use crate::checks::Findings;
-use crate::components::settings::{self, Holds, Kubelet};
+use crate::components::settings::{self, KubeletSettings, PathContent};
 use crate::finding::KUBELET_CERTIFICATE;
 use crate::health::lost_node;
 use crate::host::Host;
-use crate::host::facts::{self, Query};
+use crate::host::facts::{self, FactQuery};
 use crate::scripts;
 use crate::verb::{Result, timestamp};
 
@@ -28,12 +28,12 @@ const CURRENT: &str = "kubelet-client-current.pem";
 pub(crate) const SOON: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Returns the command that reads the usual kubeconfig.
-pub(crate) fn query() -> Query {
-    query_for(settings::usual("kubelet", Holds::Kubeconfig))
+pub(crate) fn query() -> FactQuery {
+    query_for(settings::usual("kubelet", PathContent::Kubeconfig))
 }
 
 /// Leaves the key on the node.
-fn query_for(kubeconfig: &str) -> Query {
+fn query_for(kubeconfig: &str) -> FactQuery {
     facts::lines(kubeconfig, &["client-certificate"])
 }
 
@@ -41,11 +41,11 @@ fn query_for(kubeconfig: &str) -> Query {
 /// one that expires within `left`.
 pub(crate) async fn check(
     cx: &Context,
-    kubelet: &mut Kubelet,
+    kubelet: &mut KubeletSettings,
     left: Duration,
     refuse: bool,
 ) -> Result<Findings> {
-    let path = kubelet.path(Holds::Kubeconfig);
+    let path = kubelet.path(PathContent::Kubeconfig);
     let texts = fixed_certificates(cx, kubelet, &path).await?;
     let node = &kubelet.facts.node.name;
     let own = format!("system:node:{node}");
@@ -86,7 +86,7 @@ pub(crate) async fn check(
 }
 
 /// Reports a kubelet that was cut off from the API server for so long that it could not rotate its certificate.
-async fn check_rotated(cx: &Context, kubelet: &mut Kubelet) -> Result<Findings> {
+async fn check_rotated(cx: &Context, kubelet: &mut KubeletSettings) -> Result<Findings> {
     let mut findings = Findings::default();
     if kubelet.facts.node.ready {
         return Ok(findings);
@@ -114,13 +114,16 @@ fn renewal(node: &Node) -> Option<String> {
 }
 
 /// Returns the file that the kubelet rotates.
-pub(crate) fn rotated_path(kubelet: &Kubelet) -> String {
+pub(crate) fn rotated_path(kubelet: &KubeletSettings) -> String {
     format!("{}/{CURRENT}", kubelet.flag("cert-dir").unwrap_or("/var/lib/kubelet/pki"))
 }
 
 /// Returns the user and the expiry date of the certificate that the kubelet starts with, if it has expired.
-pub(crate) async fn expired(cx: &Context, kubelet: &mut Kubelet) -> Result<Option<(String, Timestamp)>> {
-    let path = kubelet.path(Holds::Kubeconfig);
+pub(crate) async fn expired(
+    cx: &Context,
+    kubelet: &mut KubeletSettings,
+) -> Result<Option<(String, Timestamp)>> {
+    let path = kubelet.path(PathContent::Kubeconfig);
     let mut texts = fixed_certificates(cx, kubelet, &path).await?;
     let rotated = rotated_path(kubelet);
     if kubelet.facts.of(&path).contains(&rotated) {
@@ -133,7 +136,7 @@ pub(crate) async fn expired(cx: &Context, kubelet: &mut Kubelet) -> Result<Optio
 }
 
 /// Returns the certificates that a kubeconfig contains or names, without the one that the kubelet renews itself.
-async fn fixed_certificates(cx: &Context, kubelet: &mut Kubelet, path: &str) -> Result<Vec<String>> {
+async fn fixed_certificates(cx: &Context, kubelet: &mut KubeletSettings, path: &str) -> Result<Vec<String>> {
     kubelet.facts.add(cx, vec![query_for(path)]).await?;
     let is_fixed = |file: &&str| file.starts_with('/') && !file.ends_with(CURRENT);
     let named = settings::values(kubelet.facts.of(path), "client-certificate").filter(is_fixed);

@@ -9,7 +9,7 @@ use runtime::port::Command;
 
 use crate::components::etcd::member::MANIFESTS;
 use crate::host::{Host, log_cause, pod_log};
-use crate::kubeadm::upgrade::{self, ServerPod};
+use crate::kubeadm::upgrade::{self, ControlPlanePod};
 use crate::verb::{Result, timestamp};
 use crate::{api, health};
 
@@ -52,7 +52,7 @@ pub(super) async fn missing(
     host: &Host,
     name: &str,
     new: &str,
-    is_new: impl Fn(&ServerPod) -> bool,
+    is_new: impl Fn(&ControlPlanePod) -> bool,
 ) -> Option<String> {
     let pods = async { upgrade::components(&api::client(&cx.ports)?, &host.name).await };
     match pods.await {
@@ -106,7 +106,7 @@ pub(super) async fn wait(
     host: &Host,
     name: &str,
     new: &str,
-    is_new: impl Fn(&ServerPod) -> bool,
+    is_new: impl Fn(&ControlPlanePod) -> bool,
 ) -> Result<()> {
     let since = cx.ports.clock.now();
     while let Some(reason) = missing(cx, host, name, new, &is_new).await {

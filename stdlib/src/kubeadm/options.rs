@@ -9,13 +9,13 @@ use serde::Deserialize;
 use crate::args;
 use crate::components::installers::Installer;
 use crate::dated_table::{DatedTable, table};
-use crate::release::Dated;
+use crate::release::TableDates;
 use crate::verb::Result;
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct OptionTable {
     #[serde(flatten)]
-    dated: Dated,
+    dated: TableDates,
     phase: Vec<Phase>,
 }
 
@@ -29,7 +29,7 @@ struct Phase {
     kept: bool,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("phases.toml");
+pub(crate) static TABLE: DatedTable<OptionTable> = table!("phases.toml");
 
 /// The phases that an upgrade with `emulate=true` leaves out: they change what the old version still needs.
 const SKIPPED_BY_EMULATION: [&str; 4] = ["upload-config/kubelet", "kubelet-config", "addon", "post-upgrade"];
@@ -58,7 +58,7 @@ impl UpgradeCommand {
 
 /// The options that a step passes to kubeadm.
 #[derive(Debug, Default)]
-pub(crate) struct Options {
+pub(crate) struct KubeadmOptions {
     /// The path of a folder with patches on the node.
     pub(crate) patches: Option<String>,
     /// Whether the new control plane behaves like the minor version before it, so that it can go back.
@@ -71,14 +71,14 @@ pub(crate) struct Options {
     ignored: Vec<String>,
 }
 
-impl Options {
+impl KubeadmOptions {
     /// Reads the arguments of a step.
-    pub(crate) fn of(cx: &Context) -> Result<Options> {
+    pub(crate) fn of(cx: &Context) -> Result<KubeadmOptions> {
         let list = |name| match cx.args.get(name) {
             None | Some(Value::None) => Ok(Vec::new()),
             Some(_) => args::words(cx, name),
         };
-        let mut options = Options {
+        let mut options = KubeadmOptions {
             patches: patches(cx)?.map(str::to_string),
             emulate: args::is_true(cx, "emulate"),
             graceful_shutdown: args::is_true(cx, "graceful_shutdown"),
@@ -222,7 +222,8 @@ mod tests {
         let list =
             |words: &[&str]| Value::List(words.iter().map(|word| Value::Text((*word).into())).collect());
         let args: Vec<_> = args.iter().map(|(name, words)| (*name, list(words))).collect();
-        let options = Options::of(&Fixture::default().step(&args)).map_err(|failure| failure.message)?;
+        let options =
+            KubeadmOptions::of(&Fixture::default().step(&args)).map_err(|failure| failure.message)?;
         let words = options.words(command, release.parse().unwrap()).map_err(|failure| failure.message)?;
         Ok(words.join(" "))
     }
@@ -250,7 +251,7 @@ mod tests {
             ("emulate", Value::Bool(true)),
             ("skip_phases", Value::List(vec![Value::Text("addon/coredns".into())])),
         ]);
-        let options = Options::of(&cx).unwrap();
+        let options = KubeadmOptions::of(&cx).unwrap();
         assert!(options.emulate && options.skips("addon/kube-proxy"));
         let words = |command| options.words(command, "v1.34".parse().unwrap()).unwrap().join(" ");
         assert_eq!(
@@ -290,7 +291,8 @@ mod tests {
     async fn the_folder_of_patches_must_be_an_absolute_path() {
         let with = |folder: &str| {
             let cx = Fixture::default().step(&[("patches", Value::Text(folder.into()))]);
-            Options::of(&cx).and_then(|options| options.words(UpgradeCommand::Node, "v1.34".parse().unwrap()))
+            KubeadmOptions::of(&cx)
+                .and_then(|options| options.words(UpgradeCommand::Node, "v1.34".parse().unwrap()))
         };
         assert_eq!(with("/etc/kubernetes/patches").unwrap(), ["--patches=/etc/kubernetes/patches"]);
         assert!(with("patches").unwrap_err().message.contains("not an absolute path"));

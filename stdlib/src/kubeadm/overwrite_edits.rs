@@ -6,15 +6,15 @@ use runtime::address::Address;
 use serde::Deserialize;
 use serde_json::Value as Json;
 
-use crate::components::settings::{self, Holds};
+use crate::components::settings::{self, PathContent};
 use crate::dated_table::{DatedTable, table};
 use crate::document;
-use crate::host::facts::Facts;
+use crate::host::facts::HostFacts;
 use crate::host::flags;
-use crate::kubeadm::expected_pod::{self, PodFlags};
+use crate::kubeadm::expected_pod::{self, PodSettings};
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct LossTable {
     loss: Vec<Loss>,
 }
 
@@ -29,7 +29,7 @@ struct Loss {
     effect: String,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("losses.toml");
+pub(crate) static TABLE: DatedTable<LossTable> = table!("losses.toml");
 
 /// Returns the effect if it is dangerous that a setting gets another value. `None` is a setting that is not there.
 pub(crate) fn effect(
@@ -49,25 +49,30 @@ pub(crate) fn effect(
 }
 
 /// A static pod before and after kubeadm writes it.
-pub(crate) struct PodDiff<'a> {
+pub(crate) struct ManifestChange<'a> {
     pub(crate) component: &'a str,
-    pub(crate) now: PodFlags,
-    pub(crate) then: &'a PodFlags,
+    pub(crate) now: PodSettings,
+    pub(crate) then: &'a PodSettings,
     /// The sockets of the KMS plugins that the pod uses.
     sockets: Vec<&'a str>,
     /// The addresses of the etcd member on the same node.
     own_etcd: String,
 }
 
-impl<'a> PodDiff<'a> {
+impl<'a> ManifestChange<'a> {
     /// Describes the change of a pod of a node. `facts` has the manifests of the node, and the files that they name.
-    pub(crate) fn new(facts: &'a Facts, component: &'a str, pod: &Json, then: &'a PodFlags) -> PodDiff<'a> {
-        let keys = settings::of_pod(component, pod, Holds::Keys);
+    pub(crate) fn new(
+        facts: &'a HostFacts,
+        component: &'a str,
+        pod: &Json,
+        then: &'a PodSettings,
+    ) -> ManifestChange<'a> {
+        let keys = settings::of_pod(component, pod, PathContent::Keys);
         let sockets = keys.iter().flat_map(|file| settings::values(facts.of(&file.on_node), "endpoint"));
         let sockets = sockets.map(|socket| socket.trim_start_matches("unix://")).collect();
         let etcd = document::object(facts.of("etcd")).unwrap_or_default();
         let own_etcd = settings::flags_of("etcd", &etcd).remove("advertise-client-urls").unwrap_or_default();
-        PodDiff { component, now: expected_pod::settings(component, pod), then, sockets, own_etcd }
+        ManifestChange { component, now: expected_pod::settings(component, pod), then, sockets, own_etcd }
     }
 
     /// Returns the effect if it is dangerous that a setting changes.
@@ -109,7 +114,7 @@ impl<'a> PodDiff<'a> {
 }
 
 /// Returns the path on the node for a path in the container, or `None` if no mount leads there.
-fn source(settings: &PodFlags, path: &str) -> Option<PathBuf> {
+fn source(settings: &PodSettings, path: &str) -> Option<PathBuf> {
     // The settings are sorted, so the deepest mount is the last one.
     settings.iter().rev().find_map(|(name, source)| {
         let mount = name.strip_prefix(&expected_pod::mount(""))?;

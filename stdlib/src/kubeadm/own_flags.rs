@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 
 use crate::components::settings::flags_of;
 use crate::components::yaml::yaml;
-use crate::host::facts::Facts;
+use crate::host::facts::HostFacts;
 use crate::host::flags::MANIFESTS;
 use crate::host::{Host, failure};
 use crate::verb::Result;
@@ -18,7 +18,7 @@ use crate::{document, scripts};
 pub(crate) const ENDPOINT: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint";
 
 /// Returns a ClusterConfiguration with the field `node` for [`super::expected_pod::after_upgrade`]. `facts` has the manifests.
-pub(crate) fn with_node(cluster: &Json, facts: &Facts) -> Json {
+pub(crate) fn with_node(cluster: &Json, facts: &HostFacts) -> Json {
     let pod = |component: &str| document::object(facts.of(component)).unwrap_or_default();
     let flag = |component: &str, name: &str| flags_of(component, &pod(component)).remove(name);
     let mut node = json!({ "name": facts.node.name });
@@ -55,7 +55,7 @@ pub(crate) fn with_node(cluster: &Json, facts: &Facts) -> Json {
 }
 
 /// Does the same, and adds the answers of the node's kubeadm.
-pub(crate) async fn asked(cx: &Context, cluster: &Json, facts: &Facts) -> Result<Json> {
+pub(crate) async fn asked(cx: &Context, cluster: &Json, facts: &HostFacts) -> Result<Json> {
     let mut whole = with_node(cluster, facts);
     let port = whole["node"]["port"].as_str().and_then(|port| port.parse::<u16>().ok());
     let (Some(address), Some(port)) = (whole["node"]["address"].as_str(), port) else { return Ok(whole) };

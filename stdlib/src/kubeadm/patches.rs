@@ -24,23 +24,23 @@ const TARGETS: [&str; 7] = [
 
 /// The patches of a folder, in the order in which kubeadm applies them.
 #[derive(Debug, Default)]
-pub(crate) struct Patches {
-    patches: Vec<Patch>,
+pub(crate) struct KubeadmPatches {
+    patches: Vec<KubeadmPatch>,
     /// Files that kubeadm does not recognize as patches and ignores.
     pub(crate) ignored: Vec<String>,
 }
 
 #[derive(Debug)]
-struct Patch {
+struct KubeadmPatch {
     file: String,
     target: &'static str,
-    kind: Kind,
+    kind: PatchFormat,
     document: Json,
 }
 
 /// The format of a patch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum PatchFormat {
     /// JSON patch, RFC 6902.
     Json,
     /// JSON merge patch, RFC 7396.
@@ -61,9 +61,9 @@ pub(crate) async fn present<'a>(host: &Host, folder: Option<&'a str>) -> Result<
     }
 }
 
-impl Patches {
+impl KubeadmPatches {
     /// Reads a folder on a node, or returns `None` if it does not exist.
-    pub(crate) async fn read(host: &Host, folder: &str) -> Result<Option<Patches>> {
+    pub(crate) async fn read(host: &Host, folder: &str) -> Result<Option<KubeadmPatches>> {
         let folder = folder.trim_end_matches('/');
         // One command prints all files, with the path in front of each line.
         let output = host.run(Command::read(["grep", "-Ra", "", folder]).as_root()).await?;
@@ -74,14 +74,14 @@ impl Patches {
                 None => Ok(None),
             };
         }
-        Patches::parse(folder, &output.stdout).map(Some).map_err(|why| {
+        KubeadmPatches::parse(folder, &output.stdout).map(Some).map_err(|why| {
             Failure::last(format!("{}: {why}", host.name)).with_hint(
                 "follow kubeadm's file naming, e.g. kube-apiserver0+merge.yaml; see `kubeadm upgrade apply --help`",
             )
         })
     }
 
-    fn parse(folder: &str, shown: &str) -> Result<Patches, String> {
+    fn parse(folder: &str, shown: &str) -> Result<KubeadmPatches, String> {
         let mut files: Vec<(&str, String)> = Vec::new();
         for line in shown.lines() {
             let Some(rest) = line.strip_prefix(folder).and_then(|rest| rest.strip_prefix('/')) else {
@@ -95,14 +95,14 @@ impl Patches {
         }
         // kubeadm reads the files in alphabetical order.
         files.sort_by_key(|(path, _)| path.split('/').map(str::to_string).collect::<Vec<_>>());
-        let mut all = Patches::default();
+        let mut all = KubeadmPatches::default();
         for (path, text) in files {
             let Some((target, kind)) = meaning(path)? else {
                 all.ignored.push(format!("{folder}/{path}"));
                 continue;
             };
             let documents = documents(&text).map_err(|_| format!("{folder}/{path} is not valid YAML"))?;
-            let patch = |document| Patch { file: format!("{folder}/{path}"), target, kind, document };
+            let patch = |document| KubeadmPatch { file: format!("{folder}/{path}"), target, kind, document };
             all.patches.extend(documents.into_iter().filter(|document| !document.is_null()).map(patch));
         }
         Ok(all)
@@ -126,7 +126,8 @@ impl Patches {
             // An `add` only inserts a word, and its place does not matter.
             operation["op"] != "add" && last.is_some_and(|(_, index)| index.parse::<usize>().is_ok())
         };
-        let mut own = self.patches.iter().filter(|patch| patch.target == target && patch.kind == Kind::Json);
+        let mut own =
+            self.patches.iter().filter(|patch| patch.target == target && patch.kind == PatchFormat::Json);
         let found = own.find(|patch| patch.document.as_array().is_some_and(|all| all.iter().any(has_index)));
         found.map(|patch| patch.file.as_str())
     }
@@ -136,9 +137,9 @@ impl Patches {
         for patch in self.patches.iter().filter(|patch| patch.target == target) {
             let unfit = || format!("{} does not apply to what kubeadm generates for {target}", patch.file);
             match patch.kind {
-                Kind::Merge => document::merge(to, &patch.document),
-                Kind::Strategic => strategic(to, &patch.document),
-                Kind::Json => {
+                PatchFormat::Merge => document::merge(to, &patch.document),
+                PatchFormat::Strategic => strategic(to, &patch.document),
+                PatchFormat::Json => {
                     let operations = json_patch::Patch::deserialize(&patch.document).map_err(|_| unfit())?;
                     json_patch::patch(to, &operations).map_err(|_| unfit())?;
                 }
@@ -150,7 +151,7 @@ impl Patches {
 
 /// Returns the target and the format in the name of a patch file: `kube-apiserver0+json.yaml`. Like kubeadm,
 /// ignores a file with an unknown target or ending, and fails if the format after the `+` is unknown.
-fn meaning(path: &str) -> Result<Option<(&'static str, Kind)>, String> {
+fn meaning(path: &str) -> Result<Option<(&'static str, PatchFormat)>, String> {
     let name = path.rsplit('/').next().unwrap_or(path);
     let target = TARGETS.into_iter().find(|target| name.starts_with(target));
     let Some(target) = target.filter(|_| name.ends_with(".yaml") || name.ends_with(".json")) else {
@@ -158,12 +159,12 @@ fn meaning(path: &str) -> Result<Option<(&'static str, Kind)>, String> {
     };
     let rest = &name[target.len()..];
     let kind = match rest.find(['+', '.']).map(|at| &rest[at..]) {
-        Some(kind) if kind.starts_with("+json") => Kind::Json,
-        Some(kind) if kind.starts_with("+merge") => Kind::Merge,
+        Some(kind) if kind.starts_with("+json") => PatchFormat::Json,
+        Some(kind) if kind.starts_with("+merge") => PatchFormat::Merge,
         Some(kind) if kind.starts_with('+') && !kind.starts_with("+strategic") => {
             return Err(format!("the patch {name} has an unknown type: use json, merge or strategic"));
         }
-        _ => Kind::Strategic,
+        _ => PatchFormat::Strategic,
     };
     Ok(Some((target, kind)))
 }
@@ -184,7 +185,7 @@ mod tests {
             .flat_map(|(name, text)| text.lines().map(move |line| format!("/p/{name}:{line}\n")))
             .collect();
         let mut pod = pod();
-        Patches::parse("/p", &shown).unwrap().apply("etcd", &mut pod).unwrap();
+        KubeadmPatches::parse("/p", &shown).unwrap().apply("etcd", &mut pod).unwrap();
         pod["spec"]["containers"][0].take()
     }
 
@@ -220,14 +221,15 @@ mod tests {
     #[test]
     fn ignores_and_rejects_files_like_kubeadm() {
         let all =
-            Patches::parse("/p", "/p/apiserver.yaml:a: 1\n/p/etcd.yml:a: 1\n/p/etcd.yaml:a: 1\n").unwrap();
+            KubeadmPatches::parse("/p", "/p/apiserver.yaml:a: 1\n/p/etcd.yml:a: 1\n/p/etcd.yaml:a: 1\n")
+                .unwrap();
         assert_eq!(all.ignored, ["/p/apiserver.yaml", "/p/etcd.yml"]);
         assert_eq!(all.patches.len(), 1);
-        let why = Patches::parse("/p", "/p/etcd+mrge.yaml:a: 1\n").unwrap_err();
+        let why = KubeadmPatches::parse("/p", "/p/etcd+mrge.yaml:a: 1\n").unwrap_err();
         assert_eq!(why, "the patch etcd+mrge.yaml has an unknown type: use json, merge or strategic");
         let lost = "- op: remove\n  path: /spec/nothing\n";
         let shown: String = lost.lines().map(|line| format!("/p/etcd+json.yaml:{line}\n")).collect();
-        let why = Patches::parse("/p", &shown).unwrap().apply("etcd", &mut pod()).unwrap_err();
+        let why = KubeadmPatches::parse("/p", &shown).unwrap().apply("etcd", &mut pod()).unwrap_err();
         assert_eq!(why, "/p/etcd+json.yaml does not apply to what kubeadm generates for etcd");
     }
 }

@@ -115,7 +115,7 @@ pub(super) fn download(image: String) -> Download {
 
 /// What the registries say about some images.
 #[derive(Default)]
-pub(crate) struct Probed {
+pub(crate) struct RegistryAnswers {
     /// The images that neither their registry nor the node has. One without a tag stands for its whole repository.
     pub(crate) missing: Vec<String>,
     /// Names a registry that does not answer, or that needs a login.
@@ -123,7 +123,11 @@ pub(crate) struct Probed {
 }
 
 /// Asks for the images that kubeadm pulls for some versions.
-pub(crate) async fn ask_for_upgrade(host: &Host, cluster: &Json, versions: &[Version]) -> Result<Probed> {
+pub(crate) async fn ask_for_upgrade(
+    host: &Host,
+    cluster: &Json,
+    versions: &[Version],
+) -> Result<RegistryAnswers> {
     let mut all = Vec::new();
     for version in versions {
         for image in images(cluster, version).into_iter().chain(pause(cluster, version)) {
@@ -136,7 +140,7 @@ pub(crate) async fn ask_for_upgrade(host: &Host, cluster: &Json, versions: &[Ver
 }
 
 /// Asks for images by their names with tags.
-pub(super) async fn ask(host: &Host, names: &[String]) -> Result<Probed> {
+pub(super) async fn ask(host: &Host, names: &[String]) -> Result<RegistryAnswers> {
     let mut all = Vec::new();
     for name in names {
         let tag = api::tag(name).unwrap_or_default().to_string();
@@ -145,7 +149,7 @@ pub(super) async fn ask(host: &Host, names: &[String]) -> Result<Probed> {
     ask_all(host, &all).await
 }
 
-async fn ask_all(host: &Host, images: &[Image]) -> Result<Probed> {
+async fn ask_all(host: &Host, images: &[Image]) -> Result<RegistryAnswers> {
     let found = try_together(images.iter().map(|image| look_up(host, image)).collect()).await?;
     let mut stored = Vec::new();
     if found.iter().any(|found| matches!(found, ImagePresence::NoTag | ImagePresence::NoRepository)) {
@@ -153,7 +157,7 @@ async fn ask_all(host: &Host, images: &[Image]) -> Result<Probed> {
         stored = if_available(download_images::stored(host).await)?.flatten().unwrap_or_default();
     }
 
-    let mut answer = Probed::default();
+    let mut answer = RegistryAnswers::default();
     for (image, found) in images.iter().zip(found) {
         let name = match found {
             ImagePresence::Yes => continue,

@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::components::configuration::CLUSTER;
 use crate::host::Host;
-use crate::kubeadm::emulation::{self, Server};
+use crate::kubeadm::emulation::{self, ApiServerVersion};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
-use crate::kubeadm::upgrade::{self, ServerPod};
+use crate::kubeadm::upgrade::{self, ControlPlanePod};
 use crate::verb::{Result, done, needs, needs_with, pending, text_fields};
 use crate::{api, args, handle};
 
@@ -88,7 +88,8 @@ pub(crate) async fn go_back(cx: &Context, host: &Host, saved: &Value) -> Result<
     }
     let old = saved.get("kube-apiserver").and_then(Value::as_text).and_then(image);
     let servers = emulation::servers(&kube).await?;
-    let is_newer = |server: &&Server| old.as_ref().is_some_and(|old| server.behaves_like() > old.minor());
+    let is_newer =
+        |server: &&ApiServerVersion| old.as_ref().is_some_and(|old| server.behaves_like() > old.minor());
     if let Some(server) = servers.iter().find(is_newer) {
         let node = &server.node;
         let minor = server.behaves_like();
@@ -182,7 +183,7 @@ async fn manifests(host: &Host) -> Result<Vec<(&'static str, String)>> {
     Ok(all)
 }
 
-fn runs(pod: &ServerPod, to: &Version) -> bool {
+fn runs(pod: &ControlPlanePod, to: &Version) -> bool {
     pod.version.as_ref().map(Version::release).as_ref() == Some(to)
 }
 

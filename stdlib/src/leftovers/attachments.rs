@@ -6,13 +6,13 @@
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Class, Note};
+use engine::problem::{FailureClass, Note};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::step_warnings::warn_in_step;
 use serde::{Deserialize, Serialize};
 
 use crate::api;
-use crate::api::lease::{self, AFTER, Content};
+use crate::api::lease::{self, AFTER, RecordContent};
 use crate::args;
 use crate::host::hash;
 use crate::verb::{Result, done, needs};
@@ -22,17 +22,17 @@ const ATTEMPTS: u32 = 4;
 
 /// An attachment whose `after` is missing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Unfinished {
+pub(super) struct UnfinishedAttachment {
     /// Its file and its point, such as `ceph.kup at outage`.
     pub(super) attachment: String,
     /// The node of the point; empty if it has none.
     pub(super) node: String,
 }
 
-impl Unfinished {
-    fn of(cx: &Context) -> Result<Unfinished> {
+impl UnfinishedAttachment {
+    fn of(cx: &Context) -> Result<UnfinishedAttachment> {
         let node = args::optional_text(cx, "subject").unwrap_or_default().to_string();
-        Ok(Unfinished { attachment: args::text(cx, "attachment")?.to_string(), node })
+        Ok(UnfinishedAttachment { attachment: args::text(cx, "attachment")?.to_string(), node })
     }
 
     fn key(&self) -> String {
@@ -50,13 +50,13 @@ impl Unfinished {
 }
 
 /// Reads all records.
-pub(super) async fn unfinished(kube: &kube::Client) -> Result<Vec<Unfinished>> {
+pub(super) async fn unfinished(kube: &kube::Client) -> Result<Vec<UnfinishedAttachment>> {
     let mut records = Vec::new();
     for content in lease::list(kube, AFTER).await? {
         match content {
-            Content::Valid(record) => records.push(record),
-            Content::Unparsable(record) => warn_in_step(record.warning()),
-            Content::Absent => {}
+            RecordContent::Valid(record) => records.push(record),
+            RecordContent::Unparsable(record) => warn_in_step(record.warning()),
+            RecordContent::Absent => {}
         }
     }
     Ok(records)
@@ -65,27 +65,27 @@ pub(super) async fn unfinished(kube: &kube::Client) -> Result<Vec<Unfinished>> {
 /// Adds or removes the record of a step.
 async fn write(cx: &Context, is_unfinished: bool) -> Result<()> {
     let kube = api::client(&cx.ports)?;
-    let unfinished = Unfinished::of(cx)?;
+    let unfinished = UnfinishedAttachment::of(cx)?;
     let key = unfinished.key();
-    let record = lease::Record::<Unfinished>::at(&key);
+    let record = lease::LeaseRecord::<UnfinishedAttachment>::at(&key);
     if is_unfinished { record.write(&kube, &unfinished).await } else { record.remove(&kube).await }
 }
 
 /// Implements both verbs.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Record {
+pub(super) enum RecordAttachment {
     Begin,
     End,
 }
 
 #[async_trait]
-impl Action for Record {
+impl Action for RecordAttachment {
     fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
         false
     }
 
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let record = Unfinished::of(cx)?;
+        let record = UnfinishedAttachment::of(cx)?;
         let is_recorded = match unfinished(&api::client(&cx.ports)?).await {
             Ok(all) => all.contains(&record),
             // In a plan, work of `end attachment` means that an earlier run has left the record.
@@ -93,23 +93,25 @@ impl Action for Record {
             Err(_) => return Ok(needs("", "")),
         };
         Ok(match (self, is_recorded) {
-            (Record::Begin, true) => done("already started by an earlier run"),
-            (Record::End, true) if cx.is_plan() => needs("left unfinished by an earlier run", "finished"),
-            (Record::Begin, false) | (Record::End, true) => needs("", ""),
-            (Record::End, false) => done("nothing is unfinished"),
+            (RecordAttachment::Begin, true) => done("already started by an earlier run"),
+            (RecordAttachment::End, true) if cx.is_plan() => {
+                needs("left unfinished by an earlier run", "finished")
+            }
+            (RecordAttachment::Begin, false) | (RecordAttachment::End, true) => needs("", ""),
+            (RecordAttachment::End, false) => done("nothing is unfinished"),
         })
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let Err(failure) = write(cx, *self == Record::Begin).await else {
+        let Err(failure) = write(cx, *self == RecordAttachment::Begin).await else {
             return Ok(Progress::Done(Value::None));
         };
-        if failure.class == Class::Transient && cx.attempt < ATTEMPTS {
+        if failure.class == FailureClass::Transient && cx.attempt < ATTEMPTS {
             return Err(failure);
         }
         let effect = match self {
-            Record::Begin => "later runs will not know that the `after` block is still due",
-            Record::End => "a later run may repeat the `after` block",
+            RecordAttachment::Begin => "later runs will not know that the `after` block is still due",
+            RecordAttachment::End => "a later run may repeat the `after` block",
         };
         let warning = format!("{}, so {effect}", failure.message);
         Ok(Progress::Noted(Note::from("not recorded").with_warnings([warning])))
@@ -117,7 +119,7 @@ impl Action for Record {
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         // A rollback must not wait for the API, because a later undo may bring it back. If the record stays, each check names it.
-        if let Err(failure) = write(cx, *self == Record::End).await {
+        if let Err(failure) = write(cx, *self == RecordAttachment::End).await {
             warn_in_step(format!("the cluster has a stale record of an attached step: {}", failure.message));
         }
         Ok(())

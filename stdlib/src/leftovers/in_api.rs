@@ -101,20 +101,20 @@ pub async fn released_pods(kube: &kube::Client) -> Result<Vec<ReleasedPod>> {
     // The API cannot select by annotations. This leaves out at least the ordinary pods of Deployments.
     let params = ListParams::default().labels(&format!("!{REVISION}"));
     let mut pods = Vec::new();
-    let add = |Listed(pod): Listed| pods.extend(pod);
+    let add = |ListedPod(pod): ListedPod| pods.extend(pod);
     api::pages("list the pods", &Api::<Pod>::all(kube.clone()), params, add).await?;
     Ok(pods)
 }
 
 /// A pod of a list, if it is released.
 #[derive(Clone)]
-struct Listed(Option<ReleasedPod>);
+struct ListedPod(Option<ReleasedPod>);
 
-impl<'de> Deserialize<'de> for Listed {
-    fn deserialize<D: Deserializer<'de>>(source: D) -> Result<Listed, D::Error> {
+impl<'de> Deserialize<'de> for ListedPod {
+    fn deserialize<D: Deserializer<'de>>(source: D) -> Result<ListedPod, D::Error> {
         let PodObject { metadata, spec, .. } = PodObject::deserialize(source)?;
         let is_released = metadata.annotations.replaced.is_some() && metadata.deletion_timestamp.is_none();
-        Ok(Listed(is_released.then(|| ReleasedPod {
+        Ok(ListedPod(is_released.then(|| ReleasedPod {
             name: format!("{}/{}", metadata.namespace, metadata.name),
             node: spec.node_name.into_owned(),
         })))

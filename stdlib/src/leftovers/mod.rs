@@ -19,16 +19,16 @@ mod release;
 
 use std::fmt;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::inventory::{Inventory, Node};
 use engine::plan::Plan;
-use engine::problem::{Advice, Class, Finding, Note, Remedy};
+use engine::problem::{Advice, FailureClass, Finding, Note, Remedy};
 use indexmap::IndexMap;
 use runtime::action::{Context, Verb, verb};
 use runtime::failed_read::{OrLog, retried};
 use runtime::session::Session;
 
-use self::attachments::Unfinished;
+use self::attachments::UnfinishedAttachment;
 use crate::checks::{Findings, check, nameless};
 use crate::finding::LEFTOVER;
 use crate::health::node;
@@ -49,8 +49,8 @@ pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         check("check leftovers", |cx| Box::pin(check_leftovers(cx))),
         verb("release leftovers", release::ReleaseLeftovers),
-        verb("begin attachment", attachments::Record::Begin),
-        verb("end attachment", attachments::Record::End),
+        verb("begin attachment", attachments::RecordAttachment::Begin),
+        verb("end attachment", attachments::RecordAttachment::End),
     ]
 }
 
@@ -77,7 +77,7 @@ enum Leftover {
         /// Why the node must stay cordoned, although it looks healthy.
         broken: Option<String>,
     },
-    After(Unfinished),
+    After(UnfinishedAttachment),
 }
 
 impl fmt::Display for Leftover {
@@ -117,21 +117,21 @@ fn describe<'l>(leftovers: impl IntoIterator<Item = &'l Leftover>) -> String {
 
 /// The leftovers of a cluster.
 #[derive(Default)]
-struct Survey {
+struct ClusterLeftovers {
     /// The leftovers by node. Those of the whole cluster have an empty name.
     found: IndexMap<String, Vec<Leftover>>,
     /// The places that kup could not read, each with the reason.
     unseen: Vec<String>,
 }
 
-impl Survey {
+impl ClusterLeftovers {
     /// Asks the API and all hosts. A source that does not answer does not hide what the others know.
-    async fn of(session: &Session) -> Survey {
+    async fn of(session: &Session) -> ClusterLeftovers {
         let nodes: Vec<&Node> = session.inventory.nodes.values().collect();
         let on_hosts = together(nodes.iter().map(|node| on_host::find(session, node)).collect());
         let (on_hosts, in_api) = futures::join!(on_hosts, in_api::find_all(session));
 
-        let mut survey = Survey::default();
+        let mut survey = ClusterLeftovers::default();
         for (node, answer) in nodes.into_iter().zip(on_hosts) {
             match answer {
                 Ok(found) => found.into_iter().for_each(|leftover| survey.add(&node.name, leftover)),
@@ -180,7 +180,7 @@ impl Survey {
 
 /// Adds the leftovers of earlier runs to the warnings of another check. They do not block a run, because it may finish them.
 pub(crate) async fn warn(session: &Session, findings: &mut Findings) {
-    let survey = Survey::of(session).await;
+    let survey = ClusterLeftovers::of(session).await;
     survey.findings(&hint()).into_iter().for_each(|finding| findings.warn(finding));
     findings.notes.extend(survey.unseen_text());
 }
@@ -194,12 +194,12 @@ pub fn were_found(plan: &Plan) -> bool {
 /// run finishes only those that are on its way.
 #[runtime::boxed]
 pub async fn remaining(plan: &Plan, session: &Session) -> Vec<String> {
-    let releases = plan.steps.iter().any(|step| step.kind == Kind::Release);
+    let releases = plan.steps.iter().any(|step| step.kind == VerbKind::Release);
     if !releases && !were_found(plan) {
         return Vec::new();
     }
 
-    let survey = Survey::of(session).await;
+    let survey = ClusterLeftovers::of(session).await;
     let mut lines: Vec<String> = survey.findings(&Advice::default()).iter().map(Finding::message).collect();
     lines.extend(survey.unseen_text());
     lines
@@ -209,11 +209,12 @@ pub async fn remaining(plan: &Plan, session: &Session) -> Vec<String> {
 #[runtime::boxed]
 pub async fn seen_in_api(session: &Session) -> Option<Vec<(String, String)>> {
     let answers = in_api::find_all(session).await;
-    if answers.iter().any(|answer| answer.as_ref().is_err_and(|failure| failure.class != Class::Final)) {
+    if answers.iter().any(|answer| answer.as_ref().is_err_and(|failure| failure.class != FailureClass::Final))
+    {
         return None;
     }
 
-    let mut survey = Survey::default();
+    let mut survey = ClusterLeftovers::default();
     for (node, leftover) in answers.into_iter().flatten().flatten() {
         survey.add(&node, leftover);
     }
@@ -274,7 +275,7 @@ async fn check_leftovers(cx: &Context) -> Result<Note> {
         return findings.conclude("leftovers do not block this run".to_string(), "");
     }
 
-    let survey = Survey::of(cx).await;
+    let survey = ClusterLeftovers::of(cx).await;
     let hint = if args::is_true(cx, "released") { Advice::default() } else { hint() };
     for finding in survey.findings(&hint) {
         let is_excluded = cx.inventory.excluded.contains(&finding.places[0]);

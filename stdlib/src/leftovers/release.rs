@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Class, Failure, Reason};
+use engine::problem::{Failure, FailureClass, Reason};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::OrLog;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,7 @@ use crate::node::wait_healthy::WaitHealthy;
 use crate::node_test;
 use crate::node_test::step::{self, TryNode};
 use crate::scheduling::cordon;
-use crate::verb::{Result, Trouble, done, needs, pending, read_text};
+use crate::verb::{HealthProblem, Result, done, needs, pending, read_text};
 
 /// How long the step waits for a node that is not healthy. A static pod that has just started needs about a minute.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -37,7 +37,7 @@ pub(super) struct ReleaseLeftovers;
 /// The results of the earlier polls. They are the handle of the step.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct History {
+struct PollHistory {
     /// How long the step has waited. A clock would also count the time in which no kup has run.
     waited: Duration,
     /// Whether the node must be healthy before the step ends.
@@ -48,8 +48,8 @@ struct History {
     test: Option<Value>,
 }
 
-impl History {
-    fn from_value(handle: &Value) -> History {
+impl PollHistory {
+    fn from_value(handle: &Value) -> PollHistory {
         serde_json::from_str(read_text(Some(handle))).unwrap_or_default()
     }
 
@@ -99,17 +99,17 @@ impl Action for ReleaseLeftovers {
     }
 
     async fn start(&self, _: &Context, _: &Value) -> Result<Progress> {
-        Ok(pending(&History::default().to_value(), "cleaning up leftovers", Duration::ZERO))
+        Ok(pending(&PollHistory::default().to_value(), "cleaning up leftovers", Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let mut history = History::from_value(handle);
+        let mut history = PollHistory::from_value(handle);
         let since = cx.ports.clock.now();
         let mut reason = match release(cx, &mut history).await {
-            Ok(Next::Done) => return Ok(Progress::Done(Value::None)),
-            Ok(Next::Follow(reason)) => return Ok(pending(&history.to_value(), reason, POLL_INTERVAL)),
-            Ok(Next::Wait(reason)) => reason,
-            Err(failure) if failure.class == Class::Transient => failure.reason(),
+            Ok(NextAction::Done) => return Ok(Progress::Done(Value::None)),
+            Ok(NextAction::Follow(reason)) => return Ok(pending(&history.to_value(), reason, POLL_INTERVAL)),
+            Ok(NextAction::Wait(reason)) => reason,
+            Err(failure) if failure.class == FailureClass::Transient => failure.reason(),
             Err(failure) => return Err(failure),
         };
 
@@ -124,7 +124,7 @@ impl Action for ReleaseLeftovers {
 }
 
 /// What the step does after a poll.
-enum Next {
+enum NextAction {
     Done,
     /// It waits for a command or for the test of the node, until the timeout of the step.
     Follow(Reason),
@@ -133,11 +133,11 @@ enum Next {
 }
 
 /// Returns all that can be returned now.
-async fn release(cx: &Context, history: &mut History) -> Result<Next> {
+async fn release(cx: &Context, history: &mut PollHistory) -> Result<NextAction> {
     let NodeLeftovers { leftovers, unseen } = NodeLeftovers::of(cx).await?;
     // An installation would release the holds again, and an upgrade may still restart the node's programs.
     if let Some(command) = leftovers.iter().find(|leftover| matches!(leftover, Leftover::Command(_))) {
-        return Ok(Next::Follow(command.to_string().into()));
+        return Ok(NextAction::Follow(command.to_string().into()));
     }
 
     // A leftover that cannot be returned does not keep the others, except for the cordon.
@@ -155,7 +155,7 @@ async fn release(cx: &Context, history: &mut History) -> Result<Next> {
         return Err(failure);
     }
     if let Some(reason) = awaited {
-        return Ok(Next::Wait(reason));
+        return Ok(NextAction::Wait(reason));
     }
 
     // If the pods of a workload have failed on a node, only a person knows whether it is repaired.
@@ -172,10 +172,10 @@ async fn release(cx: &Context, history: &mut History) -> Result<Next> {
         && history.test.is_none()
         && let Some(problem) = health(cx, history).await
     {
-        return Ok(Next::Wait(problem));
+        return Ok(NextAction::Wait(problem));
     }
     if !leftovers.iter().any(|leftover| matches!(leftover, Leftover::Cordon { .. })) {
-        return Ok(Next::Done);
+        return Ok(NextAction::Done);
     }
 
     // The earlier run may have changed the node, and has not seen it pass its test.
@@ -184,15 +184,15 @@ async fn release(cx: &Context, history: &mut History) -> Result<Next> {
         let cx = TryNodeArgs { tests, tries_node_ports: true }.given_to(cx);
         if let Progress::Pending { handle, reason, .. } = TryNode.poll(&cx, &handle).await? {
             history.test = Some(handle);
-            return Ok(Next::Follow(reason));
+            return Ok(NextAction::Follow(reason));
         }
     }
     cordon::uncordon_step(cx).await?;
-    Ok(Next::Done)
+    Ok(NextAction::Done)
 }
 
 /// Returns one leftover, unless it needs a healthy node. The result is what kup still waits for.
-async fn give_back(cx: &Context, leftover: &Leftover) -> Result<Trouble> {
+async fn give_back(cx: &Context, leftover: &Leftover) -> Result<HealthProblem> {
     let name = args::node_of(cx)?;
     match leftover {
         Leftover::Holds(note) => note.restore(&Host::of(cx)?).await?,
@@ -219,7 +219,7 @@ async fn give_back(cx: &Context, leftover: &Leftover) -> Result<Trouble> {
 }
 
 /// Checks the node once, as `wait healthy` does. Returns `None` when it has been healthy for long enough.
-async fn health(cx: &Context, history: &mut History) -> Trouble {
+async fn health(cx: &Context, history: &mut PollHistory) -> HealthProblem {
     // An ordinary wait ignores the system pods that were broken before its run. Here, the earlier run may have broken them.
     let mut cx = WaitHealthyArgs { scope: HealthScope::Node, node: None }.given_to(cx);
     if !cx.inventory.unhealthy.is_empty() {
@@ -238,7 +238,7 @@ async fn health(cx: &Context, history: &mut History) -> Trouble {
 }
 
 /// Returns a pod that does not run because of the node. A node without its network plugin can look healthy otherwise.
-async fn stuck_pod(cx: &Context) -> Result<Trouble> {
+async fn stuck_pod(cx: &Context) -> Result<HealthProblem> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
     let name = args::node_of(cx)?;
     let pods = api::pods_of(kube, name, ListSource::Etcd).await?;

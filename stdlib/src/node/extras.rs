@@ -1,10 +1,10 @@
 //! The steps of a plan that the upgrade in the Kubernetes documentation does not have. Each has an argument that turns it off, and
 //! `docs/how-it-works.md` lists them.
 
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
 use dsl::value::Value;
-use engine::checkpoint_schedule::Schedule;
-use engine::claim::Name;
+use engine::checkpoint_schedule::CheckpointSchedule;
+use engine::claim::ClaimName;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step};
 use runtime::session::Session;
@@ -21,13 +21,13 @@ pub use crate::node_test::of_plan::node_ports;
 
 /// The facts about a cluster on which such steps depend, and that its inventory does not have.
 #[derive(Clone, Debug, Default)]
-pub struct Surroundings {
+pub struct ExtraStepFacts {
     /// See [`address_holder`].
     pub address_holder: Option<String>,
     /// See [`node_ports`].
     pub node_ports: Option<String>,
     /// See [`shortcuts`].
-    pub shortcuts: Shortcuts,
+    pub shortcuts: ShortenedWaits,
     /// Whether a Service has the type LoadBalancer.
     pub has_balancers: bool,
     /// Whether Cluster Autoscaler or Karpenter runs.
@@ -36,7 +36,7 @@ pub struct Surroundings {
 
 /// The idle waits that kup cuts short while kubeadm runs.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Shortcuts {
+pub struct ShortenedWaits {
     ends_old_server: bool,
     closes_port: bool,
 }
@@ -64,9 +64,9 @@ pub async fn address_holder(plan: &Plan, session: &Session) -> Option<String> {
 }
 
 /// Asks the control plane nodes which shortcuts apply, as the run will.
-pub async fn shortcuts(plan: &Plan, session: &Session) -> Shortcuts {
+pub async fn shortcuts(plan: &Plan, session: &Session) -> ShortenedWaits {
     let session = session.for_probes();
-    let mut found = Shortcuts::default();
+    let mut found = ShortenedWaits::default();
     for step in &plan.steps {
         let Some(upgrade) = KubeadmUpgradeArgs::of_step(step).filter(|_| step.work.is_wanted()) else {
             continue;
@@ -86,7 +86,7 @@ pub async fn shortcuts(plan: &Plan, session: &Session) -> Shortcuts {
 }
 
 /// Describes the steps, each as words that follow "kup". The one that can do most harm comes first.
-pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Vec<String> {
+pub fn describe(plan: &Plan, inventory: &Inventory, around: &ExtraStepFacts) -> Vec<String> {
     let servers = inventory.nodes.values().filter(|node| node.control_plane);
     let members = servers.clone().filter(|node| node.etcd).count();
     let has_other_server = servers.count() > 1;
@@ -96,10 +96,10 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
             _ => false,
         };
         step.changes()
-            && (Name::ApiServer.is_in(&step.ensures) || Name::KubeletInstalled.is_in(&step.ensures))
+            && (ClaimName::ApiServer.is_in(&step.ensures) || ClaimName::KubeletInstalled.is_in(&step.ensures))
             && step.args.values().any(is_other_minor)
     });
-    let has_checkpoints = plan.has_work() && Schedule::of(plan, inventory).is_some();
+    let has_checkpoints = plan.has_work() && CheckpointSchedule::of(plan, inventory).is_some();
 
     let moves_leader = has(plan, |leave: LeaveServiceArgs| leave.moves_leader);
     let lists_members = has_on_server(plan, inventory, |upgrade: KubeadmUpgradeArgs| upgrade.lists_members);
@@ -113,7 +113,7 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
     let tests = plan
         .steps
         .iter()
-        .any(|step| step.work.is_wanted() && step.arg(Role::Tests) == Some(&Value::Bool(true)));
+        .any(|step| step.work.is_wanted() && step.arg(ArgumentRole::Tests) == Some(&Value::Bool(true)));
 
     let steps = [
         (moves_leader && members > 1, "moves the etcd leader"),

@@ -10,8 +10,8 @@ use crate::args;
 use crate::components::configuration::CLUSTER;
 use crate::host::Host;
 use crate::node::restart_kubelet;
-use crate::packages::installation::{self, Before, Undone};
-use crate::packages::{Package, Packages, checked_name, kubernetes, old_packages};
+use crate::packages::installation::{self, PreviousPackages, UndoResult};
+use crate::packages::{NodePackages, Package, checked_name, kubernetes, old_packages};
 use crate::verb::{Result, done, needs_with};
 
 pub(crate) struct Install;
@@ -22,9 +22,9 @@ impl Action for Install {
         let version = args::version(cx, "version")?;
         let names = names(cx)?;
         let host = Host::of(cx)?;
-        let packages = Packages::of(&host).await?;
+        let packages = NodePackages::of(&host).await?;
         let fits = |package: &Package| package.is_at(&version);
-        let Some(before) = Before::read_unless(cx, &packages, &names, fits).await? else {
+        let Some(before) = PreviousPackages::read_unless(cx, &packages, &names, fits).await? else {
             return Ok(done(format!("{} at {version}", names.join(", "))));
         };
 
@@ -47,7 +47,7 @@ impl Action for Install {
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let packages = Packages::of(&host).await?;
+        let packages = NodePackages::of(&host).await?;
         let exact = resolve(&packages, &names(cx)?, &args::version(cx, "version")?).await?;
         old_packages::keep(cx, &packages, &installation::replaced(&exact, before)?).await?;
         installation::start(cx, &packages, &exact, before).await
@@ -59,7 +59,8 @@ impl Action for Install {
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
-        let Undone { old, was_old } = installation::undo(cx, Packages::of(&host).await?, before).await?;
+        let UndoResult { old, was_old } =
+            installation::undo(cx, NodePackages::of(&host).await?, before).await?;
 
         let Some(kubelet) = old.iter().find(|package| package.name == "kubelet") else { return Ok(()) };
         let back_to = kubernetes(&kubelet.version);
@@ -106,7 +107,7 @@ pub(crate) fn newer(host: &Host, what: &str, version: &Version) -> Failure {
 }
 
 /// Finds the packages of a version in the repository of a host.
-async fn resolve(packages: &Packages<'_>, names: &[String], version: &Version) -> Result<Vec<Package>> {
+async fn resolve(packages: &NodePackages<'_>, names: &[String], version: &Version) -> Result<Vec<Package>> {
     if let Some(exact) = packages.resolve(names, version).await? {
         return Ok(exact);
     }
@@ -121,7 +122,7 @@ fn names(cx: &Context) -> Result<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
@@ -185,7 +186,7 @@ mod tests {
             locked,
         );
         let failure = perform(&Install, &fixture.step(&args())).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient);
+        assert_eq!(failure.class, FailureClass::Transient);
         assert!(fixture.sent().contains("apt-mark hold kubelet"));
     }
 
@@ -215,7 +216,7 @@ mod tests {
                 "E: dpkg was interrupted, you must manually run 'dpkg --configure -a'",
             );
         let failure = perform(&Install, &fixture.step(&args())).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient);
+        assert_eq!(failure.class, FailureClass::Transient);
         assert!(fixture.sent().contains("dpkg --configure -a"));
     }
 
@@ -227,7 +228,7 @@ mod tests {
             .says(LIST, "")
             .says("apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0", "");
         let failure = perform(&Install, &fixture.step(&args())).await.unwrap_err();
-        assert_eq!(failure.class, Class::Final);
+        assert_eq!(failure.class, FailureClass::Final);
         assert_eq!(failure.hint, "add `package repository minor=v1.34` before this step");
     }
 

@@ -5,7 +5,7 @@ use runtime::action::{Verb, verb};
 use crate::node::package_repository::PackageRepository;
 use crate::node_test::new_node::TryNewNode;
 use crate::node_test::step::TryNode;
-use crate::packages::Product;
+use crate::packages::PackageProject;
 use crate::packages::files::{self, BySource};
 
 mod begin_maintenance;
@@ -38,9 +38,9 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("unmark workers", old_workers::UnmarkWorkers),
         verb(
             "package repository",
-            BySource { packages: PackageRepository(Product::Kubernetes), files: files::SetSource },
+            BySource { packages: PackageRepository(PackageProject::Kubernetes), files: files::SetSource },
         ),
-        verb("crio repository", PackageRepository(Product::CriO)),
+        verb("crio repository", PackageRepository(PackageProject::CriO)),
         verb("install", BySource { packages: install::Install, files: install_files::InstallFiles }),
         verb("restart kubelet", restart_kubelet::RestartKubelet),
         verb("wait healthy", wait_healthy::WaitHealthy),
@@ -48,7 +48,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("try node", TryNode),
         verb("try new node", TryNewNode),
         verb("wait gpus", wait_gpus::WaitGpus),
-        verb("record pods", wait_pods::NotePods),
+        verb("record pods", wait_pods::RecordPods),
         verb("wait pods", wait_pods::WaitPods),
         verb("leave service", service::LeaveService),
         verb("return to service", service::ReturnToService),

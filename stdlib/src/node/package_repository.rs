@@ -12,26 +12,26 @@ use runtime::action::{Action, Check, Context, Progress};
 
 use crate::args;
 use crate::host::Host;
-use crate::packages::repository::Repository;
+use crate::packages::repository::RepositoryFile;
 use crate::packages::trusted_key::TrustedKey;
-use crate::packages::{Packages, Product, kubernetes, old_repository};
+use crate::packages::{NodePackages, PackageProject, kubernetes, old_repository};
 use crate::verb::{Result, done, needs, needs_with};
 
 /// The verb for the repository of a project.
-pub(crate) struct PackageRepository(pub(crate) Product);
+pub(crate) struct PackageRepository(pub(crate) PackageProject);
 
 #[async_trait]
 impl Action for PackageRepository {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let minor = args::minor(cx, "minor")?;
         let host = Host::of(cx)?;
-        if self.0 == Product::CriO && !has_crio(&host).await? {
+        if self.0 == PackageProject::CriO && !has_crio(&host).await? {
             return Ok(done(format!("{} does not run CRI-O from the cri-o package", host.name)));
         }
 
-        let packages = Packages::of(&host).await?.of_project(self.0);
+        let packages = NodePackages::of(&host).await?.of_project(self.0);
         let base = base(cx)?;
-        let file = match Repository::find(&packages).await? {
+        let file = match RepositoryFile::find(&packages).await? {
             Ok(file) => file,
             Err(failure) if base.is_some() => return Err(failure),
             Err(_) if has(&packages, self.0, minor).await? => {
@@ -58,7 +58,7 @@ impl Action for PackageRepository {
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let packages = Packages::of(&host).await?.of_project(self.0);
+        let packages = NodePackages::of(&host).await?.of_project(self.0);
         let minor = args::minor(cx, "minor")?;
         let base = base(cx)?;
         if *before == Value::None {
@@ -81,7 +81,7 @@ impl Action for PackageRepository {
         }
         let host = Host::of(cx)?;
         old_repository::read(&host, self.0, before).await?.write(&host).await?;
-        Packages::of(&host).await?.of_project(self.0).update().await
+        NodePackages::of(&host).await?.of_project(self.0).update().await
     }
 }
 
@@ -92,11 +92,15 @@ async fn has_crio(host: &Host) -> Result<bool> {
     if host.packages().is_none() || !matches!(runtime, "" | "cri-o") {
         return Ok(false);
     }
-    Ok(!Packages::of(host).await?.installed(&Product::CriO.packages()).await?.is_empty())
+    Ok(!NodePackages::of(host).await?.installed(&PackageProject::CriO.packages()).await?.is_empty())
 }
 
 /// Lets a node whose repositories stay as they are read their indexes again.
-async fn update_index(packages: &Packages<'_>, project: Product, minor: Minor) -> Result<Progress> {
+async fn update_index(
+    packages: &NodePackages<'_>,
+    project: PackageProject,
+    minor: Minor,
+) -> Result<Progress> {
     // A broken repository of another vendor only matters if the packages are missing.
     let updated = packages.update().await;
     if has(packages, project, minor).await? {
@@ -105,14 +109,14 @@ async fn update_index(packages: &Packages<'_>, project: Product, minor: Minor) -
     updated?;
 
     let failure = Failure::last(format!("no repository on {} provides {minor}", packages.host.name));
-    Err(match Repository::find(packages).await? {
+    Err(match RepositoryFile::find(packages).await? {
         Ok(_) => failure,
         Err(why) => failure.because(why.message).with_hint(why.hint),
     })
 }
 
 /// Writes the repository that the step wants instead of the old one, and checks that it has packages.
-async fn switch(cx: &Context, packages: &Packages<'_>, old: &Repository) -> Result<()> {
+async fn switch(cx: &Context, packages: &NodePackages<'_>, old: &RepositoryFile) -> Result<()> {
     let host = packages.host;
     let minor = args::minor(cx, "minor")?;
     let new = old.pointed_at(minor, base(cx)?);
@@ -141,7 +145,7 @@ pub(crate) fn base(cx: &Context) -> Result<Option<&str>> {
         matches!(scheme, "http" | "https" | "file") && !rest.is_empty() && !base.contains(char::is_whitespace)
     });
     let short = base.trim_end_matches('/');
-    if plain && Product::Kubernetes.end_in(short) == Some(short.len()) {
+    if plain && PackageProject::Kubernetes.end_in(short) == Some(short.len()) {
         return Ok(Some(short));
     }
     Err(Failure::last(format!("`{base}` is not a valid Kubernetes package mirror URL")).with_hint(
@@ -155,20 +159,20 @@ pub(crate) fn fetches(cx: &Context) -> bool {
 }
 
 /// Returns whether the index has packages of a minor release.
-async fn has(packages: &Packages<'_>, project: Product, minor: Minor) -> Result<bool> {
+async fn has(packages: &NodePackages<'_>, project: PackageProject, minor: Minor) -> Result<bool> {
     let available = packages.available(&project.packages()).await?;
     Ok(available.iter().any(|package| kubernetes(&package.version).is_some_and(|v| v.minor() == minor)))
 }
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::packages::signing_key::tests::{OTHER, OVER, RENEWED};
     use crate::testing::fixture::{Fixture, perform};
 
-    const VERB: PackageRepository = PackageRepository(Product::Kubernetes);
+    const VERB: PackageRepository = PackageRepository(PackageProject::Kubernetes);
     const PATH: &str = "/etc/apt/sources.list.d/kubernetes.list";
     const OLD: &str = "# deb http://x/core:/stable:/v1.32/deb/ /\ndeb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] https://pkgs.k8s.io/core:/stable:/v1.33/deb/ /\ndeb http://x/isv:/cri-o:/stable:/v1.33/deb/ /\n";
     const UPDATE: &str = "apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0";
@@ -200,7 +204,7 @@ mod tests {
         let busy = "E: Failed to fetch https://pkgs.k8s.io/InRelease  503  Service Unavailable";
         let fixture = Fixture::default().file(PATH, OLD).says(LIST, "").ends(UPDATE, 100, "", busy);
         let failure = perform(&VERB, &fixture.step(&[minor()])).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient);
+        assert_eq!(failure.class, FailureClass::Transient);
         assert_eq!(fixture.content(PATH).unwrap(), OLD);
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::{Value, Version};
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use runtime::action::{Action, Check, Context, Progress};
@@ -25,7 +25,7 @@ use crate::host::binary::{of_unit, version_of};
 use crate::host::unit_log::with_journal;
 use crate::host::{Host, failure, needs_restart, systemd};
 use crate::node::service::graceful_stop;
-use crate::verb::{Result, Trouble, needs, next_poll, pending, with_fields};
+use crate::verb::{HealthProblem, Result, needs, next_poll, pending, with_fields};
 
 /// The systemd unit.
 const KUBELET: &str = "kubelet";
@@ -188,7 +188,7 @@ pub async fn before_restart(cx: &Context, host: &Host, installed: Version) -> Re
 impl KubeletState {
     /// Reads the state right after the restart, and starts to follow the new process.
     pub async fn after(self, cx: &Context, host: &Host, unit: &str) -> Result<Progress> {
-        let restarts = Unit::of(host, unit).await?.restarts;
+        let restarts = UnitStatus::of(host, unit).await?.restarts;
         Ok(self.follows(cx, host, restarts).await)
     }
 
@@ -213,7 +213,7 @@ pub async fn follow(cx: &Context, host: &Host, handle: &Value, unit: &str) -> Re
 }
 
 /// Ends the step if a check of the new kubelet finds no problem before a pause and after it.
-pub async fn settle<F: Future<Output = Result<Trouble>>>(
+pub async fn settle<F: Future<Output = Result<HealthProblem>>>(
     cx: &Context,
     handle: &Value,
     pause: Duration,
@@ -232,7 +232,7 @@ pub async fn settle<F: Future<Output = Result<Trouble>>>(
 }
 
 /// Returns what the step still waits for, or `None` if the new kubelet works.
-async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Result<Trouble> {
+async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Result<HealthProblem> {
     let base = handle::read::<Handle>(handle)?.restarts.unwrap_or(0);
     let is_active = Command::read(["systemctl", "is-active", name]);
     let active = match host.answered(host.shell.run(&is_active).await)? {
@@ -240,7 +240,7 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Res
         Err(reason) => return Ok(Some(reason)),
     };
 
-    let unit = Unit::of(host, name).await?;
+    let unit = UnitStatus::of(host, name).await?;
     if unit.state == "activating (start)" {
         return Ok(Some(format!("waiting for {name} on {} to start", host.name).into()));
     }
@@ -255,7 +255,7 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Res
     if !active || loops > 0 {
         let looping = format!("{name} on {} is crash-looping: {}", host.name, unit.state);
         let failure = with_journal(host, Failure::transient(looping.clone()), name).await;
-        if (!active && failure.class == Class::Final)
+        if (!active && failure.class == FailureClass::Final)
             || loops >= MOST_RESTARTS
             || unit.state.starts_with("failed")
         {
@@ -270,13 +270,13 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Res
 }
 
 /// Returns what the API does not show yet for the new kubelet: its version, a renewed lease, or the condition Ready.
-pub async fn reports(cx: &Context, host: &Host, handle: &Value) -> Trouble {
+pub async fn reports(cx: &Context, host: &Host, handle: &Value) -> HealthProblem {
     let report = unreported(cx, &host.name, handle).await;
     // While apiservers restart, they may return any error, including 401 and 403. None of them is a failure.
     report.unwrap_or_else(|failure| Some(failure.reason()))
 }
 
-async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Trouble> {
+async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<HealthProblem> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
     let known: Handle = handle::read(handle)?;
 
@@ -296,13 +296,13 @@ async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Trouble>
 }
 
 /// The state of a unit, as systemd reports it.
-struct Unit {
+struct UnitStatus {
     state: String,
     restarts: u64,
 }
 
-impl Unit {
-    async fn of(host: &Host, unit: &str) -> Result<Unit> {
+impl UnitStatus {
+    async fn of(host: &Host, unit: &str) -> Result<UnitStatus> {
         let wanted = "ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestamp";
         let output = host.ask(systemd::show(unit, wanted)).await?;
         let mut state = systemd::state(&output);
@@ -311,7 +311,7 @@ impl Unit {
             let code = failure::printable(systemd::property(&output, "ExecMainStatus"));
             state = format!("{state}, restarted {restarts} times, last exit code {code}");
         }
-        Ok(Unit { state, restarts })
+        Ok(UnitStatus { state, restarts })
     }
 }
 
@@ -498,7 +498,7 @@ mod tests {
             );
         fixture.cluster.node("n1", "v1.33.4", false);
         let failure = perform(&RestartKubelet, &fixture.step(&[])).await.unwrap_err();
-        assert_eq!(failure.class, Class::Final);
+        assert_eq!(failure.class, FailureClass::Final);
         assert!(failure.output.contains("--container-runtime"), "{failure:?}");
     }
 }

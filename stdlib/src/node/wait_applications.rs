@@ -9,7 +9,7 @@ use crate::args;
 use crate::verb::{Result, needs, pending};
 use crate::workloads::recovery::{self, moved};
 use crate::workloads::wait::next_wait;
-use crate::workloads::{Drains, Watch};
+use crate::workloads::{SharedDrainState, WorkloadWatch};
 
 pub(crate) struct WaitApplications;
 
@@ -24,7 +24,7 @@ impl Action for WaitApplications {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        if let Some(watch) = Watch::of(cx) {
+        if let Some(watch) = WorkloadWatch::of(cx) {
             watch.begin_wait(args::node_of(cx)?);
         }
         self.poll(cx, &Value::None).await
@@ -32,7 +32,7 @@ impl Action for WaitApplications {
 
     async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let node = args::node_of(cx)?;
-        let Some(Drains { watch, gates, .. }) = Drains::of(cx) else {
+        let Some(SharedDrainState { watch, gates, .. }) = SharedDrainState::of(cx) else {
             return Ok(Progress::Noted("no pods were evicted".into()));
         };
         let check = recovery::check_recovery(watch, gates, node).await;

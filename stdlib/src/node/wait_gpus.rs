@@ -14,7 +14,7 @@ use crate::api::{self, ListSource};
 use crate::args;
 use crate::health::pod::not_ready;
 use crate::inventory::{self, devices};
-use crate::verb::{Result, Trouble, count, done, needs, pending, steady};
+use crate::verb::{HealthProblem, Result, count, done, needs, pending, steady};
 
 /// How often the node is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -59,7 +59,7 @@ fn wanted(cx: &Context) -> Result<u64> {
 }
 
 /// Returns what the step still waits for, or `None` if all GPUs are available.
-async fn missing(cx: &Context, wanted: u64) -> Result<Trouble> {
+async fn missing(cx: &Context, wanted: u64) -> Result<HealthProblem> {
     let kube = api::client(&cx.ports)?;
     let name = args::node_of(cx)?;
     let pods = api::pods_of(&kube, name, ListSource::Cache);

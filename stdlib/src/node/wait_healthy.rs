@@ -16,12 +16,12 @@ use serde::{Deserialize, Serialize};
 use crate::api::{self, ListSource};
 use crate::args::{self, HealthScope, VerbArgs, WaitHealthyArgs};
 use crate::handle;
-use crate::health::cluster::Rollouts;
+use crate::health::cluster::SystemRollouts;
 use crate::health::kubelet_service::{KubeletService, crash};
 use crate::health::{self, PodStarts, etcd, heartbeat, manifests, servers};
 use crate::host::{Host, rancher};
-use crate::verb::{Result, Trouble, duration_value, needs, next_poll, pending};
-use crate::workloads::Watch;
+use crate::verb::{HealthProblem, Result, duration_value, needs, next_poll, pending};
+use crate::workloads::WorkloadWatch;
 use crate::workloads::recovery::node::problem_of_node;
 
 /// How long the rollouts of a cluster may make no progress before the step fails. There is no limit
@@ -35,7 +35,7 @@ pub(crate) struct WaitHealthy;
 
 /// The part that must be healthy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scope {
+enum CheckedScope {
     Node,
     /// A host without a cluster.
     Host,
@@ -44,18 +44,18 @@ enum Scope {
     Cluster,
 }
 
-impl Scope {
-    fn of(cx: &Context) -> Result<Scope> {
+impl CheckedScope {
+    fn of(cx: &Context) -> Result<CheckedScope> {
         Ok(match WaitHealthyArgs::of(cx)?.scope {
             HealthScope::Node => match &cx.node {
-                Some(node) if node.outside_cluster && node.control_plane => Scope::ControlPlane,
-                Some(node) if node.outside_cluster => Scope::Etcd,
-                Some(_) if cx.ports.kube.is_none() => Scope::Host,
-                _ => Scope::Node,
+                Some(node) if node.outside_cluster && node.control_plane => CheckedScope::ControlPlane,
+                Some(node) if node.outside_cluster => CheckedScope::Etcd,
+                Some(_) if cx.ports.kube.is_none() => CheckedScope::Host,
+                _ => CheckedScope::Node,
             },
-            HealthScope::ControlPlane => Scope::ControlPlane,
-            HealthScope::Etcd => Scope::Etcd,
-            HealthScope::Cluster => Scope::Cluster,
+            HealthScope::ControlPlane => CheckedScope::ControlPlane,
+            HealthScope::Etcd => CheckedScope::Etcd,
+            HealthScope::Cluster => CheckedScope::Cluster,
         })
     }
 
@@ -66,10 +66,10 @@ impl Scope {
                 let again = next_poll(cx, AFTER_CHANGE);
                 (manifests::SETTLE.div_duration_f32(again).ceil() as i64 + 1, again)
             }
-            Scope::Node | Scope::Host => (2, Duration::from_secs(1)),
-            Scope::ControlPlane => (3, Duration::from_secs(1)),
-            Scope::Etcd => (2, Duration::from_secs(2)),
-            Scope::Cluster => (3, Duration::from_secs(2)),
+            CheckedScope::Node | CheckedScope::Host => (2, Duration::from_secs(1)),
+            CheckedScope::ControlPlane => (3, Duration::from_secs(1)),
+            CheckedScope::Etcd => (2, Duration::from_secs(2)),
+            CheckedScope::Cluster => (3, Duration::from_secs(2)),
         }
     }
 
@@ -77,18 +77,18 @@ impl Scope {
     fn changed(self, cx: &Context) -> impl Iterator<Item = &Node> {
         let nodes = cx.has_new_settings.then(|| cx.inventory.nodes.values()).into_iter().flatten();
         nodes.filter(|node| node.control_plane || node.etcd).filter(move |node| match self {
-            Scope::Node | Scope::Host => args::node_of(cx) == Ok(node.name.as_str()),
-            Scope::ControlPlane | Scope::Etcd | Scope::Cluster => true,
+            CheckedScope::Node | CheckedScope::Host => args::node_of(cx) == Ok(node.name.as_str()),
+            CheckedScope::ControlPlane | CheckedScope::Etcd | CheckedScope::Cluster => true,
         })
     }
 
     fn name(self, cx: &Context) -> Result<String> {
         Ok(match self {
-            Scope::Node => format!("node {}", args::node_of(cx)?),
-            Scope::Host => format!("host {}", args::node_of(cx)?),
-            Scope::ControlPlane => "control plane".to_string(),
-            Scope::Etcd => "etcd".to_string(),
-            Scope::Cluster => "cluster".to_string(),
+            CheckedScope::Node => format!("node {}", args::node_of(cx)?),
+            CheckedScope::Host => format!("host {}", args::node_of(cx)?),
+            CheckedScope::ControlPlane => "control plane".to_string(),
+            CheckedScope::Etcd => "etcd".to_string(),
+            CheckedScope::Cluster => "cluster".to_string(),
         })
     }
 }
@@ -105,22 +105,22 @@ impl Action for WaitHealthy {
     }
 
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let scope = Scope::of(cx)?;
-        if !matches!(scope, Scope::Etcd | Scope::Host) {
+        let scope = CheckedScope::of(cx)?;
+        if !matches!(scope, CheckedScope::Etcd | CheckedScope::Host) {
             api::client(&cx.ports)?;
         }
         Ok(needs("", format!("{} healthy", scope.name(cx)?)))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let reason = format!("checking the {}", Scope::of(cx)?.name(cx)?);
-        Ok(pending(&handle::write(&History::default()), reason, Duration::ZERO))
+        let reason = format!("checking the {}", CheckedScope::of(cx)?.name(cx)?);
+        Ok(pending(&handle::write(&CheckHistory::default()), reason, Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let scope = Scope::of(cx)?;
+        let scope = CheckedScope::of(cx)?;
         let name = scope.name(cx)?;
-        let mut history: History = handle::read(handle)?;
+        let mut history: CheckHistory = handle::read(handle)?;
         let (wanted, again) = scope.window(cx);
         let is_last = history.passes + 1 >= wanted;
         let began = cx.ports.clock.now();
@@ -133,7 +133,7 @@ impl Action for WaitHealthy {
             // Right after its start, an apiserver may reject requests that it accepts a second later.
             Err(failure) => (0, servers::explain_outage(cx, failure.reason(), &mut history.outage).await),
         };
-        if scope == Scope::Cluster && history.rollouts.idle >= STANDSTILL {
+        if scope == CheckedScope::Cluster && history.rollouts.idle >= STANDSTILL {
             let text = format!("no progress for {}", duration_value(STANDSTILL));
             return Err(Failure::last(text).waiting_for(&reason));
         }
@@ -145,31 +145,36 @@ impl Action for WaitHealthy {
             // A check that runs etcdctl can take the whole interval.
             interval.saturating_sub(cx.ports.clock.now().saturating_sub(began))
         };
-        Ok(pending(&handle::write(&History { passes, ..history }), reason, pause))
+        Ok(pending(&handle::write(&CheckHistory { passes, ..history }), reason, pause))
     }
 }
 
 /// Checks a scope once. `is_last` says whether the step ends if this check finds no problem.
-async fn check_once(cx: &Context, scope: Scope, is_last: bool, history: &mut History) -> Result<Trouble> {
+async fn check_once(
+    cx: &Context,
+    scope: CheckedScope,
+    is_last: bool,
+    history: &mut CheckHistory,
+) -> Result<HealthProblem> {
     if let Some(problem) = check_changed(cx, scope, &mut history.starts).await? {
         return Ok(Some(problem));
     }
     match scope {
-        Scope::Host => check_host(cx).await,
-        Scope::Node => check_node(cx, is_last, history).await,
-        Scope::ControlPlane => match health::control_plane::check(cx, &mut history.starts).await? {
+        CheckedScope::Host => check_host(cx).await,
+        CheckedScope::Node => check_node(cx, is_last, history).await,
+        CheckedScope::ControlPlane => match health::control_plane::check(cx, &mut history.starts).await? {
             // In the lane of a node, the upgrade is not complete, and the node may be drained.
             None if cx.node.is_none() => health::addons::check(cx).await,
             found => Ok(found),
         },
-        Scope::Etcd => etcd::check(cx).await,
-        Scope::Cluster => check_cluster(cx, is_last, history).await,
+        CheckedScope::Etcd => etcd::check(cx).await,
+        CheckedScope::Cluster => check_cluster(cx, is_last, history).await,
     }
 }
 
 /// Checks the cluster. The last check also asks the servers and the nodes themselves, and so does each check after they have
 /// had a problem.
-async fn check_cluster(cx: &Context, is_last: bool, history: &mut History) -> Result<Trouble> {
+async fn check_cluster(cx: &Context, is_last: bool, history: &mut CheckHistory) -> Result<HealthProblem> {
     let found = health::cluster::check(cx, &mut history.starts, &mut history.rollouts).await?;
     if found.is_some() || !(is_last || history.is_down) {
         return Ok(found);
@@ -180,8 +185,9 @@ async fn check_cluster(cx: &Context, is_last: bool, history: &mut History) -> Re
 }
 
 /// Returns the result of the step. For the cluster, it warns about the rollouts that left-out nodes hold up.
-async fn conclude(cx: &Context, scope: Scope, text: String) -> Result<Progress> {
-    let held_up = if scope == Scope::Cluster { health::cluster::held_up(cx).await? } else { Vec::new() };
+async fn conclude(cx: &Context, scope: CheckedScope, text: String) -> Result<Progress> {
+    let held_up =
+        if scope == CheckedScope::Cluster { health::cluster::held_up(cx).await? } else { Vec::new() };
     if held_up.is_empty() {
         return Ok(Progress::Done(Value::Text(text)));
     }
@@ -189,8 +195,8 @@ async fn conclude(cx: &Context, scope: Scope, text: String) -> Result<Progress> 
 }
 
 /// Checks the control plane nodes that a step of the user may have changed. etcd is asked without the API.
-async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Result<Trouble> {
-    if cx.ports.kube.is_none() || scope == Scope::Etcd {
+async fn check_changed(cx: &Context, scope: CheckedScope, starts: &mut PodStarts) -> Result<HealthProblem> {
+    if cx.ports.kube.is_none() || scope == CheckedScope::Etcd {
         return Ok(None);
     }
     let mut found = Ok(None);
@@ -206,7 +212,7 @@ async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Re
 }
 
 /// Checks that a host without a cluster answers, and that its kubelet runs if it has one.
-async fn check_host(cx: &Context) -> Result<Trouble> {
+async fn check_host(cx: &Context) -> Result<HealthProblem> {
     let host = Host::of(cx)?;
     Ok(KubeletService::of(&host, rancher::kubelet_unit(&host)).await?.problem)
 }
@@ -214,7 +220,7 @@ async fn check_host(cx: &Context) -> Result<Trouble> {
 /// Checks a node, and asks its API server and its member of etcd. If kup logs in to it, the last check also reads the service of its kubelet, because the API can show the
 /// state of a process that has ended. If the service has a problem, `is_down` becomes true, and the next check begins with the
 /// service, because the API shows the problem only after 40 seconds, and without its cause.
-async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Result<Trouble> {
+async fn check_node(cx: &Context, is_last: bool, history: &mut CheckHistory) -> Result<HealthProblem> {
     let name = args::node_of(cx)?;
     let host = Host::of_any(cx)?;
     let unit = rancher::kubelet_unit(&host);
@@ -230,7 +236,7 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
         let cause = if node.is_ready() { Reason::default() } else { crash(&host).await };
         return Ok(Some(problem.because(cause)));
     }
-    if let Some(watch) = Watch::of(cx)
+    if let Some(watch) = WorkloadWatch::of(cx)
         && let Some(problem) = problem_of_node(watch, &node).await?
     {
         return Ok(Some(problem));
@@ -258,12 +264,12 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
 /// The results of the earlier checks of a step. They are its handle.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct History {
+struct CheckHistory {
     /// The number of successful checks in a row.
     passes: i64,
     starts: PodStarts,
-    #[serde(skip_serializing_if = "Rollouts::is_unknown")]
-    rollouts: Rollouts,
+    #[serde(skip_serializing_if = "SystemRollouts::is_unknown")]
+    rollouts: SystemRollouts,
     /// Whether the last check has found a problem that the API does not show.
     #[serde(rename = "down", skip_serializing_if = "std::ops::Not::not")]
     is_down: bool,
@@ -276,7 +282,7 @@ struct History {
 mod tests {
     use std::sync::Arc;
 
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
     use serde_json::{Value as Json, json};
 
     use super::*;
@@ -748,7 +754,7 @@ mod tests {
         let failure = WaitHealthy.poll(&cx, &handle).await.unwrap_err();
         let text =
             "no progress for 15m, waiting for DaemonSet kube-system/kube-proxy: 2 of 3 pods are updated";
-        assert_eq!((failure.class, failure.message.as_str()), (Class::Final, text));
+        assert_eq!((failure.class, failure.message.as_str()), (FailureClass::Final, text));
     }
 
     #[tokio::test]

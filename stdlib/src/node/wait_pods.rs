@@ -19,29 +19,29 @@ use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{is_running, not_ready_anywhere};
 use crate::health::unready_pod;
 use crate::verb::{
-    Result, Trouble, count, done, ending_with, is_last_check, needs, number, pending, record, rest_in_parens,
-    steady, texts,
+    HealthProblem, Result, count, done, ending_with, is_last_check, needs, number, pending, record,
+    rest_in_parens, steady, texts,
 };
-use crate::workloads::Watch;
+use crate::workloads::WorkloadWatch;
 use crate::workloads::recovery::owners::judge_owners;
-use crate::workloads::wait::Polled;
+use crate::workloads::wait::WaitOutcome;
 
 /// How often the pods are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Implements `record pods`.
-pub(crate) struct NotePods;
+pub(crate) struct RecordPods;
 
 /// Implements `wait pods`.
 pub(crate) struct WaitPods;
 
 /// A controller: its namespace, kind and name.
-type Owner = (String, String, String);
+type PodOwner = (String, String, String);
 
 type PodsByNamespace = BTreeMap<String, Vec<Pod>>;
 
 #[async_trait]
-impl Action for NotePods {
+impl Action for RecordPods {
     fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
         false
     }
@@ -53,7 +53,7 @@ impl Action for NotePods {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
         let here = api::pods_of(&kube, args::node_of(cx)?, ListSource::Etcd).await?;
-        let there: BTreeSet<Owner> = here.iter().filter_map(comes_back).collect();
+        let there: BTreeSet<PodOwner> = here.iter().filter_map(comes_back).collect();
         let all = of_namespaces(&kube, &there).await?;
         // Controllers with pods that are not Ready now are ignored, because these pods may never become Ready.
         let healthy = there.iter().filter(|owner| unready(&all, owner).next().is_none());
@@ -79,7 +79,7 @@ impl Action for WaitPods {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        if let Some(watch) = Watch::of(cx) {
+        if let Some(watch) = WorkloadWatch::of(cx) {
             watch.forget_wait(cx);
         }
         let reason = format!("checking {}", count(owners(cx)?.len(), "workload"));
@@ -101,11 +101,11 @@ impl Action for WaitPods {
 }
 
 /// Returns what the step waits for. It lists the pods if the watch does not know them.
-async fn missing_pods(cx: &Context, owners: &BTreeSet<Owner>) -> Result<Trouble> {
-    if let Some(watch) = Watch::of(cx) {
+async fn missing_pods(cx: &Context, owners: &BTreeSet<PodOwner>) -> Result<HealthProblem> {
+    if let Some(watch) = WorkloadWatch::of(cx) {
         match judge_owners(watch, cx, &args::words(cx, "owners")?).await? {
-            Some(Polled::Waits(reason)) => return Ok(Some(reason)),
-            Some(Polled::Passes(_)) => return Ok(None),
+            Some(WaitOutcome::Waits(reason)) => return Ok(Some(reason)),
+            Some(WaitOutcome::Passes(_)) => return Ok(None),
             None => {}
         }
     }
@@ -122,18 +122,18 @@ fn ready(workloads: usize) -> String {
 
 /// Returns the controller of a pod, if it creates the pod again on another node. This excludes
 /// DaemonSets, whose pods stay on their node, and Jobs, whose pods end.
-fn comes_back(pod: &Pod) -> Option<Owner> {
+fn comes_back(pod: &Pod) -> Option<PodOwner> {
     let owner = owner(pod).filter(|(_, kind, _)| !matches!(kind.as_str(), "DaemonSet" | "Node" | "Job"))?;
     (!api::is_finished(pod) && pod.metadata.deletion_timestamp.is_none()).then_some(owner)
 }
 
-fn owner(pod: &Pod) -> Option<Owner> {
+fn owner(pod: &Pod) -> Option<PodOwner> {
     let owner = api::controller(&pod.metadata)?;
     let namespace = pod.metadata.namespace.clone().unwrap_or_default();
     Some((namespace, owner.kind.clone(), owner.name.clone()))
 }
 
-fn owners(cx: &Context) -> Result<BTreeSet<Owner>> {
+fn owners(cx: &Context) -> Result<BTreeSet<PodOwner>> {
     let read = |text: &String| {
         let mut parts = text.splitn(3, '/').map(str::to_string);
         match (parts.next(), parts.next(), parts.next()) {
@@ -146,7 +146,7 @@ fn owners(cx: &Context) -> Result<BTreeSet<Owner>> {
 }
 
 /// Lists the pods in the namespaces of the controllers.
-async fn of_namespaces(kube: &kube::Client, owners: &BTreeSet<Owner>) -> Result<PodsByNamespace> {
+async fn of_namespaces(kube: &kube::Client, owners: &BTreeSet<PodOwner>) -> Result<PodsByNamespace> {
     let namespaces: BTreeSet<&String> = owners.iter().map(|(namespace, ..)| namespace).collect();
     let mut all = BTreeMap::new();
     for namespace in namespaces {
@@ -158,13 +158,13 @@ async fn of_namespaces(kube: &kube::Client, owners: &BTreeSet<Owner>) -> Result<
 }
 
 /// Returns the pods of a controller that are not Ready.
-fn unready<'a>(all: &'a PodsByNamespace, of: &'a Owner) -> impl Iterator<Item = &'a Pod> {
+fn unready<'a>(all: &'a PodsByNamespace, of: &'a PodOwner) -> impl Iterator<Item = &'a Pod> {
     let pods = all.get(&of.0).into_iter().flatten();
     pods.filter(move |pod| owner(pod).as_ref() == Some(of) && !api::is_finished(pod) && !api::is_ready(pod))
 }
 
 /// Returns the pods that the step waits for. Only names the first one.
-async fn reason(cx: &Context, all: &PodsByNamespace, owners: &BTreeSet<Owner>) -> Trouble {
+async fn reason(cx: &Context, all: &PodsByNamespace, owners: &BTreeSet<PodOwner>) -> HealthProblem {
     let pods: Vec<&Pod> = owners.iter().flat_map(|owner| unready(all, owner)).collect();
     let first = pods.first()?;
     let mut reason = ending_with(&not_ready_anywhere(first)?, &rest_in_parens(pods.len()));
@@ -208,7 +208,7 @@ mod tests {
         pod(&fixture, "sick-1", "sick", "ReplicaSet", false);
         pod(&fixture, "train-1", "train", "Job", true);
         pod(&fixture, "exporter-1", "exporter", "DaemonSet", true);
-        let given = perform(&NotePods, &fixture.step(&[])).await.unwrap();
+        let given = perform(&RecordPods, &fixture.step(&[])).await.unwrap();
         assert_eq!(given.to_string(), "{owners: ml/ReplicaSet/llm, pods: 3}");
     }
 

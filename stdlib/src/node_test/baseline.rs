@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::node_test::{Facts, Tested};
-use engine::problem::{Advice, Class, Failure};
+use engine::node_test::{NodeTestFacts, NodeTestRecord};
+use engine::problem::{Advice, Failure, FailureClass};
 use runtime::action::Context;
 use runtime::failed_read::if_available;
 use runtime::throttling;
@@ -15,8 +15,8 @@ use serde_json::{Value as Json, json};
 use super::compare::PATIENCE;
 use super::facts::{self, FAILED, FULL, OK, TEST, TEST_POD};
 use super::intended_changes::NodeChanges;
-use super::observation::{self, Extras, Look, untested};
-use super::{Tester, cluster, cluster_cache, host_ports, in_api, pod, ports, registries};
+use super::observation::{self, ExtraTests, NodeObservation, untested};
+use super::{NodeTester, cluster, cluster_cache, host_ports, in_api, pod, ports, registries};
 use crate::api;
 use crate::scheduling::cordon::{self, BASELINE, BROKEN, CORDONED, CordonOwner, LOST};
 use crate::verb::Result;
@@ -30,47 +30,47 @@ const BACKOFF: Duration = Duration::from_secs(2);
 
 /// The annotation [`BASELINE`].
 #[derive(Serialize, Deserialize)]
-struct Saved {
+struct SavedBaseline {
     /// The run in [`CORDONED`]. The baseline is out of date after any other cordon.
     run: String,
-    facts: Facts,
+    facts: NodeTestFacts,
 }
 
 /// Returns the annotation that a step adds when it cordons a node.
 pub(crate) fn for_cordon(cx: &Context, node: &str) -> Option<String> {
-    let facts = Tester::of(cx)?.notes().before.get(node)?.facts.clone();
+    let facts = NodeTester::of(cx)?.notes().before.get(node)?.facts.clone();
     if facts.is_empty() { None } else { Some(annotation(cx, &cx.run_id, facts)) }
 }
 
-fn annotation(cx: &Context, run: &str, mut facts: Facts) -> String {
+fn annotation(cx: &Context, run: &str, mut facts: NodeTestFacts) -> String {
     // Masking the whole JSON would hide the state of a service named `refresh-token`, which a later run compares.
     for value in facts.values_mut().flat_map(|group| group.values_mut()) {
         *value = cx.secrets.mask(std::mem::take(value));
     }
-    json!(Saved { run: run.to_string(), facts }).to_string()
+    json!(SavedBaseline { run: run.to_string(), facts }).to_string()
 }
 
 /// Returns the baseline in a Node object, if the node has stayed cordoned since, or still has regressions.
-pub(super) fn saved(node: &Json) -> Option<Facts> {
+pub(super) fn saved(node: &Json) -> Option<NodeTestFacts> {
     let annotations = &node["metadata"]["annotations"];
-    let saved: Saved = serde_json::from_str(annotations[BASELINE].as_str()?).ok()?;
+    let saved: SavedBaseline = serde_json::from_str(annotations[BASELINE].as_str()?).ok()?;
     let is_current = node["spec"]["unschedulable"] == true && annotations[CORDONED] == saved.run;
     if is_current || !lost_earlier(node).is_empty() { Some(saved.facts) } else { None }
 }
 
 /// Returns the facts that a node has lost in an earlier test. A person who has uncordoned it has accepted them.
-pub(super) fn lost_earlier(node: &Json) -> Facts {
+pub(super) fn lost_earlier(node: &Json) -> NodeTestFacts {
     let annotations = &node["metadata"]["annotations"];
     let owner = CordonOwner::of(node["spec"]["unschedulable"] == true, annotations[CORDONED].as_str());
     let is_returned_by_kup = annotations[BROKEN].is_null();
     if owner != CordonOwner::Kup && !is_returned_by_kup {
-        return Facts::new();
+        return NodeTestFacts::new();
     }
     annotations[LOST].as_str().and_then(|lost| serde_json::from_str(lost).ok()).unwrap_or_default()
 }
 
 /// Returns whether a baseline has no pod yet, because the node had no room for one before its drain.
-pub(super) fn lacks_pod(facts: &Facts) -> bool {
+pub(super) fn lacks_pod(facts: &NodeTestFacts) -> bool {
     facts::get(facts, TEST_POD, FULL).is_some()
 }
 
@@ -80,8 +80,12 @@ pub(super) fn missing(why: &str) -> String {
 }
 
 /// Returns the record of a node without a baseline.
-pub(super) fn none(why: &str) -> Tested {
-    Tested { before: Some(Facts::new()), untested: vec![missing(why)], ..Tested::default() }
+pub(super) fn none(why: &str) -> NodeTestRecord {
+    NodeTestRecord {
+        before: Some(NodeTestFacts::new()),
+        untested: vec![missing(why)],
+        ..NodeTestRecord::default()
+    }
 }
 
 /// Takes the baseline of a node, or adds the pod to its `partial` one. Returns `None` if it is too early for that.
@@ -89,8 +93,8 @@ pub(super) async fn take(
     cx: &Context,
     node: &Node,
     turn: &NodeChanges,
-    partial: Option<&Facts>,
-) -> Result<Option<Tested>> {
+    partial: Option<&NodeTestFacts>,
+) -> Result<Option<NodeTestRecord>> {
     let began = cx.ports.clock.now();
     let mut failures = 0;
     loop {
@@ -118,7 +122,7 @@ pub(super) async fn take(
 }
 
 /// Stops the change, unless it may be what the node needs: the plan has found it down, or the run is in the middle of its work there.
-fn give_up(node: &Node, partial: Option<&Facts>, failure: Failure) -> Result<Tested> {
+fn give_up(node: &Node, partial: Option<&NodeTestFacts>, failure: Failure) -> Result<NodeTestRecord> {
     if partial.is_some() || !node.ready {
         return Ok(without_more(partial, &failure.message));
     }
@@ -133,18 +137,18 @@ fn give_up(node: &Node, partial: Option<&Facts>, failure: Failure) -> Result<Tes
 }
 
 /// Returns the record of a node on which kup can test nothing more.
-fn without_more(partial: Option<&Facts>, why: &str) -> Tested {
+fn without_more(partial: Option<&NodeTestFacts>, why: &str) -> NodeTestRecord {
     let Some(mut facts) = partial.cloned() else { return none(why) };
     facts::remove(&mut facts, TEST_POD, FULL);
-    Tested { before: Some(facts), ..Tested::default() }
+    NodeTestRecord { before: Some(facts), ..NodeTestRecord::default() }
 }
 
 async fn attempt(
     cx: &Context,
     node: &Node,
     turn: &NodeChanges,
-    partial: Option<&Facts>,
-) -> Result<Option<Tested>> {
+    partial: Option<&NodeTestFacts>,
+) -> Result<Option<NodeTestRecord>> {
     let kube = api::client(&cx.ports)?;
     let Some(live) = api::find_live_node(&kube, &node.name).await? else {
         return Ok(Some(without_more(partial, "the node was not in the cluster")));
@@ -154,7 +158,7 @@ async fn attempt(
         && live.has_baseline
         && let Some(facts) = saved(&in_api::node(&kube, &node.name).await?)
     {
-        return Ok(Some(Tested { before: Some(facts), ..Tested::default() }));
+        return Ok(Some(NodeTestRecord { before: Some(facts), ..NodeTestRecord::default() }));
     }
     if !live.is_ready() {
         return Ok(Some(without_more(partial, "the node was NotReady before its change")));
@@ -163,8 +167,8 @@ async fn attempt(
         return Ok(None);
     }
 
-    let (look, mut untested) = first_look(cx, node, turn).await?;
-    let mut facts = look.facts;
+    let (observation, mut untested) = first_look(cx, node, turn).await?;
+    let mut facts = observation.facts;
     let is_of_earlier_run =
         is_cordoned_by_kup && live.cordoned_by.as_ref().is_some_and(|run| **run != *cx.run_id);
     if is_of_earlier_run || partial.is_some() {
@@ -188,17 +192,17 @@ async fn attempt(
             json!({ "metadata": { "annotations": { BASELINE: annotation(cx, &run, facts.clone()) } } });
         api::call("save the baseline", api::patch_node(&kube, &node.name, &patch)).await?;
     }
-    Ok(Some(Tested { before: Some(facts), untested, ..Tested::default() }))
+    Ok(Some(NodeTestRecord { before: Some(facts), untested, ..NodeTestRecord::default() }))
 }
 
 /// Looks at a node with all extras. Also returns the gaps that the later test cannot know.
-async fn first_look(cx: &Context, node: &Node, turn: &NodeChanges) -> Result<(Look, Vec<String>)> {
+async fn first_look(cx: &Context, node: &Node, turn: &NodeChanges) -> Result<(NodeObservation, Vec<String>)> {
     let mut gaps = Vec::new();
-    let mut extras = Extras::default();
+    let mut extras = ExtraTests::default();
     if turn.may_restart_runtime {
         match registries::of_pods(cx, node).await {
             Ok(repositories) => extras.repositories = repositories,
-            Err(failure) if failure.class == Class::Final => {
+            Err(failure) if failure.class == FailureClass::Final => {
                 gaps.push(untested("registry access", &failure.message))
             }
             Err(failure) => return Err(failure),
@@ -215,19 +219,19 @@ async fn first_look(cx: &Context, node: &Node, turn: &NodeChanges) -> Result<(Lo
         }
     }
 
-    let mut look = observation::at(cx, node, &Facts::new(), &extras).await?;
+    let mut observation = observation::at(cx, node, &NodeTestFacts::new(), &extras).await?;
     // What has failed by chance would be missing from the comparison.
-    if look.has_doubts() {
-        look.improve(observation::at(cx, node, &Facts::new(), &extras).await?);
+    if observation.has_doubts() {
+        observation.improve(observation::at(cx, node, &NodeTestFacts::new(), &extras).await?);
     }
     pod::remove(cx, &node.name).await;
 
-    gaps.extend(look.unknown.iter().map(|(fact, why)| untested(facts::subject_of(fact), why)));
-    for (repository, answer) in look.facts.get(facts::REGISTRY).into_iter().flatten() {
+    gaps.extend(observation.unknown.iter().map(|(fact, why)| untested(facts::subject_of(fact), why)));
+    for (repository, answer) in observation.facts.get(facts::REGISTRY).into_iter().flatten() {
         if answer == FAILED {
             let registry = format!("the registry {}", api::registry_of(repository));
             gaps.push(untested(&registry, "it was unreachable before the change"));
         }
     }
-    Ok((look, gaps))
+    Ok((observation, gaps))
 }

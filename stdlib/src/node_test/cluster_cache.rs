@@ -11,8 +11,8 @@ use tokio::sync::Mutex;
 
 use super::host_paths::HostPaths;
 use super::ports::{self, NodePort};
-use super::survey::{self, Survey};
-use super::{Tester, in_api};
+use super::survey::{self, FailureSurvey};
+use super::{NodeTester, in_api};
 use crate::api;
 use crate::verb::Result;
 
@@ -21,15 +21,15 @@ const SHORT: Duration = Duration::from_secs(60);
 const LONG: Duration = Duration::from_secs(5 * 60);
 
 /// An answer with its time.
-type Kept<T> = Mutex<Option<(Duration, Arc<T>)>>;
+type CachedAnswer<T> = Mutex<Option<(Duration, Arc<T>)>>;
 
 /// The last answers of a run.
 #[derive(Default)]
-pub(super) struct Recent {
-    node_ports: Kept<Option<Vec<NodePort>>>,
-    host_paths: Kept<HostPaths>,
-    pod_networks: Kept<BTreeSet<String>>,
-    survey: Kept<Survey>,
+pub(super) struct RecentAnswers {
+    node_ports: CachedAnswer<Option<Vec<NodePort>>>,
+    host_paths: CachedAnswer<HostPaths>,
+    pod_networks: CachedAnswer<BTreeSet<String>>,
+    survey: CachedAnswer<FailureSurvey>,
 }
 
 pub(super) async fn node_ports(cx: &Context) -> Result<Arc<Option<Vec<NodePort>>>> {
@@ -47,18 +47,18 @@ pub(super) async fn pod_networks(cx: &Context) -> Result<Arc<BTreeSet<String>>> 
     shared(cx, |recent| &recent.pod_networks, LONG, Box::pin(in_api::pod_networks(&kube))).await
 }
 
-pub(super) async fn survey(cx: &Context) -> Result<Arc<Survey>> {
+pub(super) async fn survey(cx: &Context) -> Result<Arc<FailureSurvey>> {
     shared(cx, |recent| &recent.survey, SHORT, Box::pin(async { Ok(survey::of_all_nodes(cx).await) })).await
 }
 
 /// Returns the last answer if it is younger than `age`, and otherwise reads a new one. A failure is never kept.
 async fn shared<T>(
     cx: &Context,
-    place: fn(&Recent) -> &Kept<T>,
+    place: fn(&RecentAnswers) -> &CachedAnswer<T>,
     age: Duration,
     read: BoxFuture<'_, Result<T>>,
 ) -> Result<Arc<T>> {
-    let Some(tester) = Tester::of(cx) else { return read.await.map(Arc::new) };
+    let Some(tester) = NodeTester::of(cx) else { return read.await.map(Arc::new) };
     let mut kept = place(&tester.recent).lock().await;
     if let Some((time, answer)) = &*kept
         && cx.ports.clock.now() < *time + age

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use engine::node_test::Facts;
-use engine::plan::effects::{Certainty, Change};
+use engine::node_test::NodeTestFacts;
+use engine::plan::effects::{Certainty, HostChange};
 
 use super::facts::{
     self, ADDRESS, AT_BOOT, AT_REBOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, DISK, FAILED, FLAKY, HANDLER,
@@ -14,8 +14,8 @@ use super::facts::{
 };
 use super::host_paths::{HostPaths, is_within};
 use super::host_ports::START_PATIENCE;
-use super::intended_changes::Asked;
-use super::observation::Look;
+use super::intended_changes::IntendedChanges;
+use super::observation::NodeObservation;
 use super::reach::REFUSED;
 use super::registries::{self, LOGIN};
 use crate::components::settings::OMITTED_IF_FALSE;
@@ -47,9 +47,9 @@ pub(super) const STORAGE_SERVICES: [&str; 7] =
 /// The kubelet flag that kubeadm v1.34 moves to the configuration.
 const MOVED_FLAG: &str = "container-runtime-endpoint";
 
-/// Something that a node had before, and has no more.
+/// A regression: something that a node had before, and has no more.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Loss {
+pub(super) struct NodeRegression {
     /// The place in the name of the finding. It is the same on each node.
     pub(super) name: String,
     /// What is wrong now, in words that are the same on each node.
@@ -62,8 +62,8 @@ pub(super) struct Loss {
 
 /// The result of a comparison.
 #[derive(Debug, Default)]
-pub(super) struct Comparison {
-    pub(super) losses: Vec<Loss>,
+pub(super) struct FactComparison {
+    pub(super) regressions: Vec<NodeRegression>,
     pub(super) differences: Vec<String>,
 }
 
@@ -76,7 +76,11 @@ struct FactChange<'f> {
 }
 
 /// Returns the facts of a group that differ. If one side could not read the group, there is nothing to compare.
-fn changes<'f>(before: &'f Facts, now: &'f Facts, group: &'static str) -> Vec<FactChange<'f>> {
+fn changes<'f>(
+    before: &'f NodeTestFacts,
+    now: &'f NodeTestFacts,
+    group: &'static str,
+) -> Vec<FactChange<'f>> {
     let (Some(before), Some(now)) = (before.get(group), now.get(group)) else { return Vec::new() };
     let value = |all: &'f BTreeMap<String, String>, name: &str| all.get(name).map(String::as_str);
     let names: BTreeSet<&str> = before.keys().chain(now.keys()).map(String::as_str).collect();
@@ -90,14 +94,14 @@ fn changes<'f>(before: &'f Facts, now: &'f Facts, group: &'static str) -> Vec<Fa
 }
 
 /// Returns whether a mount is gone or read-only, so that the comparison needs to know who uses it.
-pub(super) fn has_other_mounts(before: &Facts, now: &Facts) -> bool {
+pub(super) fn has_other_mounts(before: &NodeTestFacts, now: &NodeTestFacts) -> bool {
     changes(before, now, MOUNT).iter().any(|change| change.before.is_some())
 }
 
 /// Returns the regression of a test that now has this result.
-pub(super) fn failed_test(test: &str, result: &str) -> Loss {
+pub(super) fn failed_test(test: &str, result: &str) -> NodeRegression {
     let text = format!("{}{}", facts::failure_of(test), how_often(result));
-    Loss { name: test.to_string(), text, fact: (TEST, test.to_string()), patience: PATIENCE }
+    NodeRegression { name: test.to_string(), text, fact: (TEST, test.to_string()), patience: PATIENCE }
 }
 
 fn how_often(result: &str) -> &'static str {
@@ -105,50 +109,61 @@ fn how_often(result: &str) -> &'static str {
 }
 
 /// Compares a node with its earlier facts.
-pub(super) fn compare(before: &Facts, look: &Look, paths: &HostPaths, asked: &Asked) -> Comparison {
-    let of = |group| changes(before, &look.facts, group);
-    let mut result = Comparison::default();
+pub(super) fn compare(
+    before: &NodeTestFacts,
+    observation: &NodeObservation,
+    paths: &HostPaths,
+    intended: &IntendedChanges,
+) -> FactComparison {
+    let of = |group| changes(before, &observation.facts, group);
+    let mut result = FactComparison::default();
 
     of(TEST).iter().for_each(|change| result.test(change));
     of(REGISTRY).iter().for_each(|change| result.registry(change));
-    of(LIMIT).iter().for_each(|change| result.limit(change, asked));
-    of(MTU).iter().for_each(|change| result.mtu(change, asked));
+    of(LIMIT).iter().for_each(|change| result.limit(change, intended));
+    of(MTU).iter().for_each(|change| result.mtu(change, intended));
     for group in [RESOURCE, DEVICE] {
-        of(group).iter().for_each(|change| result.resource(change, asked));
+        of(group).iter().for_each(|change| result.resource(change, intended));
     }
     for group in [ADDRESS, CONFINEMENT, HANDLER, CSI] {
-        of(group).iter().for_each(|change| result.feature(change, asked));
+        of(group).iter().for_each(|change| result.feature(change, intended));
     }
     of(CSI_SOCKET).iter().for_each(|change| result.csi_socket(change));
-    for change in of(MOUNT).iter().filter(|change| !is_mount_of_pod(change.name, before, look, paths)) {
-        result.mount(change, look, paths, is_retired(change, before, &look.facts, asked));
+    for change in of(MOUNT).iter().filter(|change| !is_mount_of_pod(change.name, before, observation, paths))
+    {
+        result.mount(change, observation, paths, is_retired(change, before, &observation.facts, intended));
     }
-    of(ROUTE).iter().for_each(|change| result.route(change, asked));
+    of(ROUTE).iter().for_each(|change| result.route(change, intended));
     of(NODE_PORT).iter().for_each(|change| result.node_port(change));
-    of(HOST_PORT).iter().for_each(|change| result.host_port(change, look));
+    of(HOST_PORT).iter().for_each(|change| result.host_port(change, observation));
     for group in [PORT, REACHED_PORT] {
-        of(group).iter().for_each(|change| result.port(change, before, asked));
+        of(group).iter().for_each(|change| result.port(change, before, intended));
     }
-    of(SERVICE).iter().for_each(|change| result.service(change, asked));
-    of(RUNTIME).iter().for_each(|change| result.runtime_setting(change, asked));
-    result.kubelet_settings(before, &look.facts, asked);
+    of(SERVICE).iter().for_each(|change| result.service(change, intended));
+    of(RUNTIME).iter().for_each(|change| result.runtime_setting(change, intended));
+    result.kubelet_settings(before, &observation.facts, intended);
     of(SYSTEM).iter().for_each(|change| result.system(change));
     result
 }
 
 /// Returns whether a mount comes and goes with a pod.
-fn is_mount_of_pod(mount: &str, before: &Facts, look: &Look, paths: &HostPaths) -> bool {
+fn is_mount_of_pod(
+    mount: &str,
+    before: &NodeTestFacts,
+    observation: &NodeObservation,
+    paths: &HostPaths,
+) -> bool {
     if facts::get(before, AT_BOOT, mount).is_some() {
         return false;
     }
     // A disk for images or snapshots can be directly below such a directory, and containers are deeper.
     let outer = Path::new(mount).ancestors().nth(2).and_then(Path::to_str).unwrap_or_default();
-    let is_of_container = look.container_folders.iter().any(|folder| is_within(outer, folder));
+    let is_of_container = observation.container_folders.iter().any(|folder| is_within(outer, folder));
     (is_of_container && paths.stored_on(mount).is_none()) || paths.may_be_of_pod(mount)
 }
 
 /// Adds to a baseline what a node has just before a reboot. New mounts and new disks in fstab must be there after it.
-pub(super) fn note_reboot(before: &mut Facts, now: &Facts) {
+pub(super) fn note_reboot(before: &mut NodeTestFacts, now: &NodeTestFacts) {
     let Some(mounts) = now.get(MOUNT) else { return };
     let disks = now.get(AT_BOOT).into_iter().flatten().filter(|(_, how)| *how == DISK);
     let new_disks = Vec::from_iter(disks.filter(|(name, _)| facts::get(before, AT_BOOT, name).is_none()));
@@ -160,8 +175,13 @@ pub(super) fn note_reboot(before: &mut Facts, now: &Facts) {
 }
 
 /// Returns whether the playbook has unmounted a disk for good, or made it read-only. The node knows better than the steps' text.
-fn is_retired(mount: &FactChange, before: &Facts, now: &Facts, asked: &Asked) -> bool {
-    let is_named = asked.has(Change::Unmount, &mount.name.replace("\\040", " "));
+fn is_retired(
+    mount: &FactChange,
+    before: &NodeTestFacts,
+    now: &NodeTestFacts,
+    intended: &IntendedChanges,
+) -> bool {
+    let is_named = intended.has(HostChange::Unmount, &mount.name.replace("\\040", " "));
     let is_enabled = matches!(facts::get(now, AT_BOOT, mount.name), Some("enabled" | DISK));
     match before.get(AT_REBOOT).map(|mounts| mounts.contains_key(mount.name)) {
         _ if mount.now.is_none() && is_enabled => false,
@@ -175,11 +195,16 @@ fn is_retired(mount: &FactChange, before: &Facts, now: &Facts, asked: &Asked) ->
     }
 }
 
-impl Comparison {
+impl FactComparison {
     fn lose(&mut self, change: &FactChange, name: &str, text: String, patience: Duration) {
         // Commas separate the names in `--accept`, and a shell must not need quotes for them.
         let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"./-_:".contains(c), "-");
-        self.losses.push(Loss { name, text, fact: (change.group, change.name.to_string()), patience });
+        self.regressions.push(NodeRegression {
+            name,
+            text,
+            fact: (change.group, change.name.to_string()),
+            patience,
+        });
     }
 
     /// Adds a loss, or only shows it if `is_harmless`.
@@ -202,7 +227,7 @@ impl Comparison {
         let text = facts::failure_of(change.name);
         match (change.before, change.now) {
             (Some(before), Some(now)) if facts::is_worse(now, before) => {
-                self.losses.push(failed_test(change.name, now))
+                self.regressions.push(failed_test(change.name, now))
             }
             (Some(FAILED), Some(OK)) => self.differences.push(format!("fixed: {text}")),
             _ => {}
@@ -221,7 +246,7 @@ impl Comparison {
         }
     }
 
-    fn limit(&mut self, change: &FactChange, asked: &Asked) {
+    fn limit(&mut self, change: &FactChange, intended: &IntendedChanges) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let most = if change.name == "open-files" { MANY_FILES } else { f64::MAX };
         let amounts = |text: &str| {
@@ -239,22 +264,22 @@ impl Comparison {
         let text =
             format!("the {} limit in pods changed from {} to {}", change.name, words(before), words(now));
         // No workload needs a core file to run.
-        let is_harmless = asked.limits
+        let is_harmless = intended.limits
             || change.name == "core-file-size"
             || pairs.iter().all(|(before, now)| *now >= before * KEPT_SHARE);
         self.lose_unless(is_harmless, change, change.name, text, Duration::ZERO);
     }
 
-    fn mtu(&mut self, change: &FactChange, asked: &Asked) {
+    fn mtu(&mut self, change: &FactChange, intended: &IntendedChanges) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let text = format!("the MTU of {} changed from {before} to {now}", change.name);
         // To an unknown binary, a number can mean anything.
-        let is_asked = asked.effects.does_to(Change::Mtu, Some(now)) == Certainty::Yes;
+        let is_asked = intended.effects.does_to(HostChange::Mtu, Some(now)) == Certainty::Yes;
         let is_harmless = now.parse::<u32>().ok() > before.parse().ok() || is_asked;
         self.lose_unless(is_harmless, change, "mtu", text, PATIENCE);
     }
 
-    fn resource(&mut self, change: &FactChange, asked: &Asked) {
+    fn resource(&mut self, change: &FactChange, intended: &IntendedChanges) {
         let amount = |text: Option<&str>| text.and_then(approximate).unwrap_or(0.0);
         let (before, now) = (amount(change.before), amount(change.now));
         let name = change.name;
@@ -274,15 +299,15 @@ impl Comparison {
             };
             self.lose_unless(now >= before, change, name, text, patience);
         } else {
-            let is_asked = asked.kubelet
+            let is_asked = intended.kubelet
                 || (name.starts_with("hugepages")
-                    && asked.effects.does_to(Change::HugePages, None) != Certainty::No);
+                    && intended.effects.does_to(HostChange::HugePages, None) != Certainty::No);
             self.lose_unless(is_asked || now >= before * KEPT_SHARE, change, name, text, PATIENCE);
         }
     }
 
     /// Compares something that a node either has or lacks.
-    fn feature(&mut self, change: &FactChange, asked: &Asked) {
+    fn feature(&mut self, change: &FactChange, intended: &IntendedChanges) {
         let name = change.name;
         let (has, lacks) = match change.group {
             ADDRESS => (format!("pods get an {name} address"), format!("pods get no {name} address")),
@@ -300,13 +325,13 @@ impl Comparison {
             return;
         }
         let patience = if change.group == CSI { DRIVER_PATIENCE } else { PATIENCE };
-        let is_asked = change.group == HANDLER && asked.has(Change::Runtime, name);
+        let is_asked = change.group == HANDLER && intended.has(HostChange::Runtime, name);
         self.lose_unless(is_asked, change, &name.to_lowercase(), lacks, patience);
     }
 
     fn csi_socket(&mut self, change: &FactChange) {
         let name = change.name.to_lowercase();
-        if change.now.is_none() && !self.losses.iter().any(|loss| loss.name == name) {
+        if change.now.is_none() && !self.regressions.iter().any(|regression| regression.name == name) {
             self.lose(
                 change,
                 &name,
@@ -316,7 +341,7 @@ impl Comparison {
         }
     }
 
-    fn route(&mut self, change: &FactChange, asked: &Asked) {
+    fn route(&mut self, change: &FactChange, intended: &IntendedChanges) {
         if change.now.is_some() {
             return;
         }
@@ -325,7 +350,7 @@ impl Comparison {
             "default" => "the default route is missing".to_string(),
             _ => format!("the route to {destination} is missing"),
         };
-        let is_asked = asked.has(Change::RemoveRoute, destination);
+        let is_asked = intended.has(HostChange::RemoveRoute, destination);
         self.lose_unless(
             is_asked || change.before != Some("static"),
             change,
@@ -343,18 +368,25 @@ impl Comparison {
         }
     }
 
-    fn host_port(&mut self, change: &FactChange, look: &Look) {
+    fn host_port(&mut self, change: &FactChange, observation: &NodeObservation) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         if facts::is_worse(now, before) {
             // A pod without a readiness probe is Ready before it listens.
-            let is_closed = look.details.get(change.name).is_some_and(|detail| detail.ends_with(REFUSED));
+            let is_closed =
+                observation.details.get(change.name).is_some_and(|detail| detail.ends_with(REFUSED));
             let patience = if is_closed { START_PATIENCE } else { PATIENCE };
             let text = format!("other nodes cannot reach its host port {}{}", change.name, how_often(now));
             self.lose(change, &format!("{HOST_PORT}-{}", change.name), text, patience);
         }
     }
 
-    fn mount(&mut self, change: &FactChange, look: &Look, paths: &HostPaths, is_retired: bool) {
+    fn mount(
+        &mut self,
+        change: &FactChange,
+        observation: &NodeObservation,
+        paths: &HostPaths,
+        is_retired: bool,
+    ) {
         let path = &change.name.replace("\\040", " ");
         let is_read_only = |value: &str| value.ends_with("read-only");
         let (mut text, is_worse) = match (change.before, change.now) {
@@ -367,18 +399,19 @@ impl Comparison {
         };
 
         let is_shared = |dir: &String| is_within(dir, path) || (dir != "/" && is_within(path, dir));
-        let has_data = look.folders.iter().any(is_shared);
+        let has_data = observation.folders.iter().any(is_shared);
         let user = paths.user_of(path);
         if let Some(user) = user.filter(|_| is_worse && !has_data) {
             text += &format!(", and {user} uses it");
         }
         // The server of an unused network share may be down, or wait for this node's uncordon.
-        let lacks_disk = change.now.is_none() && facts::get(&look.facts, AT_BOOT, change.name) == Some(DISK);
+        let lacks_disk =
+            change.now.is_none() && facts::get(&observation.facts, AT_BOOT, change.name) == Some(DISK);
         let matters = is_worse && (has_data || user.is_some() || lacks_disk);
         self.lose_unless(!matters || is_retired, change, path, text, PATIENCE);
     }
 
-    fn port(&mut self, change: &FactChange, before: &Facts, asked: &Asked) {
+    fn port(&mut self, change: &FactChange, before: &NodeTestFacts, intended: &IntendedChanges) {
         let port = change.name;
         // The kernel keeps only 15 characters of a name.
         let program = match facts::get(before, PORT, port).or(change.now).unwrap_or_default() {
@@ -397,17 +430,18 @@ impl Comparison {
         };
 
         let has_new_settings = match program {
-            "kubelet" => asked.kubelet,
-            "containerd" | "crio" => asked.runtime,
+            "kubelet" => intended.kubelet,
+            "containerd" | "crio" => intended.runtime,
             "kube-proxy" => false,
-            "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" => asked.static_pods,
-            _ => asked.static_pods || asked.fewer_programs,
+            "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" => intended.static_pods,
+            _ => intended.static_pods || intended.fewer_programs,
         };
-        let is_asked = (has_new_settings && change.group == PORT) || asked.has(Change::ClosePort, port);
+        let is_asked =
+            (has_new_settings && change.group == PORT) || intended.has(HostChange::ClosePort, port);
         self.lose_unless(is_asked, change, &format!("port-{port}"), text, PATIENCE);
     }
 
-    fn service(&mut self, change: &FactChange, asked: &Asked) {
+    fn service(&mut self, change: &FactChange, intended: &IntendedChanges) {
         let name = change.name;
         let unit = format!("{name}.service");
         let is_for_volumes = STORAGE_SERVICES.contains(&name);
@@ -416,8 +450,9 @@ impl Comparison {
                 self.lose(change, &unit, format!("service {name} has failed"), PATIENCE);
             }
             (Some("running" | "active"), None | Some("starting")) if is_for_volumes => {
-                let is_asked =
-                    asked.fewer_packages || asked.has(Change::Stop, name) || asked.has(Change::Disable, name);
+                let is_asked = intended.fewer_packages
+                    || intended.has(HostChange::Stop, name)
+                    || intended.has(HostChange::Disable, name);
                 let text = format!("service {name} is not running, but volumes depend on it");
                 self.lose_unless(is_asked, change, &unit, text, PATIENCE);
             }
@@ -436,15 +471,15 @@ impl Comparison {
         }
     }
 
-    fn runtime_setting(&mut self, change: &FactChange, asked: &Asked) {
+    fn runtime_setting(&mut self, change: &FactChange, intended: &IntendedChanges) {
         if change.before == Some(OWN) && change.now.is_none() {
             let text = format!("containerd no longer applies your setting {}", change.name);
-            self.lose_unless(asked.runtime, change, change.name, text, Duration::ZERO);
+            self.lose_unless(intended.runtime, change, change.name, text, Duration::ZERO);
         }
     }
 
     /// Compares the settings of the kubelet. Those that are no loss become one difference, because a new version changes several.
-    fn kubelet_settings(&mut self, before: &Facts, now: &Facts, asked: &Asked) {
+    fn kubelet_settings(&mut self, before: &NodeTestFacts, now: &NodeTestFacts, intended: &IntendedChanges) {
         let mut others = Vec::new();
         for change in changes(before, now, KUBELET) {
             let name = change.name;
@@ -461,8 +496,8 @@ impl Comparison {
             let own_file = facts::get(before, OWN_KUBELET, name)
                 .filter(|_| facts::get(now, OWN_KUBELET, name).is_none());
             let has_vanished =
-                change.now.is_none() && !asked.overwrites_edits && !is_removed_by_kubeadm(&change);
-            if asked.kubelet || (own_file.is_none() && !has_vanished) {
+                change.now.is_none() && !intended.overwrites_edits && !is_removed_by_kubeadm(&change);
+            if intended.kubelet || (own_file.is_none() && !has_vanished) {
                 others.push(text);
                 continue;
             }

@@ -1,6 +1,6 @@
 //! The groups of a node's facts, and the names of its tests. They are in journals, so they never change.
 
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 pub(super) use engine::node_test::{OK, TEST};
 
 /// The result of a test in which only some connections have failed.
@@ -138,37 +138,37 @@ pub(super) fn failure_of(test: &str) -> &str {
 }
 
 /// Returns one fact.
-pub(super) fn get<'f>(facts: &'f Facts, group: &str, name: &str) -> Option<&'f str> {
+pub(super) fn get<'f>(facts: &'f NodeTestFacts, group: &str, name: &str) -> Option<&'f str> {
     facts.get(group)?.get(name).map(String::as_str)
 }
 
 /// Returns whether the facts have a group, or a result for a test.
-pub(super) fn has(facts: &Facts, fact: &str) -> bool {
+pub(super) fn has(facts: &NodeTestFacts, fact: &str) -> bool {
     facts.contains_key(if fact == HOST { MOUNT } else { fact }) || get(facts, TEST, fact).is_some()
 }
 
 /// Sets one fact.
-pub(super) fn set(facts: &mut Facts, group: &str, name: &str, value: impl Into<String>) {
+pub(super) fn set(facts: &mut NodeTestFacts, group: &str, name: &str, value: impl Into<String>) {
     facts.entry(group.to_string()).or_default().insert(name.to_string(), value.into());
 }
 
 /// Removes one fact.
-pub(super) fn remove(facts: &mut Facts, group: &str, name: &str) {
+pub(super) fn remove(facts: &mut NodeTestFacts, group: &str, name: &str) {
     if let Some(values) = facts.get_mut(group) {
         values.remove(name);
     }
 }
 
 /// Adds other facts, which replace those of the same name.
-pub(super) fn add(facts: &mut Facts, others: Facts) {
+pub(super) fn add(facts: &mut NodeTestFacts, others: NodeTestFacts) {
     for (group, values) in others {
         facts.entry(group).or_default().extend(values);
     }
 }
 
 /// Reads the lines "GROUP NAME VALUE" of a script. A line with only a group makes this group known.
-pub(super) fn read(said: &str) -> Facts {
-    let mut facts = Facts::new();
+pub(super) fn read(said: &str) -> NodeTestFacts {
+    let mut facts = NodeTestFacts::new();
     for line in said.lines().filter(|line| !line.is_empty()) {
         let mut words = line.splitn(3, ' ');
         let group = facts.entry(words.next().unwrap_or_default().to_string()).or_default();

@@ -2,7 +2,7 @@
 
 use engine::inventory::Node;
 
-use super::compare::Loss;
+use super::compare::NodeRegression;
 use super::facts::{
     ADDRESS, API, CLOCK, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, DNS, FROM_OTHER_NODE, HANDLER, HOST,
     HOST_PORT, KUBELET, LARGE_PACKETS, LIMIT, LOGS, MOUNT, MTU, NAME_SERVER, NODE_PORT, POD, PORT,
@@ -14,13 +14,13 @@ use super::facts::{
 const MOST_HINTS: usize = 3;
 
 /// Returns the hint for the regressions of a node.
-pub(super) fn of_node(node: &Node, losses: &[Loss]) -> String {
-    let is_cut_off = losses
-        .iter()
-        .any(|loss| loss.fact.0 == TEST && matches!(&*loss.fact.1, TO_OTHER_NODE | FROM_OTHER_NODE));
+pub(super) fn of_node(node: &Node, regressions: &[NodeRegression]) -> String {
+    let is_cut_off = regressions.iter().any(|regression| {
+        regression.fact.0 == TEST && matches!(&*regression.fact.1, TO_OTHER_NODE | FROM_OTHER_NODE)
+    });
 
     let mut places = Vec::new();
-    for Loss { fact: (group, name), .. } in losses {
+    for NodeRegression { fact: (group, name), .. } in regressions {
         // Without a pod network, no Service works either.
         let is_symptom = is_cut_off
             && *group == TEST
@@ -34,8 +34,8 @@ pub(super) fn of_node(node: &Node, losses: &[Loss]) -> String {
 }
 
 /// Returns the hint for tests that fail on other nodes too.
-pub(super) fn of_cluster(losses: &[Loss]) -> &'static str {
-    if losses.iter().all(|loss| loss.fact.1 == DNS) {
+pub(super) fn of_cluster(regressions: &[NodeRegression]) -> &'static str {
+    if regressions.iter().all(|regression| regression.fact.1 == DNS) {
         "check cluster DNS: `kubectl -n kube-system get pods -l k8s-app=kube-dns -o wide`"
     } else {
         "check the CNI, kube-proxy and API server pods: `kubectl get pods -A -o wide`"
@@ -112,12 +112,17 @@ mod tests {
 
     fn hint(facts: &[(&'static str, &str)]) -> String {
         let node = Node { name: "w1".into(), runtime: "cri-o://1.33.2".into(), ..Node::default() };
-        let mut losses = Vec::new();
+        let mut regressions = Vec::new();
         for (group, name) in facts {
             let fact = (*group, name.to_string());
-            losses.push(Loss { name: String::new(), text: String::new(), fact, patience: Duration::ZERO });
+            regressions.push(NodeRegression {
+                name: String::new(),
+                text: String::new(),
+                fact,
+                patience: Duration::ZERO,
+            });
         }
-        of_node(&node, &losses)
+        of_node(&node, &regressions)
     }
 
     #[test]

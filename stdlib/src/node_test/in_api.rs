@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use k8s_openapi::api::core::v1 as core;
 use runtime::action::Context;
 use serde_json::Value as Json;
 
 use super::facts::{self, CSI, DEVICE, HANDLER, NODE_OBJECT, RESOURCE, SYSTEM};
-use super::observation::Look;
+use super::observation::NodeObservation;
 use crate::api;
 use crate::inventory::devices;
 use crate::verb::Result;
@@ -33,24 +33,29 @@ pub(super) async fn node(kube: &kube::Client, name: &str) -> Result<Json> {
 }
 
 /// Reads the facts of the node with this object.
-pub(super) async fn read(cx: &Context, kube: &kube::Client, object: &Json) -> Result<Look> {
+pub(super) async fn read(cx: &Context, kube: &kube::Client, object: &Json) -> Result<NodeObservation> {
     let name = object["metadata"]["name"].as_str().unwrap_or_default();
     let status = &object["status"];
-    let mut look = Look::default();
+    let mut observation = NodeObservation::default();
 
     for (fact, field) in VERSIONS {
-        facts::set(&mut look.facts, SYSTEM, fact, status["nodeInfo"][field].as_str().unwrap_or_default());
+        facts::set(
+            &mut observation.facts,
+            SYSTEM,
+            fact,
+            status["nodeInfo"][field].as_str().unwrap_or_default(),
+        );
     }
     for (name, value) in addresses_and_annotations(object) {
-        facts::set(&mut look.facts, NODE_OBJECT, &name, cx.secrets.mask(value));
+        facts::set(&mut observation.facts, NODE_OBJECT, &name, cx.secrets.mask(value));
     }
     let resources = status["allocatable"].as_object().into_iter().flatten();
     let resources =
         resources.filter_map(|(resource, amount)| Some((resource.clone(), amount.as_str()?.to_string())));
-    look.facts.insert(RESOURCE.to_string(), resources.filter(|(_, amount)| amount != "0").collect());
+    observation.facts.insert(RESOURCE.to_string(), resources.filter(|(_, amount)| amount != "0").collect());
     // An older kubelet or runtime reports no handlers, although it has them.
     if status["runtimeHandlers"].is_array() {
-        look.facts.insert(HANDLER.to_string(), names(&status["runtimeHandlers"]));
+        observation.facts.insert(HANDLER.to_string(), names(&status["runtimeHandlers"]));
     }
 
     let path = format!("/apis/storage.k8s.io/v1/csinodes/{name}");
@@ -65,17 +70,17 @@ pub(super) async fn read(cx: &Context, kube: &kube::Client, object: &Json) -> Re
     };
     let (drivers, devices) = futures::try_join!(drivers, devices::of_node(kube, &cx.inventory, name))?;
     match drivers {
-        Some(drivers) => drop(look.facts.insert(CSI.to_string(), drivers)),
-        None => look.cannot_test("the CSI drivers", "kup is not allowed to read CSINodes"),
+        Some(drivers) => drop(observation.facts.insert(CSI.to_string(), drivers)),
+        None => observation.cannot_test("the CSI drivers", "kup is not allowed to read CSINodes"),
     }
     match devices {
         Some(devices) => {
             let counts = devices.into_iter().map(|(driver, count)| (driver, count.to_string()));
-            look.facts.insert(DEVICE.to_string(), counts.collect());
+            observation.facts.insert(DEVICE.to_string(), counts.collect());
         }
-        None => look.cannot_test("DRA devices", "kup is not allowed to list ResourceSlices"),
+        None => observation.cannot_test("DRA devices", "kup is not allowed to list ResourceSlices"),
     }
-    Ok(look)
+    Ok(observation)
 }
 
 fn addresses_and_annotations(object: &Json) -> BTreeMap<String, String> {
@@ -97,7 +102,7 @@ fn addresses_and_annotations(object: &Json) -> BTreeMap<String, String> {
 }
 
 /// Lists the addresses and annotations that a node has changed or lost. New annotations usually come from its drain.
-pub(super) fn changes(before: &Facts, now: &Facts) -> Vec<String> {
+pub(super) fn changes(before: &NodeTestFacts, now: &NodeTestFacts) -> Vec<String> {
     let mut changes = Vec::new();
     for (name, old) in before.get(NODE_OBJECT).into_iter().flatten() {
         match facts::get(now, NODE_OBJECT, name) {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
-use dsl::program::{Kind, Property, Role};
+use dsl::program::{ArgumentRole, VerbKind, VerbProperty};
 use dsl::value::Value;
-use engine::claim::Name;
-use engine::plan::effects::{Certainty, Change, HostEffects};
+use engine::claim::ClaimName;
+use engine::plan::effects::{Certainty, HostChange, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use runtime::local_files;
 
@@ -27,9 +27,9 @@ pub(super) struct NodeChanges {
     pub(super) first_test: tokio::sync::Mutex<()>,
 }
 
-/// The changes that a playbook asks for.
+/// The changes that a playbook intends.
 #[derive(Clone, Default)]
-pub(super) struct Asked {
+pub(super) struct IntendedChanges {
     /// New settings of the kubelet.
     pub(super) kubelet: bool,
     /// The loss of manual edits.
@@ -73,8 +73,9 @@ pub(super) fn of_plan(plan: &Plan) -> HashMap<String, NodeChanges> {
 
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.work.is_wanted() || step.maybe) {
         if let Some(turn) = step.changed_node().and_then(|node| turns.get_mut(node)) {
-            turn.may_restart_runtime |=
-                step.is_custom() || Name::Kernel.is_in(&step.ensures) || step.has(Property::RestartsRuntime);
+            turn.may_restart_runtime |= step.is_custom()
+                || ClaimName::Kernel.is_in(&step.ensures)
+                || step.has(VerbProperty::RestartsRuntime);
             turn.changes.push(id);
         }
     }
@@ -83,45 +84,54 @@ pub(super) fn of_plan(plan: &Plan) -> HashMap<String, NodeChanges> {
 
 impl NodeChanges {
     /// Returns what the steps ask for, except for those that the run has `skipped`.
-    pub(super) fn asked(&self, plan: &Plan, playbook_dir: &Path, skipped: &BTreeSet<StepId>) -> Asked {
-        let mut asked = Asked::default();
+    pub(super) fn asked(
+        &self,
+        plan: &Plan,
+        playbook_dir: &Path,
+        skipped: &BTreeSet<StepId>,
+    ) -> IntendedChanges {
+        let mut intended = IntendedChanges::default();
         for id in self.changes.iter().filter(|id| !skipped.contains(id)) {
-            asked.add(plan.step(*id), playbook_dir);
+            intended.add(plan.step(*id), playbook_dir);
         }
-        asked
+        intended
     }
 }
 
-impl Asked {
+impl IntendedChanges {
     /// Returns whether a step makes a change to a mount, a port or another subject. An unknown binary counts if it names the
     /// subject. The plan warns of this.
-    pub(super) fn has(&self, change: Change, subject: &str) -> bool {
+    pub(super) fn has(&self, change: HostChange, subject: &str) -> bool {
         self.effects.does_to(change, Some(subject)) != Certainty::No
     }
 
     fn add(&mut self, step: &Step, playbook_dir: &Path) {
-        self.kubelet |= step.has(Property::ConfiguresKubelet);
-        self.static_pods |= step.has(Property::WritesStaticPods);
+        self.kubelet |= step.has(VerbProperty::ConfiguresKubelet);
+        self.static_pods |= step.has(VerbProperty::WritesStaticPods);
         self.limits |= InstallRuntimeArgs::of_step(step).is_some_and(|install| !install.keeps_limits);
         if !step.is_custom() {
             return;
         }
 
         let removes =
-            step.kind == Kind::Setup && step.args.values().any(|value| *value == Value::Bool(false));
+            step.kind == VerbKind::Setup && step.args.values().any(|value| *value == Value::Bool(false));
         self.fewer_programs |= removes;
-        self.fewer_packages |= removes && step.arg(Role::Service).is_none();
+        self.fewer_packages |= removes && step.arg(ArgumentRole::Service).is_none();
 
         let effects = local_files::effects(step, playbook_dir);
-        self.kubelet |= may_configure(step, &effects, Change::Kubelet) != Certainty::No;
-        self.runtime |= may_configure(step, &effects, Change::Runtime) != Certainty::No;
-        self.static_pods |= effects.does_to(Change::StaticPods, None) != Certainty::No;
+        self.kubelet |= may_configure(step, &effects, HostChange::Kubelet) != Certainty::No;
+        self.runtime |= may_configure(step, &effects, HostChange::Runtime) != Certainty::No;
+        self.static_pods |= effects.does_to(HostChange::StaticPods, None) != Certainty::No;
         self.effects.append(effects);
     }
 }
 
 /// Returns whether a step gives the kubelet or the runtime new settings. Any unknown binary in a script may do so, but in a command
 /// line only one that names their files. The node test takes unknown for yes, and the plan says so.
-pub(super) fn may_configure(step: &Step, effects: &HostEffects, change: Change) -> Certainty {
-    if step.arg(Role::Script).is_some() { effects.does(change) } else { effects.does_to(change, None) }
+pub(super) fn may_configure(step: &Step, effects: &HostEffects, change: HostChange) -> Certainty {
+    if step.arg(ArgumentRole::Script).is_some() {
+        effects.does(change)
+    } else {
+        effects.does_to(change, None)
+    }
 }

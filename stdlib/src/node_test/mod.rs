@@ -20,7 +20,7 @@
 //! ```
 //!
 //! Leave out facts that change on their own, or every run becomes noisy. A permanent gap is
-//! `Look::cannot_test`. A failed command is `Look::cannot_read`, which fails the node if the baseline has
+//! `NodeObservation::cannot_test`. A failed command is `NodeObservation::cannot_read`, which fails the node if the baseline has
 //! that fact. The test creates no Service, because kube-proxy would then sync on every node, and it connects
 //! only to HTTP ports, because a database may block a host after empty connections.
 //!
@@ -67,13 +67,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
-use dsl::program::{Kind, Role};
-use engine::checkpoint_schedule::Schedule;
-use engine::claim::Name;
+use dsl::program::{ArgumentRole, VerbKind};
+use engine::checkpoint_schedule::CheckpointSchedule;
+use engine::claim::ClaimName;
 use engine::event::Event;
 use engine::inventory::Node;
-use engine::node_test::{NodeTestNotes, Tested};
-use engine::plan::effects::Change::{Disks, Reboot, Start, Swap};
+use engine::node_test::{NodeTestNotes, NodeTestRecord};
+use engine::plan::effects::HostChange::{Disks, Reboot, Start, Swap};
 use engine::plan::effects::{Certainty, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::Finding;
@@ -81,12 +81,12 @@ use futures::future::BoxFuture;
 use runtime::action::Context;
 use runtime::failed_read::OrLog;
 use runtime::local_files;
-use runtime::node_tests::{Moment, NodeTests, TestedRun};
+use runtime::node_tests::{CheckpointMoment, NodeTests, TestedRun};
 use runtime::session::Session;
 use runtime::workloads::OnWait;
 
 use self::cluster::Checkpoints;
-use self::cluster_cache::Recent;
+use self::cluster_cache::RecentAnswers;
 use self::facts::{AT_BOOT, MOUNT};
 use self::intended_changes::NodeChanges;
 use crate::args::OverwriteEditsArgs;
@@ -100,10 +100,10 @@ type RestartCheck = for<'c> fn(&'c Context, &'c Node, (bool, bool)) -> BoxFuture
 /// Creates the tests of a run.
 pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTests> {
     let turns = intended_changes::of_plan(&run.plan);
-    let is_test = |step: &Step| matches!(step.kind, Kind::NodeTest | Kind::Release);
-    let checkpoints = Schedule::of(&run.plan, &run.inventory).map(Checkpoints::new);
+    let is_test = |step: &Step| matches!(step.kind, VerbKind::NodeTest | VerbKind::Release);
+    let checkpoints = CheckpointSchedule::of(&run.plan, &run.inventory).map(Checkpoints::new);
     let starts_pods = checkpoints.is_some() || !turns.is_empty() || run.plan.steps.iter().any(is_test);
-    Arc::new(Tester {
+    Arc::new(NodeTester {
         turns,
         check_restart,
         checkpoints,
@@ -112,26 +112,26 @@ pub(crate) fn new(run: TestedRun, check_restart: RestartCheck) -> Arc<dyn NodeTe
         notes: Mutex::new(run.notes),
         may_have_pods: AtomicBool::new(run.is_resumed && starts_pods),
         has_warned_of_policy: AtomicBool::new(false),
-        recent: Recent::default(),
+        recent: RecentAnswers::default(),
         send: run.send,
     })
 }
 
 /// Returns whether a step is known to restart the kubelet.
 pub(crate) fn restarts_kubelet(step: &Step, effects: &HostEffects) -> bool {
-    let is_named = matches!(step.text_arg(Role::Service), Some("kubelet" | "kubelet.service"));
-    Name::KubeletRestarted.is_in(&step.ensures)
-        || (step.kind == Kind::Restart && is_named)
-        || (step.kind == Kind::Command && effects.does_to(Start, Some("kubelet")) == Certainty::Yes)
+    let is_named = matches!(step.text_arg(ArgumentRole::Service), Some("kubelet" | "kubelet.service"));
+    ClaimName::KubeletRestarted.is_in(&step.ensures)
+        || (step.kind == VerbKind::Restart && is_named)
+        || (step.kind == VerbKind::Command && effects.does_to(Start, Some("kubelet")) == Certainty::Yes)
 }
 
 /// Returns whether any step of the run allows it to lose manual edits.
 pub(crate) fn may_overwrite_edits(cx: &Context) -> bool {
-    Tester::of(cx).is_some_and(|tester| tester.overwrites_edits)
+    NodeTester::of(cx).is_some_and(|tester| tester.overwrites_edits)
 }
 
 /// The tests of one run.
-struct Tester {
+struct NodeTester {
     plan: Arc<Plan>,
     /// The nodes and the node groups that the plan tests.
     turns: HashMap<String, NodeChanges>,
@@ -141,13 +141,13 @@ struct Tester {
     notes: Mutex<NodeTestNotes>,
     may_have_pods: AtomicBool,
     has_warned_of_policy: AtomicBool,
-    recent: Recent,
+    recent: RecentAnswers,
     send: Box<dyn Fn(Event) + Send + Sync>,
 }
 
-impl Tester {
+impl NodeTester {
     /// Returns the tests of a step's run. A step outside of a run has none.
-    fn of(cx: &Context) -> Option<&Tester> {
+    fn of(cx: &Context) -> Option<&NodeTester> {
         let tests: &dyn Any = cx.node_tests.as_deref()?;
         tests.downcast_ref()
     }
@@ -157,7 +157,7 @@ impl Tester {
     }
 
     /// Sends a result to the journal, without the differences that another node has shown.
-    fn report(&self, mut tested: Tested) {
+    fn report(&self, mut tested: NodeTestRecord) {
         let mut notes = self.notes();
         tested.differences.retain(|difference| !notes.shown.contains(difference));
         let event = Event::NodeTested(Box::new(tested));
@@ -168,7 +168,7 @@ impl Tester {
 }
 
 #[async_trait]
-impl NodeTests for Tester {
+impl NodeTests for NodeTester {
     fn note(&self, event: &Event) {
         self.notes().add(&self.plan, event);
     }
@@ -190,7 +190,7 @@ impl NodeTests for Tester {
         let name = step.changed_node();
         let Some(node) = name.and_then(|name| cx.inventory.nodes.get(name)) else { return Ok(()) };
         let (host, effects) = (Host::named(cx, node), local_files::effects(step, &cx.playbook_dir));
-        let boots = Name::Kernel.is_in(&step.ensures) || effects.does(Reboot) == Certainty::Yes;
+        let boots = ClaimName::Kernel.is_in(&step.ensures) || effects.does(Reboot) == Certainty::Yes;
         let restarts = boots || restarts_kubelet(step, &effects);
         // A step that does more than restart may be the repair, and so may the restart of a node that is down.
         if !restarts || !effects.only_restart() || !node.ready || !host.has_systemd() {
@@ -209,7 +209,11 @@ impl NodeTests for Tester {
 
         if boots && facts.contains_key(MOUNT) && !edits.commands().is_empty() {
             compare::note_reboot(&mut facts, &on_host::ask(&host).await?);
-            self.report(Tested { node: node.name.clone(), before: Some(facts), ..Tested::default() });
+            self.report(NodeTestRecord {
+                node: node.name.clone(),
+                before: Some(facts),
+                ..NodeTestRecord::default()
+            });
         }
         Ok(())
     }
@@ -235,13 +239,13 @@ impl NodeTests for Tester {
                 network_policy::warn_if_blocked(cx, self, facts).await;
             }
             let untested = tested.untested.iter().map(|gap| outcome::shown(cx, gap)).collect();
-            self.report(Tested { node: name.to_string(), untested, ..tested });
+            self.report(NodeTestRecord { node: name.to_string(), untested, ..tested });
         }
         Ok(())
     }
 
-    fn has_checkpoint(&self, step: StepId, moment: Moment) -> bool {
-        (moment == Moment::Before && (self.needs_baseline(step) || self.lacks_scheduler(step)))
+    fn has_checkpoint(&self, step: StepId, moment: CheckpointMoment) -> bool {
+        (moment == CheckpointMoment::Before && (self.needs_baseline(step) || self.lacks_scheduler(step)))
             || self.is_checkpoint_due(step, moment)
     }
 
@@ -249,7 +253,7 @@ impl NodeTests for Tester {
         &self,
         cx: &Context,
         step: StepId,
-        moment: Moment,
+        moment: CheckpointMoment,
         waiting: OnWait<'_>,
     ) -> Result<()> {
         self.pass_checkpoint(cx, step, moment, waiting).await
@@ -279,7 +283,7 @@ impl NodeTests for Tester {
 /// Returns up to `most` other nodes for a test of this node. Nodes with its role come first, because a firewall can separate the roles.
 fn other_nodes<'c>(cx: &'c Context, node: &Node, most: usize) -> Vec<&'c Node> {
     let nodes = &cx.inventory.nodes;
-    let notes = Tester::of(cx).map(Tester::notes);
+    let notes = NodeTester::of(cx).map(NodeTester::notes);
     let is_changing = |name: &str| notes.as_ref().is_some_and(|notes| notes.is_changing(name));
     let is_usable = |other: &&Node| {
         let works = other.ready && !other.unschedulable && !other.windows && !other.outside_cluster;

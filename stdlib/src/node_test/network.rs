@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use runtime::action::Context;
@@ -16,10 +16,10 @@ use super::facts::{
     self, API, DNS, FAILED, FROM_OTHER_NODE, LARGE_PACKETS, LIMIT, LOGS, MTU, NAME_SERVER, OK,
     SECOND_ADDRESS, TEST, TO_OTHER_NODE, subject_of,
 };
-use super::observation::Look;
-use super::on_host::Tools;
-use super::pod::Running;
-use super::reach::{self, CLOSED_PORT, Target, Try};
+use super::observation::NodeObservation;
+use super::on_host::HostTools;
+use super::pod::RunningTestPod;
+use super::reach::{self, CLOSED_PORT, ConnectionTarget, ConnectionTest};
 use crate::host::Host;
 use crate::verb::Result;
 use crate::{api, scripts};
@@ -34,7 +34,7 @@ const LOOPBACK: &str = "1.0.0.127.in-addr.arpa";
 pub(super) async fn usable_name_servers(
     host: &Host,
     mut servers: Vec<IpAddr>,
-    before: &Facts,
+    before: &NodeTestFacts,
 ) -> Vec<IpAddr> {
     servers.truncate(3);
     if servers.is_empty() || facts::get(before, TEST, NAME_SERVER).is_some() {
@@ -45,7 +45,7 @@ pub(super) async fn usable_name_servers(
         return Vec::new();
     }
 
-    let tries: Vec<Try> =
+    let tries: Vec<ConnectionTest> =
         servers.iter().map(|server| (NAME_SERVER.to_string(), name_server(*server))).collect();
     match reach::from_node(host, &tries).await {
         Ok(results) if results.values().all(|reached| reached.result == FAILED) => Vec::new(),
@@ -54,45 +54,49 @@ pub(super) async fn usable_name_servers(
     }
 }
 
-fn name_server(address: IpAddr) -> Target {
-    Target::Datagram(address, LOOPBACK.to_string(), 0)
+fn name_server(address: IpAddr) -> ConnectionTarget {
+    ConnectionTarget::Datagram(address, LOOPBACK.to_string(), 0)
 }
 
 /// Runs all tests that need the running pod.
 pub(super) async fn try_pod(
     cx: &Context,
     node: &Node,
-    pod: &Running,
-    tools: &Tools,
+    pod: &RunningTestPod,
+    tools: &HostTools,
     name_servers: &[IpAddr],
-    before: &Facts,
-    look: &mut Look,
+    before: &NodeTestFacts,
+    observation: &mut NodeObservation,
 ) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     let tests = [FROM_OTHER_NODE, SECOND_ADDRESS].into_iter().zip(&pod.addresses);
-    let inward: Vec<Try> = tests
-        .map(|(test, address)| (test.to_string(), Target::Tcp(SocketAddr::new(*address, CLOSED_PORT))))
+    let inward: Vec<ConnectionTest> = tests
+        .map(|(test, address)| {
+            (test.to_string(), ConnectionTarget::Tcp(SocketAddr::new(*address, CLOSED_PORT)))
+        })
         .collect();
     let inward = |_: &Node| inward.clone();
 
     let (outward, inward, log) = futures::join!(
-        try_from_pod(cx, node, pod, tools, name_servers, before, look),
+        try_from_pod(cx, node, pod, tools, name_servers, before, observation),
         reach::from_others(cx, node, &inward),
         read_log(&kube, &pod.name),
     );
     outward?;
 
-    if let Some(inward) = look.unless_unknown(FROM_OTHER_NODE, inward)? {
+    if let Some(inward) = observation.unless_unknown(FROM_OTHER_NODE, inward)? {
         if inward.is_empty() && tools.reads_host() && has_other_nodes(cx, node) {
-            look.cannot_test(subject_of(FROM_OTHER_NODE), "no other node could run the probe");
+            observation.cannot_test(subject_of(FROM_OTHER_NODE), "no other node could run the probe");
         }
         for (test, reached) in inward {
-            look.reached(&test, reached);
+            observation.reached(&test, reached);
         }
     }
     match log? {
-        Some(result) => look.tested(LOGS, result),
-        None => look.cannot_test(subject_of(LOGS), "kup is not allowed to read pods/log in kube-system"),
+        Some(result) => observation.tested(LOGS, result),
+        None => {
+            observation.cannot_test(subject_of(LOGS), "kup is not allowed to read pods/log in kube-system")
+        }
     }
     Ok(())
 }
@@ -105,41 +109,41 @@ fn has_other_nodes(cx: &Context, node: &Node) -> bool {
 pub(super) async fn try_from_pod(
     cx: &Context,
     node: &Node,
-    pod: &Running,
-    tools: &Tools,
+    pod: &RunningTestPod,
+    tools: &HostTools,
     name_servers: &[IpAddr],
-    before: &Facts,
-    look: &mut Look,
+    before: &NodeTestFacts,
+    observation: &mut NodeObservation,
 ) -> Result<()> {
     if !tools.reads_host() {
         return Ok(());
     }
     let Some(container) = &pod.container else {
-        look.cannot_read(LIMIT, "the kubelet did not report the test pod's container ID");
+        observation.cannot_read(LIMIT, "the kubelet did not report the test pod's container ID");
         return Ok(());
     };
     let host = Host::named(cx, node);
     let kube = api::client(&cx.ports)?;
     let process = host.ask(Command::read(scripts::TEST_PROCESS.argv(&[container])).as_root());
     let (said, dns_pods) = futures::join!(process, dns_pods(&kube));
-    let Some(said) = look.unless_unknown(LIMIT, said)? else { return Ok(()) };
-    let dns_pods = look.unless_unknown(TO_OTHER_NODE, dns_pods)?.unwrap_or_default();
+    let Some(said) = observation.unless_unknown(LIMIT, said)? else { return Ok(()) };
+    let dns_pods = observation.unless_unknown(TO_OTHER_NODE, dns_pods)?.unwrap_or_default();
 
     let mut read = facts::read(&said);
     let Some(given) = read.remove("given") else {
-        look.cannot_read(LIMIT, "the test pod's process was not found");
+        observation.cannot_read(LIMIT, "the test pod's process was not found");
         return Ok(());
     };
-    facts::add(&mut look.facts, read);
+    facts::add(&mut observation.facts, read);
     if !tools.enters_pods() {
         return Ok(());
     }
 
-    let tries = outward_tries(cx, node, &given, &dns_pods, name_servers, look);
+    let tries = outward_tries(cx, node, &given, &dns_pods, name_servers, observation);
     let results = reach::from_pod(&host, given.get("pid").map_or("", String::as_str), &tries).await;
-    let Some(mut results) = look.unless_unknown(API, results)? else { return Ok(()) };
+    let Some(mut results) = observation.unless_unknown(API, results)? else { return Ok(()) };
     for (test, _) in tries.iter().filter(|(test, _)| !results.contains_key(test)) {
-        look.cannot_read(test, "kup cannot run its probe in the test pod's network namespace");
+        observation.cannot_read(test, "kup cannot run its probe in the test pod's network namespace");
     }
     // If small packets do not arrive, large ones show nothing new.
     if results.get(TO_OTHER_NODE).is_some_and(|reached| reached.result != OK) {
@@ -151,15 +155,15 @@ pub(super) async fn try_from_pod(
         let expected = facts::get(before, TEST, test).unwrap_or(FAILED);
         results.get(test).is_some_and(|reached| facts::is_worse(reached.result, expected))
     };
-    let lost: Vec<Try> = tries.into_iter().filter(|(test, _)| is_lost(test)).collect();
+    let lost: Vec<ConnectionTest> = tries.into_iter().filter(|(test, _)| is_lost(test)).collect();
     // Without an answer of other nodes, the regression stands.
     for (test, there) in reach::from_others(cx, node, &|_| lost.clone()).await.or_log().unwrap_or_default() {
         if !facts::is_worse(results[&test].result, there.result) {
-            look.fails_elsewhere.insert(test);
+            observation.fails_elsewhere.insert(test);
         }
     }
     for (test, reached) in results {
-        look.reached(&test, reached);
+        observation.reached(&test, reached);
     }
     Ok(())
 }
@@ -171,25 +175,25 @@ fn outward_tries(
     given: &BTreeMap<String, String>,
     dns_pods: &[Pod],
     name_servers: &[IpAddr],
-    look: &mut Look,
-) -> Vec<Try> {
+    observation: &mut NodeObservation,
+) -> Vec<ConnectionTest> {
     let address = |name: &str| given.get(name)?.parse::<IpAddr>().ok();
     let mut tries = Vec::new();
-    let mut add = |test: &str, target: Target| tries.push((test.to_string(), target));
+    let mut add = |test: &str, target: ConnectionTarget| tries.push((test.to_string(), target));
 
     if let (Some(api), Some(port)) =
         (address("api"), given.get("api-port").and_then(|port| port.parse().ok()))
     {
-        add(API, Target::Tcp(SocketAddr::new(api, port)));
+        add(API, ConnectionTarget::Tcp(SocketAddr::new(api, port)));
     }
 
     let name =
         format!("kubernetes.default.{}", given.get("domain").map_or("svc.cluster.local", String::as_str));
     // The drain of the only node has also evicted the DNS.
     if !dns_pods.is_empty() && !dns_pods.iter().any(api::is_ready) {
-        look.cannot_test(subject_of(DNS), "no CoreDNS pod was Ready during the test");
+        observation.cannot_test(subject_of(DNS), "no CoreDNS pod was Ready during the test");
     } else if let Some(server) = address("dns") {
-        add(DNS, Target::Lookup(server, name.clone()));
+        add(DNS, ConnectionTarget::Lookup(server, name.clone()));
     }
 
     let elsewhere =
@@ -197,15 +201,15 @@ fn outward_tries(
     let addresses = elsewhere.filter_map(|pod| pod.status.as_ref()?.pod_ip.as_ref()?.parse().ok());
     let addresses: Vec<IpAddr> = addresses.take(3).collect();
     if addresses.is_empty() && has_other_nodes(cx, node) {
-        look.cannot_test(subject_of(TO_OTHER_NODE), "no other node has a Ready CoreDNS pod");
+        observation.cannot_test(subject_of(TO_OTHER_NODE), "no other node has a Ready CoreDNS pod");
     }
-    let mtu: Option<usize> = facts::get(&look.facts, MTU, "pods").and_then(|mtu| mtu.parse().ok());
+    let mtu: Option<usize> = facts::get(&observation.facts, MTU, "pods").and_then(|mtu| mtu.parse().ok());
     for server in addresses {
-        add(TO_OTHER_NODE, Target::Tcp(SocketAddr::new(server, 53)));
+        add(TO_OTHER_NODE, ConnectionTarget::Tcp(SocketAddr::new(server, 53)));
         if let Some(mtu) = mtu {
             // the headers of IP and UDP
             let headers = if server.is_ipv4() { 28 } else { 48 };
-            add(LARGE_PACKETS, Target::Datagram(server, name.clone(), mtu.saturating_sub(headers)));
+            add(LARGE_PACKETS, ConnectionTarget::Datagram(server, name.clone(), mtu.saturating_sub(headers)));
         }
     }
 

@@ -4,7 +4,7 @@
 use std::sync::atomic::Ordering;
 
 use engine::event::Event;
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use engine::problem::Finding;
 use kube::api::ListParams;
 use runtime::action::Context;
@@ -12,7 +12,7 @@ use runtime::failed_read::OrLog;
 use serde_json::{Value as Json, json};
 
 use super::facts::{self, API, DNS, FAILED, FROM_OTHER_NODE, TEST, TO_OTHER_NODE};
-use super::{Tester, outcome, pod};
+use super::{NodeTester, outcome, pod};
 use crate::api::{self, TEST_POD as LABEL};
 use crate::checks::nameless;
 use crate::host::failure;
@@ -66,7 +66,7 @@ pub(super) async fn denial(cx: &Context) -> Result<Option<Finding>> {
 }
 
 /// Warns once if network tests fail before the run's first change.
-pub(super) async fn warn_if_blocked(cx: &Context, tester: &Tester, results: &Facts) {
+pub(super) async fn warn_if_blocked(cx: &Context, tester: &NodeTester, results: &NodeTestFacts) {
     let mut failed = vec![API, DNS, TO_OTHER_NODE, FROM_OTHER_NODE];
     failed.retain(|test| facts::get(results, TEST, test) == Some(FAILED));
     let has_begun = tester.notes().cluster.has_begun;

@@ -7,13 +7,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::{Inventory, Node};
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::session::Session;
 
 use super::facts::{DEVICE, RESOURCE, TEST_POD};
 use super::step;
-use super::verdict::History;
+use super::verdict::PollHistory;
 use crate::args::{self, TryNewNodeArgs, VerbArgs};
 use crate::inventory::{self, is_gpu};
 use crate::verb::{Result, done, needs, pending};
@@ -39,7 +39,7 @@ impl Action for TryNewNode {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let reason = format!("testing a new node in {}", TryNewNodeArgs::of(cx)?.group);
-        Ok(pending(&handle::write(&History::default()), reason, Duration::ZERO))
+        Ok(pending(&handle::write(&PollHistory::default()), reason, Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
@@ -78,13 +78,13 @@ pub(super) async fn old_node(cx: &Context, group: &str) -> Result<Option<Node>> 
 }
 
 /// Removes the image of the test pod from the facts of an old node, because a new one need not have it.
-pub(super) fn forget_image(old: &mut Facts) {
+pub(super) fn forget_image(old: &mut NodeTestFacts) {
     old.remove(TEST_POD);
 }
 
 /// Gives the facts of an old node the amounts of a new one. A group can have machines of several sizes, but all must offer GPUs
 /// and the devices of each driver.
-pub(super) fn resize(old: &mut Facts, new: &Facts) {
+pub(super) fn resize(old: &mut NodeTestFacts, new: &NodeTestFacts) {
     for group in [RESOURCE, DEVICE] {
         let (Some(old), Some(new)) = (old.get_mut(group), new.get(group)) else { continue };
         old.retain(|name, _| group == DEVICE || is_gpu(name));
@@ -96,17 +96,17 @@ pub(super) fn resize(old: &mut Facts, new: &Facts) {
 mod tests {
     use super::super::compare::compare;
     use super::super::facts;
-    use super::super::observation::Look;
+    use super::super::observation::NodeObservation;
     use super::*;
 
     fn losses(old: &str, new: &str) -> Vec<String> {
         let mut old = facts::read(old);
-        let look = Look { facts: facts::read(new), ..Look::default() };
-        resize(&mut old, &look.facts);
-        compare(&old, &look, &Default::default(), &Default::default())
-            .losses
+        let observation = NodeObservation { facts: facts::read(new), ..NodeObservation::default() };
+        resize(&mut old, &observation.facts);
+        compare(&old, &observation, &Default::default(), &Default::default())
+            .regressions
             .into_iter()
-            .map(|loss| loss.text)
+            .map(|regression| regression.text)
             .collect()
     }
 

@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::inventory::Node;
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use runtime::action::Context;
 
 use super::facts::{self, CSI, CSI_SOCKET, FAILED, HOST_PORT, NODE_PORT, OK, REACHED_PORT, REGISTRY, TEST};
 use super::host_ports::HostPort;
 use super::ports::{self, NodePort};
-use super::reach::Reached;
+use super::reach::Reachability;
 use super::{in_api, network, on_host, pod, registries, settings};
 use crate::api;
 use crate::host::Host;
@@ -17,8 +17,8 @@ use crate::verb::Result;
 
 /// What kup has seen of a node.
 #[derive(Default)]
-pub(super) struct Look {
-    pub(super) facts: Facts,
+pub(super) struct NodeObservation {
+    pub(super) facts: NodeTestFacts,
     /// What kup has seen of each test or registry that has failed.
     pub(super) details: BTreeMap<String, String>,
     /// The tests that fail on other nodes too.
@@ -33,16 +33,16 @@ pub(super) struct Look {
     pub(super) container_folders: Vec<String>,
 }
 
-/// What a look tries besides the node itself.
+/// What an observation tests besides the node itself.
 #[derive(Default)]
-pub(super) struct Extras {
+pub(super) struct ExtraTests {
     /// A repository of each registry.
     pub(super) repositories: Vec<String>,
     pub(super) node_ports: Vec<NodePort>,
     pub(super) host_ports: Vec<HostPort>,
 }
 
-impl Look {
+impl NodeObservation {
     /// Notes the result of a test, or what kup has seen of its failure.
     pub(super) fn tested(&mut self, test: &str, result: Result<(), String>) {
         facts::set(&mut self.facts, TEST, test, if result.is_ok() { OK } else { FAILED });
@@ -52,7 +52,7 @@ impl Look {
     }
 
     /// Notes the result of a test with several connections.
-    pub(super) fn reached(&mut self, test: &str, reached: Reached) {
+    pub(super) fn reached(&mut self, test: &str, reached: Reachability) {
         facts::set(&mut self.facts, TEST, test, reached.result);
         if reached.result != OK {
             self.details.insert(test.to_string(), reached.detail);
@@ -93,7 +93,7 @@ impl Look {
     }
 
     /// Adds the facts of a second look, and keeps the better result of each test.
-    pub(super) fn improve(&mut self, mut second: Look) {
+    pub(super) fn improve(&mut self, mut second: NodeObservation) {
         for group in [TEST, REACHED_PORT, NODE_PORT, HOST_PORT, REGISTRY] {
             let Some(results) = second.facts.get_mut(group) else { continue };
             results.retain(|name, new| {
@@ -106,7 +106,7 @@ impl Look {
     }
 
     /// Keeps the sockets of the CSI drivers, and names the drivers that have never had one.
-    fn match_csi_sockets(&mut self, before: &Facts) {
+    fn match_csi_sockets(&mut self, before: &NodeTestFacts) {
         let drivers = self.facts.get(CSI).cloned().unwrap_or_default();
         let Some(sockets) = self.facts.get_mut(CSI_SOCKET) else { return };
         let had_socket = |driver: &str| facts::get(before, CSI_SOCKET, driver).is_some();
@@ -117,7 +117,7 @@ impl Look {
         }
     }
 
-    fn add(&mut self, other: Look) {
+    fn add(&mut self, other: NodeObservation) {
         facts::add(&mut self.facts, other.facts);
         self.details.extend(other.details);
         self.fails_elsewhere.extend(other.fails_elsewhere);
@@ -134,44 +134,50 @@ pub(super) fn untested(what: &str, why: &str) -> String {
 }
 
 /// Looks at another node than that of the step, and leaves no pod there.
-pub(super) async fn once(cx: &Context, node: &Node) -> Result<Look> {
-    let look = at(cx, node, &Facts::new(), &Extras::default()).await;
+pub(super) async fn once(cx: &Context, node: &Node) -> Result<NodeObservation> {
+    let observation = at(cx, node, &NodeTestFacts::new(), &ExtraTests::default()).await;
     pod::remove(cx, &node.name).await;
-    look
+    observation
 }
 
 /// Looks at a node. `before` has its earlier facts. A test pod that is still starting stays for the next look, so the caller must
 /// remove it in the end.
 #[runtime::boxed]
-pub(super) async fn at(cx: &Context, node: &Node, before: &Facts, extras: &Extras) -> Result<Look> {
+pub(super) async fn at(
+    cx: &Context,
+    node: &Node,
+    before: &NodeTestFacts,
+    extras: &ExtraTests,
+) -> Result<NodeObservation> {
     let kube = api::client(&cx.ports)?;
     let host = Host::named(cx, node);
-    let (object, tools) = futures::try_join!(in_api::node(&kube, &node.name), on_host::Tools::of(&host))?;
+    let (object, tools) = futures::try_join!(in_api::node(&kube, &node.name), on_host::HostTools::of(&host))?;
 
     // The name servers of the node are among its facts, and the tests of the pod need them.
     let (name_servers_out, name_servers) = futures::channel::oneshot::channel();
     let of_host = async {
-        let mut look = Look::default();
-        let servers = on_host::read(cx, &host, &object, &tools, &mut look).await?;
+        let mut observation = NodeObservation::default();
+        let servers = on_host::read(cx, &host, &object, &tools, &mut observation).await?;
         let usable =
             async { name_servers_out.send(network::usable_name_servers(&host, servers, before).await) };
-        let (_, tried) = futures::join!(usable, ports::try_all(cx, node, extras, &mut look));
+        let (_, tried) = futures::join!(usable, ports::try_all(cx, node, extras, &mut observation));
         tried?;
-        Ok(look)
+        Ok(observation)
     };
     let of_pod = async {
-        let mut look = Look::default();
+        let mut observation = NodeObservation::default();
         let image = tools.image(&object, before);
-        if let Some(running) = pod::launch(cx, node, &object, image, &mut look).await? {
+        if let Some(running) = pod::launch(cx, node, &object, image, &mut observation).await? {
             let name_servers = name_servers.await.unwrap_or_default();
-            let tried = network::try_pod(cx, node, &running, &tools, &name_servers, before, &mut look).await;
+            let tried =
+                network::try_pod(cx, node, &running, &tools, &name_servers, before, &mut observation).await;
             // The network of a pod is set up once, so the next look needs a new pod.
             pod::remove(cx, &node.name).await;
             tried?;
         }
-        Ok(look)
+        Ok(observation)
     };
-    let (mut look, of_host, of_pod, settings, registries) = futures::try_join!(
+    let (mut observation, of_host, of_pod, settings, registries) = futures::try_join!(
         in_api::read(cx, &kube, &object),
         of_host,
         of_pod,
@@ -180,12 +186,12 @@ pub(super) async fn at(cx: &Context, node: &Node, before: &Facts, extras: &Extra
     )?;
 
     for part in [of_host, of_pod, settings, registries] {
-        look.add(part);
+        observation.add(part);
     }
-    look.match_csi_sockets(before);
+    observation.match_csi_sockets(before);
     match &tools.error {
-        Some(error) => look.cannot_read(facts::HOST, error),
-        None => look.untested.extend(tools.untested()),
+        Some(error) => observation.cannot_read(facts::HOST, error),
+        None => observation.untested.extend(tools.untested()),
     }
-    Ok(look)
+    Ok(observation)
 }

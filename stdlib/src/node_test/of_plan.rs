@@ -1,7 +1,7 @@
 //! What the plan says about the node tests: what they connect to, cannot test, or will probably find. None of this blocks the run.
 
 use engine::inventory::Node;
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
@@ -13,7 +13,7 @@ use super::compare::STORAGE_SERVICES;
 use super::facts::{self, AT_BOOT, MOUNT, NOT_ENABLED, POD, subject_of};
 use super::host_paths::{HostPaths, is_within};
 use super::observation::untested;
-use super::on_host::{self, Tools};
+use super::on_host::{self, HostTools};
 use super::{host_ports, in_api, intended_changes, network_policy, pod, ports};
 use crate::api;
 use crate::checks::nameless;
@@ -47,7 +47,7 @@ pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)
         }
     }
     let hosts: Vec<Host> = tested.values().map(|(_, node)| Host::named(cx, node)).collect();
-    let all_tools = together(hosts.iter().map(Tools::of).collect()).await;
+    let all_tools = together(hosts.iter().map(HostTools::of).collect()).await;
 
     // Without an answer, the run still warns before its first change.
     let mut warnings = Vec::new();
@@ -102,12 +102,12 @@ fn warning(gap: &str, nodes: &[String]) -> Finding {
 }
 
 /// Returns what the rights and the policies of the cluster leave untested. They are the same for all nodes.
-async fn refused(cx: &Context, node: &Node, tools: &Tools) -> Result<Vec<String>> {
+async fn refused(cx: &Context, node: &Node, tools: &HostTools) -> Result<Vec<String>> {
     let kube = api::client(&cx.ports)?;
     let object = in_api::node(&kube, &node.name).await?;
     let mut gaps = in_api::read(cx, &kube, &object).await?.untested;
 
-    let refusal = match tools.image(&object, &Facts::new()) {
+    let refusal = match tools.image(&object, &NodeTestFacts::new()) {
         Some(image) => pod::create(cx, &object, &image).await?,
         None => Some(pod::NO_IMAGE.to_string()),
     };
@@ -216,7 +216,7 @@ pub(crate) async fn lost_at_boot(cx: &Context, reboots: &[(StepId, &Node)]) -> V
 }
 
 /// Returns the mounts of a host that nothing restores at a boot. ZFS and automounters have their own tables.
-fn manual_mounts(facts: &Facts) -> Vec<String> {
+fn manual_mounts(facts: &NodeTestFacts) -> Vec<String> {
     let mut manual = Vec::new();
     for (mount, kind) in facts.get(MOUNT).into_iter().flatten() {
         let returns = facts::get(facts, AT_BOOT, mount).is_some()

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use runtime::action::Context;
 use runtime::port::Command;
 use serde_json::Value as Json;
 
 use super::cluster_cache;
 use super::facts::{self, HOST, MOUNT, PORT, ROUTE, SERVICE, SERVICE_UPDATES, TEST_POD};
-use super::observation::{Look, untested};
+use super::observation::{NodeObservation, untested};
 use crate::host::Host;
 use crate::verb::Result;
 use crate::{api, scripts};
@@ -24,7 +24,7 @@ const SYNC_LIMIT: f64 = 10.0;
 
 /// The programs and images that the test can use on a host.
 #[derive(Default)]
-pub(super) struct Tools {
+pub(super) struct HostTools {
     /// Why kup cannot run its scripts there.
     no_shell: Option<String>,
     /// The same, if the reason is a failed command.
@@ -37,10 +37,11 @@ pub(super) struct Tools {
     sandbox: Option<String>,
 }
 
-impl Tools {
+impl HostTools {
     /// Asks a host.
-    pub(super) async fn of(host: &Host) -> Result<Tools> {
-        let without_shell = |why: &str| Ok(Tools { no_shell: Some(why.to_string()), ..Tools::default() });
+    pub(super) async fn of(host: &Host) -> Result<HostTools> {
+        let without_shell =
+            |why: &str| Ok(HostTools { no_shell: Some(why.to_string()), ..HostTools::default() });
         if host.is_windows() {
             return without_shell("it runs Windows");
         }
@@ -52,11 +53,11 @@ impl Tools {
             Err(failure) if failure.is_outage() => return Err(failure),
             Err(failure) => {
                 let error = Some(failure.message);
-                return Ok(Tools { no_shell: error.clone(), error, ..Tools::default() });
+                return Ok(HostTools { no_shell: error.clone(), error, ..HostTools::default() });
             }
         };
 
-        let mut tools = Tools::default();
+        let mut tools = HostTools::default();
         for (kind, name) in said.lines().filter_map(|line| line.split_once(' ')) {
             match kind {
                 "lacks" => tools.missing.push(name.to_string()),
@@ -101,7 +102,7 @@ impl Tools {
     }
 
     /// Returns an image for the test pod that needs no registry. If the node has lost its pause image, the pod must show that.
-    pub(super) fn image(&self, node: &Json, before: &Facts) -> Option<String> {
+    pub(super) fn image(&self, node: &Json, before: &NodeTestFacts) -> Option<String> {
         let reported = node["status"]["images"].as_array().into_iter().flatten();
         let reported = reported.flat_map(|image| image["names"].as_array().into_iter().flatten());
         let reported = reported.filter_map(Json::as_str).filter(|name| is_pause(name));
@@ -124,7 +125,7 @@ fn release_of(image: &str) -> Vec<u32> {
 }
 
 /// Returns all that the script for hosts prints.
-pub(super) async fn ask(host: &Host) -> Result<Facts> {
+pub(super) async fn ask(host: &Host) -> Result<NodeTestFacts> {
     Ok(facts::read(&host.ask(Command::read(scripts::TEST_HOST.argv(&[])).as_root()).await?))
 }
 
@@ -133,16 +134,16 @@ pub(super) async fn read(
     cx: &Context,
     host: &Host,
     node: &Json,
-    tools: &Tools,
-    look: &mut Look,
+    tools: &HostTools,
+    observation: &mut NodeObservation,
 ) -> Result<Vec<IpAddr>> {
     if !tools.reads_host() {
         return Ok(Vec::new());
     }
-    let Some(mut read) = look.unless_unknown(HOST, ask(host).await)? else { return Ok(Vec::new()) };
+    let Some(mut read) = observation.unless_unknown(HOST, ask(host).await)? else { return Ok(Vec::new()) };
     for (group, program) in [(MOUNT, "awk"), (PORT, "ss"), (SERVICE, "systemctl"), (ROUTE, "ip")] {
         if !read.contains_key(group) && tools.lacks(&[program]).is_none() {
-            look.cannot_read(group, &format!("`{program}` failed"));
+            observation.cannot_read(group, &format!("`{program}` failed"));
         }
     }
 
@@ -164,15 +165,15 @@ pub(super) async fn read(
 
     let has_proxy = read.get(PORT).is_some_and(|ports| ports.values().any(|program| program == "kube-proxy"));
     match read.remove("proxy") {
-        Some(times) => look.tested(SERVICE_UPDATES, is_synced(&times, &ip_families(node))),
+        Some(times) => observation.tested(SERVICE_UPDATES, is_synced(&times, &ip_families(node))),
         None if has_proxy => {
-            look.cannot_read(SERVICE_UPDATES, "cannot read kube-proxy metrics from port 10249")
+            observation.cannot_read(SERVICE_UPDATES, "cannot read kube-proxy metrics from port 10249")
         }
         None => {}
     }
 
     let servers = read.remove("name-server").unwrap_or_default();
-    facts::add(&mut look.facts, read);
+    facts::add(&mut observation.facts, read);
     Ok(servers.keys().filter_map(|server| server.parse().ok()).filter(is_remote).collect())
 }
 
@@ -241,7 +242,7 @@ mod tests {
         ];
         let node = json!({"status": {"images": [{"names": names}]}});
         assert_eq!(
-            Tools::default().image(&node, &Facts::new()).as_deref(),
+            HostTools::default().image(&node, &NodeTestFacts::new()).as_deref(),
             Some("registry.k8s.io/pause:3.10")
         );
     }
@@ -249,7 +250,10 @@ mod tests {
     #[test]
     fn a_node_that_has_lost_its_image_gets_a_pod_with_it() {
         let before = facts::read("test-pod image mirror.example/pause:3.10");
-        assert_eq!(Tools::default().image(&json!({}), &before).as_deref(), Some("mirror.example/pause:3.10"));
+        assert_eq!(
+            HostTools::default().image(&json!({}), &before).as_deref(),
+            Some("mirror.example/pause:3.10")
+        );
     }
 
     #[test]
@@ -276,7 +280,7 @@ mod tests {
 
     #[test]
     fn names_what_a_missing_program_excludes() {
-        let tools = Tools { missing: vec!["nsenter".to_string()], ..Tools::default() };
+        let tools = HostTools { missing: vec!["nsenter".to_string()], ..HostTools::default() };
         assert!(tools.reads_host() && !tools.enters_pods());
         assert_eq!(tools.untested(), ["pod networking, because the node has no `nsenter`"]);
     }

@@ -3,20 +3,20 @@
 use dsl::value::Value;
 use engine::event::Event;
 use engine::inventory::Node;
-use engine::node_test::{Facts, Tested};
+use engine::node_test::{NodeTestFacts, NodeTestRecord};
 use engine::problem::{Failure, Finding, RootCause};
-use engine::workloads::{NO_TRAFFIC, Noted, Traffic};
+use engine::workloads::{NO_TRAFFIC, NewWorkloadNotes, TrafficState};
 use runtime::action::{Context, Progress};
 use runtime::failed_read::{OrLog, retried};
 use serde_json::json;
 
-use super::compare::Loss;
+use super::compare::NodeRegression;
 use super::facts::{
     self, ADDRESS, API, CONFINEMENT, DNS, FROM_OTHER_NODE, HOST, KUBELET, MOUNT, OK, OWN_KUBELET, POD, PORT,
     REACHED_PORT, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
 };
-use super::verdict::Verdict;
-use super::{Tester, hints, in_api, new_node};
+use super::verdict::NodeTestVerdict;
+use super::{NodeTester, hints, in_api, new_node};
 use crate::api;
 use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST, on_one_node};
 use crate::host::{Host, failure, unit_log};
@@ -31,13 +31,13 @@ const IMAGE_STORES: [&str; 3] = ["/var/lib/containerd", "/var/lib/containers", "
 const MOST_CHANGES: usize = 4;
 
 /// Returns whether the user has accepted a regression, for this node or for all.
-pub(super) fn is_accepted(cx: &Context, node: &Node, loss: &Loss) -> bool {
+pub(super) fn is_accepted(cx: &Context, node: &Node, regression: &NodeRegression) -> bool {
     let is_accepted = |kind: FindingKind, place: &str| cx.accepted.contains(&kind.at(place, "").name());
     // The download of a runtime has asked about its settings already.
-    let is_known = loss.fact.0 == facts::RUNTIME && is_accepted(IGNORED_SETTING, &loss.name);
+    let is_known = regression.fact.0 == facts::RUNTIME && is_accepted(IGNORED_SETTING, &regression.name);
     is_known
-        || is_accepted(NODE_TEST, &loss.name)
-        || is_accepted(NODE_TEST, &on_one_node(&node.name, &loss.name))
+        || is_accepted(NODE_TEST, &regression.name)
+        || is_accepted(NODE_TEST, &on_one_node(&node.name, &regression.name))
 }
 
 /// Returns the name that kup proposes for `--accept`, if there is a safe one. `node` is the node that has failed.
@@ -67,8 +67,8 @@ fn cuts_pods_off(name: &str) -> bool {
 }
 
 /// Returns whether a regression keeps pods off a node even during an outage.
-fn endangers_pods(loss: &Loss) -> bool {
-    let (group, name) = &loss.fact;
+fn endangers_pods(regression: &NodeRegression) -> bool {
+    let (group, name) = &regression.fact;
     match *group {
         TEST => {
             matches!(name.as_str(), POD | API | DNS | TO_OTHER_NODE | FROM_OTHER_NODE | SERVICE_UPDATES)
@@ -83,7 +83,7 @@ fn endangers_pods(loss: &Loss) -> bool {
 
 /// Cordons a node that someone has uncordoned before its test.
 async fn keep_cordoned(cx: &Context, node: &Node) -> Result<()> {
-    if Tester::of(cx).is_some_and(|tester| tester.notes().guards_uncordon(&tester.plan, &node.name)) {
+    if NodeTester::of(cx).is_some_and(|tester| tester.notes().guards_uncordon(&tester.plan, &node.name)) {
         cordon::cordon_again(&api::client(&cx.ports)?, &node.name, &cx.run_id).await?;
     }
     Ok(())
@@ -91,7 +91,7 @@ async fn keep_cordoned(cx: &Context, node: &Node) -> Result<()> {
 
 /// Records that a failed node is in the load balancers, if no drain has decided about it.
 async fn note_traffic(cx: &Context, node: &Node) -> Result<()> {
-    let Some(tester) = Tester::of(cx) else { return Ok(()) };
+    let Some(tester) = NodeTester::of(cx) else { return Ok(()) };
     let kube = api::client(&cx.ports)?;
     let live = api::live_node(&kube, &node.name).await?;
     if live.is_unschedulable || live.has_marks.contains(&NO_TRAFFIC) {
@@ -100,29 +100,40 @@ async fn note_traffic(cx: &Context, node: &Node) -> Result<()> {
 
     let services = balancers::all(&kube).await?.unwrap_or_default();
     if services.iter().any(balancers::has_address) {
-        let noted = Noted { node: node.name.clone(), traffic: Some(Traffic::Unmanaged), ..Noted::default() };
+        let noted = NewWorkloadNotes {
+            node: node.name.clone(),
+            traffic: Some(TrafficState::Unmanaged),
+            ..NewWorkloadNotes::default()
+        };
         (tester.send)(Event::WorkloadsNoted(Box::new(noted)));
     }
     Ok(())
 }
 
-impl Verdict {
+impl NodeTestVerdict {
     fn has_pod(&self) -> bool {
-        facts::get(&self.look.facts, TEST, POD) == Some(OK)
+        facts::get(&self.observation.facts, TEST, POD) == Some(OK)
     }
 
     /// Ends the step of a node that has lost nothing.
     pub(super) fn passed(mut self, cx: &Context, node: &Node) -> Progress {
-        let results = self.look.facts.get(TEST).into_iter().flatten();
+        let results = self.observation.facts.get(TEST).into_iter().flatten();
         let passed = results.filter(|(_, result)| *result == OK).count();
         let has_pod = self.has_pod();
 
-        self.differences.extend(self.accepted.iter().map(|loss| format!("accepted: {}", loss.text)));
-        if let Some(tester) = Tester::of(cx) {
+        self.differences
+            .extend(self.accepted.iter().map(|regression| format!("accepted: {}", regression.text)));
+        if let Some(tester) = NodeTester::of(cx) {
             let clean = |texts: Vec<String>| texts.iter().map(|text| shown(cx, text)).collect();
-            let (differences, untested) = (clean(self.differences), clean(self.look.untested));
-            let accepted = self.accepted.iter().map(|loss| shown(cx, &loss.text)).collect();
-            tester.report(Tested { node: node.name.clone(), before: None, differences, untested, accepted });
+            let (differences, untested) = (clean(self.differences), clean(self.observation.untested));
+            let accepted = self.accepted.iter().map(|regression| shown(cx, &regression.text)).collect();
+            tester.report(NodeTestRecord {
+                node: node.name.clone(),
+                before: None,
+                differences,
+                untested,
+                accepted,
+            });
         }
         let mut result = if has_pod {
             format!("test pod started; {} passed", count(passed, "test"))
@@ -138,37 +149,38 @@ impl Verdict {
     /// Returns the failure of a node with regressions. Keeps it cordoned, and records them on it.
     pub(super) async fn failure(self, cx: &Context, node: &Node, cause: RootCause) -> Failure {
         let mut texts = Vec::new();
-        for loss in &self.losses {
-            if loss.name.ends_with(".service") {
-                unit_log::log_on_failure(&Host::named(cx, node), &loss.name);
+        for regression in &self.regressions {
+            if regression.name.ends_with(".service") {
+                unit_log::log_on_failure(&Host::named(cx, node), &regression.name);
             }
 
-            let (_, name) = &loss.fact;
+            let (_, name) = &regression.fact;
             let elsewhere =
-                if self.look.fails_elsewhere.contains(name) { ", also on other nodes" } else { "" };
-            texts.push(match self.look.details.get(name) {
-                Some(detail) => format!("{} ({detail}{elsewhere})", loss.text),
-                None => loss.text.clone(),
+                if self.observation.fails_elsewhere.contains(name) { ", also on other nodes" } else { "" };
+            texts.push(match self.observation.details.get(name) {
+                Some(detail) => format!("{} ({detail}{elsewhere})", regression.text),
+                None => regression.text.clone(),
             });
         }
         // The baseline of a new node is that of another machine.
-        let changes = in_api::changes(&self.expected, &self.look.facts);
+        let changes = in_api::changes(&self.expected, &self.observation.facts);
         if !changes.is_empty() && new_node::group_of(cx).is_none() {
             texts.push(first_of(&changes, MOST_CHANGES));
         }
         let text = shown(cx, &format!("{} failed its node test: {}", node.name, texts.join("; ")));
 
-        let mut places: Vec<String> = self.losses.iter().map(|loss| loss.name.clone()).collect();
+        let mut places: Vec<String> =
+            self.regressions.iter().map(|regression| regression.name.clone()).collect();
         places.sort();
         places.dedup();
         let hint = if cause.as_node().or(new_node::group_of(cx)).is_some() {
-            shown(cx, &hints::of_node(node, &self.losses))
+            shown(cx, &hints::of_node(node, &self.regressions))
         } else {
-            hints::of_cluster(&self.losses).to_string()
+            hints::of_cluster(&self.regressions).to_string()
         };
 
         let mut failure = Failure::of(vec![Finding { places, ..NODE_TEST.here(text).with_hint(hint) }]);
-        failure.pods_work = self.has_pod() && !self.losses.iter().any(endangers_pods);
+        failure.pods_work = self.has_pod() && !self.regressions.iter().any(endangers_pods);
         if let Err(refused) = keep_cordoned(cx, node).await {
             // After a transient error, the step is retried, and so is the cordon.
             failure.class = refused.class;
@@ -185,8 +197,8 @@ impl Verdict {
 
     /// Notes the losses on a node that kup has cordoned. Otherwise a later run would take the broken state for the usual one.
     async fn note_on_node(&self, cx: &Context, node: &Node) -> Result<()> {
-        let mut lost = Facts::new();
-        for Loss { fact: (group, name), .. } in &self.losses {
+        let mut lost = NodeTestFacts::new();
+        for NodeRegression { fact: (group, name), .. } in &self.regressions {
             let partner = match *group {
                 KUBELET => OWN_KUBELET,
                 REACHED_PORT => PORT,
@@ -199,7 +211,7 @@ impl Verdict {
             }
         }
 
-        let why = shown(cx, &format!("it failed its node test: {}", self.losses[0].text));
+        let why = shown(cx, &format!("it failed its node test: {}", self.regressions[0].text));
         let patch = json!({ "metadata": { "annotations": { BROKEN: why, LOST: json!(lost).to_string() } } });
         let note =
             |live: &api::LiveNode| (cordon::cordon_owner(live) == CordonOwner::Kup).then(|| patch.clone());

@@ -15,9 +15,9 @@ use runtime::port;
 use runtime::session::Session;
 use serde_json::{Value as Json, json};
 
-use super::Tester;
+use super::NodeTester;
 use super::facts::{self, ADDRESS, FULL, POD, TEST_POD, subject_of};
-use super::observation::Look;
+use super::observation::NodeObservation;
 use crate::api::{self, TEST_POD as MARK};
 use crate::health::pod as health;
 use crate::host::hash;
@@ -40,7 +40,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const LIFETIME: u32 = 600;
 
 /// A test pod that runs.
-pub(super) struct Running {
+pub(super) struct RunningTestPod {
     pub(super) name: String,
     /// The ID of its container, without the name of the runtime.
     pub(super) container: Option<String>,
@@ -156,7 +156,7 @@ async fn post(cx: &Context, pod: &Json) -> Result<Option<String>> {
     let kube = api::client(&cx.ports)?;
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
 
-    if let Some(tester) = Tester::of(cx) {
+    if let Some(tester) = NodeTester::of(cx) {
         tester.may_have_pods.store(true, Ordering::Relaxed);
     }
     let params = PostParams { dry_run: cx.is_plan(), field_manager: Some("kup".to_string()) };
@@ -195,42 +195,42 @@ pub(super) async fn launch(
     node: &Node,
     object: &Json,
     image: Option<String>,
-    look: &mut Look,
-) -> Result<Option<Running>> {
+    observation: &mut NodeObservation,
+) -> Result<Option<RunningTestPod>> {
     if node.windows {
         return Ok(None);
     }
     let Some(image) = image else {
-        look.cannot_read(POD, NO_IMAGE);
+        observation.cannot_read(POD, NO_IMAGE);
         return Ok(None);
     };
     let kube = api::client(&cx.ports)?;
     if let Some(why) = create(cx, object, &image).await? {
-        look.cannot_test(subject_of(POD), &why);
+        observation.cannot_test(subject_of(POD), &why);
         return Ok(None);
     }
-    facts::set(&mut look.facts, TEST_POD, "image", image);
+    facts::set(&mut observation.facts, TEST_POD, "image", image);
 
     let name = name(cx, &node.name);
     let Some(pod) = await_start(cx, &kube, &name).await? else {
-        look.tested(POD, Err("the test pod was deleted".to_string()));
+        observation.tested(POD, Err("the test pod was deleted".to_string()));
         return Ok(None);
     };
     if let Some(running) = running(&pod) {
-        look.tested(POD, Ok(()));
-        look.facts.entry(ADDRESS.to_string()).or_default();
+        observation.tested(POD, Ok(()));
+        observation.facts.entry(ADDRESS.to_string()).or_default();
         for address in &running.addresses {
-            facts::set(&mut look.facts, ADDRESS, if address.is_ipv4() { "IPv4" } else { "IPv6" }, "");
+            facts::set(&mut observation.facts, ADDRESS, if address.is_ipv4() { "IPv4" } else { "IPv6" }, "");
         }
         return Ok(Some(running));
     }
 
     let reason = pod.status.as_ref().and_then(|status| status.reason.as_deref()).unwrap_or_default();
     if reason.starts_with("OutOf") {
-        look.cannot_test(subject_of(POD), "the node has no room for a pod");
-        facts::set(&mut look.facts, TEST_POD, FULL, "");
+        observation.cannot_test(subject_of(POD), "the node has no room for a pod");
+        facts::set(&mut observation.facts, TEST_POD, FULL, "");
     } else {
-        look.tested(POD, Err(why_not_running(&kube, &pod).await));
+        observation.tested(POD, Err(why_not_running(&kube, &pod).await));
     }
     if api::is_finished(&pod) {
         remove(cx, &node.name).await;
@@ -255,12 +255,12 @@ pub(super) async fn await_start(cx: &Context, kube: &kube::Client, name: &str) -
     }
 }
 
-pub(super) fn running(pod: &Pod) -> Option<Running> {
+pub(super) fn running(pod: &Pod) -> Option<RunningTestPod> {
     let status =
         api::statuses(pod).iter().find(|status| status.name == "pause" && health::is_running(status))?;
     let addresses =
         pod.status.as_ref()?.pod_ips.iter().flatten().filter_map(|address| address.ip.parse().ok());
-    Some(Running {
+    Some(RunningTestPod {
         name: api::name(&pod.metadata).to_string(),
         container: status.container_id.as_deref().and_then(|id| id.rsplit('/').next()).map(str::to_string),
         addresses: addresses.collect(),

@@ -10,9 +10,9 @@ use runtime::action::Context;
 use serde_json::Value as Json;
 
 use super::facts::{self, HOST_PORT, NODE_PORT, OK, PORT, REACHED_PORT};
-use super::observation::{Extras, Look};
+use super::observation::{ExtraTests, NodeObservation};
 use super::other_nodes;
-use super::reach::{self, Target, Try};
+use super::reach::{self, ConnectionTarget, ConnectionTest};
 use crate::api;
 use crate::scheduling::balancers;
 use crate::verb::Result;
@@ -67,50 +67,63 @@ pub(super) fn is_http(port: &Json) -> bool {
 }
 
 /// Lets other nodes try the extra ports, and the ports that a look has found.
-pub(super) async fn try_all(cx: &Context, node: &Node, extras: &Extras, look: &mut Look) -> Result<()> {
-    let Extras { node_ports, host_ports, .. } = extras;
-    let own = look.facts.get(PORT).into_iter().flat_map(BTreeMap::keys);
+pub(super) async fn try_all(
+    cx: &Context,
+    node: &Node,
+    extras: &ExtraTests,
+    observation: &mut NodeObservation,
+) -> Result<()> {
+    let ExtraTests { node_ports, host_ports, .. } = extras;
+    let own = observation.facts.get(PORT).into_iter().flat_map(BTreeMap::keys);
     let mut numbers: Vec<String> = own.chain(node_ports.iter().map(|port| &port.number)).cloned().collect();
     let host_ports = Vec::from_iter(host_ports.iter().filter(|port| !numbers.contains(&port.number)));
     numbers.extend(host_ports.iter().map(|port| port.number.clone()));
     let results = reach::from_others(cx, node, &|_| tries(node, &numbers)).await;
-    let Some(results) = look.unless_unknown(REACHED_PORT, results)? else { return Ok(()) };
+    let Some(results) = observation.unless_unknown(REACHED_PORT, results)? else { return Ok(()) };
 
     let mut failed = Vec::new();
     for (number, reached) in results {
         if let Some(port) = host_ports.iter().find(|port| port.number == number) {
-            facts::set(&mut look.facts, HOST_PORT, &number, reached.result);
+            facts::set(&mut observation.facts, HOST_PORT, &number, reached.result);
             if reached.result != OK {
-                look.details.insert(number, format!("DaemonSet {}: {}", port.daemon_set, reached.detail));
+                observation
+                    .details
+                    .insert(number, format!("DaemonSet {}: {}", port.daemon_set, reached.detail));
             }
             continue;
         }
         let Some(port) = node_ports.iter().find(|port| port.number == number) else {
-            facts::set(&mut look.facts, REACHED_PORT, &number, reached.result);
+            facts::set(&mut observation.facts, REACHED_PORT, &number, reached.result);
             continue;
         };
-        facts::set(&mut look.facts, NODE_PORT, &number, reached.result);
+        facts::set(&mut observation.facts, NODE_PORT, &number, reached.result);
         if reached.result != OK {
-            look.details.insert(number.clone(), format!("Service {}: {}", port.service, reached.detail));
+            observation
+                .details
+                .insert(number.clone(), format!("Service {}: {}", port.service, reached.detail));
             failed.push(number);
         }
     }
 
     // The drain may have evicted the only pod of a Service. Then the other nodes do not serve it any better.
     let elsewhere = reach::from_others(cx, node, &|other| tries(other, &failed)).await;
-    for (number, there) in look.unless_unknown(REACHED_PORT, elsewhere)?.unwrap_or_default() {
-        if facts::get(&look.facts, NODE_PORT, &number)
+    for (number, there) in observation.unless_unknown(REACHED_PORT, elsewhere)?.unwrap_or_default() {
+        if facts::get(&observation.facts, NODE_PORT, &number)
             .is_some_and(|here| !facts::is_worse(here, there.result))
         {
-            look.fails_elsewhere.insert(number);
+            observation.fails_elsewhere.insert(number);
         }
     }
     Ok(())
 }
 
 /// Returns the NodePorts that fail in a look, but work on another node with the same role. A firewall can close them for a whole role.
-pub(super) async fn served_by_peers(cx: &Context, node: &Node, look: &Look) -> Result<Vec<String>> {
-    let results = look.facts.get(NODE_PORT).into_iter().flatten();
+pub(super) async fn served_by_peers(
+    cx: &Context,
+    node: &Node,
+    observation: &NodeObservation,
+) -> Result<Vec<String>> {
+    let results = observation.facts.get(NODE_PORT).into_iter().flatten();
     let failed: Vec<String> =
         results.filter(|(_, result)| *result != OK).map(|(number, _)| number.clone()).collect();
 
@@ -132,12 +145,12 @@ pub(super) async fn served_by_peers(cx: &Context, node: &Node, look: &Look) -> R
     Ok(served)
 }
 
-fn tries(node: &Node, numbers: &[String]) -> Vec<Try> {
+fn tries(node: &Node, numbers: &[String]) -> Vec<ConnectionTest> {
     let Some(Ok(address)) = node.internal_ip.as_ref().map(|address| address.parse()) else {
         return Vec::new();
     };
     let ports = numbers.iter().filter_map(|number| number.parse::<u16>().ok());
-    ports.map(|port| (port.to_string(), Target::Tcp(SocketAddr::new(address, port)))).collect()
+    ports.map(|port| (port.to_string(), ConnectionTarget::Tcp(SocketAddr::new(address, port)))).collect()
 }
 
 #[cfg(test)]

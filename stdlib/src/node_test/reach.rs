@@ -37,7 +37,7 @@ pub(super) const REFUSED: &str = "refused the connection";
 
 /// Something that a test connects to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Target {
+pub(super) enum ConnectionTarget {
     Tcp(SocketAddr),
     /// A name server that must resolve this name.
     Lookup(IpAddr, String),
@@ -45,13 +45,13 @@ pub(super) enum Target {
     Datagram(IpAddr, String, usize),
 }
 
-impl Target {
+impl ConnectionTarget {
     /// Returns the argument for the script.
     fn argument(&self) -> String {
         let (server, name, size) = match self {
-            Target::Tcp(address) => return format!("tcp,{},{}", address.ip(), address.port()),
-            Target::Lookup(server, name) => (server, name, 0),
-            Target::Datagram(server, name, size) => (server, name, *size),
+            ConnectionTarget::Tcp(address) => return format!("tcp,{},{}", address.ip(), address.port()),
+            ConnectionTarget::Lookup(server, name) => (server, name, 0),
+            ConnectionTarget::Datagram(server, name, size) => (server, name, *size),
         };
 
         let query = dns::query(name, if name.ends_with(".arpa") { dns::PTR } else { dns::A });
@@ -66,7 +66,7 @@ impl Target {
     /// Says what is wrong with an answer of the script.
     fn problem(&self, answer: &str) -> Option<String> {
         if let Some(code) = answer.strip_prefix("rcode-") {
-            let Target::Lookup(_, name) = self else { return None };
+            let ConnectionTarget::Lookup(_, name) = self else { return None };
             let error = match code {
                 "2" => "SERVFAIL",
                 "3" => "NXDOMAIN",
@@ -77,7 +77,7 @@ impl Target {
         }
         match (answer, self) {
             ("open", _) => None,
-            ("refused", Target::Tcp(address)) if address.port() == CLOSED_PORT => None,
+            ("refused", ConnectionTarget::Tcp(address)) if address.port() == CLOSED_PORT => None,
             ("refused", _) => Some(format!("{self} {REFUSED}")),
             ("silent", _) => Some(format!("{self} timed out")),
             _ => Some(format!("{self} is unreachable")),
@@ -85,22 +85,22 @@ impl Target {
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for ConnectionTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Target::Tcp(address) if address.port() == CLOSED_PORT => address.ip().fmt(f),
-            Target::Tcp(address) => address.fmt(f),
-            Target::Lookup(server, _) | Target::Datagram(server, ..) => server.fmt(f),
+            ConnectionTarget::Tcp(address) if address.port() == CLOSED_PORT => address.ip().fmt(f),
+            ConnectionTarget::Tcp(address) => address.fmt(f),
+            ConnectionTarget::Lookup(server, _) | ConnectionTarget::Datagram(server, ..) => server.fmt(f),
         }
     }
 }
 
 /// A test and one of its targets. A test has the best result of its targets.
-pub(super) type Try = (String, Target);
+pub(super) type ConnectionTest = (String, ConnectionTarget);
 
 /// The result of a test.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Reached {
+pub(super) struct Reachability {
     /// [`OK`], [`FLAKY`] or [`FAILED`].
     pub(super) result: &'static str,
     /// What kup has seen of a failure.
@@ -108,20 +108,20 @@ pub(super) struct Reached {
 }
 
 /// The result of each test that could run.
-pub(super) type Results = BTreeMap<String, Reached>;
+pub(super) type ConnectionResults = BTreeMap<String, Reachability>;
 
 /// Tries targets from the network of a process.
-pub(super) async fn from_pod(host: &Host, pid: &str, tries: &[Try]) -> Result<Results> {
+pub(super) async fn from_pod(host: &Host, pid: &str, tries: &[ConnectionTest]) -> Result<ConnectionResults> {
     run(host, pid, FROM_POD, tries).await
 }
 
 /// Tries targets from the network of a node.
-pub(super) async fn from_node(host: &Host, tries: &[Try]) -> Result<Results> {
+pub(super) async fn from_node(host: &Host, tries: &[ConnectionTest]) -> Result<ConnectionResults> {
     let results = tokio::time::timeout(ANSWER_LIMIT, run(host, "0", FROM_NODE, tries)).await;
     results.map_err(|_| Failure::transient(format!("{} did not respond in time", host.name)))?
 }
 
-async fn run(host: &Host, pid: &str, times: usize, tries: &[Try]) -> Result<Results> {
+async fn run(host: &Host, pid: &str, times: usize, tries: &[ConnectionTest]) -> Result<ConnectionResults> {
     let times = times.to_string();
     let targets: Vec<String> = tries.iter().map(|(_, target)| target.argument()).collect();
     let args: Vec<&str> = [pid, &times].into_iter().chain(targets.iter().map(String::as_str)).collect();
@@ -129,7 +129,7 @@ async fn run(host: &Host, pid: &str, times: usize, tries: &[Try]) -> Result<Resu
     Ok(results(&said, tries))
 }
 
-fn results(said: &str, tries: &[Try]) -> Results {
+fn results(said: &str, tries: &[ConnectionTest]) -> ConnectionResults {
     let mut answers: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
     for (number, answer) in said.lines().filter_map(|line| line.split_once(' ')) {
         if let Ok(number) = number.parse() {
@@ -137,7 +137,7 @@ fn results(said: &str, tries: &[Try]) -> Results {
         }
     }
 
-    let mut results = Results::new();
+    let mut results = ConnectionResults::new();
     for (number, answers) in answers {
         let Some((test, target)) = tries.get(number) else { continue };
         let problems: Vec<String> = answers.iter().filter_map(|answer| target.problem(answer)).collect();
@@ -148,12 +148,12 @@ fn results(said: &str, tries: &[Try]) -> Results {
                 (FLAKY, format!("{problem} in {} of {} attempts", problems.len(), answers.len()))
             }
         };
-        keep_best(&mut results, test, Reached { result, detail });
+        keep_best(&mut results, test, Reachability { result, detail });
     }
     results
 }
 
-fn keep_best(results: &mut Results, test: &str, new: Reached) {
+fn keep_best(results: &mut ConnectionResults, test: &str, new: Reachability) {
     if results.get(test).is_none_or(|known| facts::is_worse(known.result, new.result)) {
         results.insert(test.to_string(), new);
     }
@@ -164,9 +164,9 @@ fn keep_best(results: &mut Results, test: &str, new: Reached) {
 pub(super) async fn from_others(
     cx: &Context,
     node: &Node,
-    tries_of: &(dyn Fn(&Node) -> Vec<Try> + Sync),
-) -> Result<Results> {
-    let mut results = Results::new();
+    tries_of: &(dyn Fn(&Node) -> Vec<ConnectionTest> + Sync),
+) -> Result<ConnectionResults> {
+    let mut results = ConnectionResults::new();
     let mut last_failure = None;
     // The second pair takes part only if the first one is down.
     for others in other_nodes(cx, node, 2 * OTHER_NODES).chunks(OTHER_NODES) {
@@ -210,14 +210,14 @@ pub(super) async fn from_others(
 mod tests {
     use super::*;
 
-    fn result(target: Target, said: &str) -> (&'static str, String) {
-        let Reached { result, detail } = results(said, &[("test".to_string(), target)])["test"].clone();
+    fn result(target: ConnectionTarget, said: &str) -> (&'static str, String) {
+        let Reachability { result, detail } = results(said, &[("test".to_string(), target)])["test"].clone();
         (result, detail)
     }
 
     #[test]
     fn one_failed_connection_makes_a_target_flaky() {
-        let target = Target::Tcp("10.96.0.1:443".parse().unwrap());
+        let target = ConnectionTarget::Tcp("10.96.0.1:443".parse().unwrap());
         let detail = "10.96.0.1:443 timed out in 1 of 3 attempts".to_string();
         assert_eq!(result(target, "0 open\n0 silent\n0 open\n"), (FLAKY, detail));
     }
@@ -226,14 +226,14 @@ mod tests {
     fn servfail_resolves_no_name_but_shows_that_packets_arrive() {
         let server = "10.96.0.10".parse().unwrap();
         let detail = "10.96.0.10 returned SERVFAIL for a.b".to_string();
-        assert_eq!(result(Target::Lookup(server, "a.b".into()), "0 rcode-2\n"), (FAILED, detail));
-        assert_eq!(result(Target::Datagram(server, "a.b".into(), 0), "0 rcode-2\n").0, OK);
+        assert_eq!(result(ConnectionTarget::Lookup(server, "a.b".into()), "0 rcode-2\n"), (FAILED, detail));
+        assert_eq!(result(ConnectionTarget::Datagram(server, "a.b".into(), 0), "0 rcode-2\n").0, OK);
     }
 
     #[test]
     fn a_large_query_is_padded_to_its_size() {
         assert_eq!(&dns::query("a.local.", dns::A)[12..], b"\x01a\x05local\0\0\x01\0\x01");
-        let target = Target::Datagram("10.0.0.1".parse().unwrap(), "a.local".into(), 1025);
+        let target = ConnectionTarget::Datagram("10.0.0.1".parse().unwrap(), "a.local".into(), 1025);
         assert!(target.argument().ends_with("%1000s"));
     }
 }

@@ -10,8 +10,8 @@ use runtime::failed_read::OrLog;
 use runtime::port::Command;
 
 use super::facts::{self, FAILED, OK, REGISTRY};
-use super::observation::Look;
-use super::on_host::Tools;
+use super::observation::NodeObservation;
+use super::on_host::HostTools;
 use super::other_nodes;
 use crate::api::{self, ListSource, registry_of};
 use crate::host::{Host, failure};
@@ -40,36 +40,48 @@ pub(super) async fn of_pods(cx: &Context, node: &Node) -> Result<Vec<String>> {
 }
 
 /// Asks the registry of each repository.
-pub(super) async fn ask(cx: &Context, node: &Node, tools: &Tools, repositories: &[String]) -> Result<Look> {
-    let mut look = Look::default();
+pub(super) async fn ask(
+    cx: &Context,
+    node: &Node,
+    tools: &HostTools,
+    repositories: &[String],
+) -> Result<NodeObservation> {
+    let mut observation = NodeObservation::default();
     if repositories.is_empty() || !tools.reads_host() {
-        return Ok(look);
+        return Ok(observation);
     }
-    let Some(errors) = look.unless_unknown(REGISTRY, errors(cx, node, repositories).await)? else {
-        return Ok(look);
+    let Some(errors) = observation.unless_unknown(REGISTRY, errors(cx, node, repositories).await)? else {
+        return Ok(observation);
     };
 
     for (repository, error) in errors {
         let answer = answer_in(&error);
-        facts::set(&mut look.facts, REGISTRY, &repository, answer);
+        facts::set(&mut observation.facts, REGISTRY, &repository, answer);
         if answer != OK {
-            look.details.insert(repository, last_cause(error.trim_start_matches(MIRRORED).trim_start()));
-        } else if error.starts_with(MIRRORED) && look.untested.is_empty() {
-            look.cannot_test(
+            observation
+                .details
+                .insert(repository, last_cause(error.trim_start_matches(MIRRORED).trim_start()));
+        } else if error.starts_with(MIRRORED) && observation.untested.is_empty() {
+            observation.cannot_test(
                 "the registries behind a mirror",
                 "containerd 2 reports only the mirror's answer",
             );
         }
     }
-    Ok(look)
+    Ok(observation)
 }
 
 /// Says why a worse answer for a repository need not be the fault of this node.
-pub(super) async fn excuse(cx: &Context, node: &Node, repository: &str, look: &Look) -> Option<&'static str> {
-    let answer = facts::get(&look.facts, REGISTRY, repository)?;
+pub(super) async fn excuse(
+    cx: &Context,
+    node: &Node,
+    repository: &str,
+    observation: &NodeObservation,
+) -> Option<&'static str> {
+    let answer = facts::get(&observation.facts, REGISTRY, repository)?;
     let Some(other) = other_nodes(cx, node, 1).pop() else {
         // A registry that wants a password, or shows a certificate, is running.
-        let error = look.details.get(repository)?;
+        let error = observation.details.get(repository)?;
         let is_running = answer == LOGIN || error.contains("certificate") || error.contains("HTTPS client");
         return if is_running { None } else { Some("it is unreachable, and the drain may have evicted it") };
     };

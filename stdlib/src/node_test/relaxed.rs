@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use engine::node_test::Facts;
-use engine::plan::effects::{Certainty, Change, HostEffects};
+use engine::node_test::NodeTestFacts;
+use engine::plan::effects::{Certainty, HostChange, HostEffects};
 use engine::plan::{Plan, StepId};
 use engine::problem::Finding;
 use indexmap::{IndexMap, IndexSet};
@@ -18,19 +18,19 @@ use crate::checks::nameless;
 use crate::host::{Host, failure, together};
 
 /// The groups of facts that an argument can name, each with the change that removes such a fact.
-const NAMED: [(&str, Change); 4] = [
-    (MOUNT, Change::Unmount),
-    (PORT, Change::ClosePort),
-    (ROUTE, Change::RemoveRoute),
-    (SERVICE, Change::Stop),
+const NAMED: [(&str, HostChange); 4] = [
+    (MOUNT, HostChange::Unmount),
+    (PORT, HostChange::ClosePort),
+    (ROUTE, HostChange::RemoveRoute),
+    (SERVICE, HostChange::Stop),
 ];
 
 /// The changes that have no subject.
-const SETTINGS: [(Change, &str); 4] = [
-    (Change::Kubelet, "new kubelet settings"),
-    (Change::Runtime, "new runtime settings"),
-    (Change::StaticPods, "closed control plane ports"),
-    (Change::HugePages, "fewer huge pages"),
+const SETTINGS: [(HostChange, &str); 4] = [
+    (HostChange::Kubelet, "new kubelet settings"),
+    (HostChange::Runtime, "new runtime settings"),
+    (HostChange::StaticPods, "closed control plane ports"),
+    (HostChange::HugePages, "fewer huge pages"),
 ];
 
 /// Returns a warning for each mount, port, route or service of a tested node that an unknown binary names.
@@ -62,7 +62,7 @@ pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)
         .collect()
 }
 
-fn named_facts(effects: &HostEffects, facts: &Facts) -> Vec<String> {
+fn named_facts(effects: &HostEffects, facts: &NodeTestFacts) -> Vec<String> {
     let mut texts = Vec::new();
     for (group, change) in NAMED {
         for name in facts.get(group).into_iter().flat_map(|known| known.keys()) {
@@ -99,7 +99,9 @@ pub fn notes(plan: &Plan, playbook_dir: &Path) -> IndexSet<String> {
 
         let effects = local_files::effects(step, playbook_dir);
         let answer = |change| match change {
-            Change::Kubelet | Change::Runtime => intended_changes::may_configure(step, &effects, change),
+            HostChange::Kubelet | HostChange::Runtime => {
+                intended_changes::may_configure(step, &effects, change)
+            }
             _ => effects.does_to(change, None),
         };
         let accepted = SETTINGS.iter().filter(|(change, _)| answer(*change) == Certainty::Unknown);

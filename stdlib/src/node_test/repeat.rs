@@ -8,9 +8,9 @@ use runtime::failed_read::retried;
 use runtime::step_warnings::warn_in_step;
 use runtime::workloads::OnWait;
 
-use super::Tester;
+use super::NodeTester;
 use super::step::poll_node;
-use super::verdict::History;
+use super::verdict::PollHistory;
 use crate::verb::Result;
 use crate::{api, handle};
 
@@ -19,7 +19,8 @@ pub(crate) async fn test_again(cx: &Context, test: &Step, waiting: OnWait<'_>) -
     let Some(node) = test.tested_node().and_then(|name| cx.inventory.nodes.get(name)) else {
         return Ok(false);
     };
-    let has_baseline = Tester::of(cx).is_some_and(|tester| tester.notes().for_soak.contains_key(&node.name));
+    let has_baseline =
+        NodeTester::of(cx).is_some_and(|tester| tester.notes().for_soak.contains_key(&node.name));
     if !has_baseline || test.is_turned_off() || node.outside_cluster {
         return Ok(false);
     }
@@ -37,7 +38,7 @@ pub(crate) async fn test_again(cx: &Context, test: &Step, waiting: OnWait<'_>) -
         args: test.args.clone(),
         ..cx.clone()
     };
-    let mut history = handle::write(&History { follows_soak: true, ..History::default() });
+    let mut history = handle::write(&PollHistory { follows_soak: true, ..PollHistory::default() });
     loop {
         let progress = retried(&cx.ports, || Box::pin(poll_node(&cx, node, &history))).await?;
         let Progress::Pending { handle, reason, again } = progress else { return Ok(true) };

@@ -8,12 +8,12 @@ use runtime::action::Context;
 use runtime::credentials;
 
 use super::facts::{self, CLOCK, KUBELET, OWN, OWN_KUBELET, RUNTIME};
-use super::observation::Look;
-use super::on_host::Tools;
-use crate::components::containerd::Settings;
-use crate::components::settings::{Kubelet, etcd_data};
+use super::observation::NodeObservation;
+use super::on_host::HostTools;
+use crate::components::containerd::ContainerdSettings;
+use crate::components::settings::{KubeletSettings, etcd_data};
 use crate::document::leaves;
-use crate::host::facts::{Query, TIME};
+use crate::host::facts::{FactQuery, TIME};
 use crate::host::flags::MANIFESTS;
 use crate::host::runtimes::{CONTAINERD, Runtime};
 use crate::host::{facts as queries, hash, rancher};
@@ -29,71 +29,71 @@ const DEFAULTS: &str = "containerd config default";
 const LONGEST_VALUE: usize = 60;
 
 /// Reads the settings of a node.
-pub(super) async fn read(cx: &Context, node: &Node, tools: &Tools) -> Result<Look> {
-    let mut look = Look::default();
+pub(super) async fn read(cx: &Context, node: &Node, tools: &HostTools) -> Result<NodeObservation> {
+    let mut observation = NodeObservation::default();
     if !tools.reads_host() {
-        return Ok(look);
+        return Ok(observation);
     }
     let runtime = Runtime::of(node);
     let containerd =
         runtime.filter(|runtime| runtime.name == CONTAINERD && rancher::distribution(node).is_none());
 
     let (etcd, _) = MANIFESTS[0];
-    let mut all: Vec<Query> = queries::queries(&[TIME, MANIFESTS[0]]);
+    let mut all: Vec<FactQuery> = queries::queries(&[TIME, MANIFESTS[0]]);
     all.extend(runtime.and_then(Runtime::images_query));
     if let Some(containerd) = containerd {
         all.push(queries::file(&containerd.configuration));
         all.extend(queries::queries(&[(IN_USE, IN_USE), (DEFAULTS, DEFAULTS)]));
     }
     // Without the name of the node, the views can name all nodes with this problem together.
-    let read = Kubelet::read(cx, node, all).await.map_err(|failure| {
+    let read = KubeletSettings::read(cx, node, all).await.map_err(|failure| {
         let message = failure.message.trim_start_matches(&format!("{}: ", node.name)).to_string();
         Failure { message, ..failure }
     });
-    let Some(kubelet) = look.unless_unknown(KUBELET, read)? else {
-        return Ok(look);
+    let Some(kubelet) = observation.unless_unknown(KUBELET, read)? else {
+        return Ok(observation);
     };
     let said = &kubelet.facts;
 
     if let Some((ahead, uncertainty)) = said.ahead {
         let is_right = ahead.abs() - uncertainty < CLOCK_LIMIT;
-        look.tested(CLOCK, if is_right { Ok(()) } else { Err(format!("by {:.0}s", ahead.abs())) });
+        observation.tested(CLOCK, if is_right { Ok(()) } else { Err(format!("by {:.0}s", ahead.abs())) });
     }
-    add_kubelet(&kubelet, &mut look);
+    add_kubelet(&kubelet, &mut observation);
     if let Some(used) =
         containerd.and_then(|c| used_settings(said.of(&c.configuration), said.of(DEFAULTS), said.of(IN_USE)))
     {
-        look.facts.insert(RUNTIME.to_string(), used);
+        observation.facts.insert(RUNTIME.to_string(), used);
     }
 
-    look.folders.push(kubelet.flag("root-dir").unwrap_or("/var/lib/kubelet").to_string());
-    look.folders.extend(runtime.map(|runtime| runtime.images(said)));
-    look.container_folders = look.folders.clone();
-    look.folders.extend(rancher::distribution(node).map(|_| "/var/lib/rancher".to_string()));
+    observation.folders.push(kubelet.flag("root-dir").unwrap_or("/var/lib/kubelet").to_string());
+    observation.folders.extend(runtime.map(|runtime| runtime.images(said)));
+    observation.container_folders = observation.folders.clone();
+    observation.folders.extend(rancher::distribution(node).map(|_| "/var/lib/rancher".to_string()));
     if node.etcd {
-        look.folders.push(etcd_data(said.of(etcd)).on_node);
+        observation.folders.push(etcd_data(said.of(etcd)).on_node);
     }
-    Ok(look)
+    Ok(observation)
 }
 
 /// Adds the settings of a kubelet. The user's own ones are in files that kubeadm does not write.
-fn add_kubelet(kubelet: &Kubelet, look: &mut Look) {
-    look.facts.entry(OWN_KUBELET.to_string()).or_default();
+fn add_kubelet(kubelet: &KubeletSettings, observation: &mut NodeObservation) {
+    observation.facts.entry(OWN_KUBELET.to_string()).or_default();
     for (name, value) in leaves(&kubelet.configuration) {
-        facts::set(&mut look.facts, KUBELET, &name, storable(&name, &value));
+        facts::set(&mut observation.facts, KUBELET, &name, storable(&name, &value));
     }
     for (path, drop_in) in kubelet.files.iter().skip(1) {
         for name in leaves(drop_in).into_keys() {
-            facts::set(&mut look.facts, OWN_KUBELET, &name, path);
+            facts::set(&mut observation.facts, OWN_KUBELET, &name, path);
         }
     }
 
     for source in &kubelet.sources {
         for (flag, value) in &source.flags {
             let name = format!("--{flag}");
-            facts::set(&mut look.facts, KUBELET, &name, storable(&name, value));
+            facts::set(&mut observation.facts, KUBELET, &name, storable(&name, value));
             if !source.is_kubeadms && source.place.starts_with('/') {
-                facts::set(&mut look.facts, OWN_KUBELET, &name, &source.place);
+                facts::set(&mut observation.facts, OWN_KUBELET, &name, &source.place);
             }
         }
     }
@@ -114,16 +114,16 @@ fn storable(name: &str, value: &str) -> String {
 /// Returns the names of the user's settings that containerd uses. It has no values, because they can be passwords. Returns `None`
 /// if containerd does not show its settings.
 fn used_settings(file: &str, defaults: &str, in_use: &str) -> Option<BTreeMap<String, String>> {
-    let (defaults, in_use) = (Settings::parse(defaults), Settings::parse(in_use));
+    let (defaults, in_use) = (ContainerdSettings::parse(defaults), ContainerdSettings::parse(in_use));
     if defaults.is_empty() || in_use.is_empty() {
         return None;
     }
 
     let mut used = BTreeMap::new();
-    for (path, value) in Settings::parse(file).active() {
+    for (path, value) in ContainerdSettings::parse(file).active() {
         if in_use.has(path, value) {
             // Many files begin as a copy of the defaults.
-            let origin: &mut String = used.entry(Settings::name(path).to_string()).or_default();
+            let origin: &mut String = used.entry(ContainerdSettings::name(path).to_string()).or_default();
             if !defaults.has(path, value) {
                 *origin = OWN.to_string();
             }

@@ -11,10 +11,10 @@ use runtime::action::{Action, Arguments, Check, Context, Progress};
 use runtime::failed_read::if_available;
 use runtime::step_warnings::warn_in_step;
 
-use super::compare::{Loss, PATIENCE};
+use super::compare::{NodeRegression, PATIENCE};
 use super::facts::TEST;
-use super::verdict::{CLEAN_ROUNDS, History, Verdict};
-use super::{Tester, baseline, cluster, cluster_cache, in_api, pod};
+use super::verdict::{CLEAN_ROUNDS, NodeTestVerdict, PollHistory};
+use super::{NodeTester, baseline, cluster, cluster_cache, in_api, pod};
 use crate::api::{self, ListSource};
 use crate::args::{self, TryNodeArgs, VerbArgs};
 use crate::scheduling::cordon::{self, CordonOwner};
@@ -49,7 +49,7 @@ impl Action for TryNode {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let reason = format!("testing {}", args::node_of(cx)?);
-        Ok(pending(&handle::write(&History::default()), reason, Duration::ZERO))
+        Ok(pending(&handle::write(&PollHistory::default()), reason, Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
@@ -59,11 +59,11 @@ impl Action for TryNode {
 
 /// Looks at a node once more. Ends the step if it has lost nothing, or if waiting cannot help.
 pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Result<Progress> {
-    let mut history: History = handle::read(handle)?;
+    let mut history: PollHistory = handle::read(handle)?;
     let began = cx.ports.clock.now();
-    let verdict = Verdict::of(cx, node, &mut history).await?;
+    let verdict = NodeTestVerdict::of(cx, node, &mut history).await?;
     history.waited += cx.ports.clock.now().saturating_sub(began);
-    if verdict.losses.is_empty() {
+    if verdict.regressions.is_empty() {
         if history.rounds_due > 1 {
             history.rounds_due -= 1;
             history.waited += POLL_INTERVAL;
@@ -78,19 +78,19 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
     }
 
     history.rounds_due = CLEAN_ROUNDS;
-    if is_worth_waiting(cx, node, &verdict.losses, history.waited).await? {
+    if is_worth_waiting(cx, node, &verdict.regressions, history.waited).await? {
         let again = next_poll(cx, POLL_INTERVAL.max(history.waited / 20));
         history.waited += again;
         let reason = Reason::from(format!("waiting for {} to pass its node test", node.name))
-            .because(verdict.losses[0].text.clone());
+            .because(verdict.regressions[0].text.clone());
         return Ok(pending(&handle::write(&history), reason.blaming(verdict.root_cause(cx, node)), again));
     }
 
     pod::remove(cx, &node.name).await;
-    if verdict.is_unchanged && verdict.losses.iter().any(|loss| loss.fact.0 == TEST) {
+    if verdict.is_unchanged && verdict.regressions.iter().any(|regression| regression.fact.0 == TEST) {
         return Err(Box::pin(failure_of_cause(cx, node, verdict, &history)).await?);
     }
-    if let Some(mut of_cluster) = cluster::regression_by_upgrade(cx, &verdict.look.facts).await {
+    if let Some(mut of_cluster) = cluster::regression_by_upgrade(cx, &verdict.observation.facts).await {
         // The node stays cordoned until its own findings are repaired or accepted too.
         of_cluster.findings.extend(verdict.failure(cx, node, RootCause::cluster()).await.findings);
         return Err(of_cluster);
@@ -109,23 +109,28 @@ async fn clear_record(cx: &Context, node: &str) -> Result<()> {
 }
 
 /// Tests all nodes, and returns the failure of the one that is really broken.
-async fn failure_of_cause(cx: &Context, node: &Node, verdict: Verdict, history: &History) -> Result<Failure> {
+async fn failure_of_cause(
+    cx: &Context,
+    node: &Node,
+    verdict: NodeTestVerdict,
+    history: &PollHistory,
+) -> Result<Failure> {
     let mut broken = cluster_cache::survey(cx).await?.broken();
     let (mut node, mut verdict) = (node, verdict);
     if !broken.contains(&node.name)
         && let Some(worst) = broken.first().and_then(|name| cx.inventory.nodes.get(name))
     {
-        let there = Verdict::of(cx, worst, &mut History::default()).await;
+        let there = NodeTestVerdict::of(cx, worst, &mut PollHistory::default()).await;
         pod::remove(cx, &worst.name).await;
         let there = there?;
-        if !there.losses.is_empty() {
+        if !there.regressions.is_empty() {
             (node, verdict) = (worst, there);
         }
     }
 
     let is_everywhere = broken.is_empty()
         && history.reference.is_some()
-        && !verdict.losses.iter().any(|loss| history.passes_there.contains(&loss.fact.1));
+        && !verdict.regressions.iter().any(|regression| history.passes_there.contains(&regression.fact.1));
     let cause = if is_everywhere { RootCause::cluster() } else { verdict.root_cause(cx, node) };
     let mut failure = verdict.failure(cx, node, cause).await;
     broken.retain(|name| *name != node.name);
@@ -144,7 +149,7 @@ fn node_of(cx: &Context) -> Result<&Node> {
 
 /// Returns whether the changes that the plan has expected have not happened, so that the node has never left service.
 async fn is_untouched(cx: &Context, node: &Node) -> Result<bool> {
-    let Some(tester) = Tester::of(cx) else { return Ok(false) };
+    let Some(tester) = NodeTester::of(cx) else { return Ok(false) };
     let is_always_tested = tester.turns.get(&node.name).is_none_or(|turn| turn.is_always_tested);
     if is_always_tested || tester.notes().before.contains_key(&node.name) {
         return Ok(false);
@@ -159,13 +164,18 @@ pub(crate) async fn has_failed_test(cx: &Context, node: &str) -> Result<bool> {
 }
 
 /// Returns whether the losses can still end by themselves.
-async fn is_worth_waiting(cx: &Context, node: &Node, losses: &[Loss], waited: Duration) -> Result<bool> {
-    let is_over = |loss: &Loss| waited >= loss.patience;
+async fn is_worth_waiting(
+    cx: &Context,
+    node: &Node,
+    regressions: &[NodeRegression],
+    waited: Duration,
+) -> Result<bool> {
+    let is_over = |regression: &NodeRegression| waited >= regression.patience;
     // The message should not name what is only late.
-    if !losses.iter().any(is_over) || (waited < PATIENCE && !losses.iter().all(is_over)) {
+    if !regressions.iter().any(is_over) || (waited < PATIENCE && !regressions.iter().all(is_over)) {
         return Ok(true);
     }
-    let can_return = losses.iter().all(|loss| !loss.patience.is_zero());
+    let can_return = regressions.iter().all(|regression| !regression.patience.is_zero());
     Ok(can_return && waited < AGENT_PATIENCE && has_starting_agents(cx, node).await?)
 }
 

@@ -9,7 +9,7 @@ use runtime::action::Context;
 use runtime::failed_read::OrLog;
 
 use super::facts::{self, API, FLAKY, FROM_OTHER_NODE, OK, POD, SECOND_ADDRESS, TEST};
-use super::observation::{self, Look};
+use super::observation::{self, NodeObservation};
 
 const AT_ONCE: usize = 20;
 
@@ -17,10 +17,10 @@ const AT_ONCE: usize = 20;
 const OWN_TESTS: [&str; 4] = [POD, API, FROM_OTHER_NODE, SECOND_ADDRESS];
 
 /// How badly each node fails these tests. A node that passes them has 0.
-pub(super) struct Survey(IndexMap<String, usize>);
+pub(super) struct FailureSurvey(IndexMap<String, usize>);
 
 /// Tests each node that can run a test pod.
-pub(super) async fn of_all_nodes(cx: &Context) -> Survey {
+pub(super) async fn of_all_nodes(cx: &Context) -> FailureSurvey {
     let mut looks = Vec::new();
     for node in
         cx.inventory.nodes.values().filter(|node| node.ready && !node.windows && !node.outside_cluster)
@@ -30,17 +30,17 @@ pub(super) async fn of_all_nodes(cx: &Context) -> Survey {
 
     let mut scores = IndexMap::new();
     let mut looks = futures::stream::iter(looks).buffered(AT_ONCE);
-    while let Some((node, look)) = looks.next().await {
+    while let Some((node, observation)) = looks.next().await {
         // The step fails anyway, and this only helps to find the cause.
-        if let Some(look) = look.or_log() {
-            scores.insert(node.name.clone(), score(&look));
+        if let Some(observation) = observation.or_log() {
+            scores.insert(node.name.clone(), score(&observation));
         }
     }
-    Survey(scores)
+    FailureSurvey(scores)
 }
 
-fn score(look: &Look) -> usize {
-    let of_test = |test: &&str| match facts::get(&look.facts, TEST, test) {
+fn score(observation: &NodeObservation) -> usize {
+    let of_test = |test: &&str| match facts::get(&observation.facts, TEST, test) {
         None | Some(OK) => 0,
         Some(FLAKY) => 1,
         Some(_) => 2,
@@ -48,7 +48,7 @@ fn score(look: &Look) -> usize {
     OWN_TESTS.iter().map(of_test).sum()
 }
 
-impl Survey {
+impl FailureSurvey {
     /// Returns the nodes that do worse than the best one, the worst first.
     pub(super) fn broken(&self) -> Vec<String> {
         let best = self.0.values().min();

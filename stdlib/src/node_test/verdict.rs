@@ -3,24 +3,24 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::node_test::{Facts, NodeBaseline};
+use engine::node_test::{NodeBaseline, NodeTestFacts};
 use engine::problem::RootCause;
 use runtime::action::Context;
 use runtime::step_warnings::warn_in_step;
 use serde::{Deserialize, Serialize};
 
-use super::compare::{self, Comparison, Loss, PATIENCE};
+use super::compare::{self, FactComparison, NodeRegression, PATIENCE};
 use super::facts::{
     self, API, DNS, ESSENTIAL, FAILED, GROUPS, HOST_PORT, LIMIT, NODE_PORT, OK, POD, PORT, REGISTRY,
     SERVICE_UPDATES, TEST,
 };
 use super::host_paths::HostPaths;
 use super::host_ports::{self, HostPort, START_PATIENCE};
-use super::intended_changes::Asked;
-use super::observation::{self, Extras, Look};
+use super::intended_changes::IntendedChanges;
+use super::observation::{self, ExtraTests, NodeObservation};
 use super::{
-    Tester, baseline, cluster, cluster_cache, in_api, network_policy, new_node, other_nodes, outcome, ports,
-    registries,
+    NodeTester, baseline, cluster, cluster_cache, in_api, network_policy, new_node, other_nodes, outcome,
+    ports, registries,
 };
 use crate::args::{TryNodeArgs, VerbArgs};
 use crate::finding::LOST_FLAG;
@@ -35,7 +35,7 @@ pub(super) const CLEAN_ROUNDS: u32 = 3;
 /// The results of the earlier polls. They are the handle of the step.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct History {
+pub(super) struct PollHistory {
     /// How long the step has waited. A clock would also count the time in which no kup has run.
     #[serde(with = "handle::millis")]
     pub(super) waited: Duration,
@@ -50,14 +50,14 @@ pub(super) struct History {
     pub(super) follows_soak: bool,
 }
 
-/// The result of one look at a node.
-pub(super) struct Verdict {
+/// The verdict on one observation of a node.
+pub(super) struct NodeTestVerdict {
     /// The facts with which the node was compared.
-    pub(super) expected: Facts,
-    pub(super) look: Look,
+    pub(super) expected: NodeTestFacts,
+    pub(super) observation: NodeObservation,
     /// The regressions that are not accepted.
-    pub(super) losses: Vec<Loss>,
-    pub(super) accepted: Vec<Loss>,
+    pub(super) regressions: Vec<NodeRegression>,
+    pub(super) accepted: Vec<NodeRegression>,
     pub(super) differences: Vec<String>,
     /// Whether the test follows no change, as in `std/validate`.
     pub(super) is_unchanged: bool,
@@ -65,11 +65,11 @@ pub(super) struct Verdict {
     pub(super) has_record: bool,
 }
 
-impl Verdict {
-    pub(super) async fn of(cx: &Context, node: &Node, history: &mut History) -> Result<Verdict> {
+impl NodeTestVerdict {
+    pub(super) async fn of(cx: &Context, node: &Node, history: &mut PollHistory) -> Result<NodeTestVerdict> {
         let kube = api::client(&cx.ports)?;
         let object = in_api::node(&kube, &node.name).await?;
-        let (before, mut asked) = noted(cx, node, history.follows_soak);
+        let (before, mut intended) = noted(cx, node, history.follows_soak);
         let lost = baseline::lost_earlier(&object);
         if history.rounds_due == 0 && (before.has_failed || !lost.is_empty()) {
             history.rounds_due = CLEAN_ROUNDS;
@@ -81,8 +81,8 @@ impl Verdict {
             && cordoned_by.is_some_and(|run| *run != *cx.run_id)
             && baseline::saved(&object).is_some()
         {
-            asked.kubelet = true;
-            asked.runtime = true;
+            intended.kubelet = true;
+            intended.runtime = true;
         }
         let baseline =
             if before.facts.is_empty() { baseline::saved(&object).unwrap_or_default() } else { before.facts };
@@ -91,64 +91,69 @@ impl Verdict {
         let is_unchanged = expected.is_empty() && cordoned_by.is_none() && new_node::group_of(cx).is_none();
 
         let extras = extras(cx, node, &expected, is_unchanged).await?;
-        let mut look = observation::at(cx, node, &expected, &extras).await?;
-        if !look.unknown.is_empty() && expected.is_empty() {
+        let mut observation = observation::at(cx, node, &expected, &extras).await?;
+        if !observation.unknown.is_empty() && expected.is_empty() {
             // No baseline makes the step insist on these facts, so a single error would leave them out.
-            look = observation::at(cx, node, &expected, &extras).await?;
+            observation = observation::at(cx, node, &expected, &extras).await?;
         }
         if new_node::group_of(cx).is_some() {
-            new_node::resize(&mut expected, &look.facts);
+            new_node::resize(&mut expected, &observation.facts);
         }
         if baseline.is_empty() && !is_unchanged && !before.has_begun {
-            look.untested.push(baseline::missing("none was recorded before the change"));
+            observation.untested.push(baseline::missing("none was recorded before the change"));
         }
-        note_vanished_tests(&expected, &mut look);
-        expect_like_another_node(cx, node, &look, &mut expected, history).await?;
+        note_vanished_tests(&expected, &mut observation);
+        expect_like_another_node(cx, node, &observation, &mut expected, history).await?;
         if is_unchanged {
-            for port in ports::served_by_peers(cx, node, &look).await? {
+            for port in ports::served_by_peers(cx, node, &observation).await? {
                 facts::set(&mut expected, NODE_PORT, &port, OK);
             }
         }
-        let restriction = expect_essentials(cx, &look, &mut expected).await?;
+        let restriction = expect_essentials(cx, &observation, &mut expected).await?;
 
         let mut paths = HostPaths::default();
-        if compare::has_other_mounts(&expected, &look.facts) {
+        if compare::has_other_mounts(&expected, &observation.facts) {
             paths = cluster_cache::host_paths(cx).await?.resolved_on(&Host::named(cx, node)).await?;
             for kind in &paths.forbidden {
-                look.cannot_test(&format!("the mounts that {kind}s use"), "kup is not allowed to list them");
+                observation
+                    .cannot_test(&format!("the mounts that {kind}s use"), "kup is not allowed to list them");
             }
         }
-        let Comparison { mut losses, differences } = compare::compare(&expected, &look, &paths, &asked);
-        await_unready_servers(&extras.host_ports, history.waited, &mut losses, &mut look);
-        losses.extend(unproven(&expected, &lost, &look, !losses.is_empty()));
-        name_uncompared(&baseline, &mut look);
+        let FactComparison { mut regressions, differences } =
+            compare::compare(&expected, &observation, &paths, &intended);
+        await_unready_servers(&extras.host_ports, history.waited, &mut regressions, &mut observation);
+        regressions.extend(unproven(&expected, &lost, &observation, !regressions.is_empty()));
+        name_uncompared(&baseline, &mut observation);
 
-        let mut verdict = Verdict {
+        let mut verdict = NodeTestVerdict {
             expected,
-            look,
-            losses: Vec::new(),
+            observation,
+            regressions: Vec::new(),
             accepted: Vec::new(),
             differences,
             is_unchanged,
             has_record: object["metadata"]["annotations"][LOST].is_string(),
         };
-        for loss in losses {
-            verdict.weigh(cx, node, loss).await;
+        for regression in regressions {
+            verdict.weigh(cx, node, regression).await;
         }
         verdict.name_old_failures(history, restriction.as_deref());
         Ok(verdict)
     }
 
     /// Keeps a loss, unless the user has accepted it, or its cause is outside of the cluster.
-    async fn weigh(&mut self, cx: &Context, node: &Node, loss: Loss) {
-        if outcome::is_accepted(cx, node, &loss) {
-            self.accepted.push(loss);
+    async fn weigh(&mut self, cx: &Context, node: &Node, regression: NodeRegression) {
+        if outcome::is_accepted(cx, node, &regression) {
+            self.accepted.push(regression);
             return;
         }
 
-        let (group, name) = &loss.fact;
-        let elsewhere =
-            if self.look.fails_elsewhere.contains(name) { Some("it fails on other nodes too") } else { None };
+        let (group, name) = &regression.fact;
+        let elsewhere = if self.observation.fails_elsewhere.contains(name) {
+            Some("it fails on other nodes too")
+        } else {
+            None
+        };
         let is_cluster_wide = elsewhere.is_some() || cx.inventory.nodes.len() == 1;
         let (subject, excuse) = match *group {
             // No further node should be drained while the API or cluster DNS is down.
@@ -158,21 +163,22 @@ impl Verdict {
                 Some("it fails cluster-wide, and the API server is not downgraded yet"),
             ),
             NODE_PORT => (format!("NodePort {name}"), elsewhere),
-            REGISTRY => {
-                (format!("the registry {}", loss.name), registries::excuse(cx, node, name, &self.look).await)
-            }
+            REGISTRY => (
+                format!("the registry {}", regression.name),
+                registries::excuse(cx, node, name, &self.observation).await,
+            ),
             _ => (String::new(), None),
         };
         match excuse {
-            Some(why) => self.look.cannot_test(&subject, why),
-            None => self.losses.push(loss),
+            Some(why) => self.observation.cannot_test(&subject, why),
+            None => self.regressions.push(regression),
         }
     }
 
     /// Names the tests that fail without being a loss, because they prove nothing.
-    fn name_old_failures(&mut self, history: &History, restriction: Option<&str>) {
+    fn name_old_failures(&mut self, history: &PollHistory, restriction: Option<&str>) {
         let mut old = Vec::new();
-        for test in self.look.failed_tests() {
+        for test in self.observation.failed_tests() {
             let why = match (facts::get(&self.expected, TEST, test), &history.reference) {
                 (Some(OK), _) => continue,
                 (Some(_), _) => "it was already failing before the change",
@@ -183,7 +189,7 @@ impl Verdict {
             let why = format!("{why}: {}", facts::failure_of(test));
             old.push(observation::untested(facts::subject_of(test), &why));
         }
-        for (port, result) in self.look.facts.get(NODE_PORT).into_iter().flatten() {
+        for (port, result) in self.observation.facts.get(NODE_PORT).into_iter().flatten() {
             if result != OK && facts::get(&self.expected, NODE_PORT, port) != Some(OK) {
                 let why = if self.is_unchanged {
                     "it fails, and kup found no node with this role that serves it"
@@ -193,13 +199,15 @@ impl Verdict {
                 old.push(observation::untested(&format!("NodePort {port}"), why));
             }
         }
-        self.look.untested.extend(old);
+        self.observation.untested.extend(old);
     }
 
     pub(super) fn root_cause(&self, cx: &Context, node: &Node) -> RootCause {
-        let is_shared = |loss: &Loss| loss.fact.0 == TEST && self.look.fails_elsewhere.contains(&loss.fact.1);
+        let is_shared = |regression: &NodeRegression| {
+            regression.fact.0 == TEST && self.observation.fails_elsewhere.contains(&regression.fact.1)
+        };
         // The API server and etcd of a control plane node can be the other side.
-        let is_elsewhere = !node.control_plane && self.losses.iter().all(is_shared);
+        let is_elsewhere = !node.control_plane && self.regressions.iter().all(is_shared);
         // A run cannot leave out or roll back a node that a provider has created.
         if is_elsewhere || new_node::group_of(cx).is_some() {
             RootCause::cluster()
@@ -210,33 +218,38 @@ impl Verdict {
 }
 
 /// Returns what the run knows of a node, and which changes it asks for.
-fn noted(cx: &Context, node: &Node, follows_soak: bool) -> (NodeBaseline, Asked) {
-    let Some(tester) = Tester::of(cx) else { return Default::default() };
+fn noted(cx: &Context, node: &Node, follows_soak: bool) -> (NodeBaseline, IntendedChanges) {
+    let Some(tester) = NodeTester::of(cx) else { return Default::default() };
     if let Some(group) = new_node::group_of(cx) {
         let mut before = tester.notes().before.get(group).cloned().unwrap_or_default();
         new_node::forget_image(&mut before.facts);
-        return (before, Asked::default());
+        return (before, IntendedChanges::default());
     }
 
     let notes = tester.notes();
     let baselines = if follows_soak { &notes.for_soak } else { &notes.before };
     let before = baselines.get(&node.name).cloned().unwrap_or_default();
     let turn = tester.turns.get(&node.name);
-    let mut asked =
+    let mut intended =
         turn.map(|turn| turn.asked(&tester.plan, &cx.playbook_dir, &notes.untaken)).unwrap_or_default();
 
     // The repair of a failed step often is a new setting.
-    asked.kubelet |= before.may_be_edited;
-    asked.runtime |= before.may_be_edited;
-    asked.overwrites_edits =
+    intended.kubelet |= before.may_be_edited;
+    intended.runtime |= before.may_be_edited;
+    intended.overwrites_edits =
         tester.overwrites_edits || cx.accepted.contains(&LOST_FLAG.at(&node.name, "").name());
     // The user knows that the upgrade drops flags, and a flag can open a port.
-    asked.static_pods |= asked.overwrites_edits;
-    (before, asked)
+    intended.static_pods |= intended.overwrites_edits;
+    (before, intended)
 }
 
 /// Returns the registries and the ports that the baseline has results for. An unchanged node gets the NodePorts of the plan.
-async fn extras(cx: &Context, node: &Node, expected: &Facts, is_unchanged: bool) -> Result<Extras> {
+async fn extras(
+    cx: &Context,
+    node: &Node,
+    expected: &NodeTestFacts,
+    is_unchanged: bool,
+) -> Result<ExtraTests> {
     let answered = expected.get(REGISTRY).into_iter().flatten().filter(|(_, answer)| *answer != FAILED);
     let repositories = answered.map(|(repository, _)| repository.clone()).collect();
 
@@ -261,75 +274,93 @@ async fn extras(cx: &Context, node: &Node, expected: &Facts, is_unchanged: bool)
         host_ports = host_ports::of_node(cx, node).await?;
         host_ports.retain(|port| reached.remove(&port.number).is_some());
     }
-    Ok(Extras { repositories, node_ports, host_ports })
+    Ok(ExtraTests { repositories, node_ports, host_ports })
 }
 
 /// Waits a while for the host ports of unready pods, and then leaves these pods to the workload watch. They may need the uncordon.
-fn await_unready_servers(ports: &[HostPort], waited: Duration, losses: &mut Vec<Loss>, look: &mut Look) {
+fn await_unready_servers(
+    ports: &[HostPort],
+    waited: Duration,
+    regressions: &mut Vec<NodeRegression>,
+    observation: &mut NodeObservation,
+) {
     for port in ports.iter().filter(|port| !port.is_ready) {
         let fact = (HOST_PORT, port.number.clone());
-        let Some(index) = losses.iter().position(|loss| loss.fact == fact) else { continue };
+        let Some(index) = regressions.iter().position(|regression| regression.fact == fact) else { continue };
         let why = format!("the pod of DaemonSet {} is not Ready", port.daemon_set);
         if waited < START_PATIENCE {
-            losses[index].patience = Duration::MAX;
-            losses[index].text = format!("host port {} is unreachable, and {why}", port.number);
+            regressions[index].patience = Duration::MAX;
+            regressions[index].text = format!("host port {} is unreachable, and {why}", port.number);
         } else {
-            losses.remove(index);
-            look.cannot_test(&format!("host port {}", port.number), &why);
+            regressions.remove(index);
+            observation.cannot_test(&format!("host port {}", port.number), &why);
         }
     }
 }
 
 /// Returns what a look should show and does not: the return of an earlier loss, and the facts that kup could read before.
-fn unproven(expected: &Facts, lost: &Facts, look: &Look, has_losses: bool) -> Vec<Loss> {
-    let loss = |group, name: &String, text| Loss {
+fn unproven(
+    expected: &NodeTestFacts,
+    lost: &NodeTestFacts,
+    observation: &NodeObservation,
+    has_regressions: bool,
+) -> Vec<NodeRegression> {
+    let regression = |group, name: &String, text| NodeRegression {
         name: name.clone(),
         text,
         fact: (group, name.clone()),
         patience: PATIENCE,
     };
-    let mut losses = Vec::new();
-    for (fact, error) in look.unknown.iter().filter(|(fact, _)| facts::has(expected, fact)) {
-        losses.push(loss(
+    let mut regressions = Vec::new();
+    for (fact, error) in observation.unknown.iter().filter(|(fact, _)| facts::has(expected, fact)) {
+        regressions.push(regression(
             facts::HOST,
             fact,
             format!("kup cannot test {} again: {error}", facts::subject_of(fact)),
         ));
     }
-    if has_losses || !losses.is_empty() {
-        return losses;
+    if has_regressions || !regressions.is_empty() {
+        return regressions;
     }
 
     for group in [TEST, LIMIT] {
         for name in lost.get(group).into_iter().flat_map(|values| values.keys()) {
-            if facts::get(&look.facts, group, name).is_none() {
-                losses.push(loss(group, name, format!("kup cannot test {} again", facts::subject_of(name))));
+            if facts::get(&observation.facts, group, name).is_none() {
+                regressions.push(regression(
+                    group,
+                    name,
+                    format!("kup cannot test {} again", facts::subject_of(name)),
+                ));
             }
         }
     }
-    losses
+    regressions
 }
 
 /// Handles the tests that passed before, and now have neither a result nor an error.
-fn note_vanished_tests(expected: &Facts, look: &mut Look) {
-    let is_explained = !look.untested.is_empty() || !look.unknown.is_empty();
+fn note_vanished_tests(expected: &NodeTestFacts, observation: &mut NodeObservation) {
+    let is_explained = !observation.untested.is_empty() || !observation.unknown.is_empty();
     for (test, before) in expected.get(TEST).into_iter().flatten() {
-        if before != OK || facts::get(&look.facts, TEST, test).is_some() || look.unknown.contains_key(test) {
+        if before != OK
+            || facts::get(&observation.facts, TEST, test).is_some()
+            || observation.unknown.contains_key(test)
+        {
             continue;
         }
         // A kube-proxy that cannot reach the API opens no port, so it looks like a node without one.
-        if test == SERVICE_UPDATES && look.facts.contains_key(PORT) {
-            look.tested(test, Err("it no longer serves its metrics".to_string()));
+        if test == SERVICE_UPDATES && observation.facts.contains_key(PORT) {
+            observation.tested(test, Err("it no longer serves its metrics".to_string()));
         } else if !is_explained {
-            look.cannot_test(facts::subject_of(test), "the test could not be repeated after the change");
+            observation
+                .cannot_test(facts::subject_of(test), "the test could not be repeated after the change");
         }
     }
 }
 
 /// Names the facts that are unknown, or that only one side of the comparison has.
-fn name_uncompared(baseline: &Facts, look: &mut Look) {
-    for (fact, error) in look.unknown.clone() {
-        look.cannot_test(facts::subject_of(&fact), &error);
+fn name_uncompared(baseline: &NodeTestFacts, observation: &mut NodeObservation) {
+    for (fact, error) in observation.unknown.clone() {
+        observation.cannot_test(facts::subject_of(&fact), &error);
     }
     if baseline.is_empty() {
         return;
@@ -338,20 +369,25 @@ fn name_uncompared(baseline: &Facts, look: &mut Look) {
     // A look without a pod or a peer has said why, and asks only the registries that answered before.
     let is_explained = |group| [LIMIT, facts::REACHED_PORT, REGISTRY].contains(&group);
     for (group, subject) in GROUPS {
-        match (baseline.contains_key(group), look.facts.contains_key(group)) {
-            (false, true) => {
-                look.cannot_test(&format!("{subject} for regressions"), "the baseline has no such data")
+        match (baseline.contains_key(group), observation.facts.contains_key(group)) {
+            (false, true) => observation
+                .cannot_test(&format!("{subject} for regressions"), "the baseline has no such data"),
+            (true, false) if !is_explained(group) => {
+                observation.cannot_test(subject, "kup can no longer read them")
             }
-            (true, false) if !is_explained(group) => look.cannot_test(subject, "kup can no longer read them"),
             _ => {}
         }
     }
 }
 
 /// Expects the essential tests to pass even if nothing shows that they ever did. Returns why a policy may forbid them.
-async fn expect_essentials(cx: &Context, look: &Look, expected: &mut Facts) -> Result<Option<String>> {
+async fn expect_essentials(
+    cx: &Context,
+    observation: &NodeObservation,
+    expected: &mut NodeTestFacts,
+) -> Result<Option<String>> {
     let is_open = |test: &&str| ESSENTIAL.contains(test) && facts::get(expected, TEST, test).is_none();
-    let open: Vec<&str> = look.failed_tests().filter(is_open).collect();
+    let open: Vec<&str> = observation.failed_tests().filter(is_open).collect();
     if open.iter().any(|test| *test != POD)
         && let Some(restriction) = network_policy::egress_restriction(cx).await?
     {
@@ -368,12 +404,12 @@ async fn expect_essentials(cx: &Context, look: &Look, expected: &mut Facts) -> R
 async fn expect_like_another_node(
     cx: &Context,
     node: &Node,
-    look: &Look,
-    expected: &mut Facts,
-    history: &mut History,
+    observation: &NodeObservation,
+    expected: &mut NodeTestFacts,
+    history: &mut PollHistory,
 ) -> Result<()> {
     let unknown: Vec<&str> =
-        look.failed_tests().filter(|test| facts::get(expected, TEST, test).is_none()).collect();
+        observation.failed_tests().filter(|test| facts::get(expected, TEST, test).is_none()).collect();
     if unknown.is_empty() {
         return Ok(());
     }

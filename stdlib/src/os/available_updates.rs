@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 
 use dsl::value::Value;
-use engine::plan::{Step, Work};
+use engine::plan::{ExpectedWork, Step};
 use engine::problem::{Advice, Finding, Remedy};
 use runtime::action::Context;
 use serde::Deserialize;
@@ -14,7 +14,7 @@ use crate::args::{OsUpgradeArgs, VerbArgs};
 use crate::finding::{OS_RELEASE, RUNTIME};
 use crate::handle;
 use crate::host::{Host, failure, runtimes};
-use crate::packages::{KUBERNETES, Package, Packages, is_rancher};
+use crate::packages::{KUBERNETES, NodePackages, Package, is_rancher};
 use crate::verb::{Result, count, first_of};
 
 /// The names of kernel packages on distributions with rpm.
@@ -32,7 +32,7 @@ const RPM_KERNELS: [&str; 9] = [
 
 /// How much an update can break, in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Risk {
+pub enum UpdateRisk {
     /// Any other package.
     Ordinary,
     /// The container runtime.
@@ -41,19 +41,19 @@ pub enum Risk {
     Kernel,
 }
 
-impl Risk {
-    fn of(package: &str) -> Risk {
+impl UpdateRisk {
+    fn of(package: &str) -> UpdateRisk {
         match package {
-            "containerd" | "containerd.io" | "cri-o" | "crun" | "runc" => Risk::Runtime,
-            _ if is_kernel(package) => Risk::Kernel,
-            _ => Risk::Ordinary,
+            "containerd" | "containerd.io" | "cri-o" | "crun" | "runc" => UpdateRisk::Runtime,
+            _ if is_kernel(package) => UpdateRisk::Kernel,
+            _ => UpdateRisk::Ordinary,
         }
     }
 
     /// Returns the highest risk among the updates that the plan lists for an `os upgrade` step, if it lists any.
-    pub fn of_step(step: &Step) -> Option<Risk> {
-        let Work::Change { current, .. } = &step.work else { return None };
-        current.split(['(', ',', ')']).nth(1).filter(|_| OsUpgradeArgs::is_of(step)).map(Risk::of)
+    pub fn of_step(step: &Step) -> Option<UpdateRisk> {
+        let ExpectedWork::Change { current, .. } = &step.work else { return None };
+        current.split(['(', ',', ')']).nth(1).filter(|_| OsUpgradeArgs::is_of(step)).map(UpdateRisk::of)
     }
 }
 
@@ -70,8 +70,8 @@ fn is_locked(host: &Host) -> bool {
 }
 
 /// Returns the package manager of a node. On Amazon Linux, it uses the release that the step names.
-pub(super) async fn packages<'a>(cx: &Context, host: &'a Host) -> Result<Packages<'a>> {
-    let mut packages = Packages::of(host).await?;
+pub(super) async fn packages<'a>(cx: &Context, host: &'a Host) -> Result<NodePackages<'a>> {
+    let mut packages = NodePackages::of(host).await?;
     let release = OsUpgradeArgs::of(cx)?.release.filter(|_| is_locked(host));
     packages.options.extend(release.map(|release| format!("--releasever={release}")));
     Ok(packages)
@@ -89,7 +89,7 @@ pub(super) fn missing_release(cx: &Context, host: &Host) -> Result<Option<Findin
 
 /// The packages that have updates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Updates {
+pub(crate) struct AvailableUpdates {
     /// Packages of the operating system.
     pub(crate) own: Vec<String>,
     /// Kubernetes packages that are not held.
@@ -121,9 +121,9 @@ impl NewMinor {
     }
 }
 
-impl Updates {
+impl AvailableUpdates {
     /// Lists the available updates, according to the node's package index.
-    pub(crate) async fn of(packages: &Packages<'_>) -> Result<Updates> {
+    pub(crate) async fn of(packages: &NodePackages<'_>) -> Result<AvailableUpdates> {
         let all = packages.updates().await?;
         let mut names: Vec<String> = all.iter().map(|update| update.name.clone()).collect();
         names.sort();
@@ -134,7 +134,7 @@ impl Updates {
 
         let is_kubernetes = |name: &String| KUBERNETES.contains(&name.as_str()) || is_rancher(name);
         let (kubernetes, own) = names.into_iter().partition(is_kubernetes);
-        Ok(Updates { own, kubernetes, runtimes })
+        Ok(AvailableUpdates { own, kubernetes, runtimes })
     }
 
     /// Returns whether there is a kernel update.
@@ -142,11 +142,11 @@ impl Updates {
         self.own.iter().any(|name| is_kernel(name))
     }
 
-    /// Counts the packages and names the first ones. The riskiest comes first, where [`Risk::of_step`] reads it.
+    /// Counts the packages and names the first ones. The riskiest comes first, where [`UpdateRisk::of_step`] reads it.
     pub(super) fn text(&self) -> String {
         const MOST_NAMES: usize = 12;
         let mut names = self.own.clone();
-        names.sort_by_key(|name| Reverse(Risk::of(name)));
+        names.sort_by_key(|name| Reverse(UpdateRisk::of(name)));
         format!(
             "{} ({})",
             count(names.len(), "outdated package"),
@@ -156,21 +156,25 @@ impl Updates {
 
     /// Returns the fields for the result of a verb.
     pub(crate) fn record(&self) -> Value {
-        handle::write(&Summary { packages: self.own.len(), kernel: self.has_kernel() })
+        handle::write(&UpdateSummary { packages: self.own.len(), kernel: self.has_kernel() })
     }
 }
 
 /// The updates of a node, as the result of a verb and the journal have them.
 #[derive(Clone, Copy, Default, serde::Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Summary {
+pub(super) struct UpdateSummary {
     pub(super) packages: usize,
     /// Whether there is a kernel update.
     pub(super) kernel: bool,
 }
 
 /// Returns the updates of runtimes that do not certainly keep the minor version. `updates` has the newest ones first.
-async fn new_minors(packages: &Packages<'_>, names: &[String], updates: &[Package]) -> Result<Vec<NewMinor>> {
+async fn new_minors(
+    packages: &NodePackages<'_>,
+    names: &[String],
+    updates: &[Package],
+) -> Result<Vec<NewMinor>> {
     let runtimes: Vec<String> = names.iter().filter(|name| runtimes::is_package(name)).cloned().collect();
     let mut found = Vec::new();
     if runtimes.is_empty() {
@@ -205,7 +209,7 @@ mod tests {
                     Conf openssl (3.0.17-1 Debian-Security:12/stable-security [amd64])\n";
         let fixture = Fixture::default().says("apt-get -s -q --with-new-pkgs upgrade -o APT::Color=0", said);
         let host = Host::of(&fixture.step(&[])).unwrap();
-        let updates = Updates::of(&Packages::of(&host).await.unwrap()).await.unwrap();
+        let updates = AvailableUpdates::of(&NodePackages::of(&host).await.unwrap()).await.unwrap();
         assert_eq!(updates.own, ["linux-image-6.1.0-40-amd64", "openssl"]);
         assert_eq!(updates.kubernetes, ["kubelet"]);
         assert!(updates.has_kernel());
@@ -226,7 +230,7 @@ mod tests {
             let mut cx = fixture.step(&[]);
             fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
             let host = Host::of(&cx).unwrap();
-            let updates = Updates::of(&Packages::of(&host).await.unwrap()).await.unwrap();
+            let updates = AvailableUpdates::of(&NodePackages::of(&host).await.unwrap()).await.unwrap();
             assert_eq!(
                 (updates.own.clone(), updates.has_kernel()),
                 (own.iter().map(|n| n.to_string()).collect(), kernel)

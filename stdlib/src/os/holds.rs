@@ -9,15 +9,15 @@ use crate::args::{OsUpgradeArgs, VerbArgs};
 use crate::checks::Findings;
 use crate::finding::UNHELD_PACKAGES;
 use crate::host::Host;
-use crate::os::available_updates::{self, Updates};
-use crate::packages::{KUBERNETES, Packages, is_rancher};
+use crate::os::available_updates::{self, AvailableUpdates};
+use crate::packages::{KUBERNETES, NodePackages, is_rancher};
 use crate::verb::Result;
 
 /// Returns the packages that the command of the upgrade must leave out, or the finding that prevents it. kup cannot tell a script
 /// to leave out a package.
 pub(super) fn to_exclude(
-    packages: &Packages<'_>,
-    updates: &Updates,
+    packages: &NodePackages<'_>,
+    updates: &AvailableUpdates,
     has_script: bool,
 ) -> Result<Vec<String>, Box<Finding>> {
     let (mut except, loose): (Vec<String>, Vec<String>) =
@@ -41,7 +41,7 @@ pub(super) fn to_exclude(
 }
 
 /// Returns the finding for packages of Kubernetes that would change.
-fn would_change(packages: &Packages<'_>, loose: &[String]) -> Finding {
+fn would_change(packages: &NodePackages<'_>, loose: &[String]) -> Finding {
     let text = format!(
         "the OS update would also change the version of {}, because they are not held",
         loose.join(", ")
@@ -70,7 +70,7 @@ pub(crate) async fn check(cx: &Context, node: &Node, changes_repository: bool) -
         return Ok(findings);
     }
 
-    let updates = Updates::of(&packages).await?;
+    let updates = AvailableUpdates::of(&packages).await?;
     let has_script = OsUpgradeArgs::of(cx)?.script.is_some();
     if let Err(finding) = to_exclude(&packages, &updates, has_script) {
         findings.refuse(*finding);

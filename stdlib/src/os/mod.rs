@@ -9,7 +9,7 @@ pub(crate) mod holds;
 mod os_updates;
 mod os_upgrade;
 
-pub use available_updates::Risk;
+pub use available_updates::UpdateRisk;
 
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {

@@ -6,7 +6,7 @@ use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 
 use crate::host::Host;
-use crate::os::available_updates::{self, Updates};
+use crate::os::available_updates::{self, AvailableUpdates};
 use crate::packages::needs_reboot;
 use crate::verb::{Result, needs, with_fields};
 
@@ -27,7 +27,7 @@ impl Action for OsUpdates {
 
         let packages = available_updates::packages(cx, &host).await?;
         packages.update_all().await?;
-        let updates = Updates::of(&packages).await?;
+        let updates = AvailableUpdates::of(&packages).await?;
         let reboot = needs_reboot(&host).await?;
         let wanted = Value::Bool(reboot || !updates.own.is_empty());
         let more = [("reboot", Value::Bool(reboot)), ("wanted", wanted)];

@@ -14,9 +14,9 @@ use crate::commands::run_script;
 use crate::finding::UNHELD_PACKAGES;
 use crate::handle;
 use crate::host::{Host, background};
-use crate::os::available_updates::{self, Summary, Updates};
+use crate::os::available_updates::{self, AvailableUpdates, UpdateSummary};
 use crate::os::holds;
-use crate::packages::{Packages, needs_reboot};
+use crate::packages::{NodePackages, needs_reboot};
 use crate::verb::{Result, needs_with, with_fields};
 
 const WHAT: &str = "the upgrade";
@@ -27,14 +27,14 @@ pub(crate) struct OsUpgrade;
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Handle {
-    before: Summary,
+    before: UpdateSummary,
 }
 
 #[async_trait]
 impl Action for OsUpgrade {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
-        let updates = Updates::of(&available_updates::packages(cx, &host).await?).await?;
+        let updates = AvailableUpdates::of(&available_updates::packages(cx, &host).await?).await?;
         let warnings = Vec::from_iter(updates.runtimes.iter().map(|runtime| runtime.excluded(&host.name)));
         if updates.own.is_empty() {
             let findings = Findings { warnings, ..Findings::default() };
@@ -55,14 +55,14 @@ impl Action for OsUpgrade {
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let before: Summary = handle::read(before)?;
+        let before: UpdateSummary = handle::read(before)?;
         let packages = available_updates::packages(cx, &host).await?;
         if let Some(unit) = background::find_if_long(cx, &host).await? {
             return Ok(background::started(cx, &handle::add(&unit, &Handle { before }), &host, WHAT));
         }
 
         let script = OsUpgradeArgs::of(cx)?.script;
-        let mut updates = Updates::of(&packages).await?;
+        let mut updates = AvailableUpdates::of(&packages).await?;
         if script.is_some() && cx.accepted.contains(&UNHELD_PACKAGES.on(&host.name, "").name()) {
             // The plan has named the new version of the runtime, and the user answers for the script.
             updates.runtimes.clear();
@@ -83,7 +83,7 @@ impl Action for OsUpgrade {
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let Handle { before } = handle::read(handle)?;
-        let evaluate = async |host, output| ended(cx, &Packages::of(&host).await?, before, &output).await;
+        let evaluate = async |host, output| ended(cx, &NodePackages::of(&host).await?, before, &output).await;
         background::follow(cx, handle, WHAT, evaluate).await
     }
 
@@ -101,7 +101,12 @@ pub(super) async fn check_script(cx: &Context) -> Result<String> {
 }
 
 /// Evaluates an upgrade that has ended.
-async fn ended(cx: &Context, packages: &Packages<'_>, before: Summary, output: &Output) -> Result<Progress> {
+async fn ended(
+    cx: &Context,
+    packages: &NodePackages<'_>,
+    before: UpdateSummary,
+    output: &Output,
+) -> Result<Progress> {
     packages.expect_change(WHAT, output, can_repeat(cx, packages.host, before)).await?;
 
     // A new kernel needs a reboot, even if nothing on the node reports it.
@@ -110,18 +115,18 @@ async fn ended(cx: &Context, packages: &Packages<'_>, before: Summary, output: &
 }
 
 /// Returns whether a failed upgrade has changed no package. kup cannot tell what a user's script has done.
-async fn can_repeat(cx: &Context, host: &Host, before: Summary) -> Result<bool> {
+async fn can_repeat(cx: &Context, host: &Host, before: UpdateSummary) -> Result<bool> {
     if OsUpgradeArgs::of(cx)?.script.is_some() {
         return Ok(false);
     }
-    let pending = Updates::of(&available_updates::packages(cx, host).await?).await?;
+    let pending = AvailableUpdates::of(&available_updates::packages(cx, host).await?).await?;
     Ok(pending.own.len() == before.packages)
 }
 
 #[cfg(test)]
 mod tests {
     use engine::inventory::PackageManager;
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::{self, Fixture, perform};
@@ -159,9 +164,11 @@ mod tests {
 
     #[tokio::test]
     async fn an_unknown_error_is_retried_only_if_no_package_has_changed() {
-        for (code, pending, class) in
-            [(0, OPENSSL, Class::Transient), (0, "", Class::Final), (100, "", Class::Final)]
-        {
+        for (code, pending, class) in [
+            (0, OPENSSL, FailureClass::Transient),
+            (0, "", FailureClass::Final),
+            (100, "", FailureClass::Final),
+        ] {
             let fixture =
                 Fixture::default().says(ASK, OPENSSL).says(ASK, OPENSSL).ends(ASK, code, pending, "");
             let fixture = fixture.ends(UPGRADE, 100, "", "broken");
@@ -170,7 +177,7 @@ mod tests {
 
         let script = ("script", Value::Path("update.sh".into()));
         let cx = Fixture::default().says(ASK, OPENSSL).step(&[script]);
-        let before = Summary { packages: 1, kernel: false };
+        let before = UpdateSummary { packages: 1, kernel: false };
         assert_eq!(can_repeat(&cx, &Host::of(&cx).unwrap(), before).await, Ok(false));
     }
 
@@ -197,7 +204,7 @@ mod tests {
         let both = format!("{OPENSSL}Inst kubelet [1.34.1-1.1] (1.34.4-1.1 kubernetes [amd64])\n");
         let fixture = Fixture::default().says(ASK, &both);
         let failure = perform(&OsUpgrade, &fixture.step(&[])).await.unwrap_err();
-        assert_eq!(failure.class, Class::Final);
+        assert_eq!(failure.class, FailureClass::Final);
         assert_eq!(
             failure.message,
             "the OS update would also change the version of kubelet, because they are not held"
@@ -283,7 +290,7 @@ mod tests {
             "E: dpkg was interrupted, you must manually run 'dpkg --configure -a'",
         );
         let failure = perform(&OsUpgrade, &fixture.step(&[])).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient);
+        assert_eq!(failure.class, FailureClass::Transient);
         assert!(fixture.sent().contains("dpkg --configure -a"));
     }
 

@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 
 use async_trait::async_trait;
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use runtime::port::{Command, Output};
 
-use super::dry_run::{self, Refusal};
-use super::format::Format;
-use super::installable::{Ban, is_missing};
-use super::repository::{Repository, read_folder};
-use super::tool::{Conventions, Search, Tool};
+use super::dry_run::{self, InstallRefusal};
+use super::format::PackageFormat;
+use super::installable::{VersionBan, is_missing};
+use super::repository::{RepositoryFile, read_folder};
+use super::tool::{PackageTool, RepositorySearch, ToolConventions};
 use super::{
-    CACHE, InstallMode, Package, Packages, Product, kernels, numbers, other_repository, query, read, words_of,
+    CACHE, InstallMode, NodePackages, Package, PackageProject, kernels, numbers, other_repository, query,
+    read, words_of,
 };
 use crate::host::{Host, failure};
 use crate::scripts;
@@ -32,10 +33,10 @@ const PREFERENCES: &str = "/etc/apt/preferences";
 pub(super) struct Apt;
 
 #[async_trait]
-impl Tool for Apt {
-    fn conventions(&self) -> &'static Conventions {
-        &Conventions {
-            format: Format::Deb,
+impl PackageTool for Apt {
+    fn conventions(&self) -> &'static ToolConventions {
+        &ToolConventions {
+            format: PackageFormat::Deb,
             folder: "/etc/apt/sources.list.d",
             endings: &[".list", ".sources"],
             main_file: Some("/etc/apt/sources.list"),
@@ -44,14 +45,14 @@ impl Tool for Apt {
         }
     }
 
-    async fn repair(&self, packages: &Packages<'_>, output: &Output) -> Result<()> {
+    async fn repair(&self, packages: &NodePackages<'_>, output: &Output) -> Result<()> {
         if failure::known(&failure::said(output)).is_some_and(|known| known.name == "dpkg-interrupted") {
             packages.change("dpkg --configure -a", &[]).await?;
         }
         Ok(())
     }
 
-    async fn options_for(&self, host: &Host, other: &Repository) -> Result<Vec<String>> {
+    async fn options_for(&self, host: &Host, other: &RepositoryFile) -> Result<Vec<String>> {
         host.change(&["mkdir", "-p", "-m", "0755", CACHE]).await?;
         let ending = other.path.rsplit('.').next().unwrap_or("list");
         let path = format!("{CACHE}/{}.{ending}", other.project.id());
@@ -64,7 +65,7 @@ impl Tool for Apt {
     }
 
     /// apt takes one list and one folder of sources, and the other repository needs one of these places. So kup tries both.
-    async fn fit_with_own_sources(&self, packages: &Packages<'_>, exact: &[Package]) -> Result<bool> {
+    async fn fit_with_own_sources(&self, packages: &NodePackages<'_>, exact: &[Package]) -> Result<bool> {
         let with_own_folder = "-o Dir::Etc::SourceParts=sources.list.d".to_string();
         let with_own_list = format!("-o Dir::Etc::SourceList=sources.list -o Dir::Etc::SourceParts={CACHE}");
         for sources in [with_own_folder, with_own_list] {
@@ -77,7 +78,7 @@ impl Tool for Apt {
         Ok(false)
     }
 
-    async fn update(&self, packages: &Packages<'_>, _: &Repository) -> Result<()> {
+    async fn update(&self, packages: &NodePackages<'_>, _: &RepositoryFile) -> Result<()> {
         let command = Command::change([words_of(UPDATE), packages.options.clone()].concat());
         let output = packages.host.run(command.clone()).await?;
 
@@ -88,11 +89,16 @@ impl Tool for Apt {
         packages.answer(&command, &output).await
     }
 
-    async fn update_all(&self, packages: &Packages<'_>) -> Result<()> {
+    async fn update_all(&self, packages: &NodePackages<'_>) -> Result<()> {
         packages.change(UPDATE, &packages.options).await
     }
 
-    async fn available(&self, packages: &Packages<'_>, names: &[String], _: bool) -> Result<Vec<Package>> {
+    async fn available(
+        &self,
+        packages: &NodePackages<'_>,
+        names: &[String],
+        _: bool,
+    ) -> Result<Vec<Package>> {
         let command = Command::read([&words_of("apt-cache madison"), names, &packages.options].concat());
         let expected = &["Unable to locate package", "No matching"];
 
@@ -101,13 +107,17 @@ impl Tool for Apt {
         Ok(madison(&output.stdout))
     }
 
-    async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>> {
+    async fn search(
+        &self,
+        packages: &NodePackages<'_>,
+        search: &RepositorySearch<'_>,
+    ) -> Result<Vec<Package>> {
         let host = packages.host;
         if let Some(base) = search.base {
             return index(host, base, search).await;
         }
 
-        let address = search.own.and_then(Repository::address);
+        let address = search.own.and_then(RepositoryFile::address);
         let mut known = Vec::new();
         if address.is_none_or(|(_, minor)| minor == search.minor) {
             let command = Command::read([&words_of("apt-cache madison"), search.names].concat());
@@ -137,10 +147,10 @@ impl Tool for Apt {
 
     async fn bans(
         &self,
-        packages: &Packages<'_>,
-        search: &Search<'_>,
+        packages: &NodePackages<'_>,
+        search: &RepositorySearch<'_>,
         found: &[Package],
-    ) -> Result<Vec<Ban>> {
+    ) -> Result<Vec<VersionBan>> {
         let is_read = |name: &str| name.ends_with(".pref") || !name.contains('.');
         let files =
             read_folder(packages.host, Some(PREFERENCES), &format!("{PREFERENCES}.d"), is_read).await?;
@@ -150,7 +160,9 @@ impl Tool for Apt {
         for (path, content) in files {
             for pin in stanzas(&content).iter().filter(|pin| field(pin, "Pin-Priority").starts_with('-')) {
                 let banned = banned_by(packages.host, &pin.join("\n"), search.names, found).await?;
-                bans.extend(banned.iter().map(|package| Ban::of(package, &format!("a pin in {path}"))));
+                bans.extend(
+                    banned.iter().map(|package| VersionBan::of(package, &format!("a pin in {path}"))),
+                );
             }
         }
         Ok(bans)
@@ -158,7 +170,7 @@ impl Tool for Apt {
 
     async fn install(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         exact: &[Package],
         mode: InstallMode,
     ) -> Result<Command> {
@@ -172,16 +184,16 @@ impl Tool for Apt {
         Ok(apt_get("install -y -q --no-install-recommends", rest))
     }
 
-    fn install_named(&self, _: &Packages<'_>, names: &[String]) -> Command {
+    fn install_named(&self, _: &NodePackages<'_>, names: &[String]) -> Command {
         apt_get("install -y -q --no-install-recommends --no-remove", [&words_of("--"), names].concat())
     }
 
     async fn try_install(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         names: &[String],
         is_fresh: bool,
-    ) -> Result<Vec<Refusal>> {
+    ) -> Result<Vec<InstallRefusal>> {
         // Without a terminal, apt is too quiet to say that a name is virtual.
         let line = "apt-get install --simulate -q=0 --no-install-recommends -o APT::Color=0 --";
         let output = packages.host.run(dry_run::command(line, names, is_fresh)).await?;
@@ -202,7 +214,7 @@ impl Tool for Apt {
         if output.ok() { Ok(refusals) } else { dry_run::explained(refusals, &output) }
     }
 
-    fn install_files(&self, _: &Packages<'_>, files: &[String]) -> Command {
+    fn install_files(&self, _: &NodePackages<'_>, files: &[String]) -> Command {
         // With its sources, apt would download a package that has the same version as a file.
         let no_sources = "-o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList=/dev/null";
         let caches = "-o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=";
@@ -210,27 +222,27 @@ impl Tool for Apt {
         apt_get("install -y -q --no-install-recommends --allow-downgrades", rest)
     }
 
-    async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>> {
+    async fn updates(&self, packages: &NodePackages<'_>) -> Result<Vec<Package>> {
         let argv = ["apt-get", "-s", "-q", "--with-new-pkgs", "upgrade", "-o", "APT::Color=0"];
         let said = read(packages.host, Command::read(argv).as_root()).await?;
         Ok(said.lines().filter_map(to_install).collect())
     }
 
-    async fn upgrade(&self, packages: &Packages<'_>, except: &[String]) -> Result<Command> {
+    async fn upgrade(&self, packages: &NodePackages<'_>, except: &[String]) -> Result<Command> {
         // A package that the command names with its installed version stays, and so does what needs a newer one.
         let kept = if except.is_empty() { Vec::new() } else { packages.installed(except).await? };
         Ok(apt_get("upgrade -y -q --with-new-pkgs", Package::join(&kept, '=')))
     }
 
-    async fn held(&self, packages: &Packages<'_>) -> Result<Vec<String>> {
+    async fn held(&self, packages: &NodePackages<'_>) -> Result<Vec<String>> {
         Ok(words_of(&read(packages.host, Command::read(["apt-mark", "showhold"])).await?))
     }
 
-    async fn hold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
+    async fn hold(&self, packages: &NodePackages<'_>, names: &[String]) -> Result<()> {
         packages.change("apt-mark hold", names).await
     }
 
-    async fn unhold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
+    async fn unhold(&self, packages: &NodePackages<'_>, names: &[String]) -> Result<()> {
         packages.change("apt-mark unhold", names).await
     }
 
@@ -271,13 +283,13 @@ fn to_install(line: &str) -> Option<Package> {
 }
 
 /// Reads the index of a repository without adding the repository to the node.
-async fn index(host: &Host, base: &str, search: &Search<'_>) -> Result<Vec<Package>> {
+async fn index(host: &Host, base: &str, search: &RepositorySearch<'_>) -> Result<Vec<Package>> {
     let minor = search.minor;
     let from = format!("{base}/{minor}/deb/Packages");
     // Checks of one node run at the same time, so each project has its own file.
     let file = match search.own.map(|own| own.project) {
-        Some(Product::CriO) => format!("kup-cri-o-{minor}"),
-        Some(Product::Kubernetes | Product::Other) | None => format!("kup-packages-{minor}"),
+        Some(PackageProject::CriO) => format!("kup-cri-o-{minor}"),
+        Some(PackageProject::Kubernetes | PackageProject::Other) | None => format!("kup-packages-{minor}"),
     };
     let mut content = download(host, &from, &file).await?.map_err(|output| not_fetched(&from, &output));
     // Some mirrors keep only a compressed index.
@@ -291,7 +303,7 @@ async fn index(host: &Host, base: &str, search: &Search<'_>) -> Result<Vec<Packa
     // One index has the packages of all architectures.
     let mut found = Vec::new();
     for stanza in stanzas(&String::from_utf8_lossy(&content?)) {
-        if Format::Deb.fits(host, field(&stanza, "Architecture")) {
+        if PackageFormat::Deb.fits(host, field(&stanza, "Architecture")) {
             found.extend(Package::new((field(&stanza, "Package"), field(&stanza, "Version"))));
         }
     }
@@ -355,7 +367,7 @@ fn field<'t>(stanza: &[&'t str], name: &str) -> &'t str {
 fn not_fetched(url: &str, output: &Output) -> Failure {
     let said = failure::classify("apt-helper download-file", output);
     let absent = [404, 403].into_iter().find(|status| output.stderr.contains(&format!(" {status} ")));
-    let class = if absent.is_some() { Class::Final } else { Class::Transient };
+    let class = if absent.is_some() { FailureClass::Final } else { FailureClass::Transient };
 
     // The table's most general message only repeats ours.
     let known = failure::known(&failure::said(output))
@@ -378,7 +390,7 @@ pub(super) async fn download(host: &Host, url: &str, name: &str) -> Result<Resul
     match download_to(host, url, &format!("/var/lib/apt/lists/partial/{name}"), true).await {
         Ok(Ok(content)) => return Ok(Ok(content)),
         Ok(Err(output)) if is_from_network(&output) => return Ok(Err(output)),
-        Err(failure) if failure.class != Class::Final => return Err(failure),
+        Err(failure) if failure.class != FailureClass::Final => return Err(failure),
         Ok(Err(_)) | Err(_) => {}
     }
     // A plan also works without sudo, and on an image whose package lists were deleted.

@@ -4,12 +4,12 @@
 use async_trait::async_trait;
 use runtime::port::{Command, Output};
 
-use super::dry_run::{self, Refusal};
-use super::format::Format;
-use super::installable::Ban;
-use super::repository::Repository;
-use super::tool::{Conventions, Search, Tool};
-use super::{InstallMode, Package, Packages, kernels, query, read, words_of};
+use super::dry_run::{self, InstallRefusal};
+use super::format::PackageFormat;
+use super::installable::VersionBan;
+use super::repository::RepositoryFile;
+use super::tool::{PackageTool, RepositorySearch, ToolConventions};
+use super::{InstallMode, NodePackages, Package, kernels, query, read, words_of};
 use crate::host::{Host, failure};
 use crate::verb::Result;
 
@@ -24,10 +24,10 @@ const NO_REPOSITORY: &str = "--disablerepo=*";
 pub(super) struct Dnf;
 
 #[async_trait]
-impl Tool for Dnf {
-    fn conventions(&self) -> &'static Conventions {
-        &Conventions {
-            format: Format::Rpm,
+impl PackageTool for Dnf {
+    fn conventions(&self) -> &'static ToolConventions {
+        &ToolConventions {
+            format: PackageFormat::Rpm,
             folder: "/etc/yum.repos.d",
             endings: &[".repo"],
             main_file: None,
@@ -36,7 +36,7 @@ impl Tool for Dnf {
         }
     }
 
-    async fn options_for(&self, _: &Host, other: &Repository) -> Result<Vec<String>> {
+    async fn options_for(&self, _: &Host, other: &RepositoryFile) -> Result<Vec<String>> {
         let id = id(other);
         let mut options = Vec::new();
         for (name, value) in other.used().lines().filter_map(|line| line.split_once('=')) {
@@ -47,20 +47,20 @@ impl Tool for Dnf {
         Ok(options)
     }
 
-    async fn update(&self, packages: &Packages<'_>, repository: &Repository) -> Result<()> {
+    async fn update(&self, packages: &NodePackages<'_>, repository: &RepositoryFile) -> Result<()> {
         let command =
             Command::change([words_of(UPDATE), only(repository), packages.options.clone()].concat());
         let output = with_status(packages.host, &command, packages.host.run(command.clone()).await?).await?;
         packages.answer(&command, &output).await
     }
 
-    async fn update_all(&self, packages: &Packages<'_>) -> Result<()> {
+    async fn update_all(&self, packages: &NodePackages<'_>) -> Result<()> {
         packages.change(UPDATE, &packages.options).await
     }
 
     async fn available(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         names: &[String],
         is_fresh: bool,
     ) -> Result<Vec<Package>> {
@@ -73,10 +73,14 @@ impl Tool for Dnf {
         list(packages.host, [words_of(LIST), rest].concat(), repository.as_ref()).await
     }
 
-    async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>> {
+    async fn search(
+        &self,
+        packages: &NodePackages<'_>,
+        search: &RepositorySearch<'_>,
+    ) -> Result<Vec<Package>> {
         // The download fails in the same way: a mirror replaces the URL of an existing repository.
         if search.own.is_none() && search.base.is_some() {
-            Repository::find(packages).await??;
+            RepositoryFile::find(packages).await??;
         }
 
         let mut argv = list_command(packages.host, search, Some(lifted(search.own))).await?;
@@ -91,10 +95,10 @@ impl Tool for Dnf {
 
     async fn bans(
         &self,
-        packages: &Packages<'_>,
-        search: &Search<'_>,
+        packages: &NodePackages<'_>,
+        search: &RepositorySearch<'_>,
         found: &[Package],
-    ) -> Result<Vec<Ban>> {
+    ) -> Result<Vec<VersionBan>> {
         let mut bans = exclusions(&versionlock_list(packages.host).await?);
         if found.is_empty() {
             return Ok(bans);
@@ -118,14 +122,14 @@ impl Tool for Dnf {
             };
             let banned =
                 found.iter().filter(|package| !allowed.contains(package) && is_visible(&package.name));
-            bans.extend(banned.map(|package| Ban::of(package, &format!("`exclude` in {file}"))));
+            bans.extend(banned.map(|package| VersionBan::of(package, &format!("`exclude` in {file}"))));
         }
         Ok(bans)
     }
 
     async fn install(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         exact: &[Package],
         mode: InstallMode,
     ) -> Result<Command> {
@@ -153,16 +157,16 @@ impl Tool for Dnf {
         Ok(Command::change([words_of(line), packages.options.clone(), exact, vec![lifted]].concat()))
     }
 
-    fn install_named(&self, _: &Packages<'_>, names: &[String]) -> Command {
+    fn install_named(&self, _: &NodePackages<'_>, names: &[String]) -> Command {
         Command::change([&words_of("dnf -y install --setopt=install_weak_deps=False"), names].concat())
     }
 
     async fn try_install(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         names: &[String],
         is_fresh: bool,
-    ) -> Result<Vec<Refusal>> {
+    ) -> Result<Vec<InstallRefusal>> {
         // A skipped repository would look like a missing package.
         let fresh = if is_fresh { "--refresh --setopt=*.skip_if_unavailable=False" } else { "" };
         let line = format!("dnf install --assumeno {fresh} --setopt=install_weak_deps=False");
@@ -178,13 +182,13 @@ impl Tool for Dnf {
         dry_run::explained(refusals, &output)
     }
 
-    fn install_files(&self, _: &Packages<'_>, files: &[String]) -> Command {
+    fn install_files(&self, _: &NodePackages<'_>, files: &[String]) -> Command {
         Command::change(
             [words_of(&format!("dnf -y install {NO_REPOSITORY} {}", lifted(None))), files.to_vec()].concat(),
         )
     }
 
-    async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>> {
+    async fn updates(&self, packages: &NodePackages<'_>) -> Result<Vec<Package>> {
         // `check-update` wraps long lines and prints more than packages.
         let argv = ["dnf", "-q", "repoquery", "--upgrades", "--qf", "%{name} %{version}\\n"];
         let argv = argv.into_iter().chain(packages.options.iter().map(String::as_str));
@@ -203,16 +207,16 @@ impl Tool for Dnf {
         Ok(updates)
     }
 
-    async fn upgrade(&self, packages: &Packages<'_>, except: &[String]) -> Result<Command> {
+    async fn upgrade(&self, packages: &NodePackages<'_>, except: &[String]) -> Result<Command> {
         let except = except.iter().map(|name| format!("--exclude={name}")).collect();
         Ok(Command::change([words_of("dnf -y upgrade"), except, packages.options.clone()].concat()))
     }
 
-    async fn held(&self, packages: &Packages<'_>) -> Result<Vec<String>> {
+    async fn held(&self, packages: &NodePackages<'_>) -> Result<Vec<String>> {
         Ok(locks(packages.host).await?.into_iter().map(|lock| lock.name).collect())
     }
 
-    async fn hold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
+    async fn hold(&self, packages: &NodePackages<'_>, names: &[String]) -> Result<()> {
         // An existing lock is for the previous version, and dnf would not replace it. The lock needs the exact
         // version: if a single version of a package is excluded, dnf reports a lock by name alone as already excluded.
         self.unhold(packages, names).await?;
@@ -220,14 +224,18 @@ impl Tool for Dnf {
         versionlock(packages, "add", exact).await
     }
 
-    async fn unhold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
+    async fn unhold(&self, packages: &NodePackages<'_>, names: &[String]) -> Result<()> {
         // dnf needs the exact entries. A name alone would also remove exclusions.
         let locks = locks(packages.host).await?.into_iter().filter(|lock| names.contains(&lock.name));
         let entries: Vec<String> = locks.map(|lock| lock.entry).collect();
         if entries.is_empty() { Ok(()) } else { versionlock(packages, "delete", entries).await }
     }
 
-    async fn without_excluded(&self, packages: &Packages<'_>, mut names: Vec<String>) -> Result<Vec<String>> {
+    async fn without_excluded(
+        &self,
+        packages: &NodePackages<'_>,
+        mut names: Vec<String>,
+    ) -> Result<Vec<String>> {
         // dnf offers no version of an excluded package, in whichever file the exclude is.
         let command = Command::read([words_of(LIST), names.clone()].concat()).as_root();
         let offered = listed(packages.host, &packages.host.run(command).await?.stdout);
@@ -261,7 +269,7 @@ impl Tool for Dnf {
 }
 
 /// Returns the options with which dnf reads one repository, and no other.
-fn only(repository: &Repository) -> Vec<String> {
+fn only(repository: &RepositoryFile) -> Vec<String> {
     let id = id(repository);
     // With `repo_gpgcheck`, dnf asks for each new URL before it imports the `gpgkey` into its cache. Fedora and Debian set
     // `skip_if_unavailable`, with which dnf succeeds even if the repository does not answer.
@@ -269,7 +277,11 @@ fn only(repository: &Repository) -> Vec<String> {
 }
 
 /// Returns the command that lists the packages of a search. `lifted` is the option that disables excludes.
-async fn list_command(host: &Host, search: &Search<'_>, lifted: Option<String>) -> Result<Vec<String>> {
+async fn list_command(
+    host: &Host,
+    search: &RepositorySearch<'_>,
+    lifted: Option<String>,
+) -> Result<Vec<String>> {
     let mut argv = [&words_of(LIST), search.names, lifted.as_slice()].concat();
     let other = search.own.map(|own| own.pointed_at(search.minor, search.base));
     if let Some(other) = other.filter(|other| Some(other) != search.own) {
@@ -279,11 +291,11 @@ async fn list_command(host: &Host, search: &Search<'_>, lifted: Option<String>) 
     Ok(argv)
 }
 
-async fn list(host: &Host, argv: Vec<String>, own: Option<&Repository>) -> Result<Vec<Package>> {
+async fn list(host: &Host, argv: Vec<String>, own: Option<&RepositoryFile>) -> Result<Vec<Package>> {
     Ok(listed(host, &list_output(host, argv, own).await?))
 }
 
-async fn list_output(host: &Host, argv: Vec<String>, own: Option<&Repository>) -> Result<String> {
+async fn list_output(host: &Host, argv: Vec<String>, own: Option<&RepositoryFile>) -> Result<String> {
     // Each user has a separate cache, and `update` refreshes that of root.
     let mut command = Command::read(argv).as_root();
     let mut output = host.run(command.clone()).await?;
@@ -332,7 +344,7 @@ fn listed(host: &Host, said: &str) -> Vec<Package> {
         };
 
         let (name, architecture) = name.rsplit_once('.').unwrap_or((name, ""));
-        if !is_installed && !from.starts_with('@') && Format::Rpm.fits(host, architecture) {
+        if !is_installed && !from.starts_with('@') && PackageFormat::Rpm.fits(host, architecture) {
             found.extend(Package::new((name, version)));
         }
     }
@@ -340,13 +352,13 @@ fn listed(host: &Host, said: &str) -> Vec<Package> {
 }
 
 /// Returns the ID of the repository of a project.
-fn id(repository: &Repository) -> &str {
+fn id(repository: &RepositoryFile) -> &str {
     repository.id().unwrap_or(repository.project.id())
 }
 
 /// Returns the option that disables the excludes of dnf.conf and of the repository file for one command. dnf 4 also has
 /// `--disableexcludes=kubernetes`, but dnf5 does not (kubernetes.io: setup/production-environment/tools/kubeadm/install-kubeadm).
-fn lifted(repository: Option<&Repository>) -> String {
+fn lifted(repository: Option<&RepositoryFile>) -> String {
     match repository {
         Some(repository) => format!("--setopt=disable_excludes=main,{}", id(repository)),
         // The package can be in any repository. The first word is for dnf 4, the second for dnf5.
@@ -354,7 +366,7 @@ fn lifted(repository: Option<&Repository>) -> String {
     }
 }
 
-async fn versionlock(packages: &Packages<'_>, verb: &str, mut entries: Vec<String>) -> Result<()> {
+async fn versionlock(packages: &NodePackages<'_>, verb: &str, mut entries: Vec<String>) -> Result<()> {
     entries.push(NO_REPOSITORY.to_string());
     packages.change(&format!("dnf -q versionlock {verb}"), &entries).await
 }
@@ -367,26 +379,30 @@ async fn versionlock_list(host: &Host) -> Result<String> {
     Ok(if output.ok() { output.stdout } else { String::new() })
 }
 
-async fn locks(host: &Host) -> Result<Vec<Lock>> {
+async fn locks(host: &Host) -> Result<Vec<VersionLock>> {
     Ok(own_locks(&versionlock_list(host).await?))
 }
 
 /// Returns the locks that kup can lift and restore. dnf5 deletes only all entries of a package together, so kup leaves a package
 /// with an exclusion alone. Its lock has no effect anyway, because dnf5 allows each version that one of the entries allows.
-fn own_locks(entries: &str) -> Vec<Lock> {
+fn own_locks(entries: &str) -> Vec<VersionLock> {
     let excluded = exclusions(entries);
-    let shares_entry = |lock: &Lock| excluded.iter().any(|ban| ban.name == lock.entry);
-    entries.lines().filter_map(Lock::read).filter(|lock| !shares_entry(lock)).collect()
+    let shares_entry = |lock: &VersionLock| excluded.iter().any(|ban| ban.name == lock.entry);
+    entries.lines().filter_map(VersionLock::read).filter(|lock| !shares_entry(lock)).collect()
 }
 
 /// Returns what `dnf versionlock exclude` has added: `!kubelet-0:1.34.4-1.1.*`, or with dnf5 `evr != 1.34.4-1.1` below the name.
-fn exclusions(entries: &str) -> Vec<Ban> {
+fn exclusions(entries: &str) -> Vec<VersionBan> {
     let mut bans = Vec::new();
     let mut name = String::new();
     for line in entries.lines().map(str::trim) {
-        name = Lock::read(line.trim_start_matches('!')).map_or(name, |lock| lock.name);
+        name = VersionLock::read(line.trim_start_matches('!')).map_or(name, |lock| lock.name);
         if let Some(version) = line.strip_prefix(&format!("!{name}-")).or(line.strip_prefix("evr != ")) {
-            bans.push(Ban { name: name.clone(), version: version.into(), place: "`dnf versionlock`".into() });
+            bans.push(VersionBan {
+                name: name.clone(),
+                version: version.into(),
+                place: "`dnf versionlock`".into(),
+            });
         }
     }
     bans
@@ -394,20 +410,20 @@ fn exclusions(entries: &str) -> Vec<Ban> {
 
 /// An entry of versionlock that keeps a package at a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Lock {
+struct VersionLock {
     /// The name of the package.
     name: String,
     /// The exact text of the entry.
     entry: String,
 }
 
-impl Lock {
+impl VersionLock {
     /// Parses an entry: `kubelet-0:1.34.4-150500.1.1.*` from dnf, or `Package name: kubelet` from
     /// dnf5. `!kubelet-0:1.34.4-1.1.*` is not a lock, but excludes this version.
-    fn read(line: &str) -> Option<Lock> {
+    fn read(line: &str) -> Option<VersionLock> {
         let line = line.trim();
         if let Some(name) = line.strip_prefix("Package name: ") {
-            return Some(Lock { name: name.to_string(), entry: name.to_string() });
+            return Some(VersionLock { name: name.to_string(), entry: name.to_string() });
         }
         let digits = |at: usize| line[at + 1..].trim_start_matches(|c: char| c.is_ascii_digit());
         let begins = |at: &usize| line[at + 1..].starts_with(|c: char| c.is_ascii_digit());
@@ -417,7 +433,7 @@ impl Lock {
         let name = line[..at].to_string();
         let plain =
             name.starts_with(|c: char| c.is_ascii_alphanumeric()) && !name.contains(char::is_whitespace);
-        plain.then(|| Lock { name, entry: line.to_string() })
+        plain.then(|| VersionLock { name, entry: line.to_string() })
     }
 }
 
@@ -461,7 +477,7 @@ mod tests {
 
     #[test]
     fn reads_locks_but_no_exclusions() {
-        let name = |line: &str| Lock::read(line).map(|lock| lock.name);
+        let name = |line: &str| VersionLock::read(line).map(|lock| lock.name);
         assert_eq!(name("kubelet-0:1.33.4-150500.1.1.*").as_deref(), Some("kubelet"));
         assert_eq!(name("kernel-core-0:5.14.0-503.el9.*").as_deref(), Some("kernel-core"));
         assert_eq!(name("kubelet-1.33*").as_deref(), Some("kubelet"));
@@ -484,7 +500,7 @@ mod tests {
         let mut cx = fixture.step(&[]);
         fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
         let host = Host::of(&cx).unwrap();
-        let packages = Packages::of(&host).await.unwrap();
+        let packages = NodePackages::of(&host).await.unwrap();
         let names = ["kubelet", "kubectl"].map(str::to_string);
         assert_eq!(packages.held(&names).await.unwrap(), ["kubelet"]);
         packages.hold(&names[..1]).await.unwrap();
@@ -501,7 +517,7 @@ mod tests {
             let mut cx = fixture.step(&[]);
             fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
             let host = Host::of(&cx).unwrap();
-            let packages = Packages::of(&host).await.unwrap();
+            let packages = NodePackages::of(&host).await.unwrap();
             assert_eq!(packages.held(&["kubelet".to_string()]).await, Ok(Vec::new()));
         }
     }
@@ -517,7 +533,7 @@ mod tests {
         let mut cx = fixture.step(&[]);
         fixture::node(&mut cx).packages = None;
         let host = Host::of(&cx).unwrap();
-        let packages = Packages::of(&host).await.unwrap();
+        let packages = NodePackages::of(&host).await.unwrap();
         let found =
             packages.resolve(&["kubeadm".into()], &"v1.34.4".parse().unwrap()).await.unwrap().unwrap();
         assert_eq!(

@@ -6,24 +6,24 @@ use runtime::failed_read::if_available;
 use runtime::port::{Command, Output};
 
 use crate::host::{Host, binary, failure};
-use crate::packages::{Package, Packages, files};
+use crate::packages::{NodePackages, Package, files};
 use crate::scripts;
 use crate::verb::Result;
 
 /// The packages of one version in the cache of a package manager.
-pub(crate) struct Cache {
+pub(crate) struct PackageCache {
     paths: String,
     /// The text after the name of a package in the name of its file.
     after_name: String,
 }
 
-impl Cache {
-    pub(crate) async fn read(packages: &Packages<'_>, version: &Version) -> Result<Cache> {
-        Cache::search(packages, "kube*", &format!("{}-", version.bare().replace('-', "~"))).await
+impl PackageCache {
+    pub(crate) async fn read(packages: &NodePackages<'_>, version: &Version) -> Result<PackageCache> {
+        PackageCache::search(packages, "kube*", &format!("{}-", version.bare().replace('-', "~"))).await
     }
 
     /// Finds the packages whose names match a pattern, and whose versions begin with `version`.
-    async fn search(packages: &Packages<'_>, names: &str, version: &str) -> Result<Cache> {
+    async fn search(packages: &NodePackages<'_>, names: &str, version: &str) -> Result<PackageCache> {
         let conventions = packages.tool.conventions();
         let after_name = conventions.format.in_file_name(version);
         let pattern = format!("{names}{after_name}*");
@@ -31,7 +31,7 @@ impl Cache {
         // `find` reports an error for caches that do not exist on this node, and still lists the others.
         let find = [&["find"][..], conventions.caches, &["-name", pattern.as_str()]].concat();
         let paths = packages.host.run(Command::read(find)).await?.stdout;
-        Ok(Cache { paths, after_name })
+        Ok(PackageCache { paths, after_name })
     }
 
     /// Returns the path of a package, if its download is complete.
@@ -43,13 +43,13 @@ impl Cache {
 }
 
 /// Returns the file of a package in the cache, if its download is complete.
-pub(crate) async fn file_of(packages: &Packages<'_>, package: &Package) -> Result<Option<String>> {
-    let cache = Cache::search(packages, &package.name, &package.version).await?;
+pub(crate) async fn file_of(packages: &NodePackages<'_>, package: &Package) -> Result<Option<String>> {
+    let cache = PackageCache::search(packages, &package.name, &package.version).await?;
     Ok(cache.path(&package.name).map(str::to_string))
 }
 
-/// A program that a node has downloaded or installed.
-pub(crate) struct Downloaded {
+/// A binary that a node has downloaded or installed.
+pub(crate) struct DownloadedBinary {
     name: &'static str,
     /// The program itself, or its package.
     file: String,
@@ -65,16 +65,16 @@ pub(crate) enum BinaryAnswer {
     Unasked(String),
 }
 
-impl Downloaded {
+impl DownloadedBinary {
     /// Returns the program in the file of a package, or in a file of its own.
-    pub(crate) fn in_file(name: &'static str, file: impl Into<String>) -> Downloaded {
-        Downloaded { name, file: file.into() }
+    pub(crate) fn in_file(name: &'static str, file: impl Into<String>) -> DownloadedBinary {
+        DownloadedBinary { name, file: file.into() }
     }
 
     /// Returns the program that other steps run on the node, in any version.
-    pub(crate) fn installed(host: &Host, name: &'static str) -> Downloaded {
+    pub(crate) fn installed(host: &Host, name: &'static str) -> DownloadedBinary {
         let file = host.program(name).map_or_else(|| name.to_string(), |program| program.path.clone());
-        Downloaded { name, file }
+        DownloadedBinary { name, file }
     }
 
     /// Returns `None` if the node does not have the program in this version.
@@ -82,24 +82,24 @@ impl Downloaded {
         host: &Host,
         name: &'static str,
         version: &Version,
-    ) -> Result<Option<Downloaded>> {
+    ) -> Result<Option<DownloadedBinary>> {
         if let Some(program) = host.program(name) {
             for file in [files::next(&program.path), program.path.clone(), binary::previous(&program.path)] {
                 if if_available(binary::version_of(host, &file).await)?.is_some_and(|found| found == *version)
                 {
-                    return Ok(Some(Downloaded { name, file }));
+                    return Ok(Some(DownloadedBinary { name, file }));
                 }
             }
             return Ok(None);
         }
         let Some(manager) = host.packages() else { return Ok(None) };
-        let packages = Packages::with(host, manager);
-        if let Some(path) = Cache::read(&packages, version).await?.path(name) {
-            return Ok(Some(Downloaded { name, file: path.to_string() }));
+        let packages = NodePackages::with(host, manager);
+        if let Some(path) = PackageCache::read(&packages, version).await?.path(name) {
+            return Ok(Some(DownloadedBinary { name, file: path.to_string() }));
         }
         let installed = packages.installed(&[name.to_string()]).await?;
         let is_installed = installed.iter().any(|package| package.is_at(version));
-        Ok(is_installed.then(|| Downloaded { name, file: format!("/usr/bin/{name}") }))
+        Ok(is_installed.then(|| DownloadedBinary { name, file: format!("/usr/bin/{name}") }))
     }
 
     /// Runs the program. The arguments must be some with which it only reads.

@@ -3,25 +3,25 @@
 use engine::problem::Failure;
 use runtime::port::{Command, Output};
 
-use super::format::Format;
-use super::{Packages, words_of};
+use super::format::PackageFormat;
+use super::{NodePackages, words_of};
 use crate::host::failure;
 use crate::scripts;
 use crate::verb::Result;
 
 /// Why a package manager refuses.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(super) enum InstallRefusal {
     /// No repository has a package with this name.
     Missing(String),
     /// Another package is in the way, or a dependency is missing.
     Conflict(String),
 }
 
-impl Refusal {
+impl InstallRefusal {
     /// Returns whether it is a conflict with this package. rpm appends the version, and apt the architecture.
     pub(super) fn is_conflict_with(&self, package: &str) -> bool {
-        let Refusal::Conflict(text) = self else { return false };
+        let InstallRefusal::Conflict(text) = self else { return false };
         let mut endings = text.split([' ', ':', ',', '\'']).filter_map(|word| word.strip_prefix(package));
         endings.any(|ending| matches!(ending.as_bytes(), [] | [b'-', b'0'..=b'9', ..]))
     }
@@ -30,27 +30,29 @@ impl Refusal {
     pub(super) fn failure(&self, node: &str, names: &[String], installs: bool) -> Failure {
         let names = names.join(", ");
         match self {
-            Refusal::Missing(name) => {
+            InstallRefusal::Missing(name) => {
                 Failure::last(format!("no repository on {node} has a package named `{name}`"))
                     .with_hint("check the spelling, or add its repository in an earlier step")
             }
-            Refusal::Conflict(why) if installs => Failure::last(format!(
+            InstallRefusal::Conflict(why) if installs => Failure::last(format!(
                 "cannot install {names} on {node}: {why}"
             ))
             .with_hint(
                 "remove a conflicting package in an earlier step: `ensure packages \"NAME\" installed=false`",
             ),
-            Refusal::Conflict(why) => Failure::last(format!("cannot remove {names} from {node}: {why}"))
-                .with_hint("add the dependent packages to this step, or keep the package"),
+            InstallRefusal::Conflict(why) => {
+                Failure::last(format!("cannot remove {names} from {node}: {why}"))
+                    .with_hint("add the dependent packages to this step, or keep the package")
+            }
         }
     }
 }
 
 /// Returns why these installed packages cannot be removed.
-pub(super) async fn removal(packages: &Packages<'_>, names: &[String]) -> Result<Vec<Refusal>> {
+pub(super) async fn removal(packages: &NodePackages<'_>, names: &[String]) -> Result<Vec<InstallRefusal>> {
     let (line, sign) = match packages.tool.conventions().format {
-        Format::Deb => ("dpkg --dry-run --remove --", "depends on "),
-        Format::Rpm => ("rpm --test --erase --", " is needed by "),
+        PackageFormat::Deb => ("dpkg --dry-run --remove --", "depends on "),
+        PackageFormat::Rpm => ("rpm --test --erase --", " is needed by "),
     };
     let output = packages.host.run(Command::read([&words_of(line), names].concat()).as_root()).await?;
     if output.ok() {
@@ -68,14 +70,14 @@ pub(super) fn command(line: &str, names: &[String], is_fresh: bool) -> Command {
 }
 
 /// Returns a missing package for each name that the output has between `before` and `after`.
-pub(super) fn missing(output: &Output, names: &[String], before: &str, after: &str) -> Vec<Refusal> {
+pub(super) fn missing(output: &Output, names: &[String], before: &str, after: &str) -> Vec<InstallRefusal> {
     let said = format!("{}\n{}\n", output.stdout, output.stderr);
     let named = names.iter().filter(|name| said.contains(&format!("{before}{name}{after}")));
-    named.cloned().map(Refusal::Missing).collect()
+    named.cloned().map(InstallRefusal::Missing).collect()
 }
 
 /// Returns the conflicts that libsolv reports for dnf and zypper. Each begins with `Problem`, and can continue with a list.
-pub(super) fn solver_problems(said: &str) -> Vec<Refusal> {
+pub(super) fn solver_problems(said: &str) -> Vec<InstallRefusal> {
     let mut found = Vec::new();
     for problem in said.split("Problem").skip(1) {
         let mut lines = problem.lines();
@@ -89,11 +91,11 @@ pub(super) fn solver_problems(said: &str) -> Vec<Refusal> {
     found
 }
 
-pub(super) fn conflict(said: &str) -> Refusal {
-    Refusal::Conflict(failure::printable(words_of(said).join(" ").trim_end_matches('.')))
+pub(super) fn conflict(said: &str) -> InstallRefusal {
+    InstallRefusal::Conflict(failure::printable(words_of(said).join(" ").trim_end_matches('.')))
 }
 
 /// Returns the refusals of a failed dry run. Without any, it has failed for another reason, such as a mirror that is down.
-pub(super) fn explained(refusals: Vec<Refusal>, output: &Output) -> Result<Vec<Refusal>> {
+pub(super) fn explained(refusals: Vec<InstallRefusal>, output: &Output) -> Result<Vec<InstallRefusal>> {
     if refusals.is_empty() { Err(failure::classify_repeatable("the dry run", output)) } else { Ok(refusals) }
 }

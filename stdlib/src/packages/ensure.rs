@@ -10,8 +10,8 @@ use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::{OrLog, if_available};
 
-use super::format::Format;
-use super::{InstallMode, KUBERNETES, Package, Packages, Product, is_rancher, old_packages};
+use super::format::PackageFormat;
+use super::{InstallMode, KUBERNETES, NodePackages, Package, PackageProject, is_rancher, old_packages};
 use crate::args::{EnsurePackagesArgs, VerbArgs};
 use crate::host::{FOLDER, Host, background};
 use crate::verb::{Result, done, needs_with, read_texts, record, texts};
@@ -132,7 +132,7 @@ impl Action for EnsurePackages {
 }
 
 /// Names the package that is missing or in the way. The error of apt does not.
-async fn with_cause(cx: &Context, packages: &Packages<'_>, failure: Failure) -> Failure {
+async fn with_cause(cx: &Context, packages: &NodePackages<'_>, failure: Failure) -> Failure {
     if !failure.is_busy()
         && EnsurePackagesArgs::of(cx).or_log().is_some_and(|wanted| wanted.installed)
         && let Some(open) = open_names(cx, packages).await.or_log()
@@ -144,11 +144,11 @@ async fn with_cause(cx: &Context, packages: &Packages<'_>, failure: Failure) -> 
     failure
 }
 
-pub(super) async fn of_user(host: &Host) -> Result<Packages<'_>> {
-    Ok(Packages::of(host).await?.of_project(Product::Other))
+pub(super) async fn of_user(host: &Host) -> Result<NodePackages<'_>> {
+    Ok(NodePackages::of(host).await?.of_project(PackageProject::Other))
 }
 
-fn format(packages: &Packages<'_>) -> Format {
+fn format(packages: &NodePackages<'_>) -> PackageFormat {
     packages.tool.conventions().format
 }
 
@@ -180,7 +180,7 @@ pub(super) fn names(wanted: &EnsurePackagesArgs) -> Result<Vec<String>> {
 }
 
 /// Returns the packages that are not as the step wants them.
-async fn open_names(cx: &Context, packages: &Packages<'_>) -> Result<Vec<String>> {
+async fn open_names(cx: &Context, packages: &NodePackages<'_>) -> Result<Vec<String>> {
     let wanted = EnsurePackagesArgs::of(cx)?;
     let mut names = names(&wanted)?;
     if names.is_empty() {
@@ -195,7 +195,7 @@ fn list(cx: &Context, moment: &str) -> String {
     format!("{FOLDER}/{}", background::step_file(cx, &format!("packages-{moment}")))
 }
 
-async fn write_list(cx: &Context, packages: &Packages<'_>, moment: &str) -> Result<()> {
+async fn write_list(cx: &Context, packages: &NodePackages<'_>, moment: &str) -> Result<()> {
     let all = format(packages).all_installed(packages.host).await?;
     packages.host.write_private(&list(cx, moment), &Package::join(&all, ' ').join("\n")).await
 }

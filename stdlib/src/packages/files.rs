@@ -15,7 +15,7 @@ use runtime::address::Address;
 use runtime::download::Download;
 use runtime::failed_read::if_available;
 
-use super::{KUBERNETES, Product, unowned};
+use super::{KUBERNETES, PackageProject, unowned};
 use crate::args;
 use crate::host::binary::{self, Binary, RELEASES, version_of};
 use crate::host::{Host, background};
@@ -74,7 +74,7 @@ fn given(cx: &Context) -> Result<Option<String>> {
         return Err(Failure::last("the mirror URL contains credentials").with_hint(hint));
     }
     let is_url = ["https://", "http://", "file:///"].iter().any(|scheme| address.starts_with(scheme));
-    if is_url && Product::Kubernetes.end_in(base).is_none() && !base.contains(char::is_whitespace) {
+    if is_url && PackageProject::Kubernetes.end_in(base).is_none() && !base.contains(char::is_whitespace) {
         return Ok(Some(address.trim_end_matches('/').to_string()));
     }
     let hint = "this cluster was not installed from packages: use the part before /v1.34.2/bin/linux, such \

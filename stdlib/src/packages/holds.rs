@@ -1,7 +1,7 @@
 //! The notes of released holds. Before `install` releases a hold, it writes the names of the packages to a file on the node,
 //! `RUN-STEP.held`. So each such file names holds that kup must restore, whichever run has written it.
 
-use super::Packages;
+use super::NodePackages;
 use crate::host::{FOLDER, Host};
 use crate::verb::Result;
 
@@ -48,7 +48,7 @@ pub(crate) async fn write(host: &Host, path: &str, packages: &[String]) -> Resul
 impl HoldNote {
     /// Holds the packages again, and deletes the note.
     pub(crate) async fn restore(&self, host: &Host) -> Result<()> {
-        Packages::of(host).await?.hold(&self.packages).await?;
+        NodePackages::of(host).await?.hold(&self.packages).await?;
         write(host, &self.path, &[]).await
     }
 }

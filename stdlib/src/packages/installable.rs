@@ -8,14 +8,14 @@ use engine::inventory::{Inventory, PackageManager};
 use engine::problem::Failure;
 use runtime::port::Ports;
 
-use super::repository::Repository;
-use super::{KUBERNETES, Package, Packages, Search, kubernetes, without_epoch};
+use super::repository::RepositoryFile;
+use super::{KUBERNETES, NodePackages, Package, RepositorySearch, kubernetes, without_epoch};
 use crate::host::{Host, failure, together};
 use crate::verb::Result;
 
 /// A rule of the package manager against one version of a package.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Ban {
+pub(super) struct VersionBan {
     /// The package's name, which can end with `*`.
     pub(super) name: String,
     /// The version, which can end with `*`, or lack the revision.
@@ -24,9 +24,9 @@ pub(super) struct Ban {
     pub(super) place: String,
 }
 
-impl Ban {
-    pub(super) fn of(package: &Package, place: &str) -> Ban {
-        Ban { name: package.name.clone(), version: package.version.clone(), place: place.to_string() }
+impl VersionBan {
+    pub(super) fn of(package: &Package, place: &str) -> VersionBan {
+        VersionBan { name: package.name.clone(), version: package.version.clone(), place: place.to_string() }
     }
 
     fn covers(&self, package: &Package) -> bool {
@@ -43,25 +43,25 @@ impl Ban {
 }
 
 /// The Kubernetes packages for a node's architecture in one repository.
-pub(crate) struct Installable {
+pub(crate) struct InstallablePackages {
     found: Vec<Package>,
-    bans: Vec<Ban>,
+    bans: Vec<VersionBan>,
 }
 
-impl Installable {
+impl InstallablePackages {
     /// Reads the repository of a minor version, or that of the mirror `base`. The node's own index is enough if it has `wanted`.
     pub(crate) async fn read(
-        packages: &Packages<'_>,
-        own: Option<&Repository>,
+        packages: &NodePackages<'_>,
+        own: Option<&RepositoryFile>,
         minor: Minor,
         base: Option<&str>,
         wanted: Option<&Version>,
-    ) -> Result<Installable> {
+    ) -> Result<InstallablePackages> {
         let names = KUBERNETES.map(String::from);
         let is_enough = |found: &[Package]| wanted.is_some_and(|version| has(found, &[], version));
-        let search = Search { own, names: &names, minor, base, is_enough: &is_enough };
+        let search = RepositorySearch { own, names: &names, minor, base, is_enough: &is_enough };
         let found = packages.search(&search).await?;
-        Ok(Installable { bans: packages.tool.bans(packages, &search, &found).await?, found })
+        Ok(InstallablePackages { bans: packages.tool.bans(packages, &search, &found).await?, found })
     }
 
     /// Returns the versions that the node can install.
@@ -94,7 +94,7 @@ fn release_of(package: &Package) -> Option<Version> {
 }
 
 /// Returns whether each package is allowed in a version. Only kubectl may be missing from a repository altogether.
-fn has(found: &[Package], bans: &[Ban], version: &Version) -> bool {
+fn has(found: &[Package], bans: &[VersionBan], version: &Version) -> bool {
     let is_allowed = |package: &Package| {
         release_of(package) == Some(version.release()) && !bans.iter().any(|ban| ban.covers(package))
     };
@@ -142,13 +142,13 @@ async fn versions_on(
     minors: &[Minor],
     base: Option<&str>,
 ) -> Result<Vec<Result<BTreeSet<Version>>>> {
-    let packages = Packages::of(host).await?;
+    let packages = NodePackages::of(host).await?;
     let own = packages.repository().await?;
     // Without a minor version in its URL, one repository serves them all.
-    let is_shared = base.is_none() && own.as_ref().and_then(Repository::address).is_none();
+    let is_shared = base.is_none() && own.as_ref().and_then(RepositoryFile::address).is_none();
 
     let read = async |minor: Minor| {
-        Ok(Installable::read(&packages, own.as_ref(), minor, base, None).await?.versions())
+        Ok(InstallablePackages::read(&packages, own.as_ref(), minor, base, None).await?.versions())
     };
     if is_shared && let Some(first) = minors.first() {
         return Ok(vec![read(*first).await; minors.len()]);

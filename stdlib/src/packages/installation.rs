@@ -13,16 +13,16 @@ use runtime::port::Output;
 use serde::{Deserialize, Serialize};
 
 use super::holds::{self, HoldNote};
-use super::{InstallMode, Package, Packages, old_packages};
+use super::{InstallMode, NodePackages, Package, old_packages};
 use crate::handle;
-use crate::host::background::{self, Unit};
+use crate::host::background::{self, UnitState};
 use crate::host::{FOLDER, Host};
 use crate::verb::{Result, text_fields};
 
 const WHAT: &str = "the installation";
 
 /// The version of each package, by its name.
-pub(crate) type Versions = IndexMap<String, String>;
+pub(crate) type PackageVersions = IndexMap<String, String>;
 
 /// The undo state of an installation.
 #[derive(Default, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ struct UndoState {
     /// Whether the installation goes to an older version.
     lower: bool,
     /// The old packages.
-    packages: Versions,
+    packages: PackageVersions,
     held: Vec<String>,
     /// Whether a note is from another step.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -43,12 +43,12 @@ struct UndoState {
 #[serde(default)]
 struct Handle {
     /// The new packages.
-    packages: Versions,
+    packages: PackageVersions,
     held: Vec<String>,
 }
 
 /// The packages of a node before an installation.
-pub(crate) struct Before {
+pub(crate) struct PreviousPackages {
     pub(crate) installed: Vec<Package>,
     /// Whether an earlier attempt or run has left holds to restore. Then there is work, also at the right version.
     pub(crate) has_notes: bool,
@@ -57,35 +57,39 @@ pub(crate) struct Before {
     takes_over: bool,
 }
 
-impl Before {
-    pub(crate) async fn read(cx: &Context, packages: &Packages<'_>, names: &[String]) -> Result<Before> {
+impl PreviousPackages {
+    pub(crate) async fn read(
+        cx: &Context,
+        packages: &NodePackages<'_>,
+        names: &[String],
+    ) -> Result<PreviousPackages> {
         let installed = packages.installed(names).await?;
         let notes = notes_of(packages.host, names).await?;
-        Before::with_holds(cx, packages, names, installed, &notes).await
+        PreviousPackages::with_holds(cx, packages, names, installed, &notes).await
     }
 
     /// Does the same, unless all packages are installed, `fit`, and have their holds.
     pub(crate) async fn read_unless(
         cx: &Context,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         names: &[String],
         fits: impl Fn(&Package) -> bool,
-    ) -> Result<Option<Before>> {
+    ) -> Result<Option<PreviousPackages>> {
         let installed = packages.installed(names).await?;
         let notes = notes_of(packages.host, names).await?;
         if installed.len() == names.len() && installed.iter().all(fits) && notes.is_empty() {
             return Ok(None);
         }
-        Before::with_holds(cx, packages, names, installed, &notes).await.map(Some)
+        PreviousPackages::with_holds(cx, packages, names, installed, &notes).await.map(Some)
     }
 
     async fn with_holds(
         cx: &Context,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         names: &[String],
         installed: Vec<Package>,
         notes: &[HoldNote],
-    ) -> Result<Before> {
+    ) -> Result<PreviousPackages> {
         let mut held = packages.held(names).await?;
         for name in notes.iter().flat_map(|note| &note.packages) {
             if names.contains(name) && !held.contains(name) {
@@ -94,7 +98,7 @@ impl Before {
         }
 
         let takes_over = notes.iter().any(|note| note.path != held_file(cx));
-        Ok(Before { installed, has_notes: !notes.is_empty(), held, takes_over })
+        Ok(PreviousPackages { installed, has_notes: !notes.is_empty(), held, takes_over })
     }
 
     /// Returns the state for [`start`] and [`undo`]. With `is_lower`, the installation goes to an older version.
@@ -126,7 +130,7 @@ pub(crate) fn replaced(exact: &[Package], before: &Value) -> Result<Vec<Package>
 /// Starts the installation, or finds that of an earlier attempt.
 pub(crate) async fn start(
     cx: &Context,
-    packages: &Packages<'_>,
+    packages: &NodePackages<'_>,
     exact: &[Package],
     before: &Value,
 ) -> Result<Progress> {
@@ -172,13 +176,13 @@ pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
     let host = Host::of(cx)?;
     let Handle { packages: exact, held } = handle::read(handle)?;
     match background::poll(cx, &host, handle, WHAT).await {
-        Ok(Unit::Ended(output)) => {
-            let packages = Packages::of(&host).await?;
+        Ok(UnitState::Ended(output)) => {
+            let packages = NodePackages::of(&host).await?;
             ended(cx, &packages, &from_versions(exact), &held, &output).await
         }
         Ok(unit) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
         Err(failure) => {
-            let packages = Packages::of(&host).await?;
+            let packages = NodePackages::of(&host).await?;
             hold_again(cx, &packages, &held).await.or_log();
             Err(failure)
         }
@@ -186,7 +190,7 @@ pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
 }
 
 /// The result of an undo.
-pub(crate) struct Undone {
+pub(crate) struct UndoResult {
     /// The packages from before the installation, which are installed now.
     pub(crate) old: Vec<Package>,
     /// Whether they were installed already, for example by an interrupted undo.
@@ -194,18 +198,18 @@ pub(crate) struct Undone {
 }
 
 /// Installs the old packages again, with their holds. It restarts nothing.
-pub(crate) async fn undo(cx: &Context, mut packages: Packages<'_>, before: &Value) -> Result<Undone> {
+pub(crate) async fn undo(cx: &Context, mut packages: NodePackages<'_>, before: &Value) -> Result<UndoResult> {
     let UndoState { lower, packages: old, held, .. } = handle::read(before)?;
     let old = from_versions(old);
     let names: Vec<String> = old.iter().map(|package| package.name.clone()).collect();
     if old.is_empty() {
         // No package was installed before. An additional package does no harm, so it stays.
-        return Ok(Undone { old, was_old: true });
+        return Ok(UndoResult { old, was_old: true });
     }
     let installed = packages.installed(&names).await?;
     if installed == old {
         hold_again(cx, &packages, &held).await?;
-        return Ok(Undone { old, was_old: true });
+        return Ok(UndoResult { old, was_old: true });
     }
 
     let replaced: Vec<Package> = old.iter().filter(|package| !installed.contains(package)).cloned().collect();
@@ -220,11 +224,15 @@ pub(crate) async fn undo(cx: &Context, mut packages: Packages<'_>, before: &Valu
     let result = packages.ask(command).await;
     hold_again(cx, &packages, &held).await?;
     result?;
-    Ok(Undone { old, was_old: false })
+    Ok(UndoResult { old, was_old: false })
 }
 
 /// Lets `packages` use a repository that has the old packages, and returns them as its index writes them.
-async fn find_old(packages: &mut Packages<'_>, names: &[String], old: &[Package]) -> Result<Vec<Package>> {
+async fn find_old(
+    packages: &mut NodePackages<'_>,
+    names: &[String],
+    old: &[Package],
+) -> Result<Vec<Package>> {
     if let Some(exact) = find_in_index(packages, names, old).await? {
         return Ok(exact);
     }
@@ -239,7 +247,7 @@ async fn find_old(packages: &mut Packages<'_>, names: &[String], old: &[Package]
 
 /// Returns the packages as the index names them, or `None` if it lacks one.
 pub(super) async fn find_in_index(
-    packages: &Packages<'_>,
+    packages: &NodePackages<'_>,
     names: &[String],
     wanted: &[Package],
 ) -> Result<Option<Vec<Package>>> {
@@ -247,7 +255,7 @@ pub(super) async fn find_in_index(
     Ok(wanted.iter().map(|package| available.iter().find(|other| other.is_same(package)).cloned()).collect())
 }
 
-fn no_longer_offered(packages: &Packages<'_>, old: &[Package]) -> Failure {
+fn no_longer_offered(packages: &NodePackages<'_>, old: &[Package]) -> Failure {
     let node = &packages.host.name;
     let listed: Vec<String> =
         old.iter().map(|package| format!("{} {}", package.name, package.version)).collect();
@@ -269,7 +277,7 @@ fn modes(is_lower: bool) -> (InstallMode, InstallMode) {
 /// Evaluates an installation that has ended, and restores the holds.
 async fn ended(
     cx: &Context,
-    packages: &Packages<'_>,
+    packages: &NodePackages<'_>,
     exact: &[Package],
     held: &[String],
     output: &Output,
@@ -289,7 +297,7 @@ async fn ended(
     Ok(Progress::Done(text_fields(to_versions(exact))))
 }
 
-async fn are_installed(packages: &Packages<'_>, exact: &[Package]) -> Result<bool> {
+async fn are_installed(packages: &NodePackages<'_>, exact: &[Package]) -> Result<bool> {
     let names: Vec<String> = exact.iter().map(|package| package.name.clone()).collect();
     let installed = packages.installed(&names).await?;
     Ok(exact.iter().all(|package| installed.iter().any(|other| other.is_same(package))))
@@ -315,7 +323,7 @@ async fn take_over(cx: &Context, host: &Host, held: &[String]) -> Result<()> {
 }
 
 /// Restores the holds, and deletes the file on the node.
-async fn hold_again(cx: &Context, packages: &Packages<'_>, held: &[String]) -> Result<()> {
+async fn hold_again(cx: &Context, packages: &NodePackages<'_>, held: &[String]) -> Result<()> {
     if held.is_empty() {
         return Ok(());
     }
@@ -328,11 +336,11 @@ fn held_file(cx: &Context) -> String {
     format!("{FOLDER}/{}", background::step_file(cx, holds::ENDING))
 }
 
-pub(crate) fn to_versions(packages: &[Package]) -> Versions {
+pub(crate) fn to_versions(packages: &[Package]) -> PackageVersions {
     packages.iter().map(|package| (package.name.clone(), package.version.clone())).collect()
 }
 
-pub(crate) fn from_versions(versions: Versions) -> Vec<Package> {
+pub(crate) fn from_versions(versions: PackageVersions) -> Vec<Package> {
     versions.into_iter().map(|(name, version)| Package { name, version }).collect()
 }
 

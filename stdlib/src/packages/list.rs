@@ -3,7 +3,7 @@
 use runtime::action::Context;
 use runtime::download::Download;
 
-use super::{KUBERNETES, Packages, files};
+use super::{KUBERNETES, NodePackages, files};
 use crate::args;
 use crate::host::Host;
 use crate::verb::Result;
@@ -22,7 +22,7 @@ pub(super) async fn of_step(cx: &Context) -> Result<Vec<Download>> {
 
     let Some(node) = &host.node else { return Ok(Vec::new()) };
     let channel = if version.is_prerelease() { "prerelease" } else { "stable" };
-    let format = Packages::of(&host).await?.format();
+    let format = NodePackages::of(&host).await?.format();
     let source = format!("{REPOSITORIES}/{channel}:/{}/{format}/", version.minor());
     let release = version.bare().replace('-', "~");
     Ok(names.iter().map(|name| Download::package(node, name, &release, &source)).collect())

@@ -6,19 +6,19 @@ use std::cmp::Reverse;
 use dsl::value::{Minor, Version};
 use dsl::written;
 use engine::inventory::PackageManager;
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use runtime::failed_read::OrLog;
 use runtime::port::{Command, Output};
 
-use self::format::Format;
-use self::repository::Repository;
-use self::tool::{Search, Tool};
+use self::format::PackageFormat;
+use self::repository::RepositoryFile;
+use self::tool::{PackageTool, RepositorySearch};
 use crate::host::{Host, failure, words};
 use crate::verb::Result;
 
-pub(crate) use self::format::State;
+pub(crate) use self::format::InstallState;
 pub use self::installation::released_holds;
-pub(crate) use self::project::Product;
+pub(crate) use self::project::PackageProject;
 pub(crate) use self::tool::manager_of;
 pub use self::tool::manager_of_system;
 
@@ -97,11 +97,11 @@ impl Package {
 }
 
 /// The package manager of a node.
-pub(crate) struct Packages<'a> {
+pub(crate) struct NodePackages<'a> {
     pub(crate) host: &'a Host,
-    tool: &'static dyn Tool,
+    tool: &'static dyn PackageTool,
     /// Whose repository the methods mean.
-    project: Product,
+    project: PackageProject,
     /// Additional options for commands that read a repository.
     pub(crate) options: Vec<String>,
 }
@@ -109,29 +109,34 @@ pub(crate) struct Packages<'a> {
 /// The folder for the files of temporary repositories. All users can read it, because apt downloads as the user `_apt`.
 const CACHE: &str = "/var/cache/kup";
 
-impl<'a> Packages<'a> {
+impl<'a> NodePackages<'a> {
     /// Detects the package manager of a node. The project is Kubernetes.
-    pub(crate) async fn of(host: &'a Host) -> Result<Packages<'a>> {
+    pub(crate) async fn of(host: &'a Host) -> Result<NodePackages<'a>> {
         if let Some(manager) = host.packages() {
-            return Ok(Packages::with(host, manager));
+            return Ok(NodePackages::with(host, manager));
         }
 
         let facts = host.ask(Command::read(["cat", "/etc/machine-id", "/etc/os-release"])).await?;
         let ids = facts.lines().filter_map(|line| line.strip_prefix("ID=").or(line.strip_prefix("ID_LIKE=")));
         if let Some(manager) = ids.flat_map(|value| value.trim_matches('"').split(' ')).find_map(manager_of) {
-            return Ok(Packages::with(host, manager));
+            return Ok(NodePackages::with(host, manager));
         }
         Err(Failure::last(format!("cannot detect the package manager on {}", host.name))
             .with_hint("kup supports apt, dnf and zypper; use `run command` for others"))
     }
 
-    fn with(host: &'a Host, manager: PackageManager) -> Packages<'a> {
-        Packages { host, tool: tool::of(manager), project: Product::Kubernetes, options: Vec::new() }
+    fn with(host: &'a Host, manager: PackageManager) -> NodePackages<'a> {
+        NodePackages {
+            host,
+            tool: tool::of(manager),
+            project: PackageProject::Kubernetes,
+            options: Vec::new(),
+        }
     }
 
     /// Chooses another project.
-    pub(crate) fn of_project(self, project: Product) -> Packages<'a> {
-        Packages { project, ..self }
+    pub(crate) fn of_project(self, project: PackageProject) -> NodePackages<'a> {
+        NodePackages { project, ..self }
     }
 
     /// Returns `deb` or `rpm`: the last folder in the address of a repository.
@@ -141,14 +146,18 @@ impl<'a> Packages<'a> {
 
     /// Returns the repository of the project, if kup can point it at another minor release. Otherwise the packages come from
     /// whichever repository of the node offers them.
-    pub(crate) async fn repository(&self) -> Result<Option<Repository>> {
-        if self.project == Product::Other { Ok(None) } else { Ok(Repository::find(self).await?.ok()) }
+    pub(crate) async fn repository(&self) -> Result<Option<RepositoryFile>> {
+        if self.project == PackageProject::Other {
+            Ok(None)
+        } else {
+            Ok(RepositoryFile::find(self).await?.ok())
+        }
     }
 
     /// Uses the repository of a minor release from now on, or that of a mirror, without changing the
     /// node's files. If this differs from the node's repository, reads the index and returns `true`.
     pub(crate) async fn use_other(&mut self, minor: Minor, base: Option<&str>) -> Result<bool> {
-        let own = match Repository::find(self).await? {
+        let own = match RepositoryFile::find(self).await? {
             Ok(own) => own,
             Err(failure) if base.is_some() => return Err(failure),
             Err(_) => return Ok(false),
@@ -166,7 +175,7 @@ impl<'a> Packages<'a> {
     /// Uses the repository with the minor release of an older package from now on, with a new index. The node's file stays.
     async fn use_repository_of(&mut self, old: &Package) -> Result<()> {
         let mut is_fresh = false;
-        if self.project != Product::Other
+        if self.project != PackageProject::Other
             && let Some(version) = kubernetes(&old.version)
         {
             let base = self.base_for(&version).await?;
@@ -178,10 +187,10 @@ impl<'a> Packages<'a> {
     /// Returns the address of the repositories with a version, if the node uses those of the other channel.
     pub(crate) async fn base_for(&self, version: &Version) -> Result<Option<String>> {
         let own = self.repository().await?;
-        Ok(own.as_ref().and_then(Repository::address).and_then(|(base, _)| other_channel(base, version)))
+        Ok(own.as_ref().and_then(RepositoryFile::address).and_then(|(base, _)| other_channel(base, version)))
     }
 
-    /// Returns whether the packages from the repository of [`Packages::use_other`] could be installed together with the node's
+    /// Returns whether the packages from the repository of [`NodePackages::use_other`] could be installed together with the node's
     /// own repositories.
     pub(crate) async fn fit_with_own_sources(&self, packages: &[Package]) -> Result<bool> {
         self.tool.fit_with_own_sources(self, packages).await
@@ -193,7 +202,7 @@ impl<'a> Packages<'a> {
     }
 
     /// Returns the state of each Kubernetes package that the node knows.
-    pub(crate) async fn states(&self) -> Result<Vec<(String, State)>> {
+    pub(crate) async fn states(&self) -> Result<Vec<(String, InstallState)>> {
         self.tool.conventions().format.states(self.host, &KUBERNETES.map(String::from)).await
     }
 
@@ -208,13 +217,13 @@ impl<'a> Packages<'a> {
         self.tool.available(self, names, false).await.map(newest_first)
     }
 
-    /// Does the same as [`Packages::available`] with a new index, if this needs no change of the node. With apt it does.
+    /// Does the same as [`NodePackages::available`] with a new index, if this needs no change of the node. With apt it does.
     pub(crate) async fn available_fresh(&self, names: &[String]) -> Result<Vec<Package>> {
         self.tool.available(self, names, true).await.map(newest_first)
     }
 
     /// Returns the versions in the repository of a minor release, the newest first. It changes nothing on the node.
-    async fn search(&self, search: &Search<'_>) -> Result<Vec<Package>> {
+    async fn search(&self, search: &RepositorySearch<'_>) -> Result<Vec<Package>> {
         self.tool.search(self, search).await.map(newest_first)
     }
 
@@ -226,7 +235,7 @@ impl<'a> Packages<'a> {
         base: Option<&str>,
     ) -> Result<Vec<Package>> {
         let own = self.repository().await?;
-        self.search(&Search { own: own.as_ref(), names, minor, base, is_enough: &|_| false }).await
+        self.search(&RepositorySearch { own: own.as_ref(), names, minor, base, is_enough: &|_| false }).await
     }
 
     /// Finds the exact package versions for a Kubernetes version. Returns `None` if a package does not have it.
@@ -274,7 +283,7 @@ impl<'a> Packages<'a> {
         self.tool.install(self, packages, mode).await
     }
 
-    /// Returns what [`Packages::upgrade`] would install according to the node's index. A package can be there in several versions.
+    /// Returns what [`NodePackages::upgrade`] would install according to the node's index. A package can be there in several versions.
     pub(crate) async fn updates(&self) -> Result<Vec<Package>> {
         self.tool.updates(self).await.map(newest_first)
     }
@@ -311,7 +320,7 @@ impl<'a> Packages<'a> {
     ) -> Result<()> {
         let Err(failure) = self.expect(what, output).await else { return Ok(()) };
         if failure::is_unexplained(output) && can_repeat.await.or_log() != Some(true) {
-            return Err(Failure { class: Class::Final, ..failure });
+            return Err(Failure { class: FailureClass::Final, ..failure });
         }
         Err(failure)
     }
@@ -386,7 +395,7 @@ pub(crate) async fn needs_reboot(host: &Host) -> Result<bool> {
 /// Checks that no package owns a binary. Otherwise the next update of that package would restore the old version and restart the unit.
 pub async fn unowned(host: &Host, path: &str) -> Result<()> {
     // Systems that kup does not know, such as SLE Micro, can have rpm too.
-    let format = host.packages().map_or(Format::Rpm, |manager| tool::of(manager).conventions().format);
+    let format = host.packages().map_or(PackageFormat::Rpm, |manager| tool::of(manager).conventions().format);
     let Some(package) = format.owner(host, path).await? else { return Ok(()) };
 
     let name = &host.name;
@@ -496,7 +505,7 @@ mod tests {
         let list = " kubeadm | 1.34.10-1.1 | http://x/v1.34/deb  Packages\n kubeadm | 1.34.1-1.1 | http://x/v1.34/deb  Packages\n kubeadm | 1.34.1-1.10 | http://x  Packages\n";
         let fixture = Fixture::default().says("apt-cache madison kubeadm", list);
         let host = Host::of(&fixture.step(&[])).unwrap();
-        let packages = Packages::of(&host).await.unwrap();
+        let packages = NodePackages::of(&host).await.unwrap();
         let resolved = packages.resolve(&["kubeadm".into()], &"v1.34.1".parse().unwrap()).await.unwrap();
         assert_eq!(resolved.unwrap()[0].version, "1.34.1-1.10");
         assert_eq!(packages.resolve(&["kubeadm".into()], &"v1.34.0".parse().unwrap()).await.unwrap(), None);
@@ -513,7 +522,7 @@ mod tests {
         );
         let host = Host::of(&fixture.step(&[])).unwrap();
         let names = ["kubeadm", "kubectl", "kubelet"].map(str::to_string);
-        let installed = Packages::of(&host).await.unwrap().installed(&names).await.unwrap();
+        let installed = NodePackages::of(&host).await.unwrap().installed(&names).await.unwrap();
         assert_eq!(installed, [Package { name: "kubeadm".into(), version: "1.33.4-1.1".into() }]);
     }
 

@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use dsl::program::{Kind, Property};
-use engine::claim::Name;
+use dsl::program::{VerbKind, VerbProperty};
+use engine::claim::ClaimName;
 use engine::inventory::Node;
-use engine::plan::effects::{Certainty, Change, HostEffects};
+use engine::plan::effects::{Certainty, HostChange, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Failure, Finding};
 use indexmap::IndexMap;
@@ -15,8 +15,8 @@ use runtime::action::Context;
 use runtime::failed_read::retried;
 use runtime::{local_files, throttling};
 
-use super::Packages;
-use super::dry_run::{self, Refusal};
+use super::NodePackages;
+use super::dry_run::{self, InstallRefusal};
 use super::ensure::{names, of_user};
 use crate::args::{EnsurePackagesArgs, VerbArgs};
 use crate::checks::nameless;
@@ -35,7 +35,7 @@ const REPOSITORY_WORDS: [&str; 5] = ["apt", "keyring", "release", "repo", "repos
 
 /// The effects of the earlier steps on a node.
 #[derive(Clone, Default)]
-struct Earlier {
+struct EarlierEffects {
     /// Whether each package that they name is installed afterwards.
     packages: IndexMap<String, bool>,
     /// Whether one of them may change the repositories or other packages.
@@ -43,11 +43,11 @@ struct Earlier {
 }
 
 /// A step to try.
-struct Request {
+struct DryRunRequest {
     id: StepId,
     names: Vec<String>,
     installs: bool,
-    earlier: Earlier,
+    earlier: EarlierEffects,
 }
 
 /// Returns the findings, each with its step and whether it prevents the run.
@@ -56,7 +56,7 @@ pub(crate) async fn check(cx: &Context, plan: &Plan) -> Vec<(StepId, bool, Findi
         return Vec::new();
     }
 
-    let requests: Vec<(&str, Vec<Request>)> = requests(plan, &cx.playbook_dir).into_iter().collect();
+    let requests: Vec<(&str, Vec<DryRunRequest>)> = requests(plan, &cx.playbook_dir).into_iter().collect();
     let mut found: IndexMap<(&str, bool), (StepId, bool, Finding)> = IndexMap::new();
     for batch in requests.chunks(AT_ONCE) {
         let mut asks = Vec::new();
@@ -75,15 +75,15 @@ pub(crate) async fn check(cx: &Context, plan: &Plan) -> Vec<(StepId, bool, Findi
 }
 
 /// Returns the steps to try on each node, in their order.
-fn requests<'p>(plan: &'p Plan, playbook_dir: &Path) -> IndexMap<&'p str, Vec<Request>> {
-    let mut requests: IndexMap<&str, Vec<Request>> = IndexMap::new();
-    let mut nodes: IndexMap<&str, Earlier> = IndexMap::new();
+fn requests<'p>(plan: &'p Plan, playbook_dir: &Path) -> IndexMap<&'p str, Vec<DryRunRequest>> {
+    let mut requests: IndexMap<&str, Vec<DryRunRequest>> = IndexMap::new();
+    let mut nodes: IndexMap<&str, EarlierEffects> = IndexMap::new();
     let mut has_local_command = false;
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.work.is_wanted()) {
         let effects = local_files::effects(step, playbook_dir);
         let Some(node) = step.node.as_deref() else {
             // It may publish a package, or configure the nodes with another tool.
-            has_local_command |= !effects.only(&[Change::Files]);
+            has_local_command |= !effects.only(&[HostChange::Files]);
             continue;
         };
         let earlier = nodes.entry(node).or_default();
@@ -93,7 +93,7 @@ fn requests<'p>(plan: &'p Plan, playbook_dir: &Path) -> IndexMap<&'p str, Vec<Re
         // The step itself reports an invalid name.
         let Ok(names) = names(&wanted) else { continue };
         let installs = wanted.installed;
-        let request = Request { id, names: names.clone(), installs, earlier: earlier.clone() };
+        let request = DryRunRequest { id, names: names.clone(), installs, earlier: earlier.clone() };
         requests.entry(node).or_default().push(request);
         for name in names {
             earlier.is_unknown |= name.split('-').any(|word| REPOSITORY_WORDS.contains(&word));
@@ -112,12 +112,12 @@ fn may_change_packages(step: &Step, effects: &HostEffects) -> bool {
     if EnsurePackagesArgs::is_of(step) {
         return !step.later.is_empty();
     }
-    [Change::Repositories, Change::Packages, Change::Holds]
+    [HostChange::Repositories, HostChange::Packages, HostChange::Holds]
         .iter()
         .any(|change| effects.does(*change) != Certainty::No)
-        || (step.kind == Kind::File && step.written_file().is_none())
-        || Name::Repository.is_in(&step.ensures)
-        || step.has(Property::ChangesPackages)
+        || (step.kind == VerbKind::File && step.written_file().is_none())
+        || ClaimName::Repository.is_in(&step.ensures)
+        || step.has(VerbProperty::ChangesPackages)
 }
 
 /// Tries the steps of a node until one fails, because the later ones build on it.
@@ -125,7 +125,7 @@ async fn first_finding(
     cx: &Context,
     plan: &Plan,
     node: &Node,
-    requests: &[Request],
+    requests: &[DryRunRequest],
 ) -> Option<(StepId, bool, Finding)> {
     let host = Host::named(cx, node);
     for request in requests {
@@ -144,7 +144,7 @@ async fn first_finding(
             let text = format!("{message}; the step will fail unless an earlier step fixes this");
             return Some((request.id, false, nameless(text)));
         }
-        let name = if let Refusal::Missing(name) = &refusal { name } else { request.names.first()? };
+        let name = if let InstallRefusal::Missing(name) = &refusal { name } else { request.names.first()? };
         return Some((request.id, is_expected(plan, request.id), PACKAGE.at(name, message).with_hint(hint)));
     }
     None
@@ -156,7 +156,7 @@ fn is_expected(plan: &Plan, id: StepId) -> bool {
     !plan.step(id).maybe || triggers.any(|trigger| plan.step(trigger.source).changes())
 }
 
-impl Request {
+impl DryRunRequest {
     fn may_be_repaired(&self) -> bool {
         // A new package can take the place of the one that others depend on.
         self.earlier.is_unknown || (!self.installs && !self.earlier_names(true).is_empty())
@@ -168,7 +168,7 @@ impl Request {
     }
 
     /// Tries the step together with the earlier ones of its kind.
-    async fn refusal(&self, host: &Host) -> Result<Option<Refusal>> {
+    async fn refusal(&self, host: &Host) -> Result<Option<InstallRefusal>> {
         let packages = of_user(host).await?;
         let mut names = [self.earlier_names(self.installs), self.names.clone()].concat();
         names.sort();
@@ -191,10 +191,10 @@ impl Request {
 
     async fn try_installation(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         names: &[String],
         is_fresh: bool,
-    ) -> Result<Option<Refusal>> {
+    ) -> Result<Option<InstallRefusal>> {
         let removed = self.earlier_names(false);
         let refusals = packages.tool.try_install(packages, names, is_fresh).await?;
         Ok(refusals.into_iter().find(|refusal| !removed.iter().any(|name| refusal.is_conflict_with(name))))

@@ -1,13 +1,13 @@
 //! Keeps the files of the installed packages on a node, so that an undo needs no repository. A distribution removes a package from
 //! its repository when it publishes the next one, and a mirror may do the same.
 
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use runtime::action::Context;
 use runtime::port::Command;
 
-use super::format::Format;
+use super::format::PackageFormat;
 use super::installation::find_in_index;
-use super::{InstallMode, Package, Packages, without_epoch};
+use super::{InstallMode, NodePackages, Package, without_epoch};
 use crate::finding::NO_OLD_PACKAGE;
 use crate::host::failure;
 use crate::scripts;
@@ -17,7 +17,7 @@ use crate::verb::Result;
 const FOLDER: &str = "/var/lib/kup/packages";
 
 /// Keeps these packages. Fails if an undo would find one nowhere, unless the user has accepted this.
-pub(crate) async fn keep(cx: &Context, packages: &Packages<'_>, old: &[Package]) -> Result<()> {
+pub(crate) async fn keep(cx: &Context, packages: &NodePackages<'_>, old: &[Package]) -> Result<()> {
     let node = &packages.host.name;
     let missing = try_to_keep(packages, old).await?;
     if missing.is_empty() {
@@ -35,12 +35,12 @@ pub(crate) async fn keep(cx: &Context, packages: &Packages<'_>, old: &[Package])
 }
 
 /// Keeps these packages, and returns those that an undo would find nowhere.
-pub(crate) async fn try_to_keep(packages: &Packages<'_>, old: &[Package]) -> Result<Vec<Package>> {
+pub(crate) async fn try_to_keep(packages: &NodePackages<'_>, old: &[Package]) -> Result<Vec<Package>> {
     let missing = copy(packages, old).await?;
     let Some(first) = missing.first() else { return Ok(missing) };
 
     // Each minor release has a separate repository.
-    let mut source = Packages { host: packages.host, options: Vec::new(), ..*packages };
+    let mut source = NodePackages { host: packages.host, options: Vec::new(), ..*packages };
     let updated = source.use_repository_of(first).await;
     let downloaded = source.ask(source.install(&missing, InstallMode::DownloadInstalled).await?).await;
 
@@ -64,7 +64,7 @@ pub(crate) async fn try_to_keep(packages: &Packages<'_>, old: &[Package]) -> Res
 
     // A broken repository of another vendor only matters if a package is missing.
     match updated.and(downloaded) {
-        Err(failure) if failure.class != Class::Final => Err(failure),
+        Err(failure) if failure.class != FailureClass::Final => Err(failure),
         Err(failure) => {
             tracing::warn!("{} cannot download its old packages: {}", packages.host.name, failure.message);
             Ok(missing)
@@ -74,13 +74,13 @@ pub(crate) async fn try_to_keep(packages: &Packages<'_>, old: &[Package]) -> Res
 }
 
 /// Returns whether the index lists all these packages.
-async fn offers_all(source: &Packages<'_>, wanted: &[Package]) -> Result<bool> {
+async fn offers_all(source: &NodePackages<'_>, wanted: &[Package]) -> Result<bool> {
     let names: Vec<String> = wanted.iter().map(|package| package.name.clone()).collect();
     Ok(find_in_index(source, &names, wanted).await?.is_some())
 }
 
 /// Returns the paths of the kept files, or `None` if one of them is missing.
-pub(super) async fn files(packages: &Packages<'_>, old: &[Package]) -> Result<Option<Vec<String>>> {
+pub(super) async fn files(packages: &NodePackages<'_>, old: &[Package]) -> Result<Option<Vec<String>>> {
     let kept = packages.host.files("-A", FOLDER).await?;
     let format = packages.tool.conventions().format;
 
@@ -96,7 +96,7 @@ pub(super) async fn files(packages: &Packages<'_>, old: &[Package]) -> Result<Op
 }
 
 /// Keeps the packages that the node can provide by itself. Returns the others.
-async fn copy(packages: &Packages<'_>, old: &[Package]) -> Result<Vec<Package>> {
+async fn copy(packages: &NodePackages<'_>, old: &[Package]) -> Result<Vec<Package>> {
     if old.is_empty() {
         return Ok(Vec::new());
     }
@@ -113,6 +113,6 @@ async fn copy(packages: &Packages<'_>, old: &[Package]) -> Result<Vec<Package>> 
     Ok(old.iter().filter(is_missing).cloned().collect())
 }
 
-fn file_name(format: Format, package: &Package) -> String {
+fn file_name(format: PackageFormat, package: &Package) -> String {
     format!("{}_{}.{}", package.name, without_epoch(&package.version), format.name())
 }

@@ -5,13 +5,13 @@ use dsl::value::{Minor, Value};
 use engine::problem::Failure;
 use runtime::action::Context;
 
-use super::Product;
-use super::repository::Repository;
+use super::PackageProject;
+use super::repository::RepositoryFile;
 use crate::host::{FOLDER, Host, hash};
 use crate::verb::{Result, text_fields};
 
 /// Returns the state for the journal.
-pub(crate) fn state(cx: &Context, file: Repository) -> Value {
+pub(crate) fn state(cx: &Context, file: RepositoryFile) -> Value {
     if !file.has_login() {
         return text_fields([("path", file.path), ("content", file.content)]);
     }
@@ -20,17 +20,17 @@ pub(crate) fn state(cx: &Context, file: Repository) -> Value {
 }
 
 /// Returns the minor releases of a file as a text.
-pub(crate) fn minors(file: &Repository) -> String {
+pub(crate) fn minors(file: &RepositoryFile) -> String {
     file.minors().iter().map(Minor::to_string).collect::<Vec<_>>().join(", ")
 }
 
 /// Makes the copy if the state needs one, and returns the old file. `is_new` recognizes the work of an earlier attempt.
 pub(crate) async fn keep(
     host: &Host,
-    project: Product,
+    project: PackageProject,
     state: &Value,
-    is_new: impl Fn(&Repository) -> bool,
-) -> Result<Repository> {
+    is_new: impl Fn(&RepositoryFile) -> bool,
+) -> Result<RepositoryFile> {
     if let Ok(copy) = field(state, "copy") {
         let now = current(host, project, state).await?;
         if !is_new(&now) || host.read(copy).await?.is_none() {
@@ -41,13 +41,13 @@ pub(crate) async fn keep(
 }
 
 /// Returns the old file.
-pub(crate) async fn read(host: &Host, project: Product, state: &Value) -> Result<Repository> {
+pub(crate) async fn read(host: &Host, project: PackageProject, state: &Value) -> Result<RepositoryFile> {
     let path = field(state, "path")?.to_string();
     let Ok(copy) = field(state, "copy") else {
-        return Ok(Repository { project, path, content: field(state, "content")?.to_string() });
+        return Ok(RepositoryFile { project, path, content: field(state, "content")?.to_string() });
     };
     if let Some(content) = host.read(copy).await? {
-        return Ok(Repository { project, path, content });
+        return Ok(RepositoryFile { project, path, content });
     }
     // The step can have stopped before it made the copy.
     let now = current(host, project, state).await?;
@@ -59,11 +59,11 @@ pub(crate) async fn read(host: &Host, project: Product, state: &Value) -> Result
         .with_hint(format!("manually change the URL in {path} to {old}")))
 }
 
-async fn current(host: &Host, project: Product, state: &Value) -> Result<Repository> {
+async fn current(host: &Host, project: PackageProject, state: &Value) -> Result<RepositoryFile> {
     let path = field(state, "path")?.to_string();
     let content =
         host.read(&path).await?.ok_or_else(|| Failure::last(format!("{} has no {path}", host.name)))?;
-    Ok(Repository { project, path, content })
+    Ok(RepositoryFile { project, path, content })
 }
 
 fn field<'v>(state: &'v Value, name: &str) -> Result<&'v str> {

@@ -3,7 +3,7 @@
 
 use engine::problem::Failure;
 
-use super::Product;
+use super::PackageProject;
 use crate::host::failure;
 
 /// The beginnings of the lines in which apt, dnf and zypper name the address of a repository that has failed.
@@ -18,9 +18,9 @@ const ADVICE: [(&str, &str); 3] = [
 ];
 
 /// Names the repository in a failure, unless it can be that of the project. `said` is the output of the command.
-pub(super) fn explain(project: Product, failure: Failure, said: &str) -> Failure {
+pub(super) fn explain(project: PackageProject, failure: Failure, said: &str) -> Failure {
     // Without a project, the advice for Kubernetes is still only right for its repository.
-    let project = if project == Product::Other { Product::Kubernetes } else { project };
+    let project = if project == PackageProject::Other { PackageProject::Kubernetes } else { project };
     let Some((known, place)) = failure::known(said).zip(root_cause(project, said)) else { return failure };
     let Some((_, advice)) = ADVICE.iter().find(|(name, _)| *name == known.name) else { return failure };
 
@@ -33,14 +33,14 @@ pub(super) fn explain(project: Product, failure: Failure, said: &str) -> Failure
 }
 
 /// Returns whether `apt-get update` has failed only for the repositories of others. It has then read that of the project.
-pub(super) fn explains_all(project: Product, said: &str) -> bool {
+pub(super) fn explains_all(project: PackageProject, said: &str) -> bool {
     let is_explained = |line: &str| address(line).is_some() || line.starts_with("E: Some index files failed");
     root_cause(project, said).is_some()
         && said.lines().filter(|line| line.starts_with("E: ")).all(is_explained)
 }
 
 /// Returns the address of the first repository that has failed, unless one of them can be that of the project.
-fn root_cause(project: Product, said: &str) -> Option<&str> {
+fn root_cause(project: PackageProject, said: &str) -> Option<&str> {
     let errors =
         said.lines().map(str::trim).filter(|line| ERRORS.iter().any(|start| line.starts_with(start)));
     // apt warns of many things that are no errors, such as the old place of a key.
@@ -51,7 +51,7 @@ fn root_cause(project: Product, said: &str) -> Option<&str> {
     // pkgs.k8s.io also has the packages of CRI-O.
     let is_own = |address: &&str| {
         let is_on_its_server = address.contains("pkgs.k8s.io") && !address.contains("cri-o");
-        project.end_in(address).is_some() || (project == Product::Kubernetes && is_on_its_server)
+        project.end_in(address).is_some() || (project == PackageProject::Kubernetes && is_on_its_server)
     };
     if addresses.iter().any(is_own) { None } else { addresses.first().copied() }
 }

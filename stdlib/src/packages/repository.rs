@@ -9,29 +9,29 @@ use dsl::value::Minor;
 use engine::problem::Failure;
 use runtime::port::Command;
 
-use super::tool::Conventions;
-use super::{Packages, Product};
+use super::tool::ToolConventions;
+use super::{NodePackages, PackageProject};
 use crate::host::{Host, failure, try_together, words};
 use crate::verb::Result;
 
 /// The file that configures the repository of a project.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Repository {
-    pub(crate) project: Product,
+pub(crate) struct RepositoryFile {
+    pub(crate) project: PackageProject,
     /// The path of the file.
     pub(crate) path: String,
     /// The whole content of the file.
     pub(crate) content: String,
 }
 
-impl Repository {
+impl RepositoryFile {
     /// Finds the one repository whose address kup can point at another minor release. The inner error says why a node has none.
-    pub(crate) async fn find(packages: &Packages<'_>) -> Result<Result<Repository>> {
+    pub(crate) async fn find(packages: &NodePackages<'_>) -> Result<Result<RepositoryFile>> {
         let name = &packages.host.name;
         let project = packages.project.name();
         let (example, page) = packages.project.setup();
         let files = files(packages).await?;
-        let places = |wanted: fn(&Entry) -> bool| -> Vec<String> {
+        let places = |wanted: fn(&RepositoryEntry) -> bool| -> Vec<String> {
             files.iter().flat_map(|file| file.places(wanted)).collect()
         };
         let used = places(|entry| entry.is_used && entry.is_binary);
@@ -60,8 +60,8 @@ impl Repository {
     }
 
     /// Returns the path and the line of some entries, for messages.
-    fn places(&self, wanted: fn(&Entry) -> bool) -> Vec<String> {
-        let place = |entry: Entry| format!("{} line {}", self.path, entry.line);
+    fn places(&self, wanted: fn(&RepositoryEntry) -> bool) -> Vec<String> {
+        let place = |entry: RepositoryEntry| format!("{} line {}", self.path, entry.line);
         self.entries().into_iter().filter(wanted).map(place).collect()
     }
 
@@ -113,10 +113,10 @@ impl Repository {
 
     /// Returns the value of a setting of the enabled entry.
     pub(super) fn setting(&self, name: &str) -> Option<&str> {
-        let (separators, sign): (&[char], char) = match Form::at(&self.path) {
-            Form::Lines => (&[' ', '\t', '[', ']'], '='),
-            Form::Stanzas => (&['\n'], ':'),
-            Form::Sections => (&['\n'], '='),
+        let (separators, sign): (&[char], char) = match RepositoryFormat::at(&self.path) {
+            RepositoryFormat::Lines => (&[' ', '\t', '[', ']'], '='),
+            RepositoryFormat::Stanzas => (&['\n'], ':'),
+            RepositoryFormat::Sections => (&['\n'], '='),
         };
         let mut settings = self.used().split(separators).filter_map(|part| part.split_once(sign));
         settings.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
@@ -124,7 +124,7 @@ impl Repository {
 
     /// Returns the file with the URLs of the enabled entries changed to a minor release, and to a
     /// mirror if `base` is set. Everything else stays the same.
-    pub(crate) fn pointed_at(&self, minor: Minor, base: Option<&str>) -> Repository {
+    pub(crate) fn pointed_at(&self, minor: Minor, base: Option<&str>) -> RepositoryFile {
         let used: Vec<Range<usize>> =
             self.entries().into_iter().filter(|entry| entry.is_used).map(|entry| entry.range).collect();
         let mut content = String::with_capacity(self.content.len() + 8);
@@ -140,7 +140,7 @@ impl Repository {
             };
             at += line.len();
         }
-        Repository { project: self.project, path: self.path.clone(), content }
+        RepositoryFile { project: self.project, path: self.path.clone(), content }
     }
 
     /// Returns only the text of the enabled entry, for use in another file.
@@ -150,8 +150,8 @@ impl Repository {
     }
 
     /// Returns the entries of the file that configure the packages of the project.
-    fn entries(&self) -> Vec<Entry> {
-        let form = Form::at(&self.path);
+    fn entries(&self) -> Vec<RepositoryEntry> {
+        let form = RepositoryFormat::at(&self.path);
         let mut starts = vec![(0, 1)];
         let mut at = 0;
         let mut before = "";
@@ -170,7 +170,7 @@ impl Repository {
                 .filter(|line| self.project.end_in(line).is_some() && !line.contains("gpgkey"))
                 .peekable();
             named.peek()?;
-            Some(Entry {
+            Some(RepositoryEntry {
                 line: *line,
                 range: *at..end,
                 is_used: named.any(|line| !is_comment(line)) && !form.is_off(text),
@@ -182,7 +182,7 @@ impl Repository {
 }
 
 /// An entry that configures the packages of the project: a line, a deb822 stanza or a section.
-struct Entry {
+struct RepositoryEntry {
     /// The number of its first line, starting at 1.
     line: usize,
     range: Range<usize>,
@@ -194,7 +194,7 @@ struct Entry {
 
 /// The format of a repository file.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Form {
+enum RepositoryFormat {
     /// apt's one-line format.
     Lines,
     /// apt's deb822 format, with empty lines between the stanzas.
@@ -203,30 +203,30 @@ enum Form {
     Sections,
 }
 
-impl Form {
-    fn at(path: &str) -> Form {
+impl RepositoryFormat {
+    fn at(path: &str) -> RepositoryFormat {
         match path.rsplit('.').next() {
-            Some("sources") => Form::Stanzas,
-            Some("repo") => Form::Sections,
-            _ => Form::Lines,
+            Some("sources") => RepositoryFormat::Stanzas,
+            Some("repo") => RepositoryFormat::Sections,
+            _ => RepositoryFormat::Lines,
         }
     }
 
     /// Returns whether a line starts a new entry.
     fn begins(self, line: &str, before: &str) -> bool {
         match self {
-            Form::Lines => true,
-            Form::Stanzas => before.trim().is_empty(),
-            Form::Sections => line.starts_with('['),
+            RepositoryFormat::Lines => true,
+            RepositoryFormat::Stanzas => before.trim().is_empty(),
+            RepositoryFormat::Sections => line.starts_with('['),
         }
     }
 
     /// Returns whether a field of the entry disables it.
     fn is_off(self, text: &str) -> bool {
         let sign = match self {
-            Form::Lines => return false,
-            Form::Stanzas => ':',
-            Form::Sections => '=',
+            RepositoryFormat::Lines => return false,
+            RepositoryFormat::Stanzas => ':',
+            RepositoryFormat::Sections => '=',
         };
         let mut fields = text.lines().filter_map(|line| line.split_once(sign));
         let field = fields.find(|(name, _)| name.trim().eq_ignore_ascii_case("enabled"));
@@ -236,24 +236,24 @@ impl Form {
 
     fn is_binary(self, text: &str) -> bool {
         match self {
-            Form::Lines => !text.trim_start().starts_with("deb-src"),
-            Form::Stanzas => {
+            RepositoryFormat::Lines => !text.trim_start().starts_with("deb-src"),
+            RepositoryFormat::Stanzas => {
                 let types = text.lines().find_map(|line| line.strip_prefix("Types:"));
                 types.is_none_or(|types| types.split_whitespace().any(|one| one == "deb"))
             }
-            Form::Sections => true,
+            RepositoryFormat::Sections => true,
         }
     }
 }
 
 /// Reads all repository files of a package manager, in the order in which it reads them.
-async fn files(packages: &Packages<'_>) -> Result<Vec<Repository>> {
-    let Conventions { folder, endings, main_file, .. } = *packages.tool.conventions();
+async fn files(packages: &NodePackages<'_>) -> Result<Vec<RepositoryFile>> {
+    let ToolConventions { folder, endings, main_file, .. } = *packages.tool.conventions();
     let is_read = |name: &str| endings.iter().any(|ending| name.ends_with(ending));
     let files = read_folder(packages.host, main_file, folder, is_read).await?;
     Ok(files
         .into_iter()
-        .map(|(path, content)| Repository { project: packages.project, path, content })
+        .map(|(path, content)| RepositoryFile { project: packages.project, path, content })
         .collect())
 }
 
@@ -289,7 +289,7 @@ struct UrlInLine<'a> {
 }
 
 impl<'a> UrlInLine<'a> {
-    fn of(project: Product, line: &'a str) -> Option<UrlInLine<'a>> {
+    fn of(project: PackageProject, line: &'a str) -> Option<UrlInLine<'a>> {
         if is_comment(line) {
             return None;
         }
@@ -320,13 +320,13 @@ mod tests {
     const DEBIAN: &str = "deb http://mirror.example/debian bookworm main\n";
     const CRIO: &str = "deb http://x/isv:/cri-o:/stable:/v1.33/deb/ /\n";
 
-    async fn found(files: &[(&str, &str)], manager: PackageManager) -> Result<Repository> {
+    async fn found(files: &[(&str, &str)], manager: PackageManager) -> Result<RepositoryFile> {
         let fixture =
             files.iter().fold(Fixture::default(), |fixture, (path, content)| fixture.file(path, content));
         let mut cx = fixture.step(&[]);
         fixture::node(&mut cx).packages = Some(manager);
         let host = Host::of(&cx).unwrap();
-        Repository::find(&Packages::of(&host).await?).await?
+        RepositoryFile::find(&NodePackages::of(&host).await?).await?
     }
 
     #[tokio::test]

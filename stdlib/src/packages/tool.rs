@@ -5,11 +5,11 @@ use dsl::value::Minor;
 use engine::inventory::PackageManager;
 use runtime::port::{Command, Output};
 
-use super::dry_run::Refusal;
-use super::format::Format;
-use super::installable::Ban;
-use super::repository::Repository;
-use super::{InstallMode, Package, Packages, apt, dnf, zypper};
+use super::dry_run::InstallRefusal;
+use super::format::PackageFormat;
+use super::installable::VersionBan;
+use super::repository::RepositoryFile;
+use super::{InstallMode, NodePackages, Package, apt, dnf, zypper};
 use crate::host::Host;
 use crate::verb::Result;
 
@@ -40,7 +40,7 @@ pub fn manager_of_system(name: &str) -> Option<PackageManager> {
     DISTRIBUTIONS.iter().find(|(_, part, _)| name.contains(part)).map(|(_, _, manager)| *manager)
 }
 
-pub(super) fn of(manager: PackageManager) -> &'static dyn Tool {
+pub(super) fn of(manager: PackageManager) -> &'static dyn PackageTool {
     match manager {
         PackageManager::Apt => &apt::Apt,
         PackageManager::Dnf => &dnf::Dnf,
@@ -49,8 +49,8 @@ pub(super) fn of(manager: PackageManager) -> &'static dyn Tool {
 }
 
 /// Where a package manager has its files, and in which format.
-pub(super) struct Conventions {
-    pub(super) format: Format,
+pub(super) struct ToolConventions {
+    pub(super) format: PackageFormat,
     /// The folder with the files of the repositories.
     pub(super) folder: &'static str,
     /// The endings of the files that it reads there.
@@ -63,10 +63,10 @@ pub(super) struct Conventions {
     pub(super) imports_keys: bool,
 }
 
-/// A question to the repository of a minor release, which need not be the one that the node uses.
-pub(super) struct Search<'a> {
+/// A search in the repository of a minor release, which need not be the one that the node uses.
+pub(super) struct RepositorySearch<'a> {
     /// The repository of the node.
-    pub(super) own: Option<&'a Repository>,
+    pub(super) own: Option<&'a RepositoryFile>,
     pub(super) names: &'a [String],
     pub(super) minor: Minor,
     /// The address of a mirror, up to the minor release.
@@ -75,10 +75,10 @@ pub(super) struct Search<'a> {
     pub(super) is_enough: &'a (dyn Fn(&[Package]) -> bool + Sync),
 }
 
-/// A package manager. [`Packages`] has the same methods for other folders, and describes them.
+/// A package manager. [`NodePackages`] has the same methods for other folders, and describes them.
 #[async_trait]
-pub(super) trait Tool: Sync {
-    fn conventions(&self) -> &'static Conventions;
+pub(super) trait PackageTool: Sync {
+    fn conventions(&self) -> &'static ToolConventions;
 
     /// Returns whether a command that changes packages or downloads them has done its work.
     fn is_success(&self, output: &Output) -> bool {
@@ -86,65 +86,77 @@ pub(super) trait Tool: Sync {
     }
 
     /// Repairs what would let the next attempt fail in the same way.
-    async fn repair(&self, _: &Packages<'_>, _: &Output) -> Result<()> {
+    async fn repair(&self, _: &NodePackages<'_>, _: &Output) -> Result<()> {
         Ok(())
     }
 
     /// Returns the options with which commands use this repository instead of that in the node's files.
-    async fn options_for(&self, host: &Host, other: &Repository) -> Result<Vec<String>>;
+    async fn options_for(&self, host: &Host, other: &RepositoryFile) -> Result<Vec<String>>;
 
-    async fn fit_with_own_sources(&self, _: &Packages<'_>, _: &[Package]) -> Result<bool> {
+    async fn fit_with_own_sources(&self, _: &NodePackages<'_>, _: &[Package]) -> Result<bool> {
         Ok(false)
     }
 
-    async fn update(&self, packages: &Packages<'_>, repository: &Repository) -> Result<()>;
+    async fn update(&self, packages: &NodePackages<'_>, repository: &RepositoryFile) -> Result<()>;
 
-    async fn update_all(&self, packages: &Packages<'_>) -> Result<()>;
+    async fn update_all(&self, packages: &NodePackages<'_>) -> Result<()>;
 
     /// With `is_fresh`, reads the index again if a query can do this.
     async fn available(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         names: &[String],
         is_fresh: bool,
     ) -> Result<Vec<Package>>;
 
-    async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>>;
+    async fn search(
+        &self,
+        packages: &NodePackages<'_>,
+        search: &RepositorySearch<'_>,
+    ) -> Result<Vec<Package>>;
 
     /// Returns the rules against single versions among those that a search has `found`. A hold is none, because kup releases it.
-    async fn bans(&self, packages: &Packages<'_>, search: &Search<'_>, found: &[Package])
-    -> Result<Vec<Ban>>;
+    async fn bans(
+        &self,
+        packages: &NodePackages<'_>,
+        search: &RepositorySearch<'_>,
+        found: &[Package],
+    ) -> Result<Vec<VersionBan>>;
 
-    async fn install(&self, packages: &Packages<'_>, exact: &[Package], mode: InstallMode)
-    -> Result<Command>;
+    async fn install(
+        &self,
+        packages: &NodePackages<'_>,
+        exact: &[Package],
+        mode: InstallMode,
+    ) -> Result<Command>;
 
     /// Returns the command that installs the newest versions of some packages, and removes no other one.
-    fn install_named(&self, packages: &Packages<'_>, names: &[String]) -> Command;
+    fn install_named(&self, packages: &NodePackages<'_>, names: &[String]) -> Command;
 
     /// Returns why that command would fail, and changes no package. With `is_fresh`, it asks the repositories themselves.
     async fn try_install(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         names: &[String],
         is_fresh: bool,
-    ) -> Result<Vec<Refusal>>;
+    ) -> Result<Vec<InstallRefusal>>;
 
     /// Returns the command that installs the files of packages, also older ones. It needs no repository.
-    fn install_files(&self, packages: &Packages<'_>, files: &[String]) -> Command;
+    fn install_files(&self, packages: &NodePackages<'_>, files: &[String]) -> Command;
 
-    async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>>;
+    async fn updates(&self, packages: &NodePackages<'_>) -> Result<Vec<Package>>;
 
-    async fn upgrade(&self, packages: &Packages<'_>, except: &[String]) -> Result<Command>;
+    async fn upgrade(&self, packages: &NodePackages<'_>, except: &[String]) -> Result<Command>;
 
     /// Returns all packages with a hold that kup can release and restore.
-    async fn held(&self, packages: &Packages<'_>) -> Result<Vec<String>>;
+    async fn held(&self, packages: &NodePackages<'_>) -> Result<Vec<String>>;
 
-    async fn hold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()>;
+    async fn hold(&self, packages: &NodePackages<'_>, names: &[String]) -> Result<()>;
 
-    async fn unhold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()>;
+    async fn unhold(&self, packages: &NodePackages<'_>, names: &[String]) -> Result<()>;
 
     /// Removes those of `names` that a setting other than a hold protects from upgrades.
-    async fn without_excluded(&self, _: &Packages<'_>, names: Vec<String>) -> Result<Vec<String>> {
+    async fn without_excluded(&self, _: &NodePackages<'_>, names: Vec<String>) -> Result<Vec<String>> {
         Ok(names)
     }
 

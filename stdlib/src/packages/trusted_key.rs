@@ -10,11 +10,11 @@ use runtime::failed_read::OrLog;
 use runtime::port::Command;
 use runtime::step_warnings::warn_in_step;
 
-use super::format::Format;
-use super::repository::Repository;
+use super::format::PackageFormat;
+use super::repository::RepositoryFile;
 use super::signing_key::{Keyring, signed_at};
-use super::tool::Conventions;
-use super::{Packages, Product, apt, numbers};
+use super::tool::ToolConventions;
+use super::{NodePackages, PackageProject, apt, numbers};
 use crate::host::{FOLDER, Host, failure};
 use crate::verb::Result;
 
@@ -27,14 +27,14 @@ const STRICT_RPM: [u64; 2] = [4, 19];
 /// The keys of a repository on a node.
 pub(crate) struct TrustedKey<'a> {
     host: &'a Host,
-    repository: &'a Repository,
-    store: Store,
+    repository: &'a RepositoryFile,
+    store: KeyStore,
     /// `None` if the file is missing or cannot be parsed.
     keyring: Option<Keyring>,
     imports_keys: bool,
 }
 
-enum Store {
+enum KeyStore {
     /// The path of apt's keyring.
     File(String),
     /// apt has the key inside the source, or in no file that kup can find.
@@ -44,7 +44,7 @@ enum Store {
 }
 
 /// A key that a repository serves.
-struct Download {
+struct DownloadedKey {
     url: String,
     content: Vec<u8>,
     keyring: Keyring,
@@ -53,24 +53,24 @@ struct Download {
 impl<'a> TrustedKey<'a> {
     /// Finds the keys. Returns `None` if apt trusts the source without a key, or if the package manager will import the key itself.
     pub(crate) async fn find(
-        packages: &Packages<'a>,
-        repository: &'a Repository,
+        packages: &NodePackages<'a>,
+        repository: &'a RepositoryFile,
     ) -> Result<Option<TrustedKey<'a>>> {
         let host = packages.host;
-        let Conventions { format, imports_keys, .. } = *packages.tool.conventions();
+        let ToolConventions { format, imports_keys, .. } = *packages.tool.conventions();
         let (store, keyring) = match format {
-            Format::Deb => match repository.keyring() {
-                Some(path) => (Store::File(path.to_string()), read(host, path).await?),
+            PackageFormat::Deb => match repository.keyring() {
+                Some(path) => (KeyStore::File(path.to_string()), read(host, path).await?),
                 None if repository.setting("trusted") == Some("yes") => return Ok(None),
                 None => without_path(host, repository).await?,
             },
-            Format::Rpm => {
+            PackageFormat::Rpm => {
                 let keys = imported(host, owner(repository)).await?;
                 let last = keys.iter().map(|(_, key)| key.clone()).max_by_key(end_of);
                 if last.is_none() && imports_keys {
                     return Ok(None);
                 }
-                (Store::Rpm(keys), last)
+                (KeyStore::Rpm(keys), last)
             }
         };
         Ok(Some(TrustedKey { host, repository, store, keyring, imports_keys }))
@@ -79,9 +79,9 @@ impl<'a> TrustedKey<'a> {
     /// Returns where the node has the keys, for messages.
     pub(crate) fn place(&self) -> &str {
         match &self.store {
-            Store::File(path) => path,
-            Store::Source => &self.repository.path,
-            Store::Rpm(_) => "the rpm database",
+            KeyStore::File(path) => path,
+            KeyStore::Source => &self.repository.path,
+            KeyStore::Rpm(_) => "the rpm database",
         }
     }
 
@@ -98,8 +98,8 @@ impl<'a> TrustedKey<'a> {
     /// Returns whether the package manager refuses packages after the key has expired.
     async fn is_enforced(&self) -> Result<bool> {
         match self.store {
-            Store::File(_) | Store::Source => Ok(true),
-            Store::Rpm(_) => {
+            KeyStore::File(_) | KeyStore::Source => Ok(true),
+            KeyStore::Rpm(_) => {
                 Ok(numbers(&self.host.ask(Command::read(["rpm", "--version"])).await?)[..] >= STRICT_RPM[..])
             }
         }
@@ -107,7 +107,8 @@ impl<'a> TrustedKey<'a> {
 
     /// Returns whether the package manager is certain to refuse the repository, given that the key has expired.
     pub(crate) async fn blocks_repository(&self) -> Result<bool> {
-        let (Store::File(_) | Store::Source, Some((base, minor))) = (&self.store, self.repository.address())
+        let (KeyStore::File(_) | KeyStore::Source, Some((base, minor))) =
+            (&self.store, self.repository.address())
         else {
             return self.is_enforced().await;
         };
@@ -130,7 +131,7 @@ impl<'a> TrustedKey<'a> {
 
     /// Fails if `key=fetch` has no file to which it can add a key.
     pub(crate) fn expect_renewable(&self, cx: &Context) -> Result<()> {
-        if !matches!(self.store, Store::Source) || !self.is_old(cx) {
+        if !matches!(self.store, KeyStore::Source) || !self.is_old(cx) {
             return Ok(());
         }
         let path = &self.repository.path;
@@ -143,7 +144,7 @@ impl<'a> TrustedKey<'a> {
 
     /// Downloads the key of the repository, and lets the node trust it.
     pub(crate) async fn fetch(&self, cx: &Context) -> Result<()> {
-        if matches!(self.store, Store::Source) {
+        if matches!(self.store, KeyStore::Source) {
             return self.expect_renewable(cx);
         }
         // dnf itself imports the other key of a new repository.
@@ -163,7 +164,7 @@ impl<'a> TrustedKey<'a> {
 
     /// Returns the key of the repository, unless that of the node is as good. If the download does not use TLS, the node must
     /// already have the same key, for example with an earlier expiry date.
-    async fn better_key(&self, cx: &Context) -> Result<Option<Download>> {
+    async fn better_key(&self, cx: &Context) -> Result<Option<DownloadedKey>> {
         let Some((base, minor)) = self.repository.address() else { return Ok(None) };
         let base = self.repository.key_base().unwrap_or(base);
         let now = cx.ports.clock.wall();
@@ -177,8 +178,11 @@ impl<'a> TrustedKey<'a> {
         {
             // sqv needs the copy with which the old repository was signed.
             let is_copy = new.keyring.is_within(&other.keyring);
-            new =
-                if is_copy { Download { keyring: other.keyring.over(new.keyring), ..other } } else { other };
+            new = if is_copy {
+                DownloadedKey { keyring: other.keyring.over(new.keyring), ..other }
+            } else {
+                other
+            };
         }
         let old = self.keyring.clone().unwrap_or_default();
         let is_known = new.keyring.is_within(&old);
@@ -202,9 +206,9 @@ impl<'a> TrustedKey<'a> {
     }
 
     /// Downloads the key that the repository of a minor release serves.
-    async fn download(&self, base: &str, minor: Minor) -> Result<Download> {
+    async fn download(&self, base: &str, minor: Minor) -> Result<DownloadedKey> {
         let (url, content) = match self.store {
-            Store::File(_) | Store::Source => {
+            KeyStore::File(_) | KeyStore::Source => {
                 let url = format!("{base}/{minor}/deb/Release.key");
                 let content = apt::download(self.host, &url, &format!("kup-key-{minor}")).await?;
                 (
@@ -214,7 +218,7 @@ impl<'a> TrustedKey<'a> {
                     }),
                 )
             }
-            Store::Rpm(_) => {
+            KeyStore::Rpm(_) => {
                 let url = format!("{base}/{minor}/rpm/repodata/repomd.xml.key");
                 let output = self.host.run(curl(self.repository, &url)).await?;
                 // A shell can drop the last line end, and rpm needs it.
@@ -226,19 +230,19 @@ impl<'a> TrustedKey<'a> {
             return Err(Failure::last(format!("there is no key at {url}"))
                 .with_hint("check the URL, or copy the key to the node yourself"));
         };
-        Ok(Download { url, content, keyring })
+        Ok(DownloadedKey { url, content, keyring })
     }
 
     /// Stores a key. apt also keeps its older copies, but rpm has room for only one.
-    async fn trust(&self, new: Download) -> Result<()> {
+    async fn trust(&self, new: DownloadedKey) -> Result<()> {
         let host = self.host;
         match &self.store {
-            Store::Source => Ok(()),
-            Store::File(path) => {
+            KeyStore::Source => Ok(()),
+            KeyStore::File(path) => {
                 let bytes = new.keyring.over(read(host, path).await?.unwrap_or_default()).for_file(path);
                 host.shell.write(path, &bytes, 0o644).await.map_err(|error| failure::shell(&error))
             }
-            Store::Rpm(keys) => {
+            KeyStore::Rpm(keys) => {
                 let file = format!("{FOLDER}/signing-key.asc");
                 host.write_private(&file, &String::from_utf8_lossy(&new.content)).await?;
                 // rpm ignores a key whose ID it has. If kup stops between the two commands, dnf imports the key itself, and
@@ -259,24 +263,24 @@ async fn read(host: &Host, path: &str) -> Result<Option<Keyring>> {
 }
 
 /// Finds the keys of an apt source that names no keyring file.
-async fn without_path(host: &Host, repository: &Repository) -> Result<(Store, Option<Keyring>)> {
+async fn without_path(host: &Host, repository: &RepositoryFile) -> Result<(KeyStore, Option<Keyring>)> {
     // The deb822 format can embed the key, with a dot for its empty line.
     let lines = repository.used().lines().map(|line| if line.trim() == "." { "" } else { line });
     if let Some(embedded) = Keyring::read(lines.collect::<Vec<_>>().join("\n").as_bytes()) {
-        return Ok((Store::Source, Some(embedded)));
+        return Ok((KeyStore::Source, Some(embedded)));
     }
 
     for path in apt::shared_keyrings(host).await? {
         if let Some(keys) = read(host, &path).await?.and_then(|all| all.of_owner(owner(repository))) {
-            return Ok((Store::File(path), Some(keys)));
+            return Ok((KeyStore::File(path), Some(keys)));
         }
     }
-    Ok((Store::Source, None))
+    Ok((KeyStore::Source, None))
 }
 
 /// Returns the command that downloads a file with the credentials, the proxy and the CA of a `.repo` file. They go through
 /// stdin, because all users can see the arguments of a process.
-fn curl(repository: &Repository, url: &str) -> Command {
+fn curl(repository: &RepositoryFile, url: &str) -> Command {
     let mut command = Command::read(["curl", "-fsSL", "--max-time", "60", url]);
     let setting =
         |name: &str| repository.setting(name).filter(|value| *value != "_none_").map(str::to_string);
@@ -301,8 +305,8 @@ fn curl(repository: &Repository, url: &str) -> Command {
 
 /// Returns the name in the key of a repository, because a shared store does not record which repository a key is from. The packages
 /// of CRI-O had the key of Kubernetes while they were on pkgs.k8s.io.
-fn owner(repository: &Repository) -> &'static str {
-    let is_of_crio = repository.project == Product::CriO && !repository.used().contains("/addons");
+fn owner(repository: &RepositoryFile) -> &'static str {
+    let is_of_crio = repository.project == PackageProject::CriO && !repository.used().contains("/addons");
     if is_of_crio { "isv:cri-o " } else { "isv:kubernetes " }
 }
 

@@ -5,12 +5,12 @@ use async_trait::async_trait;
 use engine::problem::Failure;
 use runtime::port::{Command, Output};
 
-use super::dry_run::{self, Refusal};
-use super::format::Format;
-use super::installable::Ban;
-use super::repository::Repository;
-use super::tool::{Conventions, Search, Tool};
-use super::{CACHE, InstallMode, Package, Packages, kernels, words_of};
+use super::dry_run::{self, InstallRefusal};
+use super::format::PackageFormat;
+use super::installable::VersionBan;
+use super::repository::RepositoryFile;
+use super::tool::{PackageTool, RepositorySearch, ToolConventions};
+use super::{CACHE, InstallMode, NodePackages, Package, kernels, words_of};
 use crate::host::{Host, failure};
 use crate::verb::Result;
 
@@ -25,10 +25,10 @@ const SEARCH: &str = "search --details --match-exact --type package";
 pub(super) struct Zypper;
 
 #[async_trait]
-impl Tool for Zypper {
-    fn conventions(&self) -> &'static Conventions {
-        &Conventions {
-            format: Format::Rpm,
+impl PackageTool for Zypper {
+    fn conventions(&self) -> &'static ToolConventions {
+        &ToolConventions {
+            format: PackageFormat::Rpm,
             folder: "/etc/zypp/repos.d",
             endings: &[".repo"],
             main_file: None,
@@ -45,7 +45,7 @@ impl Tool for Zypper {
         matches!(output.code, 0 | REBOOT_NEEDED | ZYPPER_WAS_UPDATED | REPOSITORY_SKIPPED) && !has_failed
     }
 
-    async fn options_for(&self, host: &Host, other: &Repository) -> Result<Vec<String>> {
+    async fn options_for(&self, host: &Host, other: &RepositoryFile) -> Result<Vec<String>> {
         let folder = format!("{CACHE}/{}", other.project.id());
         let repositories = format!("{folder}/repos.d");
         host.change(&["mkdir", "-p", "-m", "0755", &repositories]).await?;
@@ -56,18 +56,18 @@ impl Tool for Zypper {
         Ok(words_of(&format!("--reposd-dir {repositories} {caches}")))
     }
 
-    async fn update(&self, packages: &Packages<'_>, repository: &Repository) -> Result<()> {
+    async fn update(&self, packages: &NodePackages<'_>, repository: &RepositoryFile) -> Result<()> {
         let id = repository.id().map(str::to_string);
         packages.ask(change(packages, "refresh", id.as_slice())).await
     }
 
-    async fn update_all(&self, packages: &Packages<'_>) -> Result<()> {
+    async fn update_all(&self, packages: &NodePackages<'_>) -> Result<()> {
         packages.ask(change(packages, "refresh", &[])).await
     }
 
     async fn available(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         names: &[String],
         is_fresh: bool,
     ) -> Result<Vec<Package>> {
@@ -76,9 +76,13 @@ impl Tool for Zypper {
         Ok(found(&read(packages, &line, names, &[NOT_FOUND, REPOSITORY_SKIPPED]).await?))
     }
 
-    async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>> {
+    async fn search(
+        &self,
+        packages: &NodePackages<'_>,
+        search: &RepositorySearch<'_>,
+    ) -> Result<Vec<Package>> {
         expect_plain_locks(packages, search.names).await?;
-        let own = search.own.and_then(Repository::address).map(|(base, _)| base);
+        let own = search.own.and_then(RepositoryFile::address).map(|(base, _)| base);
         let Some(base) = search.base.or(own) else {
             return self.available(packages, search.names, true).await;
         };
@@ -101,16 +105,21 @@ impl Tool for Zypper {
         Ok(found)
     }
 
-    async fn bans(&self, packages: &Packages<'_>, _: &Search<'_>, _: &[Package]) -> Result<Vec<Ban>> {
-        let ban = |lock: Lock| {
-            Some(Ban { name: lock.pattern, version: lock.version?, place: "a zypper lock".into() })
+    async fn bans(
+        &self,
+        packages: &NodePackages<'_>,
+        _: &RepositorySearch<'_>,
+        _: &[Package],
+    ) -> Result<Vec<VersionBan>> {
+        let ban = |lock: ZypperLock| {
+            Some(VersionBan { name: lock.pattern, version: lock.version?, place: "a zypper lock".into() })
         };
         Ok(locks(packages).await?.into_iter().filter_map(ban).collect())
     }
 
     async fn install(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         exact: &[Package],
         mode: InstallMode,
     ) -> Result<Command> {
@@ -125,16 +134,16 @@ impl Tool for Zypper {
         Ok(change(packages, line, &Package::join(exact, '=')))
     }
 
-    fn install_named(&self, packages: &Packages<'_>, names: &[String]) -> Command {
+    fn install_named(&self, packages: &NodePackages<'_>, names: &[String]) -> Command {
         change(packages, "--no-refresh install --no-recommends --name --", names)
     }
 
     async fn try_install(
         &self,
-        packages: &Packages<'_>,
+        packages: &NodePackages<'_>,
         names: &[String],
         is_fresh: bool,
-    ) -> Result<Vec<Refusal>> {
+    ) -> Result<Vec<InstallRefusal>> {
         let line = "zypper -n --no-refresh install --dry-run --no-recommends --name --";
         let output = packages.host.run(dry_run::command(line, names, is_fresh)).await?;
         if self.is_success(&output) {
@@ -146,17 +155,17 @@ impl Tool for Zypper {
         dry_run::explained(refusals, &output)
     }
 
-    fn install_files(&self, packages: &Packages<'_>, files: &[String]) -> Command {
+    fn install_files(&self, packages: &NodePackages<'_>, files: &[String]) -> Command {
         // Some repositories only sign their index. kup has compared each file with the package that was installed.
         change(packages, "--no-refresh install --no-recommends --oldpackage --allow-unsigned-rpm", files)
     }
 
-    async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>> {
+    async fn updates(&self, packages: &NodePackages<'_>) -> Result<Vec<Package>> {
         let said = read(packages, "--no-refresh list-updates", &[], &[]).await?;
         Ok(elements(&said, "update").filter_map(package).collect())
     }
 
-    async fn upgrade(&self, packages: &Packages<'_>, except: &[String]) -> Result<Command> {
+    async fn upgrade(&self, packages: &NodePackages<'_>, except: &[String]) -> Result<Command> {
         if except.is_empty() {
             return Ok(change(packages, "--no-refresh update", &[]));
         }
@@ -179,19 +188,23 @@ impl Tool for Zypper {
         Ok(change(packages, "--no-refresh update", &names))
     }
 
-    async fn held(&self, packages: &Packages<'_>) -> Result<Vec<String>> {
-        Ok(locks(packages).await?.into_iter().filter(Lock::is_plain).map(|lock| lock.pattern).collect())
+    async fn held(&self, packages: &NodePackages<'_>) -> Result<Vec<String>> {
+        Ok(locks(packages).await?.into_iter().filter(ZypperLock::is_plain).map(|lock| lock.pattern).collect())
     }
 
-    async fn hold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
+    async fn hold(&self, packages: &NodePackages<'_>, names: &[String]) -> Result<()> {
         packages.ask(change(packages, "addlock", names)).await
     }
 
-    async fn unhold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
+    async fn unhold(&self, packages: &NodePackages<'_>, names: &[String]) -> Result<()> {
         packages.ask(change(packages, "removelock", names)).await
     }
 
-    async fn without_excluded(&self, packages: &Packages<'_>, mut names: Vec<String>) -> Result<Vec<String>> {
+    async fn without_excluded(
+        &self,
+        packages: &NodePackages<'_>,
+        mut names: Vec<String>,
+    ) -> Result<Vec<String>> {
         let locks = locks(packages).await?;
         names.retain(|name| !locks.iter().any(|lock| lock.is_fixed_for(name)));
         Ok(names)
@@ -212,13 +225,13 @@ impl Tool for Zypper {
 }
 
 /// Returns a command that asks no questions, and waits for the lock of zypper.
-fn change(packages: &Packages<'_>, line: &str, names: &[String]) -> Command {
+fn change(packages: &NodePackages<'_>, line: &str, names: &[String]) -> Command {
     let argv = [words_of("zypper -n"), packages.options.clone(), words_of(line), names.to_vec()].concat();
     Command::change(argv).with_env("ZYPP_LOCK_TIMEOUT", "300")
 }
 
 /// Runs a query, and returns its XML. It may exit with one of the `expected` codes. Only root can read the logins of repositories.
-async fn read(packages: &Packages<'_>, line: &str, names: &[String], expected: &[i32]) -> Result<String> {
+async fn read(packages: &NodePackages<'_>, line: &str, names: &[String], expected: &[i32]) -> Result<String> {
     let argv =
         [words_of("zypper -n -q -x"), packages.options.clone(), words_of(line), names.to_vec()].concat();
     let output = packages.host.run(Command::read(argv).as_root()).await?;
@@ -257,7 +270,7 @@ fn package(element: &str) -> Option<Package> {
 }
 
 /// An entry of /etc/zypp/locks.
-struct Lock {
+struct ZypperLock {
     /// A name, which can have `*`.
     pattern: String,
     /// Whether it is only for some versions or repositories.
@@ -266,7 +279,7 @@ struct Lock {
     version: Option<String>,
 }
 
-impl Lock {
+impl ZypperLock {
     fn is_plain(&self) -> bool {
         !self.is_partial && !self.pattern.contains('*')
     }
@@ -282,7 +295,7 @@ impl Lock {
     }
 }
 
-async fn locks(packages: &Packages<'_>) -> Result<Vec<Lock>> {
+async fn locks(packages: &NodePackages<'_>) -> Result<Vec<ZypperLock>> {
     let said = read(packages, "locks", &[], &[]).await?;
     let mut locks = Vec::new();
     for element in elements(&said, "lock") {
@@ -291,7 +304,7 @@ async fn locks(packages: &Packages<'_>) -> Result<Vec<Lock>> {
         if let Some(name) = name
             && is_of_package
         {
-            locks.push(Lock {
+            locks.push(ZypperLock {
                 pattern: name.to_string(),
                 is_partial: element.contains("<range ") || element.contains("<repo>"),
                 version: elements(element, "range").find_map(single_version),
@@ -313,7 +326,7 @@ fn single_version(range: &str) -> Option<String> {
 }
 
 /// Fails if a lock that kup cannot restore keeps one of these packages.
-async fn expect_plain_locks(packages: &Packages<'_>, names: &[String]) -> Result<()> {
+async fn expect_plain_locks(packages: &NodePackages<'_>, names: &[String]) -> Result<()> {
     let locks = locks(packages).await?;
     for name in names {
         if let Some(lock) = locks.iter().find(|lock| lock.is_fixed_for(name)) {

@@ -11,23 +11,23 @@ use serde_json::{Value as Json, json};
 
 use super::listing;
 use crate::checks::Findings;
-use crate::components::settings::{self, Kubelet};
+use crate::components::settings::{self, KubeletSettings};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::CHANGED_BEHAVIOR;
 use crate::host::{facts, failure, flags};
 use crate::release::removed_flags::{self, GATES};
-use crate::release::{Dated, Weight};
+use crate::release::{FactWeight, TableDates};
 use crate::verb::Result;
 use crate::{api, document};
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct BehaviorTable {
     #[serde(flatten)]
-    pub(super) dated: Dated,
+    pub(super) dated: TableDates,
     change: Vec<Change>,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("changed_behavior.toml");
+pub(crate) static TABLE: DatedTable<BehaviorTable> = table!("changed_behavior.toml");
 
 /// A row of the table, which describes the fields.
 #[derive(Deserialize)]
@@ -41,7 +41,7 @@ struct Change {
     #[serde(default)]
     unless: Vec<String>,
     gate: Option<String>,
-    weight: Weight,
+    weight: FactWeight,
     effect: String,
     remedy: String,
 }
@@ -65,7 +65,7 @@ impl Change {
     }
 
     /// Does the same for a kubelet, whose feature gate postpones the change for as long as the gate exists.
-    fn comes_to_kubelet(&self, kubelet: &Kubelet, to: Minor) -> bool {
+    fn comes_to_kubelet(&self, kubelet: &KubeletSettings, to: Minor) -> bool {
         match self.gate.as_deref().filter(|gate| is_off(kubelet, gate)) {
             Some(gate) => self.since <= to && removed_flags::gate("kubelet", gate, false, to).is_some(),
             None => self.comes(kubelet.facts.node.kubelet.as_ref(), to),
@@ -96,7 +96,7 @@ impl Change {
     }
 
     fn report(&self, finding: Finding, findings: &mut Findings) {
-        findings.put(self.weight == Weight::Refuse, finding.with_hint(self.remedy.as_str()));
+        findings.put(self.weight == FactWeight::Refuse, finding.with_hint(self.remedy.as_str()));
     }
 }
 
@@ -124,26 +124,26 @@ fn select<'a>(document: &'a Json, pattern: &str) -> Vec<(String, &'a Json)> {
 }
 
 /// Returns whether a feature gate is false. A flag overrides the configuration.
-fn is_off(kubelet: &Kubelet, gate: &str) -> bool {
+fn is_off(kubelet: &KubeletSettings, gate: &str) -> bool {
     let of_flags = kubelet.sources.iter().flat_map(|source| flags::switches(&source.flags, GATES));
     let all = removed_flags::gates_in(&kubelet.configuration).chain(of_flags);
     all.filter(|(name, _)| *name == gate).last().is_some_and(|(_, value)| !value)
 }
 
 /// Returns the path from which a kubelet reads static pods. kubeadm sets the usual one if the configuration has none.
-fn manifests_path(kubelet: &Kubelet) -> &str {
+fn manifests_path(kubelet: &KubeletSettings) -> &str {
     let path = kubelet.flag("pod-manifest-path").or(kubelet.configuration["staticPodPath"].as_str());
     path.filter(|path| !path.is_empty()).unwrap_or("/etc/kubernetes/manifests").trim_end_matches('/')
 }
 
 /// Returns the command that reads the static pods of a node, if a change concerns them.
-pub(super) fn query(kubelet: &Kubelet, to: Minor) -> Option<facts::Query> {
+pub(super) fn query(kubelet: &KubeletSettings, to: Minor) -> Option<facts::FactQuery> {
     let is_needed = changes(Place::StaticPods).any(|change| change.comes_to_kubelet(kubelet, to));
     is_needed.then(|| facts::folder(manifests_path(kubelet)))
 }
 
 /// Returns the manifests that the kubelet reads, by their paths. It skips subdirectories and hidden files.
-fn manifests(kubelet: &Kubelet) -> Vec<(String, String)> {
+fn manifests(kubelet: &KubeletSettings) -> Vec<(String, String)> {
     let path = manifests_path(kubelet);
     let directory = format!("{path}/");
     let answer = kubelet.facts.of(path);
@@ -158,7 +158,7 @@ fn manifests(kubelet: &Kubelet) -> Vec<(String, String)> {
 }
 
 /// Checks the kubelet of a node, and the static pods that [`query`] has read.
-pub(super) fn of_node(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
+pub(super) fn of_node(kubelet: &KubeletSettings, to: Minor, findings: &mut Findings) {
     let node = &kubelet.facts.node.name;
     let mut documents =
         vec![(Place::Kubelet, "the kubelet configuration".into(), kubelet.configuration.clone())];
@@ -188,7 +188,7 @@ pub(super) fn of_node(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
 
 /// Checks the flags of a control plane component on the node of `kubelet`.
 pub(super) fn of_component(
-    kubelet: &Kubelet,
+    kubelet: &KubeletSettings,
     component: &str,
     pod: &Json,
     to: Minor,

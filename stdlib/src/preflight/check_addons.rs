@@ -20,14 +20,14 @@ use crate::components::installers::is_kubeadm;
 use crate::dated_table::{DatedTable, table};
 use crate::finding::ADDON;
 use crate::host::rancher::RKE2;
-use crate::release::{Dated, numbers};
+use crate::release::{TableDates, numbers};
 use crate::scheduling::kured::reboots;
 use crate::verb::Result;
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct AddonTable {
     #[serde(flatten)]
-    dated: Dated,
+    dated: TableDates,
     addon: Vec<Addon>,
 }
 
@@ -59,8 +59,8 @@ struct Minimum {
     release: String,
 }
 
-/// The verdict of the table about a release. The texts follow the name and the release of the add-on.
-enum Support {
+/// Whether a release is supported. The texts follow the name and the release of the add-on.
+enum AddonSupport {
     Fits,
     /// It needs no change before the upgrade, as far as kup knows.
     Note(String),
@@ -75,7 +75,7 @@ struct TestedRange {
     to: Minor,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("addons.toml");
+pub(crate) static TABLE: DatedTable<AddonTable> = table!("addons.toml");
 
 /// Implements `check addons`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -101,20 +101,20 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let stops = stops_before(&cx.inventory, to);
     let first_move = first_move(&cx.inventory, &found, &stops, to);
     let mut known = Vec::new();
-    for Detected { addon, release, is_of_rancher } in found {
+    for InstalledAddon { addon, release, is_of_rancher } in found {
         let addon = &TABLE.addon[addon];
         let name = format!("{} {release}", addon.name).trim_end().to_string();
         match addon.judge(&release, to) {
-            Support::Fits => {
+            AddonSupport::Fits => {
                 if let Some(stop) = stops.iter().rfind(|stop| !addon.allows(&release, **stop)) {
                     findings.note(format!("{name} is not tested with {stop}, an intermediate version"));
                 }
             }
-            Support::Note(text) => findings.note(format!("{name} {text}")),
-            Support::Untested(text) if to_rke2 && is_of_rancher => {
+            AddonSupport::Note(text) => findings.note(format!("{name} {text}")),
+            AddonSupport::Untested(text) if to_rke2 && is_of_rancher => {
                 findings.note(format!("{name} {text}, but RKE2 upgrades the add-ons that it installed"));
             }
-            Support::Untested(text) => {
+            AddonSupport::Untested(text) => {
                 let finding = ADDON.at(&addon.name, format!("{name} {text}; see {}", addon.source));
                 let hint = addon.hint.as_ref().filter(|_| addon.releases.iter().all(|tested| tested.to < to));
                 let hint = match (&first_move, hint) {
@@ -143,10 +143,15 @@ fn stops_before(cluster: &Inventory, to: Minor) -> Vec<Minor> {
 
 /// Returns how to begin an upgrade during which add-ons must change. Often no release supports both ends, so the
 /// cluster first goes as far as all add-ons allow.
-fn first_move(cluster: &Inventory, found: &BTreeSet<Detected>, stops: &[Minor], to: Minor) -> Option<Advice> {
+fn first_move(
+    cluster: &Inventory,
+    found: &BTreeSet<InstalledAddon>,
+    stops: &[Minor],
+    to: Minor,
+) -> Option<Advice> {
     let next = *stops.first()?;
     let mut limits: Vec<(&Addon, Option<Minor>)> = Vec::new();
-    for Detected { addon, release, .. } in found {
+    for InstalledAddon { addon, release, .. } in found {
         let addon = &TABLE.addon[*addon];
         if !release.is_empty() && !addon.allows(release, to) {
             limits.push((addon, stops.iter().copied().rfind(|stop| addon.allows(release, *stop))));
@@ -174,7 +179,7 @@ fn first_move(cluster: &Inventory, found: &BTreeSet<Detected>, stops: &[Minor], 
 
 /// An add-on in the cluster.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Detected {
+struct InstalledAddon {
     /// Its place in the table.
     addon: usize,
     /// Its release, without `v`; empty if it is unknown.
@@ -183,14 +188,14 @@ struct Detected {
 }
 
 /// Returns the add-ons in a workload. If the tag of an image is not a release, a label can have it.
-fn addons_of(meta: &ObjectMeta, template: &PodTemplateSpec) -> Vec<Detected> {
+fn addons_of(meta: &ObjectMeta, template: &PodTemplateSpec) -> Vec<InstalledAddon> {
     let found = |image: &String| {
         let addon = TABLE.addon.iter().position(|addon| addon.has(image))?;
         let metas = template.metadata.iter().chain([meta]);
         let labels = metas.filter_map(|meta| api::label(meta, "app.kubernetes.io/version"));
         let release = api::tag(image).into_iter().chain(labels).find(|text| numbers(text).len() > 1);
         let release = release.unwrap_or_default().trim_start_matches('v').to_string();
-        Some(Detected { addon, release, is_of_rancher: image.split('/').any(|part| part == "rancher") })
+        Some(InstalledAddon { addon, release, is_of_rancher: image.split('/').any(|part| part == "rancher") })
     };
     images_of(template).filter_map(found).collect()
 }
@@ -212,7 +217,7 @@ impl Addon {
     }
 
     fn allows(&self, release: &str, to: Minor) -> bool {
-        !matches!(self.judge(release, to), Support::Untested(_))
+        !matches!(self.judge(release, to), AddonSupport::Untested(_))
     }
 
     /// Names the newest release that supports both a minor version and the next one: `Calico to 3.31`.
@@ -224,42 +229,47 @@ impl Addon {
     }
 
     /// Compares a release with a minor release of Kubernetes.
-    fn judge(&self, release: &str, to: Minor) -> Support {
+    fn judge(&self, release: &str, to: Minor) -> AddonSupport {
         let of = numbers(release);
         if of.is_empty() {
-            return Support::Untested(
+            return AddonSupport::Untested(
                 "has an unknown version, because its image has no version tag".to_string(),
             );
         }
         if let Some(from) = self.supported_from.as_deref().filter(|from| of < numbers(from)) {
-            return Support::Untested(format!(
+            return AddonSupport::Untested(format!(
                 "is no longer supported; its vendor supports {from} and later"
             ));
         }
         let is_unmet = |needs: &&Minimum| needs.from <= to && of < numbers(&needs.release);
         if let Some(needs) = self.needs.iter().rfind(is_unmet) {
-            return Support::Untested(format!("is too old for {to}, which needs {} or later", needs.release));
+            return AddonSupport::Untested(format!(
+                "is too old for {to}, which needs {} or later",
+                needs.release
+            ));
         }
         if self.same_minor {
             return match to.minor.saturating_sub(of[1]) {
-                0 => Support::Fits,
-                1 => Support::Note(format!("should be upgraded to {to} after the control plane")),
-                _ => Support::Untested(format!("is tested with v{}.{} only, not with {to}", of[0], of[1])),
+                0 => AddonSupport::Fits,
+                1 => AddonSupport::Note(format!("should be upgraded to {to} after the control plane")),
+                _ => {
+                    AddonSupport::Untested(format!("is tested with v{}.{} only, not with {to}", of[0], of[1]))
+                }
             };
         }
         self.judge_by_tests(&of, to)
     }
 
     /// Compares a release with those that the vendor has tested.
-    fn judge_by_tests(&self, of: &[u32], to: Minor) -> Support {
+    fn judge_by_tests(&self, of: &[u32], to: Minor) -> AddonSupport {
         let Some(TestedRange { release: first, .. }) = self.releases.first() else {
-            return Support::Fits;
+            return AddonSupport::Fits;
         };
         let is_before = |release: &str| of < numbers(release).as_slice();
         let own = self.releases.iter().find(|tested| of.starts_with(&numbers(&tested.release)));
         let newer = self.releases.iter().find(|newer| is_before(&newer.release) && newer.to < to);
-        Support::Untested(match (own, newer) {
-            (Some(own), _) if (own.from..=own.to).contains(&to) => return Support::Fits,
+        AddonSupport::Untested(match (own, newer) {
+            (Some(own), _) if (own.from..=own.to).contains(&to) => return AddonSupport::Fits,
             (Some(own), _) => format!("is tested with {} to {}, not with {to}", own.from, own.to),
             _ if is_before(first) && self.supported_from.is_none() => {
                 format!("is older than the first release in kup's data table ({first})")
@@ -267,7 +277,7 @@ impl Addon {
             (_, Some(newer)) => {
                 format!("is not in kup's data table, and even {} is not tested with {to}", newer.release)
             }
-            (_, None) => return Support::Note("is not in kup's data table".to_string()),
+            (_, None) => return AddonSupport::Note("is not in kup's data table".to_string()),
         })
     }
 }

@@ -27,7 +27,7 @@ pub const RENDER: &str = "fix the file, or render templates first: `helm templat
 
 /// The result for one file.
 #[derive(Debug, Default)]
-pub struct Manifest {
+pub struct ManifestResult {
     /// The number of objects that were checked.
     pub objects: usize,
     /// The objects of removed versions: the offset of their `apiVersion` in the text, and a message.
@@ -45,7 +45,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let mut objects = 0;
     for path in files(&path).map_err(|error| unreadable(&path, error))? {
         let text = read(&path).map_err(|error| unreadable(&path, error))?;
-        let manifest = Manifest::of(&text, to);
+        let manifest = ManifestResult::of(&text, to);
         let name = path.display().to_string();
         let place = |at: usize| format!("{name}:{}", text[..at].matches('\n').count() + 1);
         objects += manifest.objects;
@@ -113,10 +113,10 @@ pub fn files(path: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-impl Manifest {
+impl ManifestResult {
     /// Checks the text of a file for the release `to`.
-    pub fn of(text: &str, to: Minor) -> Manifest {
-        let mut manifest = Manifest::default();
+    pub fn of(text: &str, to: Minor) -> ManifestResult {
+        let mut manifest = ManifestResult::default();
         match document::documents(&with_positions(text)) {
             Ok(documents) => documents.iter().for_each(|document| manifest.add(document, to)),
             Err(failure) => {

@@ -7,7 +7,7 @@ use runtime::action::Context;
 use crate::args;
 use crate::checks::Findings;
 use crate::finding::BAD_RELEASE;
-use crate::release::Weight;
+use crate::release::FactWeight;
 use crate::release::bad_releases::{TABLE, bugs_of};
 use crate::verb::Result;
 
@@ -23,10 +23,10 @@ fn judge(to: &Version) -> Result<Note> {
         let text = format!("{to}: {} (fixed in {}); see {}", bad.what, bad.fixed, bad.source);
         let finding = BAD_RELEASE.at(&to.to_string(), &text).with_hint(format!("use {} or later", bad.fixed));
         // Without a fix in this minor version, a user can do nothing about a warning.
-        if bad.weight != Weight::Refuse && bad.fixed.minor() != to.minor() {
+        if bad.weight != FactWeight::Refuse && bad.fixed.minor() != to.minor() {
             findings.note(text);
         } else {
-            findings.put(bad.weight == Weight::Refuse, finding);
+            findings.put(bad.weight == FactWeight::Refuse, finding);
             summary = format!("{to} has known bugs");
         }
     }

@@ -1,6 +1,6 @@
 //! `check certificate requests`: checks that no certificate signing request, for example of a kubelet, waits for approval.
 
-use engine::problem::{Class, Failure, Note};
+use engine::problem::{Failure, FailureClass, Note};
 use jiff::SignedDuration;
 use k8s_openapi::api::certificates::v1::CertificateSigningRequest;
 use runtime::action::Context;
@@ -45,7 +45,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         let findings = Findings { warnings: waiting, ..Findings::default() };
         return findings.conclude("some CSRs are pending approval".to_string(), hint);
     }
-    Err(Failure { class: Class::Transient, ..Failure::of(waiting) }.with_hint(hint))
+    Err(Failure { class: FailureClass::Transient, ..Failure::of(waiting) }.with_hint(hint))
 }
 
 /// Returns whether a request is neither approved, denied nor failed.

@@ -9,7 +9,7 @@ use runtime::action::Context;
 
 use crate::args;
 use crate::checks::{Findings, nameless};
-use crate::components::settings::Kubelet;
+use crate::components::settings::KubeletSettings;
 use crate::host::{Host, facts, try_together};
 use crate::kubeadm::certificates::{Certificate, Certificates};
 use crate::kubeadm::kubelet_certificate;
@@ -72,7 +72,7 @@ fn judge(hosts: &[Host], answers: Vec<Certificates>, left: Duration, mut finding
 }
 
 async fn of_kubelet(cx: &Context, node: &Node, left: Duration, refuse: bool) -> Result<Findings> {
-    let mut kubelet = Kubelet::read(cx, node, vec![kubelet_certificate::query()]).await?;
+    let mut kubelet = KubeletSettings::read(cx, node, vec![kubelet_certificate::query()]).await?;
     kubelet_certificate::check(cx, &mut kubelet, left, refuse).await
 }
 

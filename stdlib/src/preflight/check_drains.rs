@@ -12,10 +12,10 @@ use runtime::action::Context;
 use crate::api::{self, ListSource};
 use crate::args::{self, DrainArgs, VerbArgs};
 use crate::checks::{Findings, MOST_NAMED, nameless};
-use crate::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
+use crate::drain_forecast::{self, AvailabilityChange, DrainForecast, DrainStep, DrainVerdict};
 use crate::node::drain;
-use crate::node::drain::allowed_deletions::Permissions;
-use crate::node::drain::emptydir_and_jobs::Losses;
+use crate::node::drain::allowed_deletions::DrainPermissions;
+use crate::node::drain::emptydir_and_jobs::DrainLosses;
 use crate::verb::{Result, count, first_of};
 
 /// How many nodes are read at the same time.
@@ -32,12 +32,12 @@ const GPU_TIMEOUT: u64 = 3 * 3_600_000;
 pub(crate) async fn evictions(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let nodes = drained(cx);
-    let permissions = Permissions::of(cx)?;
+    let permissions = DrainPermissions::of(cx)?;
     let reads: Vec<_> =
         nodes.iter().map(|node| drain::sort_pods(&kube, &node.name, ListSource::Cache)).collect();
     let all: Vec<_> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
 
-    let mut losses = Losses::default();
+    let mut losses = DrainLosses::default();
     for (node, pods) in nodes.iter().zip(all) {
         pods.add_losses(&node.name, &permissions, &mut losses);
     }
@@ -83,7 +83,7 @@ fn drained(cx: &Context) -> Vec<&Node> {
 }
 
 /// Returns the drains of an upgrade: the control plane nodes and the first worker one at a time, then the batches.
-fn turns(cx: &Context, drain: &DrainArgs) -> Vec<Turn> {
+fn turns(cx: &Context, drain: &DrainArgs) -> Vec<AvailabilityChange> {
     let (mut workers, control_plane): (Vec<&Node>, Vec<&Node>) =
         drained(cx).into_iter().partition(|node| node.is_worker());
     workers.sort_by_key(|node| (node.windows, node.gpu > 0));
@@ -95,7 +95,8 @@ fn turns(cx: &Context, drain: &DrainArgs) -> Vec<Turn> {
         control_plane.into_iter().map(|node| vec![node]).chain(plan::batches(&cx.inventory, workers, sizes));
     let mut turns = Vec::new();
     for (number, nodes) in (0..).zip(groups) {
-        let turn = |node: &Node, at, drain| Turn { at, node: node.name.clone(), drain, is_new: false };
+        let turn =
+            |node: &Node, at, drain| AvailabilityChange { at, node: node.name.clone(), drain, is_new: false };
         let start = number * OUT_OF_SERVICE;
         turns.extend(nodes.iter().map(|node| turn(node, start, Some(drain_of(drain, node)))));
         turns.extend(nodes.iter().map(|node| turn(node, start + OUT_OF_SERVICE, None)));

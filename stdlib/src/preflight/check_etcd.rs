@@ -2,7 +2,7 @@
 //! without losing data. Without this check, a missing member or an unknown etcd would only be noticed during the upgrade.
 
 use engine::inventory::Node;
-use engine::problem::{Class, Failure, Finding, Note};
+use engine::problem::{Failure, FailureClass, Finding, Note};
 use runtime::action::Context;
 use runtime::failed_read::OrLog;
 
@@ -88,9 +88,11 @@ async fn unhealthy(cx: &Context, etcd: &EtcdClient, mut failure: Failure) -> Fai
     }
 
     match failure.class {
-        Class::Final => Failure { findings: vec![ETCD_BROKEN.here(failure.message.clone())], ..failure },
+        FailureClass::Final => {
+            Failure { findings: vec![ETCD_BROKEN.here(failure.message.clone())], ..failure }
+        }
         // A member that does not answer may be restarting.
-        Class::Transient | Class::Unknown => failure,
+        FailureClass::Transient | FailureClass::Unknown => failure,
     }
 }
 

@@ -12,9 +12,9 @@ use serde_json::Value as Json;
 use super::changed_behavior;
 use crate::checks::Findings;
 use crate::components::configuration::CLUSTER;
-use crate::components::settings::{self, Holds, Kubelet};
+use crate::components::settings::{self, KubeletSettings, PathContent};
 use crate::finding::{KUBEADM_CONFIGURATION, REMOVED_FLAG};
-use crate::host::facts::{self, Facts};
+use crate::host::facts::{self, HostFacts};
 use crate::host::flags::{self, Flags, MANIFESTS};
 use crate::host::try_together;
 use crate::kubeadm::expected_pod;
@@ -66,9 +66,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 }
 
 /// Reads the settings of the kubelet and of the static pods of a node.
-async fn read(cx: &Context, node: &Node, to: Minor) -> Result<Kubelet> {
+async fn read(cx: &Context, node: &Node, to: Minor) -> Result<KubeletSettings> {
     let manifests = if node.control_plane { facts::queries(&MANIFESTS) } else { Vec::new() };
-    let mut kubelet = Kubelet::read(cx, node, manifests).await?;
+    let mut kubelet = KubeletSettings::read(cx, node, manifests).await?;
     let mut files: Vec<_> =
         pods(&kubelet.facts).flat_map(|(component, pod)| settings::queries_of_pod(component, &pod)).collect();
     files.extend(changed_behavior::query(&kubelet, to));
@@ -76,17 +76,18 @@ async fn read(cx: &Context, node: &Node, to: Minor) -> Result<Kubelet> {
     Ok(kubelet)
 }
 
-fn pods(facts: &Facts) -> impl Iterator<Item = (&'static str, Json)> {
+fn pods(facts: &HostFacts) -> impl Iterator<Item = (&'static str, Json)> {
     let there = MANIFESTS.into_iter().filter(|(component, _)| !facts.of(component).is_empty());
     there.filter_map(|(component, _)| Some((component, document::object(facts.of(component))?)))
 }
 
-fn of_static_pods(facts: &Facts, to: Minor) -> Vec<String> {
+fn of_static_pods(facts: &HostFacts, to: Minor) -> Vec<String> {
     let mut found = Vec::new();
     for (component, pod) in pods(facts) {
         let flags = settings::flags_of(component, &pod);
         found.extend(of_component(component, &flags, true, to));
-        let files = [Holds::Configuration, Holds::Keys].map(|holds| settings::of_pod(component, &pod, holds));
+        let files = [PathContent::Configuration, PathContent::Keys]
+            .map(|holds| settings::of_pod(component, &pod, holds));
         for file in files.iter().flatten() {
             let texts = of_file(component, facts.of(&file.on_node), &flags, to);
             found.extend(texts.into_iter().map(|text| format!("{text}: {}", file.on_node)));
@@ -123,7 +124,7 @@ fn of_file(component: &str, text: &str, flags: &Flags, to: Minor) -> Vec<String>
     found
 }
 
-fn of_kubelet(kubelet: &Kubelet, to: Minor) -> Vec<String> {
+fn of_kubelet(kubelet: &KubeletSettings, to: Minor) -> Vec<String> {
     let mut found = Vec::new();
     // The last value of a feature gate counts.
     let mut gates: IndexMap<&str, (bool, &str)> = IndexMap::new();

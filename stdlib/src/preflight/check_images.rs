@@ -11,20 +11,20 @@ use serde_json::Value as Json;
 
 use crate::checks::Findings;
 use crate::components::configuration::CLUSTER;
-use crate::components::settings::{self, Kubelet};
+use crate::components::settings::{self, KubeletSettings};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::IMAGE_REGISTRY;
 use crate::host::runtimes::containerd_file;
 use crate::host::{Host, facts};
 use crate::kubeadm::registry::{self, DEFAULT, text};
-use crate::release::{self, Dated};
+use crate::release::{self, TableDates};
 use crate::verb::Result;
 use crate::{api, args};
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct RegistryTable {
     #[serde(flatten)]
-    dated: Dated,
+    dated: TableDates,
     registry: Vec<RetiredRegistry>,
 }
 
@@ -38,7 +38,7 @@ struct RetiredRegistry {
     source: String,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("registries.toml");
+pub(crate) static TABLE: DatedTable<RegistryTable> = table!("registries.toml");
 
 /// Implements `check images`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -93,7 +93,7 @@ fn retired_registries(cluster: &Json, to: Minor, findings: &mut Findings) {
 }
 
 /// Returns notes about sandbox images that come from a retired registry, or not from the wanted one.
-fn sandbox_notes(kubelets: &[Kubelet], wanted: Option<&str>) -> Vec<String> {
+fn sandbox_notes(kubelets: &[KubeletSettings], wanted: Option<&str>) -> Vec<String> {
     let mut sandboxes: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for kubelet in kubelets {
         let Some(image) = sandbox(kubelet) else { continue };
@@ -116,7 +116,7 @@ fn retired(image: &str) -> Option<&'static RetiredRegistry> {
 }
 
 /// Returns the sandbox image of a node: `sandbox_image` of containerd 1, `sandbox` of containerd 2, or the kubelet's flag.
-fn sandbox(kubelet: &Kubelet) -> Option<&str> {
+fn sandbox(kubelet: &KubeletSettings) -> Option<&str> {
     let set = kubelet.facts.of(containerd_file()).lines().find_map(|line| {
         let (key, value) = line.split_once('=')?;
         let value = value.trim().trim_matches(['"', '\'']);
@@ -173,7 +173,7 @@ mod tests {
         let cx = Fixture::default().step(&[("to", Value::Minor("v1.34".parse().unwrap()))]);
         let failure = super::check(&cx).await.unwrap_err();
         assert_eq!(failure.message, "ConfigMap kube-system/kubeadm-config not found");
-        assert_eq!(failure.class, engine::problem::Class::Final);
+        assert_eq!(failure.class, engine::problem::FailureClass::Final);
     }
 
     #[tokio::test]

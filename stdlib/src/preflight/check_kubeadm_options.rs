@@ -15,8 +15,8 @@ use crate::components::configuration::CLUSTER;
 use crate::components::installers::Installer;
 use crate::finding::{CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::{Host, facts};
-use crate::kubeadm::options::{self, Options, UpgradeCommand};
-use crate::kubeadm::upgrade::addons::{self, DNS, PROXY, Spared, pods_of};
+use crate::kubeadm::options::{self, KubeadmOptions, UpgradeCommand};
+use crate::kubeadm::upgrade::addons::{self, AddonSkipReason, DNS, PROXY, pods_of};
 use crate::kubeadm::upgrade::{edited_addons, graceful_shutdown};
 use crate::preflight::kubeadm_nodes;
 use crate::verb::Result;
@@ -27,14 +27,14 @@ struct Addon {
     /// Its section of the ClusterConfiguration, which may set `disabled`.
     part: &'static str,
     /// Why kubeadm must leave it as it is.
-    spared: Option<Spared>,
+    spared: Option<AddonSkipReason>,
 }
 
 /// Implements `check kubeadm options`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let to = args::version(cx, "to")?;
     // The upgrade refuses the same options.
-    let options = Options::of(cx).map_err(Failure::for_certain)?;
+    let options = KubeadmOptions::of(cx).map_err(Failure::for_certain)?;
     options.words(UpgradeCommand::Apply, to.minor()).map_err(Failure::for_certain)?;
     options.words(UpgradeCommand::Node, to.minor()).map_err(Failure::for_certain)?;
     let kube = api::client(&cx.ports)?;
@@ -80,7 +80,7 @@ async fn returns(cx: &Context, kube: &kube::Client, to: &Version, addon: &Addon)
     if let Some(from) = &cx.inventory.version {
         first.minor = first.minor.min(from.minor + 1);
     }
-    if addon.spared != Some(Spared::Removed) || options::can_skip_addons(first) {
+    if addon.spared != Some(AddonSkipReason::Removed) || options::can_skip_addons(first) {
         return Ok(None);
     }
 
@@ -110,7 +110,7 @@ async fn returns(cx: &Context, kube: &kube::Client, to: &Version, addon: &Addon)
 /// ClusterConfiguration disables it. <https://github.com/kubernetes/kubernetes/pull/131153>
 fn judge(
     to: &Version,
-    options: &Options,
+    options: &KubeadmOptions,
     cluster: &Json,
     addons: &[Addon],
     mut findings: Findings,
@@ -124,10 +124,10 @@ fn judge(
         if is_disabled || options.skips(&format!("addon/{name}")) {
             continue;
         }
-        if let Some(Spared::Newer { now, then }) = spared {
+        if let Some(AddonSkipReason::Newer { now, then }) = spared {
             findings.warn(newer(name, now, then, to, can_skip));
         }
-        if *spared != Some(Spared::Removed) || !can_skip {
+        if *spared != Some(AddonSkipReason::Removed) || !can_skip {
             continue;
         }
 
@@ -166,10 +166,15 @@ mod tests {
 
     fn check(to: &str, cluster: Json, skipped: &[&str], there: [bool; 2]) -> Result<String, String> {
         let list = skipped.iter().map(|phase| Value::Text((*phase).into())).collect();
-        let options = Options::of(&Fixture::default().step(&[("skip_phases", Value::List(list))])).unwrap();
+        let options =
+            KubeadmOptions::of(&Fixture::default().step(&[("skip_phases", Value::List(list))])).unwrap();
         let addons = [
-            Addon { name: "kube-proxy", part: "proxy", spared: (!there[0]).then_some(Spared::Removed) },
-            Addon { name: "coredns", part: "dns", spared: (!there[1]).then_some(Spared::Removed) },
+            Addon {
+                name: "kube-proxy",
+                part: "proxy",
+                spared: (!there[0]).then_some(AddonSkipReason::Removed),
+            },
+            Addon { name: "coredns", part: "dns", spared: (!there[1]).then_some(AddonSkipReason::Removed) },
         ];
         judge(&to.parse().unwrap(), &options, &cluster, &addons, Findings::default())
             .map(|note| note.to_string())

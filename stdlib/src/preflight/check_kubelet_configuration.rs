@@ -7,7 +7,7 @@ use runtime::action::Context;
 
 use crate::components::configuration::{KUBELET, refuse_other_clusters};
 use crate::host::try_together;
-use crate::kubeadm::edits::kubelet_configuration::Rewrite;
+use crate::kubeadm::edits::kubelet_configuration::ConfigurationRewrite;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::kubeadm::options;
 use crate::kubeadm::reconfigure::upload_configuration;
@@ -33,8 +33,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(is_meant).collect();
 
     let configuration = next.as_ref().unwrap_or(&kept.value);
-    let rewrite =
-        Rewrite { configuration, before: next.as_ref().map(|_| &kept.value), patches: folder, refuse };
+    let rewrite = ConfigurationRewrite {
+        configuration,
+        before: next.as_ref().map(|_| &kept.value),
+        patches: folder,
+        refuse,
+    };
     let (mut findings, mut all) = rewrite.losses(cx, nodes, only.is_none() && next.is_none()).await?;
 
     // A new configuration restarts the kubelets. Before an upgrade, `check machines` looks at their certificates.

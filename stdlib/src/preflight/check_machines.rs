@@ -12,11 +12,11 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::checks::Findings;
-use crate::components::settings::{self, Holds, Kubelet};
+use crate::components::settings::{self, KubeletSettings, PathContent};
 use crate::container_runtime::{cgroup_driver, configuration, upgrade_path};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::{ALL_MACHINES, CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, UNNAMED};
-use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
+use crate::host::facts::{self, FactQuery, HostFacts, NamedCommand, TIME};
 use crate::host::flags::{self, MANIFESTS};
 use crate::host::runtimes::Runtime;
 use crate::host::{failure, try_together};
@@ -24,7 +24,7 @@ use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::preflight::of_plan::kubelet_start;
 use crate::preflight::of_plan::lost_at_boot::SELINUX_NOW;
 use crate::preflight::{kubeadm_nodes, tools};
-use crate::release::{Dated, is_older};
+use crate::release::{TableDates, is_older};
 use crate::verb::Result;
 use crate::{args, document};
 
@@ -46,22 +46,22 @@ struct Folders {
 
 impl Folders {
     /// Returns the folders of a node. Without the settings of its kubelet, they are the usual ones.
-    fn of(node: &Node, kubelet: Option<&Kubelet>) -> Folders {
+    fn of(node: &Node, kubelet: Option<&KubeletSettings>) -> Folders {
         let text = |name: &str| kubelet.map_or("", |kubelet| kubelet.facts.of(name));
-        let usual = || settings::usual("kubelet", Holds::Data).to_string();
+        let usual = || settings::usual("kubelet", PathContent::Data).to_string();
         let images = |runtime: &Runtime| match kubelet {
             Some(kubelet) => runtime.images(&kubelet.facts),
             None => runtime.usual_images().to_string(),
         };
         Folders {
-            kubelet: kubelet.map_or_else(usual, |kubelet| kubelet.path(Holds::Data)),
+            kubelet: kubelet.map_or_else(usual, |kubelet| kubelet.path(PathContent::Data)),
             images: Runtime::of(node).map(images),
             etcd: node.stacked().then(|| settings::etcd_data(text("etcd")).on_node),
         }
     }
 
     /// Returns the commands that measure the folders. If one does not exist, they print nothing to their standard output.
-    fn queries(&self) -> Vec<Query> {
+    fn queries(&self) -> Vec<FactQuery> {
         let mut queries = vec![measure(SPACE, &self.kubelet), measure(INODES, &self.kubelet)];
         queries.extend(self.images.iter().map(|folder| measure(SPACE, folder)));
         queries.extend(self.etcd.iter().flat_map(|folder| [measure(SIZE, folder), measure(SPACE, KUBEADM)]));
@@ -73,7 +73,7 @@ const SPACE: &str = "df -PB1";
 const INODES: &str = "df -Pi";
 const SIZE: &str = "du -sB1";
 
-fn measure(command: &str, folder: &str) -> Query {
+fn measure(command: &str, folder: &str) -> FactQuery {
     // With the slash, `du` follows a symbolic link.
     let path = if command == SIZE { format!("{folder}/") } else { folder.to_string() };
     facts::with_path(format!("{command} {folder}"), command, &path)
@@ -92,9 +92,9 @@ const GIB: f64 = 1_073_741_824.0;
 const MOST_CLOCK_OFFSET: f64 = 1.0;
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct RequirementTable {
     #[serde(flatten)]
-    dated: Dated,
+    dated: TableDates,
     cgroup: Since,
     kernel: Kernel,
     selinux: Option<Since>,
@@ -116,7 +116,7 @@ struct Kernel {
     from: Minor,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("machines.toml");
+pub(crate) static TABLE: DatedTable<RequirementTable> = table!("machines.toml");
 
 /// Implements `check machines`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -163,7 +163,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 }
 
 /// Reads the settings of a node, measures its folders, and checks its kubeadm and the certificate of its kubelet.
-async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)> {
+async fn read(cx: &Context, node: &Node) -> Result<(KubeletSettings, Folders, Findings)> {
     let mut queries = facts::queries(&[TIME]);
     queries.extend(kubelet_start::queries());
     queries
@@ -175,7 +175,7 @@ async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)>
     queries.extend(tools::queries(node));
     queries.extend(kubeadm_nodes::path_query(node));
     queries.push(kubelet_certificate::query());
-    let mut kubelet = Kubelet::read(cx, node, queries).await?;
+    let mut kubelet = KubeletSettings::read(cx, node, queries).await?;
     let folders = Folders::of(node, Some(&kubelet));
     kubelet.facts.add(cx, folders.queries()).await?;
     let mut findings = kubelet_certificate::check(cx, &mut kubelet, SOON, true).await?;
@@ -192,7 +192,7 @@ fn parse_df(text: &str) -> Option<(f64, f64)> {
     (all > 0.0).then(|| Some((all, columns.get(3)?.parse().ok()?)))?
 }
 
-fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
+fn disks(kubelet: &KubeletSettings, folders: &Folders, findings: &mut Findings) {
     let node = &kubelet.facts.node.name;
     let own = &folders.kubelet;
     let said = |command: &str, folder: &str| kubelet.facts.of(&measure(command, folder).0);
@@ -234,7 +234,7 @@ fn disks(kubelet: &Kubelet, folders: &Folders, findings: &mut Findings) {
 }
 
 /// Warns of the eviction thresholds that kup cannot read, because it cannot tell whether their disks are too full.
-fn unreadable_thresholds(kubelet: &Kubelet, findings: &mut Findings) {
+fn unreadable_thresholds(kubelet: &KubeletSettings, findings: &mut Findings) {
     for (signal, _) in EVICTIONS {
         let value = threshold(kubelet, signal);
         if amount(&value, 1.0).is_none() {
@@ -248,7 +248,7 @@ fn unreadable_thresholds(kubelet: &Kubelet, findings: &mut Findings) {
 }
 
 /// Returns the eviction threshold of a signal, as the user wrote it. If the user sets any threshold, the others default to zero.
-fn threshold(kubelet: &Kubelet, signal: &str) -> Json {
+fn threshold(kubelet: &KubeletSettings, signal: &str) -> Json {
     let flag = kubelet.flag("eviction-hard");
     let set = kubelet.configuration["evictionHard"].as_object();
     let own = match flag {
@@ -276,7 +276,7 @@ fn amount(threshold: &Json, all: f64) -> Option<f64> {
     }
 }
 
-fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
+fn software(kubelet: &KubeletSettings, to: Minor, findings: &mut Findings) {
     let node = &kubelet.facts.node;
     if has_old_cgroups(node, to) && !kubelet.is_off("fail-cgroupv1", "failCgroupV1") {
         let since = TABLE.cgroup.from;
@@ -294,7 +294,7 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
 }
 
 /// Warns of the release from which a volume is mounted with one SELinux label.
-fn selinux(facts: &Facts, to: Minor, findings: &mut Findings) {
+fn selinux(facts: &HostFacts, to: Minor, findings: &mut Findings) {
     let Some(Since { from }) = &TABLE.selinux else { return };
     let is_new = to >= *from && facts.node.kubelet.as_ref().is_none_or(|kubelet| kubelet.minor() < *from);
     if is_new && facts.of(SELINUX_NOW).trim() == "1" {
@@ -308,7 +308,7 @@ fn selinux(facts: &Facts, to: Minor, findings: &mut Findings) {
 }
 
 /// Reports a range of the user `kubelet` with which the kubelet does not start. A line is `kubelet:FIRST:COUNT`.
-fn id_ranges(facts: &Facts, to: Minor, findings: &mut Findings) {
+fn id_ranges(facts: &HostFacts, to: Minor, findings: &mut Findings) {
     let end = |line: &str| {
         let (first, count) = line.trim().strip_prefix("kubelet:")?.split_once(':')?;
         Some(first.parse::<u64>().ok()?.saturating_add(count.parse().ok()?))
@@ -343,7 +343,7 @@ fn clock_error((ahead, doubt): (f64, f64), (median, median_doubt): (f64, f64)) -
 }
 
 /// Compares the clock of each node with their median. kup's own clock follows the API server's.
-fn clocks(all: &[Facts], findings: &mut Findings) {
+fn clocks(all: &[HostFacts], findings: &mut Findings) {
     let median = median_clock(all.iter().filter_map(|facts| facts.ahead));
     for facts in all {
         if let Some(off) = facts.ahead.and_then(|clock| clock_error(clock, median)) {
@@ -356,7 +356,7 @@ fn clocks(all: &[Facts], findings: &mut Findings) {
 
 /// Reports nodes with the same machine ID, which is the result of cloning. kubeadm requires unique
 /// IDs, and network plugins and journals confuse such nodes.
-fn duplicate_machine_ids(all: &[Facts], findings: &mut Findings) {
+fn duplicate_machine_ids(all: &[HostFacts], findings: &mut Findings) {
     let mut by_id: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for facts in all.iter().filter(|facts| !facts.node.machine_id.is_empty()) {
         by_id.entry(&facts.node.machine_id).or_default().push(&facts.node.name);

@@ -13,14 +13,14 @@ use crate::checks::Findings;
 use crate::components::configuration::{self, CLUSTER};
 use crate::components::settings;
 use crate::finding::{DANGEROUS_LOSS, ETCD_FILES, LOST_FLAG, PATCHES, STRAY_MANIFEST};
-use crate::host::facts::{self, Facts, NamedCommand};
+use crate::host::facts::{self, HostFacts, NamedCommand};
 use crate::host::flags::MANIFESTS;
 use crate::host::{Host, try_together};
 use crate::kubeadm::edits::advice::{self, USUAL_PATCHES};
 use crate::kubeadm::edits::static_pods;
-use crate::kubeadm::expected_pod::{self, DATA_FOLDER, PodFlags, TABLE};
-use crate::kubeadm::overwrite_edits::PodDiff;
-use crate::kubeadm::patches::Patches;
+use crate::kubeadm::expected_pod::{self, DATA_FOLDER, PodSettings, TABLE};
+use crate::kubeadm::overwrite_edits::ManifestChange;
+use crate::kubeadm::patches::KubeadmPatches;
 use crate::kubeadm::reconfigure::upload_configuration;
 use crate::kubeadm::{manifest, options, own_flags};
 use crate::node::service::member_list;
@@ -63,7 +63,8 @@ async fn check_static_pods(cx: &Context) -> Result<Note> {
     }
     let unused = (folder.is_none() && all.iter().all(|facts| !facts.of(USUAL_PATCHES).is_empty()))
         .then_some(USUAL_PATCHES);
-    let mut report = Report { folder, refuse, kept: kept.value, next, unused, ..Report::default() };
+    let mut report =
+        ManifestReport { folder, refuse, kept: kept.value, next, unused, ..ManifestReport::default() };
     for node in &nodes {
         report.of_etcd_files(cx, node).await?;
     }
@@ -102,9 +103,9 @@ fn missing_folder(node: &str, folder: &str) -> Finding {
 }
 
 /// Reads all files in the folder of manifests, and the files that the flags of the API server name.
-async fn read(cx: &Context, node: &Node) -> Result<Facts> {
+async fn read(cx: &Context, node: &Node) -> Result<HostFacts> {
     let queries = [&MANIFESTS[..], &[FOLDER, (USUAL_PATCHES, "ls -A /etc/kubernetes/patches")]].concat();
-    let mut facts = Facts::read(cx, node, facts::queries(&queries)).await?;
+    let mut facts = HostFacts::read(cx, node, facts::queries(&queries)).await?;
     let server = member_list::original(&Host::named(cx, node), facts.of(APISERVER)).await?;
     facts.set(APISERVER, server);
 
@@ -116,10 +117,10 @@ async fn read(cx: &Context, node: &Node) -> Result<Facts> {
 }
 
 /// Reads the patches of a node. Without a folder there are no patches. Returns `None` if the folder does not exist on the node.
-async fn read_patches(cx: &Context, node: &Node, folder: Option<&str>) -> Result<Option<Patches>> {
+async fn read_patches(cx: &Context, node: &Node, folder: Option<&str>) -> Result<Option<KubeadmPatches>> {
     match folder {
-        Some(folder) => Patches::read(&Host::named(cx, node), folder).await,
-        None => Ok(Some(Patches::default())),
+        Some(folder) => KubeadmPatches::read(&Host::named(cx, node), folder).await,
+        None => Ok(Some(KubeadmPatches::default())),
     }
 }
 
@@ -139,7 +140,7 @@ async fn missing_files(host: &Host, cluster: &Json) -> Result<Vec<String>> {
 
 /// The results of the check for all nodes.
 #[derive(Default)]
-struct Report<'a> {
+struct ManifestReport<'a> {
     folder: Option<&'a str>,
     /// Whether a lost setting prevents the upgrade.
     refuse: bool,
@@ -153,12 +154,12 @@ struct Report<'a> {
     /// The flags that the patches of each node set.
     patched: IndexMap<String, IndexSet<String>>,
     /// The part of a ClusterConfiguration that would keep a lost setting, by the text of its finding.
-    entries: IndexMap<String, static_pods::Entry>,
+    entries: IndexMap<String, static_pods::ConfigurationEntry>,
 }
 
-impl Report<'_> {
+impl ManifestReport<'_> {
     /// `target` is the configuration from which kubeadm will write the static pods of this node.
-    fn of_node(&mut self, facts: &Facts, target: &Json, patches: &Patches) {
+    fn of_node(&mut self, facts: &HostFacts, target: &Json, patches: &KubeadmPatches) {
         let name = facts.node.name.as_str();
         for file in &patches.ignored {
             let text = format!("kubeadm ignores {file}, because it is not named like a patch");
@@ -191,10 +192,10 @@ impl Report<'_> {
     /// Compares a manifest with the one that kubeadm would write. Returns the settings that only the patches add.
     fn of_manifest(
         &mut self,
-        facts: &Facts,
+        facts: &HostFacts,
         component: &str,
         target: &Json,
-        patches: &Patches,
+        patches: &KubeadmPatches,
     ) -> Vec<String> {
         let name = facts.node.name.as_str();
         let Some(pod) = document::object(facts.of(component)) else {
@@ -204,7 +205,7 @@ impl Report<'_> {
         };
         let written = |cluster, patches| expected_pod::after_upgrade(component, &pod, cluster, patches);
         let kept = own_flags::with_node(&self.kept, facts);
-        let no_patches = Patches::default();
+        let no_patches = KubeadmPatches::default();
         let then = match written(target, patches) {
             Ok(then) => then,
             Err(why) => {
@@ -215,7 +216,7 @@ impl Report<'_> {
         let unpatched = written(target, &no_patches).unwrap_or_default();
         // Settings from the old configuration may change. Only the others can be lost.
         let before = self.next.as_ref().and_then(|_| written(&kept, patches).ok()).unwrap_or_default();
-        self.of_change(name, &pod, &PodDiff::new(facts, component, &pod, &then), &before);
+        self.of_change(name, &pod, &ManifestChange::new(facts, component, &pod, &then), &before);
         for finding in static_pods::removed_flags(name, component, &pod, target, patches) {
             self.found.put(self.refuse, finding);
         }
@@ -223,7 +224,7 @@ impl Report<'_> {
     }
 
     /// Reports the settings that a pod loses or gets, except for the values in `may_change`.
-    fn of_change(&mut self, node: &str, pod: &Json, change: &PodDiff<'_>, may_change: &PodFlags) {
+    fn of_change(&mut self, node: &str, pod: &Json, change: &ManifestChange<'_>, may_change: &PodSettings) {
         let mut now = change.now.clone();
         now.retain(|name, value| may_change.get(name) != Some(value));
         for (setting, is_lost, text) in differences(&now, change.then, self.folder) {
@@ -239,7 +240,7 @@ impl Report<'_> {
                     continue;
                 }
             };
-            let entry = static_pods::Entry::of(change.component, pod, setting);
+            let entry = static_pods::ConfigurationEntry::of(change.component, pod, setting);
             self.entries.extend(entry.map(|entry| (finding.text.clone(), entry)));
             self.found.put(self.refuse || !finding.never.is_empty(), finding);
         }
@@ -263,7 +264,7 @@ impl Report<'_> {
     }
 
     /// Returns how to keep a setting whose loss is dangerous.
-    fn advice(&self, setting: &str, now: &PodFlags) -> Advice {
+    fn advice(&self, setting: &str, now: &PodSettings) -> Advice {
         self.with_patches(&match now.get(setting) {
             Some(path) if setting == DATA_FOLDER => format!(
                 "set `etcd.local.dataDir: {path}` with `kubectl -n kube-system edit configmap kubeadm-config`. If the nodes have \
@@ -311,7 +312,7 @@ fn is_written(component: &str, now: &Json, next: &Json) -> bool {
 
 /// Returns the paths in the folder that kubeadm does not write. The kubelet leaves out names that begin with a dot.
 /// <https://kubernetes.io/docs/tasks/configure-pod-container/static-pod/#configuration-files>
-fn other_files(facts: &Facts) -> Vec<String> {
+fn other_files(facts: &HostFacts) -> Vec<String> {
     let is_own = |file: &str| file.strip_suffix(".yaml").is_some_and(is_component);
     let others = facts.of(FOLDER.0).lines().filter(|file| !is_own(file) && !file.starts_with('.'));
     others.map(|file| format!("/etc/kubernetes/manifests/{file}")).collect()
@@ -323,7 +324,7 @@ fn is_component(name: &str) -> bool {
 
 /// Reports files that define the same pod as another file. The kubelet runs only one of them. Other static pods, such as
 /// a KMS plugin or a load balancer, are not a problem.
-fn copies(facts: &Facts, findings: &mut Findings) {
+fn copies(facts: &HostFacts, findings: &mut Findings) {
     let mut known: IndexMap<String, String> = IndexMap::new();
     for path in other_files(facts) {
         let documents = document::documents(facts.of(&path)).unwrap_or_default();
@@ -346,8 +347,8 @@ fn copies(facts: &Facts, findings: &mut Findings) {
 
 /// Returns the changes that an upgrade makes. Each has the name of its setting, and whether that is lost.
 fn differences<'a>(
-    now: &'a PodFlags,
-    then: &'a PodFlags,
+    now: &'a PodSettings,
+    then: &'a PodSettings,
     folder: Option<&str>,
 ) -> Vec<(&'a str, bool, String)> {
     let sources = match folder {
@@ -620,7 +621,7 @@ mod tests {
 
     #[test]
     fn reports_different_patches_on_control_plane_nodes() {
-        let mut report = Report { folder: Some("/p"), ..Report::default() };
+        let mut report = ManifestReport { folder: Some("/p"), ..ManifestReport::default() };
         for (node, flags) in [("cp1", vec!["--v of etcd"]), ("cp2", vec![]), ("cp3", vec!["--v of etcd"])] {
             report.patched.insert(node.to_string(), flags.into_iter().map(str::to_string).collect());
         }

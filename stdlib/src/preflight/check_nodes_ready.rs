@@ -1,7 +1,7 @@
 //! `check nodes ready`: checks that every node is Ready, still has its kubelet, and has no resource pressure. A plan also
 //! shows the leftovers of earlier runs with this check, because nearly each playbook has it.
 
-use engine::problem::{Class, Failure, Note};
+use engine::problem::{Failure, FailureClass, Note};
 use runtime::action::Context;
 
 use crate::checks::{Findings, nameless};
@@ -58,7 +58,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         let failed = findings.conclude(String::new(), "fix these nodes before you upgrade");
         // The node may become Ready a moment later.
         return failed.map_err(|failure| Failure {
-            class: Class::Transient,
+            class: FailureClass::Transient,
             cause: first.cause.clone(),
             ..failure
         });

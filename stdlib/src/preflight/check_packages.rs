@@ -6,7 +6,7 @@
 
 use dsl::value::Version;
 use engine::inventory::{Inventory, Node, PackageManager};
-use engine::problem::{Advice, Class, Failure, Finding, Note, Remedy};
+use engine::problem::{Advice, Failure, FailureClass, Finding, Note, Remedy};
 use runtime::action::Context;
 use runtime::failed_read::if_available;
 
@@ -16,11 +16,11 @@ use crate::components::installers::is_kubeadm;
 use crate::finding::{EXPIRED_KEY, INTERRUPTED_DPKG, NO_PACKAGES, PACKAGES_UNKNOWN, UNPACKAGED_KUBELET};
 use crate::host::{Host, binary, failure, rancher, together};
 use crate::node::package_repository;
-use crate::packages::installable::Installable;
-use crate::packages::repository::Repository;
+use crate::packages::installable::InstallablePackages;
+use crate::packages::repository::RepositoryFile;
 use crate::packages::trusted_key::{SOON, TrustedKey};
-use crate::packages::{Packages, State, files, other_channel, unowned};
-use crate::release::Weight;
+use crate::packages::{InstallState, NodePackages, files, other_channel, unowned};
+use crate::release::FactWeight;
 use crate::verb::{Result, timestamp};
 
 /// The hint for a kubelet that is not from a package, in a cluster for which kup has no playbook.
@@ -48,11 +48,11 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         match answer {
             Ok(None) => {}
             Ok(Some((weight, finding))) => {
-                is_transient &= weight != Weight::Refuse;
-                findings.put(weight == Weight::Refuse, finding);
+                is_transient &= weight != FactWeight::Refuse;
+                findings.put(weight == FactWeight::Refuse, finding);
             }
             Err(failure) => {
-                is_transient &= failure.class == Class::Transient || failure.is_absence();
+                is_transient &= failure.class == FailureClass::Transient || failure.is_absence();
                 if failure.is_absence() {
                     absence.clone_from(&failure.cause);
                 }
@@ -61,7 +61,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             }
         }
     }
-    let class = if is_transient { Class::Transient } else { Class::Final };
+    let class = if is_transient { FailureClass::Transient } else { FailureClass::Final };
     let summary = match nodes.len() {
         0 => format!("all nodes already run {version}"),
         1 => format!("{version} packages are available on 1 node"),
@@ -88,10 +88,10 @@ fn is_at(node: &Node, version: &Version) -> bool {
 }
 
 /// The finding about one node, if there is one, and whether it prevents the upgrade.
-type Judged = Option<(Weight, Finding)>;
+type PackageFinding = Option<(FactWeight, Finding)>;
 
 /// Checks one node.
-async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -> Result<Judged> {
+async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -> Result<PackageFinding> {
     let host = Host::named(cx, node);
     if host.has_kubeadm_files() {
         return files::check(cx, &host).await.map(|()| None);
@@ -99,7 +99,7 @@ async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -
     let (verdict, installed) =
         futures::join!(of_repository(cx, &host, version, base), of_installed(cx, &host));
     let Some(finding) = if_available(installed)?.flatten() else { return verdict };
-    Ok(Some((Weight::Refuse, finding)))
+    Ok(Some((FactWeight::Refuse, finding)))
 }
 
 /// Returns a finding if the kubelet of a node is not from the package that kup installs, or if a package is unfinished.
@@ -114,18 +114,18 @@ async fn of_installed(cx: &Context, host: &Host) -> Result<Option<Finding>> {
         return Ok(Some(finding(format!("the kubelet is {path}, which was not installed from a package"))));
     }
 
-    let packages = Packages::of(host).await?;
+    let packages = NodePackages::of(host).await?;
     let states = packages.states().await?;
     let named = |wanted| {
         Vec::from_iter(states.iter().filter(|(_, state)| *state == wanted).map(|(name, _)| name.as_str()))
     };
-    let unfinished = named(State::Unfinished).join(", ");
+    let unfinished = named(InstallState::Unfinished).join(", ");
     if !unfinished.is_empty() {
         let text = format!("the installation of {unfinished} was interrupted, or is still running");
         let hint = "run `dpkg --configure -a` on the node; if that fails, run `apt-get install --fix-broken`";
         return Ok(Some(INTERRUPTED_DPKG.on(&host.name, text).with_hint(hint)));
     }
-    if named(State::Installed).contains(&"kubelet") {
+    if named(InstallState::Installed).contains(&"kubelet") {
         return Ok(None);
     }
 
@@ -139,19 +139,25 @@ async fn of_installed(cx: &Context, host: &Host) -> Result<Option<Finding>> {
 }
 
 /// Checks that the repository of a node has the version, and that its key is valid.
-async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Option<&str>) -> Result<Judged> {
-    let missing = |why: String| Some((Weight::Refuse, NO_PACKAGES.on(&host.name, why)));
+async fn of_repository(
+    cx: &Context,
+    host: &Host,
+    version: &Version,
+    base: Option<&str>,
+) -> Result<PackageFinding> {
+    let missing = |why: String| Some((FactWeight::Refuse, NO_PACKAGES.on(&host.name, why)));
     if host.packages().is_none() {
         let os = host.node.as_ref().map_or("", |node| &node.os);
         return Ok(missing(format!("no supported package manager for {os:?}")));
     }
 
-    let packages = Packages::of(host).await?;
-    let found = Repository::find(&packages).await?;
+    let packages = NodePackages::of(host).await?;
+    let found = RepositoryFile::find(&packages).await?;
     let repository = found.as_ref().ok();
-    let offered = Installable::read(&packages, repository, version.minor(), base, Some(version)).await;
+    let offered =
+        InstallablePackages::read(&packages, repository, version.minor(), base, Some(version)).await;
 
-    let used = base.or(repository.and_then(Repository::address).map(|(own, _)| own));
+    let used = base.or(repository.and_then(RepositoryFile::address).map(|(own, _)| own));
     let channel_hint = used.and_then(|used| other_channel(used, version)).map(|_| {
         let channel = if version.is_prerelease() { "prerelease" } else { "stable" };
         let mirror = Remedy::set("mirror", format!("https://pkgs.k8s.io/core:/{channel}:"));
@@ -174,10 +180,10 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
             } else {
                 NO_PACKAGES.on(&host.name, text).with_hint(&other.hint)
             };
-            Ok(Some((Weight::Refuse, finding)))
+            Ok(Some((FactWeight::Refuse, finding)))
         }
         (Some(why), _) => Ok(Some((
-            Weight::Refuse,
+            FactWeight::Refuse,
             NO_PACKAGES.on(&host.name, why).with_hint(channel_hint.unwrap_or_default()),
         ))),
         (None, Ok(repository)) => key(cx, &packages, &repository.pointed_at(version.minor(), base)).await,
@@ -186,7 +192,11 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
 }
 
 /// Checks when the signing keys of the repository expire. Ignores a keyring that cannot be read.
-async fn key(cx: &Context, packages: &Packages<'_>, repository: &Repository) -> Result<Judged> {
+async fn key(
+    cx: &Context,
+    packages: &NodePackages<'_>,
+    repository: &RepositoryFile,
+) -> Result<PackageFinding> {
     let Some(key) = TrustedKey::find(packages, repository).await? else { return Ok(None) };
     if package_repository::fetches(cx) {
         return key.expect_renewable(cx).map(|()| None);
@@ -196,7 +206,8 @@ async fn key(cx: &Context, packages: &Packages<'_>, repository: &Repository) -> 
     let Some(ends) = key.ends().filter(|ends| *ends <= now + SOON) else {
         return Ok(None);
     };
-    let weight = if ends <= now && key.blocks_repository().await? { Weight::Refuse } else { Weight::Note };
+    let weight =
+        if ends <= now && key.blocks_repository().await? { FactWeight::Refuse } else { FactWeight::Note };
     let verb = if ends <= now { "expired" } else { "expires" };
     let text =
         format!("the signing key in {} {verb} on {}", key.place(), timestamp(ends).strftime("%Y-%m-%d"));

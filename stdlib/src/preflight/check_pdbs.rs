@@ -4,12 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::value::Value;
-use engine::problem::{Class, Finding, Note};
+use engine::problem::{FailureClass, Finding, Note};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use runtime::action::Context;
 
 use crate::checks::{Findings, MOST_NAMED};
-use crate::drain_forecast::{self, BudgetOutlook, Cluster, for_the_run, read_budgets};
+use crate::drain_forecast::{self, BudgetOutlook, ForecastCluster, for_the_run, read_budgets};
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
 use crate::scheduling::pdb_operators;
 use crate::scheduling::pdbs::{expected, spare_one, why_exhausted};
@@ -21,7 +21,7 @@ const ADD_NODE: &str = "add a node that can run them";
 
 /// What the check has found.
 #[derive(Default)]
-struct Report {
+struct PdbReport {
     findings: Findings,
     /// The budgets that can be met, but allow no disruption now.
     short: Vec<String>,
@@ -49,7 +49,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         |node: &str| cx.inventory.is_chosen(node) && cx.inventory.excluded.iter().all(|name| name != node);
     let outlooks = read_budgets(&cx.ports, &cx.inventory, &budgets, is_drained).await?;
 
-    let mut report = Report::default();
+    let mut report = PdbReport::default();
     refuse_shared(&outlooks, &mut report.findings);
     let bypassed = read_texts(cx.args.get("bypass_pdbs"));
     for outlook in outlooks {
@@ -60,7 +60,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             judge_budget(outlook, &mut report);
         }
     }
-    let Report { mut findings, short, single } = report;
+    let PdbReport { mut findings, short, single } = report;
     try_surge(cx, &kube, single, &mut findings).await?;
 
     // A warning is about pods that fit on no other node, a note about a budget that its operator lifts.
@@ -92,7 +92,7 @@ async fn try_surge(
     let mut cluster = match drain_forecast::read(&cx.ports).await {
         Ok((cluster, _)) => cluster,
         // Without the rights for a forecast, no budget counts as freed.
-        Err(failure) if failure.class == Class::Final => Cluster::default(),
+        Err(failure) if failure.class == FailureClass::Final => ForecastCluster::default(),
         Err(failure) => return Err(failure),
     };
     drain_forecast::expect_waits(kube, &mut cluster, true).await?;
@@ -128,8 +128,8 @@ fn refuse_shared(outlooks: &[BudgetOutlook<'_>], findings: &mut Findings) {
 }
 
 /// Adds the findings about one budget.
-fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut Report) {
-    let Report { findings, short, single } = report;
+fn judge_budget(outlook: BudgetOutlook<'_>, report: &mut PdbReport) {
+    let PdbReport { findings, short, single } = report;
     let budget = outlook.budget;
     let name = api::full_name(&budget.metadata);
     let Some(why) = outlook.never else {

@@ -19,7 +19,7 @@ use crate::components::component::server_address;
 use crate::components::installers::is_kubeadm;
 use crate::components::settings;
 use crate::finding::{NO_METRICS, REMOVED_API, STORED_VERSION};
-use crate::host::facts::{self, Facts};
+use crate::host::facts::{self, HostFacts};
 use crate::host::flags::SERVER_MANIFEST;
 use crate::host::quote::quoted_if_needed;
 use crate::host::try_together;
@@ -99,8 +99,8 @@ async fn ask_api(
 }
 
 /// Reads the metrics of the apiserver of a node. Its counters are only reliable if the process has been running for some time.
-async fn metrics(cx: &Context, node: &Node) -> Result<Facts> {
-    let mut facts = Facts::read(cx, node, facts::queries(&[SERVER_MANIFEST])).await?;
+async fn metrics(cx: &Context, node: &Node) -> Result<HostFacts> {
+    let mut facts = HostFacts::read(cx, node, facts::queries(&[SERVER_MANIFEST])).await?;
     let line = format!(
         "{} | grep '^apiserver_requested_deprecated_apis{{\\|^process_start_time_seconds'",
         ask_metrics(&facts)
@@ -110,7 +110,7 @@ async fn metrics(cx: &Context, node: &Node) -> Result<Facts> {
 }
 
 /// Returns the command that asks the apiserver of a node where its manifest says, regardless of the load balancer in admin.conf.
-fn ask_metrics(facts: &Facts) -> String {
+fn ask_metrics(facts: &HostFacts) -> String {
     let (component, _) = SERVER_MANIFEST;
     let pod = document::object(facts.of(component)).unwrap_or_default();
     let address = server_address(&settings::flags_of(component, &pod));
@@ -121,7 +121,13 @@ fn ask_metrics(facts: &Facts) -> String {
 }
 
 /// Reads which deprecated APIs clients have requested since an apiserver started.
-fn asked_for(facts: &Facts, to: Minor, now: f64, (refuse, unseen): (bool, bool), findings: &mut Findings) {
+fn asked_for(
+    facts: &HostFacts,
+    to: Minor,
+    now: f64,
+    (refuse, unseen): (bool, bool),
+    findings: &mut Findings,
+) {
     let node = &facts.node.name;
     if !read_counters(node, facts.of("metrics"), to, now, refuse, findings) {
         let text = "kup cannot read the API server's metrics, so it cannot tell which APIs are in use";

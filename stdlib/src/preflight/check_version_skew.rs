@@ -304,7 +304,7 @@ mod tests {
         match judged(nodes, to, candidates) {
             Ok(text) => text,
             Err(failure) => {
-                assert_eq!(failure.class, engine::problem::Class::Final);
+                assert_eq!(failure.class, engine::problem::FailureClass::Final);
                 format!("no: {}", failure.message)
             }
         }

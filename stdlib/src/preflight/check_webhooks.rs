@@ -1,7 +1,7 @@
 //! `check webhooks`: checks that all required admission webhooks have ready endpoints. Without an
 //! endpoint, a required webhook rejects pods, nodes and leases in the middle of an upgrade.
 
-use engine::problem::{Class, Failure, Note};
+use engine::problem::{Failure, FailureClass, Note};
 use runtime::action::Context;
 
 use crate::api;
@@ -17,7 +17,9 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         _ => "all required admission webhooks have ready endpoints".to_string(),
     };
     // Its pods may be on their way.
-    findings.conclude(summary, REPAIR).map_err(|failure| Failure { class: Class::Transient, ..failure })
+    findings
+        .conclude(summary, REPAIR)
+        .map_err(|failure| Failure { class: FailureClass::Transient, ..failure })
 }
 
 #[cfg(test)]

@@ -11,11 +11,11 @@ use crate::api::{self, LiveNode};
 use crate::args;
 use crate::checks::{Findings, nameless};
 use crate::finding::{CGROUPS, KUBEADM_PATH, KUBEADM_PREFLIGHT};
-use crate::host::facts::{self, Facts, Query};
+use crate::host::facts::{self, FactQuery, HostFacts};
 use crate::host::runtimes::{self, Runtime};
 use crate::host::{Host, binary, rancher, try_together};
 use crate::kubeadm::kubelet_files::{self, ANNOTATION, INSTANCE};
-use crate::kubeadm::options::Options;
+use crate::kubeadm::options::KubeadmOptions;
 use crate::kubeadm::upgrade;
 use crate::preflight::check_machines::has_old_cgroups;
 use crate::verb::Result;
@@ -32,7 +32,7 @@ const PACKAGED: [&str; 2] = ["/usr/bin/kubeadm", "/bin/kubeadm"];
 const ON_PATH: &str = "kubeadm on the PATH";
 
 /// Returns the findings about the sockets and the cgroups of the nodes, for `check kubeadm options`.
-pub(super) async fn check(cx: &Context, to: &Version, options: &Options) -> Result<Findings> {
+pub(super) async fn check(cx: &Context, to: &Version, options: &KubeadmOptions) -> Result<Findings> {
     let nodes = api::live_nodes(&api::client(&cx.ports)?).await?;
     let mut findings = Findings::default();
     findings.named.extend(nodes.iter().filter_map(wrong_socket));
@@ -89,7 +89,7 @@ fn wrong_socket(node: &LiveNode) -> Option<Finding> {
 }
 
 /// Returns the command that lists the candidates for `kubeadm`. The PATH of sudo can lack /usr/local/bin, unlike the user's.
-pub(super) fn path_query(node: &Node) -> Option<Query> {
+pub(super) fn path_query(node: &Node) -> Option<FactQuery> {
     let is_packaged =
         node.packages.is_some() && node.folder().is_none() && rancher::distribution(node).is_none();
     let line = "command -v kubeadm; test -x /usr/local/bin/kubeadm && echo /usr/local/bin/kubeadm";
@@ -97,7 +97,7 @@ pub(super) fn path_query(node: &Node) -> Option<Query> {
 }
 
 /// Returns a finding if another kubeadm hides the one that the upgrade installs, for `check machines`.
-pub(super) async fn other_kubeadm(cx: &Context, facts: &mut Facts) -> Result<Option<Finding>> {
+pub(super) async fn other_kubeadm(cx: &Context, facts: &mut HostFacts) -> Result<Option<Finding>> {
     let other = facts.of(ON_PATH).lines().find(|path| path.starts_with('/') && !PACKAGED.contains(path));
     let Some(path) = other.map(str::to_string) else { return Ok(None) };
     let to = args::version(cx, "to")?;
@@ -141,7 +141,7 @@ mod tests {
     }
 
     async fn findings(cx: &Context, to: &str) -> Findings {
-        check(cx, &to.parse().unwrap(), &Options::of(cx).unwrap()).await.unwrap()
+        check(cx, &to.parse().unwrap(), &KubeadmOptions::of(cx).unwrap()).await.unwrap()
     }
 
     #[test]
@@ -220,7 +220,7 @@ mod tests {
         ] {
             let fixture = Fixture::default().says(&format!("{COPY} version -o short"), version);
             let cx = step(&fixture, &[("to", Value::Version("v1.34.3".parse().unwrap()))], |_| ());
-            let mut facts = Facts::read(&cx, &cx.inventory.nodes[0], Vec::new()).await.unwrap();
+            let mut facts = HostFacts::read(&cx, &cx.inventory.nodes[0], Vec::new()).await.unwrap();
             facts.set(ON_PATH, listed.into());
             facts.set(&format!("target of {COPY}"), target.into());
             let found = other_kubeadm(&cx, &mut facts).await.unwrap();

@@ -9,7 +9,7 @@ use crate::checks::nameless;
 use crate::verb::Result;
 
 /// Calls `each` for all objects of the kind `K`. A check that is not strict continues without the permission, and gets a warning.
-pub(super) async fn each<K: ResourceKind, T: api::Listed>(
+pub(super) async fn each<K: ResourceKind, T: api::ListItem>(
     what: &str,
     kube: &kube::Client,
     is_strict: bool,

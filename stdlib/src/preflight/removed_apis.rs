@@ -4,14 +4,14 @@ use dsl::value::Minor;
 use serde::Deserialize;
 
 use crate::dated_table::{DatedTable, table};
-use crate::release::Dated;
+use crate::release::TableDates;
 
 /// The table of removed APIs.
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct RemovedApiTable {
     /// How current the table is.
     #[serde(flatten)]
-    pub(crate) dated: Dated,
+    pub(crate) dated: TableDates,
     /// The API versions, sorted by the release that removed them.
     pub(crate) api: Vec<Removed>,
 }
@@ -38,7 +38,7 @@ pub(crate) struct RemovedKind {
 }
 
 /// The table of removed APIs.
-pub(crate) static TABLE: DatedTable<Table> = table!("removed_apis.toml");
+pub(crate) static TABLE: DatedTable<RemovedApiTable> = table!("removed_apis.toml");
 
 /// Returns the table entry of a version and a kind if the target no longer serves them.
 pub(crate) fn find(version: &str, kind: &str, to: Minor) -> Option<&'static Removed> {

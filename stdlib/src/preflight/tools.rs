@@ -7,7 +7,7 @@ use engine::inventory::Node;
 
 use crate::checks::Findings;
 use crate::finding::MISSING_TOOL;
-use crate::host::facts::{self, Facts, Query};
+use crate::host::facts::{self, FactQuery, HostFacts};
 use crate::host::runtimes::Runtime;
 use crate::host::{quote, rancher};
 
@@ -27,7 +27,7 @@ fn has_static_pods(node: &Node) -> bool {
 }
 
 /// Returns the commands that print the names of the missing programs, and the static pods.
-pub(super) fn queries(node: &Node) -> Vec<Query> {
+pub(super) fn queries(node: &Node) -> Vec<FactQuery> {
     let probe = |tool: &str| {
         // kup adds these folders to the search path if the programs of Kubernetes are plain files.
         let folders = node.folder().into_iter().flat_map(|folder| [folder, "/usr/local/bin"]);
@@ -48,7 +48,7 @@ pub(super) fn queries(node: &Node) -> Vec<Query> {
 }
 
 /// Refuses a node on which the upgrade would stop. Warns if only a restore of etcd would.
-pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
+pub(super) fn judge(facts: &HostFacts, findings: &mut Findings) {
     let node = &facts.node;
     let lacks = |tool: &str| facts.of(MISSING).lines().any(|line| line == tool);
     let missing = |tool: &str, purpose: &str| {
@@ -95,7 +95,7 @@ mod tests {
             .unwrap();
         let cx = Fixture::default().bytes(MISSING, &said.stdout).file(MANIFESTS, manifests).step(&[]);
         let facts =
-            Facts::read(&cx, &node, vec![facts::file(MISSING), facts::file(MANIFESTS)]).await.unwrap();
+            HostFacts::read(&cx, &node, vec![facts::file(MISSING), facts::file(MANIFESTS)]).await.unwrap();
         let mut findings = Findings::default();
         judge(&facts, &mut findings);
         let tools = |all: Vec<Finding>| {

@@ -4,12 +4,12 @@ use dsl::value::Version;
 use serde::Deserialize;
 
 use crate::dated_table::{DatedTable, table};
-use crate::release::{Dated, Weight};
+use crate::release::{FactWeight, TableDates};
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct BadReleaseTable {
     #[serde(flatten)]
-    pub(crate) dated: Dated,
+    pub(crate) dated: TableDates,
     release: Vec<BadRelease>,
 }
 
@@ -18,16 +18,16 @@ pub(crate) struct Table {
 pub(crate) struct BadRelease {
     from: Version,
     pub(crate) fixed: Version,
-    pub(crate) weight: Weight,
+    pub(crate) weight: FactWeight,
     pub(crate) what: String,
     pub(crate) source: String,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("bad_releases.toml" in "../preflight");
+pub(crate) static TABLE: DatedTable<BadReleaseTable> = table!("bad_releases.toml" in "../preflight");
 
 /// Returns the bug for which this check refuses a release.
 pub(crate) fn why_refused(version: &Version) -> Option<&'static str> {
-    bugs_of(version).find(|bad| bad.weight == Weight::Refuse).map(|bad| bad.what.as_str())
+    bugs_of(version).find(|bad| bad.weight == FactWeight::Refuse).map(|bad| bad.what.as_str())
 }
 
 pub(crate) fn bugs_of(version: &Version) -> impl Iterator<Item = &'static BadRelease> {

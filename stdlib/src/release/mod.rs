@@ -66,7 +66,7 @@ struct LaterEtcd {
 
 /// The table of minor releases.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct MinorReleaseTable {
     /// The day on which the table was last compared with its sources.
     pub(crate) known_until: Date,
     release: Vec<MinorRelease>,
@@ -78,7 +78,7 @@ pub fn end_of_support(minor: Minor) -> Option<Date> {
 }
 
 /// The table of minor releases.
-pub(crate) static RELEASES: DatedTable<Table> = table!("versions.toml");
+pub(crate) static RELEASES: DatedTable<MinorReleaseTable> = table!("versions.toml");
 
 /// Returns the last day on which the Kubernetes project supported a minor release, if this day is over.
 pub fn support_ended(minor: Minor, today: Date) -> Option<Date> {
@@ -102,7 +102,7 @@ pub fn missing_release(today: Date) -> Option<String> {
     RELEASES.missing_minor(today).or_else(|| patches::TABLE.missing_patches(today))
 }
 
-impl Table {
+impl MinorReleaseTable {
     /// Returns why the minor version after the last released one of this table probably exists.
     fn missing_minor(&self, today: Date) -> Option<String> {
         let last = self.release.iter().rfind(|release| release.is_out())?;
@@ -176,14 +176,14 @@ impl MinorRelease {
 
 /// How current a table is whose facts depend on Kubernetes versions.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Dated {
+pub(crate) struct TableDates {
     /// The day on which the table was last compared with its sources.
     pub(crate) known_until: Date,
     /// The newest minor release that the sources described on that day.
     pub(crate) newest: Minor,
 }
 
-impl Dated {
+impl TableDates {
     /// Returns a note if the target is newer than the table, or was not released yet. The table may then be incomplete.
     pub(crate) fn note(&self, what: &str, to: Minor) -> Option<String> {
         if to > self.newest {
@@ -199,7 +199,7 @@ impl Dated {
 /// Whether a fact in a table prevents an upgrade.
 #[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Weight {
+pub(crate) enum FactWeight {
     /// The fact prevents the upgrade.
     Refuse,
     /// The fact is only reported.
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn without_a_planned_day_a_release_is_missing_after_one_cycle() {
         let text = include_str!("versions.toml").replace("\nplanned =", "\n# planned =");
-        let table: Table = toml::from_str(&text).unwrap();
+        let table: MinorReleaseTable = toml::from_str(&text).unwrap();
         let released = table.release.iter().filter_map(|release| release.released).max().unwrap();
         let after = |days: i64| released + SignedDuration::from_hours(days * 24);
 
@@ -312,7 +312,8 @@ mod tests {
 
     #[test]
     fn reports_a_target_newer_than_the_table() {
-        let dated = Dated { known_until: Date::constant(2026, 12, 20), newest: "v1.37".parse().unwrap() };
+        let dated =
+            TableDates { known_until: Date::constant(2026, 12, 20), newest: "v1.37".parse().unwrap() };
         assert_eq!(dated.note("x", "v1.37".parse().unwrap()), None);
         let note = dated.note("x", "v1.38".parse().unwrap()).unwrap();
         assert_eq!(note, "kup's data table of x does not cover v1.38 (2026-12-20)");
@@ -321,13 +322,14 @@ mod tests {
     #[test]
     fn a_candidate_is_named_and_is_no_stop_of_an_upgrade_until_its_release() {
         let minor = "v1.38".parse().unwrap();
-        let dated = Dated { known_until: Date::constant(2026, 12, 28), newest: minor };
+        let dated = TableDates { known_until: Date::constant(2026, 12, 28), newest: minor };
         assert!(dated.note("x", minor).unwrap().contains("only pre-releases of v1.38"));
 
-        let is_stop =
-            |table: &Table| table.upgrade_releases().releases.iter().any(|one| one.minor() == minor);
+        let is_stop = |table: &MinorReleaseTable| {
+            table.upgrade_releases().releases.iter().any(|one| one.minor() == minor)
+        };
         let text = include_str!("versions.toml").replace("released = \"2026-12-16", "# ");
-        let planned: Table = toml::from_str(&text).unwrap();
+        let planned: MinorReleaseTable = toml::from_str(&text).unwrap();
         assert!(is_stop(&RELEASES) && !is_stop(&planned));
         let missing = planned.missing_minor(Date::constant(2026, 12, 17));
         assert_eq!(

@@ -21,11 +21,11 @@ const DAY: u64 = 24 * 3600;
 /// Patches appear every month, so an older table probably lacks one.
 const MAX_TABLE_AGE: Duration = Duration::from_secs(35 * DAY);
 
-pub(crate) static TABLE: DatedTable<Patches> = table!("patches.toml");
+pub(crate) static TABLE: DatedTable<PatchReleases> = table!("patches.toml");
 
 /// The releases from which kup chooses.
 #[derive(Clone, Debug, Deserialize)]
-pub struct Patches {
+pub struct PatchReleases {
     /// The day on which the table was last compared with its sources.
     pub known_until: Date,
     /// The day of each release.
@@ -38,7 +38,7 @@ pub struct Patches {
 
 /// The latest usable patch of a minor.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Choice {
+pub struct PatchChoice {
     /// The patch.
     pub version: Version,
     /// Why kup has chosen it, and not a newer one. It is the end of a sentence that begins with "the version is".
@@ -47,17 +47,17 @@ pub struct Choice {
     pub warning: Option<String>,
 }
 
-impl Patches {
+impl PatchReleases {
     /// Returns the releases that kup knows.
-    pub fn known() -> Patches {
-        Patches::clone(&TABLE)
+    pub fn known() -> PatchReleases {
+        PatchReleases::clone(&TABLE)
     }
 
     /// Returns the newest patch of a minor that is not known as bad, and has at least this age. Fails with the reason if
     /// there is none.
-    pub fn latest_patch(&self, minor: Minor, age: Duration, today: Date) -> Result<Choice, String> {
+    pub fn latest_patch(&self, minor: Minor, age: Duration, today: Date) -> Result<PatchChoice, String> {
         let choice = self.choose(minor, self.of(minor).map(|(version, _)| version), age, today, "")?;
-        Ok(Choice {
+        Ok(PatchChoice {
             warning: self.end_of_life(minor).or_else(|| self.may_lack_patch(minor, today)),
             ..choice
         })
@@ -71,7 +71,7 @@ impl Patches {
         offered: &BTreeSet<Version>,
         age: Duration,
         today: Date,
-    ) -> Result<Choice, String> {
+    ) -> Result<PatchChoice, String> {
         let newest_known = self.of(minor).next_back().map(|(version, _)| version);
         let among = if newest_known == offered.last() { "" } else { " that the nodes can install" };
         // A table that reaches into the future is complete. Users pin their patches with such a table.
@@ -82,7 +82,7 @@ impl Patches {
             choice.reason +=
                 &format!("; it is newer than kup's patch table ({until}), so kup knows nothing about it");
         }
-        Ok(Choice { warning: self.end_of_life(minor), ..choice })
+        Ok(PatchChoice { warning: self.end_of_life(minor), ..choice })
     }
 
     /// Returns the last good one of some patches. `among` describes them.
@@ -93,7 +93,7 @@ impl Patches {
         age: Duration,
         today: Date,
         among: &str,
-    ) -> Result<Choice, String> {
+    ) -> Result<PatchChoice, String> {
         let mut excluded = Vec::new();
         for version in patches.rev() {
             let released = self.released.get(version);
@@ -106,7 +106,11 @@ impl Patches {
             } else {
                 let date = released.map(|day| format!(", released on {day}")).unwrap_or_default();
                 excluded.insert(0, format!("the latest usable {minor} patch{among}{date}"));
-                return Ok(Choice { version: version.clone(), reason: excluded.join("; "), warning: None });
+                return Ok(PatchChoice {
+                    version: version.clone(),
+                    reason: excluded.join("; "),
+                    warning: None,
+                });
             }
         }
         Err(match excluded.is_empty() {
@@ -178,7 +182,7 @@ fn time_between(first: Date, last: Date) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    fn choose(patches: &Patches, minor: &str, today: &str) -> Result<Choice, String> {
+    fn choose(patches: &PatchReleases, minor: &str, today: &str) -> Result<PatchChoice, String> {
         patches.latest_patch(minor.parse().unwrap(), DEFAULT_AGE, today.parse().unwrap())
     }
 
@@ -194,7 +198,7 @@ mod tests {
 
     #[test]
     fn a_bad_release_is_excluded() {
-        let mut patches = Patches { bad: vec!["v1.36.8".parse().unwrap()], ..Patches::known() };
+        let mut patches = PatchReleases { bad: vec!["v1.36.8".parse().unwrap()], ..PatchReleases::known() };
         let choice = choose(&patches, "v1.36", "2026-12-20").unwrap();
         assert_eq!(choice.version.to_string(), "v1.36.7");
         assert!(choice.reason.ends_with("; v1.36.8 is marked as bad"), "{}", choice.reason);
@@ -234,7 +238,9 @@ mod tests {
         let choose = |offered: &str, today: &str| {
             let offered: BTreeSet<Version> = offered.split(' ').map(|text| text.parse().unwrap()).collect();
             let minor = offered.first().unwrap().minor();
-            Patches::known().latest_offered(minor, &offered, DEFAULT_AGE, today.parse().unwrap()).unwrap()
+            PatchReleases::known()
+                .latest_offered(minor, &offered, DEFAULT_AGE, today.parse().unwrap())
+                .unwrap()
         };
         for (offered, today, version, is_unknown) in [
             ("v1.34.2 v1.34.3", "2027-01-03", "v1.34.3", false),

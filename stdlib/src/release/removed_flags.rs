@@ -7,14 +7,14 @@ use serde_json::Value as Json;
 
 use crate::dated_table::{DatedTable, table};
 use crate::host::flags::{self, Flags};
-use crate::release::Dated;
+use crate::release::TableDates;
 
 pub(crate) const GATES: &str = "feature-gates";
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct RemovedFlagTable {
     #[serde(flatten)]
-    pub(crate) dated: Dated,
+    pub(crate) dated: TableDates,
     flag: Vec<Flag>,
     gates: Vec<RemovedSettings>,
     locked: Vec<Locked>,
@@ -57,7 +57,7 @@ pub(crate) struct RemovedSettings {
     removed: Minor,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("removed_flags.toml" in "../preflight");
+pub(crate) static TABLE: DatedTable<RemovedFlagTable> = table!("removed_flags.toml" in "../preflight");
 
 /// Returns the feature gates of a configuration, with their values.
 pub(crate) fn gates_in(configuration: &Json) -> impl Iterator<Item = (&str, bool)> {

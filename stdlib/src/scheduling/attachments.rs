@@ -15,7 +15,7 @@ const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// The attached volumes of the cluster. The API cannot select those of one node, so all drains of a run share one list.
 #[derive(Default)]
-pub(crate) struct Attachments {
+pub(crate) struct VolumeAttachments {
     by_node: HashMap<String, Vec<String>>,
     listed_at: Option<Duration>,
 }
@@ -34,7 +34,7 @@ struct AttachedVolume {
     persistent_volume_name: Option<String>,
 }
 
-impl Attachments {
+impl VolumeAttachments {
     /// Returns the volumes of a node. An old answer only makes a drain wait a moment longer, because a cordoned node gets no new ones.
     pub(crate) async fn of(&mut self, cx: &Context, kube: &kube::Client, node: &str) -> Result<Vec<String>> {
         // A large cluster has a long list, so kup asks less often.

@@ -58,7 +58,7 @@ pub(crate) async fn lost_with(
             continue;
         };
         let claim = format!("{namespace}/{name}");
-        let users: Vec<&Mount> = pods.iter().filter(|mount| mount.claim == claim).collect();
+        let users: Vec<&PvcMount> = pods.iter().filter(|mount| mount.claim == claim).collect();
         let Some(node) = spec.lost_on(&nodes, &users, removed) else { continue };
 
         let user = users.first().map(|mount| format!(", which pod {} uses", mount.pod)).unwrap_or_default();
@@ -69,15 +69,15 @@ pub(crate) async fn lost_with(
 }
 
 /// The use of a PVC by a pod.
-struct Mount {
+struct PvcMount {
     claim: String,
     pod: String,
     node: String,
 }
 
-fn claims(pod: &Pod) -> impl Iterator<Item = Mount> {
+fn claims(pod: &Pod) -> impl Iterator<Item = PvcMount> {
     let volumes = pod.spec.iter().flat_map(|spec| &spec.volumes).flatten();
-    volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref()).map(|claim| Mount {
+    volumes.filter_map(|volume| volume.persistent_volume_claim.as_ref()).map(|claim| PvcMount {
         claim: format!("{}/{}", api::namespace(&pod.metadata), claim.claim_name),
         pod: api::name(&pod.metadata).to_string(),
         node: api::node_name(pod).unwrap_or_default().to_string(),
@@ -86,7 +86,12 @@ fn claims(pod: &Pod) -> impl Iterator<Item = Mount> {
 
 impl Spec {
     /// Returns a removed node that has the data, unless a remaining node has it too.
-    fn lost_on<'a>(&self, nodes: &[Node], users: &[&Mount], removed: &BTreeSet<&'a str>) -> Option<&'a str> {
+    fn lost_on<'a>(
+        &self,
+        nodes: &[Node],
+        users: &[&PvcMount],
+        removed: &BTreeSet<&'a str>,
+    ) -> Option<&'a str> {
         let Some(selector) = self.node_affinity.as_ref().and_then(|affinity| affinity.required.as_ref())
         else {
             // Such a directory is wherever its pod runs.
@@ -126,7 +131,7 @@ mod tests {
             from_value(json!({"metadata": {"name": name, "labels": {"node": name, "zone": zone}}})).unwrap()
         };
         let nodes = [node("w1", "a"), node("w2", "b")];
-        let mount = Mount { claim: String::new(), pod: String::new(), node: "w1".into() };
+        let mount = PvcMount { claim: String::new(), pod: String::new(), node: "w1".into() };
         let is_lost = |source: &str, key: &str, values: &[&str], removed: &[&str]| {
             let term = json!({"matchExpressions": [{"key": key, "operator": "In", "values": values}]});
             let affinity = (!key.is_empty()).then(|| json!({"required": {"nodeSelectorTerms": [term]}}));

@@ -7,16 +7,16 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use crate::api;
 
 /// A namespace, and a label with its value. The label is empty for budgets that require none.
-type Key = (String, String, String);
+type LabelKey = (String, String, String);
 
 /// The numbers of some budgets, by a label that their pods must have.
 #[derive(Clone, Debug, Default)]
-pub struct BudgetIndex(HashMap<Key, Vec<usize>>);
+pub struct BudgetIndex(HashMap<LabelKey, Vec<usize>>);
 
 impl BudgetIndex {
     /// Creates the index. The number of a budget is its place in the list.
     pub fn new(budgets: &[PodDisruptionBudget]) -> BudgetIndex {
-        let mut index: HashMap<Key, Vec<usize>> = HashMap::new();
+        let mut index: HashMap<LabelKey, Vec<usize>> = HashMap::new();
         for (number, budget) in budgets.iter().enumerate() {
             let Some(selector) = api::budget_selector(budget) else { continue };
             let namespace = api::namespace(&budget.metadata);
@@ -26,8 +26,9 @@ impl BudgetIndex {
             let lists =
                 lists.map(|rule| rule.values.iter().flatten().map(|value| key(&rule.key, value)).collect());
             // Many budgets can share a label, for example that of their operator. The rarest one is best.
-            let others =
-                |keys: &Vec<Key>| keys.iter().filter_map(|key| index.get(key)).map(Vec::len).sum::<usize>();
+            let others = |keys: &Vec<LabelKey>| {
+                keys.iter().filter_map(|key| index.get(key)).map(Vec::len).sum::<usize>()
+            };
             let keys = labels.chain(lists).min_by_key(others).unwrap_or_else(|| vec![key("", "")]);
             keys.into_iter().for_each(|key| index.entry(key).or_default().push(number));
         }

@@ -8,7 +8,7 @@ use crate::api;
 use crate::dated_table::{DatedTable, table};
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct PdbOperatorTable {
     operator: Vec<PdbOperator>,
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn owner_of(budget: &PodDisruptionBudget) -> Option<String> {
     of(budget).map(|operator| operator.name.clone()).or(controller).or(tool)
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("budget_operators.toml" in "../preflight");
+pub(crate) static TABLE: DatedTable<PdbOperatorTable> = table!("budget_operators.toml" in "../preflight");
 
 /// Returns the operator that manages a budget, judging by the budget's owner, labels and selector.
 pub(crate) fn of(budget: &PodDisruptionBudget) -> Option<&'static PdbOperator> {

@@ -12,12 +12,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use engine::plan::{Plan, StepId};
 use engine::problem::Reason;
-use engine::soak::{Report, SoakPart, SoakPhase, Task};
+use engine::soak::{SoakPart, SoakPhase, SoakReport, SoakTask};
 use runtime::action::Context;
 use runtime::failed_read::{OrLog, retried};
-use runtime::node_tests::Moment;
+use runtime::node_tests::CheckpointMoment;
 use runtime::session::Session;
-use runtime::soak::Soaker;
+use runtime::soak::SoakRunner;
 use runtime::step_warnings::warn_in_step;
 use runtime::workloads::OnWait;
 
@@ -26,7 +26,7 @@ use crate::node::drain::pods::pods_on;
 use crate::node::old_workers;
 use crate::node_test::repeat;
 use crate::verb::{Result, duration_value, first_of};
-use crate::workloads::Watch;
+use crate::workloads::WorkloadWatch;
 use crate::workloads::health::crashes;
 
 /// The time between two looks for crashes, which send no request.
@@ -40,19 +40,25 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(15 * 60);
 /// How many workloads or nodes a report names in one list.
 const MOST_NAMED: usize = 8;
 
-pub(crate) struct CanarySoaker;
+pub(crate) struct CanarySoakRunner;
 
 /// A part of a soak, with its run.
 struct Soak<'a> {
     cx: &'a Context,
     plan: &'a Plan,
-    task: &'a Task,
+    task: &'a SoakTask,
     waiting: OnWait<'a>,
 }
 
 #[async_trait]
-impl Soaker for CanarySoaker {
-    async fn perform(&self, cx: &Context, plan: &Plan, task: &Task, waiting: OnWait<'_>) -> Result<Report> {
+impl SoakRunner for CanarySoakRunner {
+    async fn perform(
+        &self,
+        cx: &Context,
+        plan: &Plan,
+        task: &SoakTask,
+        waiting: OnWait<'_>,
+    ) -> Result<SoakReport> {
         let soak = Soak { cx, plan, task, waiting };
         match &task.part {
             SoakPart::Choose(workloads) => retried(&cx.ports, || soak.choose(workloads)).await,
@@ -76,7 +82,7 @@ impl Soak<'_> {
         first_of(&self.task.nodes, MOST_NAMED)
     }
 
-    async fn begin(&self) -> Result<Report> {
+    async fn begin(&self) -> Result<SoakReport> {
         let mut parts = self.move_pods().await?;
         parts.extend(self.describe_pods().await.or_log().flatten());
         if !self.time().is_zero() {
@@ -117,7 +123,7 @@ impl Soak<'_> {
     }
 
     /// Waits for the moved pods and for the `rest` of the soak time, and fails at the first regression.
-    async fn watch(&self, rest: Duration, tests: &[StepId]) -> Result<Report> {
+    async fn watch(&self, rest: Duration, tests: &[StepId]) -> Result<SoakReport> {
         // A slow start must not use up the soak.
         self.await_moved_pods().await?;
         let end = self.cx.ports.clock.now() + rest;
@@ -171,12 +177,12 @@ impl Soak<'_> {
     }
 
     async fn refuse_crashes(&self) -> Result<()> {
-        let Some(watch) = Watch::of(self.cx) else { return Ok(()) };
+        let Some(watch) = WorkloadWatch::of(self.cx) else { return Ok(()) };
         crashes::refuse_crashes(watch).await
     }
 
     async fn checkpoint(&self) -> Result<()> {
         let Some(tests) = &self.cx.node_tests else { return Ok(()) };
-        tests.checkpoint(self.cx, self.task.step, Moment::Soak, self.waiting).await
+        tests.checkpoint(self.cx, self.task.step, CheckpointMoment::Soak, self.waiting).await
     }
 }

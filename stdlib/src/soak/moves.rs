@@ -5,22 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use engine::plan::Step;
-use engine::soak::{ChosenPod, Report, SoakPhase};
+use engine::soak::{ChosenPod, SoakPhase, SoakReport};
 use runtime::failed_read::retried;
 use runtime::pod;
 
 use super::{MOST_NAMED, Soak};
 use crate::api::{self, ListSource};
 use crate::args::DrainArgs;
-use crate::node::drain::allowed_deletions::Permissions;
-use crate::node::drain::emptydir_and_jobs::Losses;
-use crate::node::drain::evict_request::{self, Evictee, EvictionResult};
+use crate::node::drain::allowed_deletions::DrainPermissions;
+use crate::node::drain::emptydir_and_jobs::DrainLosses;
+use crate::node::drain::evict_request::{self, EvictionResult, EvictionTarget};
 use crate::node::drain::pods::pods_on;
 use crate::node::old_workers;
 use crate::pod_owner::namespace_of;
 use crate::verb::{Result, count, first_of, next_poll};
 use crate::workloads::health::crashes;
-use crate::workloads::{PodState, Watch, canary, title};
+use crate::workloads::{PodState, WorkloadWatch, canary, title};
 
 /// How long the scheduler may need to see the taints.
 const TAINT_DELAY: Duration = Duration::from_secs(1);
@@ -32,9 +32,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Workloads by what has happened to them.
 #[derive(Default)]
-struct Outcomes(BTreeMap<String, Vec<String>>);
+struct MoveOutcomes(BTreeMap<String, Vec<String>>);
 
-impl Outcomes {
+impl MoveOutcomes {
     fn add(&mut self, outcome: String, workload: &str) {
         self.0.entry(outcome).or_default().push(title(workload));
     }
@@ -50,10 +50,10 @@ impl Outcomes {
 
 impl Soak<'_> {
     /// Chooses the newest pod of each workload that can spare one. It usually replaced the pod of the canary.
-    pub(super) async fn choose(&self, workloads: &BTreeSet<String>) -> Result<Report> {
+    pub(super) async fn choose(&self, workloads: &BTreeSet<String>) -> Result<SoakReport> {
         let mut pods = Vec::new();
-        let mut outcomes = Outcomes::default();
-        if let Some(watch) = Watch::of(self.cx) {
+        let mut outcomes = MoveOutcomes::default();
+        if let Some(watch) = WorkloadWatch::of(self.cx) {
             canary::await_pods(watch).await?;
             let has_open_canary = self.has_open_canary().await?;
             for (workload, (name, node)) in canary::newest_pods(watch, workloads) {
@@ -77,7 +77,7 @@ impl Soak<'_> {
             number => format!("moving {} back to {}", count(number, "pod"), self.canaries()),
         }];
         parts.extend(outcomes.texts());
-        Ok(Report { pods, ..self.task.report(SoakPhase::Moving, parts.join("; ")) })
+        Ok(SoakReport { pods, ..self.task.report(SoakPhase::Moving, parts.join("; ")) })
     }
 
     async fn has_open_canary(&self) -> Result<bool> {
@@ -110,23 +110,23 @@ impl Soak<'_> {
         }
 
         let permissions = match self.drain_for(node) {
-            Some(drain) => Permissions::of_step(self.plan, drain, self.cx.ports.clock.wall())?,
-            None => Permissions::default(),
+            Some(drain) => DrainPermissions::of_step(self.plan, drain, self.cx.ports.clock.wall())?,
+            None => DrainPermissions::default(),
         };
-        let mut losses = Losses::default();
+        let mut losses = DrainLosses::default();
         losses.add(node, pod, &BTreeSet::new(), &permissions);
         Ok(if losses.refusal().is_some() { Err("emptyDir data") } else { Ok(pod.target.uid.clone()) })
     }
 
     /// Moves the chosen pods, and says where they are. After a failure, the run removes the taints as it stops.
     pub(super) async fn move_pods(&self) -> Result<Vec<String>> {
-        let Some(watch) = Watch::of(self.cx).filter(|_| !self.task.pods.is_empty()) else {
+        let Some(watch) = WorkloadWatch::of(self.cx).filter(|_| !self.task.pods.is_empty()) else {
             return Ok(Vec::new());
         };
 
         // During a pause, a user can turn the setting off or exclude the canary.
         let ports = &self.cx.ports;
-        let mut outcomes = Outcomes::default();
+        let mut outcomes = MoveOutcomes::default();
         if self.plan.moves_canary_pods() && !self.task.nodes.is_empty() {
             canary::await_pods(watch).await?;
             crashes::refuse_crashes(watch).await?;
@@ -147,7 +147,7 @@ impl Soak<'_> {
     }
 
     /// Evicts a pod, unless an earlier process has done so. Returns why it stays.
-    async fn evict(&self, watch: &Watch, pod: &ChosenPod) -> Result<Option<String>> {
+    async fn evict(&self, watch: &WorkloadWatch, pod: &ChosenPod) -> Result<Option<String>> {
         if !matches!(watch.pod_state(&pod.uid), PodState::Living) {
             return Ok(None);
         }
@@ -158,7 +158,7 @@ impl Soak<'_> {
 
         let kube = api::client(&self.cx.ports)?;
         let namespace = namespace_of(&pod.workload).to_string();
-        let target = Evictee { uid: pod.uid.clone(), namespace, name: pod.name.clone() };
+        let target = EvictionTarget { uid: pod.uid.clone(), namespace, name: pod.name.clone() };
         let grace = self.drain_for(&pod.node).and_then(|drain| DrainArgs::of_planned(drain).grace_seconds());
         watch.evict(&pod.uid);
         let why = match evict_request::evict(&kube, &target, grace, None).await {
@@ -171,7 +171,12 @@ impl Soak<'_> {
     }
 
     /// Waits until the replacements of some pods have nodes, and adds these to the outcomes.
-    async fn await_scheduler(&self, watch: &Watch, evicted: &[&ChosenPod], outcomes: &mut Outcomes) {
+    async fn await_scheduler(
+        &self,
+        watch: &WorkloadWatch,
+        evicted: &[&ChosenPod],
+        outcomes: &mut MoveOutcomes,
+    ) {
         let clock = &self.cx.ports.clock;
         let end = clock.now() + SCHEDULING_TIME;
         while clock.now() < end && !evicted.iter().all(|pod| canary::has_scheduled_replacement(watch, pod)) {
@@ -191,7 +196,7 @@ impl Soak<'_> {
     }
 
     pub(super) async fn await_moved_pods(&self) -> Result<()> {
-        match (Watch::of(self.cx), self.task.nodes.first()) {
+        match (WorkloadWatch::of(self.cx), self.task.nodes.first()) {
             (Some(watch), Some(node)) if !self.task.pods.is_empty() => {
                 canary::await_replacements(watch, node, &self.task.pods, self.waiting).await
             }

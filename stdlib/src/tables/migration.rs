@@ -89,7 +89,7 @@ mod tests {
     use crate::dated_table::AnyTable;
     use crate::host::runtimes::{self, AgeSeverity};
 
-    fn with(name: &str, rows: &str) -> runtimes::Table {
+    fn with(name: &str, rows: &str) -> runtimes::RuntimeTable {
         toml::from_str(&add(runtimes::TABLE.built_in().1, name, rows).unwrap()).unwrap()
     }
 

@@ -12,7 +12,7 @@ use std::sync::Mutex;
 
 use jiff::civil::Date;
 use runtime::file;
-use runtime::hinted_error::Hinted;
+use runtime::hinted_error::HintedError;
 use runtime::syntax::toml_mistake;
 use serde::Deserialize;
 
@@ -65,18 +65,18 @@ pub struct TableFile {
 
 impl TableFile {
     /// Checks a text for the table with this name.
-    pub fn new(name: &str, origin: &str, text: &str) -> Result<TableFile, Hinted> {
+    pub fn new(name: &str, origin: &str, text: &str) -> Result<TableFile, HintedError> {
         #[derive(Deserialize)]
-        struct Head {
+        struct TableHead {
             known_until: Date,
         }
         let broken = |why: String| {
-            Hinted::new(format!("cannot use the table `{name}` from {origin}: {why}"), EXAMPLES)
+            HintedError::new(format!("cannot use the table `{name}` from {origin}: {why}"), EXAMPLES)
         };
         let table = find(name).ok_or_else(|| broken("kup has no table with this name".to_string()))?;
         let text = text.replace("\r\n", "\n");
         let mistake = |e: toml::de::Error| broken(toml_mistake(&text, e.span(), e.message()));
-        let Head { known_until } = toml::from_str(&text).map_err(mistake)?;
+        let TableHead { known_until } = toml::from_str(&text).map_err(mistake)?;
         table.check(&text).map_err(mistake)?;
         let mut all: toml::Table = toml::from_str(&text).map_err(mistake)?;
         migration::take(name, &mut all);
@@ -142,7 +142,7 @@ pub struct Tables {
 impl Tables {
     /// Reads the `.toml` files of folders, and chooses the newest text of each table. Each folder comes with its path for
     /// messages, which differs while a package is in a temporary folder.
-    pub fn read(folders: &[(PathBuf, PathBuf)]) -> Result<Tables, Hinted> {
+    pub fn read(folders: &[(PathBuf, PathBuf)]) -> Result<Tables, HintedError> {
         let mut files = Vec::new();
         for (folder, shown) in folders {
             files.extend(read_folder(folder, shown)?);
@@ -156,7 +156,7 @@ impl Tables {
                 tables.unused.push(format!("{file} is not used, because {best} is newer"));
             } else if file.text != best.text && other.is_some() {
                 let hint = "remove one of them, or give the right one a later `known_until`";
-                return Err(Hinted::new(format!("{file} differs from {best}"), hint));
+                return Err(HintedError::new(format!("{file} differs from {best}"), hint));
             } else if file.text != best.text {
                 tables.newer.insert(file.name.clone(), file);
             }
@@ -217,10 +217,10 @@ impl Tables {
     }
 }
 
-fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, Hinted> {
+fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, HintedError> {
     let failed = |path: &Path, e: std::io::Error| {
         let hint = "check `$KUP_TABLES` and the files in that directory";
-        Hinted::new(format!("cannot read tables from `{}`: {e}", path.display()), hint)
+        HintedError::new(format!("cannot read tables from `{}`: {e}", path.display()), hint)
     };
     let origin = format!("`{}`", shown.display());
     let mut files = Vec::new();
@@ -233,7 +233,7 @@ fn read_folder(folder: &Path, shown: &Path) -> Result<Vec<TableFile>, Hinted> {
         }
     }
     if files.is_empty() {
-        return Err(Hinted::new(format!("{origin} contains no data tables"), EXAMPLES));
+        return Err(HintedError::new(format!("{origin} contains no data tables"), EXAMPLES));
     }
     files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(files)
@@ -251,7 +251,7 @@ mod tests {
     }
 
     /// Reads one folder for each text.
-    fn read(texts: &[&str]) -> Result<Tables, Hinted> {
+    fn read(texts: &[&str]) -> Result<Tables, HintedError> {
         let folders: Vec<_> = texts.iter().map(|_| tempfile::tempdir().unwrap()).collect();
         for (folder, text) in folders.iter().zip(texts) {
             std::fs::write(folder.path().join(NAME), text).unwrap();

@@ -4,7 +4,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use engine::problem::{Class, Failure, Note};
+use engine::problem::{Failure, FailureClass, Note};
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use runtime::action::Context;
@@ -39,7 +39,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         return Ok(text.into());
     };
     let name = format!("{NAME}.{}", domain(&kube).await?);
-    let query = &Query { name: &name, v6: server.is_ipv6() };
+    let query = &DnsQuery { name: &name, v6: server.is_ipv6() };
     let answers = everywhere(cx, |host| async move {
         match host.is_windows() {
             true => Ok(None), // Windows has no bash.
@@ -50,15 +50,17 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let mut asked = 0;
     for (node, answer) in answers.await?.into_iter().flatten() {
         match answer {
-            Answer::Address => asked += 1,
-            Answer::NoBash => findings.note(format!("{node} has no bash, which this test needs")),
-            Answer::NoAddress(why) => findings.refuse_text(format!("on {node}, {server} {why} for {name}")),
+            DnsAnswer::Address => asked += 1,
+            DnsAnswer::NoBash => findings.note(format!("{node} has no bash, which this test needs")),
+            DnsAnswer::NoAddress(why) => {
+                findings.refuse_text(format!("on {node}, {server} {why} for {name}"))
+            }
         }
     }
     let hint = "check the CoreDNS pods, and kube-proxy and the CNI plugin on the node";
     // CoreDNS may be restarting, or a datagram may be lost.
     let concluded = findings.conclude(format!("{name} resolves on {}", count(asked, "node")), hint);
-    concluded.map_err(|failure| Failure { class: Class::Transient, ..failure })
+    concluded.map_err(|failure| Failure { class: FailureClass::Transient, ..failure })
 }
 
 /// Returns the address of the cluster's DNS Service.
@@ -87,7 +89,7 @@ async fn domain(kube: &kube::Client) -> Result<String> {
 }
 
 /// The result of the query on a node.
-enum Answer {
+enum DnsAnswer {
     /// The response had an address.
     Address,
     /// The node has no bash.
@@ -96,30 +98,30 @@ enum Answer {
     NoAddress(String),
 }
 
-async fn ask(host: &Host, server: IpAddr, query: &Query<'_>) -> Result<Answer> {
+async fn ask(host: &Host, server: IpAddr, query: &DnsQuery<'_>) -> Result<DnsAnswer> {
     let words = scripts::DNS.argv(&[&server.to_string(), &query.escaped()]);
     let output = host.run(Command::read(words)).await?;
     if output.code == 127 {
-        return Ok(Answer::NoBash);
+        return Ok(DnsAnswer::NoBash);
     }
     if !output.ok() {
         let said = failure::printable(output.stderr.lines().last().unwrap_or_default());
-        return Ok(Answer::NoAddress(format!("cannot be queried ({said})")));
+        return Ok(DnsAnswer::NoAddress(format!("cannot be queried ({said})")));
     }
     let bytes = output.stdout.split_whitespace().map(|byte| u8::from_str_radix(byte, 16));
     let bytes = bytes.collect::<Result<Vec<u8>, _>>().unwrap_or_default();
-    Ok(query.read(&bytes).map_or_else(|why| Answer::NoAddress(why.to_string()), |_| Answer::Address))
+    Ok(query.read(&bytes).map_or_else(|why| DnsAnswer::NoAddress(why.to_string()), |_| DnsAnswer::Address))
 }
 
 /// A DNS query for the address of a name.
-struct Query<'a> {
+struct DnsQuery<'a> {
     name: &'a str,
     v6: bool,
 }
 
 const HEADER: usize = 12;
 
-impl Query<'_> {
+impl DnsQuery<'_> {
     fn kind(&self) -> u8 {
         if self.v6 { dns::AAAA } else { dns::A }
     }
@@ -186,7 +188,7 @@ mod tests {
     use crate::testing::fixture::Fixture;
     use crate::testing::named;
 
-    const QUERY: Query<'_> = Query { name: "kubernetes.default.svc.cluster.local", v6: false };
+    const QUERY: DnsQuery<'_> = DnsQuery { name: "kubernetes.default.svc.cluster.local", v6: false };
 
     /// Returns a response to the query, in the format of `od`.
     fn told(code: u8, records: &[&[u8]]) -> String {
@@ -217,7 +219,7 @@ mod tests {
 
     async fn check(domain: &str, code: i32, stdout: &str, stderr: &str) -> Result<String, String> {
         let name = format!("kubernetes.default.svc.{domain}");
-        let query = Query { name: &name, v6: false }.escaped();
+        let query = DnsQuery { name: &name, v6: false }.escaped();
         let fixture = cluster(Fixture::default().ends(
             &scripts::DNS.argv(&["10.96.0.10", &query]).join(" "),
             code,
@@ -264,7 +266,7 @@ mod tests {
 
     #[test]
     fn reads_ipv6_addresses() {
-        let query = Query { name: "a.b", v6: true };
+        let query = DnsQuery { name: "a.b", v6: true };
         let mut answer = query.bytes();
         answer[2..8].copy_from_slice(&[0x81, 0x80, 0, 1, 0, 1]);
         answer.extend([0xc0, 0x0c, 0, 28, 0, 1, 0, 0, 0, 30, 0, 16]);

@@ -17,7 +17,7 @@ use crate::checks::{Findings, nameless};
 use crate::node_test::pod::PREFIX as TEST_POD_PREFIX;
 use crate::validate::workloads;
 use crate::verb::{Result, first_of, timestamp};
-use crate::workloads::Watch;
+use crate::workloads::WorkloadWatch;
 use crate::workloads::health::crashes;
 use crate::{api, args};
 
@@ -84,7 +84,7 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
     }
 
     // A drain gives an old crash loop a new pod, and so a new event.
-    let old = Watch::of(cx).map(crashes::old_crash_loops).unwrap_or_default();
+    let old = WorkloadWatch::of(cx).map(crashes::old_crash_loops).unwrap_or_default();
     new.retain(|event| {
         event.reason.as_deref() != Some("BackOff")
             || !suspect_pod(event).is_some_and(|pod| old.contains(&pod))

@@ -1,7 +1,7 @@
 //! `check gpus`: checks that every node with GPUs offers all of them, and that the GPU vendor's pods are healthy.
 //! If the device plugin or the driver did not come back, the node is Ready but accepts no GPU workloads.
 
-use engine::problem::{Class, Failure, Note, Reason, RootCause};
+use engine::problem::{Failure, FailureClass, Note, Reason, RootCause};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
 
@@ -59,7 +59,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let hint = "check the device plugin or GPU operator, and `nvidia-smi` on that node";
     // After a kubelet restarts, the device plugin must register again. This takes a moment.
     let concluded = findings.conclude(format!("nodes advertise {}", count(offered, "GPU")), hint);
-    concluded.map_err(|failure| Failure { class: Class::Transient, causes, cause, ..failure })
+    concluded.map_err(|failure| Failure { class: FailureClass::Transient, causes, cause, ..failure })
 }
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
 mod tests {
     use super::*;
     use crate::testing::{Cluster, context, servers};
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     #[tokio::test]
     async fn checks_the_cluster_once() {
@@ -37,7 +37,7 @@ mod tests {
         let failure = check(&cx).await.unwrap_err();
         assert_eq!(
             (failure.class, failure.message.as_str()),
-            (Class::Transient, "kube-scheduler-cp1 is missing")
+            (FailureClass::Transient, "kube-scheduler-cp1 is missing")
         );
     }
 }

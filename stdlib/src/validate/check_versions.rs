@@ -9,7 +9,7 @@ use crate::api::{self, LiveNode};
 use crate::args::{self, KubeadmUpgradeArgs, VerbArgs};
 use crate::kubeadm::installer;
 use crate::verb::{Result, count};
-use crate::workloads::Watch;
+use crate::workloads::WorkloadWatch;
 
 /// The components whose image tag is the version of Kubernetes.
 const COMPONENTS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
@@ -29,7 +29,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let is_included = |node: &&LiveNode| !excluded.contains(&node.name) && cx.inventory.is_chosen(&node.name);
     let mut nodes: Vec<&LiveNode> = nodes.iter().filter(is_included).collect();
     // An autoscaler can add a node before its template has the new version. The nodes that the run adds itself must have it.
-    let adds_nodes = Watch::of(cx).is_none_or(Watch::replaces_nodes);
+    let adds_nodes = WorkloadWatch::of(cx).is_none_or(WorkloadWatch::replaces_nodes);
     let joined = Vec::from_iter(
         nodes.extract_if(.., |node| !adds_nodes && !cx.inventory.nodes.contains_key(&node.name)),
     );
@@ -82,7 +82,7 @@ fn root_cause(cx: &Context, nodes: &[&LiveNode], target: &Version) -> RootCause 
 
 /// Returns whether the run skips kubeadm's kube-proxy phase.
 fn skips_proxy(cx: &Context) -> bool {
-    let steps = Watch::of(cx).into_iter().flat_map(|watch| &watch.plan.steps);
+    let steps = WorkloadWatch::of(cx).into_iter().flat_map(|watch| &watch.plan.steps);
     let mut phases = steps.filter_map(|step| KubeadmUpgradeArgs::of_step(step)?.skip_phases).flatten();
     phases.any(|phase| phase == "addon" || phase == "addon/kube-proxy")
 }

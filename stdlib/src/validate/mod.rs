@@ -23,7 +23,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         api_check("check events", |cx| Box::pin(check_events::check(cx))),
         verb("check addresses", check_addresses::CheckAddresses),
         verb("try writes", try_writes::TryWrites),
-        verb("record workloads", workloads::NoteWorkloads),
+        verb("record workloads", workloads::RecordWorkloads),
         verb("save workloads", workloads::SaveWorkloads),
         verb("wait workloads", workloads::WaitWorkloads),
         api_check("check workloads", |cx| Box::pin(workloads::check(cx))),

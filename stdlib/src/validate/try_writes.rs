@@ -91,7 +91,7 @@ async fn remove(maps: &Api<ConfigMap>, name: &str) -> Result<()> {
 mod tests {
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
     use serde_json::json;
 
     const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -132,7 +132,10 @@ mod tests {
         let denied = json!({ "kind": "Status", "code": 403, "message": "admission webhook \"policy.shop.io\" denied the request: no owner" });
         fixture.cluster.answer(&format!("POST {MAPS}"), 403, denied);
         let failure = perform(&TryWrites, &cx).await.unwrap_err();
-        assert!(failure.message.contains("policy.shop.io") && failure.class == Class::Final, "{failure:?}");
+        assert!(
+            failure.message.contains("policy.shop.io") && failure.class == FailureClass::Final,
+            "{failure:?}"
+        );
         // The stored data differs from the written data, for example because of a webhook.
         fixture.cluster.put(&path, json!({ "metadata": { "name": path.rsplit('/').next(), "namespace": "default" }, "data": { "run": "other" } }));
         let failure = perform(&TryWrites, &cx).await.unwrap_err();

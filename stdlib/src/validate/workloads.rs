@@ -17,8 +17,8 @@ use dsl::value::Value;
 use dsl::wording::and_more;
 use engine::inventory::Inventory;
 use engine::plan;
-use engine::problem::{Class, Failure, Reason};
-use engine::workloads::{Count, WorkloadBaseline};
+use engine::problem::{Failure, FailureClass, Reason};
+use engine::workloads::{ReplicaCount, WorkloadBaseline};
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use runtime::action::{Action, Arguments, Check, Context, Progress};
@@ -41,14 +41,14 @@ use crate::verb::{
     Result, count, done, ending_with, is_last_check, needs, next_poll, number, pending, record, steady,
     timestamp,
 };
-use crate::workloads::health::controller_status::{self, Statuses};
-use crate::workloads::health::{self, Health, crashes};
+use crate::workloads::health::controller_status::{self, ControllerStatuses};
+use crate::workloads::health::{self, WorkloadHealth, crashes};
 use crate::workloads::recovery::all_workloads::judge_all;
-use crate::workloads::wait::Polled;
-use crate::workloads::{Watch, title};
+use crate::workloads::wait::WaitOutcome;
+use crate::workloads::{WorkloadWatch, title};
 
 /// Implements `record workloads`, which a later step of the run needs. Without a folder, it writes only to the journal.
-pub(crate) struct NoteWorkloads;
+pub(crate) struct RecordWorkloads;
 
 /// Implements `save workloads`, which runs in any case.
 pub(crate) struct SaveWorkloads;
@@ -87,7 +87,7 @@ struct Workload {
 }
 
 impl Workload {
-    fn new(key: &str, count: Count) -> Workload {
+    fn new(key: &str, count: ReplicaCount) -> Workload {
         let (namespace, rest) = key.split_once('/').unwrap_or_default();
         let (kind, name) = rest.split_once('/').unwrap_or_default();
         Workload {
@@ -103,12 +103,12 @@ impl Workload {
         self.name.replacen('/', &format!("/{}/", self.kind), 1)
     }
 
-    fn count(&self) -> Count {
-        Count { ready: self.ready.unsigned_abs(), wanted: self.wanted.unsigned_abs(), may_stop: false }
+    fn count(&self) -> ReplicaCount {
+        ReplicaCount { ready: self.ready.unsigned_abs(), wanted: self.wanted.unsigned_abs(), may_stop: false }
     }
 }
 
-fn describe(name: &str, count: Count) -> String {
+fn describe(name: &str, count: ReplicaCount) -> String {
     format!("{}: {} of {} pods are ready", title(name), count.ready, count.wanted)
 }
 
@@ -130,7 +130,7 @@ impl Saved {
 }
 
 #[async_trait]
-impl Action for NoteWorkloads {
+impl Action for RecordWorkloads {
     fn needs_ssh(&self, _: &Arguments, _: &Inventory) -> bool {
         false
     }
@@ -139,7 +139,8 @@ impl Action for NoteWorkloads {
         if has_folder(cx, "into") {
             return SaveWorkloads.check(cx).await;
         }
-        if Watch::of(cx).is_some_and(|watch| watch.baseline(&folder_as_written(cx, "into")).is_some()) {
+        if WorkloadWatch::of(cx).is_some_and(|watch| watch.baseline(&folder_as_written(cx, "into")).is_some())
+        {
             return Ok(done("the baseline is in the journal"));
         }
         Ok(needs("", ""))
@@ -192,7 +193,7 @@ async fn note(cx: &Context) -> Result<Saved> {
     let workloads = all.iter().map(|(name, row)| Workload::new(name, row.count)).collect();
     let at = timestamp(cx.ports.clock.wall()).to_string();
     let saved = Saved { cluster: cx.inventory.cluster.clone(), run: cx.run_id.to_string(), at, workloads };
-    if let Some(watch) = Watch::of(cx) {
+    if let Some(watch) = WorkloadWatch::of(cx) {
         watch.note_baseline(saved.baseline(folder_as_written(cx, "into")));
     }
     Ok(saved)
@@ -213,7 +214,7 @@ impl Action for WaitWorkloads {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        if let Some(watch) = Watch::of(cx) {
+        if let Some(watch) = WorkloadWatch::of(cx) {
             watch.forget_wait(cx);
         }
         Ok(pending(&Value::Number(0), "checking the workloads", Duration::ZERO))
@@ -226,7 +227,7 @@ impl Action for WaitWorkloads {
         let now = match list(&kube, &optional).await {
             Ok(now) => now,
             // If the API does not answer for a moment, this is not a failure.
-            Err(failure) if failure.class == Class::Transient => {
+            Err(failure) if failure.class == FailureClass::Transient => {
                 return Ok(pending(&Value::Number(0), failure.message, POLL_INTERVAL));
             }
             Err(failure) => return Err(failure),
@@ -238,11 +239,11 @@ impl Action for WaitWorkloads {
         let mut before = noted.unwrap_or_else(|| complete(cx, &now));
         before.workloads.extend(of_run);
         let (worse, warnings) = match judge(cx, &before, &now).await? {
-            Polled::Waits(reason) => (Some(reason), Vec::new()),
-            Polled::Passes(warnings) if is_last_check(passes) => {
+            WaitOutcome::Waits(reason) => (Some(reason), Vec::new()),
+            WaitOutcome::Passes(warnings) if is_last_check(passes) => {
                 (stale_pod(cx, |pod| api::controller(&pod.metadata).is_some()).await, warnings)
             }
-            Polled::Passes(warnings) => (None, warnings),
+            WaitOutcome::Passes(warnings) => (None, warnings),
         };
 
         // A pod that was just evicted is still counted for a moment, so one check is not enough.
@@ -264,7 +265,7 @@ impl Action for WaitWorkloads {
 /// Returns the baseline of `record workloads`, from the journal or else from its file.
 async fn baseline_of_run(cx: &Context) -> Result<Option<WorkloadBaseline>> {
     let folder = folder_as_written(cx, "recorded");
-    if let Some(baseline) = Watch::of(cx).and_then(|watch| watch.baseline(&folder)) {
+    if let Some(baseline) = WorkloadWatch::of(cx).and_then(|watch| watch.baseline(&folder)) {
         return Ok(Some(baseline));
     }
     if !has_folder(cx, "recorded") {
@@ -275,27 +276,27 @@ async fn baseline_of_run(cx: &Context) -> Result<Option<WorkloadBaseline>> {
 }
 
 /// Returns a baseline in which each workload has all its pods.
-fn complete(cx: &Context, now: &Statuses) -> WorkloadBaseline {
+fn complete(cx: &Context, now: &ControllerStatuses) -> WorkloadBaseline {
     let mut workloads = BTreeMap::new();
     for (name, row) in now {
-        workloads.insert(name.clone(), Count { ready: row.count.wanted, ..row.count });
+        workloads.insert(name.clone(), ReplicaCount { ready: row.count.wanted, ..row.count });
     }
     WorkloadBaseline { folder: String::new(), at: timestamp(cx.ports.clock.wall()).to_string(), workloads }
 }
 
 /// Decides whether the step waits. A plan has no watch, and only compares the numbers.
-async fn judge(cx: &Context, before: &WorkloadBaseline, now: &Statuses) -> Result<Polled> {
+async fn judge(cx: &Context, before: &WorkloadBaseline, now: &ControllerStatuses) -> Result<WaitOutcome> {
     let remark = cordoned(&cx.inventory);
-    if let Some(watch) = Watch::of(cx) {
+    if let Some(watch) = WorkloadWatch::of(cx) {
         return judge_all(watch, cx, before, now, &remark).await;
     }
 
     let (found, first) = compare(cx, before, now);
-    let Some(first) = first else { return Ok(Polled::Passes(Vec::new())) };
+    let Some(first) = first else { return Ok(WaitOutcome::Passes(Vec::new())) };
     let (namespace, _) = first.split_once('/').unwrap_or_default();
     let pod = find_unready(cx, namespace, &now[first].selector, not_ready_anywhere).await.unwrap_or_default();
     let reason = Reason::from(join_first(&found.against)).because(pod);
-    Ok(Polled::Waits(ending_with(&reason, &remark)))
+    Ok(WaitOutcome::Waits(ending_with(&reason, &remark)))
 }
 
 /// Implements `check workloads`.
@@ -313,7 +314,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
             some => format!("{}; there is no baseline to compare with", join_first(some)),
         });
     };
-    if let Some(watch) = Watch::of(cx) {
+    if let Some(watch) = WorkloadWatch::of(cx) {
         crashes::refuse_crashes(watch).await?;
     }
     let (Findings { against, notes, .. }, _) = compare(cx, &before, &now);
@@ -389,7 +390,7 @@ async fn find(cx: &Context, path: &Path) -> Result<Option<Saved>> {
 
 /// Returns the kinds that a run can do without: the roles of managed clusters and k3s may not list them. A kind that is
 /// in the baseline is never optional.
-fn optional_kinds(cx: &Context, noted: &BTreeMap<String, Count>) -> Vec<&'static str> {
+fn optional_kinds(cx: &Context, noted: &BTreeMap<String, ReplicaCount>) -> Vec<&'static str> {
     if is_kubeadm(&cx.inventory) {
         return Vec::new();
     }
@@ -398,7 +399,11 @@ fn optional_kinds(cx: &Context, noted: &BTreeMap<String, Count>) -> Vec<&'static
     kinds
 }
 
-async fn list_kind<K: ResourceKind>(kube: &kube::Client, kind: &str, optional: &[&str]) -> Result<Statuses> {
+async fn list_kind<K: ResourceKind>(
+    kube: &kube::Client,
+    kind: &str,
+    optional: &[&str],
+) -> Result<ControllerStatuses> {
     let all = controller_status::list_kind::<K>(kube, kind, optional.contains(&kind)).await?;
     if all.is_none() {
         warn_in_step(format!(
@@ -408,7 +413,7 @@ async fn list_kind<K: ResourceKind>(kube: &kube::Client, kind: &str, optional: &
     Ok(all.unwrap_or_default())
 }
 
-async fn list(kube: &kube::Client, optional: &[&str]) -> Result<Statuses> {
+async fn list(kube: &kube::Client, optional: &[&str]) -> Result<ControllerStatuses> {
     let (deployments, daemons, sets) = futures::try_join!(
         list_kind::<Deployment>(kube, "Deployment", optional),
         list_kind::<DaemonSet>(kube, "DaemonSet", optional),
@@ -418,7 +423,11 @@ async fn list(kube: &kube::Client, optional: &[&str]) -> Result<Statuses> {
 }
 
 /// Returns findings for the workloads that are worse than before, and the name of the first one.
-fn compare<'w>(cx: &Context, before: &WorkloadBaseline, now: &'w Statuses) -> (Findings, Option<&'w str>) {
+fn compare<'w>(
+    cx: &Context,
+    before: &WorkloadBaseline,
+    now: &'w ControllerStatuses,
+) -> (Findings, Option<&'w str>) {
     let mut findings = Findings::default();
     let mut first = None;
     let mut gone = before.workloads.clone();
@@ -432,17 +441,19 @@ fn compare<'w>(cx: &Context, before: &WorkloadBaseline, now: &'w Statuses) -> (F
             continue;
         };
 
-        let evidence = row.evidence(cx, Watch::of(cx), name, was);
+        let evidence = row.evidence(cx, WorkloadWatch::of(cx), name, was);
         if evidence.is_degraded() {
             findings.refuse_text(format!("{text} (was {} of {})", was.ready, was.wanted));
             first = first.or(Some(name.as_str()));
             continue;
         }
         match health::judge(&evidence) {
-            Health::Healthy if is_complete => {}
-            Health::Healthy | Health::Degraded => findings.note(text),
-            Health::Excused(excuse) => findings.note(format!("{text} ({excuse})")),
-            Health::Suspect | Health::Crashing => findings.note(format!("{text} (crashed recently)")),
+            WorkloadHealth::Healthy if is_complete => {}
+            WorkloadHealth::Healthy | WorkloadHealth::Degraded => findings.note(text),
+            WorkloadHealth::Excused(excuse) => findings.note(format!("{text} ({excuse})")),
+            WorkloadHealth::Suspect | WorkloadHealth::Crashing => {
+                findings.note(format!("{text} (crashed recently)"))
+            }
         }
     }
     gone.keys().for_each(|name| findings.note(format!("{} was deleted", title(name))));
@@ -609,7 +620,7 @@ mod tests {
         let status = json!({ "kind": "Status", "status": "Failure", "code": 403, "reason": "Forbidden", "message": "daemonsets.apps is forbidden" });
         fixture.cluster.answer("GET /apis/apps/v1/daemonsets", 403, status);
         let failure = WaitWorkloads.poll(&step(&fixture, "recorded"), &Value::Number(0)).await.unwrap_err();
-        assert_eq!(failure.class, Class::Final);
+        assert_eq!(failure.class, FailureClass::Final);
         assert!(failure.message.contains("is forbidden"), "{}", failure.message);
     }
 

@@ -7,13 +7,13 @@ use engine::problem::Failure;
 use engine::soak::ChosenPod;
 use runtime::workloads::OnWait;
 
-use super::controller::{self, Controller, Found, parts};
+use super::controller::{self, Controller, ControllerLookup, parts};
 use super::health::crashes::refuse_crashes;
 use super::health::evidence::watched_evidence;
 use super::wait::obstacle::first_shortage;
-use super::wait::{Readiness, stale_cache, wait_until_ready};
-use super::watch::reads::When;
-use super::watch::{PodState, Watch};
+use super::wait::{WorkloadReadiness, stale_cache, wait_until_ready};
+use super::watch::reads::ReadMoment;
+use super::watch::{PodState, WorkloadWatch};
 use crate::verb::Result;
 
 /// The volume types whose data does not outlive a pod.
@@ -27,7 +27,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(3 * 60);
 const LIST_POLL: Duration = Duration::from_millis(250);
 
 /// Waits until kup sees the pods as they are now.
-pub(crate) async fn await_pods(watch: &Watch) -> Result<()> {
+pub(crate) async fn await_pods(watch: &WorkloadWatch) -> Result<()> {
     // If the plan has expected no drain, only a wait starts the watch.
     watch.begin_wait("");
     let began = watch.now();
@@ -41,7 +41,10 @@ pub(crate) async fn await_pods(watch: &Watch) -> Result<()> {
 }
 
 /// Returns the name and the node of the pod of each workload that became Ready last, or is not Ready yet.
-pub(crate) fn newest_pods(watch: &Watch, workloads: &BTreeSet<String>) -> BTreeMap<String, (String, String)> {
+pub(crate) fn newest_pods(
+    watch: &WorkloadWatch,
+    workloads: &BTreeSet<String>,
+) -> BTreeMap<String, (String, String)> {
     let state = watch.state();
     let mut all = Vec::new();
     for node in watch.session.inventory.nodes.keys() {
@@ -58,17 +61,17 @@ pub(crate) fn newest_pods(watch: &Watch, workloads: &BTreeSet<String>) -> BTreeM
 }
 
 /// Returns whether a workload has a pod on one of some nodes.
-pub(crate) fn runs_on(watch: &Watch, workload: &str, nodes: &[String]) -> bool {
+pub(crate) fn runs_on(watch: &WorkloadWatch, workload: &str, nodes: &[String]) -> bool {
     let state = watch.state();
     nodes.iter().any(|node| state.pods.on(node).any(|pod| state.pods.name(pod.workload) == workload))
 }
 
 /// Returns why kup must not evict a pod of a workload only to test a node.
-pub(crate) async fn why_immovable(watch: &Watch, name: &str) -> Result<Option<&'static str>> {
+pub(crate) async fn why_immovable(watch: &WorkloadWatch, name: &str) -> Result<Option<&'static str>> {
     if parts(name).1 != "Deployment" {
         return Ok(Some("not a Deployment"));
     }
-    let Found::Object(object) = controller::find(&watch.kube, "apps/v1", name).await? else {
+    let ControllerLookup::Object(object) = controller::find(&watch.kube, "apps/v1", name).await? else {
         return Ok(Some("kup cannot read it"));
     };
 
@@ -93,7 +96,7 @@ pub(crate) async fn why_immovable(watch: &Watch, name: &str) -> Result<Option<&'
 }
 
 /// Returns whether an evicted pod has a replacement with a node.
-pub(crate) fn has_scheduled_replacement(watch: &Watch, pod: &ChosenPod) -> bool {
+pub(crate) fn has_scheduled_replacement(watch: &WorkloadWatch, pod: &ChosenPod) -> bool {
     if matches!(watch.pod_state(&pod.uid), PodState::Living) {
         return false;
     }
@@ -106,7 +109,7 @@ pub(crate) fn has_scheduled_replacement(watch: &Watch, pod: &ChosenPod) -> bool 
 
 /// Waits until the workloads of some evicted pods have recovered, with the settings of a canary.
 pub(crate) async fn await_replacements(
-    watch: &Watch,
+    watch: &WorkloadWatch,
     node: &str,
     pods: &[ChosenPod],
     waiting: OnWait<'_>,
@@ -118,18 +121,23 @@ pub(crate) async fn await_replacements(
     wait_until_ready(watch, node, waiting, || check_replacements(watch, node, pods)).await
 }
 
-async fn check_replacements(watch: &Watch, node: &str, pods: &[ChosenPod]) -> Result<Readiness> {
+async fn check_replacements(
+    watch: &WorkloadWatch,
+    node: &str,
+    pods: &[ChosenPod],
+) -> Result<WorkloadReadiness> {
     if let Some(unknown) = stale_cache(watch, node) {
         return Ok(unknown);
     }
     refuse_crashes(watch).await?;
 
     let mut workloads = Vec::from_iter(pods.iter().filter_map(|pod| watch.state().pods.id_of(&pod.workload)));
-    watch.read_controllers(&workloads, When::Check).await?;
+    watch.read_controllers(&workloads, ReadMoment::Check).await?;
 
     let now = watch.now();
     let mut state = watch.state();
     watch.count_accepted(&mut state, node);
     workloads.retain(|index| watched_evidence(&state, *index, now).is_degraded());
-    Ok(first_shortage(&mut state, workloads, now).map_or(Readiness::Ready, Readiness::Blocked))
+    Ok(first_shortage(&mut state, workloads, now)
+        .map_or(WorkloadReadiness::Ready, WorkloadReadiness::Blocked))
 }

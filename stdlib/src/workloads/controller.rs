@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use super::annotations::{self, HEALTH};
 use super::may_surge::may_surge;
 use crate::api;
-use crate::scheduling::placement::requests::Requests;
+use crate::scheduling::placement::requests::PodRequests;
 use crate::verb::Result;
 
 /// The controller of a workload.
@@ -23,7 +23,7 @@ pub(crate) struct Controller {
     pub(crate) is_ignored: bool,
     pub(crate) has_emptydir: bool,
     /// The requests in its pod template.
-    pub(crate) requests: Requests,
+    pub(crate) requests: PodRequests,
     /// The `nodeName` in its pod template.
     pub(crate) node_name: Option<String>,
     /// Whether it has not acted on its newest `spec` yet.
@@ -58,7 +58,7 @@ impl Controller {
             is_deleted: !metadata["deletionTimestamp"].is_null(),
             is_ignored: annotations::ignores(metadata["annotations"][HEALTH].as_str()),
             has_emptydir: has_emptydir(spec),
-            requests: Requests::of(&PodSpec::deserialize(&spec["template"]["spec"]).unwrap_or_default()),
+            requests: PodRequests::of(&PodSpec::deserialize(&spec["template"]["spec"]).unwrap_or_default()),
             node_name: spec["template"]["spec"]["nodeName"]
                 .as_str()
                 .filter(|name| !name.is_empty())
@@ -90,7 +90,7 @@ pub(crate) fn has_emptydir(spec: &Json) -> bool {
 
 /// Returns whether the annotation of a Deployment would give its only pod a second one, and it does not have it yet.
 pub(crate) async fn lacks_surge(kube: &kube::Client, workload: &str) -> bool {
-    let Some(Found::Object(object)) = find(kube, "apps/v1", workload).await.or_log() else {
+    let Some(ControllerLookup::Object(object)) = find(kube, "apps/v1", workload).await.or_log() else {
         return false;
     };
     let controller = Controller::new(&object);
@@ -100,11 +100,11 @@ pub(crate) async fn lacks_surge(kube: &kube::Client, workload: &str) -> bool {
 /// Returns whether the pod template of a controller in `apps/v1` is known to set `nodeName`.
 pub(crate) async fn sets_node_name(kube: &kube::Client, workload: &str) -> Result<bool> {
     let found = find(kube, "apps/v1", workload).await?;
-    Ok(matches!(found, Found::Object(object) if Controller::new(&object).node_name.is_some()))
+    Ok(matches!(found, ControllerLookup::Object(object) if Controller::new(&object).node_name.is_some()))
 }
 
 /// The result of a request for a controller.
-pub(super) enum Found {
+pub(super) enum ControllerLookup {
     Object(Json),
     Missing,
     /// kup lacks this right, such as `list deployments.apps`.
@@ -114,7 +114,7 @@ pub(super) enum Found {
 }
 
 /// Reads the controller with the name `NAMESPACE/KIND/NAME`. The request is a list, so that `kup rbac` needs no `get` permission.
-pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str) -> Result<Found> {
+pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str) -> Result<ControllerLookup> {
     let (namespace, kind, name) = parts(workload);
     let root = if api_version.contains('/') {
         format!("/apis/{api_version}")
@@ -127,16 +127,18 @@ pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str)
         "apps/v1" | "v1" => Some(format!("{}s", kind.to_lowercase())),
         _ => plural_of(kube, &root, kind, &what).await?,
     };
-    let Some(plural) = plural else { return Ok(Found::UnknownKind) };
+    let Some(plural) = plural else { return Ok(ControllerLookup::UnknownKind) };
 
     let path = format!("{root}/namespaces/{namespace}/{plural}");
     let params = ListParams::default();
     let list = api::objects(&what, kube, &path, params.fields(&format!("metadata.name={name}"))).await?;
     Ok(match list {
-        Some(objects) => objects.into_iter().next().map_or(Found::Missing, Found::Object),
+        Some(objects) => {
+            objects.into_iter().next().map_or(ControllerLookup::Missing, ControllerLookup::Object)
+        }
         None => {
             let group = api_version.split_once('/').map(|(group, _)| format!(".{group}"));
-            Found::Forbidden(format!("list {plural}{}", group.unwrap_or_default()))
+            ControllerLookup::Forbidden(format!("list {plural}{}", group.unwrap_or_default()))
         }
     })
 }

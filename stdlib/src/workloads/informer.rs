@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::downtime_totals::{Reading, WORKLOADS};
+use engine::downtime_totals::{MeasuredState, WORKLOADS};
 use engine::problem::Failure;
 use futures::AsyncBufReadExt;
 use k8s_openapi::api::core::v1::Node;
@@ -17,9 +17,9 @@ use kube::api::{ListParams, WatchParams};
 use kube::core::{ListMeta, Request};
 use serde::Deserialize;
 
-use super::health::history::Recorder;
+use super::health::history::HistoryRecorder;
 use super::measured_downtime::DowntimeMeter;
-use super::watch::Watch;
+use super::watch::WorkloadWatch;
 use super::watch::state::CacheStatus;
 use crate::api::{self, PodObject};
 use crate::verb::Result;
@@ -42,16 +42,16 @@ const NO_LIST: &str = "kup is not allowed to list pods cluster-wide, so it does 
 
 /// What an informer follows.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum WatchedKind {
     Pods,
     Nodes,
 }
 
-impl Kind {
+impl WatchedKind {
     fn name(self) -> &'static str {
         match self {
-            Kind::Pods => "pods",
-            Kind::Nodes => "nodes",
+            WatchedKind::Pods => "pods",
+            WatchedKind::Nodes => "nodes",
         }
     }
 
@@ -84,7 +84,7 @@ enum ChangeKind {
 }
 
 /// Why a watch has ended.
-enum End {
+enum WatchEnd {
     /// Another watch can continue with the last version.
     Continue,
     /// The server cannot continue with this version.
@@ -95,8 +95,8 @@ enum End {
 
 /// Feeds the pod cache, the history and the downtime measurement.
 pub(crate) struct Informer {
-    pub(crate) watch: Arc<Watch>,
-    pub(crate) history: Arc<Recorder>,
+    pub(crate) watch: Arc<WorkloadWatch>,
+    pub(crate) history: Arc<HistoryRecorder>,
     pub(crate) downtime: DowntimeMeter,
     /// Whether the run had made changes before this process began.
     pub(crate) is_resumed: bool,
@@ -116,14 +116,14 @@ impl Informer {
 
         let nodes = async {
             if !watch.drains.is_empty() {
-                self.follow(Kind::Nodes, has_missed_changes).await;
+                self.follow(WatchedKind::Nodes, has_missed_changes).await;
             }
         };
-        futures::join!(self.follow(Kind::Pods, has_missed_changes), nodes);
+        futures::join!(self.follow(WatchedKind::Pods, has_missed_changes), nodes);
     }
 
     /// Lists and watches the objects of a kind, unless kup may not list them.
-    async fn follow(&self, kind: Kind, has_missed_changes: bool) {
+    async fn follow(&self, kind: WatchedKind, has_missed_changes: bool) {
         let mut version = None;
         let mut may_watch = true;
         loop {
@@ -145,12 +145,12 @@ impl Informer {
 
             // Follow the changes since that version. Without the right to watch, each pass makes a new list instead.
             if let Some(last) = &mut version {
-                let end = if may_watch { self.watch_changes(kind, last).await } else { End::Forbidden };
+                let end = if may_watch { self.watch_changes(kind, last).await } else { WatchEnd::Forbidden };
                 match end {
-                    End::Continue => pause = RETRY.saturating_sub(self.watch.now() - began),
-                    End::Failed(failure) => self.see(kind, CacheStatus::Broken(failure.reason())),
-                    End::List | End::Forbidden => {
-                        if may_watch && matches!(end, End::Forbidden) {
+                    WatchEnd::Continue => pause = RETRY.saturating_sub(self.watch.now() - began),
+                    WatchEnd::Failed(failure) => self.see(kind, CacheStatus::Broken(failure.reason())),
+                    WatchEnd::List | WatchEnd::Forbidden => {
+                        if may_watch && matches!(end, WatchEnd::Forbidden) {
                             may_watch = false;
                             self.lose_right(kind, NO_WATCH, CacheStatus::Listed(began));
                         }
@@ -158,8 +158,10 @@ impl Informer {
                         self.see(kind, CacheStatus::Listed(began));
                         version = None;
                         pause += match kind {
-                            Kind::Pods => PAUSE_PER_POD * self.watch.state().pods.len() as u32,
-                            Kind::Nodes => PAUSE_PER_NODE * self.watch.state().model.nodes.len() as u32,
+                            WatchedKind::Pods => PAUSE_PER_POD * self.watch.state().pods.len() as u32,
+                            WatchedKind::Nodes => {
+                                PAUSE_PER_NODE * self.watch.state().model.nodes.len() as u32
+                            }
                         };
                     }
                 }
@@ -169,25 +171,25 @@ impl Informer {
         }
     }
 
-    fn lose_right(&self, kind: Kind, warning: &str, status: CacheStatus) {
+    fn lose_right(&self, kind: WatchedKind, warning: &str, status: CacheStatus) {
         // Nodes change rarely, so polling them hides nothing.
-        if kind == Kind::Pods {
+        if kind == WatchedKind::Pods {
             self.watch.state().warn(warning.to_string());
         }
         self.see(kind, status);
     }
 
     /// Records how current the objects of a kind are.
-    fn see(&self, kind: Kind, status: CacheStatus) {
-        if kind == Kind::Nodes {
+    fn see(&self, kind: WatchedKind, status: CacheStatus) {
+        if kind == WatchedKind::Nodes {
             self.watch.state().node_status = status;
             return;
         }
 
         let reading = |status: &CacheStatus| match status {
             CacheStatus::Unread => None,
-            CacheStatus::Watching | CacheStatus::Listed(_) => Some(Reading::Ok),
-            CacheStatus::Broken(_) | CacheStatus::Forbidden => Some(Reading::NotMeasured),
+            CacheStatus::Watching | CacheStatus::Listed(_) => Some(MeasuredState::Ok),
+            CacheStatus::Broken(_) | CacheStatus::Forbidden => Some(MeasuredState::NotMeasured),
         };
 
         if matches!(status, CacheStatus::Broken(_)) {
@@ -203,7 +205,7 @@ impl Informer {
     }
 
     /// Lists all objects of a kind. Returns the version of the list, or `None` if kup may not read it.
-    async fn list(&self, kind: Kind, has_missed_changes: bool) -> Result<Option<String>> {
+    async fn list(&self, kind: WatchedKind, has_missed_changes: bool) -> Result<Option<String>> {
         let (what, path) = (format!("list the {}", kind.name()), kind.path());
         let mut params = ListParams::default().limit(api::PAGE);
         let mut listed = HashSet::new();
@@ -224,7 +226,7 @@ impl Informer {
         };
 
         // The list is complete, so all other objects are gone.
-        if kind == Kind::Nodes {
+        if kind == WatchedKind::Nodes {
             self.watch.state().model.retain_nodes(|name| listed.contains(name));
             return Ok(Some(version));
         }
@@ -240,12 +242,12 @@ impl Informer {
     /// Applies a page of a list. Adds the UIDs of its pods, or the names of its nodes, to `listed`.
     fn apply_page(
         &self,
-        kind: Kind,
+        kind: WatchedKind,
         text: &str,
         listed: &mut HashSet<String>,
     ) -> serde_json::Result<ListMeta> {
         match kind {
-            Kind::Pods => {
+            WatchedKind::Pods => {
                 let page: Page<PodObject<'_>> = serde_json::from_str(text)?;
                 for pod in page.items.iter().flatten() {
                     let is_deleted = false;
@@ -254,7 +256,7 @@ impl Informer {
                 }
                 Ok(page.metadata)
             }
-            Kind::Nodes => {
+            WatchedKind::Nodes => {
                 let page: Page<Node> = serde_json::from_str(text)?;
                 for node in page.items.into_iter().flatten() {
                     listed.insert(api::name(&node.metadata).to_string());
@@ -266,9 +268,9 @@ impl Informer {
     }
 
     /// Applies a line of a watch, and returns its version.
-    fn apply_change(&self, kind: Kind, line: &str) -> serde_json::Result<String> {
+    fn apply_change(&self, kind: WatchedKind, line: &str) -> serde_json::Result<String> {
         match kind {
-            Kind::Pods => {
+            WatchedKind::Pods => {
                 let Change::<PodObject<'_>> { kind, object } = serde_json::from_str(line)?;
                 if kind != ChangeKind::Bookmark {
                     let mut state = self.watch.state();
@@ -277,7 +279,7 @@ impl Informer {
                 }
                 Ok(object.metadata.resource_version.into_owned())
             }
-            Kind::Nodes => {
+            WatchedKind::Nodes => {
                 let Change::<Node> { kind, object } = serde_json::from_str(line)?;
                 let version = object.metadata.resource_version.clone().unwrap_or_default();
                 let model = &mut self.watch.state().model;
@@ -310,7 +312,7 @@ impl Informer {
     }
 
     /// Applies the changes after a version, and updates it.
-    async fn watch_changes(&self, kind: Kind, version: &mut String) -> End {
+    async fn watch_changes(&self, kind: WatchedKind, version: &mut String) -> WatchEnd {
         let what = &format!("watch the {}", kind.name());
         let request =
             Request::new(kind.path()).watch(&WatchParams::default().timeout(WATCH_SECONDS), version);
@@ -319,11 +321,11 @@ impl Informer {
         });
         let mut stream = match answer.await {
             Some(Ok(stream)) => Box::pin(stream),
-            Some(Err(kube::Error::Api(status))) if status.code == 403 => return End::Forbidden,
+            Some(Err(kube::Error::Api(status))) if status.code == 403 => return WatchEnd::Forbidden,
             // A proxy can refuse a watch, and still pass lists on.
-            Some(Err(kube::Error::Api(status))) if status.code != 429 => return End::List,
-            Some(Err(error)) => return End::Failed(api::failure(what, &error)),
-            None => return End::Failed(api::silent(what)),
+            Some(Err(kube::Error::Api(status))) if status.code != 429 => return WatchEnd::List,
+            Some(Err(error)) => return WatchEnd::Failed(api::failure(what, &error)),
+            None => return WatchEnd::Failed(api::silent(what)),
         };
 
         // Each line of the stream is one change.
@@ -332,16 +334,16 @@ impl Informer {
             let mut line = String::new();
             // The next watch finds out whether the API still answers.
             while stream.read_line(&mut line).await.is_ok() && line.ends_with('\n') {
-                let Ok(last) = self.apply_change(kind, &line) else { return End::List };
+                let Ok(last) = self.apply_change(kind, &line) else { return WatchEnd::List };
                 *version = last;
                 line.clear();
             }
-            End::Continue
+            WatchEnd::Continue
         };
 
         // The server ends the watch before this limit, unless the connection has died.
         let limit = Duration::from_secs(u64::from(WATCH_SECONDS) + 5);
-        tokio::time::timeout(limit, follow).await.unwrap_or(End::Continue)
+        tokio::time::timeout(limit, follow).await.unwrap_or(WatchEnd::Continue)
     }
 
     fn clocks(&self) -> (Duration, Duration) {

@@ -8,9 +8,9 @@ use kube::api::ObjectMeta;
 
 use super::controller::{parts, title};
 use super::watch::cluster_model::{condition_taint, taints};
-use super::watch::pod_cache::{Fate, WorkloadId};
-use super::watch::state::State;
-use super::watch::{Watch, returns_in_lane};
+use super::watch::pod_cache::{DrainRole, WorkloadId};
+use super::watch::state::WatchState;
+use super::watch::{WorkloadWatch, returns_in_lane};
 use crate::api;
 use crate::checks::MOST_NAMED;
 use crate::scheduling::cordon::CORDONED;
@@ -18,7 +18,7 @@ use crate::verb::first_of;
 
 /// A change since the plan that can leave a pod without a node.
 pub(crate) struct LostRoom {
-    pub(crate) loss: Loss,
+    pub(crate) loss: LostRoomKind,
     /// The nodes that it is about.
     pub(crate) nodes: Vec<String>,
     pub(crate) text: String,
@@ -28,7 +28,7 @@ pub(crate) struct LostRoom {
 
 /// The kinds of changes. Of several, kup names the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Loss {
+pub(crate) enum LostRoomKind {
     /// The pod could not return to its own node after the drain.
     OwnNode,
     /// The run has drained another node, and returns it.
@@ -48,8 +48,8 @@ pub(crate) enum Loss {
 impl LostRoom {
     /// Returns the change that matters most for a pod on a node.
     pub(crate) fn find(
-        watch: &Watch,
-        state: &mut State,
+        watch: &WorkloadWatch,
+        state: &mut WatchState,
         node: &str,
         workload: WorkloadId,
         pod: &Pod,
@@ -63,26 +63,29 @@ impl LostRoom {
         for other in in_service {
             let change = change_of(watch, state, other, pod);
             if other.name == node {
-                let stays_closed = |lost: &LostRoom| lost.loss == Loss::Closed && !state.is_going_back();
+                let stays_closed =
+                    |lost: &LostRoom| lost.loss == LostRoomKind::Closed && !state.is_going_back();
                 let own = change.filter(stays_closed);
-                direct.extend(own.map(|lost| LostRoom { loss: Loss::OwnNode, ..lost }));
+                direct.extend(own.map(|lost| LostRoom { loss: LostRoomKind::OwnNode, ..lost }));
             } else if state.model.volumes.may_run(&as_planned(other), pod) {
                 usable.insert(other.name.as_str());
                 direct.extend(change);
             } else {
                 // Its pods may have moved to the nodes that this pod needs.
-                indirect.extend(change.filter(|lost| matches!(lost.loss, Loss::Closed | Loss::Down)));
+                indirect.extend(
+                    change.filter(|lost| matches!(lost.loss, LostRoomKind::Closed | LostRoomKind::Down)),
+                );
             }
         }
 
         // A rollback may be the repair, so it waits only for what others have done.
-        let counts = |lost: &LostRoom| !state.is_going_back() || lost.loss == Loss::Closed;
+        let counts = |lost: &LostRoom| !state.is_going_back() || lost.loss == LostRoomKind::Closed;
         direct.retain(counts);
         indirect.retain(counts);
         // Without a forecast, or in a rollback, nobody has promised anything.
         let planned = watch.plan.room.as_ref().filter(|_| !state.is_going_back());
         let unexplained = |text: &str| LostRoom {
-            loss: Loss::Unexplained,
+            loss: LostRoomKind::Unexplained,
             nodes: Vec::new(),
             text: text.into(),
             repair: None,
@@ -118,7 +121,7 @@ fn merged(mut changes: Vec<LostRoom>) -> Option<LostRoom> {
     let mut first = changes.next()?;
     let others =
         Vec::from_iter(changes.filter(|other| other.loss == first.loss).flat_map(|other| other.nodes));
-    if first.loss == Loss::OwnNode {
+    if first.loss == LostRoomKind::OwnNode {
         first.text += ", so they could not return to it either";
     } else if !others.is_empty() {
         first.text += &format!("; also unavailable: {}", first_of(&others, MOST_NAMED));
@@ -128,23 +131,30 @@ fn merged(mut changes: Vec<LostRoom>) -> Option<LostRoom> {
 }
 
 /// Returns why a node that was in service at the time of the plan does not take a pod now.
-fn change_of(watch: &Watch, state: &State, planned: &inventory::Node, pod: &Pod) -> Option<LostRoom> {
+fn change_of(
+    watch: &WorkloadWatch,
+    state: &WatchState,
+    planned: &inventory::Node,
+    pod: &Pod,
+) -> Option<LostRoom> {
     let name = &planned.name;
     let lost = |loss, text: &str, repair| {
         Some(LostRoom { loss, nodes: vec![name.clone()], text: format!("{name} {text}"), repair })
     };
     let uncordon = format!("run `kubectl uncordon {name}`");
 
-    let Some(node) = state.model.nodes.get(name) else { return lost(Loss::Down, "was deleted", None) };
+    let Some(node) = state.model.nodes.get(name) else {
+        return lost(LostRoomKind::Down, "was deleted", None);
+    };
     let is_cordoned = api::is_cordoned(node);
     let is_ours = api::annotation(&node.metadata, CORDONED) == Some(&watch.session.run_id);
     if is_cordoned && state.notes.excluded_nodes.contains(name) {
         let repair = format!("add a node, or fix {name} and {uncordon}");
-        return lost(Loss::Excluded, "is cordoned, and the run has excluded it", Some(repair));
+        return lost(LostRoomKind::Excluded, "is cordoned, and the run has excluded it", Some(repair));
     }
     if is_cordoned && !is_ours && !may_have_cordoned(watch, state, name) {
         return lost(
-            Loss::Closed,
+            LostRoomKind::Closed,
             "was cordoned, not by this run",
             Some(format!("when {name} may take pods, {uncordon}")),
         );
@@ -159,26 +169,27 @@ fn change_of(watch: &Watch, state: &State, planned: &inventory::Node, pod: &Pod)
             Some(Taint { key, effect, .. }) => {
                 let repair =
                     format!("when {name} may take pods, run `kubectl taint node {name} {key}:{effect}-`");
-                lost(Loss::Closed, &format!("has the new taint {key}:{effect}"), Some(repair))
+                lost(LostRoomKind::Closed, &format!("has the new taint {key}:{effect}"), Some(repair))
             }
-            None => lost(Loss::Closed, "has other labels than it had in the plan", None),
+            None => lost(LostRoomKind::Closed, "has other labels than it had in the plan", None),
         };
     }
 
     if is_cordoned || state.pods.is_reserved(name) {
         // The plan has counted on no node that returns only after all drains.
-        return lost(Loss::Drained, "is drained by this run", None)
+        return lost(LostRoomKind::Drained, "is drained by this run", None)
             .filter(|_| returns_in_lane(&watch.plan, name));
     }
     let fix = Some(format!("fix {name} or add a node"));
     if !api::is_node_ready(node) {
-        return lost(Loss::Down, "is NotReady", fix);
+        return lost(LostRoomKind::Down, "is NotReady", fix);
     }
-    condition_taint(node).and_then(|taint| lost(Loss::Down, &format!("has the taint {}", taint.key), fix))
+    condition_taint(node)
+        .and_then(|taint| lost(LostRoomKind::Down, &format!("has the taint {}", taint.key), fix))
 }
 
 /// Returns whether a command of the playbook may have cordoned a node. That leaves no annotation.
-fn may_have_cordoned(watch: &Watch, state: &State, node: &str) -> bool {
+fn may_have_cordoned(watch: &WorkloadWatch, state: &WatchState, node: &str) -> bool {
     let plan = &watch.plan;
     let own = plan.ids().filter(|id| plan.subject(*id) == Some(node)).map(|id| plan.step(id));
     let mut until_drain = own.take_while(|step| step.is_custom() || !step.drains());
@@ -187,13 +198,13 @@ fn may_have_cordoned(watch: &Watch, state: &State, node: &str) -> bool {
 }
 
 /// Returns the workload that has grown most since the plan, of those with pods on some nodes.
-fn filled(watch: &Watch, state: &mut State, nodes: &BTreeSet<&str>) -> Option<LostRoom> {
+fn filled(watch: &WorkloadWatch, state: &mut WatchState, nodes: &BTreeSet<&str>) -> Option<LostRoom> {
     let planned = &watch.plan.room.as_ref()?.usage;
     let mut grown = Vec::new();
     for (index, now) in state.model.usage() {
         let name = state.pods.name(index);
         // The forecast has one name for the static pods of all nodes.
-        let is_static = state.pods.workloads[index].role == Fate::Stays && parts(name).1 == "Pod";
+        let is_static = state.pods.workloads[index].role == DrainRole::Stays && parts(name).1 == "Pod";
         let growth = now.beyond(planned.get(name).copied().unwrap_or_default()).filter(|_| !is_static);
         let mut pods = state.pods.of(index);
         let node = growth.and_then(|_| pods.find_map(|pod| nodes.get(state.pods.node_of(pod)?)));
@@ -202,7 +213,7 @@ fn filled(watch: &Watch, state: &mut State, nodes: &BTreeSet<&str>) -> Option<Lo
 
     let (_, name, node) = grown.into_iter().max()?;
     let text = format!("{} has taken room on {node} since the plan", title(name));
-    Some(LostRoom { loss: Loss::Filled, nodes: vec![node.to_string()], text, repair: None })
+    Some(LostRoom { loss: LostRoomKind::Filled, nodes: vec![node.to_string()], text, repair: None })
 }
 
 /// Returns a node with the labels and taints that it had at the time of the plan.

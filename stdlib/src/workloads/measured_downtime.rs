@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::downtime_totals::{API, KUP, Measured, Reading};
+use engine::downtime_totals::{API, KUP, MeasuredState, Measurement};
 use engine::event::Event;
 use engine::workload_history::UnrelatedCause;
 use engine::workloads::WorkloadSettings;
@@ -15,14 +15,14 @@ use runtime::credentials::mask;
 use runtime::login_state;
 use runtime::port::{AskOnce, Command};
 use runtime::session::Session;
-use runtime::workloads::Observation;
+use runtime::workloads::WatchObservation;
 
 use super::health::attribution::unrelated;
-use super::health::history::Recorder;
-use super::watch::pod_cache::{Fate, WorkloadId};
-use super::watch::reads::When;
-use super::watch::state::State;
-use super::watch::{Watch, lock};
+use super::health::history::HistoryRecorder;
+use super::watch::pod_cache::{DrainRole, WorkloadId};
+use super::watch::reads::ReadMoment;
+use super::watch::state::WatchState;
+use super::watch::{WorkloadWatch, lock};
 use crate::health::address;
 use crate::host::Host;
 use crate::verb::duration_value;
@@ -52,8 +52,8 @@ const OBJECT: &str = "/api/v1/namespaces/kube-system";
 
 /// Measures what is down during a run.
 pub(crate) struct DowntimeMeter {
-    watch: Arc<Watch>,
-    history: Arc<Recorder>,
+    watch: Arc<WorkloadWatch>,
+    history: Arc<HistoryRecorder>,
     /// The workloads that lack pods, until the journal has their number.
     short: Mutex<BTreeSet<WorkloadId>>,
 }
@@ -68,7 +68,7 @@ struct OwnAccess {
 }
 
 impl DowntimeMeter {
-    pub(crate) fn new(watch: Arc<Watch>, history: Arc<Recorder>) -> DowntimeMeter {
+    pub(crate) fn new(watch: Arc<WorkloadWatch>, history: Arc<HistoryRecorder>) -> DowntimeMeter {
         DowntimeMeter { watch, history, short: Mutex::default() }
     }
 
@@ -86,7 +86,7 @@ impl DowntimeMeter {
     /// Measures one subject. `working` is the number of subjects whose last request has not failed.
     async fn measure_one(&self, subject: &str, working: &AtomicUsize) {
         if subject != API && self.watch.is_simulated() {
-            return self.record_reading(subject, Reading::NotMeasured, Duration::ZERO);
+            return self.record_reading(subject, MeasuredState::NotMeasured, Duration::ZERO);
         }
 
         let WorkloadSettings { max_api_downtime: api, max_downtime: url, .. } = self.watch.settings;
@@ -112,7 +112,7 @@ impl DowntimeMeter {
         loop {
             // A simulation measures only while the run works.
             if self.watch.is_simulated() && !*self.watch.is_at_work.borrow() {
-                record(Reading::NotMeasured, Duration::ZERO);
+                record(MeasuredState::NotMeasured, Duration::ZERO);
                 self.watch.await_work().await;
             }
 
@@ -121,12 +121,12 @@ impl DowntimeMeter {
             let last_start = std::mem::replace(&mut clock_start, clock.wall().saturating_sub(clock.now()));
             if clock_start > last_start + SUSPENSION && !self.watch.is_simulated() {
                 if subject == API {
-                    self.record_reading(KUP, Reading::NotMeasured, Duration::ZERO);
+                    self.record_reading(KUP, MeasuredState::NotMeasured, Duration::ZERO);
                 }
                 continue;
             }
             if subject == API && self.is_own_fault(answers, &mut own_access).await {
-                record(Reading::NotMeasured, self.watch.now() - sent);
+                record(MeasuredState::NotMeasured, self.watch.now() - sent);
                 self.watch.sleep(INTERVAL).await;
                 continue;
             }
@@ -144,19 +144,19 @@ impl DowntimeMeter {
 
             // If nothing answers, not even a node, the fault is probably in the network of kup.
             let reading = if answers {
-                Reading::Ok
+                MeasuredState::Ok
             } else if working.load(Ordering::Relaxed) == 0 && self.is_cut_off().await {
-                Reading::NotMeasured
+                MeasuredState::NotMeasured
             } else {
-                Reading::Failed
+                MeasuredState::Failed
             };
             record(reading, if answers { Duration::ZERO } else { self.watch.now() - sent });
 
             // Failures use up the budget. Its end is reported once, and pauses the run.
-            if reading == Reading::Failed {
+            if reading == MeasuredState::Failed {
                 spent += INTERVAL.max(self.watch.now() - sent);
                 if let Some(budget) = budget.take_if(|budget| spent >= *budget) {
-                    (self.watch.send)(Observation::DowntimeSpent(why_spent(subject, setting, budget)));
+                    (self.watch.send)(WatchObservation::DowntimeSpent(why_spent(subject, setting, budget)));
                 }
             }
 
@@ -205,7 +205,7 @@ impl DowntimeMeter {
             access.since = Some(now);
             if let Some(text) = self.lost_by_drain().await {
                 access.is_lost = true;
-                (self.watch.send)(Observation::Event(Box::new(Event::Warned { node: None, text })));
+                (self.watch.send)(WatchObservation::Event(Box::new(Event::Warned { node: None, text })));
             }
         }
         access.is_lost
@@ -249,20 +249,20 @@ impl DowntimeMeter {
     }
 
     /// Sends a change to the journal, if the run measures.
-    pub(crate) fn record_reading(&self, subject: &str, state: Reading, ago: Duration) {
+    pub(crate) fn record_reading(&self, subject: &str, state: MeasuredState, ago: Duration) {
         if self.watch.measures {
             let of = mask(subject).into_owned();
-            let measured = Measured { of, state, ago: ago.as_millis() as u64 };
-            (self.watch.send)(Observation::Event(Box::new(Event::Measured(measured))));
+            let measured = Measurement { of, state, ago: ago.as_millis() as u64 };
+            (self.watch.send)(WatchObservation::Event(Box::new(Event::Measured(measured))));
         }
     }
 
     /// Handles the workloads whose pods have changed: records a lowest number of ready pods, and its end.
-    pub(crate) fn pods_changed(&self, state: &mut State) {
+    pub(crate) fn pods_changed(&self, state: &mut WatchState) {
         self.history.note_incidents(state);
         while let Some(index) = state.pods.changed.pop_first() {
             self.history.note_cause(state, index);
-            if state.pods.workloads[index].role != Fate::Moves {
+            if state.pods.workloads[index].role != DrainRole::Moves {
                 continue;
             }
 
@@ -304,7 +304,7 @@ impl DowntimeMeter {
                 let lasting = self.lasting_shortages(&state).into_iter();
                 lasting.filter(|index| expected_pods(&state, *index) < most_pods(&state, *index)).collect()
             };
-            if self.watch.read_controllers(&unexplained, When::Wait).await.is_err() {
+            if self.watch.read_controllers(&unexplained, ReadMoment::Wait).await.is_err() {
                 continue;
             }
 
@@ -320,7 +320,7 @@ impl DowntimeMeter {
         }
     }
 
-    fn lasting_shortages(&self, state: &State) -> Vec<WorkloadId> {
+    fn lasting_shortages(&self, state: &WatchState) -> Vec<WorkloadId> {
         let now = self.watch.now();
         let is_lasting = |index: &WorkloadId| now >= state.pods.workloads[*index].changed_at + LASTING;
         lock(&self.short).iter().copied().filter(is_lasting).collect()
@@ -328,7 +328,7 @@ impl DowntimeMeter {
 }
 
 /// Returns how many ready pods a workload had before. A pod whose loss a user has accepted is still missing.
-fn pods_before(state: &State, index: WorkloadId) -> u32 {
+fn pods_before(state: &WatchState, index: WorkloadId) -> u32 {
     if state.pods.workloads[index].is_deleted() {
         return 0;
     }
@@ -338,19 +338,19 @@ fn pods_before(state: &State, index: WorkloadId) -> u32 {
 }
 
 /// Returns how many pods a workload wants, whoever has taken the missing ones.
-fn pods_wanted(state: &State, index: WorkloadId) -> u32 {
+fn pods_wanted(state: &WatchState, index: WorkloadId) -> u32 {
     let workload = &state.pods.workloads[index];
     if workload.is_deleted() { 0 } else { workload.size() }
 }
 
 /// Returns the number of ready pods below which a workload may lack some.
-fn most_pods(state: &State, index: WorkloadId) -> u32 {
+fn most_pods(state: &WatchState, index: WorkloadId) -> u32 {
     pods_before(state, index).max(pods_wanted(state, index))
 }
 
 /// Returns how many pods of a workload kup expects at most. Pods that have ended without a drain and without a successor
 /// were scaled away, unless the controller has said otherwise since.
-fn expected_pods(state: &State, index: WorkloadId) -> u32 {
+fn expected_pods(state: &WatchState, index: WorkloadId) -> u32 {
     let workload = &state.pods.workloads[index];
     let seen = workload.living + workload.taken.values().sum::<u32>();
     let is_current = workload.controller.as_ref().is_some_and(|(_, read_at)| *read_at > workload.changed_at);
@@ -358,7 +358,12 @@ fn expected_pods(state: &State, index: WorkloadId) -> u32 {
 }
 
 /// Returns the reading of a workload if the journal needs it. `is_lasting` says that its pods have not changed for a while.
-fn new_reading(state: &mut State, index: WorkloadId, is_lasting: bool, now: Duration) -> Option<Reading> {
+fn new_reading(
+    state: &mut WatchState,
+    index: WorkloadId,
+    is_lasting: bool,
+    now: Duration,
+) -> Option<MeasuredState> {
     let before = pods_before(state, index).min(expected_pods(state, index));
     // Accepted crashes are still the run's downtime.
     let unrelated = unrelated(state, index, now).filter(|found| found.cause != UnrelatedCause::Accepted);
@@ -366,25 +371,33 @@ fn new_reading(state: &mut State, index: WorkloadId, is_lasting: bool, now: Dura
     let wanted = pods_wanted(state, index).min(expected_pods(state, index));
     let workload = &mut state.pods.workloads[index];
     let ready = workload.ready;
-    let last = workload.reading.unwrap_or(Reading::Ok);
+    let last = workload.reading.unwrap_or(MeasuredState::Ok);
 
     let reading = match last {
         // No drain of this run has taken these pods, so they do not count for its lowest number.
-        Reading::Short { .. } if (before..wanted).contains(&ready) => {
-            Reading::Short { ready, before: wanted }
+        MeasuredState::Short { .. } if (before..wanted).contains(&ready) => {
+            MeasuredState::Short { ready, before: wanted }
         }
-        _ if is_lasting && (before..wanted).contains(&ready) => Reading::Short { ready, before: wanted },
-        _ if ready >= before => Reading::Ok,
+        _ if is_lasting && (before..wanted).contains(&ready) => {
+            MeasuredState::Short { ready, before: wanted }
+        }
+        _ if ready >= before => MeasuredState::Ok,
         // The pods that a provider has evicted look scaled away, until their successors exist.
-        Reading::Low { ready: known, before: seen } if known == ready && seen < before => {
-            Reading::Low { ready, before }
+        MeasuredState::Low { ready: known, before: seen } if known == ready && seen < before => {
+            MeasuredState::Low { ready, before }
         }
-        Reading::Low { ready: known, .. } | Reading::Short { ready: known, .. } if known == ready => last,
+        MeasuredState::Low { ready: known, .. } | MeasuredState::Short { ready: known, .. }
+            if known == ready =>
+        {
+            last
+        }
         _ if workload.lowest.is_none_or(|lowest| ready <= lowest) => {
             workload.lowest = Some(ready);
-            Reading::Low { ready, before }
+            MeasuredState::Low { ready, before }
         }
-        _ if is_lasting || matches!(last, Reading::Low { .. }) => Reading::Short { ready, before },
+        _ if is_lasting || matches!(last, MeasuredState::Low { .. }) => {
+            MeasuredState::Short { ready, before }
+        }
         _ => last,
     };
     workload.reading = Some(reading);
@@ -409,11 +422,11 @@ mod tests {
         let index = web(&mut state, 3);
         for (change, is_lasting, expected) in [
             ("", false, None),
-            ("a@w1:starting", false, Some(Reading::Low { ready: 2, before: 3 })),
+            ("a@w1:starting", false, Some(MeasuredState::Low { ready: 2, before: 3 })),
             ("", true, None),
-            ("b@w2:starting", false, Some(Reading::Low { ready: 1, before: 3 })),
-            ("b@w2", false, Some(Reading::Short { ready: 2, before: 3 })),
-            ("a@w1", false, Some(Reading::Ok)),
+            ("b@w2:starting", false, Some(MeasuredState::Low { ready: 1, before: 3 })),
+            ("b@w2", false, Some(MeasuredState::Short { ready: 2, before: 3 })),
+            ("a@w1", false, Some(MeasuredState::Ok)),
         ] {
             see(&mut state, change);
             assert_eq!(new_reading(&mut state, index, is_lasting, NOW), expected, "{change}");

@@ -58,54 +58,54 @@ use async_trait::async_trait;
 use engine::event::Event;
 use engine::plan::StepId;
 use runtime::action::Context;
-use runtime::workloads::{OnWait, WatchedRun, Workloads};
+use runtime::workloads::{OnWait, WatchedRun, WorkloadWatcher};
 
-use self::eviction::Evictions;
-use self::gates::Gates;
-use self::health::history::Recorder;
+use self::eviction::EvictionControl;
+use self::gates::OperatorGates;
+use self::health::history::HistoryRecorder;
 use self::informer::Informer;
 use self::load_balancers::LoadBalancers;
 use self::measured_downtime::DowntimeMeter;
 use self::pre_cordon::PreCordon;
-use self::pre_cordon::preemption::Foresee;
+use self::pre_cordon::preemption::PreemptionForecast;
 use self::pre_cordon::reservation::least_blocked;
 use self::recovery::check_recovery;
 use self::wait::wait_until_ready;
-use crate::scheduling::attachments::Attachments;
+use crate::scheduling::attachments::VolumeAttachments;
 use crate::verb::Result;
 
 pub(crate) use self::controller::{Controller, lacks_surge, title};
 pub(crate) use self::watch::pod_cache::SETTLE;
-pub(crate) use self::watch::{PodState, Watch};
+pub(crate) use self::watch::{PodState, WorkloadWatch};
 
 /// What the drains and waits of one process share.
-pub(crate) struct Drains {
-    pub(crate) watch: Arc<Watch>,
+pub(crate) struct SharedDrainState {
+    pub(crate) watch: Arc<WorkloadWatch>,
     informer: Informer,
-    pub(crate) gates: Arc<Gates>,
+    pub(crate) gates: Arc<OperatorGates>,
     pub(crate) balancers: Arc<LoadBalancers>,
     pub(crate) pre_cordon: PreCordon,
-    pub(crate) evictions: Evictions,
+    pub(crate) evictions: EvictionControl,
     /// The attached volumes.
-    pub(crate) attachments: tokio::sync::Mutex<Attachments>,
+    pub(crate) attachments: tokio::sync::Mutex<VolumeAttachments>,
 }
 
 /// Creates the parts for a run, unless it has nothing to watch.
-pub(crate) fn new(run: WatchedRun, foresee: Foresee) -> Option<Arc<dyn Workloads>> {
+pub(crate) fn new(run: WatchedRun, foresee: PreemptionForecast) -> Option<Arc<dyn WorkloadWatcher>> {
     let is_resumed = run.notes.changes.has_begun;
-    let watch = Arc::new(Watch::new(run)?);
+    let watch = Arc::new(WorkloadWatch::new(run)?);
     if watch.drains.is_empty() && !watch.measures && !watch.awaits_workloads() {
         return None;
     }
 
-    let history = Arc::new(Recorder::new(watch.clone()));
+    let history = Arc::new(HistoryRecorder::new(watch.clone()));
     let downtime = DowntimeMeter::new(watch.clone(), history.clone());
-    let gates = Arc::new(Gates::new(watch.clone()));
+    let gates = Arc::new(OperatorGates::new(watch.clone()));
     let balancers = Arc::new(LoadBalancers::new(watch.clone()));
-    Some(Arc::new(Drains {
+    Some(Arc::new(SharedDrainState {
         informer: Informer { watch: watch.clone(), history, downtime, is_resumed },
         pre_cordon: PreCordon::new(watch.clone(), gates.clone(), balancers.clone(), foresee),
-        evictions: Evictions::new(watch.clone()),
+        evictions: EvictionControl::new(watch.clone()),
         attachments: tokio::sync::Mutex::default(),
         watch,
         gates,
@@ -116,26 +116,26 @@ pub(crate) fn new(run: WatchedRun, foresee: Foresee) -> Option<Arc<dyn Workloads
 /// Locks out the other lanes while a step decides whether the cluster can spare something, and records this. Otherwise two
 /// lanes could each count on the node of the other.
 pub(crate) async fn decide_alone(cx: &Context) -> Option<tokio::sync::MutexGuard<'_, ()>> {
-    Some(Watch::of(cx)?.decisions.lock().await)
+    Some(WorkloadWatch::of(cx)?.decisions.lock().await)
 }
 
-impl Drains {
+impl SharedDrainState {
     /// Returns those of a step's run.
-    pub(crate) fn of(cx: &Context) -> Option<&Drains> {
+    pub(crate) fn of(cx: &Context) -> Option<&SharedDrainState> {
         let workloads: &dyn Any = cx.workloads.as_deref()?;
         workloads.downcast_ref()
     }
 }
 
-impl Watch {
+impl WorkloadWatch {
     /// Returns the watch of a step's run.
-    pub(crate) fn of(cx: &Context) -> Option<&Watch> {
-        Some(&Drains::of(cx)?.watch)
+    pub(crate) fn of(cx: &Context) -> Option<&WorkloadWatch> {
+        Some(&SharedDrainState::of(cx)?.watch)
     }
 }
 
 #[async_trait]
-impl Workloads for Drains {
+impl WorkloadWatcher for SharedDrainState {
     async fn watch(&self) {
         let downtime = &self.informer.downtime;
         let traffic = self.balancers.guard_traffic();

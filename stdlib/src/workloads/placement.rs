@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use engine::workloads::Count;
+use engine::workloads::ReplicaCount;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, ListParams};
 
-use super::watch::Watch;
-use super::watch::state::State;
+use super::watch::WorkloadWatch;
+use super::watch::state::WatchState;
 use crate::scheduling::cordon::CORDONED;
 use crate::scheduling::volumes::Volumes;
 use crate::verb::Result;
@@ -16,7 +16,7 @@ use crate::{api, health};
 
 /// Returns the workloads that have several ready pods, all of them on a node, and that can only run there. Their pods leave
 /// together, because no new one can start meanwhile. With a disruption budget, the API decides.
-pub(crate) fn pinned_workloads(watch: &Watch, node: &str) -> Vec<String> {
+pub(crate) fn pinned_workloads(watch: &WorkloadWatch, node: &str) -> Vec<String> {
     let (state, now) = (watch.state(), watch.now());
     let without_passing_taints = |other: &Node| {
         let mut other = other.clone();
@@ -42,7 +42,7 @@ pub(crate) fn pinned_workloads(watch: &Watch, node: &str) -> Vec<String> {
 
 /// Gives up the only ready pod of each workload whose other pods are unschedulable, if no other node may run them. A single node
 /// has such workloads with the defaults of many charts.
-pub(crate) fn release_pinned_pods(watch: &Watch, node: &str) {
+pub(crate) fn release_pinned_pods(watch: &WorkloadWatch, node: &str) {
     let (mut state, now) = (watch.state(), watch.now());
     let mut released = BTreeMap::new();
     for (index, own) in state.workloads_on(node, now) {
@@ -56,15 +56,17 @@ pub(crate) fn release_pinned_pods(watch: &Watch, node: &str) {
             && are_others_pending
             && !pods.any(|(uid, _)| fits_elsewhere(&state, uid, node, Node::clone))
         {
-            released
-                .insert(state.pods.name(index).to_string(), Count { may_stop: true, ..state.count(index) });
+            released.insert(
+                state.pods.name(index).to_string(),
+                ReplicaCount { may_stop: true, ..state.count(index) },
+            );
         }
     }
     watch.record_counts(&mut state, node, released);
 }
 
 /// Returns whether a pod may use another node than this one, whether that has room or not.
-fn fits_elsewhere(state: &State, uid: &str, node: &str, as_judged: impl Fn(&Node) -> Node) -> bool {
+fn fits_elsewhere(state: &WatchState, uid: &str, node: &str, as_judged: impl Fn(&Node) -> Node) -> bool {
     let mut others = state.model.nodes.iter().filter(|(name, _)| *name != node);
     let pod = state.model.parsed(uid).filter(|_| state.model.nodes.contains_key(node));
     pod.is_none_or(|pod| others.any(|(_, other)| state.model.volumes.may_run(&as_judged(other), &pod)))

@@ -15,13 +15,13 @@ use k8s_openapi::api::core::v1::{self, Node};
 
 use super::controller::title;
 use super::health::evidence::counts;
-use super::lost_room::{Loss, LostRoom};
+use super::lost_room::{LostRoom, LostRoomKind};
 use super::rules::RoomFacts;
-use super::wait::obstacle::Obstacle;
-use super::watch::Watch;
+use super::wait::obstacle::WaitObstacle;
+use super::watch::WorkloadWatch;
 use super::watch::cluster_model::SCHEDULING_TIME;
-use super::watch::pod_cache::{Fate, Pod, WorkloadId};
-use super::watch::state::{RoomWait, State};
+use super::watch::pod_cache::{CachedPod, DrainRole, WorkloadId};
+use super::watch::state::{RoomWait, WatchState};
 use crate::api;
 use crate::finding::NOT_RECOVERED;
 use crate::scheduling::cordon::UNSCHEDULABLE;
@@ -30,13 +30,18 @@ use crate::verb::rest_in_parens;
 
 /// Why a drain waits for room.
 pub(crate) struct NoRoom {
-    pub(crate) obstacle: Obstacle,
+    pub(crate) obstacle: WaitObstacle,
     /// The drained nodes whose return would help. If only a person can help, this is the node that waits.
     pub(crate) blocked_by: Vec<String>,
 }
 
 /// Returns why a node must not be cordoned, or with `leaving`, why the pod with this UID must not be evicted.
-pub(crate) fn check(watch: &Watch, state: &mut State, node: &str, leaving: Option<&str>) -> Option<NoRoom> {
+pub(crate) fn check(
+    watch: &WorkloadWatch,
+    state: &mut WatchState,
+    node: &str,
+    leaving: Option<&str>,
+) -> Option<NoRoom> {
     if watch.settings.only_warns_at(node) {
         return None;
     }
@@ -48,8 +53,10 @@ pub(crate) fn check(watch: &Watch, state: &mut State, node: &str, leaving: Optio
     };
     let key = leaving.unwrap_or(node);
     if held.is_empty() {
-        let obstacle =
-            || Obstacle { since: now, ..Obstacle::other(node, "Pending pods get the new room first") };
+        let obstacle = || WaitObstacle {
+            since: now,
+            ..WaitObstacle::other(node, "Pending pods get the new room first")
+        };
         return awaits_pending_pods(state, key, now)
             .then(|| NoRoom { obstacle: obstacle(), blocked_by: Vec::new() });
     }
@@ -61,8 +68,8 @@ pub(crate) fn check(watch: &Watch, state: &mut State, node: &str, leaving: Optio
 
 /// Returns the workload of a pod that must stay, and then the others of its node, so that one pause names them all.
 fn held_with_pod(
-    watch: &Watch,
-    state: &mut State,
+    watch: &WorkloadWatch,
+    state: &mut WatchState,
     node: &str,
     uid: &str,
 ) -> Vec<(WorkloadId, Option<LostRoom>)> {
@@ -77,7 +84,8 @@ fn held_with_pod(
         held_workloads(watch, state, node, None).into_iter().partition(|(index, _)| *index == own);
     if held.is_empty() && !has_place {
         // Its workload could spare it, but after that change, the drain could not finish anyway.
-        let is_named = |lost: &LostRoom| !matches!(lost.loss, Loss::Drained | Loss::Unexplained);
+        let is_named =
+            |lost: &LostRoom| !matches!(lost.loss, LostRoomKind::Drained | LostRoomKind::Unexplained);
         held.extend(same.into_iter().filter(|(_, lost)| lost.as_ref().is_some_and(is_named)));
     }
     if !held.is_empty() {
@@ -87,7 +95,7 @@ fn held_with_pod(
 }
 
 /// Returns whether a wait for room goes on, so that the scheduler can first give the new room to the pods that are Pending.
-fn awaits_pending_pods(state: &mut State, key: &str, now: Duration) -> bool {
+fn awaits_pending_pods(state: &mut WatchState, key: &str, now: Duration) -> bool {
     let is_recent = state.room_waits.get(key).is_some_and(|wait| now < wait.confirmed + SCHEDULING_TIME);
     let waits = is_recent && state.pods.workloads.values().any(|workload| workload.without_node > 0);
     if !waits {
@@ -99,8 +107,8 @@ fn awaits_pending_pods(state: &mut State, key: &str, now: Duration) -> bool {
 /// Returns whether a pod must let others go first, because its replacement would take their last room. `kept` are the pods that the
 /// drain can evict next.
 pub(crate) fn yields(
-    watch: &Watch,
-    state: &mut State,
+    watch: &WorkloadWatch,
+    state: &mut WatchState,
     node: &str,
     uid: &str,
     kept: &[String],
@@ -139,7 +147,7 @@ pub(crate) fn yields(
 }
 
 /// Returns the pods that a drain must still evict, or only the one that is `leaving`. A broken pod needs no place.
-fn moving_pods(state: &State, node: &str, leaving: Option<&str>) -> Vec<(Arc<str>, Pod)> {
+fn moving_pods(state: &WatchState, node: &str, leaving: Option<&str>) -> Vec<(Arc<str>, CachedPod)> {
     let mut pods = Vec::new();
     for (uid, pod) in state.pods.moving_on(node).filter(|(uid, _)| leaving.is_none_or(|own| own == &***uid)) {
         // Neither does a pod whose surge pod has a node.
@@ -153,9 +161,9 @@ fn moving_pods(state: &State, node: &str, leaving: Option<&str>) -> Vec<(Arc<str
 
 /// Returns the workloads that cannot spare these pods if they find no place. Most can.
 fn workloads_at_risk(
-    watch: &Watch,
-    state: &State,
-    pods: &[(Arc<str>, Pod)],
+    watch: &WorkloadWatch,
+    state: &WatchState,
+    pods: &[(Arc<str>, CachedPod)],
 ) -> BTreeMap<WorkloadId, RoomFacts> {
     let mut all: BTreeMap<WorkloadId, RoomFacts> = BTreeMap::new();
     for (_, pod) in pods {
@@ -180,15 +188,15 @@ fn workloads_at_risk(
         // A pod with `nodeName` restarts where it is.
         let is_fixed =
             workload.controller.as_ref().is_some_and(|(controller, _)| controller.node_name.is_some());
-        workload.role == Fate::Moves && workload.priority >= 0 && !is_accepted && !is_fixed && needs_room
+        workload.role == DrainRole::Moves && workload.priority >= 0 && !is_accepted && !is_fixed && needs_room
     });
     all
 }
 
 /// Returns the workloads that must keep their pods on a node, each with the cause. The scheduler may know one that kup does not.
 fn held_workloads(
-    watch: &Watch,
-    state: &mut State,
+    watch: &WorkloadWatch,
+    state: &mut WatchState,
     node: &str,
     leaving: Option<&str>,
 ) -> Vec<(WorkloadId, Option<LostRoom>)> {
@@ -219,14 +227,14 @@ fn held_workloads(
         let lost = LostRoom::find(watch, state, node, index, &pod);
         facts.has_lost_room = lost.is_some();
         // Without its own node, an announced outage would never end.
-        let is_lasting = lost.as_ref().is_some_and(|lost| lost.loss == Loss::OwnNode);
+        let is_lasting = lost.as_ref().is_some_and(|lost| lost.loss == LostRoomKind::OwnNode);
         let counts = counts(state, index, now);
         let waits = counts.waits_for_room(facts)
             || (is_lasting && counts.waits_for_room(RoomFacts { announced: None, ..facts }));
         if waits && !has_autoscaler(state) && !may_preempt(state, uid, &pod, facts) {
             // The scheduler's verdict on a Pending pod explains more than a guess.
             let has_verdict = state.pods.workloads[index].unschedulable > 0;
-            held.push((index, lost.filter(|lost| lost.loss != Loss::Unexplained || !has_verdict)));
+            held.push((index, lost.filter(|lost| lost.loss != LostRoomKind::Unexplained || !has_verdict)));
         }
     }
     held
@@ -238,13 +246,13 @@ fn tolerates_cordon(pod: &v1::Pod) -> bool {
 }
 
 /// Returns whether the scheduler makes room for a pod. `pre_cordon/preemption.rs` decides whether that does harm.
-fn may_preempt(state: &mut State, uid: &str, pod: &v1::Pod, facts: RoomFacts) -> bool {
+fn may_preempt(state: &mut WatchState, uid: &str, pod: &v1::Pod, facts: RoomFacts) -> bool {
     let policy = pod.spec.as_ref().and_then(|spec| spec.preemption_policy.as_deref());
     !facts.has_pending_replacement && policy != Some("Never") && state.model.fits_by_preempting(uid)
 }
 
 /// Returns whether an autoscaler runs. It adds a node only for a Pending pod, so waiting would not help.
-fn has_autoscaler(state: &State) -> bool {
+fn has_autoscaler(state: &WatchState) -> bool {
     let has_label = |node: &Node| api::label(&node.metadata, "karpenter.sh/nodepool").is_some();
     state.has_autoscaler_status == Some(true)
         || state.pods.has_cluster_autoscaler()
@@ -252,7 +260,12 @@ fn has_autoscaler(state: &State) -> bool {
 }
 
 /// Describes the wait of a node for some workloads. The first one gives the cause.
-fn describe(state: &State, node: &str, held: &[(WorkloadId, Option<LostRoom>)], since: Duration) -> NoRoom {
+fn describe(
+    state: &WatchState,
+    node: &str,
+    held: &[(WorkloadId, Option<LostRoom>)],
+    since: Duration,
+) -> NoRoom {
     let (name, lost) = (state.pods.name(held[0].0), held[0].1.as_ref());
     let mut reason = Reason::from(format!(
         "waiting for room for the pods of {}{}",
@@ -264,7 +277,7 @@ fn describe(state: &State, node: &str, held: &[(WorkloadId, Option<LostRoom>)], 
     // A node that the run has excluded does not return by itself.
     let loss = lost.map(|lost| lost.loss);
     let cause = RootCause::cluster().blocking(node);
-    let reason = reason.blaming(if loss == Some(Loss::Excluded) { cause.lasting() } else { cause });
+    let reason = reason.blaming(if loss == Some(LostRoomKind::Excluded) { cause.lasting() } else { cause });
 
     let repair = lost.and_then(|lost| lost.repair.as_deref()).unwrap_or("add a node or free some room");
     let hint = if state.is_going_back() {
@@ -285,19 +298,19 @@ fn describe(state: &State, node: &str, held: &[(WorkloadId, Option<LostRoom>)], 
     let findings = held.iter().map(finding).collect();
 
     let blocked_by = match lost {
-        Some(lost) if lost.loss == Loss::Drained => lost.nodes.clone(),
+        Some(lost) if lost.loss == LostRoomKind::Drained => lost.nodes.clone(),
         Some(_) | None => vec![node.to_string()],
     };
     // The scheduler says best why it finds no node.
     let pending = state.pods.unready(held[0].0).find(|pod| pod.is_unschedulable).filter(|_| lost.is_none());
     let pod = pending.map(|pod| (pod.name.to_string(), None));
     NoRoom {
-        obstacle: Obstacle {
+        obstacle: WaitObstacle {
             since,
             findings,
             pod,
             keeps_hint: state.is_going_back(),
-            ..Obstacle::other(name, reason)
+            ..WaitObstacle::other(name, reason)
         },
         blocked_by,
     }

@@ -3,12 +3,12 @@
 //!
 //! | question | function |
 //! | --- | --- |
-//! | May this node be cordoned now? | [`Counts::cordon`] |
-//! | May this pod be evicted now? | [`Counts::eviction`] |
-//! | Does a pod without a place stay? | [`Counts::waits_for_room`] |
-//! | Which pods leave first? | [`Counts::goes_first`] |
+//! | May this node be cordoned now? | [`WorkloadCounts::cordon`] |
+//! | May this pod be evicted now? | [`WorkloadCounts::eviction`] |
+//! | Does a pod without a place stay? | [`WorkloadCounts::waits_for_room`] |
+//! | Which pods leave first? | [`WorkloadCounts::goes_first`] |
 //! | Will this PDB ever allow an eviction? | [`Pdb::verdict`] |
-//! | May a pod be deleted past its PDB? | [`Counts::delays_deletion`] |
+//! | May a pod be deleted past its PDB? | [`WorkloadCounts::delays_deletion`] |
 //! | Does a pod wait for a sidecar injector? | [`InjectorOutage::holds_clients`] |
 //!
 //! The other drain rules need the pods themselves:
@@ -16,7 +16,7 @@
 //! | question | function |
 //! | --- | --- |
 //! | Is a pod evicted or skipped, or does it block the drain? | `verdict` in `stdlib/src/node/drain/filters.rs` |
-//! | May a drain destroy an emptyDir, a Job or a pod without a controller? | `Losses::add` in `stdlib/src/node/drain/emptydir_and_jobs.rs` |
+//! | May a drain destroy an emptyDir, a Job or a pod without a controller? | `DrainLosses::add` in `stdlib/src/node/drain/emptydir_and_jobs.rs` |
 //! | Is an eviction repeated after a 429? | `evict` in `stdlib/src/node/drain/evict_request.rs` |
 //! | In which order do a node's pods leave? | `stdlib/src/workloads/eviction/order.rs` |
 //! | Would an evicted pod preempt another one? | `stdlib/src/workloads/pre_cordon/preemption.rs` |
@@ -31,7 +31,7 @@ const NO_POD: Duration = Duration::from_secs(60);
 
 /// The numbers of a workload.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Counts {
+pub(crate) struct WorkloadCounts {
     /// How many pods it should have.
     pub(crate) size: u32,
     /// How many ready pods it must have again after a drain; 0 if kup does not wait for it.
@@ -69,7 +69,7 @@ pub(crate) struct OtherDrains {
 
 /// Whether a workload lets the drain of a node begin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cordon {
+pub(crate) enum CordonDecision {
     Proceed,
     /// The node has its only ready pod, whose eviction would wait.
     KeepsLastPod,
@@ -152,7 +152,7 @@ impl InjectorOutage {
 
 /// What a drain does with a pod now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub(crate) enum EvictionDecision {
     Evict,
     /// It starts a new pod first.
     Surge,
@@ -196,7 +196,7 @@ impl Pdb {
     }
 }
 
-impl Counts {
+impl WorkloadCounts {
     /// Returns whether its last ready pod stays until another one is ready. This depends on the pods that it wants, and not on
     /// those that it had: an earlier run may have broken the others.
     pub(crate) fn keeps_last_pod(&self) -> bool {
@@ -216,26 +216,31 @@ impl Counts {
     }
 
     /// Decides whether the drain of a node can begin. `is_awaited` says whether the run waits for the workload after another drain.
-    pub(crate) fn cordon(&self, own: OwnPods, others: OtherDrains, is_awaited: impl Fn() -> bool) -> Cordon {
+    pub(crate) fn cordon(
+        &self,
+        own: OwnPods,
+        others: OtherDrains,
+        is_awaited: impl Fn() -> bool,
+    ) -> CordonDecision {
         if self.need == 1 && own.ready == 1 && self.available == 1 && self.keeps_last_pod() {
-            return Cordon::KeepsLastPod;
+            return CordonDecision::KeepsLastPod;
         }
         if self.need == 0 {
-            return Cordon::Proceed;
+            return CordonDecision::Proceed;
         }
         if self.has_budget {
             // The API has no queue, so one of many drains could lose against the others for ever.
             let is_booked = self.spare.is_some_and(|spare| others.reserved >= spare.max(1));
-            return if is_booked && own.ready > 0 { Cordon::Queued } else { Cordon::Proceed };
+            return if is_booked && own.ready > 0 { CordonDecision::Queued } else { CordonDecision::Proceed };
         }
         if own.ready == 0 {
             // A broken pod can leave, and this may repair it. But one that replaces the pod of another drain gets its time.
-            return if is_awaited() { Cordon::Recovering } else { Cordon::Proceed };
+            return if is_awaited() { CordonDecision::Recovering } else { CordonDecision::Proceed };
         }
 
         let lacks_only_own = others.reserved == 0 && self.steady + own.gone >= self.need;
         let has_enough = self.steady >= self.floor() + others.reserved + own.steady;
-        if lacks_only_own || has_enough { Cordon::Proceed } else { Cordon::TooFewReady }
+        if lacks_only_own || has_enough { CordonDecision::Proceed } else { CordonDecision::TooFewReady }
     }
 
     /// Returns whether it would have fewer ready pods than the plan has announced, if these pods stayed Pending.
@@ -273,42 +278,44 @@ impl Counts {
     }
 
     /// Decides whether a drain may evict a pod now.
-    pub(crate) fn eviction(&self, pod: PodFacts, missing: MissingPodState) -> Decision {
+    pub(crate) fn eviction(&self, pod: PodFacts, missing: MissingPodState) -> EvictionDecision {
         let decision = match self.by_numbers(pod, missing) {
-            _ if pod.is_expendable => Decision::Evict,
+            _ if pod.is_expendable => EvictionDecision::Evict,
             // The rollout can still count the evicted pod, and stop the only other one. kubeadm starts one for CoreDNS just
             // before a drain.
             _ if pod.has_pending_rollout && self.available == 2 && self.keeps_last_pod() => {
-                Decision::Delay("the controller manager has not observed the change to its Deployment yet")
+                EvictionDecision::Delay(
+                    "the controller manager has not observed the change to its Deployment yet",
+                )
             }
-            wait @ Decision::Wait(_) => wait,
-            _ if pod.is_suspect => Decision::Hold,
+            wait @ EvictionDecision::Wait(_) => wait,
+            _ if pod.is_suspect => EvictionDecision::Hold,
             // A rollout stops the old pods as soon as it counts a new one, and the watch shows this a moment later.
-            Decision::Evict if pod.is_just_available && self.size == 2 && self.keeps_last_pod() => {
-                Decision::Delay("it only just became Ready, and its Deployment is rolling out")
+            EvictionDecision::Evict if pod.is_just_available && self.size == 2 && self.keeps_last_pod() => {
+                EvictionDecision::Delay("it only just became Ready, and its Deployment is rolling out")
             }
             other => other,
         };
 
         // With `health=warn`, a drain waits only for a new pod that kup itself asks for.
-        let is_own_request = decision == Decision::Surge || pod.is_replaced;
-        if pod.only_warns && !is_own_request { Decision::Evict } else { decision }
+        let is_own_request = decision == EvictionDecision::Surge || pod.is_replaced;
+        if pod.only_warns && !is_own_request { EvictionDecision::Evict } else { decision }
     }
 
-    fn by_numbers(&self, pod: PodFacts, missing: MissingPodState) -> Decision {
+    fn by_numbers(&self, pod: PodFacts, missing: MissingPodState) -> EvictionDecision {
         if pod.surges && !pod.is_replaced && !self.may_stop {
-            return Decision::Surge;
+            return EvictionDecision::Surge;
         }
 
         // The pod can leave if no wait can save the workload, if it needs no protection, or if it keeps enough steady pods.
         let others = self.steady.saturating_sub(u32::from(pod.is_steady));
         let is_kept = self.keeps_last_pod() || (pod.is_replaced && !self.may_stop);
         if pod.is_pinned || (self.need < 2 && !is_kept) || others >= self.floor() {
-            return Decision::Evict;
+            return EvictionDecision::Evict;
         }
 
         if missing.is_ending {
-            return Decision::Delay("another pod of its workload must be replaced first");
+            return EvictionDecision::Delay("another pod of its workload must be replaced first");
         }
 
         // Wait for pods that are starting or settling, because they will soon count.
@@ -318,18 +325,18 @@ impl Counts {
         let has_lost_to_drains = self.need > 1 && missing.is_drained;
         let is_only_one = is_last && !has_lost_to_drains && !pod.is_replaced;
         if missing.is_starting || is_settling || is_only_one {
-            return Decision::Wait(None);
+            return EvictionDecision::Wait(None);
         }
 
         // No new pod is on its way: it finds no node, or does not exist. The last pod then stays, unless its successor finds no node
         // and a budget protects it anyway. Other pods leave, but first give the controller some time to create one.
         match (missing.is_unschedulable, is_last) {
-            (true, true) if self.has_budget => Decision::Evict,
-            (true, true) if missing.quiet < NO_NODE => Decision::Wait(Some(NO_NODE - missing.quiet)),
-            (true, true) => Decision::NoNode,
-            (false, true) => Decision::Wait(None),
-            (false, false) if missing.quiet < NO_POD => Decision::Wait(Some(NO_POD - missing.quiet)),
-            (_, false) => Decision::Evict,
+            (true, true) if self.has_budget => EvictionDecision::Evict,
+            (true, true) if missing.quiet < NO_NODE => EvictionDecision::Wait(Some(NO_NODE - missing.quiet)),
+            (true, true) => EvictionDecision::NoNode,
+            (false, true) => EvictionDecision::Wait(None),
+            (false, false) if missing.quiet < NO_POD => EvictionDecision::Wait(Some(NO_POD - missing.quiet)),
+            (_, false) => EvictionDecision::Evict,
         }
     }
 }
@@ -339,33 +346,62 @@ mod tests {
     use super::*;
 
     /// Returns a Deployment that has `ready` of its `size` pods.
-    fn deployment(ready: u32, size: u32) -> Counts {
-        let awaited = Counts { is_protected: true, has_equal_pods: true, ..Counts::default() };
-        Counts { size, need: size, available: ready, steady: ready, ..awaited }
+    fn deployment(ready: u32, size: u32) -> WorkloadCounts {
+        let awaited =
+            WorkloadCounts { is_protected: true, has_equal_pods: true, ..WorkloadCounts::default() };
+        WorkloadCounts { size, need: size, available: ready, steady: ready, ..awaited }
     }
 
     #[test]
     fn a_node_is_cordoned_only_if_its_workloads_can_spare_its_pods() {
         let alone = OtherDrains::default();
-        let with_pdb = Counts { has_budget: true, spare: Some(1), ..deployment(2, 3) };
+        let with_pdb = WorkloadCounts { has_budget: true, spare: Some(1), ..deployment(2, 3) };
         for (what, counts, here, others, is_awaited, expected) in [
-            ("all pods on the node", deployment(3, 3), 3, alone, false, Cordon::Proceed),
+            ("all pods on the node", deployment(3, 3), 3, alone, false, CordonDecision::Proceed),
             (
                 "a quarter may be down",
                 deployment(8, 8),
                 1,
                 OtherDrains { reserved: 1 },
                 false,
-                Cordon::Proceed,
+                CordonDecision::Proceed,
             ),
-            ("but no more", deployment(8, 8), 1, OtherDrains { reserved: 2 }, false, Cordon::TooFewReady),
-            ("degraded", deployment(2, 3), 1, alone, false, Cordon::TooFewReady),
-            ("the API enforces a PDB", with_pdb, 1, alone, false, Cordon::Proceed),
-            ("another drain waits for it", with_pdb, 1, OtherDrains { reserved: 1 }, false, Cordon::Queued),
-            ("but not for a broken pod", with_pdb, 0, OtherDrains { reserved: 1 }, false, Cordon::Proceed),
-            ("last of two", Counts { need: 1, ..deployment(1, 2) }, 1, alone, false, Cordon::KeepsLastPod),
-            ("a broken pod", deployment(2, 3), 0, alone, false, Cordon::Proceed),
-            ("a starting replacement", deployment(2, 3), 0, alone, true, Cordon::Recovering),
+            (
+                "but no more",
+                deployment(8, 8),
+                1,
+                OtherDrains { reserved: 2 },
+                false,
+                CordonDecision::TooFewReady,
+            ),
+            ("degraded", deployment(2, 3), 1, alone, false, CordonDecision::TooFewReady),
+            ("the API enforces a PDB", with_pdb, 1, alone, false, CordonDecision::Proceed),
+            (
+                "another drain waits for it",
+                with_pdb,
+                1,
+                OtherDrains { reserved: 1 },
+                false,
+                CordonDecision::Queued,
+            ),
+            (
+                "but not for a broken pod",
+                with_pdb,
+                0,
+                OtherDrains { reserved: 1 },
+                false,
+                CordonDecision::Proceed,
+            ),
+            (
+                "last of two",
+                WorkloadCounts { need: 1, ..deployment(1, 2) },
+                1,
+                alone,
+                false,
+                CordonDecision::KeepsLastPod,
+            ),
+            ("a broken pod", deployment(2, 3), 0, alone, false, CordonDecision::Proceed),
+            ("a starting replacement", deployment(2, 3), 0, alone, true, CordonDecision::Recovering),
         ] {
             let own = OwnPods { ready: here, steady: here, gone: 0 };
             assert_eq!(counts.cordon(own, others, || is_awaited), expected, "{what}");
@@ -378,16 +414,16 @@ mod tests {
         let drained = MissingPodState { is_drained: true, ..MissingPodState::default() };
         let pending = MissingPodState { is_unschedulable: true, ..drained };
         for (missing, expected) in [
-            (MissingPodState { is_starting: true, ..drained }, Decision::Wait(None)),
-            (pending, Decision::Wait(Some(NO_NODE))),
-            (MissingPodState { quiet: NO_NODE, ..pending }, Decision::NoNode),
-            (MissingPodState { quiet: NO_NODE, is_drained: false, ..pending }, Decision::Wait(None)),
+            (MissingPodState { is_starting: true, ..drained }, EvictionDecision::Wait(None)),
+            (pending, EvictionDecision::Wait(Some(NO_NODE))),
+            (MissingPodState { quiet: NO_NODE, ..pending }, EvictionDecision::NoNode),
+            (MissingPodState { quiet: NO_NODE, is_drained: false, ..pending }, EvictionDecision::Wait(None)),
         ] {
             assert_eq!(deployment(1, 2).eviction(pod, missing), expected, "{missing:?}");
         }
         assert!(matches!(
             deployment(1, 2).eviction(pod, MissingPodState { is_ending: true, ..drained }),
-            Decision::Delay(_)
+            EvictionDecision::Delay(_)
         ));
     }
 
@@ -419,7 +455,7 @@ mod tests {
     fn a_pod_without_a_place_stays_unless_the_plan_has_announced_the_outage() {
         let lost = RoomFacts { without_place: 1, has_lost_room: true, ..RoomFacts::default() };
         let refused = RoomFacts { has_pending_replacement: true, ..RoomFacts::default() };
-        let with_pdb = Counts { has_budget: true, spare: Some(1), ..deployment(2, 3) };
+        let with_pdb = WorkloadCounts { has_budget: true, spare: Some(1), ..deployment(2, 3) };
         for (what, counts, room, expected) in [
             ("the only pod", deployment(1, 1), lost, true),
             ("it has a place", deployment(1, 1), RoomFacts { without_place: 0, ..lost }, false),
@@ -434,7 +470,7 @@ mod tests {
             ("the scheduler refuses", deployment(3, 4), refused, true),
             ("as announced", deployment(3, 4), RoomFacts { announced: Some(0), ..refused }, false),
             ("its PDB protects it", with_pdb, refused, false),
-            ("given up", Counts { may_stop: true, ..deployment(1, 2) }, lost, false),
+            ("given up", WorkloadCounts { may_stop: true, ..deployment(1, 2) }, lost, false),
         ] {
             assert_eq!(counts.waits_for_room(room), expected, "{what}");
         }

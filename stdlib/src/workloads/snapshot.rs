@@ -4,31 +4,31 @@
 use std::collections::BTreeMap;
 
 use engine::problem::Finding;
-use engine::workloads::Count;
+use engine::workloads::ReplicaCount;
 
 use super::controller::title;
-use super::health::Evidence;
-use super::health::controller_status::{ControllerStatus, RecordedWorkload, Statuses, list_all};
+use super::health::WorkloadEvidence;
+use super::health::controller_status::{ControllerStatus, ControllerStatuses, RecordedWorkload, list_all};
 use crate::finding::NOT_RECOVERED;
 use crate::verb::Result;
 
 /// The workloads by `NAMESPACE/KIND/NAME`, each as a checkpoint records it.
-pub type Baseline = BTreeMap<String, String>;
+pub type RecordedWorkloads = BTreeMap<String, String>;
 
 /// The Deployments, StatefulSets and DaemonSets of a cluster at one moment.
-pub struct Snapshot(Statuses);
+pub struct WorkloadSnapshot(ControllerStatuses);
 
-impl Snapshot {
+impl WorkloadSnapshot {
     /// Lists the workloads. A missing permission is an error.
-    pub async fn read(kube: &kube::Client) -> Result<Snapshot> {
+    pub async fn read(kube: &kube::Client) -> Result<WorkloadSnapshot> {
         let is_optional = false;
-        Ok(Snapshot(list_all(kube, is_optional).await?.unwrap_or_default()))
+        Ok(WorkloadSnapshot(list_all(kube, is_optional).await?.unwrap_or_default()))
     }
 
     /// Returns a new baseline. A workload that has regressed since `earlier` keeps its entry, so that the damage does not
     /// become normal.
-    pub fn baseline(&self, earlier: Option<&Baseline>) -> Baseline {
-        let mut baseline = Baseline::new();
+    pub fn baseline(&self, earlier: Option<&RecordedWorkloads>) -> RecordedWorkloads {
+        let mut baseline = RecordedWorkloads::new();
         for (name, workload) in &self.0 {
             let fact = earlier.and_then(|earlier| earlier.get(name));
             let regressed =
@@ -39,16 +39,16 @@ impl Snapshot {
     }
 
     /// Returns a finding for each workload that has lost ready pods. Without a baseline, all pods must be ready.
-    pub fn regressions(&self, baseline: Option<&Baseline>) -> Vec<Finding> {
+    pub fn regressions(&self, baseline: Option<&RecordedWorkloads>) -> Vec<Finding> {
         let mut found = Vec::new();
         for (name, workload) in &self.0 {
-            let Count { ready, wanted, .. } = workload.count;
+            let ReplicaCount { ready, wanted, .. } = workload.count;
             let before = match baseline.map(|baseline| baseline.get(name)) {
                 Some(Some(fact)) => RecordedWorkload::read(fact),
                 // The workload is new.
                 Some(None) => continue,
                 None => RecordedWorkload {
-                    count: Count { ready: wanted, ..workload.count },
+                    count: ReplicaCount { ready: wanted, ..workload.count },
                     generation: "",
                     template: "",
                 },
@@ -68,12 +68,12 @@ impl Snapshot {
     }
 }
 
-fn evidence(workload: &ControllerStatus, before: &RecordedWorkload<'_>) -> Evidence {
-    Evidence {
+fn evidence(workload: &ControllerStatus, before: &RecordedWorkload<'_>) -> WorkloadEvidence {
+    WorkloadEvidence {
         before: before.count,
         now: workload.count,
         is_exempt: workload.is_ignored,
         has_new_template: workload.has_new_template(before),
-        ..Evidence::default()
+        ..WorkloadEvidence::default()
     }
 }

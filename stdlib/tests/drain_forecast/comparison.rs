@@ -13,7 +13,7 @@ use runtime::action::{Context, Progress};
 use runtime::port::Ports;
 use runtime::session::Session;
 use serde_json::Value as Json;
-use stdlib::drain_forecast::{DrainForecast, DrainStep, DrainVerdict, Turn};
+use stdlib::drain_forecast::{AvailabilityChange, DrainForecast, DrainStep, DrainVerdict};
 
 /// Returns the seeds of the clusters to compare: those of `KUP_SEEDS`, only that of `KUP_SEED`, or as many as `usual`.
 pub(crate) fn seeds(usual: u64) -> Range<u64> {
@@ -104,8 +104,12 @@ impl Case {
         // All pods are Ready before the next batch.
         for (at, batch) in (0..).step_by(600_000).zip(&self.batches) {
             for drain in [Some(&self.options), None] {
-                let turn =
-                    |node: &String| Turn { at, node: node.clone(), drain: drain.cloned(), is_new: false };
+                let turn = |node: &String| AvailabilityChange {
+                    at,
+                    node: node.clone(),
+                    drain: drain.cloned(),
+                    is_new: false,
+                };
                 turns.extend(batch.iter().map(turn));
             }
         }

@@ -18,7 +18,7 @@ use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
 use runtime::port::Ports;
-use runtime::real::{Connect, SshOptions};
+use runtime::real::{ConnectOptions, SshOptions};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
@@ -233,7 +233,7 @@ fn no_real_drain_is_blocked_that_is_forecast_to_be_ok() {
     let mut all = Comparison::default();
     let mut failed = Vec::new();
     threads.block_on(async {
-        let options = Connect { kubeconfig: Some(kubeconfig.into()), context: None };
+        let options = ConnectOptions { kubeconfig: Some(kubeconfig.into()), context: None };
         let cluster = runtime::real::connect(&options).await.expect("the API server of run.sh");
         let ports = runtime::real::ports(Some(cluster), SshOptions::default());
         let seeds = seeds(CLUSTERS);

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use engine::event::Event;
 use engine::plan::{Plan, ScopeId, ScopeKind, StepId, Vertex};
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 
 use crate::support::Kup;
 
@@ -56,7 +56,7 @@ fn a_run_takes_no_longer_than_the_critical_path_of_its_plan() {
     for (shape, batch) in [("3+3@v1.33.4", "batch=1"), ("3+12@v1.33.4", "batch=4")] {
         let kup = Kup::new().with_main_job();
         kup.run(&format!("run up.kup --yes --sim {shape} --set target=v1.34.2 --set {batch}")).exits(0);
-        let folder = Store::new(kup.state()).open(None).unwrap();
+        let folder = RunStore::new(kup.state()).open(None).unwrap();
         let stored = folder.load().unwrap();
         let events = folder.read(&stored).unwrap().events;
         let plan = &stored.plan;

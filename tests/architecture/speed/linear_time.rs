@@ -16,7 +16,7 @@ use engine::inventory::{Inventory, Node};
 use engine::law;
 use engine::params::{self, GivenValue};
 use engine::plan::{self, Plan};
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use runtime::port::{Clock, Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 use runtime::secret::{SecretSource, Secrets};
 use stdlib::hosts::HostEntry;
@@ -243,7 +243,7 @@ fn a_simulated_plan_and_run_take_linear_time() {
             let before = used();
             let world = SimulatedRun::new(&job, &program).await;
             let planned = used();
-            assert_eq!(world.begin(&Store::new(root.path()), None).await, Some(Outcome::Done));
+            assert_eq!(world.begin(&RunStore::new(root.path()), None).await, Some(Outcome::Done));
             [planned - before, used() - planned]
         })
     });
@@ -332,7 +332,7 @@ fn hiding_many_secrets_takes_linear_time() {
 fn opening_and_removing_all_runs_takes_linear_time() {
     let [small, large] = [100, 1000].map(|n| {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         for i in 0..n {
             store.create(&format!("20260101-{i:06}-aaaa")).unwrap();
         }

@@ -200,7 +200,7 @@ fn a_changed_script_of_the_old_checkout_is_replaced_or_refused() {
         run_in(&kup, "partial", last).exits(4).says(&format!("old/{script}`, which has changed"));
         run_in(&kup, "new", last).exits(0);
         let run = std::fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap().file_name();
-        let stored = runtime::journal::Store::new(kup.state()).get(run.to_str().unwrap()).unwrap().load();
+        let stored = runtime::journal::RunStore::new(kup.state()).get(run.to_str().unwrap()).unwrap().load();
         assert!(stored.unwrap().playbook_dir.ends_with("new"));
     }
 }

@@ -6,7 +6,7 @@ use std::process::{Child, ChildStderr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use runtime::journal::{RunSecrets, Store};
+use runtime::journal::{RunSecrets, RunStore};
 
 use super::operator_commands::TOUCH;
 use crate::cli::{run_dir, run_id};
@@ -384,7 +384,7 @@ async fn a_decision_that_is_lost_because_the_run_pauses_is_reported() {
     let (cluster, config) = management_cluster().await;
     let person = Kup::new().with("management", config).env("KUP_JOURNAL_KUBECONFIG", "management");
     let packed = std::fs::read(repository().join("tests/released/0.1.0/runs/asks.kuprun")).unwrap();
-    let folder = Store::new(person.path("other")).unpack(&packed).unwrap();
+    let folder = RunStore::new(person.path("other")).unpack(&packed).unwrap();
     let text = journal(folder.path());
     let pause = text.find(r#""type":"run_paused""#).expect("the run pauses");
     let (active, pause) = text.split_at(text[..pause].rfind('\n').unwrap() + 1);

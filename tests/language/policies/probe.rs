@@ -9,10 +9,10 @@ use dsl::CheckedProgram;
 use dsl::program::Program;
 use engine::event::{Event, Outcome};
 use engine::plan::Plan;
-use operations::plan::planning::{PlanRequest, Refusal, plan};
-use runtime::journal::Store;
+use operations::plan::planning::{PlanRefusal, PlanRequest, plan};
+use runtime::journal::RunStore;
 use runtime::port::{Command, Encryption, HttpMock, Output, Ports, Shell, ShellError, Shells};
-use runtime::script::Reply;
+use runtime::script::ScriptAnswer;
 
 use crate::support::service_hosts;
 use crate::support::simulation::{Job, SimulatedRun};
@@ -55,10 +55,10 @@ impl Probe {
 }
 
 impl HttpMock for Probe {
-    fn answer(&self, method: &str, url: &str, _: Option<&str>) -> Option<Reply> {
+    fn answer(&self, method: &str, url: &str, _: Option<&str>) -> Option<ScriptAnswer> {
         let usual = if self.mode == Mode::Hangs { 202 } else { 200 };
         let status = if self.fails(format!("{method} {url}")) { 503 } else { usual };
-        Some(Reply { status, ..Reply::default() })
+        Some(ScriptAnswer { status, ..ScriptAnswer::default() })
     }
 }
 
@@ -127,7 +127,7 @@ pub(super) fn refusal(program: &Program) -> Option<&'static str> {
             needs_sudo: false,
         };
         match plan(&cluster.ports(), request).await.err()? {
-            Refusal::Playbook(found) => Some(found[0].code),
+            PlanRefusal::Playbook(found) => Some(found[0].code),
             other => panic!("{other:?}"),
         }
     })
@@ -160,7 +160,7 @@ impl Ran {
 pub(super) fn run(program: &Program, mode: Mode) -> Ran {
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         let (run, probe) = prepare(program, mode).await;
         let outcome = run.begin(&store, None).await.unwrap();
         Ran { outcome, events: run.events(&store), plan: run.stored.plan, probe }

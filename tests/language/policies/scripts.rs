@@ -6,9 +6,9 @@ use std::time::Duration;
 use dsl::program::Program;
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use runtime::port::{Clock, HttpMock};
-use runtime::script::Reply;
+use runtime::script::ScriptAnswer;
 
 use super::CHANGE;
 use super::probe::{Mode, Ran, check, prepare, run};
@@ -114,7 +114,7 @@ fn a_stored_plan_of_an_older_version_sends_a_post_once() {
             run.stored.plan = serde_json::from_str(&json).unwrap();
             assert_eq!(engine::plan::digest(&run.stored.plan), hash);
 
-            run.begin(&Store::new(folder.path()), None).await.unwrap();
+            run.begin(&RunStore::new(folder.path()), None).await.unwrap();
             assert_eq!(probe.calls(), 1, "{items}");
         });
     }
@@ -128,7 +128,7 @@ fn retries_continue_after_a_kill() {
         for written in 1.. {
             let was_killed = sim::runtime().block_on(async {
                 let folder = tempfile::tempdir().unwrap();
-                let store = Store::new(folder.path());
+                let store = RunStore::new(folder.path());
                 let (run, probe) = prepare(&program, Mode::Fails(2)).await;
                 if run
                     .begin(&store, Some(Point::Record { written, before_the_effects: true }))
@@ -163,9 +163,9 @@ fn retries_continue_after_a_kill() {
 struct Limited(u16, Arc<dyn Clock>, Mutex<Vec<Duration>>);
 
 impl HttpMock for Limited {
-    fn answer(&self, _: &str, _: &str, _: Option<&str>) -> Option<Reply> {
+    fn answer(&self, _: &str, _: &str, _: Option<&str>) -> Option<ScriptAnswer> {
         self.2.lock().unwrap().push(self.1.now());
-        Some(Reply { status: self.0, retry_after: "8".into(), ..Reply::default() })
+        Some(ScriptAnswer { status: self.0, retry_after: "8".into(), ..ScriptAnswer::default() })
     }
 }
 
@@ -179,7 +179,7 @@ fn a_retry_waits_as_long_as_a_rate_limit_asks() {
                     let (mut run, _) = prepare(&program("", items), Mode::Works).await;
                     let server = Arc::new(Limited(status, run.ports.clock.clone(), Mutex::default()));
                     run.ports.http_mock = Some(server.clone());
-                    run.begin(&Store::new(folder.path()), None).await.unwrap();
+                    run.begin(&RunStore::new(folder.path()), None).await.unwrap();
 
                     let times = server.2.lock().unwrap();
                     assert_eq!((times.len(), (times[1] - times[0]).as_secs()), (2, seconds), "{items}");
@@ -193,7 +193,7 @@ fn a_retry_waits_as_long_as_a_rate_limit_asks() {
 fn a_string_is_not_ordered_against_a_number() {
     let result = |script: &str| {
         let variables = [("limit".to_string(), dsl::value::Value::Share(500))].into();
-        let source = runtime::script::Source { text: script.to_string(), place: None };
+        let source = runtime::script::ScriptSource { text: script.to_string(), place: None };
         format!("{:?}", runtime::script::run(&source, &variables, &[]).0)
     };
     for operator in ["<", "<=", ">", ">="] {

@@ -3,11 +3,11 @@
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use dsl::value::{Type, Value};
 use engine::check::Check;
 use engine::event::{Event, Outcome};
-use engine::plan::{self, Gate, Plan, ScopeId, Step, StepId, Work, service};
+use engine::plan::{self, ExpectedWork, Gate, Plan, ScopeId, Step, StepId, service};
 use engine::problem::Failure;
 use engine::scheduler::{Input, Operation, Scheduler};
 use sim::random::Random;
@@ -43,8 +43,8 @@ fn start() -> Input {
 impl Cluster {
     fn has_work(&self, plan: &Plan, id: StepId) -> bool {
         let step = plan.step(id);
-        if step.kind == Kind::AttachmentBegin || step.kind == Kind::AttachmentEnd {
-            return self.records.contains(&record_of(step)) == (step.kind == Kind::AttachmentEnd);
+        if step.kind == VerbKind::AttachmentBegin || step.kind == VerbKind::AttachmentEnd {
+            return self.records.contains(&record_of(step)) == (step.kind == VerbKind::AttachmentEnd);
         }
         if let Some(node) = service::kept_out(step) {
             return !self.drained.contains(node);
@@ -57,9 +57,9 @@ impl Cluster {
         }
 
         // The upgrade of the control plane gives work to each worker.
-        let follows_a_change = matches!(step.work, Work::Change { .. }) && !step.maybe;
+        let follows_a_change = matches!(step.work, ExpectedWork::Change { .. }) && !step.maybe;
         // A restart follows each change of its node in the same run, also an attached command.
-        if follows_a_change && step.kind == Kind::Restart {
+        if follows_a_change && step.kind == VerbKind::Restart {
             return true;
         }
         let is_upgraded = step.node.as_ref().is_some_and(|node| self.upgraded.contains(node));
@@ -87,9 +87,9 @@ impl Cluster {
 
     /// Does the work of a step, and returns its result.
     fn perform(&mut self, step: &Step) -> Value {
-        if step.kind == Kind::AttachmentBegin {
+        if step.kind == VerbKind::AttachmentBegin {
             self.records.insert(record_of(step));
-        } else if step.kind == Kind::AttachmentEnd {
+        } else if step.kind == VerbKind::AttachmentEnd {
             self.records.remove(&record_of(step));
         } else if let Some(node) = service::kept_out(step) {
             self.drained.insert(node.to_string());

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 
-use dsl::program::{Kind, Program};
+use dsl::program::{Program, VerbKind};
 use dsl::value::Value;
 use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
@@ -254,7 +254,7 @@ fn failing_step(plan: &Plan, random: &mut Random) -> Option<StepId> {
         let step = plan.step(*id);
         let is_on_worker = plan.lane_node(step.scope).is_some_and(|node| WORKERS.contains(&node));
         match kind {
-            0 => step.work.is_wanted() && matches!(step.kind, Kind::Command | Kind::Query),
+            0 => step.work.is_wanted() && matches!(step.kind, VerbKind::Command | VerbKind::Query),
             1 => step.changes() && is_on_worker && !step.only_downloads() && !plan.is_attached(*id),
             _ => false,
         }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::event::Event;
 use engine::plan::{Plan, ScopeId, ScopeKind, StepId};
 
@@ -104,7 +104,7 @@ impl<'s> Story<'s> {
         for (id, worked) in &self.worked {
             let step = self.plan.step(*id);
             if let Some(block) = self.plan.attached_block(step.scope)
-                && matches!(step.kind, Kind::Command | Kind::Query)
+                && matches!(step.kind, VerbKind::Command | VerbKind::Query)
                 && (block.attachment, block.is_after) == (index, is_after)
                 && node.map_or(block.subject.starts_with("stage "), |node| node == block.subject)
             {
@@ -224,7 +224,7 @@ impl<'s> Story<'s> {
 
     fn is_in_time(&self, point: &Point, block: &Block, is_after: bool, place: usize) -> bool {
         // The workloads can need the `after` of an outage.
-        let counts = |id: StepId| block.point != "outage" || self.plan.step(id).kind != Kind::Recovery;
+        let counts = |id: StepId| block.point != "outage" || self.plan.step(id).kind != VerbKind::Recovery;
         let own = self.places(&point.steps, counts);
         own.iter().all(|worked| if is_after { *worked < place } else { place < *worked })
     }

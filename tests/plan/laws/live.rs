@@ -6,9 +6,9 @@ use std::time::Duration;
 use dsl::program::Program;
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use sim::node::{power_off, reboot};
-use sim::world::{Shared, lock};
+use sim::world::{SharedWorld, lock};
 
 use super::{broken_laws, program};
 use crate::support::simulation::{Job, Point, SimulatedRun, ann};
@@ -17,8 +17,8 @@ use crate::support::simulation::{Job, Point, SimulatedRun, ann};
 struct Case {
     stage: &'static str,
     shape: &'static str,
-    changes: fn(&Shared),
-    repairs: fn(&Shared),
+    changes: fn(&SharedWorld),
+    repairs: fn(&SharedWorld),
     /// Why the run pauses.
     reason: &'static str,
 }
@@ -37,7 +37,7 @@ fn live(stage: &str) -> Program {
 }
 
 /// Returns why a run has paused, each time.
-fn pauses(world: &SimulatedRun, store: &Store) -> Vec<String> {
+fn pauses(world: &SimulatedRun, store: &RunStore) -> Vec<String> {
     let reasons = world.events(store).into_iter().filter_map(|event| match event {
         Event::RunPaused { reason } => Some(reason),
         _ => None,
@@ -51,7 +51,7 @@ fn again() -> Input {
 }
 
 /// Replaces the API server of a node.
-fn replace_server(world: &Shared, node: &str, version: &str) {
+fn replace_server(world: &SharedWorld, node: &str, version: &str) {
     let mut world = lock(world);
     let key = (node.to_string(), "kube-apiserver".to_string());
     let pod = world.static_pods.get_mut(&key).expect("the node has an API server");
@@ -72,7 +72,7 @@ impl Case {
         (self.changes)(&world.cluster.world);
         world.ports.clock.sleep(SEEN).await;
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         assert_eq!(world.begin(&store, None).await, Some(Outcome::Paused), "{}", self.reason);
         let changed = world.changed(&store);
         let reasons = pauses(&world, &store);
@@ -147,7 +147,7 @@ fn another_kup_drains_no_worker_while_the_one_of_the_lost_kup_is_down() {
     let job = Job { playbook: "live", given: &[], shape };
     sim::runtime().block_on(async {
         let (first, second) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let store = Store::new(first.path());
+        let store = RunStore::new(first.path());
         let whole = SimulatedRun::new(&job, &program).await;
         assert_eq!(whole.begin(&store, None).await, Some(Outcome::Done));
         let is_drain = |event: &Event| match event {
@@ -157,7 +157,7 @@ fn another_kup_drains_no_worker_while_the_one_of_the_lost_kup_is_down() {
         let written = whole.events(&store).iter().position(is_drain).expect("w1 is drained");
 
         // kup runs on w2. `kubeadm upgrade node` is done on w1, which is still in service.
-        let store = Store::new(second.path());
+        let store = RunStore::new(second.path());
         let world = SimulatedRun::new(&job, &program).await;
         let point = Point::Record { written, before_the_effects: true };
         assert_eq!(world.begin(&store, Some(point)).await, None);
@@ -224,7 +224,7 @@ fn an_undo_block_waits_for_the_other_control_plane_nodes() {
     let job = Job { playbook: "live", given: &[], shape: "3+1@v1.33.4" };
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         let world = SimulatedRun::new(&job, &program).await;
         assert_eq!(world.begin(&store, None).await, Some(Outcome::Done));
         power_off(&mut lock(&world.cluster.world), "cp3");

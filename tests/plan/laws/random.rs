@@ -9,8 +9,8 @@ use std::time::Duration;
 use dsl::program::Program;
 use engine::event::Outcome;
 use engine::inventory::Inventory;
-use runtime::journal::Store;
-use sim::Observer;
+use runtime::journal::RunStore;
+use sim::LawObserver;
 use sim::random::Random;
 
 use super::{broken_laws, inventory, judge, program};
@@ -123,14 +123,14 @@ fn text(stages: &[Stage], batch: usize) -> String {
 }
 
 /// Runs a playbook while an observer watches the cluster. Returns `None` if the laws refuse the playbook.
-async fn run(program: &Program, shape: &'static str) -> Option<(Outcome, Observer)> {
+async fn run(program: &Program, shape: &'static str) -> Option<(Outcome, LawObserver)> {
     let world = SimulatedRun::new(&Job { playbook: "random", given: &[], shape }, program).await;
     if !broken_laws(&world.stored.plan, &world.stored.inventory).is_empty() {
         return None;
     }
-    let observer = Observer::start(&world.cluster);
+    let observer = LawObserver::start(&world.cluster);
     let folder = tempfile::tempdir().unwrap();
-    let outcome = world.begin(&Store::new(folder.path()), None).await.unwrap();
+    let outcome = world.begin(&RunStore::new(folder.path()), None).await.unwrap();
     // Static pods restart some time after their kubelet.
     world.ports.clock.sleep(Duration::from_secs(300)).await;
     Some((outcome, observer))

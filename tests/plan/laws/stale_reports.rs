@@ -5,10 +5,10 @@ use std::time::Duration;
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
 use operations::plan::planning::{self, PlanRequest};
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use sim::node::reboot;
 use sim::world::lock;
-use sim::{Cluster, Fault, Observer, Shape};
+use sim::{Cluster, Fault, LawObserver, Shape};
 
 use super::program;
 use crate::support::service_hosts;
@@ -40,9 +40,9 @@ fn run(shape: &'static str, fault: &str, node: &str, steps: &[&str]) -> Ran {
     sim::runtime().block_on(async {
         let job = Job { playbook: "stale", given: &[], shape };
         let world = SimulatedRun::with(vec![fault.clone()], &job, &program).await;
-        let observer = Observer::start(&world.cluster);
+        let observer = LawObserver::start(&world.cluster);
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         let outcome = world.begin(&store, None).await;
         assert_eq!(world.cluster.missed_faults(), [""; 0]);
         let reason = world.events(&store).into_iter().find_map(|event| match event {
@@ -133,7 +133,7 @@ fn a_plan_that_stops_each_member_in_turn_waits_for_a_broken_one() {
         let job = Job { playbook: "stale", given: &[], shape: STACKED };
         let world = SimulatedRun::with(vec![Fault::parse("F67@cp3").unwrap()], &job, &program).await;
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         assert_eq!(world.begin(&store, None).await, Some(Outcome::Paused));
         assert!(lock(&world.cluster.world).etcd.is_up("cp1"));
     });
@@ -153,7 +153,7 @@ fn the_node_of_a_stopped_member_can_be_repaired() {
         let job = Job { playbook: "repair", given: &[], shape: STACKED };
         let world = SimulatedRun::with(vec![Fault::parse("F67@cp3").unwrap()], &job, &program).await;
         let folder = tempfile::tempdir().unwrap();
-        assert_eq!(world.begin(&Store::new(folder.path()), None).await, Some(Outcome::Done));
+        assert_eq!(world.begin(&RunStore::new(folder.path()), None).await, Some(Outcome::Done));
         assert!(world.cluster.missed_faults().is_empty() && lock(&world.cluster.world).etcd.is_up("cp3"));
     });
 }

@@ -7,9 +7,9 @@ use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DeleteParams, Patch, PatchParams, PostParams};
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use serde_json::json;
-use sim::Observer;
+use sim::LawObserver;
 
 use super::program;
 use crate::support::simulation::{Job, SimulatedRun, ann};
@@ -47,13 +47,13 @@ pub(crate) async fn uncordon(world: &SimulatedRun, node: &str) {
 }
 
 /// Continues the run after an hour.
-async fn resume(world: &SimulatedRun, store: &Store) -> Outcome {
+async fn resume(world: &SimulatedRun, store: &RunStore) -> Outcome {
     world.ports.clock.sleep(Duration::from_secs(3600)).await;
     world.resume(store, &ann(), Input::StartRun { by: "ann".into(), why: String::new() }).await
 }
 
 /// Returns the steps that have drained their node again.
-fn drained_again(world: &SimulatedRun, store: &Store) -> Vec<String> {
+fn drained_again(world: &SimulatedRun, store: &RunStore) -> Vec<String> {
     let steps = world.events(store).into_iter().filter_map(|event| match event {
         Event::StepWaiting { step, reason, .. } if reason.starts_with("another drain") => Some(step),
         _ => None,
@@ -64,7 +64,7 @@ fn drained_again(world: &SimulatedRun, store: &Store) -> Vec<String> {
 }
 
 /// Returns the nodes that got a new kubelet and were not drained.
-fn undrained(observer: &Observer) -> Vec<String> {
+fn undrained(observer: &LawObserver) -> Vec<String> {
     observer.broken().into_iter().filter(|law| law.starts_with("drain-first")).collect()
 }
 
@@ -72,9 +72,9 @@ fn undrained(observer: &Observer) -> Vec<String> {
 fn a_node_that_a_person_has_uncordoned_during_a_pause_is_drained_again() {
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         let world = SimulatedRun::new(&JOB, &upgrade(PAUSE)).await;
-        let observer = Observer::start(&world.cluster);
+        let observer = LawObserver::start(&world.cluster);
         assert_eq!(world.begin(&store, None).await, Some(Outcome::Paused));
         uncordon(&world, "w1").await;
         assert_eq!(resume(&world, &store).await, Outcome::Done);
@@ -89,9 +89,9 @@ fn a_node_that_a_person_has_uncordoned_during_a_pause_is_drained_again() {
 fn a_node_that_another_tool_has_uncordoned_during_the_run_is_drained_again() {
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         let world = SimulatedRun::new(&JOB, &upgrade("soak 5m")).await;
-        let observer = Observer::start(&world.cluster);
+        let observer = LawObserver::start(&world.cluster);
         let tool = async {
             world.ports.clock.sleep(Duration::from_secs(120)).await;
             uncordon(&world, "w1").await;
@@ -107,7 +107,7 @@ fn a_node_that_another_tool_has_uncordoned_during_the_run_is_drained_again() {
 fn a_pod_that_cannot_be_evicted_keeps_the_kubelet_old() {
     sim::runtime().block_on(async {
         let folder = tempfile::tempdir().unwrap();
-        let store = Store::new(folder.path());
+        let store = RunStore::new(folder.path());
         let world = SimulatedRun::new(&JOB, &upgrade(PAUSE)).await;
         assert_eq!(world.begin(&store, None).await, Some(Outcome::Paused));
         // The node stays cordoned, but a person starts a pod there.

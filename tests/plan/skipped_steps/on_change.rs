@@ -5,7 +5,7 @@ use std::time::Duration;
 use dsl::source::{LoadError, Loader};
 use engine::event::Outcome;
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 
 use super::examples::{Run, SLOW, answer, enter, lost_on_w1, run, workers};
 use crate::support::read_injection::failing_reads;
@@ -376,7 +376,7 @@ fn no_kill_loses_a_restart_with_or_without_the_journal() {
             let mut lost = Vec::new();
             for change in 1..100 {
                 let root = tempfile::tempdir().unwrap();
-                let store = Store::new(root.path());
+                let store = RunStore::new(root.path());
                 let mut run = SimulatedRun::new(&job, &program).await;
                 let has_restarted = |run: &SimulatedRun| {
                     run.changed(&store).iter().any(|key| key.ends_with("restart-service"))
@@ -412,7 +412,7 @@ fn an_unreadable_record_pauses_the_run_and_loses_no_restart() {
         dsl::check("p.kup", &Playbook(restart_after(FILE, between)), stdlib::PRELUDE).program.unwrap()
     });
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
 
     sim::runtime().block_on(async {
         let first = SimulatedRun::new(&job, &failing).await;

@@ -11,8 +11,8 @@ use std::time::Duration;
 use engine::event::{Event, Outcome};
 use engine::plan::{Plan, ScopeId, StepId};
 use engine::scheduler::Input;
-use runtime::journal::Store;
-use sim::Observer;
+use runtime::journal::RunStore;
+use sim::LawObserver;
 use sim::random::Random;
 
 use super::generator::{self, CLOSED, MARKS, SOAK};
@@ -60,9 +60,9 @@ async fn run(text: &str, random: &mut Random) -> Option<Story> {
     if random.below(2) == 0 {
         set_marks(&run, random, 2);
     }
-    let observer = Observer::start(&run.cluster);
+    let observer = LawObserver::start(&run.cluster);
     let folder = tempfile::tempdir().unwrap();
-    let store = Store::new(folder.path());
+    let store = RunStore::new(folder.path());
     let recorded = || store.open(Some(run.run)).unwrap().read(&run.stored).unwrap().events;
     let driven_since = || run.driven_since().as_millis() as u64;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use sim::world::lock;
 use sim::{Cluster, Fault, Shape};
 
@@ -32,7 +32,7 @@ fn configuration(cluster: &Cluster) -> String {
 /// Runs a job to its end. Returns the run, its changes of etcd as `VERB NODE`, and its warnings.
 async fn finish(job: &Job) -> (SimulatedRun, Vec<String>, String) {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     let run = SimulatedRun::new(job, &shipped(job.playbook, "")).await;
     let outcome = run.begin(&store, None).await;
     let events = run.events(&store);
@@ -96,7 +96,7 @@ fn a_killed_run_leaves_no_tag_and_goes_forwards_or_backwards() {
     for (change, goes_back) in (1..).step_by(3).zip([false, true].into_iter().cycle()) {
         let was_killed = sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let run = SimulatedRun::new(&ONLY_ETCD, &program).await;
             let before = configuration(&run.cluster);
             if run.begin(&store, Some(Point::Change(change))).await.is_some() {
@@ -128,7 +128,7 @@ fn a_killed_run_leaves_no_tag_and_goes_forwards_or_backwards() {
 fn a_member_that_does_not_start_gets_its_old_image_back_and_the_others_stay() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let job = Job {
             given: &[("target", "v1.34.2"), ("etcd_patch", "3.6.11")],
             shape: "3+1@v1.34.2",

@@ -100,7 +100,7 @@ fn after_a_kill_the_plan_names_the_list_and_each_next_run_removes_it() {
         sim::runtime().block_on(async {
             let cluster = cluster("");
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let job = Job { playbook: MINOR, given: &[TARGET], shape: "" };
             let killed = SimulatedRun::on(cluster.clone(), &job, &shipped(MINOR, "")).await;
             tokio::select! {

@@ -11,10 +11,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::event::Outcome;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use serde_json::json;
 use sim::world::{World, lock};
-use sim::{Cluster, Observer, Shape};
+use sim::{Cluster, LawObserver, Shape};
 
 use crate::support::simulation::{Given, JOIN, Job, LEAVE, SimulatedRun, planned, shipped};
 
@@ -35,8 +35,8 @@ fn cluster(more: &str) -> Cluster {
 /// Runs a playbook to its end under the eyes of the observer. Returns the keys of the steps that changed something.
 async fn run(cluster: &Cluster, playbook: &'static str, given: Given) -> Vec<String> {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
-    let observer = Observer::start(cluster);
+    let store = RunStore::new(root.path());
+    let observer = LawObserver::start(cluster);
     let job = Job { playbook, given, shape: "" };
     let run = SimulatedRun::on(cluster.clone(), &job, &shipped(playbook, "")).await;
     let outcome = run.begin(&store, None).await;

@@ -4,7 +4,7 @@
 use async_trait::async_trait;
 use dsl::program::Program;
 use runtime::port::{Command, Encryption, Output, Shell, ShellError, Shells};
-use sim::world::Shared;
+use sim::world::SharedWorld;
 
 use super::*;
 use crate::support::Kup;
@@ -40,7 +40,7 @@ on failure { pause "look" }
 /// A run of [`WORK`].
 struct Work {
     run: SimulatedRun,
-    store: Store,
+    store: RunStore,
     _kup: Kup,
 }
 
@@ -51,7 +51,7 @@ impl Work {
         let program: Program = checked.program.unwrap_or_else(|| panic!("{:?}", checked.diagnostics));
         let job = Job { playbook: "node-reboot", given, shape: "" };
         let run = SimulatedRun::on(cluster.clone(), &job, &program).await;
-        Work { run, store: Store::new(kup.state()), _kup: kup }
+        Work { run, store: RunStore::new(kup.state()), _kup: kup }
     }
 
     /// Lets a node show one more address while a condition holds.
@@ -71,7 +71,7 @@ impl Work {
 #[derive(Clone)]
 struct OneMoreAddress {
     shells: Arc<dyn Shells>,
-    world: Shared,
+    world: SharedWorld,
     node: &'static str,
     address: &'static str,
     holds: fn(&World) -> bool,

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
 use runtime::driver::RunError;
-use runtime::journal::Store;
-use sim::{Fault, Observer};
+use runtime::journal::RunStore;
+use sim::{Fault, LawObserver};
 
 use self::playbooks::{FaultResult, REHEARSALS, Rehearsal, Rollback};
 use crate::support::playbooks::{job, jobs};
@@ -45,7 +45,7 @@ fn every_playbook_succeeds_and_a_second_run_has_nothing_to_do() {
             let job = rehearsal.job(shape);
             let came = sim::runtime().block_on(async {
                 let root = tempfile::tempdir().unwrap();
-                let store = Store::new(root.path());
+                let store = RunStore::new(root.path());
                 let world = SimulatedRun::new(&job, &program).await;
                 let first = (world.begin(&store, None).await.unwrap(), world.changed(&store).len());
                 let world = world.again(&job, &program).await;
@@ -82,7 +82,7 @@ fn every_rollback_restores_what_the_playbook_promises() {
             let name = format!("{} on {:?}", rehearsal.playbook, job.shape);
             let (mut before, mut held, mut after, outcome) = sim::runtime().block_on(async {
                 let root = tempfile::tempdir().unwrap();
-                let store = Store::new(root.path());
+                let store = RunStore::new(root.path());
                 let world = SimulatedRun::new(&job, &program).await;
                 let (before, _) = world.state().await;
                 assert_eq!(world.begin(&store, None).await.unwrap(), Outcome::Paused, "{name}");
@@ -96,7 +96,7 @@ fn every_rollback_restores_what_the_playbook_promises() {
                     wrong.extend(refusal(&world, &store, step).await.map(|what| format!("{name}: {what}")));
                     return (before, held, world.end(&store).await.state, None);
                 }
-                let observer = Observer::start(&world.cluster);
+                let observer = LawObserver::start(&world.cluster);
                 let wanted = Input::Rollback { by: "ann".into(), why: String::new() };
                 let outcome = world.try_to_resume(&store, &ann(), wanted).await;
                 let after = world.end(&store).await.state;
@@ -138,7 +138,7 @@ fn every_rollback_restores_what_the_playbook_promises() {
 }
 
 /// Tries to roll back a run in which this step cannot be undone. Returns an error if this is not refused correctly.
-async fn refusal(world: &SimulatedRun, store: &Store, step: &str) -> Option<String> {
+async fn refusal(world: &SimulatedRun, store: &RunStore, step: &str) -> Option<String> {
     let journal = || std::fs::read(store.root().join("runs").join(world.run).join("journal.jsonl")).unwrap();
     let before = journal();
     let wanted = Input::Rollback { by: "ann".into(), why: String::new() };
@@ -161,7 +161,7 @@ fn every_playbook_survives_a_fault_or_pauses_with_the_reason() {
         let go = |job: &Job, fault: Option<Fault>, has_all_nodes: bool| {
             sim::runtime().block_on(async {
                 let root = tempfile::tempdir().unwrap();
-                let store = Store::new(root.path());
+                let store = RunStore::new(root.path());
                 let world = SimulatedRun::with(fault.into_iter().collect(), job, &program).await;
                 let outcome = world.begin(&store, None).await.unwrap();
                 // If the run pauses, a node may be down, so the state cannot be read.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use dsl::value::Value;
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 
 use crate::support::simulation::{Job, Point, SimulatedRun, ann, shipped};
 
@@ -29,7 +29,7 @@ fn marked(run: &SimulatedRun) -> usize {
 fn upgraded(given: &'static [(&'static str, &'static str)]) -> (usize, usize) {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let job = Job { playbook: "kubeadm-hops", given, shape: LARGE };
         let run = SimulatedRun::new(&job, &shipped(job.playbook, "")).await;
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Done));
@@ -62,7 +62,7 @@ fn a_rollback_and_a_second_run_remove_what_a_killed_run_has_left() {
     let program = shipped("workers-only", "");
     let job = Job { playbook: "workers-only", given: &[("move_once", "true")], shape: BEHIND };
     sim::runtime().block_on(async {
-        let killed = async |store: &Store| {
+        let killed = async |store: &RunStore| {
             let run = SimulatedRun::new(&job, &program).await;
             let is_marking = |event: &Event| match event {
                 Event::StepDone { step, .. } => run.stored.plan.step(*step).action == "mark old workers",
@@ -71,9 +71,9 @@ fn a_rollback_and_a_second_run_remove_what_a_killed_run_has_left() {
             // The same run without a kill shows when the workers are marked.
             let whole = tempfile::tempdir().unwrap();
             let same = SimulatedRun::new(&job, &program).await;
-            assert_eq!(same.begin(&Store::new(whole.path()), None).await, Some(Outcome::Done));
+            assert_eq!(same.begin(&RunStore::new(whole.path()), None).await, Some(Outcome::Done));
             assert_eq!(marked(&same), 0);
-            let written = same.events(&Store::new(whole.path())).iter().position(is_marking).unwrap() + 1;
+            let written = same.events(&RunStore::new(whole.path())).iter().position(is_marking).unwrap() + 1;
             let point = Point::Record { written, before_the_effects: false };
             assert_eq!(run.begin(store, Some(point)).await, None);
             assert!(marked(&run) > 1, "the workers are marked when kup is killed");
@@ -81,14 +81,14 @@ fn a_rollback_and_a_second_run_remove_what_a_killed_run_has_left() {
         };
 
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = killed(&store).await;
         let back = Input::Rollback { by: "ann".into(), why: String::new() };
         assert_eq!(run.resume(&store, &ann(), back).await, Outcome::Compensated);
         assert_eq!(marked(&run), 0, "after a rollback");
 
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = killed(&store).await;
         // The lock of the killed run must expire.
         run.ports.clock.sleep(Duration::from_secs(3600)).await;

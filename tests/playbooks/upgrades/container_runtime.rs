@@ -4,7 +4,7 @@ use std::path::Path;
 
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use runtime::port::Command;
 use sim::world::lock;
 use sim::{Cluster, Shape};
@@ -81,7 +81,7 @@ async fn releases(run: &SimulatedRun, name: &str) -> String {
     format!("{} {} {crictl}", node.kubelet.as_ref().unwrap(), node.runtime)
 }
 
-fn failures(run: &SimulatedRun, store: &Store) -> String {
+fn failures(run: &SimulatedRun, store: &RunStore) -> String {
     let is_failure = |event: &Event| matches!(event, Event::StepFailed { .. });
     format!("{:?}", run.events(store).into_iter().filter(is_failure).collect::<Vec<_>>())
 }
@@ -95,7 +95,7 @@ fn the_runtime_and_crictl_move_in_the_one_drain_of_each_node() {
     for (shape, release) in [(APT, "2.3.9"), (DNF, "2.3.9"), (ZYPPER, "2.3.9"), (FILES, "2.3.9")] {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let run = upgrade(cluster(shape, "w1", &[]), AUTO).await;
             assert_eq!(
                 run.begin(&store, None).await,
@@ -172,7 +172,7 @@ fn a_configuration_that_the_downloaded_containerd_refuses_stops_the_run_before_a
     for shape in [APT, FILES] {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let run = upgrade(cluster(shape, "w2", &[(CONFIGURATION, "version = 9\n")]), AUTO).await;
             assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
 
@@ -192,7 +192,7 @@ fn a_worker_whose_runtime_does_not_come_back_has_its_error_and_goes_back() {
     for shape in [APT, FILES] {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let file = format!("{RUNC}{SYSTEMD}{UNKNOWN_IO}");
             let run = upgrade(cluster(shape, "w1", &[(CONFIGURATION, &file)]), AUTO).await;
             assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
@@ -228,7 +228,7 @@ fn drop_ins(run: &SimulatedRun, node: &str) -> String {
 fn a_worker_goes_back_to_a_package_that_no_repository_has() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = upgrade(with_old_package(APT), AUTO).await;
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
         assert!(drop_ins(&run, "w1").ends_with("[Service]\nLimitNOFILE=infinity\n"));
@@ -243,7 +243,7 @@ fn a_worker_goes_back_to_a_package_that_no_repository_has() {
 fn a_package_that_kup_cannot_keep_needs_a_decision_before_any_change() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = upgrade(with_old_package(&format!("{DNF}packages = \"dnf\"\n")), AUTO).await;
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
 
@@ -292,7 +292,7 @@ fn one_decision_takes_an_unsupported_step_and_nothing_else() {
 fn a_setting_that_the_new_containerd_ignores_stops_the_run_before_any_change() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let table = "[plugins.\"io.containerd.grpc.v1.cri\".registry.configs.\"harbor.example\".tls]\nca_file = \"/ca.crt\"\n";
         let run = upgrade(cluster(APT, "w2", &[(CONFIGURATION, &format!("{RUNC}{SYSTEMD}{table}"))]), AUTO).await;
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
@@ -307,7 +307,7 @@ fn a_setting_that_the_new_containerd_ignores_stops_the_run_before_any_change() {
 fn a_control_plane_node_has_its_old_runtime_again_at_the_pause() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let file = format!("{RUNC}{SYSTEMD}{UNKNOWN_IO}");
         let run = upgrade(cluster(APT, "cp1", &[(CONFIGURATION, &file)]), AUTO).await;
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
@@ -338,7 +338,7 @@ fn a_killed_upgrade_of_the_runtime_continues_or_goes_back_with_its_hold() {
     let wrong = side_by_side(&cases, |(shape, change, goes_back)| {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let cluster = cluster(shape, "cp1", &[]);
             lock(&cluster.world).nodes["cp1"].packages.held.insert("containerd.io".to_string());
             let run = SimulatedRun::on(cluster, &JOB, &program).await;
@@ -415,7 +415,7 @@ fn crictl_and_ctr_use_the_socket_of_the_kubelet() {
     for shape in [APT, shape!("crictl = false\n")] {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let cluster =
                 cluster(shape, "cp1", &[(CONFIGURATION, &listens), ("/etc/default/kubelet", flags)]);
             let ask = Command::read(["ctr", "-n", "k8s.io", "tasks", "ls"]).as_root();

@@ -2,7 +2,7 @@
 
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use serde_json::{Value, json};
 use sim::world::lock;
 use sim::{Cluster, Shape};
@@ -56,7 +56,7 @@ fn flags(cluster: &Cluster, node: &str) -> String {
     lock(&cluster.world).nodes[node].files.text(FLAGS).unwrap()
 }
 
-fn failures(run: &SimulatedRun, store: &Store) -> String {
+fn failures(run: &SimulatedRun, store: &RunStore) -> String {
     let failed = run.events(store).into_iter().filter(|event| matches!(event, Event::StepFailed { .. }));
     format!("{:?}", Vec::from_iter(failed))
 }
@@ -68,7 +68,7 @@ async fn edited_addons_get_only_a_new_image() {
         let run = planned(&cluster).await;
         edit_addons(&cluster);
 
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Done), "{}", failures(&run, &store));
         assert_addons_are_kept_and_upgraded(&cluster);
     }
@@ -80,7 +80,7 @@ async fn a_kill_loses_no_edit_and_no_image() {
         let (cluster, root) = (cluster("1+0@v1.33.4"), tempfile::tempdir().unwrap());
         edit_addons(&cluster);
         edit_flags(&cluster, "cp1", |text| format!("# ours\n{text}KUBELET_EXTRA_ARGS=--max-pods=66\n"));
-        let (run, store) = (planned(&cluster).await, Store::new(root.path()));
+        let (run, store) = (planned(&cluster).await, RunStore::new(root.path()));
         if run.begin(&store, Some(Point::Change(changes))).await.is_some() {
             return assert!(changes > 10);
         }
@@ -110,7 +110,7 @@ async fn a_variable_in_the_flags_file_blocks_the_plan_or_stops_the_step() {
         assert_eq!(!plan.failed.blockers.is_empty(), is_blocked);
     }
 
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
     assert!(failures(&run, &store).contains("would lose the variable HTTP_PROXY"));
     assert!(flags(&cluster, "w1").contains("HTTP_PROXY"));
@@ -123,7 +123,7 @@ async fn a_kubelet_setting_that_is_newer_than_the_preflight_stops_kubeadm() {
     let (cluster, root) = (cluster("1+2@v1.33.4"), tempfile::tempdir().unwrap());
     let run = SimulatedRun::on(cluster.clone(), &JOB, &shipped(JOB.playbook, edit)).await;
 
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
     assert!(failures(&run, &store).contains("has maxPods: 250"), "{}", failures(&run, &store));
     assert!(lock(&cluster.world).nodes["w1"].files.text(CONFIG).unwrap().contains("maxPods: 250"));

@@ -5,7 +5,7 @@ use dsl::program::Program;
 use engine::event::{Event, Outcome};
 use engine::law;
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 
 use crate::support::Kup;
 use crate::support::simulation::{Job, Point, SimulatedRun, ann, shipped};
@@ -26,7 +26,7 @@ const REBOOT: Job = Job {
 };
 
 /// Returns the nodes of each event about nodes that joined during the run.
-fn joined(run: &SimulatedRun, store: &Store) -> Vec<Vec<String>> {
+fn joined(run: &SimulatedRun, store: &RunStore) -> Vec<Vec<String>> {
     let nodes = run.events(store).into_iter().filter_map(|event| match event {
         Event::NodesJoined { nodes } => Some(nodes),
         _ => None,
@@ -39,7 +39,7 @@ fn resumed() -> Input {
 }
 
 /// Upgrades a worker that the first run has not upgraded. Nothing else must change.
-async fn upgrade_only(node: &str, first: &SimulatedRun, program: &Program, store: &Store) -> SimulatedRun {
+async fn upgrade_only(node: &str, first: &SimulatedRun, program: &Program, store: &RunStore) -> SimulatedRun {
     let second = first.only(&[node], &UPGRADE, program).await;
     let broken = law::violations(&second.stored.plan, &second.stored.inventory);
     assert!(broken.is_empty(), "{broken:#?}");
@@ -58,7 +58,7 @@ fn another_run_upgrades_only_the_worker_that_joined_during_the_first_one() {
     let program = shipped(UPGRADE.playbook, "");
     sim::runtime().block_on(async {
         let kup = Kup::new();
-        let store = Store::new(kup.state());
+        let store = RunStore::new(kup.state());
         let first = SimulatedRun::new(&UPGRADE, &program).await;
         assert_eq!(first.begin(&store, None).await, Some(Outcome::Done), "w6 is only left to do");
         assert_eq!(joined(&first, &store), [["w6"]]);
@@ -79,7 +79,7 @@ fn another_run_upgrades_only_the_worker_that_joined_during_the_first_one() {
 }
 
 /// Records that a user leaves a worker out of a run that was killed, as `kup resume --without` does.
-fn exclude(node: &str, run: &SimulatedRun, store: &Store) {
+fn exclude(node: &str, run: &SimulatedRun, store: &RunStore) {
     let (mut journal, _) = store.open(Some(run.run)).unwrap().resume(&run.stored, false).unwrap();
     let excluded = Event::NodeExcluded { node: node.into(), by: "ann".into(), why: String::new() };
     let at = journal.last_at();
@@ -92,7 +92,7 @@ fn another_run_upgrades_only_the_worker_that_was_excluded_of_the_first_one() {
     let program = shipped(UPGRADE.playbook, "");
     sim::runtime().block_on(async {
         let kup = Kup::new();
-        let store = Store::new(kup.state());
+        let store = RunStore::new(kup.state());
         let first = SimulatedRun::new(&job, &program).await;
         let killed = Point::Record { written: 4, before_the_effects: true };
         assert_eq!(first.begin(&store, Some(killed)).await, None);
@@ -126,7 +126,7 @@ fn a_run_for_one_worker_does_not_expect_the_new_version_on_the_others() {
     let program = shipped(UPGRADE.playbook, "");
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = SimulatedRun::new(&job, &program).await.only(&["w1"], &job, &program).await;
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Done));
         let changed = run.changed(&store);
@@ -140,7 +140,7 @@ fn reports_the_worker(point: Option<Point>) -> usize {
     let program = shipped(REBOOT.playbook, "");
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = SimulatedRun::new(&REBOOT, &program).await;
         let outcome = match run.begin(&store, point).await {
             Some(outcome) => outcome,

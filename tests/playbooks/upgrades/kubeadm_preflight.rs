@@ -2,7 +2,7 @@
 
 use engine::event::{Event, Outcome};
 use engine::problem::{Failure, Remedy};
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use serde_json::json;
 use sim::world::lock;
 use sim::{Cluster, Shape};
@@ -19,7 +19,7 @@ fn cluster() -> Cluster {
 /// Runs an upgrade. Returns its failure, which must come before any change.
 async fn upgrade(cluster: &Cluster, job: &Job) -> Option<Failure> {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     let run = SimulatedRun::on(cluster.clone(), job, &shipped(job.playbook, "")).await;
     if run.begin(&store, None).await == Some(Outcome::Done) {
         return None;

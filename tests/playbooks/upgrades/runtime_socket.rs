@@ -2,7 +2,7 @@
 
 use engine::event::Outcome;
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use serde_json::json;
 use sim::world::lock;
 use sim::{Cluster, Shape};
@@ -24,7 +24,7 @@ fn state(cluster: &Cluster) -> (String, Option<String>, Option<String>) {
 }
 
 /// Upgrades a worker whose runtime has an unusual socket. Returns the run, and the state before it.
-async fn upgraded(store: &Store) -> (SimulatedRun, (String, Option<String>, Option<String>)) {
+async fn upgraded(store: &RunStore) -> (SimulatedRun, (String, Option<String>, Option<String>)) {
     let shape = "version = \"v1.34.2\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 2\nversion = \"v1.33.4\"\n";
     let cluster = Cluster::start(Shape::from_toml(shape).unwrap(), 7, Vec::new());
     {
@@ -48,7 +48,7 @@ async fn upgraded(store: &Store) -> (SimulatedRun, (String, Option<String>, Opti
 fn a_rollback_restores_all_that_kubeadm_has_changed() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let (run, before) = upgraded(&store).await;
         let back = Input::Rollback { by: "ann".into(), why: String::new() };
         assert_eq!(run.resume(&store, &ann(), back).await, Outcome::Compensated);
@@ -60,7 +60,7 @@ fn a_rollback_restores_all_that_kubeadm_has_changed() {
 fn a_later_downgrade_gives_the_kubelet_its_socket_back() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let (run, _) = upgraded(&store).await;
         let job = Job { playbook: "rollback-worker", given: &[("to", "v1.33.4")], shape: "" };
         let run = run.again(&job, &shipped(job.playbook, "")).await;
@@ -75,7 +75,7 @@ fn a_later_downgrade_gives_the_kubelet_its_socket_back() {
 fn kubeadm_runs_once_on_a_worker_whose_packages_were_upgraded_by_hand() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let cluster = Cluster::start(Shape::parse("1+2@v1.34.2").unwrap(), 7, Vec::new());
         let flags = format!("KUBELET_KUBEADM_ARGS=\"--container-runtime-endpoint={SOCKET} --v=2\"\n");
         lock(&cluster.world).nodes["w1"].files.write(FLAGS, flags, 0o644);

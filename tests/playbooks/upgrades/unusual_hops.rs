@@ -2,7 +2,7 @@
 
 use engine::event::Outcome;
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use sim::world::lock;
 use sim::{Cluster, Shape};
 
@@ -37,7 +37,7 @@ fn a_cluster_goes_to_a_candidate_only_on_request() {
 fn workers_come_back_from_a_candidate() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let job = Job {
             playbook: "workers-only",
             given: &[("candidates", "allow"), ("mirror", CANDIDATES)],
@@ -63,7 +63,7 @@ fn a_worker_that_would_keep_the_flag_of_the_pause_image_is_not_drained() {
     ] {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
-            let store = Store::new(root.path());
+            let store = RunStore::new(root.path());
             let cluster = start(control_plane, "v1.34.4");
             let flags = "KUBELET_KUBEADM_ARGS=\"--pod-infra-container-image=registry.k8s.io/pause:3.10.1\"\n";
             lock(&cluster.world).nodes["w1"].files.write("/var/lib/kubelet/kubeadm-flags.env", flags, 0o644);

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use engine::event::{Event, Outcome};
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use serde_json::json;
-use sim::world::{Service, lock};
+use sim::world::{SystemdService, lock};
 use sim::{Cluster, Shape};
 
 use crate::support::Kup;
@@ -22,7 +22,7 @@ fn cluster(shape: &str) -> Cluster {
 /// Runs a playbook to its end, and returns the warnings of its steps.
 async fn run(cluster: &Cluster, playbook: &'static str, given: Given) -> String {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     let job = Job { playbook, given, shape: "" };
     let run = SimulatedRun::on(cluster.clone(), &job, &shipped(playbook, "")).await;
     let outcome = run.begin(&store, None).await;
@@ -196,7 +196,7 @@ async fn the_resolv_conf_of_a_node_is_a_loss_unless_kubeadm_writes_it_again() {
         {
             let mut world = lock(&cluster.world);
             let node = world.nodes.get_mut("w1").unwrap();
-            node.services.insert("systemd-resolved".into(), Service { active: true, enabled: true });
+            node.services.insert("systemd-resolved".into(), SystemdService { active: true, enabled: true });
             let text = format!("{}resolvConf: {file}\n", node.files.text(KUBELET).unwrap());
             node.files.write(KUBELET, text, 0o644);
         }

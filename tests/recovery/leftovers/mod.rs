@@ -11,7 +11,7 @@ use dsl::program::Program;
 use dsl::source::{LoadError, Loader};
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use runtime::journal::Store;
+use runtime::journal::RunStore;
 use runtime::port::Command;
 use serde_json::{Value, json};
 use sim::Fault;
@@ -103,7 +103,7 @@ fn left(before: &[String], run: &SimulatedRun) -> Vec<String> {
 /// Runs a job from a machine that has no earlier journal. Returns how it ends, and the messages of its failures.
 async fn elsewhere(first: &SimulatedRun, job: &Job, program: &Program) -> (Outcome, String) {
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     let run = first.only(&[], job, program).await;
     let outcome = run.begin(&store, None).await.unwrap();
     let mut failures = String::new();
@@ -118,7 +118,7 @@ async fn elsewhere(first: &SimulatedRun, job: &Job, program: &Program) -> (Outco
 /// Starts a job, kills kup, and throws its journal away.
 async fn killed(run: SimulatedRun, point: Point) -> SimulatedRun {
     let root = tempfile::tempdir().unwrap();
-    assert_eq!(run.begin(&Store::new(root.path()), Some(point)).await, None, "{point:?}");
+    assert_eq!(run.begin(&RunStore::new(root.path()), Some(point)).await, None, "{point:?}");
     run.ports.clock.sleep(LOCK).await;
     run
 }
@@ -136,7 +136,7 @@ async fn refusals_of_validate(run: &SimulatedRun) -> Vec<String> {
 fn changes_of(job: &Job, program: &Program) -> usize {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
-        let store = Store::new(root.path());
+        let store = RunStore::new(root.path());
         let run = SimulatedRun::new(job, program).await;
         let before = state(&run);
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Done));
@@ -226,7 +226,7 @@ async fn a_control_plane_node_comes_back_after_an_abort_and_the_loss_of_the_jour
     let has_keepalived = || lock(&run.cluster.world).nodes["cp2"].services["keepalived"].active;
 
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
     let abort = Input::Abort { by: "ann".into(), why: "no time".into() };
     assert_eq!(run.resume(&store, &ann(), abort).await, Outcome::Failed);
@@ -378,7 +378,7 @@ async fn a_broken_node_stays_cordoned_and_out_of_its_load_balancer() {
         let root = tempfile::tempdir().unwrap();
         let run = SimulatedRun::with(vec![Fault::parse(fault).unwrap()], &job, &extended(job.playbook)).await;
         let before = state(&run);
-        assert_eq!(run.begin(&Store::new(root.path()), None).await, Some(Outcome::Paused), "{fault}");
+        assert_eq!(run.begin(&RunStore::new(root.path()), None).await, Some(Outcome::Paused), "{fault}");
         let cordon = json!({ "metadata": { "annotations": { "kup.dev/cordoned": "old" } }, "spec": { "unschedulable": true } });
         patch(&run, "w1", cordon.clone()).await;
         patch(&run, "w3", cordon).await;

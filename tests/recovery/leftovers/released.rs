@@ -79,7 +79,7 @@ async fn the_regression_of_0_7_0_and_the_crash_loop_of_0_8_0_are_read() {
     add_lease(&run, "kup-unfinished", records, json!({}));
 
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     let reboot = run.only(&[], &REBOOT, &shipped(REBOOT.playbook, "")).await;
     assert_eq!(reboot.begin(&store, None).await, Some(Outcome::Done));
     let events = format!("{:?}", reboot.events(&store));
@@ -133,7 +133,7 @@ async fn the_workloads_of_0_3_0_are_compared() {
     run.ports.shells.here().write("/workloads.json", saved.to_string().as_bytes(), 0o600).await.unwrap();
 
     let root = tempfile::tempdir().unwrap();
-    let store = Store::new(root.path());
+    let store = RunStore::new(root.path());
     let job = Job { playbook: "validate", given: &[("before", "/workloads.json")], shape: SMALL };
     let validation = run.only(&[], &job, &shipped(job.playbook, "")).await;
     validation.begin(&store, None).await;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use operations::environment::Environment;
 use operations::options::{GlobalOptions, RunOptions};
-use operations::{Context, Listener, Notice, PasswordSource};
+use operations::{Context, Notice, NoticeListener, PasswordSource};
 use serde_json::Value as Json;
 use sim::world::{World, lock};
 
@@ -31,7 +31,7 @@ pub(super) struct End {
 
 struct Nobody;
 
-impl Listener for Nobody {
+impl NoticeListener for Nobody {
     fn notice(&self, _: Notice<'_>) {}
 }
 

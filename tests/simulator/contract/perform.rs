@@ -94,7 +94,7 @@ fn context(step: &Step, ports: &Ports, inventory: &Arc<Inventory>, folder: &Path
         timeout: std::time::Duration::from_millis(step.timeout),
         long: step.long,
         // The recording has the output of commands, but not the result of a file, which kup computes itself.
-        gives: step.kind != dsl::program::Kind::File,
+        gives: step.kind != dsl::program::VerbKind::File,
         result_use: Default::default(),
         again: false,
         has_new_settings: false,

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use stdlib::drain_forecast::{DrainForecast, Impact};
+use stdlib::drain_forecast::{DrainForecast, WorkloadImpact};
 
 use super::layout::{Layout, has_condition, locate};
 use super::*;
@@ -36,7 +36,7 @@ pub(super) struct Stop {
 pub(super) struct Story {
     pub(super) scenario: Scenario,
     /// What the plan has announced.
-    pub(super) impacts: Vec<Impact>,
+    pub(super) impacts: Vec<WorkloadImpact>,
     pub(super) drains: Vec<DrainForecast>,
     pub(super) warnings: Vec<String>,
     pub(super) acts: Vec<(Duration, String)>,
@@ -84,7 +84,7 @@ impl Story {
         &self.layouts[self.layouts.iter().rposition(|(at, _)| *at <= time).unwrap_or(0)..]
     }
 
-    fn impact(&self, app: usize) -> Option<&Impact> {
+    fn impact(&self, app: usize) -> Option<&WorkloadImpact> {
         let name = format!("default/{}", self.scenario.apps[app].name);
         self.impacts.iter().find(|impact| impact.workload == name)
     }

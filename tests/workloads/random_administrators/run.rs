@@ -6,9 +6,9 @@ use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::request::RunRequest;
 use operations::prepare::Connector;
 use operations::record::run_record::RunRecord;
-use operations::run::caller::{Attendance, RunCaller};
+use operations::run::caller::{RunAttendance, RunCaller};
 use operations::run::launch;
-use operations::{Context, Error, Exit, Listener, Notice, PasswordSource};
+use operations::{Context, Error, Exit, Notice, NoticeListener, PasswordSource};
 use tokio::sync::mpsc::Sender;
 
 use super::judge::Stop;
@@ -108,12 +108,12 @@ impl Caller {
 }
 
 impl RunCaller for Caller {
-    fn attend(&self, _: &RunRecord, _: &Arc<Inventory>, _: Sender<Input>) -> Box<dyn Attendance> {
+    fn attend(&self, _: &RunRecord, _: &Arc<Inventory>, _: Sender<Input>) -> Box<dyn RunAttendance> {
         Box::new(self.clone())
     }
 }
 
-impl Attendance for Caller {
+impl RunAttendance for Caller {
     fn gives_approvals(&self) -> bool {
         false
     }
@@ -131,7 +131,7 @@ impl Attendance for Caller {
 
 struct Nobody;
 
-impl Listener for Nobody {
+impl NoticeListener for Nobody {
     fn notice(&self, notice: Notice<'_>) {
         if let Notice::BrokenLaw { sentence } = notice {
             println!("{sentence}");

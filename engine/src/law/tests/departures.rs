@@ -1,7 +1,7 @@
 //! Nodes that leave the cluster still count.
 
 use super::*;
-use crate::law::{Guard, LiveCluster};
+use crate::law::{LawGuard, LiveCluster};
 
 const NONE: [&str; 0] = [];
 
@@ -67,7 +67,7 @@ fn the_last_worker_waits_for_a_new_one() {
             room: room.iter().map(|name| name.to_string()).collect(),
             ..LiveCluster::default()
         };
-        Guard::new(&plan.clone().into(), &cluster)
+        LawGuard::new(&plan.clone().into(), &cluster)
             .last_worker(&plan.steps[0], &live, is_new, &|node| node == "w4")
             .is_some()
     };

@@ -2,11 +2,11 @@
 
 use super::*;
 use crate::law::live::{
-    Conflict, LiveCluster, LiveServer, Places, conflict, depends_on_cluster, full_batch, held_without,
-    own_undo_conflict,
+    LawConflict, LiveCluster, LiveServer, WorkerPlaces, conflict, depends_on_cluster, full_batch,
+    held_without, own_undo_conflict,
 };
 use crate::law::{ServerProblem, ServerSeverity};
-use crate::plan::Work;
+use crate::plan::ExpectedWork;
 
 /// Returns three control plane nodes. `problem` is the one that is out of service, if there is one.
 fn live(versions: [&str; 3], problem: &str) -> LiveCluster {
@@ -21,7 +21,7 @@ fn live(versions: [&str; 3], problem: &str) -> LiveCluster {
 }
 
 /// Returns the conflict of the first step with this verb and node, in a loop over a set.
-fn found(set: &str, steps: &[&str], verb: &str, node: &str, live: &LiveCluster) -> Option<Conflict> {
+fn found(set: &str, steps: &[&str], verb: &str, node: &str, live: &LiveCluster) -> Option<LawConflict> {
     let plan = planned(&cluster(OLD, OLD), &each(set, steps), &[]);
     let mut all = plan.steps.iter();
     let step = all.find(|step| step.action == verb && step.node.as_deref() == Some(node));
@@ -149,9 +149,10 @@ fn new_kubelets_need_the_upgrade_of_their_api_servers() {
 #[test]
 fn failed_workers_use_places_of_a_batch() {
     let plan = planned(&cluster(OLD, OLD), &each("workers batch=3", &["drain"]), &[]);
-    let judged = |places: Places<'_>| full_batch(&plan.steps[0], &places).map(|found| found.reason);
-    let found =
-        |taken: usize, failed: &[&str]| judged(Places { batch: Some(3), taken, failed: failed.to_vec() });
+    let judged = |places: WorkerPlaces<'_>| full_batch(&plan.steps[0], &places).map(|found| found.reason);
+    let found = |taken: usize, failed: &[&str]| {
+        judged(WorkerPlaces { batch: Some(3), taken, failed: failed.to_vec() })
+    };
     assert_eq!(found(3, &[]), None);
     assert_eq!(found(2, &["w4"]), None);
     let reason = "w4 is NotReady, and `batch` allows only 3 out of service (safety rule budget)";
@@ -160,7 +161,7 @@ fn failed_workers_use_places_of_a_batch() {
     assert_eq!(found(2, &["w3", "w4"]).as_deref(), Some(reason));
     let reason =
         "w4 is NotReady, and without an `each`, only one worker may be out of service (safety rule budget)";
-    let without_each = judged(Places { batch: None, taken: 1, failed: vec!["w4"] });
+    let without_each = judged(WorkerPlaces { batch: None, taken: 1, failed: vec!["w4"] });
     assert_eq!(without_each.as_deref(), Some(reason));
 }
 
@@ -171,7 +172,7 @@ fn an_undo_needs_the_drain_of_its_step() {
         let mut plan = planned(&cluster(OLD, OLD), &format!("{}\n{task}", each("workers", steps)), &[]);
         let is_install = |step: &Step| step.action == "install" && step.node.as_deref() == Some("w2");
         let at = plan.steps.iter().position(is_install).unwrap();
-        plan.steps[at].work = Work::Change { current: OLD.into(), desired: to.into() };
+        plan.steps[at].work = ExpectedWork::Change { current: OLD.into(), desired: to.into() };
         let drain = drains(&plan).get(needs_drained(&plan.steps[at])?)?[0];
         is_repeatable(plan.step(drain)).then(|| plan.step(drain).key.clone())
     };

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::thread::{self, available_parallelism};
 
-use dsl::program::{self, Binding, Block, Claim, Effect, ExprKind, Kind, Program, Set, Stmt};
+use dsl::program::{self, Binding, Block, BuiltInNodeSet, Claim, Effect, ExprKind, Program, Stmt, VerbKind};
 use dsl::value::{Type, Value, Version};
 use petgraph::Direction;
 use petgraph::algo::toposort;
@@ -12,7 +12,7 @@ use petgraph::algo::toposort;
 use super::*;
 use crate::plan::tests::dice::Dice;
 use crate::plan::tests::*;
-use crate::plan::{Branch, ScopeId, ScopeKind, Vertex, Work};
+use crate::plan::{Branch, ExpectedWork, ScopeId, ScopeKind, Vertex};
 
 /// The tasks that [`random_program`] adds to the verbs for tests.
 const REBOOT: u32 = 13;
@@ -87,7 +87,8 @@ impl Writer<'_> {
                 let is_control_plane = self.dice.chance(30);
                 let number = 1 + self.dice.roll(2);
                 let body = (0..number).map(|_| self.step(here(), is_control_plane)).collect();
-                let nodes = if is_control_plane { Set::ControlPlane } else { Set::Workers };
+                let nodes =
+                    if is_control_plane { BuiltInNodeSet::ControlPlane } else { BuiltInNodeSet::Workers };
                 let mut lanes = crate::plan::tests::each(set(nodes), body);
                 lanes.batch = Some(lit(Value::Number(if self.dice.chance(50) { 1 } else { 3 })));
                 lanes.canary = self.dice.chance(20).then(|| lit(Value::Number(1)));
@@ -112,7 +113,7 @@ fn random_program(dice: &mut Dice, nodes: Vec<(String, bool)>) -> Program {
     let mut reboot = program.tasks[RESTART as usize].clone();
     reboot.name = "reboot".into();
     // As in the standard library. A rollback would repeat a service restart, and the enumeration has no rollbacks.
-    reboot.header.kind = Kind::Ordinary;
+    reboot.header.kind = VerbKind::Ordinary;
     reboot.header.follows.clear();
     reboot.header.ensures = vec![Claim { of: vec![local(0)], ..claim("kubelet_restarted") }];
     let mut controllers = program.tasks[APPLY as usize].clone();
@@ -141,7 +142,7 @@ fn random_plan(dice: &mut Dice) -> (Program, Plan, Inventory) {
         }
         for step in &mut plan.steps {
             if dice.chance(5) {
-                step.work = Work::NotNeeded(String::new());
+                step.work = ExpectedWork::NotNeeded(String::new());
             }
         }
         let known = ["drained(w1)", "snapshot(cluster)"].into_iter().filter(|_| dice.chance(15));

@@ -6,20 +6,20 @@ use std::ops::Range;
 
 use dsl::code;
 use dsl::eval::FIRST_SETTING;
-use dsl::program::{self, Attachment, Block, Expr, Point, Policy};
+use dsl::program::{self, Attachment, AttachmentPoint, Block, Expr, Policy};
 use dsl::value::Value;
 
-use super::attachment_effects::{Line, Source};
-use super::expand::{Place, node_in};
+use super::attachment_effects::{AttachmentLine, SettingSource};
+use super::expand::{ExpansionPlace, node_in};
 use super::policies::Policies;
-use super::{Draft, Frame, plan_error};
+use super::{Frame, PlanDraft, plan_error};
 use crate::inventory::Inventory;
 use crate::plan::{AttachedBlock, Gate, Plan, ScopeId, ScopeKind, Step, Undo, service};
 
 /// The scopes of a plan that take nodes out of service, by their keys. Only a whole lane shows this, so they come from an
 /// earlier expansion.
 #[derive(Default)]
-pub(super) struct Outages {
+pub(super) struct OutageScopes {
     lanes: HashSet<String>,
     /// The `each` blocks with such a lane of a control plane node.
     of_control_plane: HashSet<String>,
@@ -27,17 +27,16 @@ pub(super) struct Outages {
     of_workers: HashSet<String>,
 }
 
-impl Outages {
+impl OutageScopes {
     /// Returns whether an attachment of a program needs them.
     pub(super) fn are_needed(program: &program::Program) -> bool {
-        program
-            .attachments
-            .iter()
-            .any(|attachment| !matches!(attachment.point, Point::Verb(_) | Point::Stage(_)))
+        program.attachments.iter().any(|attachment| {
+            !matches!(attachment.point, AttachmentPoint::Verb(_) | AttachmentPoint::Stage(_))
+        })
     }
 
-    pub(super) fn of(plan: &Plan, inventory: &Inventory) -> Outages {
-        let mut outages = Outages::default();
+    pub(super) fn of(plan: &Plan, inventory: &Inventory) -> OutageScopes {
+        let mut outages = OutageScopes::default();
         for step in plan.ids().filter(|id| !plan.is_attached(*id)).map(|id| plan.step(id)) {
             let Some(node) = service::taken_out(step) else { continue };
             let Some(lane) = plan.around(step.scope).find(|scope| plan.node_of(*scope) == Some(node)) else {
@@ -54,19 +53,20 @@ impl Outages {
     }
 
     /// Returns whether a point is the `each` with this key.
-    pub(super) fn is_each(&self, point: &Point, key: &str) -> bool {
-        (*point == Point::ControlPlane && self.of_control_plane.contains(key))
-            || (*point == Point::Workers && self.of_workers.contains(key))
+    pub(super) fn is_each(&self, point: &AttachmentPoint, key: &str) -> bool {
+        (*point == AttachmentPoint::ControlPlane && self.of_control_plane.contains(key))
+            || (*point == AttachmentPoint::Workers && self.of_workers.contains(key))
     }
 
     /// Returns whether a point is the lane with this key.
-    pub(super) fn is_lane(&self, point: &Point, key: &str, has_canaries: bool) -> bool {
-        (*point == Point::Outage || (*point == Point::Canary && has_canaries)) && self.lanes.contains(key)
+    pub(super) fn is_lane(&self, point: &AttachmentPoint, key: &str, has_canaries: bool) -> bool {
+        (*point == AttachmentPoint::Outage || (*point == AttachmentPoint::Canary && has_canaries))
+            && self.lanes.contains(key)
     }
 }
 
 /// An attachment at one point.
-pub(super) struct Match<'p> {
+pub(super) struct AttachmentMatch<'p> {
     index: usize,
     attachment: &'p Attachment,
     /// The frame of its `before`, and later that of its `after`.
@@ -74,24 +74,24 @@ pub(super) struct Match<'p> {
     /// The values of its `set` lines, by the IDs of their settings.
     values: Vec<(u32, Value)>,
     /// These lines.
-    sources: Vec<Source>,
+    sources: Vec<SettingSource>,
     /// The index of its `before` in [`Plan::attached`].
     before: Option<usize>,
     /// Whether its `before` has a change that no rollback undoes.
     has_lasting_change: bool,
 }
 
-impl<'p> Match<'p> {
-    fn new(index: usize, attachment: &'p Attachment, frame: Frame) -> Match<'p> {
+impl<'p> AttachmentMatch<'p> {
+    fn new(index: usize, attachment: &'p Attachment, frame: Frame) -> AttachmentMatch<'p> {
         let (values, sources) = (Vec::new(), Vec::new());
-        Match { index, attachment, frame, values, sources, before: None, has_lasting_change: false }
+        AttachmentMatch { index, attachment, frame, values, sources, before: None, has_lasting_change: false }
     }
 }
 
 /// The attachments at one point, in the order of their files.
 #[derive(Default)]
-pub(super) struct Matches<'p> {
-    all: Vec<Match<'p>>,
+pub(super) struct AttachmentMatches<'p> {
+    all: Vec<AttachmentMatch<'p>>,
     /// The id of the first step of the point.
     pub(super) first_step: u32,
     /// The id of the first step of its `before` blocks.
@@ -102,7 +102,7 @@ pub(super) struct Matches<'p> {
     pub(super) has_only_canaries: bool,
 }
 
-impl<'p> Matches<'p> {
+impl<'p> AttachmentMatches<'p> {
     pub(super) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
@@ -120,7 +120,10 @@ impl<'p> Matches<'p> {
 
     /// Returns the indexes of the attachments to the canary.
     pub(super) fn of_canary(&self) -> impl Iterator<Item = usize> {
-        self.all.iter().filter(|found| found.attachment.point == Point::Canary).map(|found| found.index)
+        self.all
+            .iter()
+            .filter(|found| found.attachment.point == AttachmentPoint::Canary)
+            .map(|found| found.index)
     }
 
     /// Returns whether an `after` uses the result of the point.
@@ -129,18 +132,18 @@ impl<'p> Matches<'p> {
     }
 }
 
-impl<'p> Draft<'p> {
+impl<'p> PlanDraft<'p> {
     /// Returns the attachments of a call.
     pub(super) fn matches_of_call(
         &mut self,
         call: &program::Step,
         stage: Option<ScopeId>,
         frame: &Frame,
-    ) -> Matches<'p> {
+    ) -> AttachmentMatches<'p> {
         let task = self.task(call);
-        let is_point = |_: &Outages, point: &Point| matches!(point, Point::Verb(name) if *name == task.name);
+        let is_point = |_: &OutageScopes, point: &AttachmentPoint| matches!(point, AttachmentPoint::Verb(name) if *name == task.name);
         if !self.program.attachments.iter().any(|attachment| is_point(&self.outages, &attachment.point)) {
-            return Matches::default();
+            return AttachmentMatches::default();
         }
         // The call itself reports an argument without a value.
         let named =
@@ -153,12 +156,13 @@ impl<'p> Draft<'p> {
     /// Returns the attachments of a point. Without a `stage`, the point is in an `undo` block, and is not counted.
     pub(super) fn matches(
         &mut self,
-        is_point: &dyn Fn(&Outages, &Point) -> bool,
+        is_point: &dyn Fn(&OutageScopes, &AttachmentPoint) -> bool,
         node: Option<&str>,
         stage: Option<ScopeId>,
         outer: &Frame,
-    ) -> Matches<'p> {
-        let mut matches = Matches { first_line: self.effects.next(), ..Matches::default() };
+    ) -> AttachmentMatches<'p> {
+        let mut matches =
+            AttachmentMatches { first_line: self.effects.next(), ..AttachmentMatches::default() };
         let program = self.program;
         for (index, attachment) in program.attachments.iter().enumerate() {
             if outer.has_no_points || !is_point(&self.outages, &attachment.point) {
@@ -178,7 +182,7 @@ impl<'p> Draft<'p> {
                 let hints = ["add `where name in nodes`, so that it matches only steps that run on a node"];
                 self.find(plan_error(code::K0903, Some(attachment.span), text, "not always a node", &hints));
             } else if is_match {
-                let found = self.with_lines(Match::new(index, attachment, frame), stage.is_some());
+                let found = self.with_lines(AttachmentMatch::new(index, attachment, frame), stage.is_some());
                 matches.all.push(found);
             }
         }
@@ -187,7 +191,11 @@ impl<'p> Draft<'p> {
 
     /// Returns the last attachment of a lane with `set batch=1`. These lines have their effect, and so has each batch that a
     /// loop with `at_once` lanes cannot exceed.
-    pub(super) fn apply_batch_limits(&self, matches: &Matches<'p>, at_once: usize) -> Option<usize> {
+    pub(super) fn apply_batch_limits(
+        &self,
+        matches: &AttachmentMatches<'p>,
+        at_once: usize,
+    ) -> Option<usize> {
         for found in &matches.all {
             for (source, (setting, value)) in found.sources.iter().zip(&found.values) {
                 let is_met =
@@ -202,14 +210,14 @@ impl<'p> Draft<'p> {
     }
 
     /// Evaluates the values of a match, and begins to follow its lines if it `counts`.
-    fn with_lines(&mut self, mut found: Match<'p>, counts: bool) -> Match<'p> {
+    fn with_lines(&mut self, mut found: AttachmentMatch<'p>, counts: bool) -> AttachmentMatch<'p> {
         for (line, (setting, written)) in found.attachment.settings.iter().enumerate() {
             let Some(value) = self.eval(written, &found.frame) else { continue };
-            let mut source = Source { setting: *setting, attachment: found.index, used: None };
+            let mut source = SettingSource { setting: *setting, attachment: found.index, used: None };
             if counts {
                 let text = format!("set {}={}", self.program.param(*setting).name, value.brief());
                 let node = found.frame.here.as_deref();
-                let used = self.effects.begin(found.index, Line::Set(line), text, node);
+                let used = self.effects.begin(found.index, AttachmentLine::Set(line), text, node);
                 self.effects.note_value(used, *setting, &value);
                 source.used = Some(used);
             }
@@ -268,7 +276,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the frame inside a point, with the values of its attachments.
-    pub(super) fn frame_at(&self, matches: &Matches<'p>, outer: &Frame) -> Frame {
+    pub(super) fn frame_at(&self, matches: &AttachmentMatches<'p>, outer: &Frame) -> Frame {
         let mut frame = outer.clone();
         for found in &matches.all {
             frame.settings = self.changed_settings(&frame, found.values.clone());
@@ -281,19 +289,19 @@ impl<'p> Draft<'p> {
     /// Adds the approvals and the window of the attachments to the gate of their point. `place` has their policies.
     pub(super) fn attach_gates(
         &mut self,
-        matches: &Matches<'p>,
+        matches: &AttachmentMatches<'p>,
         gate: Gate,
-        place: &Place<'p>,
+        place: &ExpansionPlace<'p>,
         around: ScopeId,
     ) {
-        for Match { attachment, frame, .. } in &matches.all {
+        for AttachmentMatch { attachment, frame, .. } in &matches.all {
             self.ask(&attachment.policy, frame, gate);
             self.hold_own(gate, &attachment.policy, &place.policies, around, attachment.span);
         }
     }
 
     /// Adds the `before` blocks. The steps of the point must follow.
-    pub(super) fn attach_before(&mut self, matches: &mut Matches<'p>, place: &Place<'p>) {
+    pub(super) fn attach_before(&mut self, matches: &mut AttachmentMatches<'p>, place: &ExpansionPlace<'p>) {
         matches.first_attached = self.plan.steps.len() as u32;
         for found in &mut matches.all {
             found.before = self.attach(found, &found.attachment.before, false, place);
@@ -302,7 +310,12 @@ impl<'p> Draft<'p> {
     }
 
     /// Adds the `after` blocks, in reverse order. `result` is that of the point.
-    pub(super) fn attach_after(&mut self, matches: Matches<'p>, place: &Place<'p>, result: Option<&Expr>) {
+    pub(super) fn attach_after(
+        &mut self,
+        matches: AttachmentMatches<'p>,
+        place: &ExpansionPlace<'p>,
+        result: Option<&Expr>,
+    ) {
         self.attach_after_with(matches, place, result, |_| {});
     }
 
@@ -311,8 +324,8 @@ impl<'p> Draft<'p> {
     /// tests them, so it comes last.
     pub(super) fn attach_after_with(
         &mut self,
-        matches: Matches<'p>,
-        place: &Place<'p>,
+        matches: AttachmentMatches<'p>,
+        place: &ExpansionPlace<'p>,
         result: Option<&Expr>,
         recover: impl FnOnce(&mut Self),
     ) {
@@ -320,8 +333,11 @@ impl<'p> Draft<'p> {
             return recover(self);
         }
         let point = matches.first_step..self.plan.steps.len() as u32;
-        let (of_canary, others): (Vec<_>, Vec<_>) =
-            matches.all.into_iter().rev().partition(|found| found.attachment.point == Point::Canary);
+        let (of_canary, others): (Vec<_>, Vec<_>) = matches
+            .all
+            .into_iter()
+            .rev()
+            .partition(|found| found.attachment.point == AttachmentPoint::Canary);
 
         for found in others {
             self.attach_one_after(found, &point, place, result);
@@ -339,9 +355,9 @@ impl<'p> Draft<'p> {
 
     fn attach_one_after(
         &mut self,
-        mut found: Match<'p>,
+        mut found: AttachmentMatch<'p>,
         point: &Range<u32>,
-        place: &Place<'p>,
+        place: &ExpansionPlace<'p>,
         result: Option<&Expr>,
     ) {
         if let Some(result) = result {
@@ -356,7 +372,12 @@ impl<'p> Draft<'p> {
 
     /// Adds each `after` that an earlier run can have left unfinished: those of a `node`, or else those of points
     /// without one. Such a block runs only if the cluster still has the record of its attachment.
-    pub(super) fn attach_unfinished(&mut self, node: Option<&str>, place: &Place<'p>, outer: &Frame) {
+    pub(super) fn attach_unfinished(
+        &mut self,
+        node: Option<&str>,
+        place: &ExpansionPlace<'p>,
+        outer: &Frame,
+    ) {
         let program = self.program;
         for (index, attachment) in program.attachments.iter().enumerate().rev() {
             if outer.has_no_points || !self.can_finish(attachment, node) {
@@ -370,7 +391,7 @@ impl<'p> Draft<'p> {
             // This counts as a match, so that the plan does not show the attachment as unused.
             self.plan.attachments[index].points += 1;
             self.plan.attachments[index].matches += 1;
-            let mut found = Match::new(index, attachment, frame);
+            let mut found = AttachmentMatch::new(index, attachment, frame);
             let is_after = true;
             if let Some(at) = self.attach(&mut found, &attachment.after, is_after, place) {
                 let block = &mut self.plan.attached[at];
@@ -384,7 +405,8 @@ impl<'p> Draft<'p> {
     /// Returns whether this playbook can run the `after` of an attachment for an earlier run, at a node or without one.
     fn can_finish(&self, attachment: &'p Attachment, node: Option<&str>) -> bool {
         // The record of `at stage` belongs to a stage of the other playbook.
-        let fits = attachment.point.has_node() == node.is_some() && attachment.point != Point::Stage(None);
+        let fits =
+            attachment.point.has_node() == node.is_some() && attachment.point != AttachmentPoint::Stage(None);
         fits && self.record_of(attachment).is_some() && attachment.can_end_alone()
     }
 
@@ -395,7 +417,13 @@ impl<'p> Draft<'p> {
 
     /// Adds the steps of an attached block, and those that write and remove its record in the cluster. The record lasts
     /// from the first change of `before` to the end of `after`, so it shows a later run that the `after` is missing.
-    fn recorded_block(&mut self, found: &mut Match<'p>, block: &'p Block, is_after: bool, place: &Place<'p>) {
+    fn recorded_block(
+        &mut self,
+        found: &mut AttachmentMatch<'p>,
+        block: &'p Block,
+        is_after: bool,
+        place: &ExpansionPlace<'p>,
+    ) {
         let program = self.program;
         let (Some(records), Some(_)) = (&program.records, self.record_of(found.attachment)) else {
             return self.block(block, place, &mut found.frame);
@@ -422,10 +450,15 @@ impl<'p> Draft<'p> {
         }
     }
 
-    fn record_step(&mut self, call: &'p program::Step, found: &Match<'p>, place: &Place<'p>) {
+    fn record_step(
+        &mut self,
+        call: &'p program::Step,
+        found: &AttachmentMatch<'p>,
+        place: &ExpansionPlace<'p>,
+    ) {
         let Attachment { record, point, span, .. } = found.attachment;
         let mut name = record.clone().unwrap_or_default();
-        if *point == Point::Stage(None) {
+        if *point == AttachmentPoint::Stage(None) {
             name = format!("{name} {}", self.plan.scope(place.stage).key);
         }
         let subject = found.frame.here.clone().filter(|_| point.has_node()).map_or(Value::None, Value::Text);
@@ -437,7 +470,7 @@ impl<'p> Draft<'p> {
         };
 
         // The policies around the point are meant for the user's steps.
-        let place = Place { policies: Policies::default(), line: Some(*span), ..place.clone() };
+        let place = ExpansionPlace { policies: Policies::default(), line: Some(*span), ..place.clone() };
         let first = self.plan.steps.len();
         self.call(call, &place, &mut frame);
         for step in &mut self.plan.steps[first..] {
@@ -452,10 +485,10 @@ impl<'p> Draft<'p> {
     /// Adds a block in a new scope. Returns its index in [`Plan::attached`], unless it is empty.
     fn attach(
         &mut self,
-        found: &mut Match<'p>,
+        found: &mut AttachmentMatch<'p>,
         block: &'p Block,
         is_after: bool,
-        place: &Place<'p>,
+        place: &ExpansionPlace<'p>,
     ) -> Option<usize> {
         if block.0.is_empty() {
             return None;
@@ -463,7 +496,7 @@ impl<'p> Draft<'p> {
 
         let Attachment { name, place: line, point, .. } = found.attachment;
         let side = if is_after { "after" } else { "before" };
-        let is_for_canary = *point == Point::Canary;
+        let is_for_canary = *point == AttachmentPoint::Canary;
         let title = format!("{side}, from {line}{}", if is_for_canary { ", only on a canary" } else { "" });
         // The name of the file is part of the keys, so the keys of the other steps stay the same.
         let inner = place.of_attachment(name);
@@ -482,7 +515,7 @@ impl<'p> Draft<'p> {
             is_for_canary,
             is_of_earlier_run: false,
         });
-        self.recorded_block(found, block, is_after, &Place { scope, ..inner });
+        self.recorded_block(found, block, is_after, &ExpansionPlace { scope, ..inner });
         Some(self.plan.attached.len() - 1)
     }
 }

@@ -6,7 +6,8 @@ use std::cell::{Cell, RefCell};
 use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::program::{
-    self, Attachment, Expr, ExprKind, Kind, ParamRole, Point, Policy, Program, TaskBody, Timeout,
+    self, Attachment, AttachmentPoint, Expr, ExprKind, ParamRole, Policy, Program, TaskBody, Timeout,
+    VerbKind,
 };
 use dsl::span::Span;
 use dsl::value::{Value, duration};
@@ -14,13 +15,13 @@ use indexmap::{IndexMap, IndexSet};
 
 use super::policies::{self, Policies};
 use super::unmatched::ALLOW;
-use super::{Draft, Frame, plan_error};
-use crate::claim::Name;
+use super::{Frame, PlanDraft, plan_error};
+use crate::claim::ClaimName;
 use crate::plan::{IdleLine, OwnValue, Step, names};
 
 /// A line in the block of an attachment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Line {
+pub(super) enum AttachmentLine {
     /// A `set`, by its index in [`Attachment::settings`].
     Set(usize),
     Timeout,
@@ -31,7 +32,7 @@ pub(super) enum Line {
 
 /// The effect of a line at one point. Of several steps, the last variant counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Outcome {
+pub(super) enum LineOutcome {
     /// The point has no step to which the line could apply.
     NoStep,
     /// Its steps do not take the value.
@@ -42,14 +43,14 @@ pub(super) enum Outcome {
 }
 
 /// A line at one point.
-struct Use {
+struct LineUse {
     attachment: usize,
-    line: Line,
+    line: AttachmentLine,
     /// The line with its value at this point, such as `timeout 8h`.
     text: String,
     node: Option<String>,
     stage: String,
-    outcome: Cell<Outcome>,
+    outcome: Cell<LineOutcome>,
     /// For a `set`: the setting and its value.
     set: Option<(u32, Value)>,
 }
@@ -62,7 +63,7 @@ pub(super) struct PartialSet {
     pub(super) nodes: IndexSet<String>,
 }
 
-impl Use {
+impl LineUse {
     fn subject(&self) -> String {
         self.node.clone().unwrap_or_else(|| format!("stage {}", self.stage))
     }
@@ -70,17 +71,17 @@ impl Use {
 
 /// The `set` that has given a setting its value in a frame.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Source {
+pub(super) struct SettingSource {
     pub(super) setting: u32,
     pub(super) attachment: usize,
-    /// The index in [`Effects::uses`]. `None` in an `undo` block, where a `set` only replaces others.
+    /// The index in [`AttachmentEffects::uses`]. `None` in an `undo` block, where a `set` only replaces others.
     pub(super) used: Option<usize>,
 }
 
 /// The lines of all attachments at all their points.
 #[derive(Default)]
-pub(super) struct Effects {
-    uses: Vec<Use>,
+pub(super) struct AttachmentEffects {
+    uses: Vec<LineUse>,
     /// The indexes of those whose points are being expanded, outermost first.
     open: Vec<usize>,
     /// The settings that attachments set.
@@ -93,10 +94,13 @@ pub(super) struct Effects {
     read_outside: RefCell<IndexSet<u32>>,
 }
 
-impl Effects {
-    pub(super) fn new(program: &Program) -> Effects {
+impl AttachmentEffects {
+    pub(super) fn new(program: &Program) -> AttachmentEffects {
         let lines = program.attachments.iter().flat_map(|attachment| &attachment.settings);
-        Effects { assigned: lines.map(|(setting, _)| *setting).collect(), ..Effects::default() }
+        AttachmentEffects {
+            assigned: lines.map(|(setting, _)| *setting).collect(),
+            ..AttachmentEffects::default()
+        }
     }
 
     /// Returns the index of the next line that begins.
@@ -105,11 +109,25 @@ impl Effects {
     }
 
     /// Begins a line at a point, and returns its index.
-    pub(super) fn begin(&mut self, attachment: usize, line: Line, text: String, node: Option<&str>) -> usize {
+    pub(super) fn begin(
+        &mut self,
+        attachment: usize,
+        line: AttachmentLine,
+        text: String,
+        node: Option<&str>,
+    ) -> usize {
         let node = node.map(String::from);
-        let outcome = Cell::new(Outcome::NoStep);
+        let outcome = Cell::new(LineOutcome::NoStep);
         self.open.push(self.uses.len());
-        self.uses.push(Use { attachment, line, text, node, stage: self.stage.clone(), outcome, set: None });
+        self.uses.push(LineUse {
+            attachment,
+            line,
+            text,
+            node,
+            stage: self.stage.clone(),
+            outcome,
+            set: None,
+        });
         self.uses.len() - 1
     }
 
@@ -121,8 +139,9 @@ impl Effects {
     /// Returns the values that apply to some nodes, for settings that other steps read too.
     pub(super) fn partial_sets(&self, program: &Program) -> Vec<PartialSet> {
         let mut sets: IndexMap<(usize, &str), PartialSet> = IndexMap::new();
-        for used in self.uses.iter().filter(|used| used.outcome.get() == Outcome::Applied) {
-            if let (Some((setting, value)), Some(node), Line::Set(line)) = (&used.set, &used.node, used.line)
+        for used in self.uses.iter().filter(|used| used.outcome.get() == LineOutcome::Applied) {
+            if let (Some((setting, value)), Some(node), AttachmentLine::Set(line)) =
+                (&used.set, &used.node, used.line)
                 && self.read_outside.borrow().contains(setting)
             {
                 let span = program.attachments[used.attachment].settings[line].1.span;
@@ -138,38 +157,42 @@ impl Effects {
     pub(super) fn end(&mut self, first: usize, has_steps: bool, asks: bool) {
         while let Some(used) = self.open.pop_if(|used| *used >= first) {
             match self.uses[used].line {
-                Line::Set(_) if has_steps => self.raise(used, Outcome::Ignored),
-                Line::Approve if asks => self.raise(used, Outcome::Applied),
-                Line::Set(_) | Line::Approve | Line::Timeout | Line::Retry | Line::Window => {}
+                AttachmentLine::Set(_) if has_steps => self.raise(used, LineOutcome::Ignored),
+                AttachmentLine::Approve if asks => self.raise(used, LineOutcome::Applied),
+                AttachmentLine::Set(_)
+                | AttachmentLine::Approve
+                | AttachmentLine::Timeout
+                | AttachmentLine::Retry
+                | AttachmentLine::Window => {}
             }
         }
     }
 
-    fn raise(&self, used: usize, outcome: Outcome) {
+    fn raise(&self, used: usize, outcome: LineOutcome) {
         let known = &self.uses[used].outcome;
         known.set(known.get().max(outcome));
     }
 
     /// Records that a `set` has its effect, although nothing reads its setting.
-    pub(super) fn apply(&self, source: &Source) {
+    pub(super) fn apply(&self, source: &SettingSource) {
         if let Some(used) = source.used {
-            self.raise(used, Outcome::Applied);
+            self.raise(used, LineOutcome::Applied);
         }
     }
 
     /// Records that the plan contains the value that a setting has in a frame.
     pub(super) fn read_setting(&self, setting: u32, frame: &Frame) {
         self.note_reader(setting);
-        let mut outcome = Outcome::Applied;
+        let mut outcome = LineOutcome::Applied;
         for source in frame.sources.iter().rev().filter(|source| source.setting == setting) {
             if let Some(used) = source.used {
                 self.raise(used, outcome);
             }
-            if outcome == Outcome::Applied {
-                outcome = Outcome::Replaced(source.attachment);
+            if outcome == LineOutcome::Applied {
+                outcome = LineOutcome::Replaced(source.attachment);
             }
         }
-        if outcome == Outcome::Applied && self.assigned.contains(&setting) {
+        if outcome == LineOutcome::Applied && self.assigned.contains(&setting) {
             self.read_outside.borrow_mut().insert(setting);
         }
     }
@@ -198,26 +221,28 @@ impl Effects {
     }
 }
 
-impl<'p> Draft<'p> {
+impl<'p> PlanDraft<'p> {
     /// Begins the policies of an attachment at a point. A policy whose setting has no value is switched off on purpose.
     pub(super) fn begin_policies(&mut self, index: usize, frame: &Frame) {
         let policy = &self.program.attachments[index].policy;
         let mut lines = Vec::new();
         if let Some(time) = policies::timeout(policy, self.settings(frame)) {
-            lines.push((Line::Timeout, format!("timeout {}", duration(time))));
+            lines.push((AttachmentLine::Timeout, format!("timeout {}", duration(time))));
         }
         if let Some(retry) = policy.retry {
-            lines.push((Line::Retry, format!("retry {}", retry.times)));
+            lines.push((AttachmentLine::Retry, format!("retry {}", retry.times)));
         }
         if self.sets_window(policy) {
             let window = self.window(&Policies::default().with(policy));
-            lines
-                .push((Line::Window, window.map_or("window none".into(), |text| format!("window {text:?}"))));
+            lines.push((
+                AttachmentLine::Window,
+                window.map_or("window none".into(), |text| format!("window {text:?}")),
+            ));
         }
         if let Some(question) = &policy.approve
             && self.eval_in(question, frame).is_ok_and(|question| question != Value::None)
         {
-            lines.push((Line::Approve, "approve".to_string()));
+            lines.push((AttachmentLine::Approve, "approve".to_string()));
         }
 
         for (line, text) in lines {
@@ -237,7 +262,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the sources of the settings inside a task. An argument brings its own.
-    pub(super) fn sources_in_task(&self, call: &program::Step, outer: &Frame) -> Vec<Source> {
+    pub(super) fn sources_in_task(&self, call: &program::Step, outer: &Frame) -> Vec<SettingSource> {
         let mut sources = outer.sources.clone();
         for (arg, param) in call.args.iter().zip(&self.task(call).params) {
             let Some(setting) = param.setting() else { continue };
@@ -251,7 +276,7 @@ impl<'p> Draft<'p> {
             for source in
                 outer.sources.iter().filter(|source| read.iter().any(|(id, _)| *id == source.setting))
             {
-                sources.push(Source { setting, ..*source });
+                sources.push(SettingSource { setting, ..*source });
             }
         }
         sources
@@ -271,11 +296,13 @@ impl<'p> Draft<'p> {
             let used = &self.effects.uses[index];
             let winner = match used.line {
                 // The timeout stops while this step waits for workloads.
-                Line::Timeout if step.kind == Kind::Recovery => None,
-                Line::Timeout => timeout,
-                Line::Retry => policies.innermost(|policy| policy.retry.is_some()),
-                Line::Window if step.can_change() => policies.innermost(|policy| self.sets_window(policy)),
-                Line::Window | Line::Set(_) | Line::Approve => continue,
+                AttachmentLine::Timeout if step.kind == VerbKind::Recovery => None,
+                AttachmentLine::Timeout => timeout,
+                AttachmentLine::Retry => policies.innermost(|policy| policy.retry.is_some()),
+                AttachmentLine::Window if step.can_change() => {
+                    policies.innermost(|policy| self.sets_window(policy))
+                }
+                AttachmentLine::Window | AttachmentLine::Set(_) | AttachmentLine::Approve => continue,
             };
 
             // A line says nothing about a step that is outside of its policy.
@@ -288,9 +315,9 @@ impl<'p> Draft<'p> {
             let is_winner =
                 |other: &Attachment| winner.is_some_and(|policy| std::ptr::eq(policy, &other.policy));
             let outcome = match attachments.iter().position(is_winner) {
-                Some(other) if other == used.attachment => Outcome::Applied,
-                Some(other) => Outcome::Replaced(other),
-                None => Outcome::Ignored,
+                Some(other) if other == used.attachment => LineOutcome::Applied,
+                Some(other) => LineOutcome::Replaced(other),
+                None => LineOutcome::Ignored,
             };
             self.effects.raise(index, outcome);
         }
@@ -300,7 +327,9 @@ impl<'p> Draft<'p> {
     /// A node has one value in the whole run.
     pub(super) fn read_node_settings(&mut self, frame: &Frame) {
         let Some(step) = self.plan.steps.last().filter(|_| !frame.sources.is_empty()) else { return };
-        let Some(node) = Name::Drained.subject_in(&step.ensures).or(step.recovered_node()) else { return };
+        let Some(node) = ClaimName::Drained.subject_in(&step.ensures).or(step.recovered_node()) else {
+            return;
+        };
         for id in self.program.run_settings.iter().copied() {
             let name = self.program.param(id).name.as_str();
             if !Attachment::NODE_SETTINGS.contains(&name)
@@ -318,14 +347,14 @@ impl<'p> Draft<'p> {
 
     /// Writes the values that apply, and the lines without an effect, into the plan.
     pub(super) fn sum_up_effects(&mut self) {
-        let mut lines: IndexMap<(usize, Line), Vec<&Use>> = IndexMap::new();
+        let mut lines: IndexMap<(usize, AttachmentLine), Vec<&LineUse>> = IndexMap::new();
         for used in &self.effects.uses {
             lines.entry((used.attachment, used.line)).or_default().push(used);
         }
 
         for ((attachment, line), uses) in lines {
             let mut values: IndexMap<&str, IndexSet<String>> = IndexMap::new();
-            for used in uses.iter().filter(|used| used.outcome.get() == Outcome::Applied) {
+            for used in uses.iter().filter(|used| used.outcome.get() == LineOutcome::Applied) {
                 values.entry(used.text.trim_start_matches("set ")).or_default().insert(used.subject());
             }
             self.plan.idle_lines.extend(idle_line(self.program, &self.effects, &uses, !values.is_empty()));
@@ -339,7 +368,7 @@ impl<'p> Draft<'p> {
             }
 
             // The plan shows each approval at its gate.
-            for (text, subjects) in values.into_iter().filter(|_| line != Line::Approve) {
+            for (text, subjects) in values.into_iter().filter(|_| line != AttachmentLine::Approve) {
                 let value = OwnValue { text: text.to_string(), subjects: subjects.into_iter().collect() };
                 self.plan.attachments[attachment].values.push(value);
             }
@@ -348,23 +377,27 @@ impl<'p> Draft<'p> {
 }
 
 /// Returns the attachment that replaces a line at one of its points.
-fn replacement(uses: &[&Use]) -> Option<usize> {
-    uses.iter()
-        .find_map(|used| if let Outcome::Replaced(other) = used.outcome.get() { Some(other) } else { None })
+fn replacement(uses: &[&LineUse]) -> Option<usize> {
+    uses.iter().find_map(|used| {
+        if let LineOutcome::Replaced(other) = used.outcome.get() { Some(other) } else { None }
+    })
 }
 
 /// Returns the error for a line of an attachment, if the steps of a point ignore it, or if it applies nowhere. `uses`
 /// has the line at each of its points, and is not empty.
 fn idle_line(
     program: &Program,
-    effects: &Effects,
-    uses: &[&Use],
+    effects: &AttachmentEffects,
+    uses: &[&LineUse],
     applies_somewhere: bool,
 ) -> Option<IdleLine> {
     let attachment = &program.attachments[uses[0].attachment];
     let span = match uses[0].line {
-        Line::Set(index) => attachment.settings[index].1.span,
-        Line::Timeout | Line::Retry | Line::Window | Line::Approve => attachment.span,
+        AttachmentLine::Set(index) => attachment.settings[index].1.span,
+        AttachmentLine::Timeout
+        | AttachmentLine::Retry
+        | AttachmentLine::Window
+        | AttachmentLine::Approve => attachment.span,
     };
     let error = |text: String, hints: &[String]| -> Diagnostic {
         let hints: Vec<&str> = hints.iter().map(String::as_str).collect();
@@ -372,8 +405,8 @@ fn idle_line(
     };
 
     // One point that ignores the line is an error, even if the line applies elsewhere.
-    let ignored: Vec<&Use> =
-        uses.iter().copied().filter(|used| used.outcome.get() == Outcome::Ignored).collect();
+    let ignored: Vec<&LineUse> =
+        uses.iter().copied().filter(|used| used.outcome.get() == LineOutcome::Ignored).collect();
     if let Some(first) = ignored.first() {
         let subjects: IndexSet<String> = ignored.iter().map(|used| used.subject()).collect();
         let subjects: Vec<&str> = subjects.iter().map(String::as_str).collect();
@@ -388,11 +421,11 @@ fn idle_line(
     // The line applies nowhere. Explain this with the point at which it came closest.
     let used = uses.iter().max_by_key(|used| used.outcome.get())?;
     let (cause, hint) = match used.line {
-        Line::Window => (
+        AttachmentLine::Window => (
             "its attachment point makes no changes".to_string(),
             "only changes wait for a window; remove the line",
         ),
-        Line::Approve if attachment.point == Point::Workers => (
+        AttachmentLine::Approve if attachment.point == AttachmentPoint::Workers => (
             "it asks after the canaries, and no nodes follow them".to_string(),
             "`at outage where worker` asks before each worker, and `at stage NAME` before a stage",
         ),
@@ -403,26 +436,33 @@ fn idle_line(
 }
 
 /// Says where a line belongs that the steps of a point have ignored.
-fn hint_for_ignored(program: &Program, effects: &Effects, used: &Use, applies_elsewhere: bool) -> String {
+fn hint_for_ignored(
+    program: &Program,
+    effects: &AttachmentEffects,
+    used: &LineUse,
+    applies_elsewhere: bool,
+) -> String {
     let attachment = &program.attachments[used.attachment];
-    let recovery_point =
-        program.recovery.as_ref().map(|call| Point::Verb(program.tasks[call.task.0 as usize].name.clone()));
+    let recovery_point = program
+        .recovery
+        .as_ref()
+        .map(|call| AttachmentPoint::Verb(program.tasks[call.task.0 as usize].name.clone()));
     match used.line {
-        Line::Set(index) => {
+        AttachmentLine::Set(index) => {
             let place = place_of_setting(program, effects, attachment.settings[index].0);
             if applies_elsewhere && used.node.is_some() {
                 return format!("add a `where` that excludes these nodes, such as `where worker`; {place}");
             }
             place
         }
-        Line::Timeout if recovery_point.as_ref() == Some(&attachment.point) => {
+        AttachmentLine::Timeout if recovery_point.as_ref() == Some(&attachment.point) => {
             "this step waits as long as its workloads make progress; use `set recovery_timeout=TIME`".into()
         }
-        Line::Window => {
+        AttachmentLine::Window => {
             "a block inside this point has its own `window`; attach the window to this block, or `at outage`"
                 .into()
         }
-        Line::Timeout | Line::Retry | Line::Approve => {
+        AttachmentLine::Timeout | AttachmentLine::Retry | AttachmentLine::Approve => {
             "each step inside this point has its own value; attach the line to its verb, as in `at drain`"
                 .into()
         }
@@ -430,7 +470,7 @@ fn hint_for_ignored(program: &Program, effects: &Effects, used: &Use, applies_el
 }
 
 /// Says at which point a `set` has an effect.
-fn place_of_setting(program: &Program, effects: &Effects, id: u32) -> String {
+fn place_of_setting(program: &Program, effects: &AttachmentEffects, id: u32) -> String {
     let param = program.param(id);
     let name = &param.name;
     if param.role == Some(ParamRole::Window) {

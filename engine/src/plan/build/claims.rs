@@ -3,21 +3,21 @@
 
 use std::fmt::Write;
 
-use dsl::program::{self, Header, Kind};
+use dsl::program::{self, VerbHeader, VerbKind};
 use dsl::value::Value;
 
-use super::{Draft, Frame, Result};
-use crate::claim::{ANY, Claim, Name};
+use super::{Frame, PlanDraft, Result};
+use crate::claim::{ANY, Claim, ClaimName};
 use crate::inventory::Inventory;
 use crate::plan::step::changes_node;
 use crate::plan::{ScopeId, ScopeKind, Step, UndoClaims};
 use crate::version_skew::components;
 
-impl Draft<'_> {
+impl PlanDraft<'_> {
     /// Returns the claims of a header for these arguments. A verb that changes its `node` also ensures `changed(node)`.
     pub(super) fn claims(
         &mut self,
-        header: &Header,
+        header: &VerbHeader,
         args: &[Value],
         node: Option<&str>,
         here: Option<&str>,
@@ -33,7 +33,7 @@ impl Draft<'_> {
         {
             let changed = Claim::from(format!("changed({node})"));
             // A restart follows any change of its node, because kup cannot know every file that a service reads.
-            if header.kind == Kind::Restart {
+            if header.kind == VerbKind::Restart {
                 add(&mut follows, changed.clone());
             }
             add(&mut ensures, changed);
@@ -61,7 +61,13 @@ impl Draft<'_> {
     }
 
     /// Adds the claims of a task that is written in kup to its steps. `first` is the index of its first step.
-    pub(super) fn add_task_claims(&mut self, header: &Header, frame: &Frame, scope: ScopeId, first: usize) {
+    pub(super) fn add_task_claims(
+        &mut self,
+        header: &VerbHeader,
+        frame: &Frame,
+        scope: ScopeId,
+        first: usize,
+    ) {
         let has_claims = !(header.needs.is_empty() && header.ensures.is_empty() && header.ends.is_empty());
         if !has_claims || first == self.plan.steps.len() {
             return;
@@ -143,7 +149,7 @@ fn add(claims: &mut Vec<Claim>, claim: Claim) {
 
 /// Returns whether a step needs the drain of a host that is not a Kubernetes node. `ensures` are the claims of the step.
 fn is_needless_drain(need: &Claim, ensures: &[Claim], inventory: &Inventory) -> bool {
-    let drained = Some(need).filter(|need| need.name == Name::Drained);
+    let drained = Some(need).filter(|need| need.name == ClaimName::Drained);
     let Some(node) = drained.and_then(|need| inventory.nodes.get(need.subject())) else { return false };
     // With `--no-cluster`, kup does not know the nodes. But a host with a control plane or a kubelet is one.
     let is_plain = inventory.cluster.is_empty() && node.kubelet.is_none() && !node.control_plane;

@@ -5,23 +5,25 @@ use std::cmp::Ordering;
 use dsl::code;
 use dsl::eval::ClusterFacts;
 use dsl::law::Law;
-use dsl::program::{Each, Expr, ExprKind, FIRST_WORKERS, Func, OrderKey, Param, ParamRole, Point, Set};
+use dsl::program::{
+    AttachmentPoint, BuiltInNodeSet, Each, Expr, ExprKind, FIRST_WORKERS, Func, OrderKey, Param, ParamRole,
+};
 use dsl::span::Span;
 use dsl::value::{Batch, BatchSize, Value};
 
-use super::attach::{Matches, Outages};
-use super::expand::Place;
+use super::attach::{AttachmentMatches, OutageScopes};
+use super::expand::ExpansionPlace;
 use super::policies::Policies;
 use super::pool_limits::OwnPace;
-use super::{Draft, Frame, plan_error};
+use super::{Frame, PlanDraft, plan_error};
 use crate::inventory::Node;
 use crate::plan::{Gate, Lanes, PlanNote, ScopeId, ScopeKind, WrappedLane, service};
 
-impl<'p> Draft<'p> {
+impl<'p> PlanDraft<'p> {
     /// Expands an `each` with its attachments.
-    pub(super) fn each(&mut self, each: &'p Each, place: &Place<'p>, frame: &Frame) {
+    pub(super) fn each(&mut self, each: &'p Each, place: &ExpansionPlace<'p>, frame: &Frame) {
         let key = self.key_in(place, "each");
-        let is_point = |outages: &Outages, point: &Point| outages.is_each(point, &key);
+        let is_point = |outages: &OutageScopes, point: &AttachmentPoint| outages.is_each(point, &key);
         let mut matches = self.matches(&is_point, None, Some(place.stage), frame);
         let place = self.around_point(&matches, place);
         self.attach_before(&mut matches, &place);
@@ -35,9 +37,9 @@ impl<'p> Draft<'p> {
         &mut self,
         each: &'p Each,
         key: String,
-        place: &Place<'p>,
+        place: &ExpansionPlace<'p>,
         frame: &Frame,
-        matches: &mut Matches<'p>,
+        matches: &mut AttachmentMatches<'p>,
     ) {
         let Some(mut elements) = self.elements_of(each, place.stage, frame) else { return };
         // Leave out the nodes that are not chosen. Inside the lane of a node, all steps belong to this node, so nothing is left out.
@@ -171,8 +173,8 @@ impl<'p> Draft<'p> {
     fn lane_steps(
         &mut self,
         each: &'p Each,
-        mut matches: Matches<'p>,
-        place: &Place<'p>,
+        mut matches: AttachmentMatches<'p>,
+        place: &ExpansionPlace<'p>,
         frame: &mut Frame,
         has_begun: bool,
     ) {
@@ -188,7 +190,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Adds the steps that the playbook writes in a lane, and notes which come from its `before` and `after`.
-    fn lane_body(&mut self, each: &'p Each, place: &Place<'p>, frame: &mut Frame) {
+    fn lane_body(&mut self, each: &'p Each, place: &ExpansionPlace<'p>, frame: &mut Frame) {
         let (before, rest) = each.body.0.split_at(each.before);
         let (body, after) = rest.split_at(rest.len() - each.after);
         let [before, body, after] = [before, body, after].map(|stmts| {
@@ -209,17 +211,18 @@ impl<'p> Draft<'p> {
         element: &Value,
         each: ScopeId,
         has_canaries: bool,
-        place: &Place<'p>,
+        place: &ExpansionPlace<'p>,
         frame: &Frame,
-    ) -> (Place<'p>, Matches<'p>) {
+    ) -> (ExpansionPlace<'p>, AttachmentMatches<'p>) {
         let is_node = matches!(element, Value::Node(_));
         let of = lane_name(element);
         let key = self.key_in(place, &of);
-        let is_point = |outages: &Outages, point: &Point| outages.is_lane(point, &key, has_canaries);
+        let is_point =
+            |outages: &OutageScopes, point: &AttachmentPoint| outages.is_lane(point, &key, has_canaries);
         let of_lane = self.matches(&is_point, Some(&of), Some(place.stage), frame);
         let lane = self.scope(ScopeKind::Lane { of, is_node }, key, Some(each));
         let in_lane =
-            Place { scope: lane, prefix: lane, file: None, ..place.clone() }.with_attached(&of_lane);
+            ExpansionPlace { scope: lane, prefix: lane, file: None, ..place.clone() }.with_attached(&of_lane);
         (in_lane, of_lane)
     }
 
@@ -288,7 +291,7 @@ impl<'p> Draft<'p> {
 
     fn has_only_servers(&self, each: &Each, elements: &[Value]) -> bool {
         // Workers can also be members of etcd. If a set does not say this, a law reports it.
-        let names_etcd = each.over.any(&mut |part| part.kind == ExprKind::Set(Set::Etcd));
+        let names_etcd = each.over.any(&mut |part| part.kind == ExprKind::Set(BuiltInNodeSet::Etcd));
         let is_server = |node: &Node| !node.is_worker() || (names_etcd && node.etcd);
         !elements.is_empty() && elements.iter().all(|value| self.node(value).is_some_and(is_server))
     }

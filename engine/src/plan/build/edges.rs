@@ -4,10 +4,10 @@
 use dsl::code;
 use petgraph::algo::toposort;
 
-use super::{Draft, plan_error};
+use super::{PlanDraft, plan_error};
 use crate::plan::{Plan, ScopeId, ScopeKind, Vertex};
 
-pub(super) fn pass(draft: &mut Draft<'_>) {
+pub(super) fn pass(draft: &mut PlanDraft<'_>) {
     connect_blocks(&mut draft.plan);
     connect_stages(draft);
     refuse_cycle(draft);
@@ -39,7 +39,7 @@ fn connect_blocks(plan: &mut Plan) {
 }
 
 /// Connects each stage with those that it waits for, and with the start and the end of the playbook.
-fn connect_stages(draft: &mut Draft<'_>) {
+fn connect_stages(draft: &mut PlanDraft<'_>) {
     let plan = &mut draft.plan;
     let (open, close) = (plan.scope(ScopeId(0)).open, plan.scope(ScopeId(0)).close);
     for (stage, id) in draft.program.stages.iter().zip(&draft.stages) {
@@ -63,7 +63,7 @@ fn connect_stages(draft: &mut Draft<'_>) {
     }
 }
 
-fn refuse_cycle(draft: &mut Draft<'_>) {
+fn refuse_cycle(draft: &mut PlanDraft<'_>) {
     let plan = &draft.plan;
     // A cycle needs a stage that waits for a later one.
     let mut stages = (0..).zip(&draft.program.stages);

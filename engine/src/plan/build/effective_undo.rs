@@ -4,15 +4,15 @@
 
 use std::collections::HashMap;
 
-use dsl::program::{Effect, Kind, Property, Role};
+use dsl::program::{ArgumentRole, Effect, VerbKind, VerbProperty};
 use dsl::value::Value;
 
 use super::handlers;
-use crate::claim::Name;
+use crate::claim::ClaimName;
 use crate::plan::rollback::commands::reloads;
 use crate::plan::rollback::follows_restart_outside_nodes;
 use crate::plan::undo::{does_the_same, has_undo, is_users};
-use crate::plan::{Pairs, Plan, ScriptGate, Step, StepId, Undo, UndoClaims, UndoStep, service};
+use crate::plan::{Plan, ScriptGate, Step, StepId, StepPairs, Undo, UndoClaims, UndoStep, service};
 
 /// Adds these undos to a plan.
 pub(super) fn pass(plan: &mut Plan) {
@@ -22,7 +22,7 @@ pub(super) fn pass(plan: &mut Plan) {
         // Unlike its undo, a script has the node of its lane.
         let is_same_call = |undo: &UndoStep| undo.action == step.action && undo.args == step.args;
         let is_repeated_script = is_script && matches!(step.undo.steps(), [undo] if is_same_call(undo));
-        if is_repeated_script || (step.arg(Role::Interval).is_some() && is_own_undo(step)) {
+        if is_repeated_script || (step.arg(ArgumentRole::Interval).is_some() && is_own_undo(step)) {
             step.undo = Undo::Nothing;
             step.script_gate = is_script.then_some(ScriptGate::Reads);
             plan.repeated_waits.insert(id);
@@ -32,7 +32,7 @@ pub(super) fn pass(plan: &mut Plan) {
         return;
     }
 
-    let index = Index::of(plan);
+    let index = ChangeIndex::of(plan);
     let mut restarts = Vec::new();
     for id in plan.ids().filter(|id| is_restart(plan.step(*id))) {
         restarts.push((id, index.changes_before(id)));
@@ -45,8 +45,8 @@ pub(super) fn pass(plan: &mut Plan) {
 
     for id in plan.ids() {
         // Only the workload of a repeated restart is known to exist after the undo.
-        if plan.step(id).has(Property::AwaitsRollout) && follows_restart_outside_nodes(plan, id) {
-            plan.steps[id.0 as usize].kind = Kind::Wait;
+        if plan.step(id).has(VerbProperty::AwaitsRollout) && follows_restart_outside_nodes(plan, id) {
+            plan.steps[id.0 as usize].kind = VerbKind::Wait;
         }
         if plan.step(id).undo == Undo::Nothing
             && let Some(way_out) = way_out_around_changes(plan, id)
@@ -61,17 +61,17 @@ fn is_own_undo(step: &Step) -> bool {
 }
 
 fn is_reboot(step: &Step) -> bool {
-    Name::Kernel.is_in(&step.ensures) && step.arg(Role::Force).is_some()
+    ClaimName::Kernel.is_in(&step.ensures) && step.arg(ArgumentRole::Force).is_some()
 }
 
 /// Returns whether a step only lets earlier changes take effect. A command that is its own undo does this too, such as `update-grub`.
 fn is_restart(step: &Step) -> bool {
     match &step.undo {
-        Undo::Nothing if step.kind == Kind::Command => reloads(step.text_arg(Role::Command)),
-        Undo::Nothing => step.kind == Kind::Restart || is_reboot(step),
+        Undo::Nothing if step.kind == VerbKind::Command => reloads(step.text_arg(ArgumentRole::Command)),
+        Undo::Nothing => step.kind == VerbKind::Restart || is_reboot(step),
         Undo::Steps(steps) => {
-            let undo_reloads = steps.iter().all(|undo| reloads(undo.text_arg(Role::Command)));
-            is_own_undo(step) || (undo_reloads && reloads(step.text_arg(Role::Command)))
+            let undo_reloads = steps.iter().all(|undo| reloads(undo.text_arg(ArgumentRole::Command)));
+            is_own_undo(step) || (undo_reloads && reloads(step.text_arg(ArgumentRole::Command)))
         }
         Undo::Itself | Undo::OneWay(_) => false,
     }
@@ -85,7 +85,7 @@ fn repeat_restart(plan: &mut Plan, id: StepId, changes: Vec<StepId>) {
     let repeats_it =
         |other: StepId| plan.step(other).undo.steps().iter().any(|undo| does_the_same(undo, restart));
     let always_runs = |step: &Step| {
-        step.kind == Kind::Command && !step.has_guard() && plan.whens(step.scope).next().is_none()
+        step.kind == VerbKind::Command && !step.has_guard() && plan.whens(step.scope).next().is_none()
     };
     let covers_all = changes.len() == 1 || always_runs(plan.step(*first));
     let is_repeated = (covers_all && repeats_it(*first)) || plan.drain_around(id).is_some_and(repeats_it);
@@ -95,24 +95,24 @@ fn repeat_restart(plan: &mut Plan, id: StepId, changes: Vec<StepId>) {
         step.undo = Undo::Nothing;
         return;
     }
-    if step.kind != Kind::Command || step.undo == Undo::Nothing {
+    if step.kind != VerbKind::Command || step.undo == Undo::Nothing {
         step.undo = Undo::Steps(vec![copy(step)]);
     }
     step.undo_after = changes;
 }
 
 /// The changes and the restarts of a plan by [`Plan::owner`], so that a plan for many nodes stays fast.
-struct Index<'p> {
+struct ChangeIndex<'p> {
     plan: &'p Plan,
-    pairs: Pairs,
+    pairs: StepPairs,
     changes: HashMap<Option<&'p str>, Vec<StepId>>,
     restarts: HashMap<Option<&'p str>, Vec<StepId>>,
     /// The user's changes that have no node, or whose node never restarts. Any restart may be meant for them.
     shared: Vec<StepId>,
 }
 
-impl<'p> Index<'p> {
-    fn of(plan: &'p Plan) -> Index<'p> {
+impl<'p> ChangeIndex<'p> {
+    fn of(plan: &'p Plan) -> ChangeIndex<'p> {
         let mut changes: HashMap<Option<&str>, Vec<StepId>> = HashMap::new();
         let mut restarts: HashMap<Option<&str>, Vec<StepId>> = HashMap::new();
         for id in plan.ids() {
@@ -135,7 +135,7 @@ impl<'p> Index<'p> {
                 }
             }
         }
-        Index { plan, pairs: Pairs::of(plan), changes, restarts, shared }
+        ChangeIndex { plan, pairs: StepPairs::of(plan), changes, restarts, shared }
     }
 
     /// Returns the changes that a restart follows, in the order of the plan.
@@ -184,7 +184,7 @@ impl<'p> Index<'p> {
         let mut pairs = self.pairs.around(plan, id);
         pairs.retain(|pair| last_twin < Some(pair.end));
         // A local command restarts pods, and these read objects.
-        pairs.retain(|pair| restart.node.is_some() || plan.step(pair.start).kind != Kind::Object);
+        pairs.retain(|pair| restart.node.is_some() || plan.step(pair.start).kind != VerbKind::Object);
         pairs.iter().map(|pair| pair.start).collect()
     }
 }
@@ -195,7 +195,7 @@ fn completes_installation(plan: &Plan, id: StepId) -> bool {
     let earlier = plan.steps_beside(id).filter(|other| *other < id);
     earlier
         .flat_map(|other| &plan.step(other).ensures)
-        .any(|claim| claim.name != Name::Changed && follows.contains(claim))
+        .any(|claim| claim.name != ClaimName::Changed && follows.contains(claim))
 }
 
 /// For a step that returns a node to service, returns the step that has taken it out, if the user changes the node between the two.
@@ -227,13 +227,13 @@ fn way_out_around_changes(plan: &Plan, back: StepId) -> Option<StepId> {
 fn copy(step: &Step) -> UndoStep {
     let mut repeated = step.clone();
     // An undo leaves no sign on the node that it needs a reboot.
-    repeated.set_arg(Role::Force, Value::Bool(true));
+    repeated.set_arg(ArgumentRole::Force, Value::Bool(true));
     if is_restart(step) {
         // It describes the state after the run.
-        repeated.set_arg(Role::Guard, Value::None);
+        repeated.set_arg(ArgumentRole::Guard, Value::None);
     }
     // The undos may have stopped the service, or removed it.
-    repeated.set_arg(Role::IfStopped, Value::Word("skip".to_string()));
+    repeated.set_arg(ArgumentRole::IfStopped, Value::Word("skip".to_string()));
 
     let Step {
         action,

@@ -7,16 +7,19 @@ use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::partial_eval::display;
 use dsl::program::{
-    self, Block, Expr, ExprKind, If, Kind, Point, Policy, Property, Stage, Stmt, Task, TaskBody, TaskParam,
+    self, AttachmentPoint, Block, Expr, ExprKind, If, Policy, Stage, Stmt, Task, TaskBody, TaskParam,
+    VerbKind, VerbProperty,
 };
 use dsl::span::Span;
 use dsl::value::{LOCAL, Value};
 
-use super::attach::{Matches, Outages};
+use super::attach::{AttachmentMatches, OutageScopes};
 use super::policies::Policies;
-use super::{Args, Draft, Frame, plan_error};
+use super::{CallArgs, Frame, PlanDraft, plan_error};
 use crate::claim::Claim;
-use crate::plan::{Branch, Gate, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work, service};
+use crate::plan::{
+    Branch, ExpectedWork, Gate, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, service,
+};
 
 /// The maximum depth of task calls. No hand-written playbook reaches it, and `check` already rejects recursion.
 pub(super) const DEEPEST: usize = 64;
@@ -27,7 +30,7 @@ const LARGEST: usize = 500_000;
 
 /// The place in the plan where a block is expanded. The default is the playbook itself.
 #[derive(Clone, Default)]
-pub(super) struct Place<'p> {
+pub(super) struct ExpansionPlace<'p> {
     pub(super) stage: ScopeId,
     pub(super) scope: ScopeId,
     /// The stage or lane whose key is the prefix of the keys inside the block.
@@ -45,32 +48,32 @@ pub(super) struct Place<'p> {
     pub(super) is_task_retried: bool,
 }
 
-impl<'p> Place<'p> {
+impl<'p> ExpansionPlace<'p> {
     /// Adds the policy of an inner block.
-    pub(super) fn with(self, policy: &'p Policy) -> Place<'p> {
+    pub(super) fn with(self, policy: &'p Policy) -> ExpansionPlace<'p> {
         let allow = match self.line {
             None if !policy.allow.is_empty() => self.allow.iter().chain(&policy.allow).cloned().collect(),
             _ => self.allow,
         };
-        Place { policies: self.policies.with(policy), allow, ..self }
+        ExpansionPlace { policies: self.policies.with(policy), allow, ..self }
     }
 
     /// Adds the policies of the attachments of a point.
-    pub(super) fn with_attached(self, matches: &Matches<'p>) -> Place<'p> {
-        matches.policies().fold(self, Place::with)
+    pub(super) fn with_attached(self, matches: &AttachmentMatches<'p>) -> ExpansionPlace<'p> {
+        matches.policies().fold(self, ExpansionPlace::with)
     }
 
     /// Returns the place for the steps that a file attaches here.
-    pub(super) fn of_attachment(&self, file: &'p str) -> Place<'p> {
-        Place { file: Some(file), line: None, is_task_retried: false, ..self.clone() }
+    pub(super) fn of_attachment(&self, file: &'p str) -> ExpansionPlace<'p> {
+        ExpansionPlace { file: Some(file), line: None, is_task_retried: false, ..self.clone() }
     }
 }
 
 /// Expands the stages of the program into scopes and steps.
-pub(super) fn pass(draft: &mut Draft<'_>) {
+pub(super) fn pass(draft: &mut PlanDraft<'_>) {
     let program = draft.program;
     let root = draft.scope(ScopeKind::Playbook, String::new(), None);
-    let playbook = Place::default().with(&program.policy);
+    let playbook = ExpansionPlace::default().with(&program.policy);
     draft.ask(&program.policy, &Frame::default(), Gate::Scope(root));
 
     for (number, stage) in (1..).zip(&program.stages) {
@@ -82,10 +85,10 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
 
         // Attachments can change the settings and the policies of the stage.
         let frame = draft.frame_of_stage(stage);
-        let is_point = |_: &Outages, point: &Point| matches!(point, Point::Stage(name) if name.iter().all(|name| *name == stage.name));
+        let is_point = |_: &OutageScopes, point: &AttachmentPoint| matches!(point, AttachmentPoint::Stage(name) if name.iter().all(|name| *name == stage.name));
         let mut matches = draft.matches(&is_point, None, Some(scope), &frame);
         let mut frame = draft.frame_at(&matches, &frame);
-        let place = Place { stage: scope, scope, prefix: scope, ..playbook.clone() };
+        let place = ExpansionPlace { stage: scope, scope, prefix: scope, ..playbook.clone() };
         let place = place.with(&stage.policy).with_attached(&matches);
 
         // Add the approvals and the maintenance window of the stage.
@@ -108,10 +111,10 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     }
 }
 
-impl<'p> Draft<'p> {
+impl<'p> PlanDraft<'p> {
     /// Returns the frame at the start of a stage, with the results of earlier stages.
     fn frame_of_stage(&self, stage: &Stage) -> Frame {
-        let mut frame = Frame::default().inner(Args::default(), stage.slots);
+        let mut frame = Frame::default().inner(CallArgs::default(), stage.slots);
         for (slot, name) in &stage.inherited {
             if let Some((result, missing)) = self.stage_results.get(name).cloned() {
                 frame.set_missing(*slot, missing);
@@ -130,9 +133,9 @@ impl<'p> Draft<'p> {
     }
 
     /// Creates a scope inside a place. Its key consists of the prefix of the place and a name.
-    fn inner(&mut self, kind: ScopeKind, name: &str, place: &Place<'p>) -> Place<'p> {
+    fn inner(&mut self, kind: ScopeKind, name: &str, place: &ExpansionPlace<'p>) -> ExpansionPlace<'p> {
         let key = self.key_in(place, name);
-        Place { scope: self.scope(kind, key, Some(place.scope)), ..place.clone() }
+        ExpansionPlace { scope: self.scope(kind, key, Some(place.scope)), ..place.clone() }
     }
 
     /// Records the innermost maintenance window around a stage, a lane or a step.
@@ -175,7 +178,7 @@ impl<'p> Draft<'p> {
         self.plan.lane_node(scope).is_some()
     }
 
-    pub(super) fn block(&mut self, block: &'p Block, place: &Place<'p>, frame: &mut Frame) {
+    pub(super) fn block(&mut self, block: &'p Block, place: &ExpansionPlace<'p>, frame: &mut Frame) {
         self.statements(&block.0, place, frame);
     }
 
@@ -183,7 +186,7 @@ impl<'p> Draft<'p> {
         self.plan.steps.len() + self.plan.scopes.len() > LARGEST
     }
 
-    pub(super) fn statements(&mut self, stmts: &'p [Stmt], place: &Place<'p>, frame: &mut Frame) {
+    pub(super) fn statements(&mut self, stmts: &'p [Stmt], place: &ExpansionPlace<'p>, frame: &mut Frame) {
         for stmt in stmts {
             if self.is_too_large() {
                 let text = format!("the plan has more than {LARGEST} steps and blocks");
@@ -197,7 +200,7 @@ impl<'p> Draft<'p> {
         }
     }
 
-    fn stmt(&mut self, stmt: &'p Stmt, place: &Place<'p>, frame: &mut Frame) {
+    fn stmt(&mut self, stmt: &'p Stmt, place: &ExpansionPlace<'p>, frame: &mut Frame) {
         match stmt {
             Stmt::Step(step) => match step.stage_name() {
                 Some(stage) => self.call_as_stage(stage, step, place, frame),
@@ -226,7 +229,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Expands a block that keeps its order even inside a `parallel` block.
-    fn in_order(&mut self, block: &'p Block, what: &str, place: &Place<'p>, frame: &mut Frame) {
+    fn in_order(&mut self, block: &'p Block, what: &str, place: &ExpansionPlace<'p>, frame: &mut Frame) {
         if !self.is_parallel(place) || block.0.len() < 2 {
             return self.block(block, place, frame);
         }
@@ -234,12 +237,12 @@ impl<'p> Draft<'p> {
         self.block(block, &inner, frame);
     }
 
-    fn is_parallel(&self, place: &Place<'p>) -> bool {
+    fn is_parallel(&self, place: &ExpansionPlace<'p>) -> bool {
         matches!(self.plan.scope(place.scope).kind, ScopeKind::Parallel)
     }
 
     /// Creates a scope for each branch of a `when`. The run decides which of them it executes.
-    fn when(&mut self, choice: &'p If, place: &Place<'p>, frame: &mut Frame) {
+    fn when(&mut self, choice: &'p If, place: &ExpansionPlace<'p>, frame: &mut Frame) {
         let Some(cond) = self.keep(self.simplify(&choice.cond, frame)) else { return };
         // In a `parallel` block, the `when` runs in parallel with its neighbors, but its branches run one after
         // the other.
@@ -257,12 +260,16 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the place for a point and its attached blocks. They keep their order even inside a `parallel` block.
-    pub(super) fn around_point(&mut self, matches: &Matches<'p>, place: &Place<'p>) -> Place<'p> {
+    pub(super) fn around_point(
+        &mut self,
+        matches: &AttachmentMatches<'p>,
+        place: &ExpansionPlace<'p>,
+    ) -> ExpansionPlace<'p> {
         if matches.is_empty() { place.clone() } else { self.kept_in_order("attached", place) }
     }
 
     /// Returns a place whose steps keep their order even inside a `parallel` block.
-    fn kept_in_order(&mut self, name: &str, place: &Place<'p>) -> Place<'p> {
+    fn kept_in_order(&mut self, name: &str, place: &ExpansionPlace<'p>) -> ExpansionPlace<'p> {
         if self.is_parallel(place) {
             self.inner(ScopeKind::Task("in order".to_string()), name, place)
         } else {
@@ -271,9 +278,14 @@ impl<'p> Draft<'p> {
     }
 
     /// Expands a call that stands for a stage, with the attachments of that stage.
-    fn call_as_stage(&mut self, stage: &str, step: &'p program::Step, place: &Place<'p>, frame: &mut Frame) {
-        let is_point =
-            |_: &Outages, point: &Point| matches!(point, Point::Stage(Some(name)) if name == stage);
+    fn call_as_stage(
+        &mut self,
+        stage: &str,
+        step: &'p program::Step,
+        place: &ExpansionPlace<'p>,
+        frame: &mut Frame,
+    ) {
+        let is_point = |_: &OutageScopes, point: &AttachmentPoint| matches!(point, AttachmentPoint::Stage(Some(name)) if name == stage);
         let mut matches = self.matches(&is_point, None, Some(place.stage), frame);
         if matches.is_empty() {
             return self.call(step, place, frame);
@@ -288,7 +300,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Expands a call with its attachments.
-    pub(super) fn call(&mut self, step: &'p program::Step, place: &Place<'p>, frame: &mut Frame) {
+    pub(super) fn call(&mut self, step: &'p program::Step, place: &ExpansionPlace<'p>, frame: &mut Frame) {
         let first = self.plan.steps.len();
         let mut matches = self.matches_of_call(step, Some(place.stage), frame);
         let result = if matches.is_empty() {
@@ -323,7 +335,7 @@ impl<'p> Draft<'p> {
             frame.set_missing(binding.slot, missing);
             frame.bind(binding.slot, result);
         }
-        if self.task(step).header.kind == Kind::Release
+        if self.task(step).header.kind == VerbKind::Release
             && let Some(node) = self.plan.steps.get(first).and_then(|release| release.node.clone())
         {
             self.attach_unfinished(Some(&node), place, frame);
@@ -334,9 +346,9 @@ impl<'p> Draft<'p> {
     fn point(
         &mut self,
         step: &'p program::Step,
-        place: &Place<'p>,
+        place: &ExpansionPlace<'p>,
         frame: &Frame,
-        matches: &Matches<'p>,
+        matches: &AttachmentMatches<'p>,
     ) -> Option<Expr> {
         let task = self.task(step);
         let args = self.checked_args(step, frame)?;
@@ -370,7 +382,7 @@ impl<'p> Draft<'p> {
         let is_of_module = task.module.starts_with("std/") && task.span.file != step.span.file;
         let line = if is_of_module { place.line.or(Some(step.span)) } else { place.line };
         let is_task_retried = policy.retry.is_some() || sets_retry(step, matches);
-        let inner = Place { line, depth: place.depth + 1, is_task_retried, ..inner };
+        let inner = ExpansionPlace { line, depth: place.depth + 1, is_task_retried, ..inner };
         let inner = inner.with(policy).with_attached(matches);
 
         // Both the call and the task can ask for an approval or a window.
@@ -395,10 +407,10 @@ impl<'p> Draft<'p> {
     }
 
     /// Evaluates the arguments of a call. Reports each one that fails, and notes empty sets of nodes.
-    fn checked_args(&mut self, step: &'p program::Step, frame: &Frame) -> Option<Args> {
+    fn checked_args(&mut self, step: &'p program::Step, frame: &Frame) -> Option<CallArgs> {
         let task = self.task(step);
         self.read_arguments(step, frame);
-        let mut args = Args { known: Vec::with_capacity(step.args.len()), ..Args::default() };
+        let mut args = CallArgs { known: Vec::with_capacity(step.args.len()), ..CallArgs::default() };
         for (arg, param) in step.args.iter().zip(&task.params) {
             let added = self.add_arg(&mut args, arg, task, param, frame);
             self.keep(added);
@@ -424,10 +436,10 @@ impl<'p> Draft<'p> {
     fn step(
         &mut self,
         call: &'p program::Step,
-        args: Args,
-        place: &Place<'p>,
+        args: CallArgs,
+        place: &ExpansionPlace<'p>,
         frame: &Frame,
-        matches: &Matches<'p>,
+        matches: &AttachmentMatches<'p>,
     ) -> Option<Expr> {
         let task = self.task(call);
         let action = self.action(task);
@@ -495,7 +507,7 @@ impl<'p> Draft<'p> {
         self.attach_gates(matches, gate, place, place.scope);
 
         // The answer can come days later, so each later change waits for the window again. Lanes do that anyway.
-        if self.plan.step(id).has(Property::AwaitsApproval) {
+        if self.plan.step(id).has(VerbProperty::AwaitsApproval) {
             self.stage_with_approval = Some(place.stage);
         } else if self.stage_with_approval == Some(place.stage) && !self.has_begun(place.scope) {
             self.hold(gate, &place.policies);
@@ -507,7 +519,7 @@ impl<'p> Draft<'p> {
     fn undo_with_limits(
         &mut self,
         call: &'p program::Step,
-        args: &Args,
+        args: &CallArgs,
         result: Option<&Expr>,
         frame: &Frame,
     ) -> Undo {
@@ -525,7 +537,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the node on which a call works. Reports a node that is not in the inventory.
-    fn node_of_call(&mut self, call: &program::Step, args: &Args, frame: &Frame) -> Option<String> {
+    fn node_of_call(&mut self, call: &program::Step, args: &CallArgs, frame: &Frame) -> Option<String> {
         let task = self.task(call);
         let mut node = node_of(task, &args.known);
         if matches!(task.body, TaskBody::Script(_)) {
@@ -543,7 +555,12 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the result of a step, if a `let` or an attachment uses it.
-    fn used_result(&mut self, call: &program::Step, id: StepId, matches: &Matches<'p>) -> Option<Expr> {
+    fn used_result(
+        &mut self,
+        call: &program::Step,
+        id: StepId,
+        matches: &AttachmentMatches<'p>,
+    ) -> Option<Expr> {
         let name = match &call.result {
             Some(binding) => binding.name.as_str(),
             None if matches.use_result() => {
@@ -560,12 +577,14 @@ impl<'p> Draft<'p> {
 
     /// Returns that a step runs, unless these claims cordon a host outside the cluster. The same steps then
     /// work for the members of a stacked and of an external etcd.
-    fn work_before_probes(&self, claims: &[Claim]) -> Work {
+    fn work_before_probes(&self, claims: &[Claim]) -> ExpectedWork {
         let inventory = self.cluster.inventory;
         let is_outside = |node: &&str| inventory.nodes.get(*node).is_some_and(|node| node.outside_cluster);
         match service::cordoned(claims).filter(is_outside).filter(|_| !inventory.cluster.is_empty()) {
-            Some(host) => Work::NotNeeded(format!("{host} is not a Kubernetes node, so it has no pods")),
-            None => Work::Runs,
+            Some(host) => {
+                ExpectedWork::NotNeeded(format!("{host} is not a Kubernetes node, so it has no pods"))
+            }
+            None => ExpectedWork::Runs,
         }
     }
 
@@ -589,7 +608,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns a step as kup text. Arguments that have their default value or name the current node are left out.
-    pub(super) fn text(&self, task: &Task, args: &Args, here: Option<&str>) -> String {
+    pub(super) fn text(&self, task: &Task, args: &CallArgs, here: Option<&str>) -> String {
         // Most texts fit into this space, and are not copied while they grow.
         let mut text = String::with_capacity(64);
         text.push_str(&task.name);
@@ -616,7 +635,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns whether a value is the default of a parameter, in a call with these arguments.
-    fn is_default_of(&self, param: &TaskParam, value: &Value, args: &Args, here: Option<&str>) -> bool {
+    fn is_default_of(&self, param: &TaskParam, value: &Value, args: &CallArgs, here: Option<&str>) -> bool {
         let Some(default) = &param.default else { return false };
         // Outside a lane there is no current node.
         if here.is_none() && default.kind == ExprKind::Here {
@@ -636,7 +655,7 @@ impl<'p> Draft<'p> {
 }
 
 /// Returns whether a call or one of its attachments sets `retry`.
-fn sets_retry(call: &program::Step, matches: &Matches<'_>) -> bool {
+fn sets_retry(call: &program::Step, matches: &AttachmentMatches<'_>) -> bool {
     call.policy.retry.is_some() || matches.policies().any(|policy| policy.retry.is_some())
 }
 

@@ -2,10 +2,10 @@
 
 use dsl::program::{self, ExprKind};
 
-use super::Draft;
+use super::PlanDraft;
 use crate::plan::explicit_refusal::{REFUSE, refusing_setting};
 
-impl Draft<'_> {
+impl PlanDraft<'_> {
     /// Records the drains of a call that has this argument. They are among the steps from the index `first` on.
     pub(super) fn note_refusal(&mut self, call: &program::Step, first: usize) {
         let mut refused: Vec<&str> = Vec::new();

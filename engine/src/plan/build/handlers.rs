@@ -1,19 +1,19 @@
 //! Orders the undos of handlers, the steps under `when X.changed`. A handler applies X, so its undo must see the restored X.
 
-use dsl::program::{Kind, Read, Role};
+use dsl::program::{ArgumentRole, VariableRead, VerbKind};
 
 use crate::plan::rollback::commands::{reloads, runs_file, tears_down, uninstalls};
 use crate::plan::triggers::results;
 use crate::plan::undo::{has_undo, is_plain_change, saved_paths};
-use crate::plan::{Pairs, Plan, Step, StepId};
+use crate::plan::{Plan, Step, StepId, StepPairs};
 
 /// Lets the undo of each handler follow that of its trigger. Restarts already do.
-pub(super) fn pass(plan: &mut Plan, pairs: &Pairs) {
+pub(super) fn pass(plan: &mut Plan, pairs: &StepPairs) {
     for id in plan.ids() {
         let step = plan.step(id);
         // The first undo step of a command that keeps files only restores them.
         let has_undo_block = step.undo.steps().len() > usize::from(!saved_paths(step).is_empty());
-        let can_apply = has_undo_block || (step.arg(Role::Key).is_some() && !step.edits_own_node());
+        let can_apply = has_undo_block || (step.arg(ArgumentRole::Key).is_some() && !step.edits_own_node());
         if !can_apply || !step.can_change() || !step.undo_after.is_empty() || !plan.needs_replay(id) {
             continue;
         }
@@ -27,11 +27,11 @@ pub(super) fn pass(plan: &mut Plan, pairs: &Pairs) {
 }
 
 /// Returns the triggers of a step, and the changes in its lane since the first one, except for those that its undo needs.
-fn applied_changes(plan: &Plan, pairs: &Pairs, id: StepId) -> Vec<StepId> {
+fn applied_changes(plan: &Plan, pairs: &StepPairs, id: StepId) -> Vec<StepId> {
     let mut changes = Vec::new();
     for (_, branch) in plan.whens(plan.step(id).scope).filter(|(_, branch)| branch.is) {
         for (source, read) in results(&branch.cond) {
-            if matches!(read, Read::Changed) && has_undo(plan.step(source)) {
+            if matches!(read, VariableRead::Changed) && has_undo(plan.step(source)) {
                 changes.push(source);
             }
         }
@@ -51,15 +51,17 @@ fn applied_changes(plan: &Plan, pairs: &Pairs, id: StepId) -> Vec<StepId> {
 
 /// Returns whether the undo of a handler still works when a change is undone. `systemctl disable` needs its unit file, for example.
 fn can_undo_after(handler: &Step, change: &Step) -> bool {
-    if handler.arg(Role::Key).is_some() {
+    if handler.arg(ArgumentRole::Key).is_some() {
         return handler.named_object() != change.named_object();
     }
-    if may_restore_same_file(handler, change) || handler.undo_claims().any(|undo| undo.kind == Kind::Setup) {
+    if may_restore_same_file(handler, change)
+        || handler.undo_claims().any(|undo| undo.kind == VerbKind::Setup)
+    {
         return false;
     }
 
-    let may_remove_binary = change.kind == Kind::Setup || uninstalls(change);
-    for line in handler.undo.steps().iter().filter_map(|undo| undo.text_arg(Role::Command)) {
+    let may_remove_binary = change.kind == VerbKind::Setup || uninstalls(change);
+    for line in handler.undo.steps().iter().filter_map(|undo| undo.text_arg(ArgumentRole::Command)) {
         let runs_change = change.written_file().is_some_and(|path| runs_file(line, path));
         if runs_change || (!reloads(Some(line)) && (may_remove_binary || tears_down(line))) {
             return false;

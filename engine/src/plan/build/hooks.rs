@@ -6,12 +6,12 @@ use dsl::program::{self, HookSubject};
 use dsl::value::Value;
 
 use super::policies::Policies;
-use super::{Draft, Frame};
-use crate::plan::effects::{Certainty, Change, HostEffects};
+use super::{Frame, PlanDraft};
+use crate::plan::effects::{Certainty, HostChange, HostEffects};
 use crate::plan::placeholders::{mark, unmarked};
 use crate::plan::{Plan, PlanHook, ScopeId, Step};
 
-pub(super) fn pass(draft: &mut Draft<'_>) {
+pub(super) fn pass(draft: &mut PlanDraft<'_>) {
     let program = draft.program;
     for hook in &program.hooks {
         match hook.on {
@@ -53,12 +53,12 @@ fn download_lanes(plan: &Plan) -> HashSet<ScopeId> {
 
 fn only_downloads(step: &Step) -> bool {
     let effects = HostEffects::of(step, None);
-    let is_users = effects.does(Change::Download) == Certainty::Yes
-        && effects.only(&[Change::Download, Change::Repositories]);
+    let is_users = effects.does(HostChange::Download) == Certainty::Yes
+        && effects.only(&[HostChange::Download, HostChange::Repositories]);
     step.only_downloads() || is_users
 }
 
-fn add<'p>(draft: &mut Draft<'p>, hook: &'p program::Hook, scope: Option<ScopeId>, node: Option<String>) {
+fn add<'p>(draft: &mut PlanDraft<'p>, hook: &'p program::Hook, scope: Option<ScopeId>, node: Option<String>) {
     let mut locals: Vec<Value> = program::Hook::NAMES.iter().map(|name| Value::Text(mark(name))).collect();
     if let Some(node) = &node {
         locals[0] = Value::Node(node.clone());

@@ -8,10 +8,10 @@ use dsl::value::Value;
 
 use super::each::elements;
 use super::policies::Policies;
-use super::{Draft, Frame};
+use super::{Frame, PlanDraft};
 use crate::plan::UndoStep;
 
-impl<'p> Draft<'p> {
+impl<'p> PlanDraft<'p> {
     /// Sets the limits of the `steps` into which a block was flattened. It starts at the end, because the files that a command
     /// keeps are restored before its block.
     pub(super) fn add_limits(

@@ -9,7 +9,7 @@ use dsl::program::{Expr, ExprKind, Func, Task, TaskBody};
 use dsl::span::Span;
 use dsl::value::{Type, Value};
 
-use super::{Draft, Frame, plan_error};
+use super::{Frame, PlanDraft, plan_error};
 
 /// A value that a text was made from, although it does not exist.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ pub(super) fn acts_on_arguments(task: &Task) -> bool {
     }
 }
 
-impl Draft<'_> {
+impl PlanDraft<'_> {
     /// Returns the first missing value that an expression turns into text. Conditions turn nothing into text.
     pub(super) fn missing_value(&self, expr: &Expr, frame: &Frame) -> Option<MissingValue> {
         let env = self.env(frame);

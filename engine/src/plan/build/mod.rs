@@ -40,25 +40,25 @@ use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::eval::{ClusterFacts, Env, FIRST_SETTING, eval, eval_ref};
 use dsl::partial_eval::{needs_result, reading, simplify, uses_reading};
 use dsl::program::{
-    self, Definition, Each, Effect, Expr, ExprKind, OnFailure, Param, ParamRole, Policy, Program, Set,
-    Step as Call, Task, TaskBody, TaskParam,
+    self, BuiltInNodeSet, Definition, Each, Effect, Expr, ExprKind, OnFailure, Param, ParamRole, Policy,
+    Program, Step as Call, Task, TaskBody, TaskParam,
 };
 use dsl::span::Span;
 use dsl::value::{Type, Value, Version};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
-use self::attach::Outages;
-use self::attachment_effects::{Effects, PartialSet, Source};
-use self::expand::Place;
+use self::attach::OutageScopes;
+use self::attachment_effects::{AttachmentEffects, PartialSet, SettingSource};
+use self::expand::ExpansionPlace;
 use self::missing_values::{MissingValue, acts_on_arguments};
-use self::node_tests::Untested;
+use self::node_tests::UntestedChanges;
 use self::policies::Policies;
 use self::templates::Templates;
 pub use self::templates::template_syntax_error;
 use super::batches::{pool_sizes, takes_pods};
-use super::{Gate, Plan, PlanAttachment, Question, ScopeId, Step, Takes, Work, scope};
-use crate::claim::Name;
+use super::{ExpectedWork, Gate, OrderQuestion, Plan, PlanAttachment, ScopeId, Step, UsualDuration, scope};
+use crate::claim::ClaimName;
 use crate::inventory::Inventory;
 use crate::shell_template::{BadLine, LinePart, command_line, line_parts};
 use crate::workloads::{NodeSettings, WorkloadSettings};
@@ -96,9 +96,9 @@ pub fn build_reading(
     inventory: &Inventory,
     params: &[Value],
     (value, call): (&Param, &Call),
-) -> Result<(Plan, Question), Vec<Diagnostic>> {
+) -> Result<(Plan, OrderQuestion), Vec<Diagnostic>> {
     let values = values_by_id(program, params, inventory, Some(value.id)).map_err(|error| vec![error])?;
-    let mut draft = Draft::new(program, inventory, &values);
+    let mut draft = PlanDraft::new(program, inventory, &values);
     let question = draft.question(call, &Frame { has_no_points: true, ..Frame::default() });
 
     draft.plan.reads_host_facts = draft.cluster.has_read_host_facts.get();
@@ -111,11 +111,11 @@ fn expand_all(
     inventory: &Inventory,
     values: &[Value],
 ) -> Result<(Plan, Vec<PartialSet>), Vec<Diagnostic>> {
-    let mut draft = Draft::new(program, inventory, values);
-    if Outages::are_needed(program) {
-        let mut first = Draft::new(program, inventory, values);
+    let mut draft = PlanDraft::new(program, inventory, values);
+    if OutageScopes::are_needed(program) {
+        let mut first = PlanDraft::new(program, inventory, values);
         expand::pass(&mut first);
-        draft.outages = Outages::of(&first.plan, inventory);
+        draft.outages = OutageScopes::of(&first.plan, inventory);
     }
     expand::pass(&mut draft); // stages, loops, choices and tasks become scopes and steps
     server_canary::pass(&mut draft); // without workers, a control plane node is the canary
@@ -171,8 +171,9 @@ fn values_by_id(
 /// Leaves out a snapshot that only the nodes outside of `--only` need. It stays if the rest of the plan changes more than its
 /// nodes, or has a step whose effect kup does not know.
 fn exclude_snapshots_for_others(plan: &mut Plan, program: &Program, inventory: &Inventory, params: &[Value]) {
-    let saves = |step: &Step| step.prepares && step.gives.is_none() && Name::Snapshot.is_in(&step.ensures);
-    let needs = |step: &Step| Name::Snapshot.is_in(&step.needs);
+    let saves =
+        |step: &Step| step.prepares && step.gives.is_none() && ClaimName::Snapshot.is_in(&step.ensures);
+    let needs = |step: &Step| ClaimName::Snapshot.is_in(&step.needs);
     let may_need = |step: &Step| needs(step) || step.is_custom() || step.effect == Effect::ChangesCluster;
     if !plan.steps.iter().any(saves) || plan.steps.iter().any(may_need) {
         return;
@@ -180,17 +181,17 @@ fn exclude_snapshots_for_others(plan: &mut Plan, program: &Program, inventory: &
     let all_nodes = Inventory { only: Vec::new(), ..inventory.clone() };
     if build(program, &all_nodes, params).is_ok_and(|whole| whole.steps.iter().any(needs)) {
         for step in plan.steps.iter_mut().filter(|step| saves(step)) {
-            step.work = Work::NotNeeded("not needed for the nodes selected by `--only`".to_string());
+            step.work = ExpectedWork::NotNeeded("not needed for the nodes selected by `--only`".to_string());
         }
     }
 }
 
 /// Returns the usual durations of the verbs that a program can use, as far as their headers have one.
-pub fn durations(program: &Program) -> BTreeMap<String, Takes> {
+pub fn durations(program: &Program) -> BTreeMap<String, UsualDuration> {
     let of = |Task { name, header, .. }: &Task| {
         let usually = header.takes?;
         let on_control_plane = header.takes_on_control_plane.unwrap_or(usually);
-        Some((name.clone(), Takes { usually, on_control_plane }))
+        Some((name.clone(), UsualDuration { usually, on_control_plane }))
     };
     program.tasks.iter().filter_map(of).collect()
 }
@@ -210,9 +211,9 @@ fn on_failure(program: &Program, params: &[Value]) -> OnFailure {
 }
 
 /// A plan that is being built.
-struct Draft<'p> {
+struct PlanDraft<'p> {
     program: &'p Program,
-    cluster: Cluster<'p>,
+    cluster: IndexedInventory<'p>,
     plan: Plan,
     /// The scope of each stage of the program.
     stages: Vec<ScopeId>,
@@ -220,9 +221,9 @@ struct Draft<'p> {
     facts_read: Vec<FactsRead>,
     /// The values of the parameters and settings, by their IDs.
     params: &'p [Value],
-    outages: Outages,
-    effects: Effects,
-    untested: Untested,
+    outages: OutageScopes,
+    effects: AttachmentEffects,
+    untested: UntestedChanges,
     /// The settings for workloads that attachments give to nodes.
     node_settings: BTreeMap<String, NodeSettings>,
     /// The loops that have `canary=`, and no node.
@@ -253,15 +254,15 @@ struct Frame {
     /// The values of all parameters and settings, if an argument or an attachment has changed one of them.
     settings: Option<Rc<[Value]>>,
     /// The lines of attachments from which settings have their values. The last one for a setting counts.
-    sources: Vec<Source>,
+    sources: Vec<SettingSource>,
     /// Whether attachments match nothing here, as in hooks and in attached steps.
     has_no_points: bool,
 }
 
 impl Frame {
     /// Creates a frame inside this one, with the given arguments and number of slots.
-    fn inner(&self, args: Args, slots: u32) -> Frame {
-        let Args { known: mut locals, later, missing } = args;
+    fn inner(&self, args: CallArgs, slots: u32) -> Frame {
+        let CallArgs { known: mut locals, later, missing } = args;
         locals.resize((slots as usize).max(locals.len()), Value::None);
         Frame {
             locals,
@@ -306,7 +307,7 @@ impl Frame {
 
 /// The arguments of a call.
 #[derive(Clone, Default)]
-struct Args {
+struct CallArgs {
     /// The values, in the order of the parameters. Arguments that depend on earlier results are `none`.
     known: Vec<Value>,
     /// The arguments that depend on earlier results, each with the index of its parameter. For a task of steps, also those with a reading.
@@ -315,7 +316,7 @@ struct Args {
     missing: BTreeMap<u32, MissingValue>,
 }
 
-impl Args {
+impl CallArgs {
     /// Returns the arguments by parameter: the known ones, and those that depend on earlier results.
     fn by_name(self, task: &Task) -> (Arc<IndexMap<String, Value>>, IndexMap<String, Expr>) {
         let known = task.params.iter().map(|param| param.name.clone()).zip(self.known).collect();
@@ -337,9 +338,9 @@ struct FactsRead {
     span: Span,
 }
 
-impl<'p> Draft<'p> {
+impl<'p> PlanDraft<'p> {
     /// Creates a draft whose plan has the settings of the program, but no scopes and steps yet.
-    fn new(program: &'p Program, inventory: &'p Inventory, params: &'p [Value]) -> Draft<'p> {
+    fn new(program: &'p Program, inventory: &'p Inventory, params: &'p [Value]) -> PlanDraft<'p> {
         let named =
             program.params.iter().map(|param| (param.name.clone(), params[param.id as usize].clone()));
         let attachment = |written: &program::Attachment| PlanAttachment {
@@ -353,17 +354,17 @@ impl<'p> Draft<'p> {
         };
         // These capacities are a lower bound. They avoid copying large vectors again and again while they grow.
         let stages = program.stages.len();
-        Draft {
+        PlanDraft {
             program,
             params,
-            outages: Outages::default(),
-            effects: Effects::new(program),
-            untested: Untested::default(),
+            outages: OutageScopes::default(),
+            effects: AttachmentEffects::new(program),
+            untested: UntestedChanges::default(),
             node_settings: BTreeMap::new(),
             empty_canary_loops: Vec::new(),
             hop_loops: Vec::new(),
             stage_with_approval: None,
-            cluster: Cluster::new(program, inventory),
+            cluster: IndexedInventory::new(program, inventory),
             plan: Plan {
                 title: program.title.clone(),
                 params: named.collect(),
@@ -427,9 +428,9 @@ impl<'p> Draft<'p> {
     }
 
     /// Evaluates the arguments of a call. Returns the first error.
-    fn args(&mut self, call: &Call, frame: &Frame) -> Result<Args> {
+    fn args(&mut self, call: &Call, frame: &Frame) -> Result<CallArgs> {
         self.read_arguments(call, frame);
-        let mut args = Args { known: Vec::with_capacity(call.args.len()), ..Args::default() };
+        let mut args = CallArgs { known: Vec::with_capacity(call.args.len()), ..CallArgs::default() };
         for (arg, param) in call.args.iter().zip(&self.task(call).params) {
             self.add_arg(&mut args, arg, self.task(call), param, frame)?;
         }
@@ -439,7 +440,7 @@ impl<'p> Draft<'p> {
     /// Evaluates the next argument of a call, which is for `param` of `task`.
     fn add_arg(
         &self,
-        args: &mut Args,
+        args: &mut CallArgs,
         arg: &Expr,
         task: &Task,
         param: &TaskParam,
@@ -531,7 +532,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the frame for the steps of a task. An argument replaces the setting that is the default of its parameter.
-    fn frame_of_task(&self, call: &Call, args: Args, slots: u32, outer: &Frame) -> Frame {
+    fn frame_of_task(&self, call: &Call, args: CallArgs, slots: u32, outer: &Frame) -> Frame {
         let task = self.task(call);
         let values = self.settings(outer);
         let settings =
@@ -622,7 +623,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns a unique key for a step or a scope with this name. It begins with the key of the stage or lane of a place.
-    fn key_in(&mut self, place: &Place<'_>, name: &str) -> String {
+    fn key_in(&mut self, place: &ExpansionPlace<'_>, name: &str) -> String {
         let prefix = &self.plan.scope(place.prefix).key;
         let mut key = String::with_capacity(prefix.len() + 1 + name.len());
         key.push_str(prefix);
@@ -669,13 +670,13 @@ fn plan_error(
 }
 
 /// The inventory with its node sets computed once, because every lane needs them.
-struct Cluster<'p> {
+struct IndexedInventory<'p> {
     inventory: &'p Inventory,
     /// The number of workers in each pool.
     pool_sizes: HashMap<String, usize>,
     /// The same without the workers that are cordoned or NotReady.
     in_service: HashMap<String, usize>,
-    sets: [(Set, Value); 4],
+    sets: [(BuiltInNodeSet, Value); 4],
     /// The facts that a verb of the program can change.
     changing: HashSet<&'p str>,
     /// The facts among these that were read since this set was last cleared.
@@ -684,10 +685,10 @@ struct Cluster<'p> {
     has_read_selected_state: Cell<bool>,
 }
 
-impl<'p> Cluster<'p> {
-    fn new(program: &'p Program, inventory: &'p Inventory) -> Cluster<'p> {
+impl<'p> IndexedInventory<'p> {
+    fn new(program: &'p Program, inventory: &'p Inventory) -> IndexedInventory<'p> {
         let ensured = program.tasks.iter().flat_map(|task| &task.header.ensures);
-        Cluster {
+        IndexedInventory {
             changing: ensured.map(|claim| claim.fact.as_str()).collect(),
             read: RefCell::default(),
             has_read_host_facts: Cell::default(),
@@ -695,19 +696,24 @@ impl<'p> Cluster<'p> {
             inventory,
             pool_sizes: pool_sizes(inventory.nodes.values()),
             in_service: pool_sizes(inventory.nodes.values().filter(|node| takes_pods(node))),
-            sets: [Set::Nodes, Set::ControlPlane, Set::Workers, Set::Etcd]
-                .map(|set| (set, Value::Nodes(inventory.set(set)))),
+            sets: [
+                BuiltInNodeSet::Nodes,
+                BuiltInNodeSet::ControlPlane,
+                BuiltInNodeSet::Workers,
+                BuiltInNodeSet::Etcd,
+            ]
+            .map(|set| (set, Value::Nodes(inventory.set(set)))),
         }
     }
 }
 
-impl ClusterFacts for Cluster<'_> {
-    fn set(&self, set: Set) -> Vec<String> {
+impl ClusterFacts for IndexedInventory<'_> {
+    fn set(&self, set: BuiltInNodeSet) -> Vec<String> {
         self.inventory.set(set)
     }
 
-    fn nodes(&self, set: Set) -> Cow<'_, Value> {
-        if set == Set::Etcd {
+    fn nodes(&self, set: BuiltInNodeSet) -> Cow<'_, Value> {
+        if set == BuiltInNodeSet::Etcd {
             self.has_read_host_facts.set(true);
         }
         let known = self.sets.iter().find(|(known, _)| *known == set);

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use dsl::code;
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::value::Value;
 use indexmap::{IndexMap, IndexSet};
 
@@ -68,5 +68,5 @@ pub(super) fn spread(
 
 /// Returns whether a step is a check before the run, or a download. The forecast takes the settings of each drain from the drain.
 fn comes_before_changes(step: &Step) -> bool {
-    (step.preflight && step.kind != Kind::DrainCheck) || step.only_downloads()
+    (step.preflight && step.kind != VerbKind::DrainCheck) || step.only_downloads()
 }

@@ -3,7 +3,7 @@
 use dsl::program::Program;
 use dsl::value::{Type, Value};
 
-use super::{Cluster, Draft, Frame, expand, values_by_id};
+use super::{Frame, IndexedInventory, PlanDraft, expand, values_by_id};
 use crate::inventory::Inventory;
 
 /// The facts that no run changes.
@@ -13,7 +13,7 @@ const PERMANENT: [&str; 9] =
 /// Returns whether a plan depends on a version, a label or other changeable state of the nodes that `--only` selects.
 pub fn reads_selected_state(program: &Program, inventory: &Inventory, params: &[Value]) -> bool {
     let Ok(values) = values_by_id(program, params, inventory, None) else { return true };
-    let mut draft = Draft::new(program, inventory, &values);
+    let mut draft = PlanDraft::new(program, inventory, &values);
 
     for param in program.params_in_order() {
         if let Some(default) = &param.default
@@ -27,7 +27,7 @@ pub fn reads_selected_state(program: &Program, inventory: &Inventory, params: &[
     draft.cluster.has_read_selected_state.get()
 }
 
-impl Cluster<'_> {
+impl IndexedInventory<'_> {
     pub(super) fn note_read(&self, node: &str, fact: &str) {
         if !self.has_read_selected_state.get() && !PERMANENT.contains(&fact) && self.inventory.is_chosen(node)
         {

@@ -2,17 +2,17 @@
 
 use std::collections::HashSet;
 
-use dsl::program::{self, Kind};
+use dsl::program::{self, VerbKind};
 
-use super::expand::Place;
+use super::expand::ExpansionPlace;
 use super::policies::Policies;
-use super::{Draft, Frame};
-use crate::claim::{Claim, Name};
+use super::{Frame, PlanDraft};
+use crate::claim::{Claim, ClaimName};
 use crate::plan::{Plan, service};
 
 /// What the steps so far have done to the nodes.
 #[derive(Default)]
-pub(super) struct Untested {
+pub(super) struct UntestedChanges {
     /// The number of steps that it has seen.
     seen: usize,
     cordoned: HashSet<String>,
@@ -20,7 +20,7 @@ pub(super) struct Untested {
     changed: HashSet<String>,
 }
 
-impl Untested {
+impl UntestedChanges {
     /// Looks at the new steps of a plan.
     fn update(&mut self, plan: &Plan) {
         for step in &plan.steps[self.seen..] {
@@ -44,7 +44,7 @@ impl Untested {
     }
 }
 
-impl<'p> Draft<'p> {
+impl<'p> PlanDraft<'p> {
     /// Returns the node that a call returns to service, if it needs a test first.
     pub(super) fn untested_node(&mut self, call: &program::Step, frame: &Frame) -> Option<String> {
         let header = &self.task(call).header;
@@ -56,7 +56,7 @@ impl<'p> Draft<'p> {
         // The call itself reports an argument without a value.
         let args = self.args(call, frame).ok()?;
         let claims = self.claims(header, &args.known, None, frame.here.as_deref());
-        let node = service::cordoned(&claims.ends).filter(|_| !Name::Deleted.is_in(&claims.ensures))?;
+        let node = service::cordoned(&claims.ends).filter(|_| !ClaimName::Deleted.is_in(&claims.ensures))?;
         let is_node = self.cluster.inventory.nodes.get(node).is_some_and(|known| !known.outside_cluster);
 
         self.untested.update(&self.plan);
@@ -66,18 +66,27 @@ impl<'p> Draft<'p> {
     }
 
     /// Adds the test of a node. `call` returns the node afterwards.
-    pub(super) fn test_node(&mut self, node: String, call: &program::Step, place: &Place<'p>, frame: &Frame) {
+    pub(super) fn test_node(
+        &mut self,
+        node: String,
+        call: &program::Step,
+        place: &ExpansionPlace<'p>,
+        frame: &Frame,
+    ) {
         let Some(test) = &self.program.node_test else { return };
         let changed = Claim::from(format!("changed({node})"));
 
         // The policies of the block are meant for the user's steps.
-        let place =
-            Place { policies: Policies::default(), line: place.line.or(Some(call.span)), ..place.clone() };
+        let place = ExpansionPlace {
+            policies: Policies::default(),
+            line: place.line.or(Some(call.span)),
+            ..place.clone()
+        };
         let first = self.plan.steps.len();
         self.call(test, &place, &mut Frame { here: Some(node), ..frame.clone() });
 
         // Unlike a test that the user has written, it needs a reason to run.
-        for step in self.plan.steps[first..].iter_mut().filter(|step| step.kind == Kind::NodeTest) {
+        for step in self.plan.steps[first..].iter_mut().filter(|step| step.kind == VerbKind::NodeTest) {
             step.follows.push(changed.clone());
         }
     }

@@ -6,7 +6,7 @@ use dsl::law::Law;
 use dsl::value::BatchSize;
 use indexmap::IndexMap;
 
-use super::Draft;
+use super::PlanDraft;
 use super::policies::Policies;
 use crate::plan::batches::{batch_of_pool, most_of_pool, takes_pods};
 use crate::plan::{Gate, LaneGroup, LanePool, Lanes, ScopeId, ScopeKind};
@@ -33,7 +33,7 @@ impl OwnPace {
     }
 }
 
-impl<'p> Draft<'p> {
+impl<'p> PlanDraft<'p> {
     /// Gives an `each` its limits. `batch` is its batch as it was written, and `barriers` are the places of the lanes that no later
     /// lane may pass.
     pub(super) fn limit_order(

@@ -6,22 +6,22 @@ use dsl::program::{Expr, ExprKind, Step as Call, Stmt, Task, TaskBody};
 use dsl::value::{Type, Value};
 
 use super::expand::{DEEPEST, too_deep};
-use super::{Draft, Frame, Result, plan_error};
-use crate::plan::Question;
+use super::{Frame, PlanDraft, Result, plan_error};
+use crate::plan::OrderQuestion;
 
-impl Draft<'_> {
+impl PlanDraft<'_> {
     /// Returns the question that a call asks in this frame.
-    pub(super) fn question(&mut self, call: &Call, frame: &Frame) -> Option<Question> {
+    pub(super) fn question(&mut self, call: &Call, frame: &Frame) -> Option<OrderQuestion> {
         let task = self.task(call).name.clone();
         let mut question =
-            Question { task, steps: Vec::new(), answer: no_answer(call), parsed_as: Vec::new() };
+            OrderQuestion { task, steps: Vec::new(), answer: no_answer(call), parsed_as: Vec::new() };
         let answer = self.answer(call, frame, 0, &mut question);
-        Some(Question { answer: self.keep(answer)?, ..question })
+        Some(OrderQuestion { answer: self.keep(answer)?, ..question })
     }
 
     /// Expands a call of a question into steps, which it appends to `into`. Returns the result as an expression over
     /// the results of these steps.
-    fn answer(&mut self, call: &Call, frame: &Frame, depth: usize, into: &mut Question) -> Result<Expr> {
+    fn answer(&mut self, call: &Call, frame: &Frame, depth: usize, into: &mut OrderQuestion) -> Result<Expr> {
         let task = self.task(call);
         let args = self.args(call, frame)?;
         // A verb or a script is a single step, and its result is known by its index in `into`.

@@ -5,20 +5,20 @@ use dsl::program::Task;
 use dsl::span::Span;
 use indexmap::IndexSet;
 
-use super::expand::Place;
+use super::expand::ExpansionPlace;
 use super::policies::Policies;
-use super::{Draft, Frame};
-use crate::claim::Name;
+use super::{Frame, PlanDraft};
+use crate::claim::ClaimName;
 use crate::plan::{Step, service};
 
-impl<'p> Draft<'p> {
+impl<'p> PlanDraft<'p> {
     /// Adds a wait for the workloads of each node that a lane or a stage has returned to service, unless one of its
     /// steps waits already. `block` is its line, and `first` the index of its first step. At the end of the plan,
     /// `first` is `None` and all steps count.
     pub(super) fn await_recoveries(
         &mut self,
         first: Option<usize>,
-        place: &Place<'p>,
+        place: &ExpansionPlace<'p>,
         frame: &Frame,
         block: Span,
     ) {
@@ -32,7 +32,7 @@ impl<'p> Draft<'p> {
             // The pods of a deleted node can need the node that replaces it, so their wait comes later.
             let awaits_replacement = service::deleted(step).is_some() && may_join_later();
             if !awaits_replacement {
-                returned.extend(Name::Drained.subjects_in(&step.ends).map(str::to_string));
+                returned.extend(ClaimName::Drained.subjects_in(&step.ends).map(str::to_string));
             }
             returned.extend(service::rejoined(step).map(str::to_string));
             // A wait in a `when` does not count, because the run can skip it.
@@ -44,8 +44,11 @@ impl<'p> Draft<'p> {
         }
 
         // The policies of the block are meant for the user's steps.
-        let place =
-            Place { policies: Policies::default(), line: place.line.or(Some(block)), ..place.clone() };
+        let place = ExpansionPlace {
+            policies: Policies::default(),
+            line: place.line.or(Some(block)),
+            ..place.clone()
+        };
         for node in returned {
             let mut frame = Frame { here: Some(node), ..frame.clone() };
             self.call(call, &place, &mut frame);
@@ -53,7 +56,7 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns whether a step runs whenever the block of a place does, or whenever its own lane does.
-    fn is_certain_in(&self, step: &Step, place: &Place<'p>) -> bool {
+    fn is_certain_in(&self, step: &Step, place: &ExpansionPlace<'p>) -> bool {
         let is_outer = |(when, _)| self.plan.is_in(place.scope, when);
         self.plan.each_of(step.scope).is_some() || self.plan.whens(step.scope).all(is_outer)
     }

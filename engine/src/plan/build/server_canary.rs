@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use dsl::value::Value;
 
-use super::Draft;
+use super::PlanDraft;
 use crate::plan::{Gate, ScopeId, ScopeKind, service};
 
-pub(super) fn pass(draft: &mut Draft<'_>) {
+pub(super) fn pass(draft: &mut PlanDraft<'_>) {
     let plan = &mut draft.plan;
     let soak = if let Some(Value::Duration(ms)) = plan.params.get("soak") { *ms } else { 0 };
     let question = plan.params.get("canary_question").and_then(Value::as_text).map(str::to_string);

@@ -6,12 +6,12 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::code;
 
-use super::{Draft, FactsRead, plan_error};
+use super::{FactsRead, PlanDraft, plan_error};
 use crate::claim::ANY;
 use crate::plan::{Plan, ScopeId, StepId};
 
 /// Reports each condition or set that reads a fact of a node which an earlier step changes.
-pub(super) fn pass(draft: &mut Draft<'_>) {
+pub(super) fn pass(draft: &mut PlanDraft<'_>) {
     if draft.facts_read.is_empty() {
         return;
     }

@@ -8,7 +8,7 @@ use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::eval::{ClusterFacts, eval};
 use dsl::partial_eval::needs_result;
-use dsl::program::{Role, Step as Call};
+use dsl::program::{ArgumentRole, Step as Call};
 use dsl::span::Span;
 use dsl::value::{LOCAL, Value};
 use dsl::vocabulary::fact_names;
@@ -17,7 +17,7 @@ use minijinja::value::{Enumerator, Object};
 use minijinja::{Environment, Error, ErrorKind, Value as Jinja};
 
 use super::jinja::environment;
-use super::{Draft, Frame, Result, plan_error};
+use super::{Frame, PlanDraft, Result, plan_error};
 use crate::inventory::Inventory;
 use crate::plan::roles;
 
@@ -42,7 +42,7 @@ struct Renderer<'p> {
     nodes: HashMap<&'p str, Jinja>,
 }
 
-impl<'p> Draft<'p> {
+impl<'p> PlanDraft<'p> {
     /// Sets the content of a step that has a template. Does nothing until the inventory has the template's text.
     pub(super) fn render_template(
         &mut self,
@@ -52,11 +52,11 @@ impl<'p> Draft<'p> {
         frame: &Frame,
     ) -> Result<()> {
         let traits = &self.task(call).header.traits;
-        let Some(path) = roles::text(args, traits, Role::Template) else { return Ok(()) };
+        let Some(path) = roles::text(args, traits, ArgumentRole::Template) else { return Ok(()) };
         let refuse = |text: String, hint: &str| -> Diagnostic {
             plan_error(code::K0611, Some(call.span), text, "in this step's template", &[hint])
         };
-        if roles::text(args, traits, Role::Content).is_some() {
+        if roles::text(args, traits, ArgumentRole::Content).is_some() {
             return Err(refuse("the content needs exactly one source".into(), "remove `text` or `template`"));
         }
         let inventory = self.cluster.inventory;
@@ -80,7 +80,7 @@ impl<'p> Draft<'p> {
         });
         self.templates.has_failed = checked.is_err();
         let content = checked.map_err(|(text, hint)| refuse(text, hint))?;
-        roles::set(args, traits, Role::Content, Value::Text(content));
+        roles::set(args, traits, ArgumentRole::Content, Value::Text(content));
         Ok(())
     }
 

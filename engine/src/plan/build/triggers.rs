@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use dsl::program::{Kind, Read, Role};
+use dsl::program::{ArgumentRole, VariableRead, VerbKind};
 use dsl::value::Value;
 
 use crate::plan::triggers::results;
@@ -20,11 +20,11 @@ pub(super) fn pass(plan: &mut Plan) {
         let conditions = plan.whens(step.scope).map(|(_, branch)| &branch.cond);
         for (source, read) in conditions.chain(step.later.values()).flat_map(results) {
             match read {
-                Read::Changed if step.can_change() || plan.step(source).can_change() => {
+                VariableRead::Changed if step.can_change() || plan.step(source).can_change() => {
                     dependents.entry(source).or_default().push(id);
                 }
-                Read::Changed => {}
-                Read::Value => _ = used_values.insert(source),
+                VariableRead::Changed => {}
+                VariableRead::Value => _ = used_values.insert(source),
             }
         }
         let of_undo = step.undo.steps().iter().flat_map(|undo| undo.later.values());
@@ -52,7 +52,7 @@ pub(super) fn pass(plan: &mut Plan) {
         let step = &mut plan.steps[trigger.source.0 as usize];
         let is_read = !trigger.dependents.is_empty() || !trigger.checks.is_empty();
         let is_used = used_values.contains(&trigger.source) || plan.parsed_results.contains(&trigger.source);
-        if step.kind == Kind::Command && is_read && !is_used {
+        if step.kind == VerbKind::Command && is_read && !is_used {
             step.gives = None;
         }
     }
@@ -84,8 +84,9 @@ fn is_adoptable(plan: &Plan, step: &Step) -> bool {
         return false;
     }
 
-    let keeps_files = matches!(step.arg(Role::KeptFiles), Some(Value::List(paths)) if !paths.is_empty());
-    let has_guard = step.text_arg(Role::Guard).is_some();
+    let keeps_files =
+        matches!(step.arg(ArgumentRole::KeptFiles), Some(Value::List(paths)) if !paths.is_empty());
+    let has_guard = step.text_arg(ArgumentRole::Guard).is_some();
     step.undo == Undo::Itself || (!step.undo.steps().is_empty() && (keeps_files || has_guard))
 }
 

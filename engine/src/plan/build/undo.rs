@@ -3,30 +3,30 @@
 
 use dsl::code;
 use dsl::law::Law;
-use dsl::program::{Binding, Block, Effect, Kind, Policy, Step as Call, Stmt, TaskBody, UndoClass};
+use dsl::program::{Binding, Block, Effect, Policy, Step as Call, Stmt, TaskBody, UndoClass, VerbKind};
 use dsl::value::Value;
 
 use super::each::elements;
 use super::expand::{DEEPEST, node_of, too_deep};
 use super::policies::{self, Policies};
-use super::{Args, Draft, Frame, Result, plan_error};
+use super::{CallArgs, Frame, PlanDraft, Result, plan_error};
 use crate::plan::{Undo, UndoClaims, UndoStep};
 
-impl Draft<'_> {
+impl PlanDraft<'_> {
     /// Returns how to undo a call of a verb.
-    pub(super) fn undo(&mut self, call: &Call, args: &Args, frame: &Frame) -> Result<Undo> {
+    pub(super) fn undo(&mut self, call: &Call, args: &CallArgs, frame: &Frame) -> Result<Undo> {
         let Some(block) = &call.policy.undo else { return self.undo_of_header(call, args, frame) };
 
         // The files that a command `keeps` come back before the steps of its block.
         let mut steps = Vec::new();
-        if self.task(call).header.kind == Kind::Command {
+        if self.task(call).header.kind == VerbKind::Command {
             steps.extend_from_slice(self.undo_of_header(call, args, frame)?.steps());
         }
         steps.extend(self.flatten(block, frame, 0)?);
         Ok(if steps.is_empty() { Undo::Nothing } else { Undo::Steps(steps) })
     }
 
-    fn undo_of_header(&mut self, call: &Call, args: &Args, frame: &Frame) -> Result<Undo> {
+    fn undo_of_header(&mut self, call: &Call, args: &CallArgs, frame: &Frame) -> Result<Undo> {
         let here = frame.here.as_deref();
         let is_lifted = call.policy.allows(Law::UndoOrSaySo);
         for (class, when) in &self.task(call).header.undo {
@@ -135,7 +135,7 @@ impl Draft<'_> {
     }
 
     /// Returns the call of a native verb or a script as a step that is not part of the graph.
-    pub(super) fn single_step(&mut self, call: &Call, args: Args, frame: &Frame) -> UndoStep {
+    pub(super) fn single_step(&mut self, call: &Call, args: CallArgs, frame: &Frame) -> UndoStep {
         let task = self.task(call);
         let (timeout, retry) =
             Policies::default().with(&call.policy).limits(&task.header.policy, self.settings(frame));

@@ -7,7 +7,7 @@ use dsl::program::{self, ExprKind, Program};
 use dsl::value::Value;
 use indexmap::IndexSet;
 
-use super::{Draft, build, plan_error, values_by_id};
+use super::{PlanDraft, build, plan_error, values_by_id};
 use crate::inventory::Inventory;
 use crate::plan::{Plan, PlanAttachment};
 
@@ -40,7 +40,7 @@ pub fn unmatched_attachments(
         // A condition that holds for no node of the cluster is probably a typo.
         let fits_cluster = || {
             let values = values_by_id(program, params, inventory, None);
-            values.is_ok_and(|values| Draft::new(program, inventory, &values).holds_somewhere(written))
+            values.is_ok_and(|values| PlanDraft::new(program, inventory, &values).holds_somewhere(written))
         };
         let is_for_other_playbooks = || written.is_optional && (planned.points == 0 || fits_cluster());
         if misses(planned) && knows_all_nodes && !is_for_other_playbooks() {

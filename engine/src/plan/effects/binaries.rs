@@ -1,6 +1,6 @@
 //! The table of known binaries: what each one changes, and which files it writes.
 
-use super::Change::{self, *};
+use super::HostChange::{self, *};
 use super::HostEffects;
 use crate::shell::{SimpleCommand, name_of};
 
@@ -18,7 +18,7 @@ const RELOADS: &str = "reload daemon-reload daemon-reexec --reload --reload-rule
 
 /// The binaries, the arguments that select the row, and the changes. The first match counts. An empty list matches all, `a+b`
 /// needs both arguments, and `a*` is a prefix.
-const TABLE: &[(&str, &str, &[Change])] = &[
+const TABLE: &[(&str, &str, &[HostChange])] = &[
     (READERS, "", &[]),
     ("chmod chown mkdir mktemp restorecon rm rmdir touch", "", &[Files]),
     ("cp dd install ln mv rsync scp tar truncate unzip", "", &[Content]),
@@ -89,7 +89,7 @@ const TABLE: &[(&str, &str, &[Change])] = &[
 ];
 
 /// The arguments that name the files which a binary writes.
-enum Written {
+enum OutputArguments {
     All,
     Last,
     /// All but the script, if an option asks for an edit in place.
@@ -98,16 +98,16 @@ enum Written {
     After(&'static [&'static str]),
 }
 
-const WRITERS: &[(&str, Written)] = &[
-    ("mv rm tee truncate", Written::All),
-    ("cp install ln rsync scp", Written::Last),
-    ("awk sed yq", Written::InPlace),
-    ("curl wget", Written::After(&["-o", "-O", "-Lo", "-sLo", "-fsSLo", "-qO", "--output"])),
-    ("tar unzip", Written::After(&["-C", "-d"])),
+const WRITERS: &[(&str, OutputArguments)] = &[
+    ("mv rm tee truncate", OutputArguments::All),
+    ("cp install ln rsync scp", OutputArguments::Last),
+    ("awk sed yq", OutputArguments::InPlace),
+    ("curl wget", OutputArguments::After(&["-o", "-O", "-Lo", "-sLo", "-fsSLo", "-qO", "--output"])),
+    ("tar unzip", OutputArguments::After(&["-C", "-d"])),
 ];
 
 /// Returns the changes of a command, or `None` if its binary is unknown.
-pub(super) fn changes(words: &[String]) -> Option<Vec<Change>> {
+pub(super) fn changes(words: &[String]) -> Option<Vec<HostChange>> {
     let binary = name_of(words.first()?);
     let args: Vec<&str> = words[1..].iter().map(String::as_str).collect();
     let has = |wanted: &str| match wanted.strip_suffix('*') {
@@ -156,14 +156,16 @@ pub(super) fn written_paths(command: &SimpleCommand) -> Vec<String> {
         arg.starts_with("--in") || (arg.starts_with('-') && !arg.starts_with("--") && arg.contains('i'))
     };
     match WRITERS.iter().find(|(binaries, _)| is_listed(binary, binaries)).map(|(_, written)| written) {
-        Some(Written::All) => paths.extend(operands),
-        Some(Written::Last) => paths.extend(operands.pop()),
-        Some(Written::InPlace) if args.iter().any(is_in_place) => paths.extend(operands.into_iter().skip(1)),
-        Some(Written::After(options)) => {
+        Some(OutputArguments::All) => paths.extend(operands),
+        Some(OutputArguments::Last) => paths.extend(operands.pop()),
+        Some(OutputArguments::InPlace) if args.iter().any(is_in_place) => {
+            paths.extend(operands.into_iter().skip(1))
+        }
+        Some(OutputArguments::After(options)) => {
             let named = args.windows(2).filter(|pair| options.contains(&pair[0].as_str()));
             paths.extend(named.map(|pair| pair[1].clone()));
         }
-        Some(Written::InPlace) | None => {}
+        Some(OutputArguments::InPlace) | None => {}
     }
     paths.retain(|path| path != "/dev/null");
     paths

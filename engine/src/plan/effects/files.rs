@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::Change::{self, *};
+use super::HostChange::{self, *};
 use super::{Certainty, names};
 use crate::shell::{SimpleCommand, UNKNOWN_VALUE};
 
 /// A change through a file.
 #[derive(Clone, Debug)]
-pub(super) struct Edit {
-    pub(super) change: Change,
+pub(super) struct FileEdit {
+    pub(super) change: HostChange,
     /// The subjects of the change.
     pub(super) names: Vec<String>,
     pub(super) answer: Certainty,
@@ -17,7 +17,7 @@ pub(super) struct Edit {
 
 /// The edits of a file that make a change.
 #[derive(Clone, Copy)]
-enum When {
+enum EditCondition {
     Always,
     /// The path or the edit has this word.
     About(&'static str),
@@ -33,42 +33,46 @@ const NETWORK_FILES: &str =
 const PACKAGE_FILES: &str = "/etc/apt /etc/dnf /etc/pki /etc/yum /etc/zypp /usr/share/keyrings";
 
 /// The beginnings of paths, and the change that an edit makes.
-const TABLE: &[(&str, When, Change)] = &[
-    (KUBELET_FILES, When::Always, Kubelet),
-    (KUBELET_FILES, When::About("swap"), Swap),
+const TABLE: &[(&str, EditCondition, HostChange)] = &[
+    (KUBELET_FILES, EditCondition::Always, Kubelet),
+    (KUBELET_FILES, EditCondition::About("swap"), Swap),
     (
         "/etc/containerd /etc/crio /etc/systemd/system/containerd /etc/systemd/system/crio",
-        When::Always,
+        EditCondition::Always,
         Runtime,
     ),
-    ("/etc/kubernetes/manifests", When::Always, StaticPods),
-    ("/etc/kubernetes/pki", When::Always, Certificates),
-    ("/etc/fstab /etc/systemd/zram /etc/default/zram", When::Always, Disks),
-    ("/etc/fstab", When::Removed, Unmount),
-    ("/etc/systemd /etc/dphys-swapfile /etc/cron /var/spool/cron /etc/rc.local", When::About("swap"), Disks),
-    (NETWORK_FILES, When::About("mtu"), Mtu),
-    (NETWORK_FILES, When::Removed, RemoveRoute),
-    ("/etc/sysctl /etc/default/grub /proc/sys/vm /sys/", When::About("hugepages"), HugePages),
-    (PACKAGE_FILES, When::Always, Repositories),
-    (PACKAGE_FILES, When::About("exclude"), Holds),
-    ("/", When::Removed, ClosePort),
+    ("/etc/kubernetes/manifests", EditCondition::Always, StaticPods),
+    ("/etc/kubernetes/pki", EditCondition::Always, Certificates),
+    ("/etc/fstab /etc/systemd/zram /etc/default/zram", EditCondition::Always, Disks),
+    ("/etc/fstab", EditCondition::Removed, Unmount),
+    (
+        "/etc/systemd /etc/dphys-swapfile /etc/cron /var/spool/cron /etc/rc.local",
+        EditCondition::About("swap"),
+        Disks,
+    ),
+    (NETWORK_FILES, EditCondition::About("mtu"), Mtu),
+    (NETWORK_FILES, EditCondition::Removed, RemoveRoute),
+    ("/etc/sysctl /etc/default/grub /proc/sys/vm /sys/", EditCondition::About("hugepages"), HugePages),
+    (PACKAGE_FILES, EditCondition::Always, Repositories),
+    (PACKAGE_FILES, EditCondition::About("exclude"), Holds),
+    ("/", EditCondition::Removed, ClosePort),
 ];
 
 /// Returns the changes of a verb that writes `content`, in place of the lines that match `replaced`.
-pub(super) fn of_verb(path: &str, content: &str, replaced: Option<&str>) -> Vec<Edit> {
+pub(super) fn of_verb(path: &str, content: &str, replaced: Option<&str>) -> Vec<FileEdit> {
     let old = replaced.unwrap_or_default().replace('\\', " ");
     edits(path, &format!("{content} {old}"), &removed(&old, content), Certainty::Yes)
 }
 
 /// Returns the changes through a file whose path only the run knows. It can be any that the commands of the text name.
-pub(super) fn of_unnamed(all: &[SimpleCommand]) -> Vec<Edit> {
+pub(super) fn of_unnamed(all: &[SimpleCommand]) -> Vec<FileEdit> {
     let found = all.iter().flat_map(|command| of_unknown(&command.words));
     // Each write gets a copy, so one edit for each change keeps a long script linear.
     BTreeMap::from_iter(found.map(|edit| (edit.change as u8, edit))).into_values().collect()
 }
 
 /// Returns the changes of a command that writes a file. `unnamed` is the result of [`of_unnamed`].
-pub(super) fn of_command(path: &str, command: &SimpleCommand, unnamed: &[Edit]) -> Vec<Edit> {
+pub(super) fn of_command(path: &str, command: &SimpleCommand, unnamed: &[FileEdit]) -> Vec<FileEdit> {
     if path.starts_with(UNKNOWN_VALUE) {
         return unnamed.to_vec();
     }
@@ -81,31 +85,33 @@ pub(super) fn of_command(path: &str, command: &SimpleCommand, unnamed: &[Edit]) 
 }
 
 /// Returns what an unknown binary may change, to judge by the files in its words.
-pub(super) fn of_unknown(words: &[String]) -> Vec<Edit> {
+pub(super) fn of_unknown(words: &[String]) -> Vec<FileEdit> {
     let text = words.join(" ");
     let found = names(words).into_iter().flat_map(|path| edits(&path, &text, &[], Certainty::Unknown));
     // A subject would make this a guess on top of a guess.
-    let mut found: Vec<Edit> = found.map(|edit| Edit { names: Vec::new(), ..edit }).collect();
+    let mut found: Vec<FileEdit> = found.map(|edit| FileEdit { names: Vec::new(), ..edit }).collect();
     if text.split(|c: char| !c.is_alphabetic()).any(|word| word == "hugepages") {
-        found.push(Edit { change: HugePages, names: Vec::new(), answer: Certainty::Unknown });
+        found.push(FileEdit { change: HugePages, names: Vec::new(), answer: Certainty::Unknown });
     }
     found
 }
 
 /// `text` describes the edit, and `gone` has the names that it removes from the file.
-fn edits(path: &str, text: &str, gone: &[String], answer: Certainty) -> Vec<Edit> {
+fn edits(path: &str, text: &str, gone: &[String], answer: Certainty) -> Vec<FileEdit> {
     let mut found = Vec::new();
     for (starts, when, change) in TABLE {
         if !starts.split(' ').any(|start| path.starts_with(start)) {
             continue;
         }
         let subjects = match when {
-            When::Always => names(&[text]),
-            When::About(word) if format!("{path} {text}").to_lowercase().contains(word) => names(&[text]),
-            When::Removed if !gone.is_empty() => gone.to_vec(),
-            When::About(_) | When::Removed => continue,
+            EditCondition::Always => names(&[text]),
+            EditCondition::About(word) if format!("{path} {text}").to_lowercase().contains(word) => {
+                names(&[text])
+            }
+            EditCondition::Removed if !gone.is_empty() => gone.to_vec(),
+            EditCondition::About(_) | EditCondition::Removed => continue,
         };
-        found.push(Edit { change: *change, names: subjects, answer });
+        found.push(FileEdit { change: *change, names: subjects, answer });
     }
     found
 }

@@ -26,10 +26,10 @@ mod files;
 #[cfg(test)]
 mod tests;
 
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
 
-use self::files::Edit;
+use self::files::FileEdit;
 use crate::plan::Step;
 use crate::shell::{SimpleCommand, TOO_DEEP, UNKNOWN_VALUE, simple_commands};
 
@@ -46,7 +46,7 @@ pub enum Certainty {
 
 /// Something that a step does on its host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum HostChange {
     /// Creates or deletes files, or changes their permissions.
     Files,
     /// Writes into a file.
@@ -107,48 +107,48 @@ pub enum Change {
 
 /// One command of a step, or the work of a verb such as `write file`.
 #[derive(Clone, Debug, Default)]
-pub struct Command {
+pub struct CommandEffects {
     /// The binary and its arguments.
     words: Vec<String>,
     /// The effect of the binary; `None` if it is unknown.
-    changes: Option<Vec<Change>>,
+    changes: Option<Vec<HostChange>>,
     /// The paths, units, ports and other names in its arguments.
     names: Vec<String>,
     /// The effects of the files that it writes.
-    edits: Vec<Edit>,
+    edits: Vec<FileEdit>,
     /// Whether it only computes an argument of a restart.
     is_for_restart: bool,
 }
 
 /// The effects of one or more steps, in order.
 #[derive(Clone, Debug, Default)]
-pub struct HostEffects(Vec<Command>);
+pub struct HostEffects(Vec<CommandEffects>);
 
 impl HostEffects {
     /// Returns what a user's step does. `script` is the text of its script, if that is for a shell.
     pub fn of(step: &Step, script: Option<&str>) -> HostEffects {
-        let content: Vec<String> = step.args_with(Role::Content).flat_map(texts).collect();
-        if step.kind == Kind::File {
+        let content: Vec<String> = step.args_with(ArgumentRole::Content).flat_map(texts).collect();
+        if step.kind == VerbKind::File {
             let path = step.written_file().unwrap_or(UNKNOWN_VALUE);
-            let edits = files::of_verb(path, &content.join("\n"), step.text_arg(Role::Replaced));
-            return HostEffects(vec![Command {
-                changes: Some(vec![Change::Content]),
+            let edits = files::of_verb(path, &content.join("\n"), step.text_arg(ArgumentRole::Replaced));
+            return HostEffects(vec![CommandEffects {
+                changes: Some(vec![HostChange::Content]),
                 edits,
-                ..Command::default()
+                ..CommandEffects::default()
             }]);
         }
-        if step.kind == Kind::Setup {
-            return HostEffects(vec![Command::of_setup(step)]);
+        if step.kind == VerbKind::Setup {
+            return HostEffects(vec![CommandEffects::of_setup(step)]);
         }
-        if step.kind != Kind::Command {
+        if step.kind != VerbKind::Command {
             return HostEffects::default();
         }
 
-        let Some(file) = step.text_arg(Role::Script) else {
+        let Some(file) = step.text_arg(ArgumentRole::Script) else {
             // A line that uses a result is unknown until the run.
-            return HostEffects::of_line(step.text_arg(Role::Command).unwrap_or(UNKNOWN_VALUE));
+            return HostEffects::of_line(step.text_arg(ArgumentRole::Command).unwrap_or(UNKNOWN_VALUE));
         };
-        let call = Command::unknown([&[file.to_string()], &content[..]].concat());
+        let call = CommandEffects::unknown([&[file.to_string()], &content[..]].concat());
         let Some(text) = script else { return HostEffects(vec![call]) };
 
         // A script has many arguments of its own, so only those of the step say what its unknown binaries are about.
@@ -168,7 +168,7 @@ impl HostEffects {
         let parsed = simple_commands(text, args);
         let unnamed_file = files::of_unnamed(&parsed);
         let mut directory = "";
-        let mut commands: Vec<Command> = Vec::new();
+        let mut commands: Vec<CommandEffects> = Vec::new();
         for (index, simple) in parsed.iter().enumerate() {
             if let [program, path] = &simple.words[..]
                 && program == "cd"
@@ -176,14 +176,14 @@ impl HostEffects {
                 directory = path;
             }
 
-            let mut command = Command::of(simple, directory, &unnamed_file);
+            let mut command = CommandEffects::of(simple, directory, &unnamed_file);
             if simple.words.iter().any(|word| word == "start")
                 && let Some(stop) = commands.iter_mut().find(|stop| starts_again(&stop.words, &simple.words))
             {
-                stop.changes = Some(vec![Change::Reload, Change::Interrupt]);
-                command.changes.get_or_insert_default().push(Change::Reload);
+                stop.changes = Some(vec![HostChange::Reload, HostChange::Interrupt]);
+                command.changes.get_or_insert_default().push(HostChange::Reload);
             }
-            if command.is(Change::Reload) {
+            if command.is(HostChange::Reload) {
                 for substitution in &mut commands[index - simple.substitutions..] {
                     substitution.is_for_restart = true;
                 }
@@ -199,13 +199,13 @@ impl HostEffects {
     }
 
     /// Returns the commands.
-    pub fn commands(&self) -> &[Command] {
+    pub fn commands(&self) -> &[CommandEffects] {
         &self.0
     }
 
     /// Returns whether a command makes a change. Any unknown binary may make it.
-    pub fn does(&self, change: Change) -> Certainty {
-        let answer = |command: &Command| {
+    pub fn does(&self, change: HostChange) -> Certainty {
+        let answer = |command: &CommandEffects| {
             let doubt = if command.changes.is_none() { Certainty::Unknown } else { Certainty::No };
             command.does_to(change, None).max(doubt)
         };
@@ -214,13 +214,13 @@ impl HostEffects {
 
     /// Returns whether a change to a mount, a unit or another subject is in place at the end. An unknown binary may make it only if
     /// its arguments name the subject, or without one, a file that matters for the change.
-    pub fn does_to(&self, change: Change, subject: Option<&str>) -> Certainty {
+    pub fn does_to(&self, change: HostChange, subject: Option<&str>) -> Certainty {
         self.cause(change, subject).map_or(Certainty::No, |command| command.does_to(change, subject))
     }
 
     /// Returns the command that decides the answer of [`HostEffects::does_to`], unless that is no.
-    pub fn cause(&self, change: Change, subject: Option<&str>) -> Option<&Command> {
-        let mut causes: Vec<&Command> = Vec::new();
+    pub fn cause(&self, change: HostChange, subject: Option<&str>) -> Option<&CommandEffects> {
+        let mut causes: Vec<&CommandEffects> = Vec::new();
         for command in &self.0 {
             if command.reverts(change, subject) {
                 // An edit still applies at the next boot.
@@ -234,7 +234,7 @@ impl HostEffects {
 
     /// Returns the first binary that kup does not know.
     pub fn unknown_binary(&self) -> Option<&str> {
-        self.0.iter().find(|command| command.changes.is_none()).map(Command::binary)
+        self.0.iter().find(|command| command.changes.is_none()).map(CommandEffects::binary)
     }
 
     /// Returns whether kup has stopped reading the commands, because they are nested too deeply.
@@ -243,14 +243,14 @@ impl HostEffects {
     }
 
     /// Returns whether all binaries are known, and make only these changes besides those through files.
-    pub fn only(&self, allowed: &[Change]) -> bool {
+    pub fn only(&self, allowed: &[HostChange]) -> bool {
         self.0.iter().all(|command| command.only(allowed))
     }
 
     /// Returns whether the commands at most restart or reboot, so that they cannot be the repair of swap or a disk.
     pub fn only_restart(&self) -> bool {
-        self.only(&[Change::Reboot, Change::Interrupt, Change::Reload, Change::Start])
-            && self.does(Change::Swap) == Certainty::No
+        self.only(&[HostChange::Reboot, HostChange::Interrupt, HostChange::Reload, HostChange::Start])
+            && self.does(HostChange::Swap) == Certainty::No
     }
 
     /// Returns the node `here` if `kubeadm reset` runs on it, and the arguments of `kubectl delete node`.
@@ -276,16 +276,16 @@ impl HostEffects {
 
     /// Returns whether the commands only restart, reload or check, such as `nginx -t && systemctl reload nginx`.
     pub(crate) fn only_reload(&self) -> bool {
-        let is_repeatable = |command: &Command| {
-            command.is(Change::Reload)
+        let is_repeatable = |command: &CommandEffects| {
+            command.is(HostChange::Reload)
                 || command.only(&[])
                 || (command.is_for_restart && command.changes.is_none())
         };
-        self.0.iter().any(|command| command.is(Change::Reload)) && self.0.iter().all(is_repeatable)
+        self.0.iter().any(|command| command.is(HostChange::Reload)) && self.0.iter().all(is_repeatable)
     }
 }
 
-impl Command {
+impl CommandEffects {
     /// Returns the binary, or the file of a script.
     pub fn binary(&self) -> &str {
         match self.words.first().map(String::as_str) {
@@ -300,23 +300,26 @@ impl Command {
     }
 
     /// Describes a parsed command. `unnamed_file` has the changes through a path that only the run knows.
-    fn of(simple: &SimpleCommand, directory: &str, unnamed_file: &[Edit]) -> Command {
+    fn of(simple: &SimpleCommand, directory: &str, unnamed_file: &[FileEdit]) -> CommandEffects {
         let words = simple.words.clone();
         let mut command = match binaries::changes(&words) {
-            Some(changes) => {
-                Command { changes: Some(changes), names: names(&words[1..]), words, ..Command::default() }
-            }
-            None => Command::unknown(words),
+            Some(changes) => CommandEffects {
+                changes: Some(changes),
+                names: names(&words[1..]),
+                words,
+                ..CommandEffects::default()
+            },
+            None => CommandEffects::unknown(words),
         };
 
         let written = binaries::written_paths(simple);
-        let is_deletion = command.is(Change::Files) && simple.file.is_none();
+        let is_deletion = command.is(HostChange::Files) && simple.file.is_none();
         // A restart may write a log.
         if let Some(changes) = &mut command.changes
             && !written.is_empty()
             && !is_deletion
         {
-            changes.push(Change::Content);
+            changes.push(HostChange::Content);
         }
         for path in written {
             let path = if path.starts_with(['/', '$']) { path } else { format!("{directory}/{path}") };
@@ -325,44 +328,53 @@ impl Command {
         command
     }
 
-    fn unknown(words: Vec<String>) -> Command {
-        Command { names: names(&words[1..]), edits: files::of_unknown(&words), words, ..Command::default() }
+    fn unknown(words: Vec<String>) -> CommandEffects {
+        CommandEffects {
+            names: names(&words[1..]),
+            edits: files::of_unknown(&words),
+            words,
+            ..CommandEffects::default()
+        }
     }
 
     /// Describes a step that sets up a service or packages.
-    fn of_setup(step: &Step) -> Command {
-        let Some(service) = step.text_arg(Role::Service) else {
+    fn of_setup(step: &Step) -> CommandEffects {
+        let Some(service) = step.text_arg(ArgumentRole::Service) else {
             let names = names(&Vec::from_iter(step.args.values().flat_map(texts)));
-            return Command { changes: Some(vec![Change::Packages]), names, ..Command::default() };
+            return CommandEffects {
+                changes: Some(vec![HostChange::Packages]),
+                names,
+                ..CommandEffects::default()
+            };
         };
 
         let mut changes = Vec::new();
         for (name, value) in step.args.iter() {
             let Value::Bool(is_on) = value else { continue };
-            changes.push(match (step.traits.param(Role::Running) == Some(name), is_on) {
-                (true, true) => Change::Start,
-                (true, false) => Change::Stop,
-                (false, true) => Change::Enable,
-                (false, false) => Change::Disable,
+            changes.push(match (step.traits.param(ArgumentRole::Running) == Some(name), is_on) {
+                (true, true) => HostChange::Start,
+                (true, false) => HostChange::Stop,
+                (false, true) => HostChange::Enable,
+                (false, false) => HostChange::Disable,
             });
         }
-        Command { changes: Some(changes), names: names(&[service]), ..Command::default() }
+        CommandEffects { changes: Some(changes), names: names(&[service]), ..CommandEffects::default() }
     }
 
-    fn is(&self, change: Change) -> bool {
+    fn is(&self, change: HostChange) -> bool {
         self.changes.as_ref().is_some_and(|changes| changes.contains(&change))
     }
 
-    fn only(&self, allowed: &[Change]) -> bool {
+    fn only(&self, allowed: &[HostChange]) -> bool {
         self.changes.as_ref().is_some_and(|changes| changes.iter().all(|change| allowed.contains(change)))
     }
 
-    fn does_to(&self, change: Change, subject: Option<&str>) -> Certainty {
+    fn does_to(&self, change: HostChange, subject: Option<&str>) -> Certainty {
         let own = match &self.changes {
             Some(changes) if changes.contains(&change) && is_named(subject, &self.names) => Certainty::Yes,
-            Some(_) if change == Change::Swap && self.may_change_swap() => Certainty::Yes,
+            Some(_) if change == HostChange::Swap && self.may_change_swap() => Certainty::Yes,
             None if subject.is_some() && is_named(subject, &self.names) => Certainty::Unknown,
-            None if change == Change::Swap && self.may_change_swap() => Certainty::Unknown,
+            None if change == HostChange::Swap && self.may_change_swap() => Certainty::Unknown,
             Some(_) | None => Certainty::No,
         };
         let edits = self.edits.iter().filter(|edit| edit.change == change && is_named(subject, &edit.names));
@@ -373,18 +385,18 @@ impl Command {
     fn may_change_swap(&self) -> bool {
         let is_about_swap =
             |word: &String| word.replace("swappiness", "").contains("swap") || word.contains("zram");
-        !self.only(&[Change::Content, Change::Harmless, Change::Other])
+        !self.only(&[HostChange::Content, HostChange::Harmless, HostChange::Other])
             && self.words.iter().chain(&self.names).any(is_about_swap)
     }
 
     /// Returns whether the command ends an earlier change, as `mount` ends `umount`.
-    fn reverts(&self, change: Change, subject: Option<&str>) -> bool {
+    fn reverts(&self, change: HostChange, subject: Option<&str>) -> bool {
         let opposite = [
-            (Change::Unmount, Change::Mount),
-            (Change::Stop, Change::Start),
-            (Change::Disable, Change::Enable),
+            (HostChange::Unmount, HostChange::Mount),
+            (HostChange::Stop, HostChange::Start),
+            (HostChange::Disable, HostChange::Enable),
         ];
-        let is_for_all = self.is(Change::Mount) && self.words.iter().any(|word| word == "-a");
+        let is_for_all = self.is(HostChange::Mount) && self.words.iter().any(|word| word == "-a");
         opposite.iter().any(|(first, second)| *first == change && self.is(*second))
             && (is_for_all || is_named(subject, &self.names))
     }

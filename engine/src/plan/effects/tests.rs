@@ -1,5 +1,5 @@
 use super::Certainty::{No, Unknown, Yes};
-use super::Change::*;
+use super::HostChange::*;
 use super::*;
 
 #[test]

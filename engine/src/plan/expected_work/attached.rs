@@ -5,14 +5,14 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::ProbeResult;
 use crate::check::Check;
 use crate::plan::{AttachedBlock, Plan, StepId};
 
 /// The attached blocks of a plan, with their steps.
-pub(super) struct Blocks<'p> {
+pub(super) struct AttachedBlocks<'p> {
     plan: &'p Plan,
     /// The indexes of the steps of each block.
     steps: Vec<Range<usize>>,
@@ -22,20 +22,20 @@ pub(super) struct Blocks<'p> {
     is_unfinished: Vec<bool>,
 }
 
-impl<'p> Blocks<'p> {
-    pub(super) fn of(plan: &'p Plan) -> Blocks<'p> {
+impl<'p> AttachedBlocks<'p> {
+    pub(super) fn of(plan: &'p Plan) -> AttachedBlocks<'p> {
         let ranges = if plan.attached.is_empty() { Vec::new() } else { plan.step_ranges() };
         let steps: Vec<Range<usize>> =
             plan.attached.iter().map(|block| indexes(&ranges[block.scope.0 as usize])).collect();
         let mut is_attached = vec![false; plan.steps.len()];
         steps.iter().for_each(|steps| is_attached[steps.clone()].fill(true));
-        Blocks { plan, is_unfinished: vec![false; steps.len()], steps, is_attached }
+        AttachedBlocks { plan, is_unfinished: vec![false; steps.len()], steps, is_attached }
     }
 
     /// Finds the unfinished blocks in the probes of their last steps.
     pub(super) fn note_unfinished(&mut self, probes: &[Option<&ProbeResult>]) {
         let has_record = |i: usize| {
-            self.plan.steps[i].kind == Kind::AttachmentEnd
+            self.plan.steps[i].kind == VerbKind::AttachmentEnd
                 && matches!(probes[i], Some(Ok(Check::Needs { .. })))
         };
 

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::plan::{Plan, Work, service};
+use crate::plan::{ExpectedWork, Plan, service};
 
 /// Lets a test run if its node returns to service, although this run does not change it. An earlier run has changed it then.
 pub(super) fn expect_before_returns(plan: &mut Plan) {
@@ -17,8 +17,8 @@ pub(super) fn expect_before_returns(plan: &mut Plan) {
         }
 
         let precedes_return = step.tested_node().is_some_and(|node| returned.remove(node));
-        if precedes_return && matches!(step.work, Work::Unused(_)) {
-            step.work = Work::Runs;
+        if precedes_return && matches!(step.work, ExpectedWork::Unused(_)) {
+            step.work = ExpectedWork::Runs;
             step.follows.clear();
         }
     }

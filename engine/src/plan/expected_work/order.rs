@@ -14,7 +14,7 @@ use petgraph::Direction::{self, Incoming, Outgoing};
 use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Vertex};
 
 /// The order of steps, scopes and stages.
-pub(super) struct Order {
+pub(super) struct PlanOrder {
     /// The steps, earliest first.
     pub(super) steps: Vec<StepId>,
     /// The place of each step in `steps`.
@@ -23,9 +23,9 @@ pub(super) struct Order {
     ranges: Vec<Range<u32>>,
 }
 
-impl Order {
+impl PlanOrder {
     /// Lists the steps of a plan in an order in which they can run.
-    pub(super) fn of(plan: &Plan) -> Order {
+    pub(super) fn of(plan: &Plan) -> PlanOrder {
         let ranges = plan.step_ranges();
 
         // Sort the stages so that each one comes after those that it waits for.
@@ -55,7 +55,7 @@ impl Order {
         for (place, id) in steps.iter().enumerate() {
             places[id.0 as usize] = place;
         }
-        Order { steps, places, ranges }
+        PlanOrder { steps, places, ranges }
     }
 }
 
@@ -68,7 +68,7 @@ fn neighbors(plan: &Plan, stage: ScopeId, direction: Direction) -> impl Iterator
     })
 }
 
-/// Returns the number of a fact for a [`Sweep`]. The numbers start at 0.
+/// Returns the number of a fact for a [`FactSweep`]. The numbers start at 0.
 pub(super) fn number<T: Eq + Hash>(numbers: &mut HashMap<T, usize>, fact: T) -> usize {
     let next = numbers.len();
     *numbers.entry(fact).or_insert(next)
@@ -76,9 +76,9 @@ pub(super) fn number<T: Eq + Hash>(numbers: &mut HashMap<T, usize>, fact: T) -> 
 
 /// The facts noted so far while all steps are visited in order. Each fact is a number, because most are looked up many
 /// times.
-pub(super) struct Sweep<'a> {
+pub(super) struct FactSweep<'a> {
     plan: &'a Plan,
-    order: &'a Order,
+    order: &'a PlanOrder,
     backward: bool,
     /// The places of the steps that noted each fact, in the order of the sweep.
     noted: Vec<Vec<usize>>,
@@ -88,12 +88,12 @@ pub(super) struct Sweep<'a> {
     reached: HashMap<(usize, ScopeId), bool>,
 }
 
-impl<'a> Sweep<'a> {
+impl<'a> FactSweep<'a> {
     /// Starts a sweep for the facts with the numbers below `facts`.
-    pub(super) fn new(plan: &'a Plan, order: &'a Order, backward: bool, facts: usize) -> Sweep<'a> {
+    pub(super) fn new(plan: &'a Plan, order: &'a PlanOrder, backward: bool, facts: usize) -> FactSweep<'a> {
         let noted = vec![Vec::new(); facts];
         let ended = vec![Vec::new(); facts];
-        Sweep { plan, order, backward, noted, ended, reached: HashMap::new() }
+        FactSweep { plan, order, backward, noted, ended, reached: HashMap::new() }
     }
 
     /// Returns the place of a step in the order of the sweep.

@@ -16,12 +16,12 @@
 
 use std::collections::HashSet;
 
-use super::{Expectation, StepFacts, Sweep};
-use crate::claim::Name;
+use super::{FactSweep, StepFacts, WorkExpectation};
+use crate::claim::ClaimName;
 use crate::plan::step::changes_node;
 use crate::plan::{Gate, Plan, ScopeId, Step, StepId, service};
 
-impl Expectation<'_> {
+impl WorkExpectation<'_> {
     /// Marks the preparations that have work: those that a step with work uses, and those that are a `purpose`.
     pub(super) fn prepare(&self, counts: &[bool], purposes: &[bool], wanted: &mut [bool]) {
         let is_ready = self.ready(wanted);
@@ -62,7 +62,7 @@ impl Expectation<'_> {
         // The sweeps go backward, so they hold the needs and the changes of the later steps.
         let backward = true;
         let mut needed = self.sweep(backward);
-        let mut changes = Sweep::new(self.plan, self.order, backward, any_cordon + 1);
+        let mut changes = FactSweep::new(self.plan, self.order, backward, any_cordon + 1);
 
         for id in self.order.steps.iter().rev().copied() {
             let i = id.0 as usize;
@@ -71,7 +71,8 @@ impl Expectation<'_> {
 
             // A preparation is used if a later step needs one of its facts, or changes something while that fact lasts.
             if step.prepares && !active[i] {
-                let own = step.ensures.iter().zip(ensures).filter(|(claim, _)| claim.name != Name::Changed);
+                let own =
+                    step.ensures.iter().zip(ensures).filter(|(claim, _)| claim.name != ClaimName::Changed);
                 // A drain is a change for a snapshot, but not for another drain.
                 let mut is_changed = |fact| {
                     changes.holds_until(id, any_change, fact)
@@ -174,7 +175,7 @@ impl Step {
     /// of a deleted node stop.
     pub(crate) fn uses_preparations(&self) -> bool {
         let returns = service::returned(self).or(service::rotated_in(self)).is_some();
-        let only_returns = returns && !Name::Deleted.is_in(&self.ensures);
+        let only_returns = returns && !ClaimName::Deleted.is_in(&self.ensures);
         self.touches_cluster() && !self.prepares && !only_returns
     }
 }

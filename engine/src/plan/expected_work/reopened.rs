@@ -6,14 +6,14 @@
 
 use std::collections::HashMap;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
-use super::order::{Order, Sweep, number};
+use super::order::{FactSweep, PlanOrder, number};
 use crate::plan::{Plan, Step, StepId};
 
 /// Something that a step changes, and on which the state of another step can depend.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Place<'p> {
+enum ChangeTarget<'p> {
     /// The whole cluster, and this machine.
     Anything,
     /// Anything on a node, or on this machine.
@@ -24,8 +24,8 @@ enum Place<'p> {
     File(Option<&'p str>, &'p str),
 }
 
-/// The places that each step of a plan reads and changes, as numbers.
-pub(super) struct Places<'p> {
+/// The targets that each step of a plan reads and changes, as numbers.
+pub(super) struct ChangeTargets<'p> {
     plan: &'p Plan,
     /// For each step whose work can be reopened, the places on which its state depends.
     read: Vec<Vec<usize>>,
@@ -34,12 +34,12 @@ pub(super) struct Places<'p> {
     number: usize,
 }
 
-impl<'p> Places<'p> {
+impl<'p> ChangeTargets<'p> {
     /// Returns `None` if the plan has no step whose work can be reopened. `is_done` is true for a step that can be
     /// probed without others, and whose work is done.
-    pub(super) fn of(plan: &'p Plan, is_done: Vec<bool>) -> Option<Places<'p>> {
+    pub(super) fn of(plan: &'p Plan, is_done: Vec<bool>) -> Option<ChangeTargets<'p>> {
         let mut numbers = HashMap::new();
-        let mut numbered = |places: Vec<Place<'p>>| -> Vec<usize> {
+        let mut numbered = |places: Vec<ChangeTarget<'p>>| -> Vec<usize> {
             places.into_iter().map(|place| number(&mut numbers, place)).collect()
         };
         let read = plan.steps.iter().zip(is_done);
@@ -49,11 +49,11 @@ impl<'p> Places<'p> {
             return None;
         }
         let changed = plan.steps.iter().map(|step| numbered(changed_by(step))).collect();
-        Some(Places { plan, read, changed, number: numbers.len() })
+        Some(ChangeTargets { plan, read, changed, number: numbers.len() })
     }
 
     /// Forgets the changes of some steps.
-    pub(super) fn ignoring(mut self, steps: &[usize]) -> Places<'p> {
+    pub(super) fn ignoring(mut self, steps: &[usize]) -> ChangeTargets<'p> {
         for i in steps {
             self.changed[*i].clear();
         }
@@ -61,8 +61,8 @@ impl<'p> Places<'p> {
     }
 
     /// Returns the steps without work that an earlier step may reopen. `wanted` says which steps have work.
-    pub(super) fn reopened(&self, order: &Order, wanted: &[bool]) -> Vec<StepId> {
-        let mut sweep = Sweep::new(self.plan, order, false, self.number);
+    pub(super) fn reopened(&self, order: &PlanOrder, wanted: &[bool]) -> Vec<StepId> {
+        let mut sweep = FactSweep::new(self.plan, order, false, self.number);
         let mut reopened = Vec::new();
         for id in order.steps.iter().copied() {
             let i = id.0 as usize;
@@ -79,47 +79,47 @@ impl<'p> Places<'p> {
 }
 
 /// Returns the places on which the state of a step depends, if only the user knows its purpose.
-fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
+fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<ChangeTarget<'p>> {
     let host = step.node.as_deref();
     match step.kind {
-        Kind::Command if host.is_some() => vec![Place::Host(host)],
+        VerbKind::Command if host.is_some() => vec![ChangeTarget::Host(host)],
         // A command on this machine can ask the cluster. In the lane of a node, it is usually about this node.
-        Kind::Command => match plan.lane_node(step.scope) {
-            Some(node) => vec![Place::Host(None), Place::Host(Some(node))],
-            None => vec![Place::Anything],
+        VerbKind::Command => match plan.lane_node(step.scope) {
+            Some(node) => vec![ChangeTarget::Host(None), ChangeTarget::Host(Some(node))],
+            None => vec![ChangeTarget::Anything],
         },
-        Kind::File => [Place::Files(host)]
+        VerbKind::File => [ChangeTarget::Files(host)]
             .into_iter()
-            .chain(step.written_file().map(|path| Place::File(host, path)))
+            .chain(step.written_file().map(|path| ChangeTarget::File(host, path)))
             .collect(),
-        Kind::Setup => vec![Place::Host(host)],
+        VerbKind::Setup => vec![ChangeTarget::Host(host)],
         // The work on another node does not change the labels of this one, and must not cause its drain.
-        Kind::Object if step.edits_own_node() => vec![Place::Host(host)],
-        Kind::Object => vec![Place::Anything],
-        Kind::Ordinary
-        | Kind::Restart
-        | Kind::Query
-        | Kind::Condition
-        | Kind::Restore
-        | Kind::Drain
-        | Kind::Soak
-        | Kind::Wait
-        | Kind::Recovery
-        | Kind::NodeTest
-        | Kind::AttachmentBegin
-        | Kind::AttachmentEnd
-        | Kind::Release
-        | Kind::DrainCheck => Vec::new(),
+        VerbKind::Object if step.edits_own_node() => vec![ChangeTarget::Host(host)],
+        VerbKind::Object => vec![ChangeTarget::Anything],
+        VerbKind::Ordinary
+        | VerbKind::Restart
+        | VerbKind::Query
+        | VerbKind::Condition
+        | VerbKind::Restore
+        | VerbKind::Drain
+        | VerbKind::Soak
+        | VerbKind::Wait
+        | VerbKind::Recovery
+        | VerbKind::NodeTest
+        | VerbKind::AttachmentBegin
+        | VerbKind::AttachmentEnd
+        | VerbKind::Release
+        | VerbKind::DrainCheck => Vec::new(),
     }
 }
 
 /// Returns the places that a step changes.
-fn changed_by(step: &Step) -> Vec<Place<'_>> {
+fn changed_by(step: &Step) -> Vec<ChangeTarget<'_>> {
     // A drain only changes where pods run.
     if step.prepares || !step.touches_cluster() {
         return Vec::new();
     }
     let host = step.node.as_deref();
-    let files = step.written_file().map_or(Place::Files(host), |path| Place::File(host, path));
-    vec![Place::Anything, Place::Host(host), files]
+    let files = step.written_file().map_or(ChangeTarget::Files(host), |path| ChangeTarget::File(host, path));
+    vec![ChangeTarget::Anything, ChangeTarget::Host(host), files]
 }

@@ -5,13 +5,13 @@
 use std::collections::{HashMap, HashSet};
 use std::fmt::Write;
 
-use dsl::program::{Effect, Property, Role};
+use dsl::program::{ArgumentRole, Effect, VerbProperty};
 use dsl::value::{Minor, Value, Version};
 
-use super::order::{Order, Sweep, number};
+use super::order::{FactSweep, PlanOrder, number};
 use super::{ProbeResult, is_done, own_claims};
 use crate::check::Check;
-use crate::claim::{Claim, Name};
+use crate::claim::{Claim, ClaimName};
 use crate::plan::{Plan, Step, StepId};
 
 /// Why a step has no work if the cluster already has a newer version.
@@ -19,7 +19,7 @@ pub(super) const SURPASSED: &str = "a newer version is already installed";
 
 /// Returns for each step the previous one that does the same with another version: the same verb on the same node, with
 /// the same other arguments. An upgrade over several minor versions has such steps.
-pub(super) fn previous(plan: &Plan, order: &Order) -> Vec<Option<StepId>> {
+pub(super) fn previous(plan: &Plan, order: &PlanOrder) -> Vec<Option<StepId>> {
     // Most verbs bring a node to a single version. Only the others need a comparison of all their arguments.
     let mut first: HashMap<(&str, Option<&str>), StepId> = HashMap::new();
     let mut is_repeated = vec![false; plan.steps.len()];
@@ -42,7 +42,7 @@ pub(super) fn previous(plan: &Plan, order: &Order) -> Vec<Option<StepId>> {
     // step that only repeats the same version.
     let mut previous = vec![None; plan.steps.len()];
     let backward = false;
-    let mut sweep = Sweep::new(plan, order, backward, numbers.len());
+    let mut sweep = FactSweep::new(plan, order, backward, numbers.len());
     let mut last_of_series = vec![None; numbers.len()];
     for id in order.steps.iter().copied() {
         let Some(series) = series_of_step[id.0 as usize] else { continue };
@@ -50,7 +50,7 @@ pub(super) fn previous(plan: &Plan, order: &Order) -> Vec<Option<StepId>> {
         sweep.note(id, series);
         if let Some(earlier) = last_of_series[series].replace(id)
             && runs_after_another
-            && !plan.step(id).has(Property::LooksAhead)
+            && !plan.step(id).has(VerbProperty::LooksAhead)
             && plan.step(earlier).args != plan.step(id).args
         {
             previous[id.0 as usize] = Some(earlier);
@@ -73,7 +73,7 @@ fn is_version(value: &Value) -> bool {
 /// follow a downgrade, so the permission for that does not count.
 fn series_key(step: &Step) -> String {
     let mut key = format!("{} {:?}", step.action, step.node);
-    let downgrade = step.traits.param(Role::Downgrade);
+    let downgrade = step.traits.param(ArgumentRole::Downgrade);
     for (name, value) in
         step.args.iter().filter(|(name, value)| !is_version(value) && Some(name.as_str()) != downgrade)
     {
@@ -87,7 +87,7 @@ fn series_key(step: &Step) -> String {
 /// second run of an upgrade over several versions does not go back, and the same is true after a run that ended halfway.
 pub(super) fn surpassed(
     plan: &Plan,
-    order: &Order,
+    order: &PlanOrder,
     previous: &[Option<StepId>],
     probes: &HashMap<StepId, ProbeResult>,
 ) -> Vec<bool> {
@@ -145,7 +145,7 @@ fn keep_needed_tools(plan: &Plan, probes: &HashMap<StepId, ProbeResult>, surpass
     }
 
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| !helps(step)) {
-        let has_agreed = step.traits.param(Role::Downgrade).is_some()
+        let has_agreed = step.traits.param(ArgumentRole::Downgrade).is_some()
             && matches!(probes.get(&id), Some(Ok(Check::Needs { .. })));
         if has_agreed && needed.contains(&(version(step), step.node.as_deref())) {
             surpassed[id.0 as usize] = false;
@@ -155,11 +155,11 @@ fn keep_needed_tools(plan: &Plan, probes: &HashMap<StepId, ProbeResult>, surpass
 
 /// Returns whether a step only helps another one to bring a version.
 fn helps(step: &Step) -> bool {
-    step.effect == Effect::Reads || step.prepares || Name::Repository.is_in(&step.ensures)
+    step.effect == Effect::Reads || step.prepares || ClaimName::Repository.is_in(&step.ensures)
 }
 
 /// Adds the steps without a version, such as `restart kubelet`. They bring the version of the last step that they follow.
-fn add_followers(plan: &Plan, order: &Order, surpassed: &mut [bool]) {
+fn add_followers(plan: &Plan, order: &PlanOrder, surpassed: &mut [bool]) {
     let mut brought: HashMap<&Claim, StepId> = HashMap::new();
     for id in order.steps.iter().copied() {
         let step = plan.step(id);
@@ -215,10 +215,14 @@ fn first_patch(minor: Minor) -> Version {
 
 /// Returns for each preflight check whether the run changes the cluster before it reaches that check, and whether the check
 /// then expects a version that the run has not reached yet. Such a check can fail now although nothing is wrong.
-pub(super) fn checks_after_changes(plan: &Plan, order: &Order, wanted: &[bool]) -> (Vec<bool>, Vec<bool>) {
+pub(super) fn checks_after_changes(
+    plan: &Plan,
+    order: &PlanOrder,
+    wanted: &[bool],
+) -> (Vec<bool>, Vec<bool>) {
     const CHANGED: usize = 0;
     const UPGRADED: usize = 1;
-    let mut sweep = Sweep::new(plan, order, false, 2);
+    let mut sweep = FactSweep::new(plan, order, false, 2);
     let mut later = vec![false; plan.steps.len()];
     let mut too_early = vec![false; plan.steps.len()];
     for id in order.steps.iter().copied() {

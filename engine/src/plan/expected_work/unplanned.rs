@@ -1,7 +1,7 @@
 //! Finds the other steps that get work during a run, when a step has work although the plan expected none.
 
-use super::{Expectation, OnChange, Order, stands_alone};
-use crate::plan::{Plan, StepId, Work};
+use super::{OnChange, PlanOrder, WorkExpectation, stands_alone};
+use crate::plan::{ExpectedWork, Plan, StepId};
 
 /// Returns the steps that get work because the probe of `found` has found some, in the order in which they run: its
 /// preparations, the step itself, and the steps that follow it. The list is empty if `found` is an unused preparation.
@@ -9,15 +9,17 @@ use crate::plan::{Plan, StepId, Work};
 /// `can_run` returns whether the run can still start a step.
 pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepId) -> bool) -> Vec<StepId> {
     let at = found.0 as usize;
-    let order = Order::of(plan);
-    let is_done = |id: StepId| id != found && matches!(plan.step(id).work, Work::Done(_));
+    let order = PlanOrder::of(plan);
+    let is_done = |id: StepId| id != found && matches!(plan.step(id).work, ExpectedWork::Done(_));
     let expectation =
-        Expectation::new(plan, &order, plan.ids().map(is_done).collect(), vec![None; plan.steps.len()]);
+        WorkExpectation::new(plan, &order, plan.ids().map(is_done).collect(), vec![None; plan.steps.len()]);
 
     // `counts` marks the steps that can still get work: they had none in the plan, and the run can start them. Attached
     // steps join them later, if their points get work.
     let is_planned = |id: StepId| plan.step(id).work.is_wanted();
-    let is_open = |id: StepId| matches!(plan.step(id).work, Work::Done(_) | Work::Unused(_)) && can_run(id);
+    let is_open = |id: StepId| {
+        matches!(plan.step(id).work, ExpectedWork::Done(_) | ExpectedWork::Unused(_)) && can_run(id)
+    };
     let on_change = OnChange::of(plan);
     let planned: Vec<bool> = plan.ids().map(is_planned).collect();
     let mut idle = on_change.idle(&planned);
@@ -60,20 +62,21 @@ pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepI
 
 /// Adds the attached steps whose points have got work to the steps that count and that are wanted. Returns whether there are any.
 fn add_attached(
-    expectation: &Expectation<'_>,
+    expectation: &WorkExpectation<'_>,
     found: StepId,
     open: &[bool],
     (counts, wanted): (&mut [bool], &mut [bool]),
 ) -> bool {
-    let Expectation { plan, blocks, .. } = expectation;
-    let can_run: Vec<bool> = plan.steps.iter().map(|step| !matches!(step.work, Work::NotNeeded(_))).collect();
+    let WorkExpectation { plan, blocks, .. } = expectation;
+    let can_run: Vec<bool> =
+        plan.steps.iter().map(|step| !matches!(step.work, ExpectedWork::NotNeeded(_))).collect();
     let needed = blocks.all().zip(blocks.needed(&can_run, wanted)).filter(|(_, is_needed)| *is_needed);
     // A point that only reads is not repeated.
     let due = needed.filter(|((block, steps), _)| blocks.can_change(block) || steps.start > found.0 as usize);
     let mut has_added = false;
     for i in due.flat_map(|((_, steps), _)| steps).filter(|i| open[*i]) {
         if !std::mem::replace(&mut counts[i], true) {
-            wanted[i] = matches!(plan.steps[i].work, Work::Unused(_)) && stands_alone(&plan.steps[i]);
+            wanted[i] = matches!(plan.steps[i].work, ExpectedWork::Unused(_)) && stands_alone(&plan.steps[i]);
             has_added = true;
         }
     }

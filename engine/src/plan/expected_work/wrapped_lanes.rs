@@ -6,10 +6,10 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use dsl::program::{Effect, Kind, Role};
+use dsl::program::{ArgumentRole, Effect, VerbKind};
 use dsl::value::Value;
 
-use super::{Expectation, InBranch, own_claims};
+use super::{InBranch, WorkExpectation, own_claims};
 use crate::plan::{Step, StepId};
 
 /// A lane with a `before` or an `after`.
@@ -21,7 +21,7 @@ pub struct WrappedLane {
     pub body: Range<usize>,
 }
 
-impl Expectation<'_> {
+impl WorkExpectation<'_> {
     /// Returns the steps around finished lanes, and lets them create no work for other steps.
     pub(super) fn find_finished_lanes(
         &mut self,
@@ -63,12 +63,13 @@ impl Expectation<'_> {
 
 /// Returns whether a change declares nothing that a restart could apply, such as a file on the node or a version.
 fn is_incidental(step: &Step) -> bool {
-    let keeps_files = matches!(step.arg(Role::KeptFiles), Some(Value::List(files)) if !files.is_empty());
-    let edits_node = step.node.is_some() && (step.kind == Kind::File || keeps_files);
+    let keeps_files =
+        matches!(step.arg(ArgumentRole::KeptFiles), Some(Value::List(files)) if !files.is_empty());
+    let edits_node = step.node.is_some() && (step.kind == VerbKind::File || keeps_files);
     let is_plain = step.effect != Effect::DisruptsNode && own_claims(step).next().is_none();
     step.uses_preparations() && is_plain && !edits_node
 }
 
 fn only_reacts(step: &Step) -> bool {
-    step.kind == Kind::Restart || !step.follows.is_empty()
+    step.kind == VerbKind::Restart || !step.follows.is_empty()
 }

@@ -3,10 +3,10 @@
 
 use std::collections::HashSet;
 
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
 
-use crate::plan::effects::{Certainty, Change, HostEffects};
+use crate::plan::effects::{Certainty, HostChange, HostEffects};
 use crate::plan::undo::saved_paths;
 use crate::plan::{Plan, Step, StepId, Undo};
 use crate::shell::{self, commands_in, name_of};
@@ -16,7 +16,7 @@ pub(crate) const MANIFESTS: &str = "/etc/kubernetes/manifests/";
 
 /// The steps of a plan whose commands matter to a rollback.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Commands {
+pub(super) struct CommandSteps {
     /// The commands without an undo that may load a configuration.
     pub(super) may_reload: HashSet<StepId>,
     /// The steps that stop a service, which their undo starts.
@@ -29,16 +29,16 @@ pub(super) struct Commands {
     pub(super) expect_change: HashSet<StepId>,
 }
 
-impl Commands {
-    pub(super) fn of(plan: &Plan) -> Commands {
-        let mut all = Commands::default();
+impl CommandSteps {
+    pub(super) fn of(plan: &Plan) -> CommandSteps {
+        let mut all = CommandSteps::default();
         for (id, step) in plan.ids().zip(&plan.steps) {
-            let line = step.text_arg(Role::Command);
+            let line = step.text_arg(ArgumentRole::Command);
             if step.is_wait() && expects_change(plan, id) {
                 all.expect_change.insert(id);
             }
-            let has_no_undo = step.kind == Kind::Command && step.undo == Undo::Nothing;
-            if has_no_undo && !HostEffects::of(step, None).only(&[Change::Files]) {
+            let has_no_undo = step.kind == VerbKind::Command && step.undo == Undo::Nothing;
+            if has_no_undo && !HostEffects::of(step, None).only(&[HostChange::Files]) {
                 all.may_reload.insert(id);
             }
             if !plan.needs_replay(id) {
@@ -72,7 +72,7 @@ fn has_argument(line: &str, wanted: &[&str]) -> bool {
 }
 
 fn undo_has_argument(step: &Step, wanted: &[&str]) -> bool {
-    let mut lines = step.undo.steps().iter().filter_map(|undo| undo.text_arg(Role::Command));
+    let mut lines = step.undo.steps().iter().filter_map(|undo| undo.text_arg(ArgumentRole::Command));
     lines.any(|line| has_argument(line, wanted))
 }
 
@@ -103,13 +103,13 @@ pub(in crate::plan) fn runs_file(line: &str, path: &str) -> bool {
 /// because this only adds a wait.
 fn may_change_manifest(step: &Step) -> bool {
     let directory = MANIFESTS.trim_end_matches('/');
-    HostEffects::of(step, None).does_to(Change::StaticPods, None) != Certainty::No
+    HostEffects::of(step, None).does_to(HostChange::StaticPods, None) != Certainty::No
         || saved_paths(step).iter().any(|path| directory.starts_with(*path) || path.starts_with(directory))
 }
 
 fn expects_change(plan: &Plan, wait: StepId) -> bool {
     let step = plan.step(wait);
-    let line = step.text_arg(Role::Command).unwrap_or_default();
+    let line = step.text_arg(ArgumentRole::Command).unwrap_or_default();
     let mut commands = commands_in(line);
     // The argument of `ssh` or `jq` can contain the comparison.
     let inner: Vec<Vec<String>> = commands
@@ -154,7 +154,7 @@ fn expected_values(words: &[String]) -> Vec<&str> {
 /// Returns whether a change writes a value that its undo does not. `line` is the wait that looks for it.
 fn introduces(change: &Step, value: &str, line: &str) -> bool {
     let mut old =
-        change.undo.steps().iter().flat_map(|undo| undo.args.values()).chain(change.arg(Role::File));
+        change.undo.steps().iter().flat_map(|undo| undo.args.values()).chain(change.arg(ArgumentRole::File));
     if old.any(|text| text.to_string().contains(value)) {
         return false;
     }
@@ -165,8 +165,9 @@ fn introduces(change: &Step, value: &str, line: &str) -> bool {
     let is_match = |token: &str| {
         bare(token) == value || ((may_be_prefix || token.starts_with("--")) && bare(token).starts_with(value))
     };
-    let mut new =
-        [Role::Command, Role::Content, Role::Guard].into_iter().flat_map(|role| change.args_with(role));
+    let mut new = [ArgumentRole::Command, ArgumentRole::Content, ArgumentRole::Guard]
+        .into_iter()
+        .flat_map(|role| change.args_with(role));
     new.any(|text| tokens(&text.to_string()).any(is_match))
 }
 

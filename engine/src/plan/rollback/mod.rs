@@ -36,12 +36,12 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::span::Span;
 
-use self::commands::Commands;
+use self::commands::CommandSteps;
 pub use self::omissions::Omission;
 pub(crate) use self::order::is_needless_restart;
 pub(crate) use self::replays::Replays;
 pub(super) use self::waits::follows_restart_outside_nodes;
-use super::{Pair, Pairs, Plan, ScopeId, StepId, service};
+use super::{Plan, ScopeId, StepId, StepPair, StepPairs, service};
 
 /// One entry in the plan of a rollback.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,8 +97,8 @@ pub(crate) struct StepProgress {
 /// The facts about a plan that its rollbacks need. They are computed once.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RollbackAnalysis {
-    pairs: Pairs,
-    commands: Commands,
+    pairs: StepPairs,
+    commands: CommandSteps,
     /// The restarts and handlers by [`Plan::owner`]. Those without a node have the empty name.
     restarts: HashMap<String, Vec<StepId>>,
 }
@@ -109,13 +109,13 @@ impl RollbackAnalysis {
         for id in plan.ids().filter(|id| !plan.step(*id).undo_after.is_empty()) {
             restarts.entry(plan.owner(id).unwrap_or_default().to_string()).or_default().push(id);
         }
-        RollbackAnalysis { pairs: Pairs::of(plan), commands: Commands::of(plan), restarts }
+        RollbackAnalysis { pairs: StepPairs::of(plan), commands: CommandSteps::of(plan), restarts }
     }
 }
 
 /// The steps that a rollback covers.
 #[derive(Default)]
-pub(crate) struct Undos {
+pub(crate) struct StepsToUndo {
     /// The steps to undo.
     pub(crate) open: HashSet<StepId>,
     /// The steps that are undone already. They still decide the order, or a resumed rollback could start with another node while
@@ -124,7 +124,7 @@ pub(crate) struct Undos {
 }
 
 /// Plans a rollback.
-pub(crate) struct Planner<'a> {
+pub(crate) struct RollbackPlanner<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) analysis: &'a RollbackAnalysis,
     pub(crate) progress: &'a dyn RunProgress,
@@ -135,11 +135,11 @@ pub(crate) struct Planner<'a> {
 }
 
 /// Caches why the waits of a playbook line are omitted on all nodes.
-type Lines = HashMap<(Span, String), Option<Omission>>;
+type OmittedWaits = HashMap<(Span, String), Option<Omission>>;
 
-impl Planner<'_> {
+impl RollbackPlanner<'_> {
     /// Returns the rest of the rollback, provided that each step succeeds. The omitted steps come last.
-    pub(crate) fn steps(&self, undos: &Undos, mut replays: Replays) -> Vec<RollbackStep> {
+    pub(crate) fn steps(&self, undos: &StepsToUndo, mut replays: Replays) -> Vec<RollbackStep> {
         let mut steps = self.first_round(undos, &mut replays);
         let mut repeated = HashSet::new();
         while let Some(round) = self.next_round(&mut replays, &mut repeated) {
@@ -154,7 +154,7 @@ impl Planner<'_> {
     }
 
     /// Returns the round that undoes the changes, and adds it to `replays`.
-    pub(crate) fn first_round(&self, undos: &Undos, replays: &mut Replays) -> Vec<RollbackStep> {
+    pub(crate) fn first_round(&self, undos: &StepsToUndo, replays: &mut Replays) -> Vec<RollbackStep> {
         let mut ids = self.in_order(undos.open.iter().chain(&undos.done).copied().collect());
         ids.retain(|id| undos.open.contains(id));
         self.with_waits(&ids, replays)
@@ -204,7 +204,7 @@ impl Planner<'_> {
         })
     }
 
-    fn pairs_around(&self, id: StepId) -> Vec<Pair> {
+    fn pairs_around(&self, id: StepId) -> Vec<StepPair> {
         self.analysis.pairs.around(self.plan, id)
     }
 }

@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use dsl::law::Law;
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::waits::is_users_check;
-use super::{Planner, RollbackStep, Undos};
+use super::{RollbackPlanner, RollbackStep, StepsToUndo};
 use crate::plan::triggers::results;
 use crate::plan::undo::does_the_same;
 use crate::plan::{Step, StepId, Undo};
@@ -83,9 +83,9 @@ impl Omission {
     }
 }
 
-impl Planner<'_> {
+impl RollbackPlanner<'_> {
     /// Returns the user's waits that directly follow an undone change without a node. No round has considered them.
-    pub(super) fn omitted_waits(&self, undos: &Undos) -> Vec<RollbackStep> {
+    pub(super) fn omitted_waits(&self, undos: &StepsToUndo) -> Vec<RollbackStep> {
         let plan = self.plan;
         let mut omitted = Vec::new();
         for id in plan.ids().filter(|id| undos.open.contains(id) && plan.owner(*id).is_none()) {
@@ -105,7 +105,7 @@ impl Planner<'_> {
     }
 
     /// Returns the commands without an undo that have run.
-    pub(super) fn omitted_commands(&self, undos: &Undos) -> Vec<RollbackStep> {
+    pub(super) fn omitted_commands(&self, undos: &StepsToUndo) -> Vec<RollbackStep> {
         let plan = self.plan;
         let mut earlier: HashMap<Option<&str>, Vec<StepId>> = HashMap::new();
         let mut omitted = Vec::new();
@@ -119,7 +119,7 @@ impl Planner<'_> {
                 earlier.entry(plan.owner(id)).or_default().push(id);
                 continue;
             }
-            let has_no_undo = step.kind == Kind::Command && step.undo == Undo::Nothing;
+            let has_no_undo = step.kind == VerbKind::Command && step.undo == Undo::Nothing;
             if !has_no_undo || !step.allows(Law::UndoOrSaySo) || !progress.has_found_work {
                 continue;
             }

@@ -4,16 +4,16 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
 
-use super::{Planner, Replays};
-use crate::claim::Name;
+use super::{Replays, RollbackPlanner};
+use crate::claim::ClaimName;
 use crate::plan::undo::is_plain_change;
 use crate::plan::{Plan, ScopeId, Step, StepId, Undo, service};
 
 /// Consecutive undos for one lane, or for the steps of a stage between its lanes.
-type Visit = Vec<StepId>;
+type LaneVisit = Vec<StepId>;
 
 /// A restart, and the steps that decide its place.
 struct Restart {
@@ -26,7 +26,7 @@ struct Restart {
     stays: bool,
 }
 
-impl Planner<'_> {
+impl RollbackPlanner<'_> {
     /// Sorts undos.
     pub(super) fn in_order(&self, ids: BTreeSet<StepId>) -> Vec<StepId> {
         let mut steps = Vec::new();
@@ -54,7 +54,7 @@ impl Planner<'_> {
     fn place_restarts(&self, undos: &[StepId]) -> Vec<StepId> {
         let plan = self.plan;
         let by_lane = undos.chunk_by(|a, b| plan.rollback_unit(*a) == plan.rollback_unit(*b));
-        let mut visits: Vec<Visit> = by_lane.map(<[StepId]>::to_vec).collect();
+        let mut visits: Vec<LaneVisit> = by_lane.map(<[StepId]>::to_vec).collect();
         for visit in &mut visits {
             restore_before_starts(plan, &self.analysis.commands.stop, visit);
         }
@@ -139,7 +139,7 @@ impl Planner<'_> {
     }
 
     /// Returns whether the first of these visits can come last: it only restarts, and no node waits for it.
-    fn can_postpone(&self, restart: &Restart, visits: &[Visit]) -> bool {
+    fn can_postpone(&self, restart: &Restart, visits: &[LaneVisit]) -> bool {
         let plan = self.plan;
         let pairs = self.pairs_around(restart.id);
         let is_paired = |id: StepId| pairs.iter().any(|pair| pair.start == id || pair.end == id);
@@ -150,7 +150,7 @@ impl Planner<'_> {
     }
 
     /// Moves the undos that a restart follows into the first of these visits, as far as this is safe.
-    fn bring_forward(&self, restart: &Restart, visits: &mut [Visit]) {
+    fn bring_forward(&self, restart: &Restart, visits: &mut [LaneVisit]) {
         let plan = self.plan;
         let node = plan.owner(restart.id);
         let is_urgent = self.progress.is_unfinished(restart.id);
@@ -265,7 +265,7 @@ pub(crate) fn is_needless_restart(
 ) -> bool {
     let restart = plan.step(id);
     // A command of the user runs as often as the playbook says.
-    if !plan.repeats_in_rollback(id) || restart.kind == Kind::Command {
+    if !plan.repeats_in_rollback(id) || restart.kind == VerbKind::Command {
         return false;
     }
 
@@ -278,7 +278,7 @@ pub(crate) fn is_needless_restart(
 }
 
 /// Records the visit of each undo, starting with the visit `first`.
-fn locate(visit_of: &mut [Option<usize>], visits: &[Visit], first: usize) {
+fn locate(visit_of: &mut [Option<usize>], visits: &[LaneVisit], first: usize) {
     for (index, visit) in visits.iter().enumerate().skip(first) {
         for id in visit {
             visit_of[id.0 as usize] = Some(index);
@@ -289,8 +289,10 @@ fn locate(visit_of: &mut [Option<usize>], visits: &[Visit], first: usize) {
 /// Returns whether a change may install something for the whole cluster.
 fn may_install(plan: &Plan, id: StepId) -> bool {
     let step = plan.step(id);
-    let only_edits = step.arg(Role::Key).is_some();
-    plan.outer_lane(step.scope).is_none() && matches!(step.kind, Kind::Command | Kind::Object) && !only_edits
+    let only_edits = step.arg(ArgumentRole::Key).is_some();
+    plan.outer_lane(step.scope).is_none()
+        && matches!(step.kind, VerbKind::Command | VerbKind::Object)
+        && !only_edits
 }
 
 fn group_of(plan: &Plan, id: StepId) -> ScopeId {
@@ -308,7 +310,7 @@ fn can_move(plan: &Plan, id: StepId, restart: StepId) -> bool {
 fn has_own_rollout(plan: &Plan, change: StepId) -> bool {
     let is_sign = |id: StepId| {
         let step = plan.step(id);
-        step.is_wait() || plan.brings_back(id) || (is_restart(plan, id) && step.kind != Kind::Command)
+        step.is_wait() || plan.brings_back(id) || (is_restart(plan, id) && step.kind != VerbKind::Command)
     };
     plan.owner(change).is_some() && plan.steps_beside(change).filter(|id| *id > change).any(is_sign)
 }
@@ -324,30 +326,31 @@ fn must_follow(plan: &Plan, id: StepId, other: StepId) -> bool {
     }
 
     // The undo of a command for the whole run can remove anything that other undos need, such as a backup.
-    (step.kind == Kind::Command && plan.owner(id).is_none()) || have_same_target(step, plan.step(other))
+    (step.kind == VerbKind::Command && plan.owner(id).is_none()) || have_same_target(step, plan.step(other))
 }
 
 fn have_same_target(a: &Step, b: &Step) -> bool {
-    let object = |step: &Step| step.text_arg(Role::Object).map(str::to_lowercase);
+    let object = |step: &Step| step.text_arg(ArgumentRole::Object).map(str::to_lowercase);
     object(a) == object(b) && (object(a).is_some() || a.node == b.node)
 }
 
 /// The undo of a stop starts its service. So the files that the run changed just before the stop are restored first.
 fn restore_before_starts(plan: &Plan, stops: &HashSet<StepId>, visit: &mut [StepId]) {
     // A reboot starts the service once more.
-    if visit.iter().any(|id| is_restart(plan, *id) && Name::Kernel.is_in(&plan.step(*id).ensures)) {
+    if visit.iter().any(|id| is_restart(plan, *id) && ClaimName::Kernel.is_in(&plan.step(*id).ensures)) {
         return;
     }
 
     let mut stop: Option<usize> = None;
     for (index, id) in Vec::from(&*visit).into_iter().enumerate() {
         let step = plan.step(id);
-        let keeps_files = matches!(step.arg(Role::KeptFiles), Some(Value::List(paths)) if !paths.is_empty());
+        let keeps_files =
+            matches!(step.arg(ArgumentRole::KeptFiles), Some(Value::List(paths)) if !paths.is_empty());
 
         if stops.contains(&id) {
             stop = stop.or(Some(index));
         } else if let Some(place) = stop
-            && (step.kind == Kind::File || keeps_files)
+            && (step.kind == VerbKind::File || keeps_files)
             && step.node == plan.step(visit[place]).node
         {
             visit[place..=index].rotate_right(1);
@@ -359,7 +362,7 @@ fn restore_before_starts(plan: &Plan, stops: &HashSet<StepId>, visit: &mut [Step
 }
 
 /// Puts a restart after the undos of its visit that it follows, and all of them before the node returns to service.
-fn place_in_visit(plan: &Plan, restart: &Restart, visit: &mut Visit) {
+fn place_in_visit(plan: &Plan, restart: &Restart, visit: &mut LaneVisit) {
     let Some(old) = visit.iter().position(|id| *id == restart.id) else { return };
     let mut rest = visit.split_off(old);
     rest.remove(0);

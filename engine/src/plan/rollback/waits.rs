@@ -2,16 +2,16 @@
 //! repeated wait as the undo of that wait, so a retry never repeats the undo before it.
 
 use dsl::law::Law;
-use dsl::program::{Kind, Property, Role};
+use dsl::program::{ArgumentRole, VerbKind, VerbProperty};
 
-use super::{Lines, Omission, Planner, Replays, RollbackStep};
+use super::{Omission, OmittedWaits, Replays, RollbackPlanner, RollbackStep};
 use crate::plan::{Plan, ScriptGate, Step, StepId};
 
-impl Planner<'_> {
+impl RollbackPlanner<'_> {
     /// Puts the waits between some undos, and adds all of them to `replays`.
     pub(super) fn with_waits(&self, mut undos: &[StepId], replays: &mut Replays) -> Vec<RollbackStep> {
         let plan = self.plan;
-        let mut lines = Lines::new();
+        let mut lines = OmittedWaits::new();
         let mut steps = Vec::new();
         loop {
             while let Some(wait) = self.next_wait(undos, replays) {
@@ -94,10 +94,10 @@ impl Planner<'_> {
 
     /// Returns whether the rollback repeats a wait after an undo on a node.
     pub(crate) fn repeats_wait(&self, wait: StepId, node: Option<&str>) -> bool {
-        self.omission(wait, node, &mut Lines::new()).is_none()
+        self.omission(wait, node, &mut OmittedWaits::new()).is_none()
     }
 
-    fn omission(&self, wait: StepId, node: Option<&str>, lines: &mut Lines) -> Option<Omission> {
+    fn omission(&self, wait: StepId, node: Option<&str>, lines: &mut OmittedWaits) -> Option<Omission> {
         let plan = self.plan;
         let step = plan.step(wait);
         if self.progress.of_step(wait).is_skipped || node.is_some_and(|node| self.progress.is_gone(node)) {
@@ -106,7 +106,8 @@ impl Planner<'_> {
 
         let is_requested = plan.repeated_waits.contains(&wait);
         // kup's own waits may cover workers that are not rolled back yet.
-        let is_about_restart = node.is_none() && (is_users_check(step) || step.has(Property::AwaitsRollout));
+        let is_about_restart =
+            node.is_none() && (is_users_check(step) || step.has(VerbProperty::AwaitsRollout));
         if plan.owner(wait).is_none() && !self.is_server(node) && !is_about_restart && !is_requested {
             return Some(Omission::ChecksCluster);
         }
@@ -119,7 +120,7 @@ impl Planner<'_> {
         if is_requested {
             return of_line.filter(|omission| *omission == Omission::Skipped);
         }
-        if of_line.is_some() || step.kind == Kind::Wait {
+        if of_line.is_some() || step.kind == VerbKind::Wait {
             return of_line;
         }
         self.omission_of_command(wait, node)
@@ -163,7 +164,7 @@ impl Planner<'_> {
         let has_later_wait = later.first().is_some_and(|change| {
             node.is_some() && own.iter().any(|id| id > change && is_users_check(plan.step(*id)))
         });
-        let polls = step.arg(Role::Interval).is_some() || step.script_gate.is_some();
+        let polls = step.arg(ArgumentRole::Interval).is_some() || step.script_gate.is_some();
         if is_temporary || has_later_wait || (!polls && !self.is_server(node)) {
             return Some(Omission::ChecksRun);
         }
@@ -191,10 +192,11 @@ impl Planner<'_> {
         }
 
         // A service that the lane has stopped and started again is not new.
-        let Some(service) = plan.step(*last).text_arg(Role::Service) else {
-            return plan.step(*last).kind == Kind::Setup;
+        let Some(service) = plan.step(*last).text_arg(ArgumentRole::Service) else {
+            return plan.step(*last).kind == VerbKind::Setup;
         };
-        let mut setups = changes.iter().map(|id| plan.step(*id)).filter(|change| change.kind == Kind::Setup);
+        let mut setups =
+            changes.iter().map(|id| plan.step(*id)).filter(|change| change.kind == VerbKind::Setup);
         let first = setups.find(|setup| setup.args.values().any(|value| value.to_string().contains(service)));
         first.is_some_and(|setup| !setup.stops_service())
     }
@@ -210,13 +212,13 @@ impl Planner<'_> {
 
         let later: Vec<StepId> = plan.steps_beside(id).filter(|other| *other > id).collect();
         let may_restart = self.analysis.commands.change_manifest.contains(&id)
-            || later.iter().any(|other| plan.step(*other).kind == Kind::Soak);
+            || later.iter().any(|other| plan.step(*other).kind == VerbKind::Soak);
         may_restart && !later.iter().any(|wait| plan.step(*wait).is_wait() && self.repeats_wait(*wait, node))
     }
 }
 
 pub(super) fn is_users_check(step: &Step) -> bool {
-    step.kind == Kind::Query || step.script_gate.is_some()
+    step.kind == VerbKind::Query || step.script_gate.is_some()
 }
 
 /// Returns whether a wait follows a restart outside the lanes of nodes, such as that of a namespace's pods.

@@ -67,7 +67,7 @@ fn the_first_control_plane_applies_and_the_others_upgrade_as_nodes() {
 
 #[test]
 fn control_plane_nodes_go_one_at_a_time_whatever_batch_says() {
-    let mut each = each(set(Set::Nodes), vec![call(DRAIN, vec![here()])]);
+    let mut each = each(set(BuiltInNodeSet::Nodes), vec![call(DRAIN, vec![here()])]);
     each.batch = Some(lit(Value::Batch(Batch(vec![BatchSize::Count(5)]))));
     let held = program(vec![stage("s", &[], vec![Stmt::Each(Box::new(each.clone()))])]);
     assert_eq!(lanes(&plan(&held, &inventory(1, 4)))[0].1.batches, [1]);
@@ -120,7 +120,7 @@ fn a_step_that_says_so_has_nothing_to_take_back_where_its_header_does_not_know()
     let plain = said(COMMAND, vec![text("date"), here()]);
     let mut allowed = plain.clone();
     allowed.policy.allow = vec![("undo-or-say-so".into(), "it only says so".into())];
-    let lanes = each(set(Set::Workers), vec![Stmt::Step(plain), Stmt::Step(allowed)]);
+    let lanes = each(set(BuiltInNodeSet::Workers), vec![Stmt::Step(plain), Stmt::Step(allowed)]);
     let plan = plan(&program(vec![stage("s", &[], vec![Stmt::Each(Box::new(lanes))])]), &inventory(1, 1));
     assert!(matches!(plan.steps[0].undo, Undo::OneWay(_)));
     assert_eq!(plan.steps[1].undo, Undo::Nothing);
@@ -130,7 +130,7 @@ fn a_step_that_says_so_has_nothing_to_take_back_where_its_header_does_not_know()
 fn the_undo_block_of_a_step_outranks_its_header() {
     let mut command = said(COMMAND, vec![text("sysctl -w a=1"), here()]);
     command.policy.undo = Some(Block(vec![call(COMMAND, vec![text("sysctl -w a=0"), local(0)])]));
-    let lanes = each(set(Set::Workers), vec![Stmt::Step(command)]);
+    let lanes = each(set(BuiltInNodeSet::Workers), vec![Stmt::Step(command)]);
     let plan = plan(&program(vec![stage("s", &[], vec![Stmt::Each(Box::new(lanes))])]), &inventory(1, 1));
     let Undo::Steps(steps) = &plan.steps[0].undo else { panic!("steps take it back") };
     assert_eq!(steps[0].text, "run command \"sysctl -w a=0\"");
@@ -180,7 +180,7 @@ fn a_limited_run_has_lanes_only_for_the_chosen_nodes() {
 #[test]
 fn a_node_that_does_not_exist_is_found_once_for_all_lanes() {
     let ghost = call(DRAIN, vec![lit(Value::Node("w9".into()))]);
-    let lanes = each(set(Set::Workers), vec![ghost]);
+    let lanes = each(set(BuiltInNodeSet::Workers), vec![ghost]);
     let program = program(vec![stage("s", &[], vec![Stmt::Each(Box::new(lanes))])]);
     let findings = crate::plan::build(&program, &inventory(1, 3), &[version("v1.34.2")]).expect_err("no w9");
     assert_eq!(findings.len(), 1);
@@ -190,9 +190,11 @@ fn a_node_that_does_not_exist_is_found_once_for_all_lanes() {
 #[test]
 fn the_report_of_an_outdated_fact_names_the_same_node_each_time() {
     let is_ready = expr(ExprKind::Fact(Box::new(expr(ExprKind::It, Type::Node)), "ready".into()), Type::Bool);
-    let ready = expr(ExprKind::Where(Box::new(set(Set::Workers)), Box::new(is_ready)), Type::Nodes);
+    let ready =
+        expr(ExprKind::Where(Box::new(set(BuiltInNodeSet::Workers)), Box::new(is_ready)), Type::Nodes);
     let restart = |nodes| vec![Stmt::Each(Box::new(each(nodes, vec![call(RESTART, vec![here()])])))];
-    let stages = vec![stage("a", &[], restart(set(Set::Workers))), stage("b", &[0], restart(ready))];
+    let stages =
+        vec![stage("a", &[], restart(set(BuiltInNodeSet::Workers))), stage("b", &[0], restart(ready))];
     let mut program = program(stages);
     program.tasks[RESTART as usize].header.ensures.push(claim("ready", local(0)));
     // A hash set would have another order for each plan.
@@ -210,7 +212,7 @@ fn a_command_cannot_contain_a_fact_that_its_node_does_not_have() {
     let built = |fact: &str| {
         let fact = expr(ExprKind::Fact(Box::new(here()), fact.into()), Type::Version);
         let line = expr(ExprKind::Text(vec![text("install "), fact]), Type::Text);
-        let lanes = each(set(Set::Workers), vec![call(COMMAND, vec![line, here()])]);
+        let lanes = each(set(BuiltInNodeSet::Workers), vec![call(COMMAND, vec![line, here()])]);
         let program = program(vec![stage("s", &[], vec![Stmt::Each(Box::new(lanes))])]);
         crate::plan::build(&program, &inventory(1, 2), &[version("v1.34.2")])
     };
@@ -244,7 +246,7 @@ fn the_digest_changes_with_what_will_be_done_and_with_nothing_else() {
         plan.title = "Another title".into();
         plan.steps[3].text = "another name".into();
         plan.steps[3].span = span(99);
-        plan.steps[3].work = crate::plan::Work::Change { current: "x".into(), desired: "y".into() };
+        plan.steps[3].work = crate::plan::ExpectedWork::Change { current: "x".into(), desired: "y".into() };
         plan
     };
     assert_eq!(digest(&base), digest(&same));
@@ -253,7 +255,7 @@ fn the_digest_changes_with_what_will_be_done_and_with_nothing_else() {
     type Edit = fn(&mut Plan);
     let edits: [(&str, Edit); 8] = [
         ("an argument", |p| Arc::make_mut(&mut p.steps[2].args)[0] = version("v1.34.3")),
-        ("a step that is not wanted", |p| p.steps[2].work = crate::plan::Work::Done("there".into())),
+        ("a step that is not wanted", |p| p.steps[2].work = crate::plan::ExpectedWork::Done("there".into())),
         ("a timeout", |p| p.steps[2].timeout += 1),
         ("a parameter", |p| p.params[0] = version("v1.34.3")),
         ("what follows a failure", |p| p.on_failure = OnFailure::Abort),
@@ -292,11 +294,11 @@ fn the_digest_of_a_plan_is_the_same_in_all_versions() {
 #[test]
 fn a_question_stands_before_its_step_its_lanes_or_behind_the_canaries() {
     let ask = |words: &str| Some(Box::new(text(words)));
-    let mut lane = each(set(Set::Workers), vec![call(DRAIN, vec![here()])]);
+    let mut lane = each(set(BuiltInNodeSet::Workers), vec![call(DRAIN, vec![here()])]);
     lane.policy.approve = Some(Box::new(local(0)));
     let mut step = said(DRAIN, vec![here()]);
     step.policy.approve = ask("this step?");
-    let mut canaries = each(set(Set::Workers), vec![Stmt::Step(step)]);
+    let mut canaries = each(set(BuiltInNodeSet::Workers), vec![Stmt::Step(step)]);
     canaries.canary = Some(dsl::program::Expr { ty: dsl::value::Type::Number, ..lit(Value::Number(2)) });
     canaries.policy.approve = Some(Box::new(local(0)));
     let lane = stage("one", &[], vec![Stmt::Each(Box::new(lane))]);

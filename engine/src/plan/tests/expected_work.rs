@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 
 use super::playbook::Folders;
 use super::*;
-use crate::plan::{Step, Work, expect_work, show};
+use crate::plan::{ExpectedWork, Step, expect_work, show};
 use crate::problem::Failure;
 
 fn works(plan: &Plan, prefix: &str) -> Vec<(String, bool)> {
@@ -23,11 +23,14 @@ fn a_second_run_on_an_upgraded_cluster_has_no_work() {
     assert_eq!(plan.changes(), 0, "{:#?}", plan.steps.iter().find(|s| s.changes()));
     assert!(!plan.has_work());
     let why = |key| plan.step(id(&plan, key)).work.clone();
-    assert_eq!(why("preflight/check-nodes-ready"), Work::Done("5 nodes ready".into()));
-    assert_eq!(why("backup/etcd-snapshot"), Work::Unused("no later step needs snapshot(cluster)".into()));
-    assert_eq!(why("workers/w2/wait-healthy"), Work::Unused("no earlier step changes w2".into()));
-    assert_eq!(why("validate/wait-healthy"), Work::Unused("no earlier step changes anything".into()));
-    assert_eq!(why("workers/w2/uncordon"), Work::Done("is v1.34.2".into()));
+    assert_eq!(why("preflight/check-nodes-ready"), ExpectedWork::Done("5 nodes ready".into()));
+    assert_eq!(
+        why("backup/etcd-snapshot"),
+        ExpectedWork::Unused("no later step needs snapshot(cluster)".into())
+    );
+    assert_eq!(why("workers/w2/wait-healthy"), ExpectedWork::Unused("no earlier step changes w2".into()));
+    assert_eq!(why("validate/wait-healthy"), ExpectedWork::Unused("no earlier step changes anything".into()));
+    assert_eq!(why("workers/w2/uncordon"), ExpectedWork::Done("is v1.34.2".into()));
 }
 
 #[test]
@@ -59,10 +62,10 @@ fn a_fresh_cluster_has_all_of_it_to_do() {
     assert_eq!(idle, ["preflight/check-nodes-ready"]);
     assert_eq!(
         plan.step(id(&plan, "workers/w1/install-kubelet")).work,
-        Work::Change { current: "v1.33.4".into(), desired: "v1.34.2".into() }
+        ExpectedWork::Change { current: "v1.33.4".into(), desired: "v1.34.2".into() }
     );
     let follows = &plan.step(id(&plan, "workers/w1/uncordon")).work;
-    assert_eq!(follows, &Work::Change { current: String::new(), desired: String::new() });
+    assert_eq!(follows, &ExpectedWork::Change { current: String::new(), desired: String::new() });
 }
 
 #[test]
@@ -76,7 +79,7 @@ fn a_run_over_several_versions_does_not_go_back_to_one_of_them() {
             call(UNCORDON, vec![here()]),
         ]
     };
-    let lanes = each(set(Set::Workers), [upgrade("v1.33.4"), upgrade("v1.34.2")].concat());
+    let lanes = each(set(BuiltInNodeSet::Workers), [upgrade("v1.33.4"), upgrade("v1.34.2")].concat());
     let program = program(vec![stage("s", &[], vec![Stmt::Each(Box::new(lanes))])]);
     let done = || -> ProbeResult { Ok(Check::Done("".into())) };
     let refused = || -> ProbeResult { Err(Failure::last("w1 has newer packages")) };
@@ -111,7 +114,7 @@ fn what_could_not_be_asked_runs() {
     let mut probes = probes(&plan, |step| step.effect != Effect::Reads && !step.prepares);
     probes.insert(id(&plan, "workers/w1/install-kubelet"), Err(Failure::transient("no route")));
     expect_work(&mut plan, &probes);
-    assert_eq!(plan.step(id(&plan, "workers/w1/install-kubelet")).work, Work::Runs);
+    assert_eq!(plan.step(id(&plan, "workers/w1/install-kubelet")).work, ExpectedWork::Runs);
     assert!(plan.step(id(&plan, "workers/w1/drain")).work.is_wanted());
 }
 
@@ -133,7 +136,7 @@ fn a_change_in_another_lane_is_not_earlier() {
 fn one_lane_at_a_time_is_one_after_the_other() {
     let lanes = |batch: i64| {
         let verbs = vec![call(HEALTHY, vec![word("node"), lit(Value::None)]), call(RESTART, vec![here()])];
-        let mut lanes = each(set(Set::Workers), verbs);
+        let mut lanes = each(set(BuiltInNodeSet::Workers), verbs);
         lanes.batch = Some(lit(Value::Number(batch)));
         program(vec![stage("s", &[], vec![Stmt::Each(Box::new(lanes))])])
     };
@@ -151,7 +154,7 @@ fn one_lane_at_a_time_is_one_after_the_other() {
 
 #[test]
 fn what_stands_behind_a_change_in_the_text_but_beside_it_in_the_graph_does_not_follow_it() {
-    let lanes = |verb| Stmt::Each(Box::new(each(set(Set::Workers), vec![verb])));
+    let lanes = |verb| Stmt::Each(Box::new(each(set(BuiltInNodeSet::Workers), vec![verb])));
     let beside = program(vec![
         stage("change", &[], vec![lanes(call(KUBELET, vec![target(), here()]))]),
         stage("look", &[], vec![lanes(call(HEALTHY, vec![word("node"), here()]))]),
@@ -225,9 +228,9 @@ fn what_a_check_has_seen_before_the_run_says_nothing_behind_a_change() {
         let probes = probes(&plan, |_| is_done);
         expect_work(&mut plan, &probes);
         let work = |key| plan.step(id(&plan, key)).work.clone();
-        let seen = Work::Done("5 nodes ready".into());
+        let seen = ExpectedWork::Done("5 nodes ready".into());
         assert_eq!(work("before/check-nodes-ready"), seen);
-        let later = if is_done { seen } else { Work::Runs };
+        let later = if is_done { seen } else { ExpectedWork::Runs };
         assert_eq!(work("change/check-nodes-ready"), later);
         assert_eq!(work("later/check-nodes-ready"), later);
     }
@@ -272,7 +275,7 @@ fn a_drained_node_is_drained_again_after_an_uncordon() {
     let upgrade = || {
         vec![call(DRAIN, vec![here()]), call(KUBELET, vec![target(), here()]), call(UNCORDON, vec![here()])]
     };
-    let lanes = each(set(Set::Workers), [upgrade(), upgrade()].concat());
+    let lanes = each(set(BuiltInNodeSet::Workers), [upgrade(), upgrade()].concat());
     let mut plan = plan(&program(vec![stage("s", &[], vec![Stmt::Each(Box::new(lanes))])]), &inventory(1, 1));
     let probes = probes(&plan, |step| step.action == "drain");
     expect_work(&mut plan, &probes);
@@ -454,7 +457,7 @@ fn a_change_may_need_a_reboot_but_certainly_needs_the_restart_of_a_new_kubelet()
     assert!(steps(restart, &["restart kubelet", "uncordon"]).iter().all(|(_, maybe)| !maybe));
     // The plan shows why there may be no reboot.
     let plan = planned(reboot, |step| step.action == "reboot");
-    let why = Work::Change { current: "is v1.34.2".into(), desired: String::new() };
+    let why = ExpectedWork::Change { current: "is v1.34.2".into(), desired: String::new() };
     assert_eq!(plan.step(id(&plan, "s/w1/reboot")).work, why);
 }
 

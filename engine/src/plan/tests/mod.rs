@@ -55,7 +55,7 @@ pub(crate) fn here() -> Expr {
     expr(ExprKind::Here, Type::Node)
 }
 
-pub(crate) fn set(set: Set) -> Expr {
+pub(crate) fn set(set: BuiltInNodeSet) -> Expr {
     expr(ExprKind::Set(set), Type::Nodes)
 }
 
@@ -76,12 +76,12 @@ fn claim(fact: &str, of: Expr) -> Claim {
     Claim { fact: fact.into(), of: vec![of], when: None }
 }
 
-fn role(role: Role, param: &str) -> Arc<Traits> {
-    Arc::new(Traits { roles: vec![(role, param.into())], properties: Vec::new() })
+fn role(role: ArgumentRole, param: &str) -> Arc<VerbTraits> {
+    Arc::new(VerbTraits { roles: vec![(role, param.into())], properties: Vec::new() })
 }
 
 /// Creates a native verb. Parameters with a default come last.
-fn native(name: &str, params: &[(&str, Option<Expr>)], header: Header) -> Task {
+fn native(name: &str, params: &[(&str, Option<Expr>)], header: VerbHeader) -> Task {
     let params = params.iter().map(|(name, default)| TaskParam {
         name: name.to_string(),
         ty: Type::Text,
@@ -118,11 +118,11 @@ pub(crate) const UPDATES: u32 = 12;
 #[expect(clippy::too_many_lines, reason = "a table of verbs")]
 fn verbs() -> Vec<Task> {
     let node = || ("node", Some(here()));
-    let changes = Header { effect: Effect::ChangesNode, ..Header::default() };
-    let disrupts = Header { effect: Effect::DisruptsNode, ..Header::default() };
+    let changes = VerbHeader { effect: Effect::ChangesNode, ..VerbHeader::default() };
+    let disrupts = VerbHeader { effect: Effect::DisruptsNode, ..VerbHeader::default() };
     let itself = || vec![(UndoClass::Itself, None)];
     let one_way = || UndoClass::OneWay("kubeadm cannot downgrade a control plane".into());
-    let is_control_plane = |slot| binary(Op::In, local(slot), set(Set::ControlPlane));
+    let is_control_plane = |slot| binary(Op::In, local(slot), set(BuiltInNodeSet::ControlPlane));
     let minutes =
         |m: u64| Policy { timeout: Some(dsl::program::Timeout::Fixed(m * 60_000)), ..Policy::default() };
     let steps = vec![
@@ -134,29 +134,33 @@ fn verbs() -> Vec<Task> {
         call(HEALTHY, vec![word("node"), local(0)]),
         call(UNCORDON, vec![local(0)]),
     ];
-    let mut worker = native("upgrade worker", &[node(), ("to", None)], Header::default());
+    let mut worker = native("upgrade worker", &[node(), ("to", None)], VerbHeader::default());
     worker.body = TaskBody::Steps { policy: Policy::default(), body: Block(steps), gives: None, slots: 2 };
     vec![
-        native("check nodes ready", &[], Header { preflight: true, ..Header::default() }),
+        native("check nodes ready", &[], VerbHeader { preflight: true, ..VerbHeader::default() }),
         native(
             "etcd snapshot",
-            &[("node", Some(first(set(Set::Etcd))))],
-            Header {
+            &[("node", Some(first(set(BuiltInNodeSet::Etcd))))],
+            VerbHeader {
                 effect: Effect::ChangesHere,
                 ensures: vec![claim("snapshot", word("cluster"))],
                 prepares: true,
-                ..Header::default()
+                ..VerbHeader::default()
             },
         ),
         native(
             "install kubeadm",
             &[("version", None), node()],
-            Header { ensures: vec![claim("kubeadm_installed", local(1))], undo: itself(), ..changes.clone() },
+            VerbHeader {
+                ensures: vec![claim("kubeadm_installed", local(1))],
+                undo: itself(),
+                ..changes.clone()
+            },
         ),
         native(
             "kubeadm upgrade apply",
             &[("to", None), node()],
-            Header {
+            VerbHeader {
                 needs: vec![claim("snapshot", word("cluster"))],
                 ensures: vec![claim("applied", word("cluster"))],
                 undo: vec![(one_way(), None)],
@@ -168,7 +172,7 @@ fn verbs() -> Vec<Task> {
         native(
             "kubeadm upgrade node",
             &[node()],
-            Header {
+            VerbHeader {
                 needs: vec![Claim { when: Some(is_control_plane(0)), ..claim("snapshot", word("cluster")) }],
                 follows: vec![claim("applied", word("cluster")), claim("kubeadm_installed", local(0))],
                 undo: vec![(one_way(), Some(is_control_plane(0))), (UndoClass::Itself, None)],
@@ -178,7 +182,7 @@ fn verbs() -> Vec<Task> {
         native(
             "drain",
             &[node()],
-            Header {
+            VerbHeader {
                 ensures: vec![claim("drained", local(0))],
                 prepares: true,
                 undo: vec![(UndoClass::By(Box::new(said(UNCORDON, vec![local(0)]))), None)],
@@ -189,7 +193,7 @@ fn verbs() -> Vec<Task> {
         native(
             "install kubelet",
             &[("version", None), node()],
-            Header {
+            VerbHeader {
                 needs: vec![claim("drained", local(1))],
                 ensures: vec![claim("kubelet_installed", local(1))],
                 undo: itself(),
@@ -199,8 +203,8 @@ fn verbs() -> Vec<Task> {
         native(
             "restart kubelet",
             &[node()],
-            Header {
-                kind: Kind::Restart,
+            VerbHeader {
+                kind: VerbKind::Restart,
                 needs: vec![claim("drained", local(0))],
                 follows: vec![claim("kubelet_installed", local(0))],
                 ..disrupts.clone()
@@ -209,7 +213,7 @@ fn verbs() -> Vec<Task> {
         native(
             "uncordon",
             &[node()],
-            Header {
+            VerbHeader {
                 follows: vec![claim("drained", local(0))],
                 ends: vec![claim("drained", local(0))],
                 ..changes.clone()
@@ -218,18 +222,18 @@ fn verbs() -> Vec<Task> {
         native(
             "wait healthy",
             &[("scope", Some(word("node"))), node()],
-            Header {
+            VerbHeader {
                 follows: vec![claim("changed", local(1))],
-                traits: role(Role::HealthScope, "scope"),
-                ..Header::default()
+                traits: role(ArgumentRole::HealthScope, "scope"),
+                ..VerbHeader::default()
             },
         ),
         native(
             "run command",
             &[("line", None), ("on", Some(here()))],
-            Header {
-                kind: Kind::Command,
-                traits: role(Role::Command, "line"),
+            VerbHeader {
+                kind: VerbKind::Command,
+                traits: role(ArgumentRole::Command, "line"),
                 undo: vec![(UndoClass::OneWay("nobody knows what it changes".into()), None)],
                 gives: Some(Type::Text),
                 ..changes.clone()
@@ -239,12 +243,12 @@ fn verbs() -> Vec<Task> {
         native(
             "os updates",
             &[node()],
-            Header {
+            VerbHeader {
                 gives: Some(Type::Record(vec![
                     ("wanted".into(), Type::Bool),
                     ("count".into(), Type::Number),
                 ])),
-                ..Header::default()
+                ..VerbHeader::default()
             },
         ),
     ]
@@ -337,7 +341,7 @@ pub(crate) fn program(stages: Vec<Stage>) -> Program {
 
 /// Returns a small version of the usual upgrade.
 pub(crate) fn upgrade() -> Program {
-    let is_first = binary(Op::Eq, local(0), first(set(Set::ControlPlane)));
+    let is_first = binary(Op::Eq, local(0), first(set(BuiltInNodeSet::ControlPlane)));
     let choice = If {
         text: String::new(),
         cond: is_first,
@@ -355,14 +359,18 @@ pub(crate) fn upgrade() -> Program {
         call(UNCORDON, vec![here()]),
     ];
     let workers = vec![call(WORKER, vec![here(), target()])];
-    let mut lanes = each(set(Set::Workers), workers);
+    let mut lanes = each(set(BuiltInNodeSet::Workers), workers);
     lanes.order = vec![OrderKey { fact: "gpu".into(), last: true }];
     lanes.batch = Some(lit(Value::Number(2)));
     lanes.canary = Some(expr(ExprKind::Literal(Value::Number(1)), Type::Number));
     program(vec![
         stage("preflight", &[], vec![call(READY, vec![])]),
-        stage("backup", &[0], vec![call(SNAPSHOT, vec![first(set(Set::Etcd))])]),
-        stage("control_plane", &[1], vec![Stmt::Each(Box::new(each(set(Set::ControlPlane), control_plane)))]),
+        stage("backup", &[0], vec![call(SNAPSHOT, vec![first(set(BuiltInNodeSet::Etcd))])]),
+        stage(
+            "control_plane",
+            &[1],
+            vec![Stmt::Each(Box::new(each(set(BuiltInNodeSet::ControlPlane), control_plane)))],
+        ),
         stage("workers", &[2], vec![Stmt::Each(Box::new(lanes))]),
         stage("validate", &[3], vec![call(HEALTHY, vec![word("cluster"), lit(Value::None)])]),
     ])

@@ -4,10 +4,10 @@ use dsl::value::Type;
 use expect_test::expect;
 
 use super::*;
-use crate::plan::{ScopeKind, Undo, Work, digest, expect_work, show};
+use crate::plan::{ExpectedWork, ScopeKind, Undo, digest, expect_work, show};
 
 fn lane(body: Vec<Stmt>) -> Program {
-    program(vec![stage("s", &[], vec![Stmt::Each(Box::new(each(set(Set::Workers), body)))])])
+    program(vec![stage("s", &[], vec![Stmt::Each(Box::new(each(set(BuiltInNodeSet::Workers), body)))])])
 }
 
 fn wanted() -> Expr {
@@ -96,7 +96,7 @@ fn a_side_that_is_known_to_be_excluded_is_no_maybe() {
     let plan =
         with_expected_work(&lane(vec![todo(), when(never, vec![command("patch")], vec![command("say")])]));
     let work = |key| &plan.step(id(&plan, key)).work;
-    assert_eq!(work("s/w1/run-command"), &Work::NotNeeded("todo.wanted is false".into()));
+    assert_eq!(work("s/w1/run-command"), &ExpectedWork::NotNeeded("todo.wanted is false".into()));
     assert!(work("s/w1/run-command#2").is_wanted());
     assert!(plan.steps.iter().all(|step| !step.maybe));
 }

@@ -1,7 +1,7 @@
 //! Tests of the maintenance windows of stages, nodes and other steps.
 
 use super::*;
-use crate::plan::{Gate, Work, digest, expect_work, show};
+use crate::plan::{ExpectedWork, Gate, digest, expect_work, show};
 
 fn in_window(text: &str) -> Policy {
     Policy { window: Some(dsl::program::WindowPolicy::Text(text.into())), ..Policy::default() }
@@ -26,7 +26,7 @@ fn found(plan: &mut Plan) {
 
 fn drained() -> Stmt {
     Stmt::Each(Box::new(each(
-        set(Set::Workers),
+        set(BuiltInNodeSet::Workers),
         vec![call(DRAIN, vec![here()]), call(UNCORDON, vec![here()])],
     )))
 }
@@ -43,7 +43,7 @@ fn the_nearest_window_holds_stages_and_nodes() {
     // Everything is done, so nothing waits.
     assert_eq!(held(&plan), []);
     for step in &mut plan.steps {
-        step.work = Work::Runs;
+        step.work = ExpectedWork::Runs;
     }
     let wanted = [
         ("one", "on weekends"),
@@ -69,14 +69,14 @@ fn between_the_nodes_of_a_list_the_window_holds_too_and_within_a_node_it_does_no
     let plan_of = |stmt: Stmt| {
         let mut plan = plan(&program(vec![stage("s", &[], vec![stmt])]), &inventory(1, 1));
         for step in &mut plan.steps {
-            step.work = Work::Runs;
+            step.work = ExpectedWork::Runs;
         }
         held(&plan).into_iter().map(|(gate, _)| gate).collect::<Vec<_>>()
     };
     assert_eq!(plan_of(Stmt::Each(Box::new(outer))), ["s/a", "s/a/w1", "s/b", "s/b/w1"]);
     let Stmt::Each(inner) = drained() else { unreachable!() };
     let words = lit(Value::List(vec![Value::Text("a".into())]));
-    let mut nodes = each(set(Set::Workers), vec![Stmt::Each(Box::new(each(words, inner.body.0)))]);
+    let mut nodes = each(set(BuiltInNodeSet::Workers), vec![Stmt::Each(Box::new(each(words, inner.body.0)))]);
     nodes.policy = in_window("at night");
     assert_eq!(plan_of(Stmt::Each(Box::new(nodes))), ["s/w1"]);
 }
@@ -91,7 +91,7 @@ fn a_window_of_a_step_within_a_node_is_refused() {
     let plan = plan(&program(vec![stage("s", &[], outside)]), &inventory(1, 1));
     assert_eq!(held(&plan), pairs(&[("s/run-command", "at night")]));
     let inside = vec![with_window(call(COMMAND, vec![text("x"), here()]))];
-    let each = Stmt::Each(Box::new(each(set(Set::Workers), inside)));
+    let each = Stmt::Each(Box::new(each(set(BuiltInNodeSet::Workers), inside)));
     let program = program(vec![stage("s", &[], vec![each])]);
     let found = crate::plan::build(&program, &inventory(1, 1), &[version("v1.34.2")]).unwrap_err();
     assert_eq!(found[0].code, "K0607");

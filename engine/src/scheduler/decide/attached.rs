@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::plan::{AttachedBlock, Gate, ScopeId, StepId, Work};
+use crate::plan::{AttachedBlock, ExpectedWork, Gate, ScopeId, StepId};
 use crate::scheduler::{Scheduler, StepState};
 
 impl Scheduler {
@@ -69,7 +69,9 @@ impl Scheduler {
         plan.ids().find(|id| {
             let step = plan.step(*id);
             let is_in_block = blocks.iter().any(|block| plan.is_in(step.scope, block.scope));
-            is_in_block && matches!(step.work, Work::Unused(_)) && self.skipped_by_when(step.scope).is_some()
+            is_in_block
+                && matches!(step.work, ExpectedWork::Unused(_))
+                && self.skipped_by_when(step.scope).is_some()
         })
     }
 

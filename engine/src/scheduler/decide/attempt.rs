@@ -5,13 +5,13 @@ use dsl::program::{Effect, OnFailure};
 use dsl::value::Value;
 
 use super::lifecycle::AfterStop;
-use crate::check::{Check, Returned};
+use crate::check::{Check, WorkResult};
 use crate::event::Event;
 use crate::plan::StepId;
-use crate::problem::{Class, Failure, Reason};
+use crate::problem::{Failure, FailureClass, Reason};
 use crate::retry;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Mode, Operation, Phase, RunState, Scheduler, StepState};
+use crate::scheduler::{AttemptPhase, Operation, RunMode, RunState, Scheduler, StepState};
 use crate::stop::StopCause;
 
 /// The work that a probe has found.
@@ -36,7 +36,7 @@ impl Scheduler {
     /// Continues with a step that was running: polls the work if it had started, and probes the step otherwise.
     pub(super) fn continue_attempt(&mut self, step: StepId) {
         let record = self.state.step(step);
-        let (StepState::Running { phase: Phase::Following }, Some(handle)) =
+        let (StepState::Running { phase: AttemptPhase::Following }, Some(handle)) =
             (record.state, record.handle.clone())
         else {
             return self.probe(step);
@@ -69,7 +69,7 @@ impl Scheduler {
     }
 
     /// Returns the phase of an attempt, or `None` if its answer is no longer waited for.
-    pub(super) fn phase(&self, step: StepId, attempt: u32) -> Option<Phase> {
+    pub(super) fn phase(&self, step: StepId, attempt: u32) -> Option<AttemptPhase> {
         let record = self.state.steps.get(step.0 as usize)?;
         let StepState::Running { phase } = record.state else { return None };
         let is_awaited = self.run.active && record.attempt == attempt && !self.run.abandoned.contains(&step);
@@ -79,7 +79,7 @@ impl Scheduler {
     /// Handles the answer of a probe: the step is skipped, is done, or starts its work as soon as it may. An answer for
     /// another attempt is ignored.
     pub(super) fn probed(&mut self, step: StepId, attempt: u32, check: Check) {
-        if self.phase(step, attempt) != Some(Phase::Probing) {
+        if self.phase(step, attempt) != Some(AttemptPhase::Probing) {
             return;
         }
 
@@ -91,7 +91,7 @@ impl Scheduler {
                 self.note_drain(step);
             }
             Check::Done(note) => self.step_done(step, attempt, note.into()),
-            Check::Needs { .. } if self.state.mode == Mode::Stopping => {
+            Check::Needs { .. } if self.state.mode == RunMode::Stopping => {
                 // The work has not started, and the run starts nothing new. The step stays as it is, and a
                 // resumed run probes the same attempt again.
                 self.clear_timeout(step);
@@ -126,7 +126,7 @@ impl Scheduler {
     }
 
     pub(super) fn work_started(&mut self, step: StepId, attempt: u32, handle: Value) {
-        if self.phase(step, attempt) == Some(Phase::Starting) {
+        if self.phase(step, attempt) == Some(AttemptPhase::Starting) {
             self.emit(Event::WorkBegan { step, attempt, handle: handle.clone() });
             self.operations.push_back(Operation::Follow { step, attempt, handle });
         }
@@ -146,13 +146,13 @@ impl Scheduler {
         self.end_needless_wait(step);
     }
 
-    pub(super) fn done(&mut self, step: StepId, attempt: u32, returned: Returned) {
-        if matches!(self.phase(step, attempt), Some(Phase::Starting | Phase::Following)) {
+    pub(super) fn done(&mut self, step: StepId, attempt: u32, returned: WorkResult) {
+        if matches!(self.phase(step, attempt), Some(AttemptPhase::Starting | AttemptPhase::Following)) {
             self.step_done(step, attempt, returned);
         }
     }
 
-    fn step_done(&mut self, step: StepId, attempt: u32, returned: Returned) {
+    fn step_done(&mut self, step: StepId, attempt: u32, returned: WorkResult) {
         self.clear_timeout(step);
         // If an earlier probe found work and this one finds none, the step itself made the change. It must
         // count as a change, or a rollback would not undo it. So does work that a person has done after a harmless failure.
@@ -198,7 +198,7 @@ impl Scheduler {
         let other_failures = self.state.failed_in_a_row.saturating_sub(round as usize - 1);
         let budget = retry::budget(self.state.running + self.state.backing_off);
         // Reading again does no harm, so steps that only read may retry for as long as their policy allows.
-        let is_failing = failure.class == Class::Transient && !failure.is_outage() && !reads;
+        let is_failing = failure.class == FailureClass::Transient && !failure.is_outage() && !reads;
         if may_retry && is_failing && other_failures > budget {
             may_retry = false;
             failure.add_remark(&retry::spent(other_failures));
@@ -213,13 +213,13 @@ impl Scheduler {
         }
 
         // If the outcome is unknown, the next probe finds it out, so it needs no delay.
-        let at_once = failure.class == Class::Unknown;
+        let at_once = failure.class == FailureClass::Unknown;
         let delay = if at_once { 0 } else { retry::delay(&policy.retry, self.seed, step, attempt, round) };
         let until = self.now.saturating_add(delay);
         self.emit(Event::AttemptFailed { step, attempt, failure, until });
         match self.state.mode {
-            Mode::Going if at_once => self.start_attempt(step),
-            Mode::Going => self.run.timers.set(Timer::Backoff(step), until),
+            RunMode::Going if at_once => self.start_attempt(step),
+            RunMode::Going => self.run.timers.set(Timer::Backoff(step), until),
             _ => {}
         }
     }
@@ -232,7 +232,7 @@ impl Scheduler {
         self.run.reason.clone_from(&reason);
 
         // Only a worker that may be lost is postponed. A missing image or a broken mirror would also break the node later.
-        let may_be_lost = failure.class != Class::Final && !failure.is_busy();
+        let may_be_lost = failure.class != FailureClass::Final && !failure.is_busy();
         let pauses = RunState::overrides_handler(&plan, step, &failure);
         if failure.unreachable {
             self.cannot_restore(step);
@@ -240,7 +240,7 @@ impl Scheduler {
         self.emit(Event::StepFailed { step, attempt, failure });
 
         // The run is already stopping, so `on failure` does not apply again.
-        if self.state.mode != Mode::Going || self.run.finishing.is_some() {
+        if self.state.mode != RunMode::Going || self.run.finishing.is_some() {
             return;
         }
 
@@ -327,11 +327,11 @@ impl Scheduler {
         let cause = self.usual_root_cause(step, &failure);
         let failure = failure.blaming(cause);
 
-        if record.state != (StepState::Running { phase: Phase::Following }) && drain.is_none() {
+        if record.state != (StepState::Running { phase: AttemptPhase::Following }) && drain.is_none() {
             return self.attempt_failed(step, attempt, failure);
         }
         // The work ran for its full timeout, so another attempt would take too long again.
-        self.step_failed(step, attempt, Failure { class: Class::Final, ..failure });
+        self.step_failed(step, attempt, Failure { class: FailureClass::Final, ..failure });
         // A detached command is still running, so the step must not be undone now.
         if !self.plan.step(step).long {
             self.undo_failed_step(step);

@@ -16,7 +16,7 @@ use crate::event::Event;
 use crate::law;
 use crate::plan::{StepId, Undo, Vertex, service};
 use crate::problem::Failure;
-use crate::scheduler::{Mode, Scheduler, StepState};
+use crate::scheduler::{RunMode, Scheduler, StepState};
 
 /// How long a drain must be blocked before it counts, in milliseconds. Another node may come back in this time.
 const MIN_BLOCKED: u64 = 30_000;
@@ -26,7 +26,7 @@ const SEARCH_INTERVAL: u64 = 5_000;
 
 /// The drains that wait for other nodes.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Deadlocks {
+pub(super) struct DrainDeadlocks {
     /// The steps whose drain is blocked: since when, and by which cordoned nodes.
     pub(super) blocked: BTreeMap<StepId, (u64, Vec<String>)>,
     /// The earliest time of the next search.
@@ -45,13 +45,14 @@ impl Scheduler {
         deadlocks.blocked.entry(step).or_insert((self.now, Vec::new())).1 = by;
 
         // A run that stops lets its drains finish, so they must not block each other either.
-        let may_undo = matches!(self.state.mode, Mode::Going | Mode::Stopping) && self.run.interrupts <= 1;
+        let may_undo =
+            matches!(self.state.mode, RunMode::Going | RunMode::Stopping) && self.run.interrupts <= 1;
         if may_undo && self.now >= deadlocks.next_search {
             deadlocks.next_search = self.now.saturating_add(SEARCH_INTERVAL);
             for steps in self.deadlocks() {
                 self.end_deadlock(&steps);
             }
-            if self.state.mode == Mode::Stopping || self.run.finishing.is_some() {
+            if self.state.mode == RunMode::Stopping || self.run.finishing.is_some() {
                 self.fail_hopeless_drains();
             }
         }

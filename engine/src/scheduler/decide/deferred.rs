@@ -1,7 +1,7 @@
 //! Preparations that only a `when` can make necessary. The run skips them at their turn, and runs them directly before the first
 //! change that needs them. So a second run of an upgrade saves no snapshot, although an update of packages could follow.
 
-use crate::claim::Name;
+use crate::claim::ClaimName;
 use crate::plan::{StepId, service};
 use crate::scheduler::Scheduler;
 
@@ -34,7 +34,7 @@ impl Scheduler {
             }
 
             let is_in_when = self.plan.whens(step.scope).next().is_some();
-            let follows_node = step.follows.iter().any(|claim| claim.is(Name::Changed, node));
+            let follows_node = step.follows.iter().any(|claim| claim.is(ClaimName::Changed, node));
             if !step.maybe || is_in_when || !follows_node {
                 return false;
             }

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::ops::Range;
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 
 use crate::event::Event;
 use crate::plan::{Gate, Plan, ScopeId, Step, StepId};
@@ -53,7 +53,7 @@ impl Scheduler {
     /// Opens the next lane if a step that waits for workloads is the last one of the only open lane.
     pub(super) fn prepare_next_node(&mut self, step: StepId, reason: &Reason) {
         let recovers =
-            self.plan.step(step).kind == Kind::Recovery && reason.awaited == Some(Awaited::Workloads);
+            self.plan.step(step).kind == VerbKind::Recovery && reason.awaited == Some(Awaited::Workloads);
         if !recovers || !self.is_going() || self.run.finishing.is_some() || !self.state.redo.is_empty() {
             return;
         }

@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, HashMap};
 use dsl::program::Effect;
 
 use crate::law::{self, Law, LiveCluster};
-use crate::plan::{ScopeKind, StepId, Work, service};
-use crate::scheduler::{Operation, Phase, Scheduler, StepState};
+use crate::plan::{ExpectedWork, ScopeKind, StepId, service};
+use crate::scheduler::{AttemptPhase, Operation, Scheduler, StepState};
 
 /// The state of the drains of a run.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Drains {
+pub(super) struct DrainStates {
     /// When each drain ended or was last repeated. After a pause or a crash, pods may have come back, or the repetition
     /// may be incomplete. So a resumed run starts without this.
     done: HashMap<StepId, u64>,
@@ -92,7 +92,7 @@ impl Scheduler {
     /// Returns whether the playbook keeps the node of a drain drained until a step has ended.
     fn lasts_until(&self, drain: StepId, id: StepId) -> bool {
         let plan = &self.plan;
-        let is_unused = matches!(plan.step(drain).work, Work::Unused(_) | Work::NotNeeded(_));
+        let is_unused = matches!(plan.step(drain).work, ExpectedWork::Unused(_) | ExpectedWork::NotNeeded(_));
         if is_unused || !plan.is_before(drain, id) {
             return false;
         }
@@ -138,7 +138,7 @@ impl Scheduler {
 
     /// Continues with a step after its drain was repeated.
     pub(super) fn drained_again(&mut self, step: StepId, attempt: u32) {
-        if self.phase(step, attempt) == Some(Phase::Probing)
+        if self.phase(step, attempt) == Some(AttemptPhase::Probing)
             && let Some(drain) = self.run.drains.awaited.remove(&step)
         {
             self.run.drains.done.insert(drain, self.now);

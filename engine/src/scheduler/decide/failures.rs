@@ -11,13 +11,13 @@ use crate::plan::{ScopeId, StepId, service};
 use crate::problem::Failure;
 use crate::scheduler::Scheduler;
 use crate::scheduler::state::POSTPONER;
-use crate::stop::{Stop, StopCause};
+use crate::stop::{StopCause, StopRequest};
 
 /// A run that only finishes some nodes, and then pauses.
 #[derive(Clone, Debug)]
-pub(super) struct Finishing {
+pub(super) struct FinishingRun {
     /// The cause that stops the run.
-    stop: Stop,
+    stop: StopRequest,
     /// The lanes that drain their node, and were open at the time of the failure.
     lanes: BTreeSet<ScopeId>,
 }
@@ -25,7 +25,7 @@ pub(super) struct Finishing {
 impl Scheduler {
     /// Stops the run when its open lanes have ended. An abort and a rollback of the whole run do not wait for them.
     pub(super) fn stop_after_lanes(&mut self, cause: StopCause, by: String, then: AfterStop) {
-        let stop = Stop { cause, by, why: String::new() };
+        let stop = StopRequest { cause, by, why: String::new() };
         let mut lanes = self.opened_lanes_with_drain();
         let pauses = matches!(then, AfterStop::Pause(_)) || self.is_worker_rollback(&then);
         if !pauses || !lanes.iter().any(|lane| self.is_under_way(*lane)) {
@@ -34,7 +34,7 @@ impl Scheduler {
 
         lanes.retain(|lane| !self.state.scope(*lane).closed);
         self.run.after_stop = then;
-        self.run.finishing = Some(Finishing { stop, lanes });
+        self.run.finishing = Some(FinishingRun { stop, lanes });
         for step in self.plan.ids() {
             self.end_needless_wait(step);
         }
@@ -70,13 +70,13 @@ impl Scheduler {
     /// Returns whether nothing may start in a scope, because the run only finishes other nodes.
     pub(super) fn is_held_back(&self, scope: ScopeId) -> bool {
         let is_outside =
-            |finishing: &Finishing| !self.plan.around(scope).any(|id| finishing.lanes.contains(&id));
+            |finishing: &FinishingRun| !self.plan.around(scope).any(|id| finishing.lanes.contains(&id));
         self.run.finishing.as_ref().is_some_and(is_outside)
     }
 
     /// Stops a run that has finished its nodes as far as it can.
     pub(super) fn end_finishing(&mut self) {
-        if let Some(Finishing { stop, .. }) = self.run.finishing.take() {
+        if let Some(FinishingRun { stop, .. }) = self.run.finishing.take() {
             let then = std::mem::take(&mut self.run.after_stop);
             self.stop_for(stop, then);
         }

@@ -30,7 +30,7 @@ pub enum Hold {
 }
 
 /// The vertices that wait, each list in the order of their arrival.
-pub(super) type Parked = BTreeMap<Hold, Vec<Vertex>>;
+pub(super) type ParkedVertices = BTreeMap<Hold, Vec<Vertex>>;
 
 impl Scheduler {
     /// Returns the hold of a step, if its predecessors have ended and it has not started.

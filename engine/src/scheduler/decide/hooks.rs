@@ -9,9 +9,9 @@ use dsl::value::Value;
 
 use super::hold::Hold;
 use super::lifecycle::AfterStop;
-use crate::event::{Event, Fired, HookEnd, Outcome};
+use crate::event::{Event, FiredHook, HookEnd, Outcome};
 use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Vertex};
-use crate::scheduler::{Mode, OpenHook, Operation, Phase, Scheduler, StepState};
+use crate::scheduler::{AttemptPhase, OpenHook, Operation, RunMode, Scheduler, StepState};
 
 /// The work that gates delay in this process, besides the parked vertices.
 #[derive(Clone, Debug, Default)]
@@ -24,7 +24,7 @@ pub(super) struct HookWaits {
 
 /// An event as hooks see it.
 #[derive(Clone, Debug)]
-pub(in crate::scheduler) struct Trigger {
+pub(in crate::scheduler) struct HookTrigger {
     when: HookEvent,
     /// The subjects of the event, and the scope of each.
     about: Vec<(HookSubject, ScopeId)>,
@@ -36,9 +36,9 @@ pub(in crate::scheduler) struct Trigger {
     started: Vec<u32>,
 }
 
-impl Trigger {
-    fn of_scope(when: HookEvent, subject: HookSubject, scope: ScopeId) -> Trigger {
-        Trigger {
+impl HookTrigger {
+    fn of_scope(when: HookEvent, subject: HookSubject, scope: ScopeId) -> HookTrigger {
+        HookTrigger {
             when,
             about: vec![(subject, scope)],
             step: None,
@@ -53,7 +53,7 @@ impl Trigger {
 impl Scheduler {
     /// Returns what an event means for hooks. The end of the run is not included, because its hooks run before
     /// the event.
-    fn trigger(&self, event: &Event) -> Option<Trigger> {
+    fn trigger(&self, event: &Event) -> Option<HookTrigger> {
         use HookEvent::{Done, Failed, Started, Waiting};
         use HookSubject::{Attempt, Node, Run, Stage, Step};
 
@@ -62,10 +62,10 @@ impl Scheduler {
         }
 
         Some(match event {
-            Event::RunStarted => Trigger::of_scope(Started, Run, ScopeId(0)),
+            Event::RunStarted => HookTrigger::of_scope(Started, Run, ScopeId(0)),
             Event::ScopeOpened { scope } => self.scope_trigger(Started, *scope)?,
             Event::ScopeClosed { scope } if subject_of(&self.plan, *scope) == Some(Stage) => {
-                Trigger { reason: self.exceptions(), ..self.scope_trigger(Done, *scope)? }
+                HookTrigger { reason: self.exceptions(), ..self.scope_trigger(Done, *scope)? }
             }
             Event::ScopeClosed { scope } => self.scope_trigger(Done, *scope)?,
 
@@ -92,18 +92,18 @@ impl Scheduler {
             }
             Event::StepDone { step, attempt, value, .. } => {
                 let output = if *value == Value::None { String::new() } else { value.to_string() };
-                Trigger { output, ..self.step_trigger(Done, *step, *attempt, &[Attempt, Step], "") }
+                HookTrigger { output, ..self.step_trigger(Done, *step, *attempt, &[Attempt, Step], "") }
             }
             _ => return None,
         })
     }
 
     /// Returns the trigger for an event of a stage or of a node that the run has not left out.
-    fn scope_trigger(&self, when: HookEvent, scope: ScopeId) -> Option<Trigger> {
+    fn scope_trigger(&self, when: HookEvent, scope: ScopeId) -> Option<HookTrigger> {
         if self.state.scope(scope).excluded {
             return None;
         }
-        Some(Trigger::of_scope(when, subject_of(&self.plan, scope)?, scope))
+        Some(HookTrigger::of_scope(when, subject_of(&self.plan, scope)?, scope))
     }
 
     /// Returns the trigger for an event of a step. `subjects` selects among the attempt, the step, its node and its stage.
@@ -114,7 +114,7 @@ impl Scheduler {
         attempt: u32,
         subjects: &[HookSubject],
         reason: &str,
-    ) -> Trigger {
+    ) -> HookTrigger {
         let scope = self.plan.step(step).scope;
         let mut about = vec![(HookSubject::Attempt, scope), (HookSubject::Step, scope)];
         for id in self.plan.around(scope) {
@@ -125,12 +125,12 @@ impl Scheduler {
         about.retain(|(subject, _)| subjects.contains(subject));
 
         let reason = reason.to_string();
-        Trigger {
+        HookTrigger {
             about,
             step: Some(step),
             attempt,
             reason,
-            ..Trigger::of_scope(when, HookSubject::Step, scope)
+            ..HookTrigger::of_scope(when, HookSubject::Step, scope)
         }
     }
 
@@ -151,7 +151,7 @@ impl Scheduler {
 
     /// Records the start of the hooks that are owed, and returns the operations that run them.
     pub(super) fn record_owed_hooks(&mut self) -> Vec<Operation> {
-        let Some(Trigger { when, about, step, attempt, reason, output, started }) =
+        let Some(HookTrigger { when, about, step, attempt, reason, output, started }) =
             self.latest_trigger.take()
         else {
             return Vec::new();
@@ -167,7 +167,7 @@ impl Scheduler {
                     continue;
                 }
 
-                let fired = Fired { number: self.state.last_hook + 1, hook, scope, step, attempt };
+                let fired = FiredHook { number: self.state.last_hook + 1, hook, scope, step, attempt };
                 self.emit(Event::HookStarted { fired, reason: reason.clone(), output: output.clone() });
                 operations.push(self.state.hooks[&fired.number].operation());
             }
@@ -192,7 +192,7 @@ impl Scheduler {
     }
 
     /// Returns whether a gate would judge a node or a stage that was done, and has gone back since.
-    fn judges_undone_work(&self, fired: Fired) -> bool {
+    fn judges_undone_work(&self, fired: FiredHook) -> bool {
         let is_end = fired.step.is_none() && self.plan.hooks[fired.hook as usize].when == HookEvent::Done;
         is_end && self.is_gate(fired) && self.awaits_redo(Vertex::Close(fired.scope))
     }
@@ -222,7 +222,8 @@ impl Scheduler {
     /// Removes and returns the attempts that still wait for their probe.
     pub(super) fn take_held_probes(&mut self) -> Vec<StepId> {
         let held = std::mem::take(&mut self.run.hook_waits.probes).into_iter();
-        held.filter(|id| self.phase(*id, self.state.step(*id).attempt) == Some(Phase::Probing)).collect()
+        held.filter(|id| self.phase(*id, self.state.step(*id).attempt) == Some(AttemptPhase::Probing))
+            .collect()
     }
 
     /// Lets everything that waits for a gate look again whether it can start.
@@ -239,14 +240,14 @@ impl Scheduler {
     }
 
     /// Records a new reason why a hook waits.
-    pub(super) fn hook_waits(&mut self, fired: Fired, reason: String) {
+    pub(super) fn hook_waits(&mut self, fired: FiredHook, reason: String) {
         if self.is_hook_running(fired) && self.state.hooks[&fired.number].waits != reason {
             self.emit(Event::HookWaiting { fired, reason });
         }
     }
 
     /// Handles the end of a hook, and pauses the run if the hook says stop.
-    pub(super) fn hook_ended(&mut self, fired: Fired, end: HookEnd) {
+    pub(super) fn hook_ended(&mut self, fired: FiredHook, end: HookEnd) {
         if !self.is_hook_running(fired) {
             return;
         }
@@ -258,13 +259,13 @@ impl Scheduler {
         let reason = format!("{name} stopped the run: {why}");
         match (self.run.ending, self.state.mode) {
             // The run would have succeeded, but it pauses instead. A resumed run starts the hook again.
-            (Some(Outcome::Done), Mode::Going) => {
+            (Some(Outcome::Done), RunMode::Going) => {
                 self.run.ending = None;
                 self.pause(reason);
             }
-            (None, Mode::Going) => self.stop(name, String::new(), AfterStop::Pause(reason)),
+            (None, RunMode::Going) => self.stop(name, String::new(), AfterStop::Pause(reason)),
             // The pause replaces the rollback or the abort of `on failure`, but not one that a user has asked for.
-            (None, Mode::Stopping) if self.follows_on_failure() => {
+            (None, RunMode::Stopping) if self.follows_on_failure() => {
                 self.run.after_stop = AfterStop::Pause(reason);
             }
             _ => {}
@@ -314,12 +315,12 @@ impl Scheduler {
     }
 
     /// Returns whether a hook can stop the run.
-    pub fn is_gate(&self, fired: Fired) -> bool {
+    pub fn is_gate(&self, fired: FiredHook) -> bool {
         !self.reporting_hooks.contains(&fired.hook)
     }
 
     /// Returns whether a hook is a gate whose answer only matters to a run that goes forward.
-    fn guards_progress(&self, fired: Fired) -> bool {
+    fn guards_progress(&self, fired: FiredHook) -> bool {
         self.is_gate(fired) && self.plan.hooks[fired.hook as usize].is_about_progress()
     }
 
@@ -343,11 +344,11 @@ impl Scheduler {
             };
             let reason = std::mem::take(&mut self.run.reason);
             let reason = if outcome == Outcome::Done { self.exceptions() } else { reason };
-            let trigger = Trigger { reason, ..Trigger::of_scope(when, HookSubject::Run, ScopeId(0)) };
+            let trigger = HookTrigger { reason, ..HookTrigger::of_scope(when, HookSubject::Run, ScopeId(0)) };
             // A resumed run is repeating the hooks that a kill has cut off.
             let repeated = self.state.hooks.values().map(|open| open.fired.hook);
             let started = repeated.chain(self.state.skipped_gates.iter().copied()).collect();
-            self.latest_trigger = Some(Trigger { started, ..trigger });
+            self.latest_trigger = Some(HookTrigger { started, ..trigger });
             let hooks = self.record_owed_hooks();
             self.operations.extend(hooks);
         }
@@ -380,7 +381,7 @@ impl Scheduler {
         self.state.hooks.values().filter(is_running).any(|open| forward || !self.guards_progress(open.fired))
     }
 
-    fn is_hook_running(&self, fired: Fired) -> bool {
+    fn is_hook_running(&self, fired: FiredHook) -> bool {
         self.run.active && self.state.hooks.get(&fired.number).is_some_and(|open| !open.stopped)
     }
 }

@@ -11,11 +11,11 @@ use dsl::program::OnFailure;
 use super::attempt::FoundWork;
 use super::lifecycle::AfterStop;
 use crate::event::Event;
-use crate::law::{self, Conflict, Law, LiveCluster, Places, ServerSeverity};
+use crate::law::{self, Law, LawConflict, LiveCluster, ServerSeverity, WorkerPlaces};
 use crate::plan::{Step, StepId, service};
 use crate::problem::Failure;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Operation, Phase, Scheduler, StepState};
+use crate::scheduler::{AttemptPhase, Operation, Scheduler, StepState};
 
 /// How long the state of the cluster is valid, in milliseconds. Several steps share it, because the list of 5,000 nodes
 /// is large. A step that takes a control plane node out of service always needs a new one, because another node may have
@@ -48,7 +48,7 @@ pub(super) struct ClusterWatch {
     asks_servers: bool,
     held: BTreeMap<StepId, HeldStep>,
     /// The steps whose `undo` block has not started: since when it waits, and why.
-    held_undos: BTreeMap<StepId, (u64, Option<Conflict>)>,
+    held_undos: BTreeMap<StepId, (u64, Option<LawConflict>)>,
 }
 
 /// A step that has work but has not started it.
@@ -59,11 +59,11 @@ struct HeldStep {
     /// When the work was found.
     since: u64,
     /// Why the step waits, if it does.
-    conflict: Option<Conflict>,
+    conflict: Option<LawConflict>,
 }
 
 /// Whether a held step can start.
-enum Permit {
+enum LawVerdict {
     Starts,
     /// A part of the state of the cluster is unknown, because kup lacks this.
     StartsWithout(String),
@@ -71,7 +71,7 @@ enum Permit {
     NeedsState,
     /// The node may not be drained any more, so this drain must be repeated.
     NeedsDrain(StepId),
-    Waits(Conflict),
+    Waits(LawConflict),
 }
 
 impl Scheduler {
@@ -167,7 +167,7 @@ impl Scheduler {
     }
 
     /// Returns why the undo of a step must not start now.
-    fn undo_conflict(&self, id: StepId, cluster: &LiveCluster) -> Option<Conflict> {
+    fn undo_conflict(&self, id: StepId, cluster: &LiveCluster) -> Option<LawConflict> {
         for undo in self.plan.step(id).undo_block() {
             let own = || self.guard.as_ref()?.command(id, &undo, cluster);
             // A failed worker does not hold a rollback, because it undoes only one node at a time.
@@ -247,22 +247,22 @@ impl Scheduler {
         for (id, step) in steps {
             match self.verdict(id, &step) {
                 // The step may have waited for hours, so it is probed again.
-                Permit::Starts | Permit::StartsWithout(_) if step.conflict.is_some() => {
+                LawVerdict::Starts | LawVerdict::StartsWithout(_) if step.conflict.is_some() => {
                     self.continue_attempt(id)
                 }
-                Permit::Starts => self.start_work(id, step.attempt, step.work),
-                Permit::StartsWithout(missing) => {
+                LawVerdict::Starts => self.start_work(id, step.attempt, step.work),
+                LawVerdict::StartsWithout(missing) => {
                     let node = self.plan.step(id).node.clone();
                     self.emit(Event::Warned { node, text: format!("kup did not get {missing}") });
                     self.waiting(id, step.attempt, missing.into());
                     self.start_work(id, step.attempt, step.work);
                 }
-                Permit::NeedsDrain(drain) => self.drain_again(id, step.attempt, drain),
-                Permit::NeedsState => {
+                LawVerdict::NeedsDrain(drain) => self.drain_again(id, step.attempt, drain),
+                LawVerdict::NeedsState => {
                     needs_state = true;
                     self.run.cluster.held.insert(id, step);
                 }
-                Permit::Waits(conflict) => {
+                LawVerdict::Waits(conflict) => {
                     self.clear_timeout(id);
                     self.waiting(id, step.attempt, conflict.reason.clone());
                     self.poll_later();
@@ -278,7 +278,7 @@ impl Scheduler {
         let waiting = self.run.abandoned.len() + self.run.cluster.held.len();
         let is_alone =
             self.state.running == waiting && self.state.backing_off == 0 && self.run.undos.is_empty();
-        if is_alone && let Some((id, Conflict { law, reason, fix, .. })) = pause {
+        if is_alone && let Some((id, LawConflict { law, reason, fix, .. })) = pause {
             let reason = format!("`{}` cannot start: {reason}; {fix}", self.plan.step(id).key);
             self.stop(law.as_stopper(), String::new(), AfterStop::Pause(reason));
         } else if needs_state {
@@ -311,28 +311,31 @@ impl Scheduler {
     /// Removes and returns the held steps. Steps that have reached their timeout in the meantime are left out.
     fn take_held_steps(&mut self) -> BTreeMap<StepId, HeldStep> {
         let mut held = std::mem::take(&mut self.run.cluster.held);
-        held.retain(|id, step| self.phase(*id, step.attempt) == Some(Phase::Probing));
+        held.retain(|id, step| self.phase(*id, step.attempt) == Some(AttemptPhase::Probing));
         held
     }
 
     /// Decides from the last state of the cluster whether a step that has found work can start it.
-    fn verdict(&self, id: StepId, held: &HeldStep) -> Permit {
+    fn verdict(&self, id: StepId, held: &HeldStep) -> LawVerdict {
         // The state must be newer than the work or fit to be shared, and have the answers of the servers if the step
         // needs them.
-        let Some((requested, cluster)) = &self.run.cluster.last else { return Permit::NeedsState };
+        let Some((requested, cluster)) = &self.run.cluster.last else { return LawVerdict::NeedsState };
         let is_newer = *requested >= held.since;
         let is_shared = cluster.as_ref().is_some_and(|cluster| self.can_share(id, *requested, cluster));
         if (!is_newer && !is_shared) || (self.asks_servers(id) && !self.run.cluster.has_answers) {
-            return Permit::NeedsState;
+            return LawVerdict::NeedsState;
         }
 
         // The request has got no answer at all.
         let Some(cluster) = cluster else {
             if self.asks_servers(id) {
-                return Permit::Waits(law::unanswered());
+                return LawVerdict::Waits(law::unanswered());
             }
             // The step itself finds out whether it needs an API that does not answer.
-            return held.conflict.clone().map_or(Permit::StartsWithout(UNJUDGED.into()), Permit::Waits);
+            return held
+                .conflict
+                .clone()
+                .map_or(LawVerdict::StartsWithout(UNJUDGED.into()), LawVerdict::Waits);
         };
 
         // Look for a law that the work would break now.
@@ -350,7 +353,7 @@ impl Scheduler {
         // Only the servers have answered, so an earlier conflict that only the API can show still counts.
         if cluster.is_api_silent {
             let conflict = conflict.or_else(|| unrefuted(held.conflict.clone(), cluster));
-            return conflict.map_or(Permit::StartsWithout(UNJUDGED.into()), Permit::Waits);
+            return conflict.map_or(LawVerdict::StartsWithout(UNJUDGED.into()), LawVerdict::Waits);
         }
 
         // A drain that is repeated must break no law either.
@@ -363,16 +366,16 @@ impl Scheduler {
         }
 
         match (conflict, drain) {
-            (None, Some(drain)) => Permit::NeedsDrain(drain),
+            (None, Some(drain)) => LawVerdict::NeedsDrain(drain),
             (None, None) => match &cluster.missing_access {
                 Some(missing) if self.takes_another_worker(id, cluster) => {
-                    Permit::StartsWithout(missing.clone())
+                    LawVerdict::StartsWithout(missing.clone())
                 }
-                _ => Permit::Starts,
+                _ => LawVerdict::Starts,
             },
             // The conflict comes from an older state, and the node may be healthy again.
-            (Some(_), _) if !is_newer => Permit::NeedsState,
-            (Some(conflict), _) => Permit::Waits(conflict),
+            (Some(_), _) if !is_newer => LawVerdict::NeedsState,
+            (Some(conflict), _) => LawVerdict::Waits(conflict),
         }
     }
 
@@ -394,7 +397,7 @@ impl Scheduler {
     }
 
     /// Returns why a step must not start its work now. `found` are the states before and after it.
-    fn conflict(&self, id: StepId, found: (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
+    fn conflict(&self, id: StepId, found: (&str, &str), cluster: &LiveCluster) -> Option<LawConflict> {
         let step = self.plan.step(id);
         let full_batch = || law::full_batch(step, &self.places(id, cluster)?);
         let mut found = law::conflict(step, found, cluster).or_else(full_batch)?;
@@ -422,7 +425,7 @@ impl Scheduler {
     /// batch, the workers that the run takes out, and those that have failed. Returns `None` if no failed worker limits
     /// the step. That is also the case if its own worker is already out of service, or has failed: the run may repair
     /// it.
-    fn places<'a>(&self, id: StepId, cluster: &'a LiveCluster) -> Option<Places<'a>> {
+    fn places<'a>(&self, id: StepId, cluster: &'a LiveCluster) -> Option<WorkerPlaces<'a>> {
         let step = self.plan.step(id);
         let out = &self.state.out_of_service;
         let LiveCluster { workers, failed_workers, .. } = cluster;
@@ -455,19 +458,19 @@ impl Scheduler {
         let lane = own.or_else(|| self.plan.lane_of(step.scope));
         let each = lane.and_then(|lane| self.plan.each_of(lane));
         let Some(lanes) = each.and_then(|each| self.plan.lanes(each)) else {
-            return Some(Places { batch: None, taken: 1, failed });
+            return Some(WorkerPlaces { batch: None, taken: 1, failed });
         };
 
         // Count the workers of this `each` that are out of service, and the one of this step.
         let others =
             lanes.lanes.iter().filter_map(|lane| self.plan.node_of(*lane)).filter(|other| *other != node);
         let taken = others.filter(|other| out.contains(other) && workers.contains(*other)).count() + 1;
-        Some(Places { batch: Some(lanes.largest_batch()), taken, failed })
+        Some(WorkerPlaces { batch: Some(lanes.largest_batch()), taken, failed })
     }
 }
 
 /// Returns the failure of an undo whose conflict has not ended in time.
-fn undo_cannot_start(conflict: &Conflict) -> Failure {
+fn undo_cannot_start(conflict: &LawConflict) -> Failure {
     let hint = match conflict.law {
         Law::NoSkew | Law::ControlPlaneFirst | Law::OneMinorAtATime => OTHER_VERSIONS,
         _ => "repair that node first, then try again",
@@ -477,6 +480,6 @@ fn undo_cannot_start(conflict: &Conflict) -> Failure {
 }
 
 /// Returns an earlier conflict that a new state cannot end, because only the API could show this.
-fn unrefuted(earlier: Option<Conflict>, cluster: &LiveCluster) -> Option<Conflict> {
+fn unrefuted(earlier: Option<LawConflict>, cluster: &LiveCluster) -> Option<LawConflict> {
     earlier.filter(|conflict| cluster.is_api_silent && conflict.law != Law::OneControlPlaneAtATime)
 }

@@ -5,8 +5,8 @@ use super::stopping::pause_reason;
 use crate::event::{Event, Outcome};
 use crate::plan::{ScopeId, ScopeKind, StepId, Vertex};
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Mode, Scheduler, StepState};
-use crate::stop::{Stop, StopAction, StopCause, Stops};
+use crate::scheduler::{RunMode, Scheduler, StepState};
+use crate::stop::{StopAction, StopCause, StopRequest, StopRequests};
 
 /// The action to take when no step is running any more.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(super) enum AfterStop {
 
 impl AfterStop {
     /// Returns the action for a request to roll back.
-    pub(super) fn rollback(Stop { cause, by, why }: &Stop) -> AfterStop {
+    pub(super) fn rollback(StopRequest { cause, by, why }: &StopRequest) -> AfterStop {
         AfterStop::Rollback { by: by.clone(), why: why.clone(), is_automatic: *cause == StopCause::Failure }
     }
 
@@ -63,7 +63,7 @@ impl Scheduler {
         }
         if self.state.aborted && !self.state.rollback_started {
             // kup ended after the abort was recorded, but before the run was finished.
-            if !matches!(self.state.mode, Mode::Finished(_)) {
+            if !matches!(self.state.mode, RunMode::Finished(_)) {
                 self.emit(Event::RunFinished { outcome: Outcome::Failed });
             }
             return;
@@ -80,12 +80,12 @@ impl Scheduler {
 
     /// Continues the run in a process that no person has started for this. A stop that the last process has begun comes first.
     pub(super) fn continue_run(&mut self, by: String) {
-        let has_stopped = matches!(self.state.mode, Mode::Paused | Mode::Finished(_));
+        let has_stopped = matches!(self.state.mode, RunMode::Paused | RunMode::Finished(_));
         if self.run.active || (has_stopped && self.state.stops.is_paused_by_person()) {
             return;
         }
 
-        let Stops { pause, abort, .. } = self.state.stops.clone();
+        let StopRequests { pause, abort, .. } = self.state.stops.clone();
         let open_pause = pause.filter(|pause| !has_stopped && pause.cause.needs_a_person());
         let (stop, then) = match (abort, open_pause) {
             _ if self.state.aborted && !self.state.goes_back() => {

@@ -38,27 +38,27 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 
 pub(super) use self::approvals_and_windows::WindowState;
 pub use self::cleanup::CLEANUP_TIMEOUT;
-use self::deadlocks::Deadlocks;
+use self::deadlocks::DrainDeadlocks;
 pub(super) use self::download_ahead::{LaneSteps, lane_steps};
-use self::drains::Drains;
-use self::failures::Finishing;
+use self::drains::DrainStates;
+use self::failures::FinishingRun;
 pub use self::hold::Hold;
-use self::hold::Parked;
+use self::hold::ParkedVertices;
+pub(super) use self::hooks::HookTrigger;
 use self::hooks::HookWaits;
-pub(super) use self::hooks::Trigger;
 use self::last_checkpoint::LastCheckpoint;
 use self::laws::ClusterWatch;
 use self::lifecycle::AfterStop;
 use self::next_lane::LaneTurn;
-use self::restore_old_binary::Restores;
+use self::restore_old_binary::BinaryRestores;
 pub use self::rollback_uncordon::HEALTH_TIMEOUT;
 use self::undo::{OpenUndo, RollbackQueue};
-use self::workloads::Choices;
+use self::workloads::LaneChoices;
 use super::timers::Timers;
-use super::{Input, Mode, Scheduler};
+use super::{Input, RunMode, Scheduler};
 use crate::event::{Event, Outcome};
 use crate::plan::{ScopeId, StepId, Vertex};
-use crate::stop::Stop;
+use crate::stop::StopRequest;
 
 /// The data that the scheduler keeps only while a run is in progress. It is not in the journal, and a resumed run
 /// starts without it.
@@ -69,16 +69,16 @@ pub(super) struct ActiveRun {
     pub(super) timers: Timers,
     /// Vertices that can start, in the order in which they became free.
     ready: VecDeque<Vertex>,
-    parked: Parked,
+    parked: ParkedVertices,
     hook_waits: HookWaits,
     /// Whether a hook has passed or become void since the run last looked at what waits for hooks.
     has_closed_hook: bool,
     cluster: ClusterWatch,
-    drains: Drains,
-    deadlocks: Deadlocks,
+    drains: DrainStates,
+    deadlocks: DrainDeadlocks,
     /// The questions about lanes that the run has asked since the last one of their `each` opened.
     turns: BTreeMap<ScopeId, LaneTurn>,
-    choices: Choices,
+    choices: LaneChoices,
     last_checkpoint: LastCheckpoint,
     /// The `each` blocks for which the driver performs a part of the soak.
     soaking: HashSet<ScopeId>,
@@ -95,7 +95,7 @@ pub(super) struct ActiveRun {
     handled_workers: Vec<String>,
     /// Whether this process has started to undo the add-on that goes back alone.
     has_undone_step: bool,
-    restores: Restores,
+    restores: BinaryRestores,
     /// The drains that the run has undone, or has tried to, because workloads were down without their nodes.
     returned: HashSet<StepId>,
     /// The checks that have got another attempt without a worker, each with this worker.
@@ -106,7 +106,7 @@ pub(super) struct ActiveRun {
     signals: u32,
     after_stop: AfterStop,
     /// Set after a failure, while the run finishes the other nodes that it has started.
-    finishing: Option<Finishing>,
+    finishing: Option<FinishingRun>,
     /// The outcome of the run. It is set while the last hooks are still running.
     ending: Option<Outcome>,
     /// The reason why the run pauses or rolls back, as passed to hooks.
@@ -137,7 +137,7 @@ impl Scheduler {
             Input::HookEnded(fired, end) => self.hook_ended(fired, end),
             Input::Tick => self.tick(),
             Input::Interrupt { by, why } => self.interrupt(by, why),
-            Input::Pause { cause, by, why } => self.request_pause(Stop { cause, by, why }),
+            Input::Pause { cause, by, why } => self.request_pause(StopRequest { cause, by, why }),
             Input::RollbackLater { by, why } => self.roll_back_later(by, why),
             Input::Rollback { by, why } => self.roll_back(by, why),
             Input::RollbackStep { step, by, why } => self.roll_back_step(step, by, why),
@@ -223,17 +223,17 @@ impl Scheduler {
 
         let running = self.state.running - self.run.abandoned.len();
         match self.state.mode {
-            Mode::Going if self.is_done() => self.finish_checked(),
-            Mode::Going if !self.waits() => {
+            RunMode::Going if self.is_done() => self.finish_checked(),
+            RunMode::Going if !self.waits() => {
                 if !self.return_needed_node() {
                     self.pause(self.why_nothing_can_start());
                 }
             }
-            Mode::Stopping if running == 0 && !self.awaits_undo() && !self.awaits_failure_hooks() => {
+            RunMode::Stopping if running == 0 && !self.awaits_undo() && !self.awaits_failure_hooks() => {
                 self.stopped();
             }
-            Mode::RollingBack => self.undo_next(),
-            Mode::Going | Mode::Stopping | Mode::Paused | Mode::Finished(_) => {}
+            RunMode::RollingBack => self.undo_next(),
+            RunMode::Going | RunMode::Stopping | RunMode::Paused | RunMode::Finished(_) => {}
         }
     }
 
@@ -261,6 +261,6 @@ impl Scheduler {
 
     /// Returns whether the run is in progress and goes forward.
     fn is_going(&self) -> bool {
-        self.run.active && self.state.mode == Mode::Going
+        self.run.active && self.state.mode == RunMode::Going
     }
 }

@@ -6,7 +6,7 @@ use super::deferred::DEFERRED;
 use super::hold::Hold;
 use super::lifecycle::AfterStop;
 use crate::event::Event;
-use crate::plan::{Branch, Gate, ScopeId, ScopeKind, StepId, Vertex, Work};
+use crate::plan::{Branch, ExpectedWork, Gate, ScopeId, ScopeKind, StepId, Vertex};
 use crate::scheduler::Scheduler;
 use crate::scheduler::timers::Timer;
 
@@ -98,7 +98,9 @@ impl Scheduler {
 
     /// Returns whether there is a request to skip all steps of a scope that could run.
     fn are_all_steps_skipped(&self, scope: ScopeId) -> bool {
-        let can_run = |id: &StepId| !matches!(self.plan.step(*id).work, Work::Unused(_) | Work::NotNeeded(_));
+        let can_run = |id: &StepId| {
+            !matches!(self.plan.step(*id).work, ExpectedWork::Unused(_) | ExpectedWork::NotNeeded(_))
+        };
         let steps = self.plan.ids().filter(|id| self.plan.is_in(self.plan.step(*id).scope, scope));
         steps.filter(can_run).all(|id| self.state.step(id).skipped_by.is_some())
     }
@@ -126,20 +128,22 @@ impl Scheduler {
         }
 
         match &self.plan.step(id).work {
-            Work::Unused(reason) | Work::NotNeeded(reason) => {
+            ExpectedWork::Unused(reason) | ExpectedWork::NotNeeded(reason) => {
                 self.emit(Event::StepSkipped { step: id, reason: reason.clone() });
             }
-            Work::Runs | Work::Change { .. } if self.can_defer(id) => {
+            ExpectedWork::Runs | ExpectedWork::Change { .. } if self.can_defer(id) => {
                 self.emit(Event::StepSkipped { step: id, reason: DEFERRED.to_string() });
             }
-            Work::Runs | Work::Change { .. } if self.looks_at_no_change(id) => {
+            ExpectedWork::Runs | ExpectedWork::Change { .. } if self.looks_at_no_change(id) => {
                 self.emit(Event::StepSkipped {
                     step: id,
                     reason: "no earlier step changed anything".to_string(),
                 });
             }
             // The state may have changed since the plan was made, so the step is probed again.
-            Work::Runs | Work::Change { .. } | Work::Done(_) => self.start_attempt(id),
+            ExpectedWork::Runs | ExpectedWork::Change { .. } | ExpectedWork::Done(_) => {
+                self.start_attempt(id)
+            }
         }
     }
 

@@ -5,7 +5,7 @@ use super::hold::Hold;
 use super::lifecycle::AfterStop;
 use crate::plan::{Gate, Lanes, PoolLimits, ScopeId, Vertex};
 use crate::problem::Failure;
-use crate::scheduler::state::Queue;
+use crate::scheduler::state::LaneQueue;
 use crate::scheduler::{Operation, Scheduler};
 
 /// How many lanes the run offers for a choice.
@@ -68,7 +68,7 @@ impl Scheduler {
     }
 
     /// Returns each queue of an `each`, and whether its pool and its groups have room for another lane.
-    fn queues(&self, id: ScopeId, lanes: &Lanes) -> Vec<(&Queue, bool)> {
+    fn queues(&self, id: ScopeId, lanes: &Lanes) -> Vec<(&LaneQueue, bool)> {
         let PoolLimits { all, groups, .. } = &lanes.pools;
         let queues = &self.state.queues[&id];
 
@@ -95,7 +95,7 @@ impl Scheduler {
         let is_group_full = |group: &usize| {
             in_group[*group] >= groups[*group].batch_after(self.succeeded_in_group(id, *group))
         };
-        let has_room = |queue: &Queue| {
+        let has_room = |queue: &LaneQueue| {
             !queue.limits.pool.is_some_and(is_pool_full) && !queue.limits.groups.iter().any(is_group_full)
         };
         queues.iter().map(|queue| (queue, has_room(queue))).collect()

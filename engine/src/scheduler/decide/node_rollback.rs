@@ -6,14 +6,14 @@
 
 use std::collections::BTreeSet;
 
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
 
 use super::lifecycle::AfterStop;
-use crate::claim::{Claim, Name};
+use crate::claim::{Claim, ClaimName};
 use crate::event::Event;
 use crate::plan::{ScopeId, StepId, Undo};
-use crate::scheduler::{Mode, Scheduler, StepState};
-use crate::stop::{Stop, StopCause};
+use crate::scheduler::{RunMode, Scheduler, StepState};
+use crate::stop::{StopCause, StopRequest};
 
 impl Scheduler {
     /// Returns whether a rollback of this node can start or continue.
@@ -119,21 +119,22 @@ impl Scheduler {
         let plan = &self.plan;
         let step = plan.step(id);
         let lane = plan.lane_or_stage(id);
-        let installs = |it: &Claim| it.name == Name::Repository || it.parts().0.ends_with("_installed");
+        let installs = |it: &Claim| it.name == ClaimName::Repository || it.parts().0.ends_with("_installed");
         let mut claims = step.ensures.iter().chain(&step.follows);
-        let is_package = claims.any(installs) || step.arg(Role::Packages).is_some();
+        let is_package = claims.any(installs) || step.arg(ArgumentRole::Packages).is_some();
         let is_own = plan.node_of(lane).is_some_and(|node| plan.subject(id) == Some(node));
         let mut later = plan.ids().skip(id.0 as usize);
-        let is_hop = |hop: StepId| Name::ApiServer.is_in(&plan.step(hop).ensures) && self.has_changed(hop);
+        let is_hop =
+            |hop: StepId| ClaimName::ApiServer.is_in(&plan.step(hop).ensures) && self.has_changed(hop);
 
         if matches!(step.undo, Undo::OneWay(_)) {
             Some("it has no undo")
         } else if Some(lane) == last {
             self.is_built_upon(id).then_some("other nodes depend on it")
-        } else if !is_package || !is_own || step.is_custom() || Name::Snapshot.is_in(&step.needs) {
+        } else if !is_package || !is_own || step.is_custom() || ClaimName::Snapshot.is_in(&step.needs) {
             Some("it is outside of the node's last stage, and other nodes may depend on it")
         } else {
-            let is_needed = Name::KubeletInstalled.is_in(&step.ensures) && later.any(is_hop);
+            let is_needed = ClaimName::KubeletInstalled.is_in(&step.ensures) && later.any(is_hop);
             is_needed.then_some("a later control plane upgrade depends on it")
         }
     }
@@ -206,7 +207,7 @@ impl Scheduler {
         if !self.can_roll_back_node(&node) || self.run.ending.is_some() {
             return;
         }
-        let is_stopping = self.run.active && self.state.mode == Mode::Stopping;
+        let is_stopping = self.run.active && self.state.mode == RunMode::Stopping;
 
         if self.state.node_rollback.is_none() {
             self.start_node_rollback(node, by.clone(), why.clone());
@@ -279,7 +280,7 @@ impl Scheduler {
     /// Lets the running steps finish, also those of an earlier process.
     pub(super) fn stop_for_node_rollback(&mut self, by: String, why: String) {
         let then = AfterStop::Pause(self.unfinished_node_rollback());
-        let stop = Stop { cause: StopCause::Person, by: by.clone(), why: why.clone() };
+        let stop = StopRequest { cause: StopCause::Person, by: by.clone(), why: why.clone() };
         if self.run.active {
             return self.stop_for(stop, then);
         }

@@ -1,9 +1,9 @@
 //! An outage comes first. If workloads are down because a node with a failure is cordoned, and pods work there, the run
 //! returns it to service before it pauses. A resumed run drains it again.
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 
-use crate::claim::Name;
+use crate::claim::ClaimName;
 use crate::plan::{StepId, Undo, service};
 use crate::scheduler::early_returns::EarlyReturn;
 use crate::scheduler::{Scheduler, StepState};
@@ -110,7 +110,7 @@ impl Scheduler {
             return true;
         }
         // A restart or a wait that has failed says nothing about a node that was restored since.
-        if step.kind == Kind::Restart || step.effect == Effect::Reads {
+        if step.kind == VerbKind::Restart || step.effect == Effect::Reads {
             let is_restored = |other: &StepId| {
                 let change = self.state.step(*other);
                 *other < id && change.state == StepState::Undone && change.ended_at >= record.ended_at
@@ -127,7 +127,7 @@ impl Scheduler {
             let follows = follower
                 .follows
                 .iter()
-                .any(|claim| claim.name != Name::Changed && step.ensures.contains(claim));
+                .any(|claim| claim.name != ClaimName::Changed && step.ensures.contains(claim));
             follows && follower.changes() && self.state.step(*other).state != StepState::Done
         };
         record.state == StepState::Done && !step.is_custom() && !later.iter().any(is_open_follower)

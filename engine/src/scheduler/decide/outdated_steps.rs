@@ -4,11 +4,11 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
-use crate::claim::{Claim, Name};
+use crate::claim::{Claim, ClaimName};
 use crate::event::Event;
-use crate::plan::{ScopeId, Step, StepId, Work};
+use crate::plan::{ExpectedWork, ScopeId, Step, StepId};
 use crate::problem::Note;
 use crate::scheduler::{Scheduler, StepState};
 use crate::version_skew;
@@ -75,7 +75,7 @@ impl Scheduler {
                 continue;
             }
             open.retain(|id| !self.state.step(*id).passed && !plan.step(*id).prepares);
-            let installs = |step: &Step| has_version(step) && step.kind != Kind::Restart;
+            let installs = |step: &Step| has_version(step) && step.kind != VerbKind::Restart;
             if let Some(last) = open.iter().rposition(|id| installs(plan.step(*id))) {
                 open.swap(0, last);
                 lanes.push((lane, open));
@@ -99,14 +99,14 @@ impl Scheduler {
         let open: Vec<StepId> = self.plan.ids().filter(is_open).collect();
         for id in open {
             let step = &mut Arc::make_mut(&mut self.plan).steps[id.0 as usize];
-            let follows_change = !step.follows.is_empty() && step.kind != Kind::Wait;
+            let follows_change = !step.follows.is_empty() && step.kind != VerbKind::Wait;
             if !step.work.is_wanted() {
                 continue;
             }
             if step.can_change() && !step.prepares {
-                step.work = Work::Done(Note::default());
+                step.work = ExpectedWork::Done(Note::default());
             } else if step.prepares || follows_change || step.tested_node().is_some() {
-                step.work = Work::Unused("already done manually on this node".to_string());
+                step.work = ExpectedWork::Unused("already done manually on this node".to_string());
             }
         }
     }
@@ -138,12 +138,12 @@ impl Scheduler {
     /// Returns the snapshot that a step needs, if it is too old. After the first step that has relied on it, it stays: only this
     /// one has the cluster as it was before.
     pub(super) fn old_snapshot(&self, id: StepId) -> Option<StepId> {
-        let relies = |id: StepId| Name::Snapshot.is_in(&self.plan.step(id).needs);
+        let relies = |id: StepId| ClaimName::Snapshot.is_in(&self.plan.step(id).needs);
         if !relies(id) {
             return None;
         }
         let is_snapshot = |other: &StepId| {
-            Name::Snapshot.is_in(&self.plan.step(*other).ensures) && self.state.step(*other).attempt > 0
+            ClaimName::Snapshot.is_in(&self.plan.step(*other).ensures) && self.state.step(*other).attempt > 0
         };
         let snapshot = (0..id.0).rev().map(StepId).find(is_snapshot)?;
         let record = self.state.step(snapshot);
@@ -162,7 +162,7 @@ impl Scheduler {
 
 /// Returns whether a claim is about the version of a single program of Kubernetes, or of its repository.
 fn names_version(claim: &Claim) -> bool {
-    version_skew::Kind::of(claim.name).is_some()
+    version_skew::ComponentKind::of(claim.name).is_some()
         || matches!(
             claim.parts().0,
             "applied" | "repository" | "kubeadm_installed" | "k3s_installed" | "rke2_installed"

@@ -3,7 +3,7 @@
 //! earlier lanes of its node, and for an API server, because its kubelet must not be newer.
 
 use super::hold::Hold;
-use crate::claim::Name;
+use crate::claim::ClaimName;
 use crate::plan::{ScopeId, StepId, Vertex};
 use crate::scheduler::{Scheduler, StepState};
 use crate::version_skew::versioned;
@@ -52,7 +52,7 @@ impl Scheduler {
 
         // A lost snapshot is taken again at once, before any further change.
         let saves =
-            |id: &StepId| Name::Snapshot.is_in(&plan.step(*id).ensures) && !plan.step(*id).is_custom();
+            |id: &StepId| ClaimName::Snapshot.is_in(&plan.step(*id).ensures) && !plan.step(*id).is_custom();
         if saves(&id) && self.state.redo.contains(&id) {
             return false;
         }
@@ -78,7 +78,7 @@ impl Scheduler {
     fn awaits_server(&self, id: StepId) -> bool {
         let plan = &self.plan;
         let record = self.state.step(id);
-        let is_server = |other: StepId| Name::ApiServer.is_in(&plan.step(other).ensures);
+        let is_server = |other: StepId| ClaimName::ApiServer.is_in(&plan.step(other).ensures);
         let is_next = matches!(record.state, StepState::Waiting | StepState::Failed | StepState::Undone)
             && record.skipped_by.is_none()
             && self.state.is_free(plan.step(id).vertex);

@@ -5,7 +5,7 @@
 use super::hold::Hold;
 use crate::event::Event;
 use crate::plan::StepId;
-use crate::problem::Accepted;
+use crate::problem::AcceptedFinding;
 use crate::scheduler::{Scheduler, StepState};
 use crate::workloads::NOT_RECOVERED;
 
@@ -14,7 +14,7 @@ const MAX_AGE: u64 = 10 * 60 * 1000;
 
 impl Scheduler {
     /// Accepts a finding after the run has started. Findings that were accepted earlier are part of the plan.
-    pub(super) fn accept(&mut self, accepted: Accepted) {
+    pub(super) fn accept(&mut self, accepted: AcceptedFinding) {
         // A workload that a user has accepted can lose another pod.
         let is_new =
             self.acceptance(&accepted.finding).is_none() || accepted.finding.starts_with(NOT_RECOVERED);
@@ -24,7 +24,7 @@ impl Scheduler {
     }
 
     /// Returns who accepted a finding and why, or `None` if it was not accepted.
-    pub fn acceptance(&self, finding: &str) -> Option<&Accepted> {
+    pub fn acceptance(&self, finding: &str) -> Option<&AcceptedFinding> {
         self.plan.accepted.iter().chain(&self.state.accepted).find(|accepted| accepted.finding == finding)
     }
 

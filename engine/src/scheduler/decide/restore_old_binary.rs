@@ -5,17 +5,17 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::lifecycle::AfterStop;
-use crate::claim::Name;
+use crate::claim::ClaimName;
 use crate::law::{LiveCluster, ServerSeverity};
 use crate::plan::StepId;
 use crate::scheduler::{Operation, Scheduler, StepState};
 
 /// The restores of this process.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Restores {
+pub(super) struct BinaryRestores {
     /// The steps about which the run has decided.
     decided: HashSet<StepId>,
     /// The step for whose server the run awaits the state of the cluster.
@@ -53,7 +53,10 @@ impl Scheduler {
             self.run.restores.decided.insert(id);
             let step = self.plan.step(id);
             let may_be_lost = step.node.as_ref().is_some_and(|node| self.state.absent_nodes.contains(node));
-            if step.kind == Kind::Restart && self.state.step(id).state == StepState::Failed && !may_be_lost {
+            if step.kind == VerbKind::Restart
+                && self.state.step(id).state == StepState::Failed
+                && !may_be_lost
+            {
                 self.run.restores.next = self.restoring_undos(id);
             } else if self.guard.is_some() {
                 self.run.restores.asked = Some(id);
@@ -96,7 +99,8 @@ impl Scheduler {
 
         // The restore goes back to the first change that the restart follows.
         let is_followed = |other: &StepId| {
-            let mut claims = plan.step(*other).ensures.iter().filter(|claim| claim.name != Name::Changed);
+            let mut claims =
+                plan.step(*other).ensures.iter().filter(|claim| claim.name != ClaimName::Changed);
             claims.any(|claim| plan.step(restart).follows.contains(claim))
         };
         let first = undos.iter().position(is_followed).unwrap_or(undos.len());
@@ -115,10 +119,10 @@ impl Scheduler {
             return None;
         }
 
-        if step.kind == Kind::Restart {
+        if step.kind == VerbKind::Restart {
             return if self.has_found_work(id) { Some(id) } else { None };
         }
-        if step.kind != Kind::Wait || state != StepState::Failed {
+        if step.kind != VerbKind::Wait || state != StepState::Failed {
             return None;
         }
         self.restart_before(id)
@@ -134,10 +138,10 @@ impl Scheduler {
             *other < id
                 && has_run
                 && earlier.node == step.node
-                && matches!(earlier.kind, Kind::Restart | Kind::Wait)
+                && matches!(earlier.kind, VerbKind::Restart | VerbKind::Wait)
         };
         let last = plan.steps_beside(id).rfind(is_restart_or_wait)?;
-        if plan.step(last).kind == Kind::Restart { Some(last) } else { None }
+        if plan.step(last).kind == VerbKind::Restart { Some(last) } else { None }
     }
 
     /// Returns whether the next state of the cluster decides about a restore.

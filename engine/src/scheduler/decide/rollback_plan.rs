@@ -7,7 +7,7 @@ use crate::event::Event;
 use crate::inventory::Inventory;
 use crate::law::{self, ServerSeverity};
 use crate::plan::rollback::{
-    Omission, Planner, RollbackAnalysis, RollbackStep, RunProgress, StepProgress, Undos,
+    Omission, RollbackAnalysis, RollbackPlanner, RollbackStep, RunProgress, StepProgress, StepsToUndo,
 };
 use crate::plan::{ScopeId, StepId};
 use crate::problem::{Advice, Failure, Remedy};
@@ -70,22 +70,22 @@ impl Scheduler {
         if !self.state.rollback_started {
             replays.start(&self.plan);
         }
-        Planner { servers, ..self.planner(part) }.steps(&self.undos(part), replays)
+        RollbackPlanner { servers, ..self.planner(part) }.steps(&self.undos(part), replays)
     }
 
-    fn planner(&self, part: Option<ScopeId>) -> Planner<'_> {
+    fn planner(&self, part: Option<ScopeId>) -> RollbackPlanner<'_> {
         let analysis = self.analysis.get_or_init(|| RollbackAnalysis::of(&self.plan));
-        Planner { plan: &self.plan, analysis, progress: self, servers: &self.servers, part }
+        RollbackPlanner { plan: &self.plan, analysis, progress: self, servers: &self.servers, part }
     }
 
-    fn undos(&self, part: Option<ScopeId>) -> Undos {
+    fn undos(&self, part: Option<ScopeId>) -> StepsToUndo {
         let steps = match part {
             Some(lane) if let Some(node) = self.plan.node_of(lane) => self.undos_of_node(node),
             Some(stage) => self.plan.steps_in(stage).collect(),
             None => self.plan.ids().collect(),
         };
 
-        let mut undos = Undos::default();
+        let mut undos = StepsToUndo::default();
         for id in steps {
             if self.can_undo(id) {
                 undos.open.insert(id);

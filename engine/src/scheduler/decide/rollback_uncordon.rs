@@ -1,13 +1,13 @@
 //! A rollback uncordons a node only if it is healthy. Otherwise the pods of the next node would go there, and would not start.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use dsl::value::Value;
 
-use crate::claim::Name;
+use crate::claim::ClaimName;
 use crate::event::Event;
 use crate::law::Law;
 use crate::plan::{Step, StepId, Undo, service};
-use crate::problem::{Class, Failure};
+use crate::problem::{Failure, FailureClass};
 use crate::scheduler::{HealthCheck, Scheduler};
 
 /// How long a node has to become healthy in a rollback, and a server after its restore, in milliseconds.
@@ -43,18 +43,19 @@ impl Scheduler {
         let change = plan.steps_beside(drain).find(stays)?;
 
         // The node test and the wait for workloads have their own rules, which let a node return to end an outage.
-        let is_own = |step: &Step| step.tested_node().is_none() && step.kind != Kind::Recovery;
+        let is_own = |step: &Step| step.tested_node().is_none() && step.kind != VerbKind::Recovery;
         let later = || plan.steps_beside(drain).filter(|id| *id > change && is_own(plan.step(*id)));
         // The change itself has failed halfway, so only the check after it can show that the node works.
         if self.state.step(change).failed {
             let check =
-                later().find(|id| plan.step(*id).kind == Kind::Query && plan.step(*id).work.is_wanted());
+                later().find(|id| plan.step(*id).kind == VerbKind::Query && plan.step(*id).work.is_wanted());
             return check.filter(|id| self.state.step(*id).skipped_by.is_none());
         }
 
         // A self-test can also be a command.
-        let is_check =
-            |step: &Step| !step.can_change() || (step.kind == Kind::Command && step.undo == Undo::Nothing);
+        let is_check = |step: &Step| {
+            !step.can_change() || (step.kind == VerbKind::Command && step.undo == Undo::Nothing)
+        };
         later().find(|id| self.state.step(*id).failed && is_check(plan.step(*id)))
     }
 
@@ -142,7 +143,7 @@ impl Scheduler {
         if !self.is_undoing(drain, attempt) {
             return;
         }
-        let failure = Failure { class: Class::Final, ..failure };
+        let failure = Failure { class: FailureClass::Final, ..failure };
 
         // The next attempt returns the node without another test.
         let node = service::kept_out(self.plan.step(drain)).unwrap_or_default();
@@ -161,7 +162,7 @@ impl Scheduler {
                 return !plan.takes_out(*id) && !step.is_wait();
             }
             let is_shared =
-                plan.owner(*id).is_none() && (step.kind == Kind::Object || !step.undo_after.is_empty());
+                plan.owner(*id).is_none() && (step.kind == VerbKind::Object || !step.undo_after.is_empty());
             (is_on_node || is_shared) && plan.needs_replay(*id)
         };
         if !next.iter().any(may_repair) {
@@ -181,6 +182,6 @@ impl Scheduler {
 fn asks_for_health(step: &Step, node: &str) -> bool {
     // A wait with a command or a version can expect the very change that was undone.
     let is_plain = step.args.values().all(|value| matches!(value, Value::Word(_) | Value::Node(_)));
-    let follows_node = step.follows.iter().any(|claim| claim.is(Name::Changed, node));
-    step.kind == Kind::Wait && is_plain && follows_node
+    let follows_node = step.follows.iter().any(|claim| claim.is(ClaimName::Changed, node));
+    step.kind == VerbKind::Wait && is_plain && follows_node
 }

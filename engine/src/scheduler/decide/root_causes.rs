@@ -5,7 +5,7 @@ use dsl::program::Effect;
 use crate::event::Event;
 use crate::inventory::Node;
 use crate::plan::StepId;
-use crate::problem::{Class, Failure, RootCause, root_cause::RootCauseKind};
+use crate::problem::{Failure, FailureClass, RootCause, root_cause::RootCauseKind};
 use crate::scheduler::{Input, Scheduler, StepState};
 use crate::stop::StopCause;
 
@@ -65,7 +65,7 @@ impl Scheduler {
 
         // Waiting helps only for a node that has answered before. kup has read the cgroup version of each node to which it
         // could log in.
-        let has_answered = if failure.unreachable || failure.class == Class::Unknown {
+        let has_answered = if failure.unreachable || failure.class == FailureClass::Unknown {
             !node.cgroup.is_empty() || node.windows
         } else {
             node.ready
@@ -74,8 +74,9 @@ impl Scheduler {
         let is_given_up = is_undo && self.state.absent_nodes.contains(&node.name);
         // A change whose outcome is unknown is only repeated if its policy allows this.
         let policy = self.plan.step(step);
-        let may_repeat =
-            failure.class != Class::Unknown || policy.effect == Effect::Reads || policy.retry.times > 0;
+        let may_repeat = failure.class != FailureClass::Unknown
+            || policy.effect == Effect::Reads
+            || policy.retry.times > 0;
         cause.waiting_helps &= has_answered && !is_given_up && may_repeat;
     }
 
@@ -103,7 +104,7 @@ impl Scheduler {
         let is_node =
             |name: &&String| self.inventory.as_ref().is_some_and(|known| known.nodes.contains_key(*name));
         let found = failure.findings.iter().flat_map(|finding| &finding.places).find(is_node);
-        let cause = RootCause { waiting_helps: failure.class != Class::Final, ..RootCause::cluster() };
+        let cause = RootCause { waiting_helps: failure.class != FailureClass::Final, ..RootCause::cluster() };
 
         match found.or(self.plan.step(step).node.as_ref()) {
             Some(node) => RootCause { kind: RootCauseKind::Node, name: node.clone(), ..cause },

@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Outcome};
 use crate::excluded_nodes::KUP;
-use crate::plan::{NewSettings, ScopeId, StepId, Vertex, Work};
+use crate::plan::{ExpectedWork, NewSettings, ScopeId, StepId, Vertex};
 use crate::problem::Failure;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Mode, Phase, Scheduler, StepState};
+use crate::scheduler::{AttemptPhase, RunMode, Scheduler, StepState};
 
 impl Scheduler {
     /// Returns whether the step may still start, so that a user can decide about it.
@@ -62,7 +62,7 @@ impl Scheduler {
     /// Returns whether an attempt has only probed the step, and no attempt has ever found work. So nothing has changed.
     fn is_only_probed(&self, step: StepId) -> bool {
         let record = self.state.step(step);
-        record.state == (StepState::Running { phase: Phase::Probing }) && record.undo_state.is_none()
+        record.state == (StepState::Running { phase: AttemptPhase::Probing }) && record.undo_state.is_none()
     }
 
     /// Skips a step. It keeps its place in the order: its successors still wait for its predecessors.
@@ -150,11 +150,11 @@ impl Scheduler {
         match self.state.mode {
             // The run is not in progress, so no hooks start.
             _ if !self.run.active => self.emit(Event::RunFinished { outcome: Outcome::Failed }),
-            Mode::Going => self.stop(by, why, AfterStop::Abort),
-            Mode::Stopping => self.run.after_stop = AfterStop::Abort,
+            RunMode::Going => self.stop(by, why, AfterStop::Abort),
+            RunMode::Stopping => self.run.after_stop = AfterStop::Abort,
             // Only the last hooks of the pause are still running.
-            Mode::Paused => self.run.ending = Some(Outcome::Failed),
-            Mode::RollingBack | Mode::Finished(_) => {}
+            RunMode::Paused => self.run.ending = Some(Outcome::Failed),
+            RunMode::RollingBack | RunMode::Finished(_) => {}
         }
     }
 
@@ -176,13 +176,13 @@ impl Scheduler {
 
         self.clear_timeout(step);
         self.emit(Event::AttemptFailed { step, attempt, failure, until: self.now });
-        if self.state.mode != Mode::Going {
+        if self.state.mode != RunMode::Going {
             // A resumed run will notice again that the node is missing.
             return;
         }
 
         for id in plan.ids() {
-            let never_runs = matches!(plan.step(id).work, Work::NotNeeded(_));
+            let never_runs = matches!(plan.step(id).work, ExpectedWork::NotNeeded(_));
             if id == step || (plan.nodes_of(id).any(|other| other == node) && !never_runs) {
                 self.skip(
                     id,

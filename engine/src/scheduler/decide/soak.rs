@@ -7,7 +7,7 @@ use crate::event::Event;
 use crate::plan::{Gate, Lanes, ScopeId, StepId};
 use crate::problem::RootCause;
 use crate::scheduler::{Operation, Scheduler, StepState};
-use crate::soak::{Report, SoakPart, SoakPhase, Task};
+use crate::soak::{SoakPart, SoakPhase, SoakReport, SoakTask};
 
 impl Scheduler {
     /// Returns whether the run waits for a part of a soak.
@@ -30,7 +30,7 @@ impl Scheduler {
         true
     }
 
-    fn next_part_of_soak(&self, each: ScopeId, lanes: &Lanes) -> Option<Task> {
+    fn next_part_of_soak(&self, each: ScopeId, lanes: &Lanes) -> Option<SoakTask> {
         let plan = &self.plan;
         let record = self.state.scope(each);
         let soak = self.state.soaks.by_each.get(&each)?;
@@ -70,11 +70,11 @@ impl Scheduler {
             SoakPart::Start
         };
         let pods = soak.pods.clone().unwrap_or_default();
-        Some(Task { each, step: *steps.last()?, nodes: Vec::from_iter(nodes), pods, part })
+        Some(SoakTask { each, step: *steps.last()?, nodes: Vec::from_iter(nodes), pods, part })
     }
 
     /// Handles a report about the running part of a soak.
-    pub(super) fn soaked(&mut self, mut report: Report) {
+    pub(super) fn soaked(&mut self, mut report: SoakReport) {
         let each = report.scope;
         if !self.is_going() || !self.run.soaking.contains(&each) {
             return;

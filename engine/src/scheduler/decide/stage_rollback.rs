@@ -7,7 +7,7 @@ use super::lifecycle::AfterStop;
 use crate::event::Event;
 use crate::plan::{ScopeId, StepId, Undo};
 use crate::scheduler::{Scheduler, StepState};
-use crate::stop::{Stop, StopCause};
+use crate::stop::{StopCause, StopRequest};
 
 impl Scheduler {
     /// Returns whether the journal's request to roll back is about a stage, and not about the whole run.
@@ -83,7 +83,7 @@ impl Scheduler {
 
     /// Takes over a run only to complete the rollback of its stage.
     pub(super) fn stop_for_stage_rollback(&mut self, stage: ScopeId, by: String, why: String) {
-        let stop = Stop { cause: StopCause::Failure, by: by.clone(), why: why.clone() };
+        let stop = StopRequest { cause: StopCause::Failure, by: by.clone(), why: why.clone() };
         self.activate(by, why, false);
         self.stop_resumed_run(stop, AfterStop::Pause(self.unfinished_stage_rollback(stage)));
     }

@@ -6,7 +6,7 @@ use crate::checkpoint::{is_addon, is_change, rollout_wait};
 use crate::event::Event;
 use crate::plan::StepId;
 use crate::scheduler::{Scheduler, StepState};
-use crate::stop::{Stop, StopCause};
+use crate::stop::{StopCause, StopRequest};
 
 /// How long the restored pods may take to roll out, in milliseconds. The waits for a rollout have the same timeout.
 const ROLLOUT_TIMEOUT: u64 = 30 * 60 * 1000;
@@ -64,7 +64,7 @@ impl Scheduler {
     /// Takes over the run without starting any step. This also repeats an interrupted undo.
     pub(super) fn stop_for_step_rollback(&mut self, step: StepId, by: String, why: String) {
         let reason = format!("the rollback of `{}` is incomplete", self.plan.step(step).short_text());
-        let stop = Stop { cause: StopCause::Person, by: by.clone(), why: why.clone() };
+        let stop = StopRequest { cause: StopCause::Person, by: by.clone(), why: why.clone() };
         self.activate(by, why, false);
         self.run.has_undone_step = self.state.step(step).state == StepState::Undoing;
         self.stop_resumed_run(stop, AfterStop::Pause(reason));

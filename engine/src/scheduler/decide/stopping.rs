@@ -1,13 +1,13 @@
 //! Handles requests to stop: the run records the request, starts nothing new, and lets its running steps finish.
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Outcome};
 use crate::plan::StepId;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Mode, Phase, Scheduler, StepState};
-use crate::stop::{Stop, StopAction, StopCause};
+use crate::scheduler::{AttemptPhase, RunMode, Scheduler, StepState};
+use crate::stop::{StopAction, StopCause, StopRequest};
 
 impl Scheduler {
     /// Handles a request to roll back.
@@ -16,14 +16,14 @@ impl Scheduler {
             return;
         }
 
-        let stop = Stop { cause: StopCause::Person, by: by.clone(), why: why.clone() };
+        let stop = StopRequest { cause: StopCause::Person, by: by.clone(), why: why.clone() };
         let then = AfterStop::rollback(&stop);
         if self.run.active {
             // A run that is already stopping records the new reason at once.
             // During the last hooks it is too late, because the end of the run would drop the request.
             if !self.state.rollback_started
                 && self.run.ending.is_none()
-                && matches!(self.state.mode, Mode::Going | Mode::Stopping)
+                && matches!(self.state.mode, RunMode::Going | RunMode::Stopping)
             {
                 self.stop_for(stop, then);
             }
@@ -43,27 +43,29 @@ impl Scheduler {
     /// Records a rollback for the next process.
     pub(super) fn roll_back_later(&mut self, by: String, why: String) {
         if self.may_roll_back() && !self.run.active && !self.state.rollback_started {
-            self.record_stop(Stop { cause: StopCause::Person, by, why }, StopAction::Rollback);
+            self.record_stop(StopRequest { cause: StopCause::Person, by, why }, StopAction::Rollback);
         }
     }
 
     /// Returns whether a rollback can start or continue. A refused rollback changes nothing: running steps and open approvals
     /// stay as they are.
     fn may_roll_back(&self) -> bool {
-        let is_open = self.state.started && self.state.mode != Mode::Finished(Outcome::Compensated);
+        let is_open = self.state.started && self.state.mode != RunMode::Finished(Outcome::Compensated);
         is_open && (self.state.rollback_started || self.point_of_no_return().is_none())
     }
 
     /// Stops a run that this process has just taken over. Work in the background is followed to its end. Other steps stay in
     /// the state they are in.
-    pub(super) fn stop_resumed_run(&mut self, stop: Stop, then: AfterStop) {
+    pub(super) fn stop_resumed_run(&mut self, stop: StopRequest, then: AfterStop) {
         let action = then.action();
         self.stop_for(stop, then);
 
         for id in self.plan.ids() {
             let is_followed = !self.only_waits(id) && !self.state.rollback_started;
             match self.state.step(id).state {
-                StepState::Running { phase: Phase::Following } if is_followed => self.continue_attempt(id),
+                StepState::Running { phase: AttemptPhase::Following } if is_followed => {
+                    self.continue_attempt(id)
+                }
                 StepState::Running { .. } => drop(self.run.abandoned.insert(id)),
                 // A rollback repeats the undo in its own order.
                 StepState::Undoing if action != StopAction::Rollback && !self.rolls_back(id) => {
@@ -82,7 +84,7 @@ impl Scheduler {
 
         self.run.signals += 1;
         self.run.interrupts = self.run.interrupts.max(self.run.signals);
-        self.start_pause(Stop { cause: StopCause::Signal, by, why });
+        self.start_pause(StopRequest { cause: StopCause::Signal, by, why });
 
         // The first signal ends only waits, the second one cancels the steps that it can, and the third one waits for none.
         match self.run.interrupts {
@@ -97,16 +99,16 @@ impl Scheduler {
     }
 
     /// Handles a request to pause. Unlike a second signal, it never cancels a running step.
-    pub(super) fn request_pause(&mut self, stop: Stop) {
+    pub(super) fn request_pause(&mut self, stop: StopRequest) {
         if self.run.active {
             self.run.interrupts = self.run.interrupts.max(1);
             return self.start_pause(stop);
         }
 
         let is_paused = match self.state.mode {
-            Mode::Paused | Mode::Finished(Outcome::Paused) => true,
-            Mode::Going | Mode::Stopping | Mode::RollingBack => false,
-            Mode::Finished(Outcome::Done | Outcome::Compensated | Outcome::Failed) => return,
+            RunMode::Paused | RunMode::Finished(Outcome::Paused) => true,
+            RunMode::Going | RunMode::Stopping | RunMode::RollingBack => false,
+            RunMode::Finished(Outcome::Done | Outcome::Compensated | Outcome::Failed) => return,
         };
         if !self.state.started || !self.state.stops.is_new_pause(stop.cause) {
             return;
@@ -122,7 +124,7 @@ impl Scheduler {
     }
 
     /// Lets a run in progress pause after its running steps.
-    fn start_pause(&mut self, stop: Stop) {
+    fn start_pause(&mut self, stop: StopRequest) {
         if self.awaits_last_gates() {
             // Without their answer, the run is not done.
             self.run.ending = None;
@@ -138,7 +140,7 @@ impl Scheduler {
         self.end_finishing();
         let then = AfterStop::Pause(pause_reason(&stop));
 
-        if self.state.mode != Mode::Stopping {
+        if self.state.mode != RunMode::Stopping {
             return self.stop_for(stop, then);
         }
         // The journal keeps the rollback for the next process.
@@ -155,7 +157,7 @@ impl Scheduler {
         for id in self.plan.ids() {
             let StepState::Running { phase } = self.state.step(id).state else { continue };
             let step = self.plan.step(id);
-            let waits = step.kind == Kind::Wait || phase == Phase::Following;
+            let waits = step.kind == VerbKind::Wait || phase == AttemptPhase::Following;
             let only_reads = step.effect == Effect::Reads && !step.long && step.tested_node().is_none();
             if waits && only_reads && !self.verifies_server_restart(id) {
                 self.let_go(id);
@@ -167,7 +169,7 @@ impl Scheduler {
     fn verifies_server_restart(&self, id: StepId) -> bool {
         let step = self.plan.step(id);
         let is_on_server = step.node.as_ref().is_some_and(|node| self.servers.contains(node));
-        is_on_server && step.kind == Kind::Wait && self.restart_before(id).is_some()
+        is_on_server && step.kind == VerbKind::Wait && self.restart_before(id).is_some()
     }
 
     /// Stops waiting for running steps, except for steps marked `long`: commands such as dpkg and kubeadm are
@@ -176,7 +178,7 @@ impl Scheduler {
     fn cancel_what_is_safe(&mut self) {
         for id in self.plan.ids() {
             let is_running = matches!(self.state.step(id).state, StepState::Running { .. });
-            if is_running && self.plan.step(id).kind == Kind::Restart && self.may_need_restore(id) {
+            if is_running && self.plan.step(id).kind == VerbKind::Restart && self.may_need_restore(id) {
                 continue;
             }
             if is_running && (!self.plan.step(id).long || self.run.drains.awaited.contains_key(&id)) {
@@ -194,7 +196,7 @@ impl Scheduler {
 
     /// Handles a step that waits for a time that is far away. If nothing else is left to do, the run pauses.
     pub(super) fn waits_long(&mut self, step: StepId, attempt: u32) {
-        if !self.stays && self.phase(step, attempt) == Some(Phase::Following) {
+        if !self.stays && self.phase(step, attempt) == Some(AttemptPhase::Following) {
             self.let_go(step);
         }
     }
@@ -202,7 +204,8 @@ impl Scheduler {
     /// Returns whether a step only waits for a time or for a state of the cluster, so that nothing is lost without it.
     fn only_waits(&self, id: StepId) -> bool {
         let step = self.plan.step(id);
-        let is_following = self.state.step(id).state == (StepState::Running { phase: Phase::Following });
+        let is_following =
+            self.state.step(id).state == (StepState::Running { phase: AttemptPhase::Following });
         let reads = step.effect == Effect::Reads && step.node.is_none() && !step.long;
         (is_following && reads) || self.only_awaits_workloads(id)
     }
@@ -214,11 +217,11 @@ impl Scheduler {
             AfterStop::Abort | AfterStop::Rollback { .. } => StopCause::Failure,
             AfterStop::Pause(_) | AfterStop::Nothing => StopCause::Guard,
         };
-        self.stop_for(Stop { cause, by, why }, then);
+        self.stop_for(StopRequest { cause, by, why }, then);
     }
 
     /// Starts nothing new. When no step is running any more, `then` follows.
-    pub(super) fn stop_for(&mut self, stop: Stop, then: AfterStop) {
+    pub(super) fn stop_for(&mut self, stop: StopRequest, then: AfterStop) {
         let action = then.action();
         // A failure stays the reason of the pause, also if a law ends the work on the other nodes.
         let was_pausing =
@@ -247,13 +250,13 @@ impl Scheduler {
         self.record_stop(stop, action);
     }
 
-    fn record_stop(&mut self, Stop { cause, by, why }: Stop, action: StopAction) {
+    fn record_stop(&mut self, StopRequest { cause, by, why }: StopRequest, action: StopAction) {
         self.emit(Event::Stopping { by, why, then: Some(action), cause: Some(cause) });
     }
 }
 
 /// Returns the reason of a pause for people.
-pub(super) fn pause_reason(Stop { by, why, .. }: &Stop) -> String {
+pub(super) fn pause_reason(StopRequest { by, why, .. }: &StopRequest) -> String {
     match why.as_str() {
         "" => format!("interrupted by {by}"),
         why => format!("interrupted by {by}: {why}"),

@@ -4,7 +4,7 @@
 
 use std::collections::{HashSet, VecDeque};
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use dsl::value::Value;
 
 use super::attempt::timeout;
@@ -15,8 +15,8 @@ use crate::excluded_nodes::KUP;
 use crate::law::{self, OutOfService};
 use crate::plan::rollback::{Omission, RunProgress};
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, service};
-use crate::problem::{Class, Failure};
-use crate::retry::{self, Tries};
+use crate::problem::{Failure, FailureClass};
+use crate::retry::{self, FailedAttempts};
 use crate::scheduler::calls::with_round;
 use crate::scheduler::early_returns::EarlyReturn;
 use crate::scheduler::timers::Timer;
@@ -37,7 +37,7 @@ pub(super) struct RollbackQueue {
 /// An undo in progress.
 #[derive(Clone, Debug)]
 pub(super) struct OpenUndo {
-    tries: Tries,
+    tries: FailedAttempts,
     /// Whether the undo waits for its next attempt.
     waits: bool,
     /// Whether the step is retried after the undo.
@@ -246,14 +246,14 @@ impl Scheduler {
     fn pauses_before_undo(&self, id: StepId) -> bool {
         let plan = &self.plan;
         let step = plan.step(id);
-        let is_for_node = step.kind == Kind::Command && step.node.is_none() && plan.owner(id).is_some();
-        let runs_command = step.undo_claims().any(|undo| undo.kind == Kind::Command);
+        let is_for_node = step.kind == VerbKind::Command && step.node.is_none() && plan.owner(id).is_some();
+        let runs_command = step.undo_claims().any(|undo| undo.kind == VerbKind::Command);
         is_for_node && runs_command && plan.needs_replay(id) && self.state.pauses_after(plan, id)
     }
 
     /// Undoes a step. With `retry`, the step is retried afterwards, because the user resumed the run.
     pub(super) fn undo_step(&mut self, step: StepId, retry: bool) {
-        let tries = Tries::since(self.state.step(step).undo_attempt + 1);
+        let tries = FailedAttempts::since(self.state.step(step).undo_attempt + 1);
         self.run.undos.insert(step, OpenUndo { tries, waits: false, retry });
         self.start_undo_attempt(step);
     }
@@ -359,7 +359,7 @@ impl Scheduler {
         // A drain has waited for its whole time, so another attempt would take too long again. A `retry` in the playbook
         // still counts, because users may rely on it.
         let is_last = !record.reason.is_empty() && !self.plan.step(step).own_retry;
-        let failure = if is_last { Failure { class: Class::Final, ..failure } } else { failure };
+        let failure = if is_last { Failure { class: FailureClass::Final, ..failure } } else { failure };
         self.operations.push_back(Operation::Cancel(step, attempt));
         self.undo_attempt_failed(step, attempt, failure);
     }

@@ -8,8 +8,8 @@ use dsl::program::Effect;
 use super::attempt::FoundWork;
 use super::lifecycle::AfterStop;
 use crate::event::Event;
-use crate::law::{self, Guard, Law, Violation};
-use crate::plan::{Plan, StepId, Work, service, unplanned_steps};
+use crate::law::{self, Law, LawGuard, Violation};
+use crate::plan::{ExpectedWork, Plan, StepId, service, unplanned_steps};
 use crate::scheduler::{Scheduler, StepState};
 
 /// Why a preparation is skipped although its probe has found work.
@@ -71,7 +71,7 @@ impl Scheduler {
         add_work(Arc::make_mut(&mut self.plan), event);
         self.approvals.extend(self.plan.needed_approvals());
         if let (Some(guard), Some(inventory)) = (&mut self.guard, &self.inventory) {
-            *guard = Guard::new(&self.plan, inventory);
+            *guard = LawGuard::new(&self.plan, inventory);
         }
     }
 
@@ -110,7 +110,7 @@ impl Scheduler {
             step.effect == Effect::Reads && step.gives.is_none() && self.plan.subject(id) == Some(node);
         let has_passed = record.passed && matches!(record.state, StepState::Done | StepState::Skipped);
         let is_excluded = record.skipped_by.is_some()
-            || matches!(step.work, Work::NotNeeded(_))
+            || matches!(step.work, ExpectedWork::NotNeeded(_))
             || self.skipped_by_when(step.scope).is_some();
         is_check && has_passed && !is_excluded
     }
@@ -159,11 +159,11 @@ fn add_work(plan: &mut Plan, event: &Event) {
     for id in steps.iter().chain(first) {
         let step = &mut plan.steps[id.0 as usize];
         step.work = if id == found {
-            Work::Change { current: now.clone(), desired: then.clone() }
+            ExpectedWork::Change { current: now.clone(), desired: then.clone() }
         } else if step.effect == Effect::Reads {
-            Work::Runs
+            ExpectedWork::Runs
         } else {
-            Work::Change { current: String::new(), desired: String::new() }
+            ExpectedWork::Change { current: String::new(), desired: String::new() }
         };
     }
 }

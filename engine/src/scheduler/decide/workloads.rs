@@ -10,11 +10,11 @@ use crate::event::Event;
 use crate::plan::{Lanes, ScopeId, StepId};
 use crate::problem::{Awaited, Failure, Reason};
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Mode, Operation, Phase, Scheduler, StepState};
+use crate::scheduler::{AttemptPhase, Operation, RunMode, Scheduler, StepState};
 use crate::stop::StopCause;
 
 /// The choices of the next lane, by their `each`. `None` while the answer is missing.
-pub(super) type Choices = BTreeMap<ScopeId, Option<ScopeId>>;
+pub(super) type LaneChoices = BTreeMap<ScopeId, Option<ScopeId>>;
 
 impl Scheduler {
     /// Declares that the driver can say which node disturbs the workloads least.
@@ -83,7 +83,7 @@ impl Scheduler {
 
     /// Returns whether a step waits for workloads before it takes their pods.
     fn awaits_its_turn(&self, step: StepId) -> bool {
-        let is_probing = self.state.step(step).state == StepState::Running { phase: Phase::Probing };
+        let is_probing = self.state.step(step).state == StepState::Running { phase: AttemptPhase::Probing };
         is_probing && self.awaits_workloads(step) && self.drain_of(step) == step
     }
 
@@ -97,7 +97,7 @@ impl Scheduler {
     /// Gives up a wait for workloads if the run stops. A node that is not drained yet needs no finishing.
     pub(super) fn end_needless_wait(&mut self, step: StepId) {
         let is_finishing = self.run.finishing.is_some() && self.awaits_its_turn(step);
-        if is_finishing || (self.state.mode == Mode::Stopping && self.only_awaits_workloads(step)) {
+        if is_finishing || (self.state.mode == RunMode::Stopping && self.only_awaits_workloads(step)) {
             self.let_go(step);
         }
     }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::event::Outcome;
 use crate::plan::Gate;
-use crate::scheduler::Mode;
+use crate::scheduler::RunMode;
 
 fn pausing() -> OnFailure {
     OnFailure::Pause(String::new())
@@ -56,7 +56,7 @@ fn where_nobody_is_the_run_holds_at_the_question_and_goes_on_behind_the_answer()
     let (plan, gate) = before_a_step();
     let mut driver = TestDriver::started(&plan);
     driver.ok("a");
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Paused));
     assert_eq!(driver.paused(), "needs approval: go on with b?");
     // Another kup process continues, maybe on another day. The answer is recorded first, and then the run is resumed.
     let mut driver = driver.restarted();
@@ -76,7 +76,7 @@ fn who_goes_on_without_an_answer_is_asked_again() {
     let mut driver = TestDriver::started(&plan);
     driver.ok("a");
     driver.put(Input::StartRun { by: "ana".into(), why: String::new() });
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Paused));
     assert_eq!(asked(&driver), 2);
 }
 
@@ -90,7 +90,7 @@ fn where_somebody_is_the_rest_of_the_run_goes_on_meanwhile() {
     driver.scheduler.set_attended();
     driver.put(Input::StartRun { by: "ana".into(), why: String::new() });
     driver.ok("b");
-    assert_eq!(driver.scheduler.state().mode, Mode::Going);
+    assert_eq!(driver.scheduler.state().mode, RunMode::Going);
     assert_eq!(driver.scheduler.poll_timeout(), None, "nothing but the answer is waited for");
     driver.put(yes(gate));
     driver.ok("a");
@@ -106,7 +106,7 @@ fn a_no_holds_the_run_and_begins_nothing() {
     driver.put(Input::StartRun { by: "ana".into(), why: String::new() });
     driver.ok("a");
     driver.put(no(gate));
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Paused));
     assert_eq!(driver.paused(), "bea declined: go on with b?");
     assert!(driver.asked().is_empty());
     assert!(driver.scheduler.state().open_approvals.is_empty());
@@ -172,11 +172,11 @@ fn an_answer_to_what_was_not_asked_is_none() {
 fn nobody_is_asked_about_work_that_is_done() {
     let (plan, gate) = before_a_step();
     let mut plan = Arc::unwrap_or_clone(plan);
-    plan.steps[1].work = Work::Done("it is there".into());
+    plan.steps[1].work = ExpectedWork::Done("it is there".into());
     plan.approvals.insert(Gate::Scope(ScopeId(0)), "begin?".into());
     assert_eq!(plan.needed_approvals().keys().collect::<Vec<_>>(), [&Gate::Scope(ScopeId(0))]);
     for step in &mut plan.steps {
-        step.work = Work::NotNeeded("nothing to do".into());
+        step.work = ExpectedWork::NotNeeded("nothing to do".into());
     }
     assert!(plan.needed_approvals().is_empty());
     let _ = gate;

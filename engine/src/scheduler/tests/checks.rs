@@ -3,7 +3,7 @@
 use super::*;
 use crate::event::Outcome;
 use crate::plan::Gate;
-use crate::scheduler::Mode;
+use crate::scheduler::RunMode;
 
 const NIGHT: &str = "daily 00:00-06:00 UTC";
 const HOUR: u64 = 3_600_000;
@@ -12,7 +12,7 @@ fn check(name: &'static str) -> Element {
     Element::Step(name, |step| {
         step.effect = Effect::Reads;
         step.preflight = true;
-        step.work = Work::Done("all well".into());
+        step.work = ExpectedWork::Done("all well".into());
     })
 }
 
@@ -87,7 +87,7 @@ fn a_check_that_fails_the_second_time_holds_the_run_before_its_first_change() {
     driver.now += 69 * HOUR;
     driver.put(window(true));
     driver.answer("look", |s, a| Input::Failed(s, a, Failure::last("the disk is full")));
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Paused));
     assert_eq!(driver.paused(), "`look` failed: the disk is full");
     let mut driver = driver.restarted();
     driver.put(window(true));

@@ -3,9 +3,9 @@ use std::collections::BTreeSet;
 use dsl::program::{HookEvent, HookSubject};
 
 use super::*;
-use crate::event::{Fired, HookEnd, Outcome};
+use crate::event::{FiredHook, HookEnd, Outcome};
 use crate::plan::PlanHook;
-use crate::scheduler::Mode;
+use crate::scheduler::RunMode;
 
 pub(super) fn with(hooks: &[(HookSubject, HookEvent)], elements: &[Element]) -> Arc<Plan> {
     let mut plan = Arc::unwrap_or_clone(plan(OnFailure::Pause(String::new()), elements));
@@ -139,7 +139,7 @@ fn the_end_of_a_run_waits_for_what_is_told_of_it() {
     let mut driver = TestDriver::started(&with(&[(HookSubject::Run, HookEvent::Done)], &[step("a")]));
     driver.ok("a");
     assert_eq!(driver.asked(), ["hook 1 run done"]);
-    assert_eq!(driver.scheduler.state().mode, Mode::Going);
+    assert_eq!(driver.scheduler.state().mode, RunMode::Going);
     driver.goes(1);
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Done });
 }
@@ -357,7 +357,7 @@ fn an_answer_of_a_hook_that_has_ended_is_dropped() {
     let mut driver = TestDriver::started(&with(&[(HookSubject::Run, HookEvent::Started)], &[step("a")]));
     driver.goes(1);
     let before = driver.journal.len();
-    let fired = Fired { number: 1, hook: 0, scope: ScopeId(0), step: None, attempt: 0 };
+    let fired = FiredHook { number: 1, hook: 0, scope: ScopeId(0), step: None, attempt: 0 };
     driver.put(Input::HookEnded(fired, HookEnd::Stopped("late".into())));
     driver.put(Input::HookWaiting(fired, "late".into()));
     assert_eq!(driver.journal.len(), before);

@@ -285,7 +285,7 @@ fn a_failed_worker_counts_if_it_is_in_the_run() {
     let upgraded_before = || {
         Element::Step("reboot w4", |step| {
             takes_out(step, "w4");
-            step.work = Work::Done("it runs the new version".into());
+            step.work = ExpectedWork::Done("it runs the new version".into());
         })
     };
     for (next, key, limit) in [
@@ -475,7 +475,7 @@ fn a_drain_that_was_excluded_is_repeated_only_if_the_node_was_drained_before_the
     let [_, install, uncordon] = upgrade_w1();
     let drain = Element::Step("drain", |step| {
         step.ensures = vec!["drained(w1)".into()];
-        step.work = Work::NotNeeded("no later step needs drained(w1)".to_string());
+        step.work = ExpectedWork::NotNeeded("no later step needs drained(w1)".to_string());
     });
     let mut driver = started(&[drain, install, uncordon]);
     driver.start("install");
@@ -506,11 +506,11 @@ fn a_node_that_was_drained_before_the_run_and_again_in_it_is_uncordoned() {
     let [_, install, _] = upgrade_w1();
     let drain = Element::Step("drain", |step| {
         step.ensures = vec!["drained(w1)".into()];
-        step.work = Work::NotNeeded("no later step needs drained(w1)".to_string());
+        step.work = ExpectedWork::NotNeeded("no later step needs drained(w1)".to_string());
     });
     let uncordon = Element::Step("uncordon", |step| {
         step.ends = vec!["drained(w1)".into()];
-        step.work = Work::Done("cordoned by another client".into());
+        step.work = ExpectedWork::Done("cordoned by another client".into());
     });
     let mut plan = Arc::unwrap_or_clone(plan(OnFailure::Pause(String::new()), &[drain, install, uncordon]));
     plan.holds = vec!["drained(w1)".into()];

@@ -34,7 +34,8 @@ use super::{Input, Operation, Scheduler};
 use crate::check::Check;
 use crate::event::Event;
 use crate::plan::{
-    Branch, Lanes, Plan, Question, Scope, ScopeId, ScopeKind, Step, StepId, Undo, UndoStep, Vertex, Work,
+    Branch, ExpectedWork, Lanes, OrderQuestion, Plan, Scope, ScopeId, ScopeKind, Step, StepId, Undo,
+    UndoStep, Vertex,
 };
 use crate::problem::Failure;
 
@@ -173,7 +174,7 @@ pub(super) fn ask_about_lanes(plan: &mut Plan, mut about: impl FnMut(&Lanes) -> 
     let kind = ExprKind::Literal(Value::Bool(true));
     let span = Span { file: FileId(0), start: 0, end: 0 };
     let answer = Expr { kind, ty: Type::Bool, span };
-    let question = Question { task: "leads".into(), steps: vec![], parsed_as: vec![], answer };
+    let question = OrderQuestion { task: "leads".into(), steps: vec![], parsed_as: vec![], answer };
     for scope in &mut plan.scopes {
         if let ScopeKind::Each(lanes) = &mut scope.kind
             && about(lanes)
@@ -208,7 +209,7 @@ fn blank(key: String, scope: ScopeId, vertex: NodeIndex) -> Step {
         ends: vec![],
         prepares: false,
         preflight: false,
-        work: Work::Runs,
+        work: ExpectedWork::Runs,
         maybe: false,
         scope,
         vertex,

@@ -1,12 +1,12 @@
 //! One node goes back: because a user asks for it, or because its servers do not start.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::*;
 use crate::event::Outcome;
 use crate::inventory::{Inventory, Node};
 use crate::law::{LiveCluster, LiveServer, ServerProblem, ServerSeverity};
-use crate::scheduler::{HealthCheck, Mode, StepState};
+use crate::scheduler::{HealthCheck, RunMode, StepState};
 
 /// Returns the lane of the node whose rollback is in progress at the end of a journal.
 fn lane_in_rollback(journal: &[(u64, Event)]) -> Option<ScopeId> {
@@ -89,10 +89,10 @@ fn upgrade(on_failure: OnFailure) -> Arc<Plan> {
             "drain" => step.ensures = claim("drained"),
             "install" => step.ensures = claim("binaries"),
             "restart" => {
-                (step.kind, step.undo, step.follows) = (Kind::Restart, Undo::Nothing, claim("binaries"))
+                (step.kind, step.undo, step.follows) = (VerbKind::Restart, Undo::Nothing, claim("binaries"))
             }
             "wait" => {
-                (step.kind, step.effect) = (Kind::Wait, Effect::Reads);
+                (step.kind, step.effect) = (VerbKind::Wait, Effect::Reads);
                 (step.undo, step.follows) = (Undo::Nothing, claim("changed"));
             }
             "uncordon" => (step.undo, step.ends) = (Undo::Nothing, claim("drained")),
@@ -201,7 +201,7 @@ fn a_run_that_was_done_continues_without_a_node_that_went_back() {
     driver.work_until("");
     driver.put(roll_back("n1"));
     driver.undo_all();
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Paused));
 
     driver.put(Input::ExcludeNode { node: "n1".into(), by: "ana".into(), why: String::new() });
     driver.put(resume());

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::event::Outcome;
-use crate::scheduler::{Mode, StepState};
+use crate::scheduler::{RunMode, StepState};
 
 fn pausing() -> OnFailure {
     OnFailure::Pause(String::new())
@@ -150,14 +150,14 @@ fn one_failed_lane_is_tried_again_and_the_others_stay_as_they_are() {
         driver.fail(lane, Failure::last("broken"));
         driver.back(lane);
     }
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Paused));
     let mut driver = driver.restarted();
     let second = driver.id("w2/s");
     driver.put(Input::Retry { step: second, by: "ana".into(), why: "mended".into() });
     assert_eq!(driver.asked(), ["probe w2/s 2"]);
     driver.ok("w2/s");
     driver.ok("w2/t");
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Paused));
     driver.put(begin());
     assert_eq!(driver.asked(), ["probe w1/s 2"]);
 }
@@ -180,7 +180,7 @@ fn an_aborted_run_lets_what_runs_end_and_never_goes_forward_again() {
     let mut driver = TestDriver::started(&plan);
     driver.start("a");
     driver.put(abort());
-    assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
+    assert_eq!(driver.scheduler.state().mode, RunMode::Stopping);
     driver.answer("a", |s, a| Input::Done(s, a, Value::None.into()));
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Failed });
     let mut driver = driver.restarted();
@@ -246,7 +246,7 @@ fn what_waits_for_its_next_attempt_in_a_failed_lane_and_is_waived_comes_to_its_e
     driver.back("w1/p");
     driver.put(waive(1));
     driver.tick();
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Paused));
     assert_eq!(driver.scheduler.state().step(StepId(1)).state, StepState::Skipped);
 }
 

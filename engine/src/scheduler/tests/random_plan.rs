@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::*;
-use dsl::program::{HookEvent, HookSubject, Kind};
+use dsl::program::{HookEvent, HookSubject, VerbKind};
 
 use crate::plan::tests::dice::Dice;
 use crate::plan::{Gate, PlanHook};
@@ -52,13 +52,13 @@ pub(super) fn random_plan(dice: &mut Dice) -> Arc<Plan> {
             }
             1 => step.undo = Undo::Nothing,
             2 if dice.chance(30) => step.undo = Undo::OneWay("no way".into()),
-            3 => step.work = Work::NotNeeded("nothing to follow".into()),
+            3 => step.work = ExpectedWork::NotNeeded("nothing to follow".into()),
             4 => (step.effect, step.node) = (Effect::DisruptsNode, Some("cp1".into())),
             5 => (step.effect, step.node) = (Effect::DisruptsNode, Some(format!("n{}", dice.roll(3)))),
             6 => step.ensures = vec!["drained(w1)".into()],
             7 | 8 => step.needs = vec!["drained(w1)".into()],
             // The work is lost after the plan was made.
-            9 => step.work = Work::Done("there".into()),
+            9 => step.work = ExpectedWork::Done("there".into()),
             _ => {}
         }
     }
@@ -103,8 +103,8 @@ fn add_recoveries(plan: &mut Plan) {
             continue;
         };
         let step = &mut plan.steps[last as usize];
-        if step.scope == lane && step.gives.is_none() && step.work == Work::Runs && !step.preflight {
-            (step.kind, step.effect, step.node) = (Kind::Recovery, Effect::Reads, Some(node));
+        if step.scope == lane && step.gives.is_none() && step.work == ExpectedWork::Runs && !step.preflight {
+            (step.kind, step.effect, step.node) = (VerbKind::Recovery, Effect::Reads, Some(node));
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::event::{HookEnd, Outcome};
 use crate::law::{LiveCluster, LiveServer, ServerProblem, ServerSeverity};
 use crate::plan::Gate;
 use crate::plan::tests::dice::Dice;
-use crate::scheduler::{Mode, StepState};
+use crate::scheduler::{RunMode, StepState};
 
 /// Returns the answer to a request for approval.
 fn approval(gate: Gate, yes: bool) -> Input {
@@ -135,7 +135,7 @@ impl World {
             },
             Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
                 let is_start = matches!(operation, Operation::Start { .. });
-                if self.plan.step(step).kind == dsl::program::Kind::Recovery {
+                if self.plan.step(step).kind == dsl::program::VerbKind::Recovery {
                     self.send(Input::Waiting(step, attempt, "a pod is starting".into()));
                 }
                 // The failure may have happened before or after the change was made.
@@ -391,13 +391,13 @@ impl World {
                 self.disturbed = true;
                 self.restart();
                 // A Job does not continue a run that a person has paused.
-                input = match self.seed.is_multiple_of(2) || self.scheduler.state().mode == Mode::Paused {
+                input = match self.seed.is_multiple_of(2) || self.scheduler.state().mode == RunMode::Paused {
                     true => Input::StartRun { by: "ben".into(), why: String::new() },
                     false => Input::Continue { by: "a Job".into() },
                 };
                 continue;
             }
-            if let Mode::Finished(_) = self.scheduler.state().mode {
+            if let RunMode::Finished(_) = self.scheduler.state().mode {
                 assert_eq!(self.scheduler.poll_timeout(), None, "no deadline after the end");
                 return;
             }
@@ -473,7 +473,7 @@ impl World {
     fn check_end(&self) {
         let replayed = Scheduler::replay(self.plan.clone(), 0, self.journal.iter().cloned());
         assert_eq!(replayed.state(), self.scheduler.state(), "state is the fold of its events");
-        let Mode::Finished(outcome) = self.scheduler.state().mode else { panic!("it is over") };
+        let RunMode::Finished(outcome) = self.scheduler.state().mode else { panic!("it is over") };
         for id in self.plan.ids() {
             let step = self.plan.step(id);
             let record = self.scheduler.state().step(id);
@@ -566,11 +566,14 @@ fn random_runs_keep_every_promise() {
             world.check_end();
             let mode = world.scheduler.state().mode;
             *ends.entry(format!("{mode:?}")).or_default() += 1;
-            if mode == Mode::Finished(Outcome::Done) && life < 2 && world.scheduler.can_roll_back_node("n0") {
+            if mode == RunMode::Finished(Outcome::Done)
+                && life < 2
+                && world.scheduler.can_roll_back_node("n0")
+            {
                 input = Input::RollbackNode { node: "n0".into(), by: "ana".into(), why: String::new() };
                 continue;
             }
-            if let Mode::Finished(Outcome::Done | Outcome::Compensated) = mode {
+            if let RunMode::Finished(Outcome::Done | Outcome::Compensated) = mode {
                 break;
             }
             world.restart();
@@ -587,7 +590,7 @@ fn random_runs_keep_every_promise() {
         }
         let last = world.scheduler.state().mode;
         assert!(
-            matches!(last, Mode::Finished(Outcome::Done | Outcome::Compensated))
+            matches!(last, RunMode::Finished(Outcome::Done | Outcome::Compensated))
                 || !world.calm
                 || world.scheduler.state().aborted,
             "seed {seed}: once the world is calm, a resumed run ends well, not {last:?}: {:?}",

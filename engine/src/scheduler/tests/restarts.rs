@@ -1,6 +1,6 @@
 //! Tests of restarts after a change of settings.
 
-use dsl::program::{Set, Stmt};
+use dsl::program::{BuiltInNodeSet, Stmt};
 
 use super::*;
 use crate::plan::tests::{self as plans, COMMAND, RESTART, call, each, here, inventory, set, stage, text};
@@ -14,7 +14,7 @@ fn has_new_settings(driver: &TestDriver) -> bool {
 #[test]
 fn a_restart_has_new_settings_if_the_command_before_it_had_work_also_after_a_crash() {
     let steps = vec![call(COMMAND, vec![text("a"), here()]), call(RESTART, vec![here()])];
-    let lanes = Stmt::Each(Box::new(each(set(Set::Workers), steps)));
+    let lanes = Stmt::Each(Box::new(each(set(BuiltInNodeSet::Workers), steps)));
     let program = plans::program(vec![stage("s", &[], vec![lanes])]);
     let mut plan = plans::plan(&program, &inventory(1, 1));
     let probes = plans::probes(&plan, |step| step.action == "restart kubelet");

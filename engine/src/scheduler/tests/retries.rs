@@ -1,7 +1,7 @@
 use super::*;
 
 use crate::event::Outcome;
-use crate::scheduler::{Mode, StepState};
+use crate::scheduler::{RunMode, StepState};
 
 fn slow(driver: &mut TestDriver) {
     driver.now = driver.scheduler.poll_timeout().expect("a deadline");
@@ -38,7 +38,7 @@ fn an_attempt_that_has_used_half_of_its_time_says_so_once_and_one_that_ended_nev
     for step in ["c", "b", "a"] {
         driver.back(step);
     }
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Compensated));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Compensated));
     assert_eq!(driver.scheduler.poll_timeout(), None);
 }
 
@@ -65,13 +65,13 @@ fn answer_all(driver: &mut TestDriver, answer: impl Fn(StepId, u32) -> Input) {
 #[test]
 fn what_fails_everywhere_and_ends_well_nowhere_is_not_tried_again_for_each_node() {
     let mut driver = TestDriver::started(&many());
-    while driver.scheduler.state().mode == Mode::Going {
+    while driver.scheduler.state().mode == RunMode::Going {
         answer_all(&mut driver, |step, attempt| Input::Failed(step, attempt, Failure::transient("no route")));
-        if driver.scheduler.state().mode == Mode::Going {
+        if driver.scheduler.state().mode == RunMode::Going {
             driver.tick();
         }
     }
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Paused));
     let attempts = driver.journal.iter().filter(|(_, e)| matches!(e, Event::AttemptStarted { .. })).count();
     // There were at most two attempts per step, plus those that were already running, although ten per step
     // were allowed.
@@ -81,9 +81,9 @@ fn what_fails_everywhere_and_ends_well_nowhere_is_not_tried_again_for_each_node(
     // The budget starts again after a resume, because the user has looked at the problem.
     let mut driver = driver.restarted();
     driver.put(Input::StartRun { by: "ben".into(), why: String::new() });
-    while driver.scheduler.state().mode == Mode::Going {
+    while driver.scheduler.state().mode == RunMode::Going {
         answer_all(&mut driver, |step, attempt| Input::Probed(step, attempt, needs()));
-        if driver.scheduler.state().mode == Mode::Going {
+        if driver.scheduler.state().mode == RunMode::Going {
             driver.tick();
         }
     }

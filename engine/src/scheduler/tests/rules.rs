@@ -5,7 +5,7 @@ use dsl::value::Value;
 
 use super::*;
 use crate::event::Outcome;
-use crate::scheduler::{Mode, Phase, StepState};
+use crate::scheduler::{AttemptPhase, RunMode, StepState};
 
 fn pausing() -> OnFailure {
     OnFailure::Pause("look at it".into())
@@ -50,7 +50,7 @@ fn a_step_whose_work_is_done_already_changes_nothing() {
 fn a_step_without_work_is_skipped_with_its_reason() {
     let plan = plan(
         pausing(),
-        &[Element::Step("a", |s| s.work = Work::NotNeeded("nothing to prepare".into())), step("b")],
+        &[Element::Step("a", |s| s.work = ExpectedWork::NotNeeded("nothing to prepare".into())), step("b")],
     );
     let driver = TestDriver::started(&plan);
     assert!(
@@ -271,7 +271,7 @@ fn an_interrupt_waits_for_a_change_to_be_taken_back_but_for_no_second_attempt() 
     let mut driver = TestDriver::started(&plan);
     driver.fail("a", Failure::last("broken"));
     driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
-    assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
+    assert_eq!(driver.scheduler.state().mode, RunMode::Stopping);
     driver.answer("a", |s, a| Input::Undone(s, a, Err(Failure::transient("no route"))));
     assert_eq!(driver.last(), &finished(Outcome::Paused));
     let mut driver = driver.restarted();
@@ -285,7 +285,7 @@ fn a_pause_lets_running_steps_end_and_begins_nothing_new() {
     let mut driver = TestDriver::started(&plan);
     driver.start("b");
     driver.fail("a", Failure::last("broken"));
-    assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
+    assert_eq!(driver.scheduler.state().mode, RunMode::Stopping);
     driver.back("a");
     driver.answer("b", |s, a| Input::Done(s, a, Value::None.into()));
     assert_eq!(driver.last(), &finished(Outcome::Paused));
@@ -416,7 +416,7 @@ fn a_failure_above_the_budget_pauses() {
     let mut driver = TestDriver::started(&plan);
     driver.fail("w1/x", Failure::last("broken"));
     driver.fail("w2/x", Failure::last("broken"));
-    assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
+    assert_eq!(driver.scheduler.state().mode, RunMode::Stopping);
     driver.start("w3/x");
     driver.back("w1/x");
     driver.back("w2/x");
@@ -551,7 +551,7 @@ fn the_first_interrupt_lets_running_steps_end() {
     let mut driver = TestDriver::started(&plan);
     driver.start("a");
     driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
-    assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
+    assert_eq!(driver.scheduler.state().mode, RunMode::Stopping);
     driver.answer("a", |s, a| Input::Done(s, a, Value::None.into()));
     assert_eq!(driver.paused(), "interrupted by ana");
     assert_eq!(driver.last(), &finished(Outcome::Paused));
@@ -580,12 +580,12 @@ fn the_second_interrupt_cancels_what_is_not_long_and_the_third_leaves() {
     driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
     driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
     assert_eq!(driver.asked(), ["cancel a 1"]);
-    assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
+    assert_eq!(driver.scheduler.state().mode, RunMode::Stopping);
     driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
     assert_eq!(driver.last(), &finished(Outcome::Paused));
     assert_eq!(driver.scheduler.poll_timeout(), None);
     let record = driver.scheduler.state().step(driver.id("b"));
-    assert_eq!((record.state, record.attempt), (StepState::Running { phase: Phase::Starting }, 1));
+    assert_eq!((record.state, record.attempt), (StepState::Running { phase: AttemptPhase::Starting }, 1));
 }
 
 #[test]

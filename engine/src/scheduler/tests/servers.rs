@@ -1,6 +1,6 @@
 //! Before a step takes a control plane node or a member of etcd away, the run asks the others.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 
 use super::*;
 use crate::inventory::{Inventory, Node};
@@ -28,7 +28,7 @@ fn reboot() -> Element {
 }
 
 fn command() -> Element {
-    Element::Step("work", |step| (step.kind, step.node) = (Kind::Command, Some("cp1".to_string())))
+    Element::Step("work", |step| (step.kind, step.node) = (VerbKind::Command, Some("cp1".to_string())))
 }
 
 fn stop_cp2() -> Element {
@@ -122,7 +122,7 @@ fn the_removal_of_a_member_waits_for_the_others() {
 fn a_server_that_the_plan_stops_counts_until_the_run_has_stopped_it() {
     let broken = || Some(with(&[("cp2", ServerSeverity::Member)]));
     assert!(!starts(&[reboot(), stop_cp2()], broken()));
-    let restore = Element::Step("restore", |step| step.kind = Kind::Restore);
+    let restore = Element::Step("restore", |step| step.kind = VerbKind::Restore);
     assert!(starts(&[reboot(), stop_cp2(), restore], broken()), "the restore repairs it");
     let mut driver = started(&[stop_cp2(), reboot()]);
     driver.start("stop");

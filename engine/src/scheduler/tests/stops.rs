@@ -4,7 +4,7 @@ use dsl::program::{HookEvent, HookSubject};
 
 use super::*;
 use crate::event::{HookEnd, Outcome};
-use crate::scheduler::Mode;
+use crate::scheduler::RunMode;
 use crate::stop::{StopAction, StopCause};
 
 /// Checks that no work starts after a person has asked for a rollback, unless the run has refused it.
@@ -144,9 +144,9 @@ fn an_abort_replaces_a_rollback_that_has_not_started() {
 #[test]
 fn the_next_process_does_what_on_failure_says_and_does_not_retry_the_step() {
     for (on_failure, mode) in [
-        (OnFailure::Pause(String::new()), Mode::Finished(Outcome::Paused)),
-        (OnFailure::Abort, Mode::Finished(Outcome::Failed)),
-        (OnFailure::Rollback, Mode::RollingBack),
+        (OnFailure::Pause(String::new()), RunMode::Finished(Outcome::Paused)),
+        (OnFailure::Abort, RunMode::Finished(Outcome::Failed)),
+        (OnFailure::Rollback, RunMode::RollingBack),
     ] {
         let mut driver = busy(on_failure);
         driver.work_fails("b");
@@ -188,7 +188,7 @@ fn the_first_signal_after_a_pause_cancels_no_step() {
     let mut driver = pausing();
     driver.put(pause(StopCause::Person));
     driver.put(sigterm());
-    assert_eq!(driver.scheduler.state().mode, Mode::Stopping);
+    assert_eq!(driver.scheduler.state().mode, RunMode::Stopping);
     driver.put(sigterm());
     assert_eq!(driver.last(), &Event::RunFinished { outcome: Outcome::Paused });
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::event::Outcome;
-use crate::scheduler::{Call, StepState};
+use crate::scheduler::{ActionCall, StepState};
 
 /// Returns a plan with one step. Another step undoes it.
 fn undone_by_a_step() -> Arc<Plan> {
@@ -24,7 +24,7 @@ fn retry() -> Input {
 }
 
 /// Returns the call of the last operation.
-fn call(driver: &TestDriver) -> Call {
+fn call(driver: &TestDriver) -> ActionCall {
     let operation = driver.operations.back().expect("an operation");
     driver.scheduler.calls(operation, &|_, _| false).unwrap().remove(0)
 }

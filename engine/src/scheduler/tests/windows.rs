@@ -3,7 +3,7 @@
 use super::*;
 use crate::event::Outcome;
 use crate::plan::Gate;
-use crate::scheduler::Mode;
+use crate::scheduler::RunMode;
 
 const NIGHT: &str = "daily 00:00-06:00 UTC";
 
@@ -80,7 +80,7 @@ fn a_run_that_waits_for_its_window_can_be_held_and_waits_again_when_it_is_resume
     let mut driver = by_day(&lanes());
     driver.ok("a");
     driver.put(Input::Interrupt { by: "ana".into(), why: String::new() });
-    assert_eq!(driver.scheduler.state().mode, Mode::Finished(Outcome::Paused));
+    assert_eq!(driver.scheduler.state().mode, RunMode::Finished(Outcome::Paused));
     assert!(!driver.scheduler.awaits_a_window());
     let mut driver = driver.restarted();
     driver.put(says(false, "tonight"));
@@ -184,7 +184,7 @@ fn who_is_asked_may_answer_by_day_what_begins_at_night() {
 fn nothing_waits_for_a_window_that_has_no_work_behind_it() {
     let mut plan = Arc::unwrap_or_clone(lanes());
     for step in &mut plan.steps {
-        step.work = Work::Done("it is there".into());
+        step.work = ExpectedWork::Done("it is there".into());
     }
     assert!(plan.needed_windows().is_empty());
     let mut driver = by_day(&Arc::new(plan));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use engine::event::Event;
 use engine::plan::StepId;
 use engine::problem::Failure;
-use engine::scheduler::{Mode, Scheduler};
+use engine::scheduler::{RunMode, Scheduler};
 use runtime::driver;
 use runtime::journal::{RunDir, lock_alone};
 use runtime::lock::Lock;
@@ -35,16 +35,16 @@ const VARIANTS: u64 = 12;
 
 /// The runs on a cluster.
 #[derive(Debug)]
-pub(super) struct History {
+pub(super) struct SimulationHistory {
     /// The run that created the cluster.
     pub(super) first: RunDir,
     /// The file of the first run, while this process has locked it.
     locked: Mutex<Option<File>>,
 }
 
-impl History {
-    pub(super) fn new(first: RunDir) -> Arc<History> {
-        Arc::new(History { first, locked: Mutex::default() })
+impl SimulationHistory {
+    pub(super) fn new(first: RunDir) -> Arc<SimulationHistory> {
+        Arc::new(SimulationHistory { first, locked: Mutex::default() })
     }
 
     /// Locks the cluster, unless this process has the lock. Fails if another process has it.
@@ -171,7 +171,8 @@ impl History {
             let until = turns[index + 1..].iter().find(|later| later.run == turn.run).map(|later| later.from);
             let run_id = name(turns, &turn.run);
             let ports = simulation.ports(&cluster);
-            let failed = Replay { saved, simulation, ports, run_id, from: turn.from, until }.run().await?;
+            let failed =
+                TurnReplay { saved, simulation, ports, run_id, from: turn.from, until }.run().await?;
 
             let Some((id, failure)) = failed.first() else { continue };
             let step = saved.stored.plan.step(*id);
@@ -226,7 +227,7 @@ async fn change_run(cluster: &Cluster, new: Option<&Simulation>) {
 }
 
 /// The repetition of a turn.
-struct Replay<'r> {
+struct TurnReplay<'r> {
     saved: &'r RunRecord,
     simulation: Simulation,
     ports: Ports,
@@ -237,7 +238,7 @@ struct Replay<'r> {
     until: Option<usize>,
 }
 
-impl Replay<'_> {
+impl TurnReplay<'_> {
     /// Returns the steps that succeeded in the turn, but fail now.
     async fn run(self) -> Result<Vec<(StepId, Failure)>> {
         let RunRecord { folder, stored, recorded, .. } = self.saved;
@@ -272,14 +273,14 @@ impl Replay<'_> {
         let scheduler = Scheduler::replay(plan, recorded.header.seed, earlier.iter().cloned());
         let failed = driver::rebuild(session, library::actions(), scheduler, &events).await;
         // A killed kup has not released its lock.
-        if self.until.is_some() || matches!(self.saved.state().mode, Mode::Finished(_)) {
+        if self.until.is_some() || matches!(self.saved.state().mode, RunMode::Finished(_)) {
             lock.release().await;
         }
         Ok(failed)
     }
 
     /// Returns the events before the turn, and those to repeat, with their times since the start of the turn.
-    fn events(&self) -> Result<(&[Timed], Vec<Timed>)> {
+    fn events(&self) -> Result<(&[TimedEvent], Vec<TimedEvent>)> {
         let all = &self.saved.recorded.events;
         let Some(own) = all.get(self.from..self.until.unwrap_or(all.len())) else {
             let error = Error::environment("its journal is too short to rebuild the simulated cluster");
@@ -295,4 +296,4 @@ impl Replay<'_> {
 }
 
 /// An event with its time in milliseconds.
-type Timed = (u64, Event);
+type TimedEvent = (u64, Event);

@@ -10,22 +10,22 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use dsl::CheckedProgram;
-use dsl::eval::Data;
+use dsl::eval::ValuesFileData;
 use dsl::value::Version;
-use dsl::written::{Desired, Written};
+use dsl::written::{WantedVersion, WrittenValue};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use toml::Spanned;
 
 use self::values::ClusterValues;
-use super::goals::{Drift, Goal};
+use super::goals::{ClusterDrift, ClusterGoal};
 use super::progress::ClusterLine;
-use super::target::{Chosen, FleetTarget, Open, WindowText};
+use super::target::{ChosenVersion, FleetTarget, Open, WindowText};
 use crate::escape::is_unsafe;
 use crate::files::loader;
 use crate::files::paths::{absolute, path_from, short};
 use crate::library::shipped;
-use crate::options::connection::AccessFlags;
+use crate::options::connection::ConnectionOptions;
 use crate::options::run::{is_extension_file, is_same_extension};
 use crate::options::sim::with_path;
 use crate::options::{GlobalOptions, RunOptions, sets, split_setting};
@@ -67,7 +67,7 @@ pub struct Fleet {
     /// The `--set` options of the command, which win over the files.
     pub(super) overrides: Vec<String>,
     /// The same parameters with the types that they have in the file.
-    given: Vec<(String, Data)>,
+    given: Vec<(String, ValuesFileData)>,
     libraries: Vec<PathBuf>,
     /// The folder of the file. Its relative paths start here.
     pub(super) folder: PathBuf,
@@ -90,7 +90,7 @@ pub struct Wave {
     /// The versions for which the file opens the gate.
     pub(super) open: Option<Open>,
     /// Its version, if the fleet has a `target`.
-    pub chosen: Option<Chosen>,
+    pub chosen: Option<ChosenVersion>,
 }
 
 /// A cluster of a fleet.
@@ -111,9 +111,9 @@ pub struct FleetCluster {
     /// The values from its own files.
     pub(super) values: ClusterValues,
     /// Its next action, if the fleet has a `target`.
-    pub(super) goal: Option<Goal>,
+    pub(super) goal: Option<ClusterGoal>,
     /// How it differs from the `target`.
-    pub(super) drift: Option<Drift>,
+    pub(super) drift: Option<ClusterDrift>,
 }
 
 /// How kup reaches a cluster. Without any of this, it is the context with the name of the cluster.
@@ -160,14 +160,14 @@ pub struct Jobs {
 /// The file, as it is written.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct FleetFile {
     name: Option<Spanned<String>>,
     playbook: Option<PathBuf>,
     #[serde(default)]
     with: Vec<PathBuf>,
-    target: Option<Spanned<Desired>>,
-    age: Option<Spanned<Written<Duration>>>,
-    bad: Option<Spanned<Vec<Written<Version>>>>,
+    target: Option<Spanned<WantedVersion>>,
+    age: Option<Spanned<WrittenValue<Duration>>>,
+    bad: Option<Spanned<Vec<WrittenValue<Version>>>>,
     releases: Option<Spanned<String>>,
     window: Option<Spanned<WindowText>>,
     #[serde(default)]
@@ -192,7 +192,7 @@ struct WaveTable {
     #[serde(default)]
     may_fail: usize,
     #[serde(default)]
-    soak: Written<Duration>,
+    soak: WrittenValue<Duration>,
     #[serde(default)]
     gate: bool,
     open: Option<Spanned<Open>>,
@@ -210,11 +210,11 @@ fn namespace<'d, D: Deserializer<'d>>(source: D) -> Result<String, D::Error> {
     Some(text).filter(|text| is_name(text) && text.len() <= MAX_CLUSTER_NAME).ok_or_else(wrong)
 }
 
-/// A mistake in the file: its position, the message and the hint.
-struct Mistake(usize, String, String);
+/// An error in the file: its position, the message and the hint.
+struct FleetFileError(usize, String, String);
 
-fn mistake<T>(at: usize, message: String, hint: impl Into<String>) -> Result<T, Mistake> {
-    Err(Mistake(at, message, hint.into()))
+fn mistake<T>(at: usize, message: String, hint: impl Into<String>) -> Result<T, FleetFileError> {
+    Err(FleetFileError(at, message, hint.into()))
 }
 
 /// Returns whether a text can be the name of a file, and of an object in Kubernetes.
@@ -223,7 +223,7 @@ fn is_name(text: &str) -> bool {
     !text.is_empty() && text.chars().all(plain) && !text.starts_with('-') && !text.ends_with('-')
 }
 
-fn check_name(what: &str, name: &Spanned<String>, longest: usize) -> Result<(), Mistake> {
+fn check_name(what: &str, name: &Spanned<String>, longest: usize) -> Result<(), FleetFileError> {
     let text = name.get_ref();
     // `-` separates the name of a fleet from those of its clusters, so that two fleets never have the same keys.
     let fits = is_name(text) && !(what == "fleet" && text.contains('-'));
@@ -243,7 +243,7 @@ fn check_name(what: &str, name: &Spanned<String>, longest: usize) -> Result<(), 
 }
 
 /// Returns the name of a fleet whose file does not have one.
-fn name_of(file: &Path) -> Result<Spanned<String>, Mistake> {
+fn name_of(file: &Path) -> Result<Spanned<String>, FleetFileError> {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
     let name = Spanned::new(0..0, stem.to_string());
     if check_name("fleet", &name, MAX_NAME).is_ok() {
@@ -259,7 +259,7 @@ fn name_of(file: &Path) -> Result<Spanned<String>, Mistake> {
 }
 
 /// Checks that a text does not change when it becomes part of a command line. The message calls it `shown`.
-fn check_text(at: usize, text: &str, shown: &str) -> Result<(), Mistake> {
+fn check_text(at: usize, text: &str, shown: &str) -> Result<(), FleetFileError> {
     match text.chars().any(|c| c == '\n' || is_unsafe(c)) {
         true => mistake(at, format!("`{}` must be a single line of plain text", shown.escape_debug()), ""),
         false => Ok(()),
@@ -271,8 +271,8 @@ impl Fleet {
     pub fn read(file: &Path) -> Result<Fleet> {
         let text = loader::read(file, "fleet file").map_err(|error| error.hint(FORMAT_HINT))?;
         let path = absolute(file)?;
-        let written: File = loader::toml(file, &text).map_err(|error| error.hint(FORMAT_HINT))?;
-        let fleet = written.fleet(file, path).map_err(|Mistake(at, message, hint)| {
+        let written: FleetFile = loader::toml(file, &text).map_err(|error| error.hint(FORMAT_HINT))?;
+        let fleet = written.fleet(file, path).map_err(|FleetFileError(at, message, hint)| {
             let line = text[..at].matches('\n').count() + 1;
             Error::usage(format!("`{}`, line {line}: {message}", file.display())).hint(hint)
         })?;
@@ -395,7 +395,7 @@ impl Fleet {
     pub(crate) fn run_args(&self, cluster: &FleetCluster) -> RunOptions {
         let valid = cluster.accepted.iter().filter(|acceptance| acceptance.expiry().is_none());
         let (accept, why) = valid.map(|one| (one.option(), one.reason())).unzip();
-        let AccessFlags { hosts, ssh, .. } = self.connection(cluster);
+        let ConnectionOptions { hosts, ssh, .. } = self.connection(cluster);
         let mut args = RunOptions { hosts, ssh, accept, why, ..self.args_of(cluster, &self.folder) };
         if let Some(goal) = &cluster.goal {
             args.set.clone_from(&goal.set);
@@ -409,17 +409,18 @@ impl Fleet {
     }
 
     /// Returns how kup reaches a cluster. Its table in the fleet file overrides its values file.
-    fn connection(&self, cluster: &FleetCluster) -> AccessFlags {
+    fn connection(&self, cluster: &FleetCluster) -> ConnectionOptions {
         let ClusterAccess { kubeconfig, context, ssh, hosts, ssh_config, .. } = cluster.access.clone();
-        let table = AccessFlags { kubeconfig, context, ssh, ssh_config, hosts, ..AccessFlags::default() };
+        let table =
+            ConnectionOptions { kubeconfig, context, ssh, ssh_config, hosts, ..ConnectionOptions::default() };
         let (table, file) = (table.resolved(&self.folder), cluster.values.connection.clone());
-        AccessFlags {
+        ConnectionOptions {
             kubeconfig: table.kubeconfig.or(file.kubeconfig),
             context: table.context.or(file.context),
             ssh: table.ssh.or(file.ssh),
             ssh_config: table.ssh_config.or(file.ssh_config),
             hosts: table.hosts.or(file.hosts),
-            ..AccessFlags::default()
+            ..ConnectionOptions::default()
         }
     }
 
@@ -428,9 +429,9 @@ impl Fleet {
         if cluster.access.sim.is_some() {
             return GlobalOptions { state_dir: global.state_dir.clone(), ..GlobalOptions::default() };
         }
-        let AccessFlags { kubeconfig, context, ssh_config, .. } = self.connection(cluster);
+        let ConnectionOptions { kubeconfig, context, ssh_config, .. } = self.connection(cluster);
         let file = cluster.values.file.as_ref().map(|file| path_from(&self.folder, file));
-        let in_file = AccessFlags { with: Vec::new(), ..cluster.values.connection.clone() };
+        let in_file = ConnectionOptions { with: Vec::new(), ..cluster.values.connection.clone() };
         let is_by_name = kubeconfig.is_none() && context.is_none();
         GlobalOptions {
             context: context.or_else(|| is_by_name.then(|| cluster.name.clone())),
@@ -500,15 +501,15 @@ impl Acceptance {
     }
 }
 
-impl File {
+impl FleetFile {
     /// Checks the content. `path` is the absolute path of the file.
-    fn fleet(self, file: &Path, path: PathBuf) -> Result<Fleet, Mistake> {
+    fn fleet(self, file: &Path, path: PathBuf) -> Result<Fleet, FleetFileError> {
         let name = self.name.clone().map_or_else(|| name_of(file), Ok)?;
         check_name("fleet", &name, MAX_NAME)?;
         if self.wave.is_empty() {
             return mistake(0, "the fleet has no waves".to_string(), FORMAT_HINT);
         }
-        let given: Vec<(String, Data)> =
+        let given: Vec<(String, ValuesFileData)> =
             self.set.iter().map(|(name, value)| parameters::read(name, value)).collect::<Result<_, _>>()?;
         self.check_clusters(&waves_by_cluster(&self.wave)?)?;
         let target = self.target(name.get_ref())?;
@@ -533,7 +534,7 @@ impl File {
     }
 
     /// Checks the tables `cluster` and `accept`.
-    fn check_clusters(&self, wave_of: &HashMap<String, String>) -> Result<(), Mistake> {
+    fn check_clusters(&self, wave_of: &HashMap<String, String>) -> Result<(), FleetFileError> {
         let must_exist = |cluster: &Spanned<String>| {
             if wave_of.contains_key(cluster.get_ref()) {
                 return Ok(());
@@ -600,7 +601,7 @@ fn extensions(with: &[PathBuf], folder: &Path) -> impl Iterator<Item = PathBuf> 
 }
 
 /// Checks the names of the waves and of their clusters. Returns the wave of each cluster.
-fn waves_by_cluster(waves: &[WaveTable]) -> Result<HashMap<String, String>, Mistake> {
+fn waves_by_cluster(waves: &[WaveTable]) -> Result<HashMap<String, String>, FleetFileError> {
     let mut wave_of: HashMap<String, String> = HashMap::new();
     for (i, wave) in waves.iter().enumerate() {
         check_name("wave", &wave.name, MAX_NAME)?;

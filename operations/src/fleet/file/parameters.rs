@@ -2,14 +2,14 @@
 
 use std::path::PathBuf;
 
-use dsl::eval::{Data, read_data};
+use dsl::eval::{ValuesFileData, read_data};
 use dsl::program::{ExprKind, Program};
 use dsl::value::{Secret, Type};
 use engine::params::GivenValue;
 use runtime::credentials;
 use toml::Spanned;
 
-use super::{Fleet, Mistake, check_text, mistake};
+use super::{Fleet, FleetFileError, check_text, mistake};
 use crate::options::{RunOptions, split_setting};
 use crate::plan::request::playbook_dir;
 use crate::plan::{params, url_credentials};
@@ -18,7 +18,10 @@ use crate::upgrade::parameter;
 use crate::{Error, Exit, Result};
 
 /// Reads a parameter. A message does not quote the value, which can be a password.
-pub(super) fn read(name: &Spanned<String>, value: &toml::Value) -> Result<(String, Data), Mistake> {
+pub(super) fn read(
+    name: &Spanned<String>,
+    value: &toml::Value,
+) -> Result<(String, ValuesFileData), FleetFileError> {
     let at = name.span().start;
     let data = params::data(value.clone()).or_else(|why| mistake(at, format!("`set.{name}` {why}"), ""))?;
     credentials::learn(name.get_ref(), &params::untyped(&data));
@@ -27,26 +30,31 @@ pub(super) fn read(name: &Spanned<String>, value: &toml::Value) -> Result<(Strin
 }
 
 /// Returns a parameter for `--set`.
-pub(super) fn pair(name: &str, data: &Data) -> String {
+pub(super) fn pair(name: &str, data: &ValuesFileData) -> String {
     match data {
-        Data::Text(text) => format!("{name}={text}"),
-        Data::Bool(_) | Data::Number(_) | Data::List(_) | Data::Record(_) => {
+        ValuesFileData::Text(text) => format!("{name}={text}"),
+        ValuesFileData::Bool(_)
+        | ValuesFileData::Number(_)
+        | ValuesFileData::List(_)
+        | ValuesFileData::Record(_) => {
             format!("{name}={}", literal(data))
         }
     }
 }
 
 /// Writes a value as in a playbook.
-fn literal(data: &Data) -> String {
+fn literal(data: &ValuesFileData) -> String {
     match data {
-        Data::Bool(yes) => yes.to_string(),
-        Data::Number(number) => number.to_string(),
-        Data::Text(text) => {
+        ValuesFileData::Bool(yes) => yes.to_string(),
+        ValuesFileData::Number(number) => number.to_string(),
+        ValuesFileData::Text(text) => {
             format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"").replace("${", r"\${"))
         }
-        Data::List(items) => format!("[{}]", items.iter().map(literal).collect::<Vec<_>>().join(", ")),
-        Data::Record(fields) => match fields.first() {
-            Some((source, Data::Text(of)))
+        ValuesFileData::List(items) => {
+            format!("[{}]", items.iter().map(literal).collect::<Vec<_>>().join(", "))
+        }
+        ValuesFileData::Record(fields) => match fields.first() {
+            Some((source, ValuesFileData::Text(of)))
                 if fields.len() == 1 && Secret::of(source, of.clone()).is_some() =>
             {
                 format!("{source}(\"{of}\")")
@@ -69,7 +77,7 @@ impl Fleet {
             compile::read(&file.unwrap_or_default(), &path, &with)
         });
         let values = self.set.iter().filter_map(|pair| split_setting(pair));
-        let values: params::Given =
+        let values: params::GivenValues =
             values.map(|(name, text)| (name.to_string(), GivenValue::set(text))).collect();
         let file = self.file.display();
         let mut known = Vec::new();
@@ -83,7 +91,7 @@ impl Fleet {
         for (name, data) in &self.given {
             let wrong = |why: &str| Error::new(Exit::Blocked, format!("`{file}`: `set.{name}`: {why}"));
             for param in known.iter().filter(|param| param.name == *name) {
-                if matches!(data, Data::List(_) | Data::Record(_)) {
+                if matches!(data, ValuesFileData::List(_) | ValuesFileData::Record(_)) {
                     read_data(data, &param.ty).map_err(|why| wrong(&why))?;
                 } else if param.ty.is_secret() {
                     values[name].value(&param.ty).map_err(|why| wrong(&why))?;

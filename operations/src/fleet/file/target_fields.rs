@@ -3,15 +3,15 @@
 use stdlib::release::patches::DEFAULT_AGE;
 use toml::Spanned;
 
-use super::{File, Mistake, mistake};
+use super::{FleetFile, FleetFileError, mistake};
 use crate::fleet::target::{FleetTarget, Open};
 
 /// With a `target`, a key also has the version, such as `-v1-36-12`. This much is left for the two names.
 const MAX_NAMES_WITH_TARGET: usize = 52;
 
-impl File {
+impl FleetFile {
     /// Returns the target of the fleet with this name, if the file has one.
-    pub(super) fn target(&self, fleet: &str) -> Result<Option<FleetTarget>, Mistake> {
+    pub(super) fn target(&self, fleet: &str) -> Result<Option<FleetTarget>, FleetFileError> {
         let Some(wanted) = &self.target else {
             let hint = "add `target = \"v1.36\"` above the waves, instead of `set.target`";
             let needs = |(field, at)| mistake(at, format!("{field} needs a `target`"), hint);

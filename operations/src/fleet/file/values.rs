@@ -3,12 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use dsl::program::{Program, TARGET, WINDOW};
-use dsl::written::Desired;
+use dsl::written::WantedVersion;
 
 use super::{Fleet, FleetCluster, extensions};
 use crate::files::paths::path_from;
 use crate::fleet::target::WindowText;
-use crate::options::connection::AccessFlags;
+use crate::options::connection::ConnectionOptions;
 use crate::options::{GlobalOptions, RunOptions};
 use crate::plan::accept::{self, Acceptance};
 use crate::plan::{params, values_connection};
@@ -21,7 +21,7 @@ pub(crate) struct ClusterValues {
     /// The values file, as the fleet file names it.
     pub(crate) file: Option<PathBuf>,
     /// Its connection and its extensions.
-    pub(super) connection: AccessFlags,
+    pub(super) connection: ConnectionOptions,
     /// Its accepted findings.
     pub(crate) accepted: Vec<Acceptance>,
     /// The settings to which it or one of the cluster's extensions gives a value.
@@ -57,8 +57,9 @@ impl Fleet {
 
         // The fleet chooses one version for all clusters, so it cannot obey another one.
         if let Some((fleet, own)) = self.target.as_ref().zip(text_of(TARGET)) {
-            let agrees = |own: Desired| own == fleet.wanted || own == Desired::Minor(fleet.wanted.minor());
-            if !Desired::read(own).is_ok_and(agrees) {
+            let agrees =
+                |own: WantedVersion| own == fleet.wanted || own == WantedVersion::Minor(fleet.wanted.minor());
+            if !WantedVersion::read(own).is_ok_and(agrees) {
                 return Err(wrong(format!("`target` is {own}, but the fleet has another one"))
                     .hint("remove `target` from this file, or the cluster from its wave"));
             }
@@ -73,7 +74,7 @@ impl Fleet {
         let (connection, _) =
             values_connection::read_for(file, &GlobalOptions::default(), is_simulated, params)?;
         cluster.values.connection = if is_simulated {
-            AccessFlags { with: connection.with, ..AccessFlags::default() }
+            ConnectionOptions { with: connection.with, ..ConnectionOptions::default() }
         } else {
             connection
         };

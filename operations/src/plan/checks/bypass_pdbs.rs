@@ -1,6 +1,6 @@
 //! Shows the cost of `bypass_pdbs`.
 
-use stdlib::drain_forecast::{Bypass, Impact};
+use stdlib::drain_forecast::{BypassedPdb, WorkloadImpact};
 
 use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
@@ -9,7 +9,7 @@ use crate::wording::first_of;
 /// Returns a warning for each bypassed PDB.
 pub(super) fn warnings(review: &PlanReview) -> Vec<PlanIssue> {
     let mut all = Vec::new();
-    for Bypass { budget, operator, workloads } in &review.forecast.drains.bypassed {
+    for BypassedPdb { budget, operator, workloads } in &review.forecast.drains.bypassed {
         let mut text = "bypassed, so kup deletes its pods one at a time".to_string();
         if let Some(operator) = operator {
             text += &format!(", without waiting for {operator} to move them");
@@ -22,7 +22,7 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<PlanIssue> {
     all
 }
 
-fn cost(Impact { workload, before, lowest, node, until_back, .. }: &Impact) -> String {
+fn cost(WorkloadImpact { workload, before, lowest, node, until_back, .. }: &WorkloadImpact) -> String {
     let until = if *until_back { format!(" until {node} is back") } else { String::new() };
     match lowest {
         0 => format!("{workload} will be down{until}"),

@@ -5,10 +5,10 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::program::{FIRST_WORKERS, Program};
 use engine::inventory::Inventory;
-use engine::params::{GivenValue, Origin};
+use engine::params::{GivenValue, ValueOrigin};
 use engine::plan::{Lanes, Plan, ScopeId};
 use indexmap::IndexSet;
-use stdlib::os::Risk;
+use stdlib::os::UpdateRisk;
 
 /// Returns the lanes that will probably be the canaries. The run passes over a node that turns out to have no work.
 pub fn expected(plan: &Plan, each: &Lanes) -> Vec<ScopeId> {
@@ -18,7 +18,7 @@ pub fn expected(plan: &Plan, each: &Lanes) -> Vec<ScopeId> {
 
     let mut with_work = HashSet::new();
     for step in plan.steps.iter().filter(|step| step.changes()) {
-        if !step.maybe || Risk::of_step(step).is_some() {
+        if !step.maybe || UpdateRisk::of_step(step).is_some() {
             with_work.extend(plan.around(step.scope));
         }
     }
@@ -41,8 +41,9 @@ pub(in crate::plan) fn first_workers(
     }
 
     let risks =
-        plan.steps.iter().filter_map(|step| Some((plan.outer_lane(step.scope)?, Risk::of_step(step)?)));
-    let risks: HashMap<ScopeId, Risk> = risks.filter(|(_, risk)| *risk > Risk::Ordinary).collect();
+        plan.steps.iter().filter_map(|step| Some((plan.outer_lane(step.scope)?, UpdateRisk::of_step(step)?)));
+    let risks: HashMap<ScopeId, UpdateRisk> =
+        risks.filter(|(_, risk)| *risk > UpdateRisk::Ordinary).collect();
     let is_worker = |lane: &ScopeId| {
         plan.node_of(*lane).and_then(|name| inventory.nodes.get(name)).is_some_and(|node| !node.control_plane)
     };
@@ -58,6 +59,6 @@ pub(in crate::plan) fn first_workers(
         }
     }
 
-    let origin = Origin::Playbook("riskiest OS update".to_string());
+    let origin = ValueOrigin::Playbook("riskiest OS update".to_string());
     (!chosen.is_empty()).then(|| GivenValue { origin, ..GivenValue::set(Vec::from_iter(chosen).join(",")) })
 }

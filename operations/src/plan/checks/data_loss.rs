@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
-use stdlib::drain_forecast::{Loss, LossDecision, LossKind, Losses, is_refusal};
+use stdlib::drain_forecast::{DrainLosses, LossDecision, LossKind, WorkloadLoss, is_refusal};
 
 use crate::plan::issue::{Affected, PlanIssue, Topic};
 use crate::plan::review::PlanReview;
@@ -13,9 +13,10 @@ use crate::wording::count;
 const WAIT: &str = "`--set job_wait=1h` makes each drain wait for these pods to finish; `job_selector` selects them by label";
 
 /// Returns the warnings that JSON lists for the losses which the user has chosen.
-pub(crate) fn chosen(losses: &Losses, plan: &Plan) -> Vec<PlanIssue> {
+pub(crate) fn chosen(losses: &DrainLosses, plan: &Plan) -> Vec<PlanIssue> {
     let chosen = losses.with(LossDecision::Allowed).into_iter().filter(|loss| loss.is_chosen_in(plan));
-    let (data, work): (Vec<&Loss>, Vec<&Loss>) = chosen.partition(|loss| loss.kind == LossKind::EmptyDirs);
+    let (data, work): (Vec<&WorkloadLoss>, Vec<&WorkloadLoss>) =
+        chosen.partition(|loss| loss.kind == LossKind::EmptyDirs);
     emptydirs(&data).into_iter().chain(lost_work(&work)).collect()
 }
 
@@ -23,8 +24,9 @@ pub(crate) fn chosen(losses: &Losses, plan: &Plan) -> Vec<PlanIssue> {
 pub(super) fn warnings(review: &PlanReview) -> Vec<PlanIssue> {
     let (losses, plan) = (&review.forecast.drains.losses, &review.plan);
     let allowed = losses.with(LossDecision::Allowed).into_iter().filter(|loss| !loss.is_chosen_in(plan));
-    let (data, work): (Vec<&Loss>, Vec<&Loss>) = allowed.partition(|loss| loss.kind == LossKind::EmptyDirs);
-    let (machines, work): (Vec<&Loss>, Vec<&Loss>) =
+    let (data, work): (Vec<&WorkloadLoss>, Vec<&WorkloadLoss>) =
+        allowed.partition(|loss| loss.kind == LossKind::EmptyDirs);
+    let (machines, work): (Vec<&WorkloadLoss>, Vec<&WorkloadLoss>) =
         work.into_iter().partition(|loss| loss.kind == LossKind::Machine);
     [emptydirs(&data), lost_work(&work), shut_down(&machines), may_pause(losses)]
         .into_iter()
@@ -32,7 +34,7 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<PlanIssue> {
         .collect()
 }
 
-fn emptydirs(losses: &[&Loss]) -> Option<PlanIssue> {
+fn emptydirs(losses: &[&WorkloadLoss]) -> Option<PlanIssue> {
     let fix = |finding: &str| {
         format!(
             "back up the data or confirm that you do not need it, then record that with `--accept {finding} --why \"...\"`"
@@ -55,7 +57,7 @@ fn emptydirs(losses: &[&Loss]) -> Option<PlanIssue> {
     Some(group(Topic::DataLoss, losses, text)?.with_fix(fix("data-loss")))
 }
 
-fn lost_work(losses: &[&Loss]) -> Option<PlanIssue> {
+fn lost_work(losses: &[&WorkloadLoss]) -> Option<PlanIssue> {
     let mut fixes = Vec::new();
     if losses.iter().any(|loss| loss.ends_by_itself) {
         fixes.push(WAIT);
@@ -81,7 +83,7 @@ fn lost_work(losses: &[&Loss]) -> Option<PlanIssue> {
     Some(reason.with_fix(fixes.join("; ")))
 }
 
-fn shut_down(machines: &[&Loss]) -> Option<PlanIssue> {
+fn shut_down(machines: &[&WorkloadLoss]) -> Option<PlanIssue> {
     let text =
         "drains shut down virtual machines that have no eviction strategy or cannot migrate".to_string();
     let fix = "set `evictionStrategy: LiveMigrate` on them, or shut them down yourself before the run";
@@ -89,7 +91,7 @@ fn shut_down(machines: &[&Loss]) -> Option<PlanIssue> {
 }
 
 /// Names the Jobs that a drain cannot evict if they outlast its wait.
-fn may_pause(losses: &Losses) -> Option<PlanIssue> {
+fn may_pause(losses: &DrainLosses) -> Option<PlanIssue> {
     let mut jobs = losses.with(LossDecision::Awaited);
     jobs.retain(|loss| !loss.final_cause.is_empty());
     let text = "the run pauses if one of these Jobs outlasts the wait, because an eviction could fail it permanently";
@@ -98,7 +100,7 @@ fn may_pause(losses: &Losses) -> Option<PlanIssue> {
 }
 
 /// Returns one reason for some losses, or `None` if there are none.
-fn group(topic: Topic, losses: &[&Loss], text: String) -> Option<PlanIssue> {
+fn group(topic: Topic, losses: &[&WorkloadLoss], text: String) -> Option<PlanIssue> {
     if losses.is_empty() {
         return None;
     }
@@ -106,11 +108,11 @@ fn group(topic: Topic, losses: &[&Loss], text: String) -> Option<PlanIssue> {
 }
 
 /// Returns an entry for each loss. The oldest work comes first.
-pub(crate) fn entries(losses: &[&Loss]) -> Vec<Affected> {
+pub(crate) fn entries(losses: &[&WorkloadLoss]) -> Vec<Affected> {
     let mut losses = losses.to_vec();
     losses.sort_by_key(|loss| Reverse(if loss.kind == LossKind::EmptyDirs { None } else { loss.age }));
 
-    let entry = |loss: &Loss| Affected {
+    let entry = |loss: &WorkloadLoss| Affected {
         workload: loss.workload.clone(),
         text: match loss.final_cause.as_str() {
             "" => loss.details(),
@@ -122,7 +124,7 @@ pub(crate) fn entries(losses: &[&Loss]) -> Vec<Affected> {
 }
 
 /// Replaces the refusals of single drains by one for the whole plan, because one decision answers them all.
-pub(crate) fn join_refusals(failures: &mut Vec<(StepId, Failure)>, losses: &Losses) {
+pub(crate) fn join_refusals(failures: &mut Vec<(StepId, Failure)>, losses: &DrainLosses) {
     let Some(whole) = losses.refusal() else { return };
     let Some((first, failure)) = failures.iter_mut().find(|(_, failure)| is_refusal(&failure.hint)) else {
         return;

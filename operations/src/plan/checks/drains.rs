@@ -1,20 +1,20 @@
 //! Describes the forecast of the drains: which nodes are slow or blocked, why, and what to change.
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::inventory::Inventory;
 use engine::plan::{self, Plan};
 use engine::problem::{Advice, Failure, Finding, Remedy};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::drain_forecast::{
-    BetterOrder, Danger, DangerKind, DrainForecast, DrainVerdict, ForecastShortage, Impact, PlanForecast,
-    for_the_run, is_refusal, is_repair,
+    BetterOrder, DangerKind, DrainForecast, DrainVerdict, ForecastShortage, PlanForecast, PredictedDanger,
+    WorkloadImpact, for_the_run, is_refusal, is_repair,
 };
 
 use stdlib::checks::nameless;
 use stdlib::finding::{
     DISRUPTION_BUDGET, NO_OTHER_NODE, PREDICTED_PAUSE, SHARED_BUDGET, blocks_drains, is_about_budget,
 };
-use stdlib::preflight::of_plan::Issue;
+use stdlib::preflight::of_plan::StepFinding;
 
 use super::in_place;
 use crate::plan::failed_checks::FailedChecks;
@@ -24,7 +24,7 @@ use crate::wording::first_of;
 
 /// Several nodes whose drains are described in one line.
 #[derive(Default)]
-struct Group<'f> {
+struct DrainGroup<'f> {
     nodes: IndexSet<&'f str>,
     pods: IndexSet<&'f str>,
     budgets: IndexSet<&'f str>,
@@ -34,7 +34,7 @@ struct Group<'f> {
     then: IndexMap<&'f str, &'f ForecastShortage>,
 }
 
-impl Group<'_> {
+impl DrainGroup<'_> {
     /// Returns what helps, and what it costs.
     fn advice(&self) -> Advice {
         let fix = for_the_run(&self.fix);
@@ -68,9 +68,13 @@ pub(crate) fn certain_pauses(review: &PlanReview) -> Vec<&Advice> {
 }
 
 /// Returns a finding for each cause that is certain to stop the run.
-pub(crate) fn certain_failures(plan: &Plan, inventory: &Inventory, drains: &PlanForecast) -> Vec<Issue> {
+pub(crate) fn certain_failures(
+    plan: &Plan,
+    inventory: &Inventory,
+    drains: &PlanForecast,
+) -> Vec<StepFinding> {
     let skips_budgets = plan.acceptance("check-disruption-budgets").is_some();
-    let has_check = plan.steps.iter().any(|step| step.kind == Kind::DrainCheck);
+    let has_check = plan.steps.iter().any(|step| step.kind == VerbKind::DrainCheck);
     if let Some(why) = &drains.failure
         && (has_check && !skips_budgets && !is_repair(plan, inventory))
         && let Some(step) = plan.ids().find(|id| plan.step(*id).drains() && plan.step(*id).changes())
@@ -79,7 +83,7 @@ pub(crate) fn certain_failures(plan: &Plan, inventory: &Inventory, drains: &Plan
         finding.kind = "check-disruption-budgets".into();
         let hint =
             "try again, or check the PDBs yourself and add `--accept check-disruption-budgets --why \"...\"`";
-        return vec![Issue { step, refuses: true, finding: finding.with_hint(hint) }];
+        return vec![StepFinding { step, refuses: true, finding: finding.with_hint(hint) }];
     }
 
     let is_accepted = |budget: &str| plan.acceptance(&NO_OTHER_NODE.at(budget, "").name()).is_some();
@@ -96,16 +100,18 @@ pub(crate) fn certain_failures(plan: &Plan, inventory: &Inventory, drains: &Plan
             [budget] => DISRUPTION_BUDGET.at(budget, text),
             [budget, ..] => SHARED_BUDGET.at(budget.split('/').next().unwrap_or_default(), text),
         };
-        all.entry(finding.name()).or_insert(Issue { step, refuses: true, finding });
+        all.entry(finding.name()).or_insert(StepFinding { step, refuses: true, finding });
     }
 
     // A check already shows the acceptances that it has used.
     all.retain(|name, _| !plan.acceptance(name).is_some_and(|accepted| accepted.found));
     let pauses = drains.dangers.iter().filter_map(|danger| Some((danger.stops?, of_danger(danger))));
-    all.into_values().chain(pauses.map(|(step, finding)| Issue { step, refuses: true, finding })).collect()
+    all.into_values()
+        .chain(pauses.map(|(step, finding)| StepFinding { step, refuses: true, finding }))
+        .collect()
 }
 
-fn of_danger(Danger { workload, text, fix, .. }: &Danger) -> Finding {
+fn of_danger(PredictedDanger { workload, text, fix, .. }: &PredictedDanger) -> Finding {
     PREDICTED_PAUSE.at(workload, format!("{workload}: {text}")).with_hint(fix)
 }
 
@@ -128,7 +134,7 @@ pub(crate) fn advise_on_budgets(
         let mut is_changed = false;
         for finding in &mut failure.findings {
             let advice: Vec<Advice> =
-                groups.values().filter(|group| group.is_found_by(finding)).map(Group::advice).collect();
+                groups.values().filter(|group| group.is_found_by(finding)).map(DrainGroup::advice).collect();
             if !advice.is_empty() {
                 finding.hint = Advice::join(advice.iter().chain([&without_drain]));
                 is_changed = true;
@@ -207,7 +213,7 @@ pub(super) fn stopped_workloads(review: &PlanReview) -> Vec<PlanIssue> {
         .workloads
         .iter()
         .filter(|workload| workload.at_worst == 0 && workload.before > 1 && !workload.stays);
-    let (certain, possible): (Vec<&Impact>, Vec<&Impact>) =
+    let (certain, possible): (Vec<&WorkloadImpact>, Vec<&WorkloadImpact>) =
         stopped.partition(|workload| workload.lowest == 0);
 
     let mut all = Vec::new();
@@ -261,8 +267,8 @@ pub fn order_line(order: &BetterOrder) -> String {
 }
 
 /// Groups the causes of the drains with a verdict, by their text and by what to do.
-fn groups(drains: &[DrainForecast], verdict: DrainVerdict) -> IndexMap<(&str, &str), Group<'_>> {
-    let mut groups: IndexMap<_, Group<'_>> = IndexMap::new();
+fn groups(drains: &[DrainForecast], verdict: DrainVerdict) -> IndexMap<(&str, &str), DrainGroup<'_>> {
+    let mut groups: IndexMap<_, DrainGroup<'_>> = IndexMap::new();
     for drain in drains.iter().filter(|drain| drain.verdict == verdict) {
         for cause in &drain.causes {
             let group = groups.entry((cause.text.as_str(), &*cause.fix)).or_default();
@@ -283,7 +289,7 @@ fn groups(drains: &[DrainForecast], verdict: DrainVerdict) -> IndexMap<(&str, &s
 }
 
 /// Describes the workloads that are short of pods after the proposed change, or returns `None` if there are none.
-fn cost(group: &Group<'_>) -> Option<String> {
+fn cost(group: &DrainGroup<'_>) -> Option<String> {
     let describe = |short: &&ForecastShortage| {
         let ForecastShortage { workload, ready, wanted, why, cordoned, .. } = short;
         let until = match (why.as_str(), cordoned.as_str()) {
@@ -297,28 +303,28 @@ fn cost(group: &Group<'_>) -> Option<String> {
     (!workloads.is_empty()).then(|| first_of(&workloads))
 }
 
-fn node_names(group: &Group<'_>) -> String {
+fn node_names(group: &DrainGroup<'_>) -> String {
     plan::names(&group.nodes.iter().copied().collect::<Vec<&str>>())
 }
 
 #[cfg(test)]
 mod tests {
-    use stdlib::drain_forecast::Delay;
+    use stdlib::drain_forecast::DelayCause;
 
     use super::*;
 
-    fn drain(node: &str, verdict: DrainVerdict, causes: Vec<Delay>) -> DrainForecast {
+    fn drain(node: &str, verdict: DrainVerdict, causes: Vec<DelayCause>) -> DrainForecast {
         DrainForecast { node: node.to_string(), verdict, causes, ..DrainForecast::default() }
     }
 
-    fn cause(text: &str, pod: &str, fix: &str) -> Delay {
+    fn cause(text: &str, pod: &str, fix: &str) -> DelayCause {
         let fix = Advice::with_remedies(fix, vec![engine::problem::Remedy::Shell { command: fix.into() }]);
-        Delay {
+        DelayCause {
             text: text.into(),
             pods: vec![pod.into()],
             fix,
             stops: Some(plan::StepId(0)),
-            ..Delay::default()
+            ..DelayCause::default()
         }
     }
 

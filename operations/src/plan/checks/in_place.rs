@@ -3,13 +3,13 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::{Kind, Property};
+use dsl::program::{VerbKind, VerbProperty};
 use dsl::value::Value;
 use engine::check::Check;
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::Inventory;
 use engine::law::{Law, Violation};
-use engine::plan::{Plan, ProbeResult, StepId, Work};
+use engine::plan::{ExpectedWork, Plan, ProbeResult, StepId};
 use engine::problem::{Advice, Failure, Remedy};
 use stdlib::args::{K3sArgs, VerbArgs};
 
@@ -29,8 +29,8 @@ pub(super) fn alternative(plan: &Plan, inventory: &Inventory) -> &'static str {
     let Some(target) = plan.target() else { return "" };
     let mut kubelets = inventory.nodes.values().filter_map(|node| node.kubelet.as_ref());
     let is_patch = kubelets.all(|kubelet| kubelet.minor() == target.minor() && kubelet <= target);
-    let needs_drain =
-        plan.is_set("container_runtime") || plan.steps.iter().any(|step| Name::Kernel.is_in(&step.ensures));
+    let needs_drain = plan.is_set("container_runtime")
+        || plan.steps.iter().any(|step| ClaimName::Kernel.is_in(&step.ensures));
     if is_patch && !needs_drain && plan.params.get(SETTING) == Some(&Value::Bool(false)) {
         return "a patch needs no drain with `--set in_place=true`";
     }
@@ -44,12 +44,12 @@ pub(crate) fn keep_runtimes(plan: &mut Plan, probes: &HashMap<StepId, ProbeResul
         return;
     }
     for (id, step) in plan.ids().zip(&mut plan.steps) {
-        if step.kind == Kind::Restart
-            && step.has(Property::RestartsRuntime)
+        if step.kind == VerbKind::Restart
+            && step.has(VerbProperty::RestartsRuntime)
             && step.work.is_wanted()
             && let Some(Ok(Check::Done(note))) = probes.get(&id)
         {
-            step.work = Work::Done(note.clone());
+            step.work = ExpectedWork::Done(note.clone());
         }
     }
 }
@@ -81,9 +81,9 @@ pub(super) fn warning(review: &PlanReview) -> Vec<PlanIssue> {
     let mut drained = HashSet::new();
     let mut upgraded = HashSet::new();
     for step in &plan.steps {
-        drained.extend(Name::Drained.subject_in(&step.ensures));
+        drained.extend(ClaimName::Drained.subject_in(&step.ensures));
         if step.changes() {
-            upgraded.extend(Name::KubeletInstalled.subject_in(&step.ensures));
+            upgraded.extend(ClaimName::KubeletInstalled.subject_in(&step.ensures));
         }
     }
     let nodes = upgraded.difference(&drained).count();

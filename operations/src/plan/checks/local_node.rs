@@ -2,17 +2,17 @@
 
 use std::collections::HashSet;
 
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::plan::Step;
-use engine::plan::effects::{Certainty, Change};
+use engine::plan::effects::{Certainty, HostChange};
 use runtime::{local_files, pod};
 use stdlib::inventory;
 
 use crate::plan::issue::{PlanIssue, Topic};
-use crate::plan::planning::Planned;
+use crate::plan::planning::ProbedPlan;
 
 /// Warns if the plan can reboot the node that kup is running on.
-pub(crate) async fn warning(planned: &Planned) -> Option<PlanIssue> {
+pub(crate) async fn warning(planned: &ProbedPlan) -> Option<PlanIssue> {
     // The drain moves kup's pod to another node, where the run continues.
     if pod::uid().is_some() {
         return None;
@@ -33,10 +33,10 @@ pub(crate) async fn warning(planned: &Planned) -> Option<PlanIssue> {
 }
 
 /// Returns the steps that can reboot their node, including the user's commands.
-fn reboots(planned: &Planned) -> impl Iterator<Item = &Step> {
+fn reboots(planned: &ProbedPlan) -> impl Iterator<Item = &Step> {
     planned.plan.steps.iter().filter(|step| step.changes()).filter(|step| {
-        Name::Kernel.is_in(&step.ensures)
-            || local_files::effects(step, &planned.session.playbook_dir).does(Change::Reboot)
+        ClaimName::Kernel.is_in(&step.ensures)
+            || local_files::effects(step, &planned.session.playbook_dir).does(HostChange::Reboot)
                 == Certainty::Yes
     })
 }

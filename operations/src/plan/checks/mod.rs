@@ -27,7 +27,7 @@ pub(super) mod urls;
 
 use self::duplicate_findings::ReportedFindings;
 use super::issue::{IssueSource, Level, PlanIssue, Topic};
-use super::maintenance_windows::{self, Overrun};
+use super::maintenance_windows::{self, WindowOverrun};
 use super::request::RunRequest;
 use super::review::PlanReview;
 use super::unused_settings::shadows_window;
@@ -103,7 +103,7 @@ fn of_windows(request: &RunRequest, review: &PlanReview) -> Vec<PlanIssue> {
         let text = "the playbook's `param window` shadows the maintenance window, so changes do not wait";
         all.push(PlanIssue::new(Topic::Other, "window", text).with_fix("remove or rename it"));
     }
-    if let Some(Overrun { window, text, is_parameter }) =
+    if let Some(WindowOverrun { window, text, is_parameter }) =
         maintenance_windows::overrun(&request.program, review)
     {
         let source = if is_parameter { IssueSource::WindowSetting } else { IssueSource::Plan };

@@ -2,21 +2,21 @@
 
 use dsl::program::Program;
 use dsl::value::Value;
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::Inventory;
 use engine::params::ParamError;
 use runtime::port::Ports;
 use stdlib::health::lost_node;
 
 use crate::plan::issue::{PlanIssue, Topic};
-use crate::plan::params::Given;
+use crate::plan::params::GivenValues;
 use crate::plan::review::PlanReview;
 
 /// Returns the error if the node to replace does not exist. The usual one suggests the nearest name, which is a healthy node.
 pub(in crate::plan) async fn unknown_node(
     ports: &Ports,
     program: &Program,
-    given: &Given,
+    given: &GivenValues,
     inventory: &Inventory,
 ) -> Option<ParamError> {
     let param = |name: &str| program.params.iter().find(|param| param.name == name);
@@ -43,7 +43,7 @@ pub(super) fn ready_node(review: &PlanReview) -> Vec<PlanIssue> {
     }
 
     for step in plan.steps.iter().filter(|step| step.changes()) {
-        let Some(name) = Name::Deleted.subject_in(&step.ensures) else { continue };
+        let Some(name) = ClaimName::Deleted.subject_in(&step.ensures) else { continue };
         let is_drained = plan.steps.iter().any(|other| other.drains() && other.node.as_deref() == Some(name));
         if let Some(node) = review.session.inventory.nodes.get(name)
             && node.ready

@@ -4,8 +4,8 @@
 use std::collections::HashSet;
 use std::path::Path;
 
-use dsl::program::Kind;
-use engine::plan::effects::{Certainty, Change};
+use dsl::program::VerbKind;
+use engine::plan::effects::{Certainty, HostChange};
 use engine::plan::{Plan, Step};
 use runtime::local_files;
 
@@ -13,8 +13,8 @@ use crate::plan::issue::{PlanIssue, Topic};
 use crate::plan::review::PlanReview;
 
 /// The changes that interrupt no service.
-const HARMLESS: &[Change] = {
-    use Change::*;
+const HARMLESS: &[HostChange] = {
+    use HostChange::*;
     &[Files, Content, Reload, Start, Enable, Disable, HugePages, Repositories, Download, Holds, Harmless]
 };
 
@@ -25,7 +25,11 @@ pub(super) fn warnings(review: &PlanReview) -> Vec<PlanIssue> {
     let mut lines = HashSet::new();
     let mut found: Vec<(Certainty, PlanIssue)> = Vec::new();
     for step in &plan.steps {
-        if step.kind == Kind::Command && step.changes() && step.touches_cluster() && lines.insert(step.span) {
+        if step.kind == VerbKind::Command
+            && step.changes()
+            && step.touches_cluster()
+            && lines.insert(step.span)
+        {
             found.extend(warning(plan, step, &session.playbook_dir));
         }
     }
@@ -49,7 +53,7 @@ fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Certainty, 
     // An unknown binary gets a milder warning. So does a package, whose scripts can restart its service.
     let effects = local_files::effects(step, playbook_dir);
     let doubt = if effects.only(HARMLESS) { Certainty::No } else { Certainty::Unknown };
-    let answer = effects.does(Change::Interrupt).max(doubt);
+    let answer = effects.does(HostChange::Interrupt).max(doubt);
     let danger = match answer {
         Certainty::No => return None,
         Certainty::Unknown => {

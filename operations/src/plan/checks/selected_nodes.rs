@@ -5,13 +5,13 @@ use std::collections::{BTreeSet, HashSet};
 use dsl::program::{FIRST_WORKERS, Program};
 use dsl::value::{Type, Value};
 use engine::inventory::Inventory;
-use engine::params::{GivenValue, Origin, RawValue};
+use engine::params::{GivenValue, RawValue, ValueOrigin};
 use engine::plan::{self, Plan, Step};
 use engine::selection::WORKERS;
 
 use crate::plan::issue::{PlanIssue, Topic};
-use crate::plan::params::Given;
-use crate::plan::planning::Refusal;
+use crate::plan::params::GivenValues;
+use crate::plan::planning::PlanRefusal;
 use crate::wording::first_of;
 
 /// The parameter that extends `std/os-patch` to the control plane.
@@ -19,13 +19,18 @@ pub(crate) const PATCH_CONTROL_PLANE: &str = "patch_control_plane";
 
 /// Adds the value that selecting a control plane node implies, unless it is explicit. Also removes the excluded
 /// nodes from `first_workers`, which a values file sets for every run.
-pub(in crate::plan) fn with_implied(program: &Program, given: &Given, inventory: &Inventory) -> Given {
+pub(in crate::plan) fn with_implied(
+    program: &Program,
+    given: &GivenValues,
+    inventory: &Inventory,
+) -> GivenValues {
     let mut given = given.clone();
     let is_control_plane = |name: &String| inventory.nodes.get(name).is_some_and(|node| node.control_plane);
     if program.params.iter().any(|param| param.name == PATCH_CONTROL_PLANE && param.set_at.is_none())
         && inventory.only.iter().any(is_control_plane)
     {
-        let value = GivenValue { origin: Origin::Playbook("--only".to_string()), ..GivenValue::set("true") };
+        let value =
+            GivenValue { origin: ValueOrigin::Playbook("--only".to_string()), ..GivenValue::set("true") };
         given.entry(PATCH_CONTROL_PLANE.to_string()).or_insert(value);
     }
 
@@ -45,7 +50,7 @@ pub(in crate::plan) fn check(
     inventory: &Inventory,
     plan: &Plan,
     names: &[String],
-) -> Result<Vec<PlanIssue>, Refusal> {
+) -> Result<Vec<PlanIssue>, PlanRefusal> {
     let mut warnings = Vec::new();
     if names.is_empty() {
         return Ok(warnings);
@@ -91,7 +96,7 @@ pub(in crate::plan) fn check(
             "with these parameters, it covers {}; change `--only`, or find another playbook with `kup doc playbooks`",
             first_of(&others)
         );
-        return Err(Refusal::Usage { message: format!("`--only`: {message}"), hint });
+        return Err(PlanRefusal::Usage { message: format!("`--only`: {message}"), hint });
     }
     warnings.push(PlanIssue::new(Topic::Check, "--only", message));
     Ok(warnings)

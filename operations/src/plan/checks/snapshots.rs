@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use stdlib::args::snapshot_directory;
 
 use crate::files::paths::normalized;
@@ -17,8 +17,11 @@ pub(super) fn warning(review: &PlanReview) -> Vec<PlanIssue> {
         return Vec::new();
     }
 
-    let saves =
-        review.plan.steps.iter().filter(|step| step.work.is_wanted() && Name::Snapshot.is_in(&step.ensures));
+    let saves = review
+        .plan
+        .steps
+        .iter()
+        .filter(|step| step.work.is_wanted() && ClaimName::Snapshot.is_in(&step.ensures));
     let folders: BTreeSet<String> = saves.filter_map(snapshot_directory).collect();
     folders
         .into_iter()

@@ -1,7 +1,7 @@
 //! What the probes and the rehearsal have found about the steps of a plan.
 
 use engine::plan::Plan;
-use stdlib::drain_forecast::{LossDecision, Losses, is_refusal};
+use stdlib::drain_forecast::{DrainLosses, LossDecision, is_refusal};
 
 use super::data_loss;
 use crate::plan::failed_checks::{Failed, FailedChecks};
@@ -10,7 +10,7 @@ use crate::plan::names::step_name;
 use crate::plan::review::PlanReview;
 
 /// Returns the blockers, the checks that fail now, the warnings of all checks, and the steps that run although their probe failed.
-pub(crate) fn issues(plan: &Plan, failed: &FailedChecks, losses: &Losses) -> [Vec<PlanIssue>; 4] {
+pub(crate) fn issues(plan: &Plan, failed: &FailedChecks, losses: &DrainLosses) -> [Vec<PlanIssue>; 4] {
     let of = |level, topic, failures: &Failed| {
         Vec::from_iter(
             failures.iter().map(|(id, failure)| PlanIssue::of_failure(level, topic, plan, *id, failure)),

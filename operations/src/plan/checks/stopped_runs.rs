@@ -3,21 +3,21 @@
 
 use std::collections::HashSet;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::plan::{Plan, Step};
 use engine::scheduler::StepState;
 use runtime::action::recorded_undos;
-use stdlib::preflight::of_plan::{Issue, unfinished_runs};
+use stdlib::preflight::of_plan::{StepFinding, unfinished_runs};
 
 use crate::Context;
 use crate::options::RunOptions;
-use crate::plan::planning::Planned;
+use crate::plan::planning::ProbedPlan;
 use crate::record::open_runs;
 use crate::record::run_record::RunRecord;
 use crate::record::superseded::LaterRuns;
 
 /// Returns the cordoned nodes that the plan would return too early, and the undos that it would lose.
-pub(crate) fn findings(cx: &Context, args: &RunOptions, planned: &Planned) -> Vec<Issue> {
+pub(crate) fn findings(cx: &Context, args: &RunOptions, planned: &ProbedPlan) -> Vec<StepFinding> {
     let (plan, inventory) = (&planned.plan, &planned.session.inventory);
     if !plan.steps.iter().any(Step::is_custom) && !inventory.nodes.values().any(|node| node.unschedulable) {
         return Vec::new();
@@ -54,14 +54,14 @@ pub(crate) fn findings(cx: &Context, args: &RunOptions, planned: &Planned) -> Ve
 }
 
 /// Returns the commands in the unfinished lanes of a run whose undo a plan lacks.
-fn lost_undos(plan: &Plan, aborted: &RunRecord) -> Vec<Issue> {
+fn lost_undos(plan: &Plan, aborted: &RunRecord) -> Vec<StepFinding> {
     let (old, state) = (aborted.plan(), aborted.state());
     let mut found = Vec::new();
     for (id, step) in old.ids().zip(&old.steps) {
         let is_in_place = state.step(id).changed && state.step(id).state != StepState::Undone;
         let is_unfinished = old.outer_lane(step.scope).is_some_and(|lane| !state.scope(lane).closed);
         let is_recorded = old.trigger(id).is_some() || old.is_attached(id) || old.repeats_in_rollback(id);
-        let Some(node) = old.subject(id).filter(|_| step.kind == Kind::Command) else { continue };
+        let Some(node) = old.subject(id).filter(|_| step.kind == VerbKind::Command) else { continue };
         if !is_in_place || !is_unfinished || is_recorded {
             continue;
         }

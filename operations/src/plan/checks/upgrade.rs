@@ -2,8 +2,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use engine::claim::Name;
-use engine::plan::effects::{Certainty, Change};
+use engine::claim::ClaimName;
+use engine::plan::effects::{Certainty, HostChange};
 use engine::plan::{self, Step, StepId};
 use engine::version_skew::versioned;
 use indexmap::IndexSet;
@@ -59,11 +59,11 @@ pub(super) fn old_kubelets(review: &PlanReview) -> Vec<PlanIssue> {
         if KubeadmUpgradeArgs::is_of(step) && is_old(node) {
             upgraded.insert(node);
         }
-        if Name::KubeletInstalled.is_in(&step.ensures) {
+        if ClaimName::KubeletInstalled.is_in(&step.ensures) {
             waiting.insert(node);
         }
         if waiting.contains(node)
-            || effects(step, &session.playbook_dir).does(Change::Packages) != Certainty::No
+            || effects(step, &session.playbook_dir).does(HostChange::Packages) != Certainty::No
         {
             installed.insert(node);
         }

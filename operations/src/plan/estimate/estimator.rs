@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use dsl::value::Value;
 use engine::check::Check;
 use engine::event::{Event, HookEnd, Outcome};
@@ -12,10 +12,10 @@ use engine::inventory::Inventory;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, Step, StepId, Undo};
 use engine::problem::{Awaited, Reason};
 use engine::scheduler::{Input, Operation, Scheduler};
-use runtime::driver::Windows;
-use stdlib::drain_forecast::{Pace, Seen, Timeline};
+use runtime::driver::MaintenanceWindows;
+use stdlib::drain_forecast::{Pace, Timeline, TimelineEffects};
 
-use super::Durations;
+use super::StepDurations;
 use crate::record::summary::RunSummary;
 
 /// The remaining time is unknown if this is so for more than this fraction (1/5) of the remaining steps.
@@ -51,7 +51,7 @@ pub struct Estimate {
     /// How long each step waits for pods.
     pub(crate) delays: Vec<(StepId, u64)>,
     /// The effects on the workloads, if the estimate has their pods.
-    pub(crate) seen: Option<Seen>,
+    pub(crate) seen: Option<TimelineEffects>,
     /// The number of steps that run.
     steps: usize,
 }
@@ -93,7 +93,8 @@ impl Estimate {
 
 /// Returns whether [`ALLOWANCE`] is a usual limit for a step. A command can take any time.
 fn is_short(step: &Step) -> bool {
-    !matches!(step.kind, Kind::Command | Kind::Query) && (step.prepares || step.effect == Effect::Reads)
+    !matches!(step.kind, VerbKind::Command | VerbKind::Query)
+        && (step.prepares || step.effect == Effect::Reads)
 }
 
 /// Everything that is needed to estimate a run.
@@ -103,7 +104,7 @@ pub(super) struct Estimator<'r> {
     /// The events of the run so far.
     pub(super) summary: &'r RunSummary,
     pub(super) inventory: &'r Inventory,
-    pub(super) durations: &'r Durations,
+    pub(super) durations: &'r StepDurations,
     /// The current time of the run, in milliseconds since its start.
     pub(super) now: u64,
     pub(super) pace: Pace,
@@ -113,7 +114,7 @@ pub(super) struct Estimator<'r> {
 
 /// The state of an estimate.
 #[derive(Default)]
-struct Course {
+struct EstimateState {
     now: u64,
     estimate: Estimate,
     inputs: VecDeque<Input>,
@@ -127,7 +128,7 @@ struct Course {
     awaits_until: u64,
 }
 
-impl Course {
+impl EstimateState {
     /// Advances the clock, and accounts for the elapsed time.
     fn pass_until(&mut self, time: u64) {
         let works_until = self.works_until.clamp(self.now, time);
@@ -146,40 +147,42 @@ impl Estimator<'_> {
     pub(super) fn estimate(mut self, time_of_day: Option<Duration>) -> Option<Estimate> {
         let plan = self.scheduler.plan().clone();
         self.prepare(&plan, time_of_day.is_some());
-        let mut windows = Windows::of(&plan);
+        let mut windows = MaintenanceWindows::of(&plan);
 
         // Run the real scheduler in virtual time, and answer its operations until the run ends.
-        let mut course = Course { now: self.now, ..Course::default() };
-        course.inputs.push_back(Input::StartRun { by: String::new(), why: String::new() });
-        while course.now - self.now < MAX_DURATION {
-            let clock = time_of_day.map(|start| start + Duration::from_millis(course.now - self.now));
+        let mut estimate_state = EstimateState { now: self.now, ..EstimateState::default() };
+        estimate_state.inputs.push_back(Input::StartRun { by: String::new(), why: String::new() });
+        while estimate_state.now - self.now < MAX_DURATION {
+            let clock = time_of_day.map(|start| start + Duration::from_millis(estimate_state.now - self.now));
             if let Some(clock) = clock {
-                windows.tell(&mut self.scheduler, course.now, clock);
+                windows.tell(&mut self.scheduler, estimate_state.now, clock);
             }
 
-            if let Some(outcome) = self.handle_inputs(&plan, &mut course) {
+            if let Some(outcome) = self.handle_inputs(&plan, &mut estimate_state) {
                 let seen = self.timeline.map(Timeline::finish);
                 if outcome != Outcome::Done {
                     return None;
                 }
-                return Some(Estimate { end: course.now, seen, ..course.estimate });
+                return Some(Estimate { end: estimate_state.now, seen, ..estimate_state.estimate });
             }
 
             // Skip the time until the next answer, change of pods, timer or window.
-            let answer = course.answers.first_key_value().map(|((at, _), _)| *at);
+            let answer = estimate_state.answers.first_key_value().map(|((at, _), _)| *at);
             let window = match clock {
                 Some(clock) if self.scheduler.awaits_a_window() => {
-                    Some(course.now + 1 + windows.rest(clock).as_millis() as u64)
+                    Some(estimate_state.now + 1 + windows.rest(clock).as_millis() as u64)
                 }
                 _ => None,
             };
-            let next = [answer, self.next_change_of_pods(&course), self.scheduler.poll_timeout(), window];
-            course.pass_until(next.into_iter().flatten().min()?.max(course.now));
+            let next =
+                [answer, self.next_change_of_pods(&estimate_state), self.scheduler.poll_timeout(), window];
+            estimate_state.pass_until(next.into_iter().flatten().min()?.max(estimate_state.now));
 
             // Give the scheduler the next answer that is due, or else only the new time.
-            self.release_held_steps(&mut course);
-            let answer = course.answers.first_entry().filter(|entry| entry.key().0 <= course.now);
-            course.inputs.push_back(answer.map_or(Input::Tick, |entry| entry.remove()));
+            self.release_held_steps(&mut estimate_state);
+            let answer =
+                estimate_state.answers.first_entry().filter(|entry| entry.key().0 <= estimate_state.now);
+            estimate_state.inputs.push_back(answer.map_or(Input::Tick, |entry| entry.remove()));
         }
         None
     }
@@ -205,22 +208,22 @@ impl Estimator<'_> {
     }
 
     /// Handles all inputs of this moment. Returns the outcome if the run has ended.
-    fn handle_inputs(&mut self, plan: &Plan, course: &mut Course) -> Option<Outcome> {
-        while let Some(input) = course.inputs.pop_front() {
-            self.scheduler.handle(course.now, input);
+    fn handle_inputs(&mut self, plan: &Plan, estimate_state: &mut EstimateState) -> Option<Outcome> {
+        while let Some(input) = estimate_state.inputs.pop_front() {
+            self.scheduler.handle(estimate_state.now, input);
             while let Some(event) = self.scheduler.poll_event() {
                 if let Event::RunFinished { outcome } = event {
                     return Some(outcome);
                 }
                 self.tell_timeline(plan, &event);
-                course.inputs.extend(course.estimate.add(plan, course.now, event));
+                estimate_state.inputs.extend(estimate_state.estimate.add(plan, estimate_state.now, event));
             }
             while let Some(operation) = self.scheduler.poll_operation() {
                 let Some(answer) = answer(plan, self.timeline.as_ref(), operation) else { continue };
                 if let Input::Probed(step, attempt, Check::Done(_)) | Input::Done(step, attempt, _) = answer {
-                    self.begin_step(plan, step, attempt, answer, course);
+                    self.begin_step(plan, step, attempt, answer, estimate_state);
                 } else {
-                    course.inputs.push_back(answer);
+                    estimate_state.inputs.push_back(answer);
                 }
             }
         }
@@ -240,10 +243,17 @@ impl Estimator<'_> {
     }
 
     /// Decides when a step gives its answer.
-    fn begin_step(&mut self, plan: &Plan, id: StepId, attempt: u32, answer: Input, course: &mut Course) {
+    fn begin_step(
+        &mut self,
+        plan: &Plan,
+        id: StepId,
+        attempt: u32,
+        answer: Input,
+        estimate_state: &mut EstimateState,
+    ) {
         let step = plan.step(id);
         if step.was_done() {
-            course.answers.insert((course.now, id), answer);
+            estimate_state.answers.insert((estimate_state.now, id), answer);
             return;
         }
 
@@ -255,7 +265,7 @@ impl Estimator<'_> {
         };
         if is_held || delay.is_some() {
             // This stops its timeout. The timeline itself reports a drain that takes too long.
-            course.inputs.push_back(Input::Waiting(
+            estimate_state.inputs.push_back(Input::Waiting(
                 id,
                 attempt,
                 Reason::default().awaiting(Awaited::Workloads),
@@ -264,24 +274,24 @@ impl Estimator<'_> {
 
         // A held step answers only when the timeline releases it.
         if is_held {
-            course.held.insert(id, (course.now, answer));
+            estimate_state.held.insert(id, (estimate_state.now, answer));
             return;
         }
         if let Some(delay) = delay {
-            course.estimate.delays.push((id, delay));
+            estimate_state.estimate.delays.push((id, delay));
         }
-        self.finish_step(id, delay, answer, course);
+        self.finish_step(id, delay, answer, estimate_state);
     }
 
     /// Lets a step end after its wait for pods and its own work. A step that is running has used some of this time.
-    fn finish_step(&self, id: StepId, delay: Option<u64>, answer: Input, course: &mut Course) {
+    fn finish_step(&self, id: StepId, delay: Option<u64>, answer: Input, estimate_state: &mut EstimateState) {
         let plan = self.scheduler.plan();
         let step = plan.step(id);
         let usual = self.durations.of(plan, self.inventory, step, delay.is_some());
-        course.estimate.steps += 1;
-        course.estimate.unknown.extend(usual.is_none().then_some(id));
+        estimate_state.estimate.steps += 1;
+        estimate_state.estimate.unknown.extend(usual.is_none().then_some(id));
         let own = match usual {
-            Some(time) if step.kind == Kind::Soak => time,
+            Some(time) if step.kind == VerbKind::Soak => time,
             Some(time) if self.pace == Pace::Slow && step.only_downloads() => {
                 self.pace.of_step(time).max(ALLOWANCE)
             }
@@ -292,29 +302,32 @@ impl Estimator<'_> {
         let own = own.min(step.timeout);
         let started = self.summary.steps.get(&id).and_then(|step| step.active_since);
         let gone = started.map_or(0, |started| self.now.saturating_sub(started));
-        let end = course.now + (delay.unwrap_or(0) + own).saturating_sub(gone);
-        if step.kind != Kind::Soak {
-            course.works_until = course.works_until.max(course.now + own);
-            course.awaits_until = course.awaits_until.max(end);
+        let end = estimate_state.now + (delay.unwrap_or(0) + own).saturating_sub(gone);
+        if step.kind != VerbKind::Soak {
+            estimate_state.works_until = estimate_state.works_until.max(estimate_state.now + own);
+            estimate_state.awaits_until = estimate_state.awaits_until.max(end);
         }
-        course.answers.insert((end, id), answer);
+        estimate_state.answers.insert((end, id), answer);
     }
 
     /// Returns when a pod changes next. If all steps wait for pods and none will change, the timeline must find a way on.
-    fn next_change_of_pods(&mut self, course: &Course) -> Option<u64> {
+    fn next_change_of_pods(&mut self, estimate_state: &EstimateState) -> Option<u64> {
         let timeline = self.timeline.as_mut()?;
-        if timeline.next_change().is_none() && course.answers.is_empty() && !course.held.is_empty() {
+        if timeline.next_change().is_none()
+            && estimate_state.answers.is_empty()
+            && !estimate_state.held.is_empty()
+        {
             timeline.unblock();
         }
         timeline.next_change()
     }
 
-    fn release_held_steps(&mut self, course: &mut Course) {
-        let ended = self.timeline.as_mut().map(|timeline| timeline.advance(course.now));
+    fn release_held_steps(&mut self, estimate_state: &mut EstimateState) {
+        let ended = self.timeline.as_mut().map(|timeline| timeline.advance(estimate_state.now));
         for id in ended.unwrap_or_default() {
-            if let Some((start, answer)) = course.held.remove(&id) {
-                course.estimate.delays.push((id, course.now - start));
-                self.finish_step(id, Some(0), answer, course);
+            if let Some((start, answer)) = estimate_state.held.remove(&id) {
+                estimate_state.estimate.delays.push((id, estimate_state.now - start));
+                self.finish_step(id, Some(0), answer, estimate_state);
             }
         }
     }

@@ -7,9 +7,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use engine::inventory::Inventory;
-use engine::plan::{Plan, Step, Takes};
+use engine::plan::{Plan, Step, UsualDuration};
 use engine::scheduler::Scheduler;
 use runtime::journal::RunDir;
 use stdlib::args::{SoakArgs, VerbArgs};
@@ -21,7 +21,7 @@ use crate::library::shipped;
 use crate::options::RunOptions;
 use crate::options::stored::{is_run_of, load_run_options};
 use crate::record::run_record::RunRecord;
-use crate::record::summary::{Activity, RunSummary, StepResult};
+use crate::record::summary::{RunSummary, StepActivity, StepResult};
 use crate::wording::without_node;
 
 pub(crate) use self::estimator::ALLOWANCE;
@@ -41,7 +41,7 @@ const BUILT_IN_COMMAND: u64 = 5_000;
 
 /// The typical durations of steps. Those that a run has measured come first, and then those in the headers of the verbs.
 #[derive(Clone, Debug, Default)]
-pub struct Durations {
+pub struct StepDurations {
     /// The number of measured steps of each kind, and their total duration in milliseconds.
     measured: HashMap<(String, bool), (u64, u64)>,
     /// The earlier run that has measured them, if any.
@@ -52,17 +52,17 @@ pub struct Durations {
     is_built_in: bool,
 }
 
-impl Durations {
+impl StepDurations {
     /// Returns the defaults for a playbook.
-    pub fn of_playbook(file: &Path) -> Durations {
-        Durations { is_built_in: shipped::at(file).is_some(), ..Durations::default() }
+    pub fn of_playbook(file: &Path) -> StepDurations {
+        StepDurations { is_built_in: shipped::at(file).is_some(), ..StepDurations::default() }
     }
 
     /// Returns what the last real run of the same playbook has measured. `run` is the run that needs the durations, or
     /// an empty string before it starts. A simulated cluster is faster or slower than a real one, so it uses only the
     /// headers.
-    pub(crate) fn of_last_run(cx: &Context, args: &RunOptions, run: &str) -> Durations {
-        let mut durations = args.file.as_deref().map(Durations::of_playbook).unwrap_or_default();
+    pub(crate) fn of_last_run(cx: &Context, args: &RunOptions, run: &str) -> StepDurations {
+        let mut durations = args.file.as_deref().map(StepDurations::of_playbook).unwrap_or_default();
         let Some(store) = cx.store().ok().filter(|_| args.sim.is_none()) else { return durations };
         let runs = store.begun().unwrap_or_default();
         let is_alike = |earlier: &&String| {
@@ -84,12 +84,12 @@ impl Durations {
     }
 
     /// Returns what was known about the steps of a stored run when it started.
-    pub fn before(cx: &Context, folder: &RunDir) -> Durations {
+    pub fn before(cx: &Context, folder: &RunDir) -> StepDurations {
         let args = load_run_options(folder);
-        let known =
-            args.map_or_else(Durations::default, |args| Durations::of_last_run(cx, &args, folder.run()));
+        let known = args
+            .map_or_else(StepDurations::default, |args| StepDurations::of_last_run(cx, &args, folder.run()));
         // Packed runs and those of older versions have no such file.
-        Durations { delays: folder.read_json(DELAYS_FILE).unwrap_or_default(), ..known }
+        StepDurations { delays: folder.read_json(DELAYS_FILE).unwrap_or_default(), ..known }
     }
 
     /// Stores the waits for pods, so that the time left continues the forecast. An error only makes that time less exact.
@@ -111,7 +111,7 @@ impl Durations {
                 let (count, total) = self.measured.entry(kind(inventory, step)).or_default();
                 *count += 1;
                 let expected = self.delays.get(&step.key).copied().unwrap_or(0);
-                *total += summary.time(Activity::Running, run.end).saturating_sub(expected);
+                *total += summary.time(StepActivity::Running, run.end).saturating_sub(expected);
             }
         }
     }
@@ -143,16 +143,16 @@ impl Durations {
         {
             return Some(total / count);
         }
-        if has_delay && step.kind == Kind::Drain {
+        if has_delay && step.kind == VerbKind::Drain {
             return Some(DRAIN_REQUESTS);
         }
-        let of_role = |takes: &Takes| {
+        let of_role = |takes: &UsualDuration| {
             if is_on_control_plane(inventory, step) { takes.on_control_plane } else { takes.usually }
         };
         if let Some(takes) = plan.takes.get(&step.action) {
             return Some(of_role(takes) * repetitions(inventory, step));
         }
-        let is_command = matches!(step.kind, Kind::Command | Kind::Query);
+        let is_command = matches!(step.kind, VerbKind::Command | VerbKind::Query);
         if is_command && self.is_built_in && plan.attached_block(step.scope).is_none() {
             return Some(BUILT_IN_COMMAND);
         }
@@ -165,7 +165,7 @@ impl Durations {
 /// the control plane.
 fn kind(inventory: &Inventory, step: &Step) -> (String, bool) {
     let node = step.node.as_deref().unwrap_or_default();
-    let is_command = matches!(step.kind, Kind::Command | Kind::Query);
+    let is_command = matches!(step.kind, VerbKind::Command | VerbKind::Query);
     let name = if is_command { without_node(&step.text, node) } else { step.action.clone() };
     (name, is_on_control_plane(inventory, step))
 }
@@ -198,7 +198,7 @@ pub fn time_left(
     scheduler: &Scheduler,
     summary: &RunSummary,
     inventory: &Inventory,
-    mut durations: Durations,
+    mut durations: StepDurations,
     now: u64,
     time_of_day: Option<Duration>,
 ) -> Option<u64> {

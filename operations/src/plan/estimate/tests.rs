@@ -15,7 +15,7 @@ use crate::playbook::compile;
 const MINUTE: u64 = 60_000;
 
 /// Plans a playbook for a control plane node and some workers. Each `run command` takes a minute.
-pub(crate) fn planned(text: &str, workers: usize) -> (Arc<Plan>, Inventory, Durations) {
+pub(crate) fn planned(text: &str, workers: usize) -> (Arc<Plan>, Inventory, StepDurations) {
     let program = compile::check(Path::new("p.kup"), text, &[]).program.unwrap();
     let node = |name: String, control_plane: bool| {
         (name.clone(), Node { ssh: name.clone(), name, control_plane, ready: true, ..Node::default() })
@@ -28,7 +28,7 @@ pub(crate) fn planned(text: &str, workers: usize) -> (Arc<Plan>, Inventory, Dura
     plan::expect_work(&mut plan, &HashMap::new());
     let commands = plan.steps.iter().filter(|step| step.action == "run command");
     let measured = commands.map(|step| (kind(&inventory, step), (1, MINUTE))).collect();
-    let durations = Durations { measured, ..Durations::default() };
+    let durations = StepDurations { measured, ..StepDurations::default() };
     (Arc::new(plan), inventory, durations)
 }
 
@@ -114,7 +114,7 @@ fn steps_are_as_long_as_those_of_other_nodes_with_the_same_role() {
     let text = "playbook \"p\"\nstage s { each node in nodes { drain\n uncordon } }\n";
     let (plan, inventory, _) = planned(text, 2);
     let of = |node: &str| plan.steps.iter().find(|step| step.node.as_deref() == Some(node)).unwrap();
-    let mut durations = Durations::default();
+    let mut durations = StepDurations::default();
     assert_eq!(durations.of(&plan, &inventory, of("w1"), false), Some(23_000), "as in the header");
     let step = plan.ids().find(|id| plan.step(*id) == of("w1")).unwrap();
     let events = [

@@ -6,14 +6,14 @@ mod selection;
 use std::collections::{HashMap, HashSet};
 
 use dsl::diagnostic::{Diagnostic, Severity};
-use dsl::program::{Effect, Kind, Param, ParamRole, Program, Role, TaskBody};
+use dsl::program::{ArgumentRole, Effect, Param, ParamRole, Program, TaskBody, VerbKind};
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::{Inventory, Node, PackageManager};
 use engine::law::{self, Law};
 use engine::params::{self, GivenValue};
-use engine::plan::effects::{Certainty, Change, HostEffects};
+use engine::plan::effects::{Certainty, HostChange, HostEffects};
 use engine::plan::{self, Plan, Step};
 use engine::pool_labels::GROUPS;
 use engine::upgrade_path::ReleaseTable;
@@ -21,12 +21,12 @@ use engine::version_skew::KUBELET_SKEW;
 use indexmap::IndexMap;
 use stdlib::args::{UpgradeRange, VerbArgs, VersionSkewArgs};
 
-use self::selection::Selection;
+use self::selection::NodeSelection;
 use crate::plan::laws;
 use crate::wording::count;
 
 /// The numbers of nodes of an example cluster.
-struct Shape {
+struct ExampleShape {
     /// Nodes with an API server. They also have etcd, unless it is external.
     control_plane: usize,
     /// Workers without GPUs.
@@ -39,16 +39,16 @@ struct Shape {
 
 /// The clusters for which `kup check` plans a playbook. The smallest one comes first, because it has the shortest
 /// schedules.
-const SHAPES: [Shape; 5] = [
-    Shape { control_plane: 1, workers: 1, gpu_workers: 0, etcd: 0 },
-    Shape { control_plane: 3, workers: 2, gpu_workers: 0, etcd: 0 },
-    Shape { control_plane: 3, workers: 2, gpu_workers: 2, etcd: 0 },
-    Shape { control_plane: 3, workers: 2, gpu_workers: 0, etcd: 3 },
-    Shape { control_plane: 5, workers: 2, gpu_workers: 0, etcd: 0 },
+const SHAPES: [ExampleShape; 5] = [
+    ExampleShape { control_plane: 1, workers: 1, gpu_workers: 0, etcd: 0 },
+    ExampleShape { control_plane: 3, workers: 2, gpu_workers: 0, etcd: 0 },
+    ExampleShape { control_plane: 3, workers: 2, gpu_workers: 2, etcd: 0 },
+    ExampleShape { control_plane: 3, workers: 2, gpu_workers: 0, etcd: 3 },
+    ExampleShape { control_plane: 5, workers: 2, gpu_workers: 0, etcd: 0 },
 ];
 
 /// The cluster for playbooks that upgrade a managed control plane, which has no nodes.
-const MANAGED: [Shape; 1] = [Shape { control_plane: 0, workers: 3, gpu_workers: 0, etcd: 0 }];
+const MANAGED: [ExampleShape; 1] = [ExampleShape { control_plane: 0, workers: 3, gpu_workers: 0, etcd: 0 }];
 
 /// The modules for managed clusters.
 const PROVIDERS: [&str; 3] = ["std/aks", "std/eks", "std/gke"];
@@ -87,10 +87,10 @@ pub fn judge(program: &Program) -> Vec<Diagnostic> {
     // A first plan for the cluster of medium size shows which versions the playbook needs.
     let shapes = shapes(program);
     let middle = shapes.len() / 2;
-    let first = Versions::first();
+    let first = ExampleVersions::first();
     let plan = plan_without_probes(program, &shapes[middle].inventory(&first), &first.target);
     let versions = match &plan {
-        Ok(plan) => Versions::new(program, plan),
+        Ok(plan) => ExampleVersions::new(program, plan),
         Err(found) if found.iter().any(|d| d.code == TOO_LARGE) => return Vec::new(),
         Err(_) => first.clone(),
     };
@@ -98,7 +98,7 @@ pub fn judge(program: &Program) -> Vec<Diagnostic> {
     let mut middle_plan = if versions == first { Some(plan) } else { None };
 
     // If the playbook names nodes, the cluster of medium size is judged again with them.
-    let selection = Selection::of(program);
+    let selection = NodeSelection::of(program);
     let mut clusters: Vec<_> = shapes.iter().map(|shape| (shape, false)).collect();
     if !selection.nodes.is_empty() {
         clusters.push((&shapes[middle], true));
@@ -166,13 +166,13 @@ fn soften_for_hosts(found: &mut [Diagnostic], on_hosts: &HashSet<Span>) {
     }
 }
 
-fn shapes(program: &Program) -> &'static [Shape] {
+fn shapes(program: &Program) -> &'static [ExampleShape] {
     let is_managed = program.tasks.iter().any(|task| PROVIDERS.contains(&task.module.as_str()));
     if is_managed { &MANAGED } else { &SHAPES }
 }
 
 /// The plan of a playbook for an example cluster.
-pub struct Example {
+pub struct ExamplePlan {
     /// The cluster in words.
     pub description: String,
     /// Its nodes.
@@ -182,11 +182,11 @@ pub struct Example {
 }
 
 /// Plans a playbook for each example cluster. The first one has all kinds of nodes, and those that the playbook names.
-pub fn plans(program: &Program) -> Vec<Example> {
+pub fn plans(program: &Program) -> Vec<ExamplePlan> {
     let shapes = shapes(program);
-    let first = Versions::first();
-    let selection = Selection::of(program);
-    let example = |shape: &Shape, has_named: bool, versions: &Versions| {
+    let first = ExampleVersions::first();
+    let selection = NodeSelection::of(program);
+    let example = |shape: &ExampleShape, has_named: bool, versions: &ExampleVersions| {
         let mut inventory = shape.inventory(versions);
         if has_named {
             selection.add_nodes(&mut inventory);
@@ -194,24 +194,26 @@ pub fn plans(program: &Program) -> Vec<Example> {
         let plan = plan_without_probes(program, &inventory, &versions.target).map_err(|found| {
             found.first().map_or("a parameter has no value".to_string(), |error| error.message.clone())
         });
-        Example { description: shape.describe(versions), inventory, plan }
+        ExamplePlan { description: shape.describe(versions), inventory, plan }
     };
     let middle = &shapes[shapes.len() / 2];
-    let versions = example(middle, true, &first).plan.map_or(first, |plan| Versions::new(program, &plan));
+    let versions =
+        example(middle, true, &first).plan.map_or(first, |plan| ExampleVersions::new(program, &plan));
     let all = [(middle, true)].into_iter().chain(shapes.iter().map(|shape| (shape, false)));
     all.map(|(shape, has_named)| example(shape, has_named, &versions)).collect()
 }
 
 /// Returns the lines that may be written for hosts outside of Kubernetes: those for the members of an external etcd, and all lines
 /// of a playbook that uses nothing of a cluster.
-fn lines_for_hosts(plan: &Plan, inventory: &Inventory, selection: &Selection) -> Vec<Span> {
+fn lines_for_hosts(plan: &Plan, inventory: &Inventory, selection: &NodeSelection) -> Vec<Span> {
     let is_about_node = |step: &Step| {
         // `wait healthy` asks the API.
         let asks = step.effect == Effect::Reads && step.node.is_some() && !step.follows.is_empty();
         asks || step.effect == Effect::ChangesCluster
     };
-    let has_kubelet =
-        |step: &Step| Name::Kubelet.is_in(&step.ensures) || Name::KubeletInstalled.is_in(&step.ensures);
+    let has_kubelet = |step: &Step| {
+        ClaimName::Kubelet.is_in(&step.ensures) || ClaimName::KubeletInstalled.is_in(&step.ensures)
+    };
     let keeps_out = |step: &Step| law::kept_out(step).is_some();
     let may_be_on_etcd = |step: &Step| step.node.as_ref().is_none_or(|node| inventory.nodes[node].etcd);
     if plan.steps.iter().any(|step| keeps_out(step) && may_be_on_etcd(step)) {
@@ -321,23 +323,23 @@ fn allows_only_patches(plan: &Plan) -> bool {
 
 /// The versions of an example cluster, and the version to which the playbook brings it.
 #[derive(Clone, PartialEq, Eq)]
-struct Versions {
+struct ExampleVersions {
     control_plane: Version,
     workers: Version,
     target: Version,
 }
 
-impl Versions {
+impl ExampleVersions {
     /// Returns the versions for the first plan, which shows what the playbook does.
-    fn first() -> Versions {
+    fn first() -> ExampleVersions {
         let before = other_minor(&TARGET, -1);
-        Versions { control_plane: before.clone(), workers: before, target: TARGET }
+        ExampleVersions { control_plane: before.clone(), workers: before, target: TARGET }
     }
 
     /// Chooses versions with which the playbook has work: a cluster one minor version before the first version that the
     /// playbook names. If it upgrades no API server, its control plane has that version already. The workers can stay on an
     /// older version than the control plane.
-    fn new(program: &Program, plan: &Plan) -> Versions {
+    fn new(program: &Program, plan: &Plan) -> ExampleVersions {
         let undos = plan.steps.iter().flat_map(|step| step.undo.steps());
         let undo_args = undos.flat_map(|undo| undo.args.values());
         let target = first_version(plan.steps.iter()).or_else(|| lowest(undo_args)).unwrap_or(TARGET);
@@ -345,13 +347,13 @@ impl Versions {
         // A playbook that goes back needs a cluster that is newer than its target.
         if goes_back(program, plan) {
             let newer = other_minor(&target, 1);
-            return Versions { control_plane: newer.clone(), workers: newer, target };
+            return ExampleVersions { control_plane: newer.clone(), workers: newer, target };
         }
 
         // Stay in the minor version if the playbook refuses another one, or cannot get its packages.
         if allows_only_patches(plan) || keeps_repository(plan) {
             let older = Version { patch: target.patch.saturating_sub(1), ..target.clone() };
-            return Versions { control_plane: older.clone(), workers: older, target };
+            return ExampleVersions { control_plane: older.clone(), workers: older, target };
         }
 
         let older = other_minor(&target, -1);
@@ -364,18 +366,19 @@ impl Versions {
             }
             None => target.clone(),
         };
-        Versions { control_plane, workers: older, target }
+        ExampleVersions { control_plane, workers: older, target }
     }
 }
 
 /// Returns whether a playbook installs the package of the kubelet, and nothing that leads to another minor version. Each minor
 /// version has its own package repository, which a step or a command would have to change.
 fn keeps_repository(plan: &Plan) -> bool {
-    let installs =
-        |step: &Step| step.arg(Role::Packages).is_some() && Name::KubeletInstalled.is_in(&step.ensures);
+    let installs = |step: &Step| {
+        step.arg(ArgumentRole::Packages).is_some() && ClaimName::KubeletInstalled.is_in(&step.ensures)
+    };
     let changes_minor = |step: &Step| {
         let is_source = |value: &Value| SOURCES.iter().any(|folder| value.to_string().contains(folder));
-        Name::Repository.is_in(&step.ensures)
+        ClaimName::Repository.is_in(&step.ensures)
             || upgrades_api_server(step)
             || step.args.values().any(is_source)
     };
@@ -386,20 +389,20 @@ fn keeps_repository(plan: &Plan) -> bool {
 /// soon as it is given the target version.
 fn upgrades_by_command(step: &Step, target: &Version) -> Certainty {
     let is_on_server = step.node.as_ref().is_some_and(|node| node.starts_with(SERVER));
-    if step.kind != Kind::Command || !is_on_server {
+    if step.kind != VerbKind::Command || !is_on_server {
         return Certainty::No;
     }
     let release = format!("{}.{}.{}", target.major, target.minor, target.patch);
-    let mut given = step.args_with(Role::Command).chain(step.args_with(Role::Content));
+    let mut given = step.args_with(ArgumentRole::Command).chain(step.args_with(ArgumentRole::Content));
     let has_release = given.any(|value| value.to_string().contains(&release));
-    match HostEffects::of(step, None).does(Change::ControlPlane) {
+    match HostEffects::of(step, None).does(HostChange::ControlPlane) {
         Certainty::Unknown if !has_release => Certainty::No,
         answer => answer,
     }
 }
 
 /// Returns the hint that the versions of an example cluster rest on a command that kup does not know.
-fn assumption(plan: &Plan, versions: &Versions) -> Option<String> {
+fn assumption(plan: &Plan, versions: &ExampleVersions) -> Option<String> {
     let answers = plan.steps.iter().map(|step| (upgrades_by_command(step, &versions.target), step));
     let (answer, step) = answers.max_by_key(|(answer, _)| *answer)?;
     let decides = answer == Certainty::Unknown && !plan.steps.iter().any(upgrades_api_server);
@@ -433,12 +436,12 @@ fn lowest<'p>(values: impl Iterator<Item = &'p Value>) -> Option<Version> {
 }
 
 fn upgrades_api_server(step: &Step) -> bool {
-    Name::ApiServer.is_in(&step.ensures)
+    ClaimName::ApiServer.is_in(&step.ensures)
 }
 
-impl Shape {
+impl ExampleShape {
     /// Returns the inventory of the cluster, as kup would read it.
-    fn inventory(&self, versions: &Versions) -> Inventory {
+    fn inventory(&self, versions: &ExampleVersions) -> Inventory {
         let names = |prefix: &'static str, n: usize| (1..=n).map(move |i| format!("{prefix}{i}"));
         let control_plane = names(SERVER, self.control_plane).map(|name| Node {
             control_plane: true,
@@ -471,7 +474,7 @@ impl Shape {
     }
 
     /// Describes the cluster in a hint.
-    fn describe(&self, versions: &Versions) -> String {
+    fn describe(&self, versions: &ExampleVersions) -> String {
         let workers = count(self.workers + self.gpu_workers, "worker");
         let workers = format!("{workers} on {}", versions.workers);
         let nodes = match self.control_plane {
@@ -524,9 +527,9 @@ mod tests {
     /// Returns the version of the control plane, of the workers and the target for a playbook with one stage.
     fn versions(uses: &str, steps: &str) -> [String; 3] {
         let program = program(&format!("use {uses}\nplaybook \"p\"\nstage s {{\n{steps}\n}}\n"));
-        let first = Versions::first();
+        let first = ExampleVersions::first();
         let plan = plan_without_probes(&program, &SHAPES[1].inventory(&first), &first.target).unwrap();
-        let Versions { control_plane, workers, target } = Versions::new(&program, &plan);
+        let ExampleVersions { control_plane, workers, target } = ExampleVersions::new(&program, &plan);
         [control_plane, workers, target].map(|version| version.to_string())
     }
 

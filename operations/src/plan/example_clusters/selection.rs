@@ -3,7 +3,7 @@
 
 use std::collections::HashSet;
 
-use dsl::program::{Block, Expr, ExprKind, Func, Op, Program, Set, Stmt, TaskBody};
+use dsl::program::{Block, BuiltInNodeSet, Expr, ExprKind, Func, Op, Program, Stmt, TaskBody};
 use dsl::value::Value;
 use engine::inventory::{Inventory, Node};
 use indexmap::IndexMap;
@@ -22,30 +22,30 @@ const NAME: &str = "";
 
 /// How a playbook selects its nodes.
 #[derive(Default)]
-pub(super) struct Selection {
+pub(super) struct NodeSelection {
     /// Whether it selects nodes by their role or their facts, which only a cluster has.
     pub(super) has_roles: bool,
     /// Whether it can leave out some nodes of a set.
     pub(super) has_conditions: bool,
     /// Nodes that match its conditions.
-    pub(super) nodes: Vec<Wanted>,
+    pub(super) nodes: Vec<WantedNode>,
 }
 
 /// A node that matches a condition.
 #[derive(PartialEq)]
-pub(super) struct Wanted {
+pub(super) struct WantedNode {
     name: Option<String>,
     labels: Vec<(String, String)>,
     control_plane: bool,
 }
 
-impl Selection {
-    pub(super) fn of(program: &Program) -> Selection {
-        let mut selection = Selection::default();
+impl NodeSelection {
+    pub(super) fn of(program: &Program) -> NodeSelection {
+        let mut selection = NodeSelection::default();
         for whole in expressions(program) {
             whole.any(&mut |part| {
                 match &part.kind {
-                    ExprKind::Set(set) => selection.has_roles |= *set != Set::Nodes,
+                    ExprKind::Set(set) => selection.has_roles |= *set != BuiltInNodeSet::Nodes,
                     ExprKind::Where(set, condition) => selection.add(program, set, condition),
                     ExprKind::Call(Func::Nodes, names) => selection.add_named(program, names),
                     ExprKind::Binary(Op::Sub, ..) => selection.has_conditions = true,
@@ -62,7 +62,7 @@ impl Selection {
         self.has_conditions = true;
         for name in names.iter().flat_map(|name| texts(program, name)).take(MOST_NODES) {
             let control_plane = is_server(&name);
-            self.nodes.push(Wanted { name: Some(name), labels: Vec::new(), control_plane });
+            self.nodes.push(WantedNode { name: Some(name), labels: Vec::new(), control_plane });
         }
     }
 
@@ -85,15 +85,15 @@ impl Selection {
         self.has_roles |= values.is_empty() || values.keys().any(|key| key != NAME);
 
         // Each text must occur in at least one node: node `i` gets text `i` of each key, and shorter lists repeat.
-        let has_set = |wanted: Set| set.any(&mut |part| part.kind == ExprKind::Set(wanted));
+        let has_set = |wanted: BuiltInNodeSet| set.any(&mut |part| part.kind == ExprKind::Set(wanted));
         for i in 0..values.values().map(Vec::len).max().unwrap_or(0) {
             let facts = values.iter().map(|(key, texts)| (key.clone(), texts[i % texts.len()].clone()));
             let (mut names, labels): (Vec<_>, Vec<_>) = facts.partition(|(key, _)| key == NAME);
             let name = names.pop().map(|(_, name)| name);
-            let control_plane = has_set(Set::ControlPlane)
-                || has_set(Set::Etcd)
-                || (!has_set(Set::Workers) && name.as_deref().is_some_and(is_server));
-            let wanted = Wanted { name, labels, control_plane };
+            let control_plane = has_set(BuiltInNodeSet::ControlPlane)
+                || has_set(BuiltInNodeSet::Etcd)
+                || (!has_set(BuiltInNodeSet::Workers) && name.as_deref().is_some_and(is_server));
+            let wanted = WantedNode { name, labels, control_plane };
             if self.nodes.len() < MOST_NODES && !self.nodes.contains(&wanted) {
                 self.nodes.push(wanted);
             }
@@ -102,7 +102,7 @@ impl Selection {
 
     /// Adds the nodes that match the conditions to an example cluster. A zone or a pool gets two of them.
     pub(super) fn add_nodes(&self, inventory: &mut Inventory) {
-        for (i, Wanted { name, labels, control_plane }) in self.nodes.iter().enumerate() {
+        for (i, WantedNode { name, labels, control_plane }) in self.nodes.iter().enumerate() {
             let is_like = |node: &&Node| node.control_plane == *control_plane && !node.outside_cluster;
             let Some(mut like) = inventory.nodes.values().find(is_like).cloned() else { continue };
             like.labels = labels.iter().cloned().collect();

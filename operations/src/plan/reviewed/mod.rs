@@ -16,7 +16,7 @@ use std::str::FromStr;
 use stdlib::verb;
 
 use self::checksum::Checksum;
-use self::risks::{Kind, NAME_DIGITS, Risk, risks};
+use self::risks::{NAME_DIGITS, Risk, RiskKind, risks};
 use crate::plan::estimate::rounded;
 use crate::plan::review::PlanReview;
 use crate::{Error, Exit, Result};
@@ -35,7 +35,7 @@ const MOST_DESCRIBED: usize = 10;
 
 /// A forecast that a person has reviewed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reviewed {
+pub struct ReviewedForecast {
     minutes: u64,
     /// The size of each risk, by its name.
     sizes: BTreeMap<String, u64>,
@@ -43,23 +43,23 @@ pub struct Reviewed {
     others: Option<Checksum>,
 }
 
-impl Reviewed {
+impl ReviewedForecast {
     /// Returns the forecast of a plan, or `None` if the plan drains no node.
-    pub fn of(review: &PlanReview) -> Option<Reviewed> {
+    pub fn of(review: &PlanReview) -> Option<ReviewedForecast> {
         let drains = review.plan.steps.iter().any(|step| step.changes() && step.drains());
         if !drains && review.forecast.drains.replacement.is_none() {
             return None;
         }
         let minutes =
             review.forecast.times.as_ref()?.range.map_or(0, |(_, longest)| longest.div_ceil(MINUTE));
-        Some(Reviewed { minutes, ..Reviewed::of_risks(risks(&review.forecast.drains)) })
+        Some(ReviewedForecast { minutes, ..ReviewedForecast::of_risks(risks(&review.forecast.drains)) })
     }
 
     /// Summarizes risks. To keep the value short, many risks of a kind get only one name: that of the largest. The others share one size
     /// and a checksum.
-    fn of_risks(mut all: Vec<Risk>) -> Reviewed {
+    fn of_risks(mut all: Vec<Risk>) -> ReviewedForecast {
         all.sort_by_key(|risk| (risk.kind, Reverse(risk.allowed)));
-        let mut reviewed = Reviewed::default();
+        let mut reviewed = ReviewedForecast::default();
         let mut others: Vec<&Risk> = Vec::new();
 
         for of_kind in all.chunk_by(|a, b| a.kind == b.kind) {
@@ -149,12 +149,12 @@ impl Reviewed {
     }
 
     /// Returns the largest size of the risks of a kind that only the checksum has.
-    fn allowed_for_others(&self, kind: Kind) -> Option<u64> {
+    fn allowed_for_others(&self, kind: RiskKind) -> Option<u64> {
         self.others.as_ref()?;
-        let of = |kind: Kind| self.sizes.get(&kind.name_of_others()).copied();
+        let of = |kind: RiskKind| self.sizes.get(&kind.name_of_others()).copied();
         match of(kind) {
             // A workload that had one replica can have several now.
-            None if kind == Kind::Short => of(Kind::OnlyPod).map(|_| u64::MAX),
+            None if kind == RiskKind::Short => of(RiskKind::OnlyPod).map(|_| u64::MAX),
             size => size,
         }
     }
@@ -165,7 +165,7 @@ fn texts(risks: &[&Risk]) -> String {
     verb::first_of(&texts, MOST_DESCRIBED)
 }
 
-impl fmt::Display for Reviewed {
+impl fmt::Display for ReviewedForecast {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{FORMAT}{}m", self.minutes)?;
         for (name, size) in &self.sizes {
@@ -178,18 +178,18 @@ impl fmt::Display for Reviewed {
     }
 }
 
-impl FromStr for Reviewed {
+impl FromStr for ReviewedForecast {
     type Err = &'static str;
 
-    fn from_str(text: &str) -> Result<Reviewed, Self::Err> {
+    fn from_str(text: &str) -> Result<ReviewedForecast, Self::Err> {
         parse(text).ok_or("copy the full value from the command in `kup plan` or the change request")
     }
 }
 
-fn parse(text: &str) -> Option<Reviewed> {
+fn parse(text: &str) -> Option<ReviewedForecast> {
     let mut parts = text.strip_prefix(FORMAT)?.split('.');
     let minutes = parts.next()?.strip_suffix('m')?.parse().ok()?;
-    let mut reviewed = Reviewed { minutes, ..Reviewed::default() };
+    let mut reviewed = ReviewedForecast { minutes, ..ReviewedForecast::default() };
 
     for part in parts {
         let (name, size) = part.split_at_checked(NAME_DIGITS)?;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use stdlib::drain_forecast::{DangerKind, DrainVerdict, Impact, Loss, LossDecision, LossKind, PlanForecast};
+use stdlib::drain_forecast::{
+    DangerKind, DrainVerdict, LossDecision, LossKind, PlanForecast, WorkloadImpact, WorkloadLoss,
+};
 
 use super::MINUTE;
 use crate::digest::digest;
@@ -16,7 +18,7 @@ const LONG_WORK: Duration = Duration::from_secs(3600);
 
 /// The kind of a risk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum RiskKind {
     /// A workload with one replica stops. The size is in minutes.
     OnlyPod,
     /// A workload with several replicas stops. The size is in minutes.
@@ -32,29 +34,29 @@ pub(super) enum Kind {
     Unknown,
 }
 
-impl Kind {
+impl RiskKind {
     /// Returns the word in the name of such a risk. Printed values depend on it.
     fn word(self) -> &'static str {
         match self {
-            Kind::OnlyPod | Kind::AllPods => "down",
-            Kind::Short => "short",
-            Kind::Data => "data",
-            Kind::Work => "work",
-            Kind::Pause => "pause",
-            Kind::Blocked => "blocked",
-            Kind::Unknown => "unknown",
+            RiskKind::OnlyPod | RiskKind::AllPods => "down",
+            RiskKind::Short => "short",
+            RiskKind::Data => "data",
+            RiskKind::Work => "work",
+            RiskKind::Pause => "pause",
+            RiskKind::Blocked => "blocked",
+            RiskKind::Unknown => "unknown",
         }
     }
 
     /// Returns the name under which a value has the largest size of the risks that it does not name.
     pub(super) fn name_of_others(self) -> String {
-        name(if self == Kind::OnlyPod { "others with one pod" } else { "others" }, self.word())
+        name(if self == RiskKind::OnlyPod { "others with one pod" } else { "others" }, self.word())
     }
 }
 
 /// Something in a forecast that needs a review.
 pub(super) struct Risk {
-    pub(super) kind: Kind,
+    pub(super) kind: RiskKind,
     subject: String,
     /// The size that kup expects.
     pub(super) size: u64,
@@ -64,15 +66,15 @@ pub(super) struct Risk {
 }
 
 impl Risk {
-    fn new(kind: Kind, subject: &str, size: u64, text: String) -> Risk {
+    fn new(kind: RiskKind, subject: &str, size: u64, text: String) -> Risk {
         Risk { kind, subject: subject.to_string(), size, allowed: size, text }
     }
 
     /// Returns the risk for a workload, unless it loses no more pods than in a rolling update.
-    fn of_impact(impact: &Impact) -> Option<Risk> {
-        let Impact { workload, before, lowest, at_worst, ms, .. } = impact;
+    fn of_impact(impact: &WorkloadImpact) -> Option<Risk> {
+        let WorkloadImpact { workload, before, lowest, at_worst, ms, .. } = impact;
         if *lowest == 0 {
-            let kind = if *before == 1 { Kind::OnlyPod } else { Kind::AllPods };
+            let kind = if *before == 1 { RiskKind::OnlyPod } else { RiskKind::AllPods };
             let text = format!("{workload} has no ready pods for {}", about(*ms));
             let risk = Risk::new(kind, workload, ms.div_ceil(MINUTE), text);
             // Chance decides how often a pod moves.
@@ -83,10 +85,10 @@ impl Risk {
         let allowed = lost_share(*before, *at_worst);
         let size = if *at_worst == 0 { allowed } else { lost_share(*before, *lowest) };
         let text = format!("{workload} may drop to {at_worst} of {before} ready replicas");
-        (allowed > 0).then(|| Risk { allowed, ..Risk::new(Kind::Short, workload, size, text) })
+        (allowed > 0).then(|| Risk { allowed, ..Risk::new(RiskKind::Short, workload, size, text) })
     }
 
-    fn of_loss(loss: &Loss) -> Option<Risk> {
+    fn of_loss(loss: &WorkloadLoss) -> Option<Risk> {
         if !matches!(loss.decision, LossDecision::Allowed | LossDecision::Accepted) && !loss.has_default_wait
         {
             return None;
@@ -94,12 +96,12 @@ impl Risk {
         let workload = &loss.workload;
         let text = format!("{workload} loses data: {}", loss.details());
         if !loss.ends_by_itself {
-            return Some(Risk::new(Kind::Data, workload, 2, text));
+            return Some(Risk::new(RiskKind::Data, workload, 2, text));
         }
 
         let is_long = loss.kind != LossKind::EmptyDirs && loss.age.is_some_and(|age| age >= LONG_WORK);
         is_long.then(|| {
-            Risk::new(Kind::Work, workload, 1, format!("{workload} loses its work: {}", loss.details()))
+            Risk::new(RiskKind::Work, workload, 1, format!("{workload} loses its work: {}", loss.details()))
         })
     }
 
@@ -109,15 +111,20 @@ impl Risk {
 
     /// Returns the name of a worse risk, whose review also covers this one.
     pub(super) fn part_of(&self) -> Option<String> {
-        (self.kind == Kind::Short).then(|| name(Kind::OnlyPod.word(), &self.subject))
+        (self.kind == RiskKind::Short).then(|| name(RiskKind::OnlyPod.word(), &self.subject))
     }
 
     /// Returns how much it counts in a checksum. A risk counts more than those that its review covers.
     pub(super) fn weight(&self) -> u64 {
         match self.kind {
-            Kind::Short => 1,
-            Kind::Pause => self.size,
-            Kind::OnlyPod | Kind::AllPods | Kind::Data | Kind::Work | Kind::Blocked | Kind::Unknown => 2,
+            RiskKind::Short => 1,
+            RiskKind::Pause => self.size,
+            RiskKind::OnlyPod
+            | RiskKind::AllPods
+            | RiskKind::Data
+            | RiskKind::Work
+            | RiskKind::Blocked
+            | RiskKind::Unknown => 2,
         }
     }
 }
@@ -145,17 +152,17 @@ pub(super) fn risks(forecast: &PlanForecast) -> Vec<Risk> {
     all.extend(forecast.losses.all().filter_map(Risk::of_loss));
     for danger in forecast.dangers.iter().filter(|danger| danger.kind == DangerKind::Pause) {
         let text = format!("{}: {}", danger.workload, danger.text);
-        all.push(Risk::new(Kind::Pause, &danger.workload, 1 + u64::from(danger.certain), text));
+        all.push(Risk::new(RiskKind::Pause, &danger.workload, 1 + u64::from(danger.certain), text));
     }
 
     let blocked = forecast.drains.iter().filter(|drain| drain.verdict == DrainVerdict::Blocked);
     for cause in blocked.flat_map(|drain| &drain.causes) {
         let text = format!("a drain cannot finish: {}", cause.text);
-        all.push(Risk::new(Kind::Blocked, &without_numbers(&cause.text), 1, text));
+        all.push(Risk::new(RiskKind::Blocked, &without_numbers(&cause.text), 1, text));
     }
 
     for why in &forecast.unknown {
-        all.push(Risk::new(Kind::Unknown, why, 1, format!("the forecast is incomplete: {why}")));
+        all.push(Risk::new(RiskKind::Unknown, why, 1, format!("the forecast is incomplete: {why}")));
     }
 
     all.sort_by(|a, b| (a.kind, &a.subject, b.size).cmp(&(b.kind, &b.subject, a.size)));

@@ -12,9 +12,9 @@ const DOMAINS: [&str; 2] = ["nvidia.com/", "amd.com/"];
 
 /// The replacements of names, by pattern. A `#` in the pattern becomes a number.
 #[derive(Default)]
-struct Names(HashMap<&'static str, HashMap<String, String>>);
+struct NameReplacements(HashMap<&'static str, HashMap<String, String>>);
 
-impl Names {
+impl NameReplacements {
     /// Replaces a name. The same name always gets the same replacement.
     fn replace(&mut self, pattern: &'static str, name: &mut String) {
         if NAMESPACES.contains(&name.as_str()) || DOMAINS.iter().any(|domain| name.starts_with(domain)) {
@@ -29,7 +29,7 @@ impl Names {
 
 /// Replaces the names of nodes, pools, zones, taints, namespaces, workloads and budgets. Removes the labels of the nodes.
 pub fn hide_names(shape: &mut Shape) {
-    let mut names = Names::default();
+    let mut names = NameReplacements::default();
     let nodes = hide_nodes(shape, &mut names);
 
     for workload in shape.workloads.iter_mut().flatten() {
@@ -55,7 +55,7 @@ pub fn hide_names(shape: &mut Shape) {
 }
 
 /// Replaces the names of nodes, pools, zones and taints. Returns the new name of each node by its old one.
-fn hide_nodes(shape: &mut Shape, names: &mut Names) -> HashMap<String, String> {
+fn hide_nodes(shape: &mut Shape, names: &mut NameReplacements) -> HashMap<String, String> {
     // Without a list of names, the control plane nodes are `cp1`, `cp2`, and so on.
     let planes = shape.control_plane_names();
     for node in &mut shape.unlabelled {

@@ -8,7 +8,7 @@ mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use sim::Shape;
 use stdlib::drain_forecast::Volumes;
@@ -17,7 +17,7 @@ use stdlib::inventory::{each_object, guess};
 pub use self::anonymous::hide_names;
 pub(crate) use self::nodes::shape;
 pub(crate) use self::text::text;
-use self::workloads::Pods;
+use self::workloads::PodsByWorkload;
 use super::shortened;
 
 /// How many names a note contains.
@@ -28,18 +28,18 @@ type Nodes = BTreeMap<String, Node>;
 
 /// A copy of a cluster.
 #[derive(Debug)]
-pub struct Copied {
+pub struct ClusterCopy {
     /// The copy.
     pub shape: Shape,
     /// How the copy differs from the cluster.
-    pub differences: Differences,
+    pub differences: CopyDifferences,
 }
 
 /// The differences between a cluster and its copy, each with the nodes or workloads.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Differences(BTreeMap<&'static str, BTreeSet<String>>);
+pub struct CopyDifferences(BTreeMap<&'static str, BTreeSet<String>>);
 
-impl Differences {
+impl CopyDifferences {
     fn add(&mut self, difference: &'static str, name: impl Into<String>) {
         self.0.entry(difference).or_default().insert(name.into());
     }
@@ -53,11 +53,11 @@ impl Differences {
 }
 
 /// Copies a cluster.
-pub(crate) async fn copy(kube: &kube::Client) -> Result<Copied, Failure> {
+pub(crate) async fn copy(kube: &kube::Client) -> Result<ClusterCopy, Failure> {
     let inventory = guess(kube).await?;
     let mut nodes = BTreeMap::new();
     let mut budgets = Vec::new();
-    let mut differences = Differences::default();
+    let mut differences = CopyDifferences::default();
     each_object("list the nodes", kube, |mut node: Node| {
         // The copy has no cordoned nodes.
         node.spec.get_or_insert_default().unschedulable = None;
@@ -66,18 +66,18 @@ pub(crate) async fn copy(kube: &kube::Client) -> Result<Copied, Failure> {
     .await?;
     each_object("list the PDBs", kube, |budget| budgets.push(budget)).await?;
     let volumes = match Volumes::read(kube).await {
-        Err(failure) if failure.class == Class::Final => {
+        Err(failure) if failure.class == FailureClass::Final => {
             differences.add("the copy has no local volumes", failure.message);
             Volumes::default()
         }
         volumes => volumes?,
     };
 
-    let mut pods = Pods::new(budgets, volumes);
+    let mut pods = PodsByWorkload::new(budgets, volumes);
     each_object("list the pods", kube, |pod: Pod| pods.add(pod, &nodes, &mut differences)).await?;
     let mut shape = nodes::shape(&inventory, &nodes, pods.etcd_servers.len(), &mut differences)?;
     pods.describe(&mut shape, &nodes, &mut differences);
-    Ok(Copied { shape, differences })
+    Ok(ClusterCopy { shape, differences })
 }
 
 #[cfg(test)]
@@ -86,7 +86,7 @@ mod tests {
 
     use super::*;
 
-    fn copied(shape: &str) -> Copied {
+    fn copied(shape: &str) -> ClusterCopy {
         let shape = match shape.contains('=') {
             true => Shape::from_toml(shape),
             false => Shape::parse(shape),
@@ -174,7 +174,7 @@ max_unavailable = 1
         let copy = copied(CLUSTER);
         assert_eq!(text(&copy.shape), CLUSTER);
         assert_eq!(copy.shape, Shape::from_toml(CLUSTER).unwrap());
-        assert_eq!(copy.differences, Differences::default());
+        assert_eq!(copy.differences, CopyDifferences::default());
     }
 
     #[test]
@@ -207,7 +207,7 @@ max_unavailable = 1
 
     #[test]
     fn differences_are_named() {
-        let mut differences = Differences::default();
+        let mut differences = CopyDifferences::default();
         (1..=7).for_each(|number| differences.add("cordoned", format!("w{number}")));
         let sentences: Vec<String> = differences.sentences().collect();
         assert_eq!(sentences, ["cordoned: w1, w2, w3, w4, w5, 2 more"]);

@@ -7,11 +7,12 @@ use engine::inventory::{Inventory, Node};
 use engine::problem::Failure;
 use sim::quantity::thousandths;
 use sim::{
-    Components, EtcdHosts, EtcdLayout, EtcdPlace, PackageManager, Pool, Provider, Shape, System, node,
+    ComponentLayout, EtcdHosts, EtcdLayout, EtcdPlace, OperatingSystem, PackageManager, Pool, Provider,
+    Shape, node,
 };
 use stdlib::packages;
 
-use super::{Differences, Nodes};
+use super::{CopyDifferences, Nodes};
 
 /// The label of control plane nodes.
 const ROLE: &str = "node-role.kubernetes.io/control-plane";
@@ -42,7 +43,7 @@ pub(super) const MIB: u64 = 1000 << 20;
 
 /// The properties that the nodes of a pool have in common.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Kind {
+struct PoolProperties {
     name: String,
     /// The node group, in a managed cluster. It is empty for nodes without one.
     group: Option<String>,
@@ -62,7 +63,7 @@ pub(crate) fn shape(
     inventory: &Inventory,
     objects: &Nodes,
     etcd_servers: usize,
-    differences: &mut Differences,
+    differences: &mut CopyDifferences,
 ) -> Result<Shape, Failure> {
     let unknown = || Failure::last("the API server does not report its version");
     let version = inventory.version.as_ref().ok_or_else(unknown)?;
@@ -76,13 +77,13 @@ pub(crate) fn shape(
     let is_upstream = managed.is_none() && version.vendor.is_empty();
     let is_self_built = is_upstream && planes.iter().all(|node| node.apiserver.is_none());
     let components = if is_self_built && planes.iter().any(|node| node.outside_cluster) {
-        Components::HardWay
+        ComponentLayout::HardWay
     } else if is_self_built {
-        Components::Systemd
+        ComponentLayout::Systemd
     } else if nodes.iter().any(|node| node.installer.is_some()) {
-        Components::Kubespray
+        ComponentLayout::Kubespray
     } else {
-        Components::Kubeadm
+        ComponentLayout::Kubeadm
     };
 
     // The first Linux node gives the system of the copy.
@@ -111,7 +112,7 @@ pub(crate) fn shape(
 }
 
 /// Notes the properties of nodes that the copy does not have.
-fn note_differences(nodes: &[&Node], is_managed: bool, differences: &mut Differences) {
+fn note_differences(nodes: &[&Node], is_managed: bool, differences: &mut CopyDifferences) {
     for node in nodes {
         if node.unschedulable {
             differences.add("these nodes are cordoned, but schedulable in the copy", &node.name);
@@ -210,7 +211,7 @@ fn pools(
     provider: Option<Provider>,
     workers: &[&Node],
     objects: &Nodes,
-    differences: &mut Differences,
+    differences: &mut CopyDifferences,
 ) -> Vec<Pool> {
     let mut pools: Vec<Pool> = Vec::new();
     for (kind, nodes) in by_kind(version, provider, workers, objects) {
@@ -235,7 +236,7 @@ fn pools(
             taints: kind.taints,
             gpu: kind.gpu,
             packages: kind.packages,
-            os: if kind.is_windows { System::Windows } else { System::Linux },
+            os: if kind.is_windows { OperatingSystem::Windows } else { OperatingSystem::Linux },
             version: kind.version,
             zones: zones(&nodes),
             name,
@@ -259,13 +260,13 @@ fn by_kind<'a>(
     provider: Option<Provider>,
     workers: &[&'a Node],
     objects: &Nodes,
-) -> BTreeMap<Kind, Vec<&'a Node>> {
-    let mut kinds: BTreeMap<Kind, Vec<&Node>> = BTreeMap::new();
+) -> BTreeMap<PoolProperties, Vec<&'a Node>> {
+    let mut kinds: BTreeMap<PoolProperties, Vec<&Node>> = BTreeMap::new();
     for node in workers.iter().copied() {
         let kubelet = node.kubelet.as_ref().map(text);
         // Kubernetes sets and removes these taints by itself.
         let taints = node.taints.iter().filter(|taint| !taint.starts_with("node.kubernetes.io/"));
-        let kind = Kind {
+        let kind = PoolProperties {
             name: pool_name(node),
             group: provider
                 .map(|provider| node.labels.get(provider.pool_label()).cloned().unwrap_or_default()),
@@ -352,7 +353,7 @@ mod tests {
             Node { name: name.to_string(), labels, gpu, ..Node::default() }
         };
         let nodes = [node("web1", "a", 0), node("web2", "b", 0), node("web3", "b", 1)];
-        let mut differences = Differences::default();
+        let mut differences = CopyDifferences::default();
         let pools = pools("v1.33.4", None, &nodes.each_ref(), &BTreeMap::new(), &mut differences);
         let found: Vec<(&str, usize, usize)> =
             pools.iter().map(|pool| (pool.name.as_str(), pool.count, pool.labels.len())).collect();

@@ -15,18 +15,18 @@ use stdlib::inventory::etcd_servers;
 use stdlib::preflight::{is_addon, may_take, selects};
 
 use super::nodes::{MIB, cpu_text, memory_text};
-use super::{Differences, Nodes};
+use super::{CopyDifferences, Nodes};
 
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
 /// The namespace, the name and the kind of a workload.
-type Key = (String, String, WorkloadKind);
+type WorkloadKey = (String, String, WorkloadKind);
 
 /// The pods of a cluster, by workload.
-pub(super) struct Pods {
-    workloads: BTreeMap<Key, Group>,
+pub(super) struct PodsByWorkload {
+    workloads: BTreeMap<WorkloadKey, WorkloadPods>,
     /// The budgets, and how many pods of each workload they select.
-    budgets: Vec<(PodDisruptionBudget, BTreeMap<Key, usize>)>,
+    budgets: Vec<(PodDisruptionBudget, BTreeMap<WorkloadKey, usize>)>,
     budget_index: BudgetIndex,
     volumes: Volumes,
     /// The etcd servers that the apiservers use.
@@ -34,7 +34,7 @@ pub(super) struct Pods {
 }
 
 /// The pods of a workload.
-struct Group {
+struct WorkloadPods {
     /// One of the pods. The others are alike.
     pod: Pod,
     count: usize,
@@ -43,15 +43,21 @@ struct Group {
     pinned: Vec<String>,
 }
 
-impl Pods {
-    pub(super) fn new(budgets: Vec<PodDisruptionBudget>, volumes: Volumes) -> Pods {
+impl PodsByWorkload {
+    pub(super) fn new(budgets: Vec<PodDisruptionBudget>, volumes: Volumes) -> PodsByWorkload {
         let budget_index = BudgetIndex::new(&budgets);
         let budgets = budgets.into_iter().map(|budget| (budget, BTreeMap::new())).collect();
-        Pods { workloads: BTreeMap::new(), budgets, budget_index, volumes, etcd_servers: BTreeSet::new() }
+        PodsByWorkload {
+            workloads: BTreeMap::new(),
+            budgets,
+            budget_index,
+            volumes,
+            etcd_servers: BTreeSet::new(),
+        }
     }
 
     /// Counts a pod for its workload and its budgets.
-    pub(super) fn add(&mut self, pod: Pod, nodes: &Nodes, differences: &mut Differences) {
+    pub(super) fn add(&mut self, pod: Pod, nodes: &Nodes, differences: &mut CopyDifferences) {
         // Static pods only show where etcd is. Pods that end are not copied.
         if pod.annotations().contains_key("kubernetes.io/config.mirror") {
             self.etcd_servers.extend(etcd_servers(&pod));
@@ -80,7 +86,8 @@ impl Pods {
             && !nodes.iter().any(|(name, other)| Some(name) != node.as_ref() && can_run(other));
 
         let group = self.workloads.entry(key);
-        let group = group.or_insert(Group { pod, count: 0, nodes: BTreeSet::new(), pinned: Vec::new() });
+        let group =
+            group.or_insert(WorkloadPods { pod, count: 0, nodes: BTreeSet::new(), pinned: Vec::new() });
         group.count += 1;
         if is_pinned {
             group.pinned.extend(node.clone());
@@ -90,7 +97,7 @@ impl Pods {
 
     /// Returns the nodes for the `local_volumes` of a workload whose pods cannot move. A shape has no other way to bind a pod to
     /// one node of a pool, so they also stand for a node affinity.
-    fn local_volumes(&self, shape: &Shape, kind: WorkloadKind, group: &Group) -> Vec<String> {
+    fn local_volumes(&self, shape: &Shape, kind: WorkloadKind, group: &WorkloadPods) -> Vec<String> {
         let mut nodes = group.pinned.clone();
         let shares_pool = |node: &String| shape.pool_of(node).is_some_and(|(pool, _)| pool.count > 1);
         let takes_pods =
@@ -110,11 +117,11 @@ impl Pods {
     }
 
     /// Adds the workloads and budgets to a shape that has the nodes.
-    pub(super) fn describe(self, shape: &mut Shape, nodes: &Nodes, differences: &mut Differences) {
+    pub(super) fn describe(self, shape: &mut Shape, nodes: &Nodes, differences: &mut CopyDifferences) {
         let workloads = self.copy_workloads(shape, nodes, differences);
         for (budget, pods) in &self.budgets {
             // The name of a workload in the copy, if the budget selects all its pods.
-            let name = |(key, count): (&Key, &usize)| {
+            let name = |(key, count): (&WorkloadKey, &usize)| {
                 let copy = workloads.get(key)?;
                 (self.workloads[key].count == *count).then(|| copy.name.clone())
             };
@@ -134,13 +141,13 @@ impl Pods {
         &self,
         shape: &Shape,
         nodes: &Nodes,
-        differences: &mut Differences,
-    ) -> BTreeMap<&Key, Workload> {
+        differences: &mut CopyDifferences,
+    ) -> BTreeMap<&WorkloadKey, Workload> {
         let pool_nodes: Vec<_> = shape.pools.iter().map(|pool| (pool.name.as_str(), pool.names())).collect();
         let usual_pools = usual_pools(shape);
         let system = shape.system_workloads();
 
-        let mut workloads: BTreeMap<&Key, Workload> = BTreeMap::new();
+        let mut workloads: BTreeMap<&WorkloadKey, Workload> = BTreeMap::new();
         for (key, group) in &self.workloads {
             let (namespace, mut name, kind) = key.clone();
             if system.contains(&(namespace.clone(), name.clone())) {
@@ -192,12 +199,12 @@ fn copy_budget(budget: &PodDisruptionBudget, selected: Vec<String>) -> Option<Bu
     })
 }
 
-fn full_name((namespace, name, _): &Key) -> String {
+fn full_name((namespace, name, _): &WorkloadKey) -> String {
     format!("{namespace}/{name}")
 }
 
 /// Returns the workload that a pod belongs to, or `None` if the copy does not have it.
-fn owner(pod: &Pod, differences: &mut Differences) -> Option<Key> {
+fn owner(pod: &Pod, differences: &mut CopyDifferences) -> Option<WorkloadKey> {
     let owner = stdlib::pod_owner::Workload::of(&pod.metadata);
     let kind = match owner.kind {
         "Pod" => WorkloadKind::Pod,
@@ -222,7 +229,7 @@ fn pools(
     pool_nodes: &[(&str, Vec<String>)],
     nodes: &Nodes,
     kind: WorkloadKind,
-    group: &Group,
+    group: &WorkloadPods,
 ) -> Vec<String> {
     let can_run = |name: &String| match kind {
         // Its controller binds each pod to a node.
@@ -320,7 +327,12 @@ fn pod_count(value: &IntOrString) -> PodCount {
 }
 
 /// Records the settings that a shape cannot express.
-fn note_differences(key: &Key, pod: &Pod, has_local_volumes: bool, differences: &mut Differences) {
+fn note_differences(
+    key: &WorkloadKey,
+    pod: &Pod,
+    has_local_volumes: bool,
+    differences: &mut CopyDifferences,
+) {
     let Some(spec) = &pod.spec else { return };
     let mut volumes = spec.volumes.iter().flatten();
     if !has_local_volumes

@@ -8,10 +8,10 @@ use crate::options::{GlobalOptions, RunOptions};
 use crate::plan::checks;
 use crate::plan::issue::IssueSource;
 use crate::plan::offers;
-use crate::plan::params::Given;
+use crate::plan::params::GivenValues;
 use crate::plan::request::RunRequest;
 use crate::plan::review::PlanReview;
-use crate::rehearsal::Build;
+use crate::rehearsal::RehearsedBuild;
 
 const NONSENSE: &str = "e.g. `--set batch=7`, or `kubectl delete pdb all` && `kup run std/release`";
 
@@ -55,7 +55,7 @@ fn decisions(request: &RunRequest, review: &mut PlanReview) -> String {
     format!(
         "{} {reasons:?} {way_out:?} {:?}",
         review.issues.verdict_word(),
-        offers::open(review, &Given::default())
+        offers::open(review, &GivenValues::default())
     )
 }
 
@@ -68,7 +68,7 @@ fn nonsense_in_the_advice_of_a_plan_changes_no_proposal() {
     ];
     for (shape, expected) in cases {
         let job = Job { shape, ..MINOR };
-        job.rehearse(job.text(), Build::default(), |rehearsals, _| {
+        job.rehearse(job.text(), RehearsedBuild::default(), |rehearsals, _| {
             let (start, planned) = rehearsals.start(0, Vec::new());
             let mut review = rehearsals.review(&crate::testing::context(), &start, planned.unwrap());
 

@@ -18,7 +18,7 @@ use serde_json::json;
 use sim::Fault;
 
 use super::{BINARIES, Job, MINOR, REBOOT, tier};
-use crate::rehearsal::{Build, Records, choose};
+use crate::rehearsal::{RehearsedBuild, TimedEvents, choose};
 
 /// The number of seeds with which a broken build must be caught.
 const SEEDS: u64 = 1000;
@@ -393,8 +393,8 @@ impl Broken {
         text.replacen(&title, &format!("{start} {{\n{lifted}{}\n}}", clause.trim_end_matches('}')), 1)
     }
 
-    fn build(&self) -> Build {
-        let mut build = Build::default();
+    fn build(&self) -> RehearsedBuild {
+        let mut build = RehearsedBuild::default();
         for (name, flaw) in self.flaws {
             let verb = build.actions.get(name).expect("the verb exists").clone();
             build.actions = build.actions.with((name, Arc::new(Flawed { verb, flaw: *flaw })));
@@ -402,7 +402,7 @@ impl Broken {
         if self.job.playbook == FAILS_LATE {
             build.journal = |plan, records| {
                 let is_drain = |event: &Event| matches!(event, Event::AttemptStarted { step, .. } if plan.step(*step).action == "drain");
-                records.into_iter().take_while(|(_, event)| !is_drain(event)).collect::<Records>()
+                records.into_iter().take_while(|(_, event)| !is_drain(event)).collect::<TimedEvents>()
             };
         }
         build
@@ -410,7 +410,7 @@ impl Broken {
 
     /// Rehearses a build with a number of seeds, or until the observers find something that begins with a text. Returns the
     /// last seed and what was found.
-    fn rehearse(&self, playbook: &str, build: Build, seeds: u64, begin: &str) -> (u64, Vec<String>) {
+    fn rehearse(&self, playbook: &str, build: RehearsedBuild, seeds: u64, begin: &str) -> (u64, Vec<String>) {
         self.job.rehearse(playbook, build, |rehearsals, shape| {
             let find = |seed: u64| {
                 let own = self.faults.iter().map(|fault| Fault::parse(fault).unwrap());
@@ -429,7 +429,7 @@ impl Broken {
         if found.is_empty() {
             return Some(format!("they miss a build that {}", self.name));
         }
-        let (seed, found) = self.rehearse(self.job.text(), Build::default(), seed + 1, "");
+        let (seed, found) = self.rehearse(self.job.text(), RehearsedBuild::default(), seed + 1, "");
         (!found.is_empty()).then(|| format!("the shipped build, {}, seed {seed}: {found:?}", self.name))
     }
 }

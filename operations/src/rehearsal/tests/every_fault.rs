@@ -7,7 +7,7 @@ use sim::faults::FaultKind;
 
 use super::judge::mistakes;
 use super::{BINARIES, EKS, HOPS, Job, K3S, MINOR, REBOOT, tier};
-use crate::rehearsal::{Build, Rehearsal};
+use crate::rehearsal::{Rehearsal, RehearsedBuild};
 
 /// Playbooks and the faults that they reach, one in each run. The second column has a fault that occurs in all runs of the row.
 static REACHED: [(Job, &str, &str); 14] = [
@@ -73,7 +73,7 @@ fn parse(faults: &str) -> Vec<Fault> {
 
 /// Returns what is wrong with the runs of a row.
 fn judge((job, always, faults): &(Job, &str, &str)) -> Vec<String> {
-    job.rehearse(job.text(), Build::default(), |rehearsals, _| {
+    job.rehearse(job.text(), RehearsedBuild::default(), |rehearsals, _| {
         let outcome = |one: &Rehearsal| (one.end, one.reason.clone(), one.time);
         let without = rehearsals.rehearse(0, parse(always));
         let mut wrong = Vec::new();

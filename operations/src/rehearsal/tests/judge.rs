@@ -4,7 +4,7 @@
 use sim::Fault;
 use sim::faults::FaultKind;
 
-use crate::rehearsal::{End, Rehearsal};
+use crate::rehearsal::{Rehearsal, RehearsalEnd};
 
 /// The faults after which pods may fit on no node.
 const NO_ROOM: &[FaultKind] = &[
@@ -62,9 +62,9 @@ pub(super) fn mistakes(one: &Rehearsal) -> Vec<String> {
         reason.push_str(&format!(" on {}", one.reason.node));
     }
     match one.end {
-        End::Finished => {}
-        End::Stuck => found.push(format!("stuck: {reason}")),
-        End::Blocked | End::Paused | End::RolledBack | End::Failed => {
+        RehearsalEnd::Finished => {}
+        RehearsalEnd::Stuck => found.push(format!("stuck: {reason}")),
+        RehearsalEnd::Blocked | RehearsalEnd::Paused | RehearsalEnd::RolledBack | RehearsalEnd::Failed => {
             if !one.faults.iter().any(|fault| is_named(fault, &reason)) {
                 found.push(format!("{:?}, and the reason names no fault: {reason}", one.end));
             }

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use super::judge::mistakes;
 use super::{EKS, HOPS, Job, K3S, MINOR, REBOOT, tier};
-use crate::rehearsal::{Build, End, Rehearsal, choose, side_by_side};
+use crate::rehearsal::{Rehearsal, RehearsalEnd, RehearsedBuild, choose, side_by_side};
 
 /// The number of rehearsals in the full check, and in the quick tier.
 const REHEARSALS: u64 = 200;
@@ -60,13 +60,13 @@ fn every_run_ends_or_stops_because_of_its_faults() {
     };
     let start = Instant::now();
     let end = first + count;
-    let mut ends = BTreeMap::<End, usize>::new();
+    let mut ends = BTreeMap::<RehearsalEnd, usize>::new();
     // The mistakes of each kind.
     let mut wrong = BTreeMap::<String, Vec<String>>::new();
     for part in (first..end).step_by(PART) {
         let last = end.min(part + PART as u64) - 1;
         for job in &JOBS {
-            let all = job.rehearse(job.text(), Build::default(), |rehearsals, shape| {
+            let all = job.rehearse(job.text(), RehearsedBuild::default(), |rehearsals, shape| {
                 side_by_side(&(part..=last), |seed| rehearsals.rehearse(seed, choose(shape, seed, None)))
             });
             for one in &all {

@@ -5,26 +5,26 @@ use std::collections::HashSet;
 use dsl::value::Value;
 use engine::law::{Law, Violation};
 use engine::plan::StepId;
-use sim::Breach;
+use sim::LawBreach;
 
-use super::{StartedChange, Witness, is_own};
+use super::{RunObservers, StartedChange, is_own};
 
 /// How many steps the schedule of a broken law shows.
 const MAX_SCHEDULE: usize = 4;
 
-impl Witness {
+impl RunObservers {
     /// Returns the broken laws that the playbook does not allow. Each law appears once for a line of the playbook.
     pub(crate) fn violations(&self) -> Vec<Violation> {
         let mut lines = HashSet::new();
         let mut nodes = HashSet::new();
         // A wrong claim and the reboot after it are one mistake.
         let is_first =
-            |breach: &Breach| breach.node.is_empty() || nodes.insert((breach.law, breach.node.clone()));
+            |breach: &LawBreach| breach.node.is_empty() || nodes.insert((breach.law, breach.node.clone()));
         let all = self.breaches().into_iter().filter(is_first).filter_map(|breach| self.violation(&breach));
         all.filter(|violation| lines.insert((self.plan.step(violation.step).span, violation.law))).collect()
     }
 
-    /// Returns a sentence for each of [`Witness::violations`]. If the run is over, first waits for its effects.
+    /// Returns a sentence for each of [`RunObservers::violations`]. If the run is over, first waits for its effects.
     pub(crate) async fn verdict(self, is_over: bool) -> Vec<String> {
         if is_over {
             self.settle().await;
@@ -36,7 +36,7 @@ impl Witness {
     }
 
     /// Returns a breach as the violation of a step, or `None` if the playbook allows it.
-    fn violation(&self, breach: &Breach) -> Option<Violation> {
+    fn violation(&self, breach: &LawBreach) -> Option<Violation> {
         let law = breach.law;
         let step = |change: &StartedChange| self.plan.step(change.step);
 

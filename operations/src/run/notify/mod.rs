@@ -19,7 +19,7 @@ use crate::files::loader;
 use crate::files::paths::folder_of;
 use crate::{Error, Result};
 
-pub(crate) use self::owners::Owners;
+pub(crate) use self::owners::NamespaceOwners;
 pub(crate) use self::silences::Silences;
 
 const SEE_EXAMPLE: &str = "see `kup doc monitoring` for an example";
@@ -32,7 +32,7 @@ const HOW_TO_SWITCH_OFF: &str = "to continue without silences and notifications,
 
 /// The content of the file, with the content of its secrets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Notify {
+pub(crate) struct NotifyConfig {
     pub(crate) alertmanager: Option<Alertmanager>,
     /// The addresses of the owners, by the name that the annotation of a namespace has.
     pub(crate) owners: BTreeMap<String, String>,
@@ -51,7 +51,7 @@ pub(crate) struct Alertmanager {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct NotifyFile {
     alertmanager: Option<Entry>,
     #[serde(default)]
     owners: BTreeMap<String, toml::Value>,
@@ -65,15 +65,15 @@ struct Entry {
     authorization: Option<toml::Value>,
 }
 
-impl Notify {
+impl NotifyConfig {
     /// Reads a file. Without `secrets`, the file is only checked: a simulated run sends nothing.
-    pub(crate) async fn read(path: &Path, secrets: Option<&Secrets>) -> Result<Notify> {
+    pub(crate) async fn read(path: &Path, secrets: Option<&Secrets>) -> Result<NotifyConfig> {
         if path == Path::new(NO_FILE) {
-            return Ok(Notify::default());
+            return Ok(NotifyConfig::default());
         }
         let text = loader::read(path, "notify file").map_err(|error| error.hint(HOW_TO_SWITCH_OFF))?;
         let wrong = |why: &str| Error::usage(format!("`{}`: {why}", path.display())).hint(SEE_EXAMPLE);
-        let file: File = loader::toml(path, &text).map_err(|error| error.hint(SEE_EXAMPLE))?;
+        let file: NotifyFile = loader::toml(path, &text).map_err(|error| error.hint(SEE_EXAMPLE))?;
 
         // As in a hosts file, relative paths start at the folder of the file.
         let folder = folder_of(path)?;
@@ -92,7 +92,7 @@ impl Notify {
             secrets.reveal(&secret).await.map_err(|failure| failed(&failure.message))
         };
 
-        let mut notify = Notify::default();
+        let mut notify = NotifyConfig::default();
         if let Some(Entry { url, label, authorization }) = file.alertmanager {
             let label = label.unwrap_or_else(|| "node".to_string());
             if !is_url(&url) {
@@ -142,14 +142,14 @@ mod tests {
     use super::*;
 
     /// Reads a file, in a folder with a secret.
-    fn read(text: &str, is_real: bool) -> Result<Notify> {
+    fn read(text: &str, is_real: bool) -> Result<NotifyConfig> {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("notify.toml");
         fs::write(&path, text).unwrap();
         fs::write(folder.path().join("hook"), "https://hooks.example/secret\n").unwrap();
         let secrets = Secrets::new(Arc::new(LocalSecrets { playbook_dir: "/".into() }));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        runtime.block_on(Notify::read(&path, is_real.then_some(&secrets)))
+        runtime.block_on(NotifyConfig::read(&path, is_real.then_some(&secrets)))
     }
 
     #[test]

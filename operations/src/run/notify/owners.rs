@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The owners of namespaces.
 #[derive(Clone)]
-pub(crate) struct Owners {
+pub(crate) struct NamespaceOwners {
     /// The addresses of webhooks, by the name that the annotation of a namespace has.
     addresses: BTreeMap<String, String>,
     cx: Context,
@@ -43,12 +43,12 @@ struct Namespaces {
     settled: BTreeSet<String>,
 }
 
-impl Owners {
+impl NamespaceOwners {
     /// Creates the owners for a run.
-    pub(crate) fn new(addresses: BTreeMap<String, String>, folder: &RunDir, cx: Context) -> Owners {
+    pub(crate) fn new(addresses: BTreeMap<String, String>, folder: &RunDir, cx: Context) -> NamespaceOwners {
         let notified: BTreeSet<String> = folder.read_json(NOTIFIED).unwrap_or_default();
         let namespaces = Arc::new(Mutex::new(Namespaces { settled: notified.clone(), notified }));
-        Owners { addresses, cx, folder: folder.clone(), namespaces }
+        NamespaceOwners { addresses, cx, folder: folder.clone(), namespaces }
     }
 
     /// Returns the address for a namespace, if its owners want a message.
@@ -94,7 +94,7 @@ impl Owners {
 }
 
 #[async_trait]
-impl Announcer for Owners {
+impl Announcer for NamespaceOwners {
     /// Tells the owners of the namespaces with pods on a node that `step` drains it. Each namespace gets one message in a run.
     async fn announce(&self, ports: &Ports, plan: &Plan, step: StepId) {
         let Some(http) = &ports.http else { return };
@@ -140,8 +140,8 @@ mod tests {
 
     use indexmap::IndexMap;
     use kube::api::{Api, Patch, PatchParams};
-    use runtime::journal::Store;
-    use runtime::script::Reply;
+    use runtime::journal::RunStore;
+    use runtime::script::ScriptAnswer;
     use sim::{Cluster, Shape};
 
     use super::*;
@@ -154,11 +154,11 @@ mod tests {
 
     #[async_trait]
     impl HttpClient for Fake {
-        async fn send(&self, method: &str, url: &str, _: &[(String, String)], body: &str) -> Reply {
+        async fn send(&self, method: &str, url: &str, _: &[(String, String)], body: &str) -> ScriptAnswer {
             let mut requests = self.0.lock().unwrap();
             requests.push((format!("{method} {url}"), body.to_string()));
             let status = if requests.len() == 1 { 500 } else { 200 };
-            Reply { status, ..Reply::default() }
+            ScriptAnswer { status, ..ScriptAnswer::default() }
         }
     }
 
@@ -167,9 +167,9 @@ mod tests {
 
     #[async_trait]
     impl HttpClient for Slow {
-        async fn send(&self, _: &str, _: &str, _: &[(String, String)], _: &str) -> Reply {
+        async fn send(&self, _: &str, _: &str, _: &[(String, String)], _: &str) -> ScriptAnswer {
             tokio::time::sleep(Duration::from_secs(3600)).await;
-            Reply { status: 200, ..Reply::default() }
+            ScriptAnswer { status: 200, ..ScriptAnswer::default() }
         }
     }
 
@@ -203,10 +203,10 @@ mod tests {
             let drains: Vec<StepId> =
                 plan.ids().filter(|id| plan.step(*id).action == "drain").collect();
             let root = tempfile::tempdir().unwrap();
-            let folder = Store::new(root.path()).create("r1").unwrap();
+            let folder = RunStore::new(root.path()).create("r1").unwrap();
             let new = || {
                 let addresses = BTreeMap::from([("shop-team".to_string(), "http://hooks/a".to_string())]);
-                Owners::new(addresses, &folder, crate::testing::context())
+                NamespaceOwners::new(addresses, &folder, crate::testing::context())
             };
             for drain in &drains {
                 new().announce(&ports, &plan, *drain).await;
@@ -226,11 +226,11 @@ mod tests {
                 assert!(text.contains(piece), "no `{piece}`: {text}");
             }
             // A slow server does not delay the drain for long.
-            let folder = Store::new(root.path()).create("r2").unwrap();
+            let folder = RunStore::new(root.path()).create("r2").unwrap();
             let addresses = BTreeMap::from([("shop-team".to_string(), "http://hooks/a".to_string())]);
             let ports = Ports { http: Some(Arc::new(Slow)), ..ports };
             let start = tokio::time::Instant::now();
-            Owners::new(addresses, &folder, crate::testing::context()).announce(&ports, &plan, drains[0]).await;
+            NamespaceOwners::new(addresses, &folder, crate::testing::context()).announce(&ports, &plan, drains[0]).await;
             assert!(start.elapsed() < 3 * TIMEOUT, "{:?}", start.elapsed());
         });
     }

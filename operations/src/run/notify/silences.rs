@@ -52,7 +52,7 @@ impl Silences {
         let clock = ports.clock.clone();
         let out = OutOfService::of(run.plan(), &run.recorded.events);
         let (nodes, wanted) = watch::channel(names(&out));
-        let server = Server { alertmanager, run: run.folder.run().to_string(), http, clock };
+        let server = AlertmanagerClient { alertmanager, run: run.folder.run().to_string(), http, clock };
         let problem = move |node: &str, why: &str| cx.report(Notice::NotSilenced { node, why });
         Some(Silences { out, nodes, task: tokio::spawn(keep(server, wanted, problem)) })
     }
@@ -78,7 +78,7 @@ fn names(out: &OutOfService) -> BTreeSet<String> {
 
 /// Keeps the silences of the wanted nodes until the channel is closed. `problem` receives the first failure of each node.
 async fn keep(
-    server: Server,
+    server: AlertmanagerClient,
     mut wanted: watch::Receiver<BTreeSet<String>>,
     mut problem: impl FnMut(&str, &str) + Send,
 ) {
@@ -111,14 +111,14 @@ async fn keep(
 }
 
 /// The Alertmanager, for the silences of one run.
-struct Server {
+struct AlertmanagerClient {
     alertmanager: Alertmanager,
     run: String,
     http: Arc<dyn HttpClient>,
     clock: Arc<dyn Clock>,
 }
 
-impl Server {
+impl AlertmanagerClient {
     /// Creates the silence of a node, or renews it.
     async fn renew(&self, node: &str) -> Result<(), String> {
         let now = self.clock.wall();
@@ -192,7 +192,7 @@ mod tests {
     use async_trait::async_trait;
     use dsl::value::Secret;
     use runtime::real::LocalSecrets;
-    use runtime::script::Reply;
+    use runtime::script::ScriptAnswer;
     use runtime::secret::Secrets;
 
     use super::*;
@@ -223,9 +223,9 @@ mod tests {
 
     #[async_trait]
     impl HttpClient for Fake {
-        async fn send(&self, method: &str, url: &str, _: &[(String, String)], body: &str) -> Reply {
+        async fn send(&self, method: &str, url: &str, _: &[(String, String)], body: &str) -> ScriptAnswer {
             if *self.is_down.lock().unwrap() {
-                return Reply { error: "Connection refused".to_string(), ..Reply::default() };
+                return ScriptAnswer { error: "Connection refused".to_string(), ..ScriptAnswer::default() };
             }
             let mut silences = self.silences.lock().unwrap();
             let (_, path) = url.split_once("http://a:9093/api/v2/").unwrap();
@@ -261,12 +261,12 @@ mod tests {
                 }
                 other => panic!("{other}"),
             };
-            Reply { status: 200, body: body.to_string(), ..Reply::default() }
+            ScriptAnswer { status: 200, body: body.to_string(), ..ScriptAnswer::default() }
         }
     }
 
     impl Fake {
-        fn server(self: &Arc<Fake>, start: tokio::time::Instant) -> Server {
+        fn server(self: &Arc<Fake>, start: tokio::time::Instant) -> AlertmanagerClient {
             let alertmanager = Alertmanager {
                 url: "http://a:9093".to_string(),
                 label: "node".to_string(),
@@ -274,7 +274,7 @@ mod tests {
             };
             let http: Arc<dyn HttpClient> = self.clone();
             let clock: Arc<dyn Clock> = Arc::new(Leaping(start));
-            Server { alertmanager, run: "r1".to_string(), http, clock }
+            AlertmanagerClient { alertmanager, run: "r1".to_string(), http, clock }
         }
 
         fn log(&self) -> Vec<String> {
@@ -287,8 +287,12 @@ mod tests {
 
     #[async_trait]
     impl HttpClient for Refusing {
-        async fn send(&self, _: &str, _: &str, headers: &[(String, String)], _: &str) -> Reply {
-            Reply { status: 401, body: format!("unknown: {}", headers[0].1), ..Reply::default() }
+        async fn send(&self, _: &str, _: &str, headers: &[(String, String)], _: &str) -> ScriptAnswer {
+            ScriptAnswer {
+                status: 401,
+                body: format!("unknown: {}", headers[0].1),
+                ..ScriptAnswer::default()
+            }
         }
     }
 

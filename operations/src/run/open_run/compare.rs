@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use dsl::value::{Type, Value};
 use engine::event::Event;
-use engine::params::{GivenValue, Origin, RawValue};
+use engine::params::{GivenValue, RawValue, ValueOrigin};
 use engine::plan::NewSettings;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
@@ -22,15 +22,15 @@ use crate::record::new_settings::{SettingsChange, SettingsRefusal, change};
 use crate::record::run_record::RunRecord;
 use crate::record::stored_playbook::{self, CheckedPlaybook};
 use crate::run::checkout::{Checkout, EDITED, content};
-use crate::run::decision::{Changes, must_be_excludable, must_keep_work};
+use crate::run::decision::{ResumeChanges, must_be_excludable, must_keep_work};
 
 /// The reason in the journal that distinguishes a repeated command from `kup resume --set`.
 const REPEATED: &str = "repeated command";
 
 /// Returns what a command changes in its run, or why it needs a new run.
-pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<Changes, String> {
+pub fn compare(saved: &RunRecord, request: &RunRequest) -> Result<ResumeChanges, String> {
     let args = &request.args;
-    let mut changes = Changes::default();
+    let mut changes = ResumeChanges::default();
     let playbook = stored_playbook::read(saved).ok_or("its playbook has changed since it started")?;
     let texts = changed_values(saved, &playbook, request, &mut changes.notes)?;
     if texts.contains_key("target") {
@@ -155,7 +155,7 @@ fn changed_values(
         let param = playbook.program.params.iter().find(|param| param.name == name);
         let value = param.and_then(|param| given.value(&param.ty).ok());
         if let (Some(param), Some(value), Some(current)) = (param, &value, plan.params.get(&name)) {
-            let is_default = saved.plan().origins.get(&name) == Some(&Origin::Default.to_string());
+            let is_default = saved.plan().origins.get(&name) == Some(&ValueOrigin::Default.to_string());
             if value == current {
                 continue;
             }

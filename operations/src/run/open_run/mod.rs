@@ -20,7 +20,7 @@ use crate::options::RunOptions;
 use crate::options::stored::{StoredOptions, has_playbook_of};
 use crate::plan::request::RunRequest;
 use crate::record::run_record::RunRecord;
-use crate::record::superseded::{Direction, LaterRuns, changed_by, successor};
+use crate::record::superseded::{LaterRuns, RunDirection, changed_by, successor};
 use crate::record::{cluster_identity, open_runs};
 use crate::run::cluster_notes;
 use crate::run::decision::is_idle;
@@ -109,7 +109,8 @@ fn is_on_cluster(cx: &Context, saved: &RunRecord, args: &RunOptions, cluster: Op
 /// Returns whether a later run has superseded this one, or has taken over its nodes with the same playbook.
 fn is_replaced(cx: &Context, saved: &RunRecord) -> bool {
     let later = LaterRuns::of(cx, saved);
-    if later.must_allow(later.own_direction()).is_err() && later.must_allow(Direction::Back(None)).is_err() {
+    if later.must_allow(later.own_direction()).is_err() && later.must_allow(RunDirection::Back(None)).is_err()
+    {
         return true;
     }
     successor(cx, saved).is_some()

@@ -1,7 +1,7 @@
 //! Decides whether a repeated command without a key resumes its run. A resume counts earlier steps as done, so a nightly
 //! backup would upload yesterday's dump. It is therefore reserved for runs that have something to lose.
 
-use dsl::program::{Effect, Kind, Property};
+use dsl::program::{Effect, VerbKind, VerbProperty};
 use engine::event::Event;
 use engine::law::{self, OutOfService};
 use engine::plan::{Step, StepId};
@@ -87,11 +87,11 @@ fn has_decision(saved: &RunRecord) -> bool {
 }
 
 fn disrupts(step: &Step) -> bool {
-    let restarts_static_pod = step.kind == Kind::File && law::interrupted(step).is_some();
+    let restarts_static_pod = step.kind == VerbKind::File && law::interrupted(step).is_some();
     step.effect == Effect::DisruptsNode
         || law::kept_out(step).is_some()
         || restarts_static_pod
-        || step.has(Property::InstallsAddon)
-        || matches!(step.kind, Kind::Restart | Kind::Restore)
+        || step.has(VerbProperty::InstallsAddon)
+        || matches!(step.kind, VerbKind::Restart | VerbKind::Restore)
         || versioned(step).next().is_some()
 }

@@ -17,7 +17,7 @@ use serde_json::{Value as Json, json};
 use tokio::runtime::{Builder, Runtime};
 
 use super::metrics::Metrics;
-use super::settings::{Endpoint, Settings};
+use super::settings::{OtlpEndpoint, TelemetrySettings};
 use super::spans::{Span, attribute};
 
 /// The maximum number of spans that wait to be sent.
@@ -33,7 +33,7 @@ const PAUSES: [Duration; 3] = [Duration::ZERO, Duration::from_millis(500), Durat
 const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The source of the spans and metrics.
-pub(super) struct Source {
+pub(super) struct TelemetrySource {
     /// The ID of the trace.
     pub(super) trace: String,
     /// The start of the run, in milliseconds since the Unix epoch.
@@ -50,14 +50,14 @@ pub(super) struct Exporter {
     /// The number of spans so far.
     count: usize,
     has_metrics: bool,
-    sent: Arc<Mutex<Sent>>,
+    sent: Arc<Mutex<SentTelemetry>>,
     /// Is closed when the thread ends.
     end: Receiver<()>,
 }
 
 /// The part that the server has received.
 #[derive(Debug, Default)]
-struct Sent {
+struct SentTelemetry {
     spans: usize,
     /// Whether the last metrics were refused.
     lacks_metrics: bool,
@@ -67,13 +67,13 @@ struct Sent {
 
 impl Exporter {
     /// Starts the thread. Fails if there are no more threads.
-    pub(super) fn start(settings: Settings, source: Source) -> std::io::Result<Exporter> {
+    pub(super) fn start(settings: TelemetrySettings, source: TelemetrySource) -> std::io::Result<Exporter> {
         let (spans, receiver) = sync_channel(MAX_QUEUE);
         let (alive, end) = channel();
-        let sent = Arc::new(Mutex::new(Sent::default()));
+        let sent = Arc::new(Mutex::new(SentTelemetry::default()));
         let has_metrics = settings.metrics.is_some();
         let endpoints = [&settings.traces, &settings.metrics].into_iter().flatten();
-        let mut servers: Vec<&str> = endpoints.map(Endpoint::server).collect();
+        let mut servers: Vec<&str> = endpoints.map(OtlpEndpoint::server).collect();
         servers.dedup();
         let servers = servers.join(" and ");
         let exporter = Exporter { spans, servers, count: 0, has_metrics, sent: sent.clone(), end };
@@ -81,7 +81,9 @@ impl Exporter {
         let not_before = Cell::new(Instant::now());
         thread::Builder::new().name("telemetry".to_string()).spawn(move || {
             match Builder::new_current_thread().enable_all().build() {
-                Ok(runtime) => Worker { settings, source, sent, runtime, http, not_before }.work(&receiver),
+                Ok(runtime) => {
+                    ExportWorker { settings, source, sent, runtime, http, not_before }.work(&receiver)
+                }
                 Err(e) => lock(&sent).why = e.to_string(),
             }
             drop(alive);
@@ -113,17 +115,17 @@ impl Exporter {
     }
 }
 
-struct Worker {
-    settings: Settings,
-    source: Source,
-    sent: Arc<Mutex<Sent>>,
+struct ExportWorker {
+    settings: TelemetrySettings,
+    source: TelemetrySource,
+    sent: Arc<Mutex<SentTelemetry>>,
     runtime: Runtime,
     http: Arc<dyn HttpClient>,
     /// The time before which the server wants no request.
     not_before: Cell<Instant>,
 }
 
-impl Worker {
+impl ExportWorker {
     /// Sends batches of spans, and the metrics at regular times, until the queue is closed.
     fn work(&self, spans: &Receiver<Span>) {
         let mut batch = Vec::new();
@@ -151,7 +153,7 @@ impl Worker {
 
     fn send_spans(&self, pauses: &[Duration], spans: &[Span]) {
         let Some(endpoint) = self.settings.traces.as_ref().filter(|_| !spans.is_empty()) else { return };
-        let Source { trace, begin, .. } = &self.source;
+        let TelemetrySource { trace, begin, .. } = &self.source;
         let list: Vec<Json> = spans.iter().map(|span| span.json(trace, *begin)).collect();
         let spans = json!([{"scope": scope(), "spans": list}]);
         let body = json!({"resourceSpans": [{"resource": self.resource(), "scopeSpans": spans}]});
@@ -176,7 +178,13 @@ impl Worker {
     /// Sends a request, and repeats it after a temporary error. Returns how many items the server has refused, which its answer
     /// has in the field `counter`, or `None` if the request has failed. Source: <https://opentelemetry.io/docs/specs/otlp/#failures>
     /// `pauses` has the wait before each attempt.
-    fn send(&self, pauses: &[Duration], endpoint: &Endpoint, body: &Json, counter: &str) -> Option<usize> {
+    fn send(
+        &self,
+        pauses: &[Duration],
+        endpoint: &OtlpEndpoint,
+        body: &Json,
+        counter: &str,
+    ) -> Option<usize> {
         let body = credentials::mask(&body.to_string()).into_owned();
         for pause in pauses {
             thread::sleep(self.not_before.get().saturating_duration_since(Instant::now()).max(*pause));

@@ -22,10 +22,10 @@ use engine::event::Event;
 use engine::plan::Plan;
 use runtime::journal::{RunDir, start_of};
 
-use self::exporter::{Exporter, Source, lock};
+use self::exporter::{Exporter, TelemetrySource, lock};
 use self::metrics::Metrics;
-use self::settings::{Settings, TraceParent};
-use self::spans::{Span, Spans};
+use self::settings::{TelemetrySettings, TraceParent};
+use self::spans::{OpenSpans, Span};
 use crate::digest::digest;
 use crate::record::run_record::RunRecord;
 
@@ -35,7 +35,7 @@ const PARENT: &str = "traceparent";
 /// The traces and metrics of a run in this process.
 pub(crate) struct Telemetry {
     /// `None` if traces are not wanted.
-    spans: Option<Spans>,
+    spans: Option<OpenSpans>,
     metrics: Arc<Mutex<Metrics>>,
     exporter: Exporter,
     /// The time of the last event, in milliseconds since the start of the run.
@@ -45,7 +45,7 @@ pub(crate) struct Telemetry {
 impl Telemetry {
     /// Starts to follow a run. Returns `None` if the user wants no telemetry, and the reason if it does not work.
     pub(crate) fn start(run: &RunRecord) -> Result<Option<Telemetry>, String> {
-        let Some(mut settings) = Settings::read(&variable)? else { return Ok(None) };
+        let Some(mut settings) = TelemetrySettings::read(&variable)? else { return Ok(None) };
         let folder = &run.folder;
         let plan = run.plan();
         let earlier = &run.recorded.events;
@@ -77,12 +77,12 @@ impl Telemetry {
         // Each process has its own spans, so their IDs differ.
         let seed = format!("{trace} {}", now.as_nanos());
         let spans = settings.traces.is_some().then(|| {
-            Spans::new(plan, run.id(), parent.as_ref(), seed, !cluster.is_empty(), (elapsed, earlier))
+            OpenSpans::new(plan, run.id(), parent.as_ref(), seed, !cluster.is_empty(), (elapsed, earlier))
         });
 
         let started = started(folder.run()).unwrap_or(begin);
         let metrics = Arc::new(Mutex::new(Metrics::new(plan, earlier, started, run.is_simulated())));
-        let source = Source { trace, begin, metrics: metrics.clone() };
+        let source = TelemetrySource { trace, begin, metrics: metrics.clone() };
         let exporter = Exporter::start(settings, source).map_err(|e| e.to_string())?;
         Ok(Some(Telemetry { spans, metrics, exporter, last: elapsed }))
     }

@@ -9,32 +9,34 @@ use runtime::address::Address;
 
 /// The settings of a process.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Settings {
+pub(super) struct TelemetrySettings {
     /// Where traces go, if they are wanted.
-    pub(super) traces: Option<Endpoint>,
+    pub(super) traces: Option<OtlpEndpoint>,
     /// Where metrics go, if they are wanted.
-    pub(super) metrics: Option<Endpoint>,
+    pub(super) metrics: Option<OtlpEndpoint>,
     /// The attributes that the user gives to the traces and metrics, with the name of the service.
     pub(super) resource: BTreeMap<String, String>,
 }
 
 /// The server for one kind of data.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Endpoint {
+pub(super) struct OtlpEndpoint {
     pub(super) url: String,
     pub(super) headers: Vec<(String, String)>,
 }
 
-impl Endpoint {
+impl OtlpEndpoint {
     /// Returns the host and the port. The rest of the URL can contain a password.
     pub(super) fn server(&self) -> &str {
         Address(&self.url).server()
     }
 }
 
-impl Settings {
+impl TelemetrySettings {
     /// Reads the settings. Returns `None` if the user wants no telemetry, and the reason if kup cannot send it.
-    pub(super) fn read(variable: &dyn Fn(&str) -> Option<String>) -> Result<Option<Settings>, String> {
+    pub(super) fn read(
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Option<TelemetrySettings>, String> {
         // An empty variable counts as not set.
         let get = |name: &str| variable(name).filter(|value| !value.trim().is_empty());
         if get("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
@@ -48,7 +50,7 @@ impl Settings {
         let mut resource = BTreeMap::from([("service.name".to_string(), "kup".to_string())]);
         resource.extend(pairs(&get("OTEL_RESOURCE_ATTRIBUTES").unwrap_or_default()));
         resource.extend(get("OTEL_SERVICE_NAME").map(|name| ("service.name".to_string(), name)));
-        Ok(Some(Settings { traces, metrics, resource }))
+        Ok(Some(TelemetrySettings { traces, metrics, resource }))
     }
 }
 
@@ -57,7 +59,7 @@ fn endpoint(
     get: &dyn Fn(&str) -> Option<String>,
     signal: &str,
     path: &str,
-) -> Result<Option<Endpoint>, String> {
+) -> Result<Option<OtlpEndpoint>, String> {
     let option = |name: &str| {
         get(&format!("OTEL_EXPORTER_OTLP_{signal}_{name}"))
             .or_else(|| get(&format!("OTEL_EXPORTER_OTLP_{name}")))
@@ -89,7 +91,7 @@ fn endpoint(
 
     let mut headers = pairs(&option("HEADERS").unwrap_or_default());
     headers.push(("content-type".to_string(), "application/json".to_string()));
-    Ok(Some(Endpoint { url, headers }))
+    Ok(Some(OtlpEndpoint { url, headers }))
 }
 
 /// Parses `name=value,name=value`, where the values are percent-encoded.
@@ -131,9 +133,9 @@ mod tests {
 
     use super::*;
 
-    fn read(variables: &[(&str, &str)]) -> Result<Option<Settings>, String> {
+    fn read(variables: &[(&str, &str)]) -> Result<Option<TelemetrySettings>, String> {
         let get = |name: &str| variables.iter().find(|(n, _)| *n == name).map(|(_, value)| value.to_string());
-        Settings::read(&get)
+        TelemetrySettings::read(&get)
     }
 
     fn urls(variables: &[(&str, &str)]) -> [Option<String>; 2] {
@@ -173,7 +175,7 @@ mod tests {
             ("https://ann:secret@c?token=secret", "c"),
             ("https://ann:sec/ret@c/v1/traces", "c"),
         ] {
-            assert_eq!(Endpoint { url: url.to_string(), headers: Vec::new() }.server(), server);
+            assert_eq!(OtlpEndpoint { url: url.to_string(), headers: Vec::new() }.server(), server);
         }
     }
 
@@ -187,7 +189,7 @@ mod tests {
             ("OTEL_SERVICE_NAME", "upgrades"),
         ]);
         let settings = settings.unwrap().unwrap();
-        let headers = |endpoint: Option<Endpoint>| {
+        let headers = |endpoint: Option<OtlpEndpoint>| {
             let headers = endpoint.unwrap().headers.into_iter().filter(|(name, _)| name != "content-type");
             headers.map(|(name, value)| format!("{name}: {value}")).collect::<Vec<_>>()
         };

@@ -79,7 +79,7 @@ pub(super) fn attribute(key: &str, value: impl Into<Json>) -> Json {
 
 /// The spans that have not ended.
 #[derive(Default)]
-pub(super) struct Spans {
+pub(super) struct OpenSpans {
     /// The text from which the IDs are derived.
     seed: String,
     count: u64,
@@ -98,7 +98,7 @@ pub(super) struct Spans {
     failure: Option<Failure>,
 }
 
-impl Spans {
+impl OpenSpans {
     /// Creates the spans of a process that works on a run from the time `begin` on. `earlier` has the events before it,
     /// and `seed` differs from that of all other processes.
     pub(super) fn new(
@@ -108,8 +108,8 @@ impl Spans {
         seed: String,
         has_cluster: bool,
         (begin, earlier): (u64, &[(u64, Event)]),
-    ) -> Spans {
-        let mut spans = Spans { seed, has_cluster, begin, ..Spans::default() };
+    ) -> OpenSpans {
+        let mut spans = OpenSpans { seed, has_cluster, begin, ..OpenSpans::default() };
         let parent = parent.map_or(String::new(), |parent| parent.span.clone());
         let root = Span { kind: SERVER, ..spans.span(parent, &format!("RUN {}", plan.title), begin) };
         spans.run = root.with("cicd.pipeline.name", plan.title.as_str()).with("cicd.pipeline.run.id", run);
@@ -329,7 +329,7 @@ mod tests {
         let step = StepId(0);
         let at = 100;
         let earlier = [(50, Event::ScopeClosed { scope: ScopeId(1) })];
-        let mut spans = Spans::new(&plan, "r1", None, "seed".to_string(), false, (at, &earlier));
+        let mut spans = OpenSpans::new(&plan, "r1", None, "seed".to_string(), false, (at, &earlier));
         let mut ended: Vec<Json> = Vec::new();
         let failure = Failure::transient("no ssh");
         for (at, event) in [

@@ -1,19 +1,19 @@
 //! Undoes the changes that a run has adopted. Each verb receives the unfinished run's ID and key, so it finds that run's backup.
 
-use dsl::program::{Kind, Role};
+use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
 use engine::plan::{Step, UndoStep};
 use engine::problem::{Advice, Failure, Remedy};
-use engine::scheduler::{Adopted, AdoptedUndos, Call};
+use engine::scheduler::{ActionCall, AdoptedChange, AdoptedUndos};
 
-use super::{Executor, Job, guarded};
+use super::{ActionJob, Executor, guarded};
 use crate::action::{Check, lost_undos};
 use crate::driver::script_context::ScriptContext;
 use crate::step_warnings::warn_in_step;
 
 impl Executor {
     /// Returns the adopted changes and the pending ones that were made on top of them, newest first.
-    pub(super) async fn changes_to_undo(&self, undos: AdoptedUndos) -> Result<Vec<Adopted>, Failure> {
+    pub(super) async fn changes_to_undo(&self, undos: AdoptedUndos) -> Result<Vec<AdoptedChange>, Failure> {
         let mut all = undos.changes;
         if all.is_empty() {
             return Ok(all);
@@ -24,7 +24,7 @@ impl Executor {
                 let is_newer = all.iter().any(|known| known.change.order() < change.order());
                 let is_known = all.iter().any(|known| known.change.order() == change.order());
                 if is_newer && !is_known && change.run != self.session.run_id {
-                    all.push(Adopted { step, call: call.clone(), change, warning: None });
+                    all.push(AdoptedChange { step, call: call.clone(), change, warning: None });
                 }
             }
         }
@@ -36,14 +36,14 @@ impl Executor {
     pub(super) async fn undo_adopted(
         &self,
         attempt: u32,
-        all: &[Adopted],
+        all: &[AdoptedChange],
         has_own_change: bool,
     ) -> Result<(), Failure> {
         for (index, adopted) in all.iter().enumerate() {
             let run = &adopted.change.run;
             let step = self.plan.step(adopted.step);
             let restore = step.undo.steps().iter().find(|undo| restores_kept_files(step, undo));
-            let is_file = restore.is_some() || step.kind == Kind::File;
+            let is_file = restore.is_some() || step.kind == VerbKind::File;
             let is_overwritten = has_own_change || index > 0;
 
             // A file's backup describes itself, but other verbs need their recorded state.
@@ -106,12 +106,12 @@ impl Executor {
     fn adopted_job(
         &self,
         attempt: u32,
-        adopted: &Adopted,
+        adopted: &AdoptedChange,
         restore: Option<&UndoStep>,
-    ) -> Result<Job, Failure> {
+    ) -> Result<ActionJob, Failure> {
         let mut job = match restore {
             Some(undo) => {
-                let call = Call { args: undo.args.clone(), ..adopted.call.clone() };
+                let call = ActionCall { args: undo.args.clone(), ..adopted.call.clone() };
                 self.single(undo, call, attempt, ScriptContext::default())?
             }
             None => self.step(adopted.step, attempt, vec![adopted.call.clone()])?,
@@ -122,8 +122,8 @@ impl Executor {
     }
 
     /// Fails while a change that kup cannot undo is still in place.
-    pub(super) async fn expect_reverted(&self, attempt: u32, adopted: &Adopted) -> Result<(), Failure> {
-        let call = Call { key: adopted.change.key.clone(), ..adopted.call.clone() };
+    pub(super) async fn expect_reverted(&self, attempt: u32, adopted: &AdoptedChange) -> Result<(), Failure> {
+        let call = ActionCall { key: adopted.change.key.clone(), ..adopted.call.clone() };
         let job = self.step(adopted.step, attempt, vec![call])?;
         if let Check::Needs { .. } = job.check().await? {
             self.forget_change(adopted.step, adopted.change.order()).await;
@@ -141,7 +141,7 @@ impl Executor {
     }
 
     /// Removes the records of adopted changes after their undo.
-    pub(super) async fn release_adopted(&self, all: &[Adopted]) {
+    pub(super) async fn release_adopted(&self, all: &[AdoptedChange]) {
         for adopted in all {
             self.forget_change(adopted.step, adopted.change.order()).await;
             if let Some(warning) = &adopted.warning {
@@ -157,7 +157,7 @@ impl Executor {
 
 /// Returns whether an undo step restores the files that a command keeps.
 pub(super) fn restores_kept_files(step: &Step, undo: &UndoStep) -> bool {
-    step.arg(Role::KeptFiles).is_some_and(|paths| undo.args.values().next() == Some(paths))
+    step.arg(ArgumentRole::KeptFiles).is_some_and(|paths| undo.args.values().next() == Some(paths))
 }
 
 fn unknown_state(run: &str) -> String {

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use engine::law::{ServerSeverity, kept_out};
 use engine::plan::StepId;
-use engine::problem::{Class, Failure, Reason, RootCause};
-use engine::scheduler::{Call, HEALTH_TIMEOUT, HealthCheck, Input};
+use engine::problem::{Failure, FailureClass, Reason, RootCause};
+use engine::scheduler::{ActionCall, HEALTH_TIMEOUT, HealthCheck, Input};
 
-use super::{Calls, Executor, Job, OnWait};
+use super::{ActionJob, Executor, OnWait, OperationCalls};
 use crate::action::StateSources;
 use crate::driver::within;
 use crate::failed_read::OrLog;
@@ -29,7 +29,7 @@ impl Executor {
         &self,
         wait: StepId,
         attempt: u32,
-        calls: Vec<Call>,
+        calls: Vec<ActionCall>,
     ) -> Result<(), Failure> {
         let job = self.step(wait, attempt, calls)?;
         let waiting = |reason: Reason, _: Duration| self.send(Input::Waiting(wait, attempt, reason));
@@ -48,7 +48,7 @@ impl Executor {
         drain: StepId,
         attempt: u32,
         health: Vec<HealthCheck>,
-        calls: &Calls,
+        calls: &OperationCalls,
     ) -> Result<(), Failure> {
         for check in health {
             self.pass_health_check(drain, attempt, check, calls).await?;
@@ -61,7 +61,7 @@ impl Executor {
         drain: StepId,
         attempt: u32,
         check: HealthCheck,
-        calls: &Calls,
+        calls: &OperationCalls,
     ) -> Result<(), Failure> {
         let node = kept_out(self.plan.step(drain)).unwrap_or_default();
         let has_failed_before = matches!(check, HealthCheck::FailedCheck(..));
@@ -93,7 +93,7 @@ impl Executor {
 
         let step = self.plan.step(wait);
         let accepted = calls.iter().flatten().next().map(|call| call.accepted.clone()).unwrap_or_default();
-        let call = Call { key: step.key.clone(), args, accepted, ..Call::default() };
+        let call = ActionCall { key: step.key.clone(), args, accepted, ..ActionCall::default() };
         let job = self.step(wait, attempt, vec![call])?;
 
         // Run the wait of the playbook for a limited time, and report its last reason at intervals.
@@ -145,10 +145,12 @@ impl Executor {
 
     /// Repeats a wait until it has a result. The previous undo may have restarted the only API server, and a failed read says
     /// nothing about the node. The caller limits the time.
-    async fn run_with_retries(&self, job: &Job, waiting: OnWait<'_>) -> Result<(), Failure> {
+    async fn run_with_retries(&self, job: &ActionJob, waiting: OnWait<'_>) -> Result<(), Failure> {
         loop {
             match self.run_to_end(job, waiting).await {
-                Err(failure) if failure.class != Class::Final => waiting(failure.reason(), POLL_INTERVAL),
+                Err(failure) if failure.class != FailureClass::Final => {
+                    waiting(failure.reason(), POLL_INTERVAL)
+                }
                 result => return result.map(drop),
             }
             self.session.ports.clock.sleep(POLL_INTERVAL).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use dsl::value::Value;
 use engine::plan::{StepId, UndoStep};
 use engine::problem::Failure;
-use engine::scheduler::Call;
+use engine::scheduler::ActionCall;
 
 use super::{Executor, guarded};
 use crate::action::{Action, Check, Context, Progress};
@@ -16,12 +16,12 @@ use crate::driver::script_context::ScriptContext;
 use crate::preview::Preview;
 
 /// An action with its input.
-pub(in crate::driver) struct Job {
+pub(in crate::driver) struct ActionJob {
     pub(super) action: Arc<dyn Action>,
     pub(in crate::driver) cx: Context,
 }
 
-impl Job {
+impl ActionJob {
     pub(in crate::driver) async fn check(&self) -> Result<Check, Failure> {
         guarded(self.action.check(&self.cx)).await
     }
@@ -40,7 +40,12 @@ impl Job {
 }
 
 impl Executor {
-    pub(in crate::driver) fn step(&self, id: StepId, attempt: u32, calls: Vec<Call>) -> Result<Job, Failure> {
+    pub(in crate::driver) fn step(
+        &self,
+        id: StepId,
+        attempt: u32,
+        calls: Vec<ActionCall>,
+    ) -> Result<ActionJob, Failure> {
         let step = self.plan.step(id);
         let call = calls.into_iter().next().unwrap_or_default();
         let retries = retries_left(&self.plan, id, attempt);
@@ -53,26 +58,26 @@ impl Executor {
         }
         let timeout = Duration::from_millis(step.timeout);
         let result_use = self.result_uses[id.0 as usize];
-        Ok(Job { action, cx: Context { gives: step.gives.is_some(), result_use, timeout, ..cx } })
+        Ok(ActionJob { action, cx: Context { gives: step.gives.is_some(), result_use, timeout, ..cx } })
     }
 
     /// Returns the job of a step that is not part of the graph: one of an `undo` block, a hook or a question.
     pub(in crate::driver) fn single(
         &self,
         step: &UndoStep,
-        call: Call,
+        call: ActionCall,
         attempt: u32,
         context: ScriptContext<'_>,
-    ) -> Result<Job, Failure> {
+    ) -> Result<ActionJob, Failure> {
         let action = self.action(&step.action, &call, context)?;
-        Ok(Job { action, cx: self.context(call, attempt, step.node.as_deref(), step.long) })
+        Ok(ActionJob { action, cx: self.context(call, attempt, step.node.as_deref(), step.long) })
     }
 
     /// Returns an action by its name: a script with its input, or a native verb.
     pub(super) fn action(
         &self,
         name: &str,
-        call: &Call,
+        call: &ActionCall,
         context: ScriptContext,
     ) -> Result<Arc<dyn Action>, Failure> {
         if let Some(script) = Script::of(self, name, call, context) {
@@ -85,8 +90,8 @@ impl Executor {
     }
 
     /// Returns the input of an action. It has no timeout and expects no result, unless the caller changes this.
-    pub(super) fn context(&self, call: Call, attempt: u32, node: Option<&str>, long: bool) -> Context {
-        let Call {
+    pub(super) fn context(&self, call: ActionCall, attempt: u32, node: Option<&str>, long: bool) -> Context {
+        let ActionCall {
             key,
             args,
             again,
@@ -119,10 +124,11 @@ impl Executor {
     }
 
     /// Returns the job of a step with the arguments that the plan knows.
-    pub(in crate::driver) fn before_run(&self, id: StepId) -> Result<Job, Failure> {
+    pub(in crate::driver) fn before_run(&self, id: StepId) -> Result<ActionJob, Failure> {
         let step = self.plan.step(id);
         let accepted = self.plan.accepted_for(step, &[]);
-        let call = Call { key: step.key.clone(), args: step.args.clone(), accepted, ..Call::default() };
+        let call =
+            ActionCall { key: step.key.clone(), args: step.args.clone(), accepted, ..ActionCall::default() };
         self.step(id, 1, vec![call])
     }
 }

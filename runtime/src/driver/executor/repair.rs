@@ -7,8 +7,8 @@ use engine::plan::StepId;
 use engine::problem::{Failure, Reason, root_cause::LastingProblem};
 use engine::scheduler::Input;
 
-use super::{Calls, Executor, Job, guarded};
-use crate::node_tests::Moment;
+use super::{ActionJob, Executor, OperationCalls, guarded};
+use crate::node_tests::CheckpointMoment;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -18,10 +18,10 @@ impl Executor {
         &self,
         step: StepId,
         attempt: u32,
-        calls: Calls,
+        calls: OperationCalls,
         before: &Value,
     ) -> Result<(), Failure> {
-        let Job { action, cx } = self.step(step, attempt, calls?)?;
+        let ActionJob { action, cx } = self.step(step, attempt, calls?)?;
         let before = self.session.secrets.restore_state(before.clone())?;
         let mut lasting_problem = LastingProblem::default();
         while let Some(reason) = guarded(action.poll_undo(&cx, &before)).await? {
@@ -32,7 +32,7 @@ impl Executor {
         self.send(Input::Waiting(step, attempt, Reason::default()));
 
         // The run pauses anyway, and the checkpoint's own hint must stay.
-        let compared = self.pass_checkpoint(step, Moment::Undone, &cx).await;
+        let compared = self.pass_checkpoint(step, CheckpointMoment::Undone, &cx).await;
         compared.map_err(|failure| Failure { pauses: false, ..failure })
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use dsl::value::Value;
 use engine::plan::{StepId, UndoStep, WrittenLimits};
-use engine::problem::{Class, Failure, Reason};
+use engine::problem::{Failure, FailureClass, Reason};
 use engine::retry;
 
-use super::{Executor, Job, OnWait};
+use super::{ActionJob, Executor, OnWait};
 use crate::driver::within;
 
 impl Executor {
@@ -17,7 +17,7 @@ impl Executor {
     pub(in crate::driver) async fn run_single(
         &self,
         step: &UndoStep,
-        job: &Job,
+        job: &ActionJob,
         limits: WrittenLimits,
         waiting: OnWait<'_>,
     ) -> Result<Value, Failure> {
@@ -26,7 +26,7 @@ impl Executor {
             attempt += 1;
             let (failure, retry) =
                 match (self.attempt(step, job, limits.timeout, waiting).await, limits.retry) {
-                    (Err(failure), Some(retry)) if failure.class != Class::Final => (failure, retry),
+                    (Err(failure), Some(retry)) if failure.class != FailureClass::Final => (failure, retry),
                     (result, _) => return result,
                 };
             if attempt > retry.times {
@@ -34,7 +34,7 @@ impl Executor {
                 return Err(if failure.is_outage() {
                     failure
                 } else {
-                    Failure { class: Class::Final, ..failure }
+                    Failure { class: FailureClass::Final, ..failure }
                 });
             }
 
@@ -51,7 +51,7 @@ impl Executor {
     async fn attempt(
         &self,
         step: &UndoStep,
-        job: &Job,
+        job: &ActionJob,
         timeout: Option<u64>,
         waiting: OnWait<'_>,
     ) -> Result<Value, Failure> {
@@ -72,7 +72,8 @@ impl Executor {
         within(&*job.cx.ports.clock, timeout, work).await.unwrap_or_else(|| {
             let reason = last.lock().unwrap_or_else(PoisonError::into_inner);
             // Work that has waited for its full timeout would take too long again, and detached work is still running.
-            let class = if reason.is_empty() && !job.cx.long { Class::Transient } else { Class::Final };
+            let class =
+                if reason.is_empty() && !job.cx.long { FailureClass::Transient } else { FailureClass::Final };
             let failure = Failure::transient(format!("timed out after {}", Value::Duration(timeout)));
             Err(Failure { class, timed_out: true, ..failure }.waiting_for(&reason))
         })

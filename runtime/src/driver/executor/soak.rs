@@ -1,13 +1,13 @@
-//! Connects a run with the [`crate::soak::Soaker`] of its canaries.
+//! Connects a run with the [`crate::soak::SoakRunner`] of its canaries.
 
 use std::sync::{Mutex, PoisonError};
 
 use engine::event::Event;
 use engine::problem::Reason;
 use engine::scheduler::Input;
-use engine::soak::{SoakPhase, Task};
+use engine::soak::{SoakPhase, SoakTask};
 
-use super::{Calls, Executor, guarded};
+use super::{Executor, OperationCalls, guarded};
 use crate::driver::within;
 use crate::soak::LEFT_TAINTS;
 
@@ -16,7 +16,7 @@ const REMOVAL_TIMEOUT: u64 = 30_000;
 
 impl Executor {
     /// Performs a part of a soak, and sends its reports.
-    pub(super) async fn soak(&self, task: &Task, calls: Calls) {
+    pub(super) async fn soak(&self, task: &SoakTask, calls: OperationCalls) {
         let cx = self.context(calls.unwrap_or_default().pop().unwrap_or_default(), 1, None, false);
         let shown = Mutex::new(Reason::default());
         let waiting = |reason: Reason| {

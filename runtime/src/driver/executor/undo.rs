@@ -9,10 +9,10 @@ use engine::problem::{Advice, Awaited, Reason, Remedy};
 use crate::action::Check;
 use engine::plan::{StepId, Undo, UndoStep};
 use engine::problem::Failure;
-use engine::scheduler::{Call, Input, UnfinishedWork};
+use engine::scheduler::{ActionCall, Input, UnfinishedWork};
 
 use super::adopted::restores_kept_files;
-use super::{Calls, Executor, Job, guarded};
+use super::{ActionJob, Executor, OperationCalls, guarded};
 use crate::driver::script_context::ScriptContext;
 
 impl Executor {
@@ -28,7 +28,7 @@ impl Executor {
         let Some(work) = &self.actions.background_work else { return Ok(()) };
 
         let node = self.plan.step(step).node.as_deref();
-        let cx = self.context(Call { key, ..Call::default() }, attempt, node, true);
+        let cx = self.context(ActionCall { key, ..ActionCall::default() }, attempt, node, true);
         if !guarded(work.is_running(&cx)).await? {
             return Ok(());
         }
@@ -47,7 +47,7 @@ impl Executor {
         &self,
         step: StepId,
         attempt: u32,
-        calls: Calls,
+        calls: OperationCalls,
         before: &Value,
         drain: Option<StepId>,
         is_drained: bool,
@@ -72,7 +72,7 @@ impl Executor {
             Undo::OneWay(why) => Err(Failure::last(format!("it cannot be undone: {why}"))),
             Undo::Itself => {
                 if has_own_change {
-                    let Job { action, cx } = self.step(step, attempt, calls)?;
+                    let ActionJob { action, cx } = self.step(step, attempt, calls)?;
                     let before = self.session.secrets.restore_state(before.clone())?;
                     guarded(action.undo(&cx, &before)).await?;
                 }
@@ -108,7 +108,7 @@ impl Executor {
         step: StepId,
         attempt: u32,
         undo: &UndoStep,
-        call: Call,
+        call: ActionCall,
         has_siblings: bool,
     ) -> Result<(), Failure> {
         let waiting = |mut reason: Reason, _| {
@@ -167,13 +167,13 @@ impl Executor {
         step: StepId,
         attempt: u32,
         drain: StepId,
-        call: Call,
+        call: ActionCall,
         is_drained: bool,
     ) -> Result<(), Failure> {
         let what = self.plan.step(drain);
         let node = what.node.as_deref().unwrap_or_default();
         let action = self.action(&what.action, &call, ScriptContext::default())?;
-        let mut job = Job { action, cx: self.context(call, attempt, what.node.as_deref(), false) };
+        let mut job = ActionJob { action, cx: self.context(call, attempt, what.node.as_deref(), false) };
         job.cx.timeout = Duration::from_millis(what.timeout);
 
         let drained = match job.check().await {

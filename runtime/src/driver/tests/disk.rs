@@ -2,8 +2,8 @@ use std::fs::File;
 use std::io::{self, Write};
 
 use super::*;
-use crate::journal::{Keys, Storage};
-use engine::scheduler::Mode;
+use crate::journal::{JournalStorage, PlanKeys};
+use engine::scheduler::RunMode;
 
 /// The kind of disk error that affects all writes from the n-th one on.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ impl Disk {
     }
 }
 
-impl Storage for Disk {
+impl JournalStorage for Disk {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.writes += 1;
         match self.fault() {
@@ -71,7 +71,7 @@ async fn on_a_disk(bench: &Bench, fault: Option<(usize, Fault)>) -> (Result<Outc
     let path = bench.folder.path().join("journal.jsonl");
     let file = File::options().append(true).open(&path).unwrap();
     let disk = Disk { file, calls: bench.calls.clone(), cached: Vec::new(), writes: 0, fault };
-    let keys = Keys::new(&bench.stored.plan);
+    let keys = PlanKeys::new(&bench.stored.plan);
     let mut journal = Journal::new(Box::new(disk), path, keys, &recorded, true);
     let (people, inputs) = mpsc::channel(8);
     people.send(Input::StartRun { by: "ann".into(), why: String::new() }).await.unwrap();
@@ -179,7 +179,7 @@ async fn a_failed_write_ends_the_run_before_the_change_and_a_resume_repeats_noth
             let (mut journal, recorded) = bench.folder.resume(&bench.stored, true).unwrap();
             let mut scheduler = Scheduler::replay(Arc::new(bench.stored.plan.clone()), 1, recorded.events);
             // If only the last sync failed, the run may already be complete.
-            if scheduler.state().mode != Mode::Finished(Outcome::Done) {
+            if scheduler.state().mode != RunMode::Finished(Outcome::Done) {
                 let (people, inputs) = mpsc::channel(8);
                 people.send(Input::StartRun { by: "bob".into(), why: String::new() }).await.unwrap();
                 drop(people);
@@ -201,7 +201,7 @@ async fn a_full_disk_ends_the_run_before_the_effect() {
     let bench = Bench::new(&["one"], true, pause());
     drop(bench.journal());
     let recorded = bench.folder.read(&bench.stored).unwrap();
-    let keys = Keys::new(&bench.stored.plan);
+    let keys = PlanKeys::new(&bench.stored.plan);
     let mut journal = Journal::new(Box::new(full), "journal.jsonl".into(), keys, &recorded, true);
     let (people, inputs) = mpsc::channel(8);
     people.send(Input::StartRun { by: "ann".into(), why: String::new() }).await.unwrap();

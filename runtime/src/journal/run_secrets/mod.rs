@@ -28,12 +28,12 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use super::format::digest;
-use super::{JournalError, RunDir, Store};
-use crate::hinted_error::Hinted;
+use super::{JournalError, RunDir, RunStore};
+use crate::hinted_error::HintedError;
 use crate::logs;
 use crate::port::api_message;
 
-pub use writer::{SecretStorage, Writer, run_on};
+pub use writer::{SecretStorage, SecretWriter, run_on};
 
 /// The label of all Secrets of a run, with its key.
 const KEY: &str = "kup.dev/key";
@@ -114,36 +114,36 @@ pub enum SecretsError {
 
 impl SecretsError {
     /// Returns the message with its hints.
-    pub fn hinted(&self) -> Hinted {
+    pub fn hinted(&self) -> HintedError {
         match self {
-            Self::Busy { key, namespace, writer } => Hinted::new(
+            Self::Busy { key, namespace, writer } => HintedError::new(
                 format!("run `{key}` is in use by another kup process: {writer}"),
                 &format!("wait for it, or check it with `kup status {key} --journal {namespace}`"),
             ),
-            Self::TakenOver { key, namespace, writer } => Hinted::new(
+            Self::TakenOver { key, namespace, writer } => HintedError::new(
                 format!(
                     "another kup process took over run `{key}`: {writer}; this process will not start new steps"
                 ),
                 &format!("check it with `kup status {key} --journal {namespace}`"),
             ),
-            Self::Deleted(name) => Hinted::new(
+            Self::Deleted(name) => HintedError::new(
                 format!("the journal Secret `{name}` was deleted during the run"),
                 "repeat the command to start a new run, which checks every step again",
             ),
-            Self::Unanswered { namespace, name } => Hinted::new(
+            Self::Unanswered { namespace, name } => HintedError::new(
                 format!("an earlier response is still pending in the Secret `{name}`"),
                 &format!(
                     "the kup process that owns the run will pick it up; to withdraw it: `kubectl delete secret -n {namespace} {name}`"
                 ),
             ),
-            Self::Unavailable { name, reason } => Hinted::new(
+            Self::Unavailable { name, reason } => HintedError::new(
                 format!("cannot use the Secret `{name}` for the journal: {reason}"),
                 "fix this, then repeat the command to continue the run",
             ),
-            Self::Version { name, version } => Hinted::from(format!(
+            Self::Version { name, version } => HintedError::from(format!(
                 "the Secret `{name}` has format version {version}, but this kup reads version {VERSION}; use the kup version that wrote it"
             )),
-            Self::Damaged { name, reason } => Hinted::new(
+            Self::Damaged { name, reason } => HintedError::new(
                 format!("the Secret `{name}` is corrupt: {reason}"),
                 "delete all of the run's Secrets to start a new one",
             ),
@@ -202,7 +202,7 @@ impl RunCopy {
     }
 
     /// Writes the run into a store. If the store has the run already, replaces all but its logs, which exist only there.
-    pub fn restore(&self, store: &Store) -> Result<RunDir, JournalError> {
+    pub fn restore(&self, store: &RunStore) -> Result<RunDir, JournalError> {
         // Without logs, a rename fails. After a kill between the two, the next call finds them here.
         let aside = |folder: &RunDir| store.runs().join(format!(".logs-{}", folder.run()));
         if store.list()?.contains(&self.run) {
@@ -219,7 +219,7 @@ impl RunCopy {
 }
 
 /// The reason why a request has failed.
-struct Refusal {
+struct RequestError {
     /// The status code, or 0 if there is no answer.
     code: u16,
     reason: String,
@@ -269,7 +269,7 @@ impl RunSecrets {
         journal: &[u8],
         me: &str,
         report: WaitReport,
-    ) -> Result<Writer, SecretsError> {
+    ) -> Result<SecretWriter, SecretsError> {
         let mut retries = Retries::new(START_TIMEOUT, None);
         let mut names = Vec::new();
         for part in self.pack(files)?.chunks(MAX_PART) {
@@ -295,7 +295,7 @@ impl RunSecrets {
                 Ok(None) | Err(_) => retries.wait(&self.name(""), refusal, true).await?,
             }
         };
-        Ok(Writer::new(self.clone(), StoredHead { version, head, end: journal.to_vec() }, report))
+        Ok(SecretWriter::new(self.clone(), StoredHead { version, head, end: journal.to_vec() }, report))
     }
 
     /// Takes over the run, or returns `None` if it has not begun. Fails if another process works on it. `ended` is the name
@@ -305,13 +305,13 @@ impl RunSecrets {
         me: &str,
         ended: &str,
         report: WaitReport,
-    ) -> Result<Option<(Writer, RunCopy)>, SecretsError> {
+    ) -> Result<Option<(SecretWriter, RunCopy)>, SecretsError> {
         let Some(found) = self.free(ended, &report).await? else { return Ok(None) };
         let copy = self.copy(&found).await?;
         // This makes the number of the writer higher than that of the last one, even if that one has written only once.
         let writes = found.head.writes + 1;
         let head = Head { writer: me.to_string(), writes, ..found.head };
-        let writer = Writer::new(self.clone(), StoredHead { head, ..found }, report);
+        let writer = SecretWriter::new(self.clone(), StoredHead { head, ..found }, report);
         match writer.write(START_TIMEOUT).await {
             Ok(()) => Ok(Some((writer, copy))),
             Err(SecretsError::TakenOver { writer, .. }) => Err(self.busy(writer)),
@@ -351,7 +351,7 @@ impl RunSecrets {
         let name = self.name_of("answer");
         match ask(self.api.create(&PostParams::default(), &secret)).await {
             Ok(_) => Ok(()),
-            Err(Refusal { code: 409, .. }) => Err(SecretsError::Unanswered { namespace, name }),
+            Err(RequestError { code: 409, .. }) => Err(SecretsError::Unanswered { namespace, name }),
             Err(refusal) => Err(self.unavailable("answer", refusal.reason)),
         }
     }
@@ -372,9 +372,9 @@ impl RunSecrets {
         loop {
             match ask(self.api.delete(&name, &only_this)).await {
                 // If the response was lost, the Secret is already gone.
-                Ok(_) | Err(Refusal { code: 404, .. }) => break,
+                Ok(_) | Err(RequestError { code: 404, .. }) => break,
                 // This is another answer by now.
-                Err(Refusal { code: 409, .. }) => return Ok(None),
+                Err(RequestError { code: 409, .. }) => return Ok(None),
                 Err(refusal) => retries.wait(&self.name("answer"), refusal, true).await?,
             }
         }
@@ -439,7 +439,7 @@ impl RunSecrets {
         let secret = Secret { immutable: Some(true), ..self.secret(&name, [("part", part.to_vec())]) };
         loop {
             match ask(self.api.create(&PostParams::default(), &secret)).await {
-                Ok(_) | Err(Refusal { code: 409, .. }) => return Ok(name),
+                Ok(_) | Err(RequestError { code: 409, .. }) => return Ok(name),
                 Err(refusal) => retries.wait(&self.name(&name), refusal, is_first).await?,
             }
         }
@@ -529,7 +529,7 @@ fn part_name(part: &[u8]) -> String {
 }
 
 /// Waits for the answer to a request, but not forever.
-async fn ask<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, Refusal> {
+async fn ask<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result<T, RequestError> {
     let (code, reason) = match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
         Ok(Ok(answer)) => return Ok(answer),
         Ok(Err(kube::Error::Api(status))) if status.code == 403 => {
@@ -541,7 +541,7 @@ async fn ask<T>(request: impl Future<Output = Result<T, kube::Error>>) -> Result
         Ok(Err(error)) => (0, error.to_string()),
         Err(_) => (0, format!("no response within {} s", REQUEST_TIMEOUT.as_secs())),
     };
-    Err(Refusal { code, reason })
+    Err(RequestError { code, reason })
 }
 
 impl<'r> Retries<'r> {
@@ -552,7 +552,7 @@ impl<'r> Retries<'r> {
     /// Waits before the next attempt. Fails if another attempt cannot help, or if the time is over. `is_first` is true
     /// before the first write has succeeded: a missing right is then permanent. Later, it may be missing for a moment,
     /// because an apiserver that restarts does not know the roles at once.
-    async fn wait(&mut self, name: &str, refusal: Refusal, is_first: bool) -> Result<(), SecretsError> {
+    async fn wait(&mut self, name: &str, refusal: RequestError, is_first: bool) -> Result<(), SecretsError> {
         let is_final =
             matches!(refusal.code, 400 | 404 | 405 | 413 | 415 | 422) || (refusal.code == 403 && is_first);
         if is_final || self.since.elapsed() >= self.limit {

@@ -8,7 +8,7 @@ use kube::api::PostParams;
 use tokio::runtime::Handle;
 
 use super::{HEARTBEAT, Retries, RunSecrets, SecretsError, StoredHead, WaitReport, ask, seconds};
-use crate::journal::Storage;
+use crate::journal::JournalStorage;
 
 /// The size from which the end of the journal becomes a part. Each write sends the packed end, so a higher value costs
 /// more for each write, and a lower one needs more Secrets.
@@ -23,16 +23,16 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The only process that writes the journal of a run.
-pub struct Writer {
+pub struct SecretWriter {
     secrets: RunSecrets,
     number: u64,
     /// The records that are not in the API yet.
     pending: Mutex<Vec<u8>>,
-    state: tokio::sync::Mutex<State>,
+    state: tokio::sync::Mutex<WriterState>,
     report: WaitReport,
 }
 
-struct State {
+struct WriterState {
     /// The head as this process has last written it, or wants to write it.
     found: StoredHead,
     /// Whether a write has succeeded.
@@ -41,11 +41,17 @@ struct State {
     lost: Option<SecretsError>,
 }
 
-impl Writer {
-    pub(super) fn new(secrets: RunSecrets, found: StoredHead, report: WaitReport) -> Writer {
+impl SecretWriter {
+    pub(super) fn new(secrets: RunSecrets, found: StoredHead, report: WaitReport) -> SecretWriter {
         let number = found.head.writes;
-        let state = State { found, has_written: false, lost: None };
-        Writer { secrets, number, pending: Mutex::default(), state: tokio::sync::Mutex::new(state), report }
+        let state = WriterState { found, has_written: false, lost: None };
+        SecretWriter {
+            secrets,
+            number,
+            pending: Mutex::default(),
+            state: tokio::sync::Mutex::new(state),
+            report,
+        }
     }
 
     /// Returns the number of this process, which is higher than those of all earlier processes of the run.
@@ -77,7 +83,7 @@ impl Writer {
     }
 
     /// Replaces the head.
-    async fn replace(&self, state: &mut State, mut retries: Retries<'_>) -> Result<(), SecretsError> {
+    async fn replace(&self, state: &mut WriterState, mut retries: Retries<'_>) -> Result<(), SecretsError> {
         if let Some(lost) = &state.lost {
             return Err(lost.clone());
         }
@@ -132,7 +138,7 @@ impl Writer {
     }
 
     /// Shows other processes that this one is alive, and writes the records that could wait. Ends with the writer.
-    pub async fn keep_alive(writer: Weak<Writer>) {
+    pub async fn keep_alive(writer: Weak<SecretWriter>) {
         loop {
             tokio::time::sleep(HEARTBEAT).await;
             let Some(writer) = writer.upgrade() else { return };
@@ -167,19 +173,19 @@ impl Writer {
 
 /// Stores a journal in Secrets.
 pub struct SecretStorage {
-    writer: Arc<Writer>,
+    writer: Arc<SecretWriter>,
     /// The runtime for the requests. It must not be the one that writes the journal, because that one is blocked.
     runtime: Handle,
 }
 
 impl SecretStorage {
     /// Creates the storage.
-    pub fn new(writer: Arc<Writer>, runtime: Handle) -> SecretStorage {
+    pub fn new(writer: Arc<SecretWriter>, runtime: Handle) -> SecretStorage {
         SecretStorage { writer, runtime }
     }
 }
 
-impl Storage for SecretStorage {
+impl JournalStorage for SecretStorage {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.writer.append(bytes);
         Ok(())

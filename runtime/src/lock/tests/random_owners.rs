@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::*;
 use crate::cluster_clock;
-use crate::lock::owners::Tip;
+use crate::lock::owners::JournalTip;
 use crate::port::{Command, Encryption, Output, ShellError};
 
 const NODES: [&str; 2] = ["cp1", "w1"];
@@ -280,12 +280,12 @@ async fn work(machine: &Machine, run: &str, lock: &Lock, ports: &Ports, goes_bac
         // Two machines never write in the same millisecond.
         let time = machine.time(0).as_millis() as u64 * 256 + u64::from(machine.name.as_bytes()[0]);
         journal.times.push(time);
-        let tip = Some(Tip { index: journal.times.len() - 1, time });
-        lock.describe(&Owner {
+        let tip = Some(JournalTip { index: journal.times.len() - 1, time });
+        lock.describe(&RunOwner {
             copy: format!("{}/{run}", machine.name),
             tip,
             is_open: !journal.is_over,
-            ..Owner::default()
+            ..RunOwner::default()
         });
         journal.clone()
     };
@@ -394,7 +394,7 @@ async fn play(seed: u64) -> Arc<Mutex<World>> {
                 let ports =
                     Process { machine: machine.clone(), identity: Arc::default(), node: String::new() }
                         .ports();
-                let closed = Lock::close_run(&ports, &run, &Owner::default()).await;
+                let closed = Lock::close_run(&ports, &run, &RunOwner::default()).await;
                 machine.tell(&format!("closes {run}: {}", closed.is_ok()));
             }
             (8.., Some((run, journal))) if is_idle => {

@@ -17,7 +17,7 @@ use tokio::process::Command;
 use super::kubeconfig::{SelectedContext, optional, reason, text};
 use super::oidc;
 use crate::file;
-use crate::hinted_error::Hinted;
+use crate::hinted_error::HintedError;
 use crate::login_state;
 
 /// How long the content of a token file is used before the file is read again.
@@ -30,7 +30,7 @@ const PLUGIN_TIMEOUT: Duration = Duration::from_secs(25);
 const FIRST_LOGIN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A certificate with its key, both in PEM.
-pub(super) type Identity = (Vec<u8>, Vec<u8>);
+pub(super) type ClientIdentity = (Vec<u8>, Vec<u8>);
 
 /// The credential of a request.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -38,7 +38,7 @@ pub(super) struct Credential {
     /// The `Authorization` header.
     pub(super) header: Option<HeaderValue>,
     /// The client certificate of the user.
-    pub(super) identity: Option<Identity>,
+    pub(super) identity: Option<ClientIdentity>,
     /// The time when the credential expires.
     pub(super) until: Option<Timestamp>,
 }
@@ -50,13 +50,13 @@ impl Credential {
     }
 
     /// Gets the credential of a user. A plugin may ask the user to log in only if `asks` is true.
-    pub(super) async fn of(selected: &SelectedContext, asks: bool) -> Result<Credential, Hinted> {
+    pub(super) async fn of(selected: &SelectedContext, asks: bool) -> Result<Credential, HintedError> {
         let user = &selected.user;
         let identity = identity(user)?;
         let provider = text(&user["auth-provider"], "name");
         if let "gcp" | "azure" = provider {
             let plugin = if provider == "gcp" { "gke-gcloud-auth-plugin" } else { "kubelogin" };
-            return Err(Hinted::new(
+            return Err(HintedError::new(
                 format!("`auth-provider: {provider}` is no longer supported by kubectl or kup"),
                 &format!("install `{plugin}` and regenerate the kubeconfig"),
             ));
@@ -120,7 +120,7 @@ fn token(user: &Json) -> Result<Option<ExpiringToken>, String> {
 }
 
 /// Returns the client certificate of a user with its key.
-fn identity(user: &Json) -> Result<Option<Identity>, String> {
+fn identity(user: &Json) -> Result<Option<ClientIdentity>, String> {
     match (pem(user, "client-certificate")?, pem(user, "client-key")?) {
         (Some(certificate), Some(key)) => Ok(Some((certificate, key))),
         (None, None) => Ok(None),
@@ -145,9 +145,9 @@ pub(super) fn pem(map: &Json, field: &str) -> Result<Option<Vec<u8>>, String> {
 }
 
 /// Runs a credential plugin. <https://kubernetes.io/docs/reference/access-authn-authz/authentication/#client-go-credential-plugins>
-async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, Hinted> {
+async fn plugin(exec: &Json, cluster: &Json, asks: bool) -> Result<Credential, HintedError> {
     let name = text(exec, "command");
-    let about = |why: &str| Hinted::from(format!("the credential plugin `{name}` {why}"));
+    let about = |why: &str| HintedError::from(format!("the credential plugin `{name}` {why}"));
     if name.is_empty() {
         return Err("its `exec` has no `command`".to_string().into());
     }

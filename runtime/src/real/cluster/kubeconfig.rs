@@ -12,8 +12,8 @@ use serde_json::{Value as Json, json};
 
 use super::{ConnectError, unusable};
 use crate::file;
-use crate::hinted_error::Hinted;
-use crate::yaml::{self, Dialect};
+use crate::hinted_error::HintedError;
+use crate::yaml::{self, YamlDialect};
 
 /// The fields whose values must be texts, or lists of texts (client-go: tools/clientcmd/api/v1/types.go).
 const TEXT_FIELDS: &str = "cluster user namespace server tls-server-name proxy-url certificate-authority \
@@ -96,7 +96,7 @@ impl Kubeconfig {
         let no_text = |field: &str| {
             let message =
                 format!("cannot use the kubeconfig: {field} is a number or a boolean, not a string");
-            ConnectError::Invalid(Hinted::new(message, "put the value in quotes"))
+            ConnectError::Invalid(HintedError::new(message, "put the value in quotes"))
         };
         let selected =
             self.find(wanted).map_err(|error| self.wrong_name.as_deref().map_or(error, no_text))?;
@@ -200,12 +200,12 @@ fn resolve_paths(file: &Path, map: &mut Json, fields: &[&str]) {
 
 /// Reads the YAML documents of a file. Errors do not quote the file, because it contains tokens.
 fn documents(path: &Path) -> Result<Vec<Json>, ConnectError> {
-    let broken = |why: Hinted| {
+    let broken = |why: HintedError| {
         let hint = "compare it with a working kubeconfig; `kubectl config view` reads the same file";
         ConnectError::Invalid(why.about(&format!("cannot read kubeconfig `{}`", path.display())).hint(hint))
     };
     let text = file::read_text(path).map_err(|e| broken(reason(&e).into()))?;
-    let documents = yaml::documents(&text, Dialect::Kubeconfig).map_err(broken)?;
+    let documents = yaml::documents(&text, YamlDialect::Kubeconfig).map_err(broken)?;
     if documents.iter().all(is_kubeconfig) {
         return Ok(documents);
     }

@@ -29,13 +29,13 @@ use thiserror::Error;
 use tower::{BoxError, ServiceBuilder};
 use tower_http::decompression::DecompressionLayer;
 
-use self::credential::{Credential, Identity, pem};
+use self::credential::{ClientIdentity, Credential, pem};
 use self::kubeconfig::{Kubeconfig, SelectedContext, optional, text};
 use self::renewal::RenewingClient;
 use super::http_client::connector::TlsConnector;
 use super::http_client::proxy;
 use super::with_causes;
-use crate::hinted_error::Hinted;
+use crate::hinted_error::HintedError;
 use crate::port::{WITHOUT_API, api_message};
 use crate::{certificate, throttling};
 
@@ -43,7 +43,7 @@ pub use self::throttle::for_run;
 
 /// The command line options that select the cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Connect {
+pub struct ConnectOptions {
     /// The option `--kubeconfig`. Without it, `$KUBECONFIG` is used, and then `~/.kube/config`.
     pub kubeconfig: Option<PathBuf>,
     /// The option `--context`. Without it, the current context is used.
@@ -58,7 +58,7 @@ pub struct ClusterClient {
     /// The address of the API.
     pub server: String,
     /// Where the address comes from.
-    origin: Arc<(Source, Target)>,
+    origin: Arc<(CredentialSource, ClusterTarget)>,
 }
 
 /// How other tools reach a cluster.
@@ -79,7 +79,7 @@ pub enum ConnectError {
     /// There is no kubeconfig.
     Missing(String),
     /// The kubeconfig cannot be used.
-    Invalid(Hinted),
+    Invalid(HintedError),
     /// The kubeconfig does not have the context.
     NoContext {
         /// The name of the context; empty if none is chosen.
@@ -92,15 +92,15 @@ pub enum ConnectError {
         /// The address of the API.
         server: String,
         /// The cause, with hints if kup knows what helps.
-        reason: Hinted,
+        reason: HintedError,
     },
 }
 
 impl ConnectError {
     /// Returns the message with its hints.
-    pub fn hinted(&self) -> Hinted {
+    pub fn hinted(&self) -> HintedError {
         match self {
-            Self::Missing(why) => Hinted::new(
+            Self::Missing(why) => HintedError::new(
                 format!("no kubeconfig: {why}"),
                 "pass `--kubeconfig FILE`, or `--hosts FILE` for hosts without a cluster",
             ),
@@ -123,19 +123,20 @@ fn list<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
 }
 
 /// Explains why there is no context with a name.
-fn no_context(name: &str, known: &[String]) -> Hinted {
+fn no_context(name: &str, known: &[String]) -> HintedError {
     let hint = format!("choose one with `--context`: {}", list(known));
     match (known, name) {
-        ([], _) => {
-            Hinted::new("the kubeconfig has no contexts", "pass a different one with `--kubeconfig FILE`")
-        }
-        (_, "") => Hinted::new("the kubeconfig has no current context", &hint),
-        (_, name) => Hinted::new(format!("context `{name}` not found in the kubeconfig"), &hint),
+        ([], _) => HintedError::new(
+            "the kubeconfig has no contexts",
+            "pass a different one with `--kubeconfig FILE`",
+        ),
+        (_, "") => HintedError::new("the kubeconfig has no current context", &hint),
+        (_, name) => HintedError::new(format!("context `{name}` not found in the kubeconfig"), &hint),
     }
 }
 
 /// Returns the error for a context that refers to a missing entry, or whose values are invalid.
-fn unusable(context: &str, reason: impl Into<Hinted>) -> ConnectError {
+fn unusable(context: &str, reason: impl Into<HintedError>) -> ConnectError {
     let problem = reason.into().about(&format!("cannot use context `{context}`"));
     ConnectError::Invalid(
         problem.hint(&format!("try `kubectl --context {context} version` from this machine")),
@@ -149,12 +150,12 @@ fn other_cluster() -> ConnectError {
 
 /// Reads the kubeconfig and creates a client. This does not send a request to the API yet.
 #[crate::boxed]
-pub async fn connect(options: &Connect) -> Result<ClusterClient, ConnectError> {
-    connect_to(Source::of(options)).await
+pub async fn connect(options: &ConnectOptions) -> Result<ClusterClient, ConnectError> {
+    connect_to(CredentialSource::of(options)).await
 }
 
 /// What a kubeconfig says about a cluster.
-pub struct Endpoint {
+pub struct ClusterEndpoint {
     /// The name of the context; empty in a pod.
     pub context: String,
     /// The address of the API.
@@ -164,25 +165,25 @@ pub struct Endpoint {
 }
 
 /// Returns the endpoint that these options select. This starts no login plugin.
-pub fn endpoint_of(options: &Connect) -> Result<Endpoint, ConnectError> {
-    let target = Source::of(options).read()?;
+pub fn endpoint_of(options: &ConnectOptions) -> Result<ClusterEndpoint, ConnectError> {
+    let target = CredentialSource::of(options).read()?;
     let mut authorities = Vec::new();
     for certificate in target.config.root_cert.iter().flatten() {
         let mut hash = Sha256::default();
         hash.update(certificate);
         authorities.push(hash.hex());
     }
-    Ok(Endpoint { server: target.server(), context: target.selected.context, authorities })
+    Ok(ClusterEndpoint { server: target.server(), context: target.selected.context, authorities })
 }
 
 /// Creates a client for the cluster in which kup runs as a pod. It uses the service account of the pod, whatever
 /// kubeconfigs there are. Outside a pod, the error is [`ConnectError::Missing`].
 #[crate::boxed]
 pub async fn connect_inside() -> Result<ClusterClient, ConnectError> {
-    connect_to(Source { files: Vec::new(), context: None, inside: true }).await
+    connect_to(CredentialSource { files: Vec::new(), context: None, inside: true }).await
 }
 
-async fn connect_to(mut source: Source) -> Result<ClusterClient, ConnectError> {
+async fn connect_to(mut source: CredentialSource) -> Result<ClusterClient, ConnectError> {
     let target = source.read()?;
     let server = target.server();
     // The context stays the same for the whole run, even if the current context in the file changes.
@@ -214,7 +215,7 @@ impl ClusterClient {
         let reason = match known {
             Some(known) => known,
             None if is_unauthorized => {
-                Hinted::new(reason, "your login has expired or is invalid; log in again")
+                HintedError::new(reason, "your login has expired or is invalid; log in again")
             }
             None => reason.into(),
         };
@@ -222,7 +223,7 @@ impl ClusterClient {
     }
 
     /// Explains an error by the client certificate of the kubeconfig, if that has expired.
-    fn expired_login(&self, error: &str) -> Option<Hinted> {
+    fn expired_login(&self, error: &str) -> Option<HintedError> {
         let own = pem(&self.origin.1.selected.user, "client-certificate").ok()??;
         let own = String::from_utf8_lossy(&own);
         let now = jiff::Timestamp::now();
@@ -252,7 +253,7 @@ impl ClusterClient {
 
 /// The source of the cluster's address and credentials. It is read again when a credential expires.
 #[derive(Clone, Debug)]
-pub(super) struct Source {
+pub(super) struct CredentialSource {
     /// The kubeconfig files. Some of them may not exist.
     files: Vec<PathBuf>,
     context: Option<String>,
@@ -262,7 +263,7 @@ pub(super) struct Source {
 
 /// A cluster and the user that logs in to it.
 #[derive(Clone, Debug)]
-pub(super) struct Target {
+pub(super) struct ClusterTarget {
     /// The selected context with its entries.
     selected: SelectedContext,
     /// The proxy that leads to the API, if there is one.
@@ -271,8 +272,8 @@ pub(super) struct Target {
     config: kube::Config,
 }
 
-impl Source {
-    fn of(options: &Connect) -> Source {
+impl CredentialSource {
+    fn of(options: &ConnectOptions) -> CredentialSource {
         let named = std::env::var_os("KUBECONFIG");
         let named: Vec<PathBuf> =
             named.iter().flat_map(std::env::split_paths).filter(|p| !p.as_os_str().is_empty()).collect();
@@ -281,16 +282,16 @@ impl Source {
             None if !named.is_empty() => (named, false),
             None => (vec![std::env::home_dir().unwrap_or_default().join(".kube/config")], true),
         };
-        Source { files, context: options.context.clone(), inside }
+        CredentialSource { files, context: options.context.clone(), inside }
     }
 
     /// Reads the kubeconfig files.
-    pub(super) fn read(&self) -> Result<Target, ConnectError> {
+    pub(super) fn read(&self) -> Result<ClusterTarget, ConnectError> {
         let Some(kubeconfig) = Kubeconfig::read(&self.files)? else {
             if self.inside
                 && let Ok(config) = kube::Config::incluster()
             {
-                return Ok(Target::inside(config));
+                return Ok(ClusterTarget::inside(config));
             }
             let names: Vec<String> = self.files.iter().map(|p| p.display().to_string()).collect();
             return Err(ConnectError::Missing(match names.as_slice() {
@@ -298,18 +299,18 @@ impl Source {
                 many => format!("none of the files in $KUBECONFIG exist: {}", list(many)),
             }));
         };
-        Target::of(kubeconfig.select(self.context.as_deref())?)
+        ClusterTarget::of(kubeconfig.select(self.context.as_deref())?)
     }
 
     /// Reads the files again. Fails if they now lead to a different cluster.
-    fn read_again(&self, earlier: &Target) -> Result<Target, ConnectError> {
+    fn read_again(&self, earlier: &ClusterTarget) -> Result<ClusterTarget, ConnectError> {
         let target = self.read()?;
         if target.is_same(earlier) { Ok(target) } else { Err(other_cluster()) }
     }
 }
 
-impl Target {
-    fn of(selected: SelectedContext) -> Result<Target, ConnectError> {
+impl ClusterTarget {
+    fn of(selected: SelectedContext) -> Result<ClusterTarget, ConnectError> {
         let unusable = |reason: String| unusable(&selected.context, reason);
         let cluster = &selected.cluster;
         let user = &selected.user;
@@ -342,16 +343,16 @@ impl Target {
             impersonate_user_extra: serde_json::from_value(user["as-user-extra"].clone()).unwrap_or_default(),
             ..AuthInfo::default()
         };
-        Ok(Target { selected, proxy, config })
+        Ok(ClusterTarget { selected, proxy, config })
     }
 
     /// Returns the cluster in which kup runs, with the service account of its pod.
-    fn inside(mut config: kube::Config) -> Target {
+    fn inside(mut config: kube::Config) -> ClusterTarget {
         let file = std::mem::take(&mut config.auth_info).token_file;
         let namespace = config.default_namespace.clone();
         let user = json!({ "tokenFile": file });
         let selected = SelectedContext { namespace, user, ..SelectedContext::default() };
-        Target { selected, proxy: None, config }
+        ClusterTarget { selected, proxy: None, config }
     }
 
     /// Returns the address of the API.
@@ -360,7 +361,7 @@ impl Target {
     }
 
     /// Returns whether both refer to the same cluster. The users may differ.
-    pub(super) fn is_same(&self, other: &Target) -> bool {
+    pub(super) fn is_same(&self, other: &ClusterTarget) -> bool {
         self.config.cluster_url == other.config.cluster_url && self.config.root_cert == other.config.root_cert
     }
 
@@ -376,7 +377,7 @@ impl Target {
     /// Creates a client. It presents a client certificate if the user has one. The client reconnects
     /// automatically and never retries a request, because the scheduler is responsible for retries: it
     /// reports them and can stop them.
-    pub(super) fn client(&self, identity: Option<&Identity>) -> Result<kube::Client, ConnectError> {
+    pub(super) fn client(&self, identity: Option<&ClientIdentity>) -> Result<kube::Client, ConnectError> {
         let unusable = |reason: String| unusable(&self.selected.context, reason);
         let mut tls = server_certificate::tls(&self.config).map_err(|e| unusable(causes(&e)))?;
         if let Some((certificate, key)) = identity {

@@ -18,23 +18,24 @@ use serde_json::Value as Json;
 use super::credential::{ExpiringToken, basic, pem};
 use super::kubeconfig::text;
 use super::{authorities, server_certificate};
-use crate::hinted_error::Hinted;
+use crate::hinted_error::HintedError;
 use crate::port::Shell;
 use crate::real::http_client::connector::TlsConnector;
 use crate::real::http_client::{self, proxy};
 use crate::real::local::LocalHost;
-use crate::script::{Reply, url_encoded};
+use crate::script::{ScriptAnswer, url_encoded};
 
 /// How long before its expiry a token is replaced, because clocks differ.
 const EXPIRY_MARGIN: SignedDuration = SignedDuration::from_secs(10);
 
 /// Returns a valid token and the time when it expires. `file` is the kubeconfig.
-pub(super) async fn token(config: &Json, file: &Path) -> Result<ExpiringToken, Hinted> {
+pub(super) async fn token(config: &Json, file: &Path) -> Result<ExpiringToken, HintedError> {
     let known = text(config, "id-token");
     if let Some(until) = expiry(known).filter(|until| Timestamp::now() < *until) {
         return Ok((known.to_string(), Some(until)));
     }
-    let expired = |why: &str| Hinted::new(format!("its ID token has expired, and {why}"), "log in again");
+    let expired =
+        |why: &str| HintedError::new(format!("its ID token has expired, and {why}"), "log in again");
     let refresh = text(config, "refresh-token");
     if refresh.is_empty() {
         return Err(expired("there is no refresh token"));
@@ -84,7 +85,7 @@ async fn exchange(config: &Json, refresh: &str) -> Result<Json, String> {
     json(ask(config, post().body(form(&fields))).await?)
 }
 
-fn json(answer: Reply) -> Result<Json, String> {
+fn json(answer: ScriptAnswer) -> Result<Json, String> {
     if answer.status != 200 {
         return Err(format!("HTTP status {}", answer.status));
     }
@@ -92,7 +93,7 @@ fn json(answer: Reply) -> Result<Json, String> {
 }
 
 /// Sends a request to the provider. The kubeconfig can contain its certificate authority.
-async fn ask(config: &Json, request: http::Result<Request<String>>) -> Result<Reply, String> {
+async fn ask(config: &Json, request: http::Result<Request<String>>) -> Result<ScriptAnswer, String> {
     let request = request.map_err(|e| e.to_string())?;
     let mut trust = kube::Config::new(request.uri().clone());
     trust.root_cert = pem(config, "idp-certificate-authority")?.map(|pem| authorities(&pem)).transpose()?;

@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 use tower::BoxError;
 
 use super::credential::Credential;
-use super::{ConnectError, Source, Target, starting_server, throttle};
+use super::{ClusterTarget, ConnectError, CredentialSource, starting_server, throttle};
 use crate::{login_state, throttling};
 
 /// The timeout for one answer of the API.
@@ -27,16 +27,16 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A client that replaces its credential.
 pub(super) struct RenewingClient {
-    source: Source,
-    target: Target,
-    login: Mutex<Login>,
+    source: CredentialSource,
+    target: ClusterTarget,
+    login: Mutex<AuthenticatedClient>,
     /// Whether the API has allowed a request. Until then, the user may really have no right at all.
     was_allowed: AtomicBool,
 }
 
 /// A client with one credential.
 #[derive(Clone)]
-pub(super) struct Login {
+pub(super) struct AuthenticatedClient {
     client: kube::Client,
     credential: Credential,
     number: u64,
@@ -46,10 +46,13 @@ pub(super) struct Login {
 
 impl RenewingClient {
     /// Creates a client for a cluster. Only here, before a run starts, a plugin may ask the user to log in.
-    pub(super) async fn start(source: Source, target: Target) -> Result<kube::Client, ConnectError> {
+    pub(super) async fn start(
+        source: CredentialSource,
+        target: ClusterTarget,
+    ) -> Result<kube::Client, ConnectError> {
         let credential = target.credential(true).await?;
         let client = target.client(credential.identity.as_ref())?;
-        let login = Mutex::new(Login { client, credential, number: 0, failure: None });
+        let login = Mutex::new(AuthenticatedClient { client, credential, number: 0, failure: None });
         let namespace = target.selected.namespace.clone();
         let renewing =
             Arc::new(RenewingClient { source, target, login, was_allowed: AtomicBool::new(false) });
@@ -110,7 +113,7 @@ impl RenewingClient {
     }
 
     /// Returns the login to use. `refused` is the number of a login whose credential the API has rejected.
-    async fn current(self: Arc<Self>, refused: Option<u64>) -> Result<Login, BoxError> {
+    async fn current(self: Arc<Self>, refused: Option<u64>) -> Result<AuthenticatedClient, BoxError> {
         let asked = Instant::now();
         let login = self.login.lock().await.clone();
         if login.is_valid(refused) {
@@ -120,7 +123,11 @@ impl RenewingClient {
         tokio::spawn(self.renewed(refused, asked)).await?
     }
 
-    async fn renewed(self: Arc<Self>, refused: Option<u64>, asked: Instant) -> Result<Login, BoxError> {
+    async fn renewed(
+        self: Arc<Self>,
+        refused: Option<u64>,
+        asked: Instant,
+    ) -> Result<AuthenticatedClient, BoxError> {
         let mut login = self.login.lock().await;
         if login.is_valid(refused) {
             return Ok(login.clone());
@@ -152,7 +159,7 @@ impl RenewingClient {
     }
 }
 
-impl Login {
+impl AuthenticatedClient {
     fn is_valid(&self, refused: Option<u64>) -> bool {
         refused != Some(self.number) && !self.credential.has_ended()
     }

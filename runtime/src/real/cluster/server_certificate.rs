@@ -29,20 +29,20 @@ pub(super) fn tls(config: &kube::Config) -> Result<ClientConfig, kube::Error> {
         None => rustls_native_certs::load_native_certs().certs.iter().map(|der| der.to_vec()).collect(),
     };
     let algorithms = tls.crypto_provider().signature_verification_algorithms;
-    let verifier = Verifier { trusted, file: config.root_cert_file.clone(), algorithms };
+    let verifier = CertificateVerifier { trusted, file: config.root_cert_file.clone(), algorithms };
     tls.dangerous().set_certificate_verifier(Arc::new(verifier));
     Ok(tls)
 }
 
 #[derive(Debug)]
-struct Verifier {
+struct CertificateVerifier {
     trusted: Vec<Vec<u8>>,
     /// In a pod, the file with the trusted certificates. Kubernetes can replace it at any time.
     file: Option<PathBuf>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for CertificateVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,

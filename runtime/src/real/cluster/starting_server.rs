@@ -7,7 +7,7 @@ use kube::client::Body;
 use serde_json::json;
 use tower::BoxError;
 
-use super::renewal::Login;
+use super::renewal::AuthenticatedClient;
 
 /// A part of each refusal by the roles. Admission policies and proxies use other words.
 const BY_ROLES: &str = "forbidden: User ";
@@ -25,7 +25,10 @@ pub(super) fn is_refusal_by_roles(body: &[u8]) -> bool {
 
 /// Returns the answer to a refused request from a server that has read the roles, or 503. `login` must have a new client: it has
 /// only one connection, so a load balancer sends the questions and the request to the same server.
-pub(super) async fn ask_again(login: &Login, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+pub(super) async fn ask_again(
+    login: &AuthenticatedClient,
+    request: Request<Body>,
+) -> Result<Response<Body>, BoxError> {
     if !is_starting(login).await? {
         // A refused request had no effect.
         return login.send(request).await;
@@ -40,7 +43,7 @@ pub(super) async fn ask_again(login: &Login, request: Request<Body>) -> Result<R
     Ok(answer)
 }
 
-async fn is_starting(login: &Login) -> Result<bool, BoxError> {
+async fn is_starting(login: &AuthenticatedClient) -> Result<bool, BoxError> {
     let (status, checks) = get(login, "/readyz").await?;
     if status != StatusCode::FORBIDDEN {
         return Ok(checks.contains(NOT_SYNCED));
@@ -51,7 +54,7 @@ async fn is_starting(login: &Login) -> Result<bool, BoxError> {
     Ok(status == StatusCode::FORBIDDEN)
 }
 
-async fn get(login: &Login, path: &str) -> Result<(StatusCode, String), BoxError> {
+async fn get(login: &AuthenticatedClient, path: &str) -> Result<(StatusCode, String), BoxError> {
     let request = Request::get(path).body(Body::empty())?;
     let (head, body) = login.send(request).await?.into_parts();
     let body = body.collect_bytes().await?;

@@ -15,7 +15,7 @@ pub(super) async fn with(text: &str, context: Option<&str>) -> Result<ClusterCli
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("config");
     std::fs::write(&path, text).unwrap();
-    connect(&Connect { kubeconfig: Some(path), context: context.map(String::from) }).await
+    connect(&ConnectOptions { kubeconfig: Some(path), context: context.map(String::from) }).await
 }
 
 async fn message(text: &str, context: Option<&str>) -> String {
@@ -24,7 +24,7 @@ async fn message(text: &str, context: Option<&str>) -> String {
 
 #[tokio::test]
 async fn what_is_wrong_with_a_kubeconfig_is_told() {
-    let missing = connect(&Connect { kubeconfig: Some("/nowhere".into()), context: None }).await;
+    let missing = connect(&ConnectOptions { kubeconfig: Some("/nowhere".into()), context: None }).await;
     assert!(missing.err().unwrap().to_string().starts_with("no kubeconfig: `/nowhere` does not exist\n"));
     let text = "context `c` not found in the kubeconfig\nhint: choose one with `--context`: `a`, `b`";
     assert_eq!(message(TWO, Some("c")).await, text);
@@ -49,11 +49,11 @@ async fn bytes_that_are_no_text_are_no_kubeconfig() {
         b"\0",
     ] {
         std::fs::write(&path, bytes).unwrap();
-        let cluster = connect(&Connect { kubeconfig: Some(path.clone()), context: None }).await;
+        let cluster = connect(&ConnectOptions { kubeconfig: Some(path.clone()), context: None }).await;
         assert!(cluster.is_err(), "{bytes:?}");
     }
     std::fs::File::create(&path).unwrap().set_len(100 << 20).unwrap();
-    let large = connect(&Connect { kubeconfig: Some(path.clone()), context: None }).await;
+    let large = connect(&ConnectOptions { kubeconfig: Some(path.clone()), context: None }).await;
     assert!(large.err().unwrap().to_string().contains("larger than 16 MiB"));
 }
 

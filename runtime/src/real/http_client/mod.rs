@@ -18,7 +18,7 @@ use rustls::ClientConfig;
 use self::connector::TlsConnector;
 use crate::address::Address;
 use crate::port::HttpClient;
-use crate::script::Reply;
+use crate::script::ScriptAnswer;
 
 /// The timeout of a request. A webhook or a metrics server that needs longer is of no use to a gate.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,21 +31,25 @@ pub(super) struct SystemHttpClient;
 
 #[async_trait]
 impl HttpClient for SystemHttpClient {
-    async fn send(&self, method: &str, url: &str, headers: &[(String, String)], body: &str) -> Reply {
+    async fn send(&self, method: &str, url: &str, headers: &[(String, String)], body: &str) -> ScriptAnswer {
         let request = Request::builder().method(method).uri(url).body(body.to_string());
         let sent = tokio::time::timeout(TIMEOUT, ask(request, headers)).await;
         let late = || Err(format!("no response within {} s", TIMEOUT.as_secs()));
-        let answer =
-            sent.unwrap_or_else(|_| late()).unwrap_or_else(|error| Reply { error, ..Reply::default() });
+        let answer = sent
+            .unwrap_or_else(|_| late())
+            .unwrap_or_else(|error| ScriptAnswer { error, ..ScriptAnswer::default() });
 
         // The path of a webhook is often its secret.
-        let Reply { status, error, .. } = &answer;
+        let ScriptAnswer { status, error, .. } = &answer;
         tracing::debug!(target: "kup::http", status, %error, "{method} {}", Address(url).server());
         answer
     }
 }
 
-async fn ask(request: http::Result<Request<String>>, headers: &[(String, String)]) -> Result<Reply, String> {
+async fn ask(
+    request: http::Result<Request<String>>,
+    headers: &[(String, String)],
+) -> Result<ScriptAnswer, String> {
     let mut request = request.map_err(|e| e.to_string())?;
     for (name, value) in headers {
         let wrong = || format!("invalid name or value for the header `{name}`");
@@ -63,7 +67,10 @@ async fn ask(request: http::Result<Request<String>>, headers: &[(String, String)
 }
 
 /// Sends a request and reads the answer. The connection is not kept, because requests are minutes apart.
-pub(super) async fn send(connector: TlsConnector, mut request: Request<String>) -> Result<Reply, String> {
+pub(super) async fn send(
+    connector: TlsConnector,
+    mut request: Request<String>,
+) -> Result<ScriptAnswer, String> {
     let agent = HeaderValue::from_static(concat!("kup/", env!("CARGO_PKG_VERSION")));
     request.headers_mut().insert(USER_AGENT, agent);
     if let Some(login) = connector.proxy_authorization(request.uri()) {
@@ -76,7 +83,7 @@ pub(super) async fn send(connector: TlsConnector, mut request: Request<String>) 
         [LOCATION, RETRY_AFTER].map(|name| header(name).unwrap_or_default().to_string());
     let body = Limited::new(answer.into_body(), MAX_ANSWER).collect().await.map_err(|e| e.to_string())?;
     let body = String::from_utf8_lossy(&body.to_bytes()).into_owned();
-    Ok(Reply { status, body, location, retry_after, error: String::new() })
+    Ok(ScriptAnswer { status, body, location, retry_after, error: String::new() })
 }
 
 /// Returns the innermost cause of an error, because a message such as `client error (Connect)` does not help.

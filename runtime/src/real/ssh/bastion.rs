@@ -75,7 +75,7 @@ pub(super) fn is_refused(said: &str) -> bool {
 }
 
 /// Returns why the connection to a host has failed, and the reason for people. ssh has the same exit code for all its errors.
-pub(super) fn refusal(said: &str, host: &str) -> Refusal {
+pub(super) fn refusal(said: &str, host: &str) -> LoginRefusal {
     let lower = said.to_lowercase();
     let has = |signs: &[&str]| signs.iter().any(|sign| lower.contains(sign));
     if let Some((line, forget)) = changed_key(said) {
@@ -116,7 +116,7 @@ pub(super) fn is_refused_by_bastion(said: &str) -> bool {
 }
 
 /// The kind of a failed login, and its reason for people.
-pub(super) type Refusal = (SshFault, String);
+pub(super) type LoginRefusal = (SshFault, String);
 
 /// The bastions, by the option that names them.
 #[derive(Default)]
@@ -128,7 +128,7 @@ pub(super) struct Bastions {
 /// A bastion, or another proxy that leads to nodes.
 pub(super) struct Bastion {
     /// Opens with the first successful login.
-    pub(super) gate: LoginGate<Refusal>,
+    pub(super) gate: LoginGate<LoginRefusal>,
     /// Limits the logins that are in progress.
     logins: Semaphore,
     /// The value of `ProxyJump`, or `None` for a proxy command.

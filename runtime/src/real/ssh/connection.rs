@@ -9,12 +9,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 
 use super::control_master::ControlMaster;
-use super::frame::{Frame, read_through};
+use super::frame::{CommandFrame, read_through};
 use super::persistent_shell::{PersistentShell, RawOutput};
 use super::quote::Invocation;
 use super::sudo::{Sudo, SudoMarks, SudoStart};
 use crate::port::{Command, ShellError, join_lines};
-use crate::real::local::Part;
+use crate::real::local::PartialFile;
 use crate::real::with_causes;
 
 /// The maximum size of a command's output.
@@ -25,7 +25,7 @@ const CHANNEL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An open connection.
 #[derive(Clone)]
-pub(super) struct Connection {
+pub(super) struct SshConnection {
     pub(super) master: Arc<ControlMaster>,
     /// Whether the login user is root, or the reason why this is unknown, as on Windows.
     pub(super) is_root: Result<bool, String>,
@@ -39,17 +39,17 @@ pub(super) struct Connection {
 }
 
 /// A separate channel with a program that runs in it.
-pub(super) type Channel = Child<Arc<Session>>;
+pub(super) type SshChannel = Child<Arc<Session>>;
 
 /// The standard input of a command.
-pub(super) type Input<'a> = &'a mut (dyn AsyncRead + Send + Unpin);
+pub(super) type CommandInput<'a> = &'a mut (dyn AsyncRead + Send + Unpin);
 
 /// A command that runs in a channel.
-struct Started {
-    channel: Channel,
+struct StartedCommand {
+    channel: SshChannel,
     command: Invocation,
     /// The frame inside the login shell.
-    frame: Frame,
+    frame: CommandFrame,
     /// The part of stderr that was already read.
     errors: Vec<u8>,
 }
@@ -73,11 +73,11 @@ impl From<ShellError> for SshError {
     }
 }
 
-impl Connection {
+impl SshConnection {
     /// Creates a connection that assumes that the login user is not root.
-    pub(super) fn new(master: ControlMaster, shell: Option<PersistentShell>) -> Connection {
+    pub(super) fn new(master: ControlMaster, shell: Option<PersistentShell>) -> SshConnection {
         let shell = Arc::new(Mutex::new(shell));
-        Connection {
+        SshConnection {
             master: Arc::new(master),
             is_root: Ok(false),
             login_shell: String::new(),
@@ -100,7 +100,7 @@ impl Connection {
     }
 
     /// Asks the node whether the login user is root. A node without a POSIX shell may run Windows.
-    pub(super) async fn find_user(mut self) -> SshResult<Connection> {
+    pub(super) async fn find_user(mut self) -> SshResult<SshConnection> {
         let id = Invocation::new(&Command::read(["id", "-u"]), true)?;
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim().to_string();
         self.is_root = match self.run(id, None, &[]).await? {
@@ -141,10 +141,10 @@ impl Connection {
         &self,
         command: Invocation,
         sudo: Option<&Sudo>,
-        stdin: Input<'_>,
-        file: Option<&mut Part>,
+        stdin: CommandInput<'_>,
+        file: Option<&mut PartialFile>,
     ) -> SshResult {
-        let Started { channel, command, frame, errors } = match sudo {
+        let StartedCommand { channel, command, frame, errors } = match sudo {
             None => self.start(command).await?,
             Some(sudo) => match self.start_as_root(command, sudo).await? {
                 Ok(started) => started,
@@ -169,14 +169,14 @@ impl Connection {
         finish(self.channel(line, Stdio::null()).await?, &mut tokio::io::empty(), Vec::new(), None).await
     }
 
-    async fn start(&self, command: Invocation) -> SshResult<Started> {
-        let frame = Frame::new();
+    async fn start(&self, command: Invocation) -> SshResult<StartedCommand> {
+        let frame = CommandFrame::new();
         let channel = self.channel(&command.line(&frame)?, Stdio::piped()).await?;
-        Ok(Started { channel, command, frame, errors: Vec::new() })
+        Ok(StartedCommand { channel, command, frame, errors: Vec::new() })
     }
 
     /// Starts a command line in a separate channel.
-    async fn channel(&self, line: &str, stdin: Stdio) -> SshResult<Channel> {
+    async fn channel(&self, line: &str, stdin: Stdio) -> SshResult<SshChannel> {
         let mut command = self.master.session.clone().arc_raw_command(line);
         command.stdin(stdin).stdout(Stdio::piped()).stderr(Stdio::piped());
         let start = tokio::time::Instant::now();
@@ -202,20 +202,28 @@ impl Connection {
     }
 
     /// Starts a command as root, with a sudo that may ask for a password. If sudo refuses, the error is its answer.
-    async fn start_as_root(&self, command: Invocation, sudo: &Sudo) -> SshResult<Result<Started, RawOutput>> {
+    async fn start_as_root(
+        &self,
+        command: Invocation,
+        sudo: &Sudo,
+    ) -> SshResult<Result<StartedCommand, RawOutput>> {
         // The dialog must outlive a canceled caller, because PAM counts an unanswered prompt as a failed login.
         let (connection, sudo) = (self.clone(), sudo.clone());
         let dialog = tokio::spawn(async move { connection.answer_sudo(command, &sudo).await });
         dialog.await.map_err(|e| SshError::Lost(e.to_string()))?
     }
 
-    async fn answer_sudo(&self, command: Invocation, sudo: &Sudo) -> SshResult<Result<Started, RawOutput>> {
+    async fn answer_sudo(
+        &self,
+        command: Invocation,
+        sudo: &Sudo,
+    ) -> SshResult<Result<StartedCommand, RawOutput>> {
         if let Some(why) = sudo.refusal().await {
             return Ok(Err((1, Vec::new(), why)));
         }
-        let inner = Frame::new();
+        let inner = CommandFrame::new();
         let marks = SudoMarks::new(&inner);
-        let Started { mut channel, command, frame, .. } =
+        let StartedCommand { mut channel, command, frame, .. } =
             self.start(command.with_password(&marks.ask, inner)).await?;
         let (Some(mut stdin), Some(mut stderr)) = (channel.stdin().take(), channel.stderr().take()) else {
             return Err(SshError::NotStarted("cannot open sudo's stdin and stderr".to_string()));
@@ -232,7 +240,7 @@ impl Connection {
             SudoStart::Started(errors) => {
                 *channel.stdin() = Some(stdin);
                 *channel.stderr() = Some(stderr);
-                Ok(Ok(Started { channel, command, frame, errors }))
+                Ok(Ok(StartedCommand { channel, command, frame, errors }))
             }
             SudoStart::Refused(why) => {
                 // sudo stops asking when its input ends.
@@ -248,10 +256,10 @@ impl Connection {
 /// Sends the input of a program, and reads its output to the end. `file` receives the content of its frame. `errors` is the
 /// part of its stderr that was already read.
 async fn finish(
-    mut child: Channel,
-    stdin: Input<'_>,
+    mut child: SshChannel,
+    stdin: CommandInput<'_>,
     mut errors: Vec<u8>,
-    file: Option<(&Frame, &mut Part)>,
+    file: Option<(&CommandFrame, &mut PartialFile)>,
 ) -> SshResult {
     let input = child.stdin().take();
     let stdout = child.stdout().take();

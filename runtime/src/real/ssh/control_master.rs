@@ -16,7 +16,7 @@ use rustix::process::{Pid, setpriority_process};
 use tokio::process::{Child, Command};
 
 use super::connection::message;
-use super::persistent_shell::{Greeting, PersistentShell};
+use super::persistent_shell::{PersistentShell, ShellGreeting};
 use super::quote::Invocation;
 use super::socket_folder::TemporaryDir;
 use crate::port::join_lines;
@@ -66,7 +66,7 @@ impl SshTarget<'_> {
     pub(super) async fn connect_with_shell(
         &self,
         first: Option<&Invocation>,
-    ) -> Result<Option<(ControlMaster, Greeting)>, String> {
+    ) -> Result<Option<(ControlMaster, ShellGreeting)>, String> {
         static MADE: AtomicUsize = AtomicUsize::new(0);
         let failed = |e: io::Error| format!("cannot start ssh: {e}");
         let dir = TemporaryDir(self.folder.join(MADE.fetch_add(1, Ordering::Relaxed).to_string()));

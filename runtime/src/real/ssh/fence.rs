@@ -13,15 +13,15 @@ const MESSAGE: &str = "kup: refused because of ";
 const SCRIPT: ShellScript = ShellScript::sh("sh", include_str!("fence.sh"));
 
 /// The fencing token of this process.
-pub(super) struct Fence {
+pub(super) struct FencingToken {
     /// The file on a node with the highest token.
     file: String,
     mark: String,
 }
 
-impl Fence {
-    pub(super) fn new(file: &str, mark: &str) -> Fence {
-        Fence { file: file.to_string(), mark: mark.to_string() }
+impl FencingToken {
+    pub(super) fn new(file: &str, mark: &str) -> FencingToken {
+        FencingToken { file: file.to_string(), mark: mark.to_string() }
     }
 
     /// Returns a command that only runs if the node has not seen a higher number. Returns `None` if the command changes
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     fn run(number: u64, file: &Path, argv: &[&str]) -> Result<RawOutput, ShellError> {
-        let fence = Fence { file: file.display().to_string(), mark: format!("{number}") };
+        let fence = FencingToken { file: file.display().to_string(), mark: format!("{number}") };
         let command = fence.around(&Command::change(argv.iter().copied())).unwrap();
         let ran = std::process::Command::new(&command.argv[0]).args(&command.argv[1..]).output().unwrap();
         accepted("w1", (ran.status.code().unwrap(), ran.stdout, ran.stderr))
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn only_changes_are_checked() {
-        let fence = Fence::new("/run/kup/.r1", "7");
+        let fence = FencingToken::new("/run/kup/.r1", "7");
         assert_eq!(fence.around(&Command::change(["true"])).unwrap().argv[4], "/run/kup/.r1");
         assert_eq!(fence.around(&Command::read(["true"]).as_root()), None);
     }

@@ -12,19 +12,19 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use super::connection::{SshResult, no_exit_code};
 use super::persistent_shell::{RawOutput, random};
-use crate::real::local::Part;
+use crate::real::local::PartialFile;
 use crate::shell_script::ShellScript;
 
 const SCRIPT: ShellScript = ShellScript::sh("sh", include_str!("frame.sh"));
 
 /// The markers of one command. They are random, so no output contains them by chance.
-pub(super) struct Frame {
+pub(super) struct CommandFrame {
     id: String,
 }
 
-impl Frame {
-    pub(super) fn new() -> Frame {
-        Frame { id: format!("{:016x}", random()) }
+impl CommandFrame {
+    pub(super) fn new() -> CommandFrame {
+        CommandFrame { id: format!("{:016x}", random()) }
     }
 
     /// Returns the words that run a command in this frame.
@@ -64,7 +64,7 @@ impl Frame {
     pub(super) async fn copy(
         &self,
         stdout: &mut (impl AsyncRead + Unpin),
-        file: &mut Part,
+        file: &mut PartialFile,
     ) -> io::Result<Vec<u8>> {
         let mut outside = read_through(stdout, &self.stdout_start()).await?;
         let end = self.end();
@@ -107,13 +107,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_stream_can_arrive_in_any_two_pieces() {
-        let frame = Frame { id: "ID".into() };
+        let frame = CommandFrame { id: "ID".into() };
         let stream = b"helloID:stdout\na\0ID:enID:end 3\nbye";
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("copy");
         for at in 0..stream.len() {
             let mut stdout = stream[..at].chain(&stream[at..]);
-            let mut file = Part::create(&path, None).await.unwrap();
+            let mut file = PartialFile::create(&path, None).await.unwrap();
             let mut outside = frame.copy(&mut stdout, &mut file).await.unwrap();
             stdout.read_to_end(&mut outside).await.unwrap();
             file.commit(0o600).await.unwrap();

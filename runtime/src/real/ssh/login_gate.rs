@@ -7,7 +7,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 /// The result of earlier attempts.
 #[derive(Debug)]
-enum Known<Why> {
+enum EarlierLogins<Why> {
     /// No attempt has a result yet.
     Nothing,
     /// An attempt was accepted.
@@ -19,39 +19,41 @@ enum Known<Why> {
 /// Coordinates attempts that are expected to have the same result. They run one at a time until one of them
 /// is accepted.
 #[derive(Debug)]
-pub(super) struct LoginGate<Why = String>(Mutex<Known<Why>>);
+pub(super) struct LoginGate<Why = String>(Mutex<EarlierLogins<Why>>);
 
 impl<Why> Default for LoginGate<Why> {
     fn default() -> Self {
-        LoginGate(Mutex::new(Known::Nothing))
+        LoginGate(Mutex::new(EarlierLogins::Nothing))
     }
 }
 
 /// The permission to make an attempt. If it is dropped without a result, the next attempt goes first.
-pub(super) struct Attempt<'g, Why = String> {
+pub(super) struct LoginAttempt<'g, Why = String> {
     gate: &'g LoginGate<Why>,
-    first: Option<MutexGuard<'g, Known<Why>>>,
+    first: Option<MutexGuard<'g, EarlierLogins<Why>>>,
 }
 
 impl<Why: Clone> LoginGate<Why> {
     /// Waits until an attempt may be made. If another one was refused less than `memory` ago, returns the
     /// reason as an error.
-    pub(super) async fn attempt(&self, memory: Duration) -> Result<Attempt<'_, Why>, Why> {
+    pub(super) async fn attempt(&self, memory: Duration) -> Result<LoginAttempt<'_, Why>, Why> {
         let known = self.0.lock().await;
         match &*known {
-            Known::Accepted => Ok(Attempt { gate: self, first: None }),
-            Known::Refused { why, at } if at.elapsed() < memory => Err(why.clone()),
-            Known::Refused { .. } | Known::Nothing => Ok(Attempt { gate: self, first: Some(known) }),
+            EarlierLogins::Accepted => Ok(LoginAttempt { gate: self, first: None }),
+            EarlierLogins::Refused { why, at } if at.elapsed() < memory => Err(why.clone()),
+            EarlierLogins::Refused { .. } | EarlierLogins::Nothing => {
+                Ok(LoginAttempt { gate: self, first: Some(known) })
+            }
         }
     }
 
     /// Returns whether the last attempt was refused.
     pub(super) fn is_refused(&self) -> bool {
-        self.0.try_lock().is_ok_and(|known| matches!(*known, Known::Refused { .. }))
+        self.0.try_lock().is_ok_and(|known| matches!(*known, EarlierLogins::Refused { .. }))
     }
 }
 
-impl<Why> Attempt<'_, Why> {
+impl<Why> LoginAttempt<'_, Why> {
     /// Returns whether no earlier attempt was accepted.
     pub(super) fn is_first(&self) -> bool {
         self.first.is_some()
@@ -59,15 +61,15 @@ impl<Why> Attempt<'_, Why> {
 
     /// Records that the attempt was accepted. All others may continue.
     pub(super) async fn accepted(self) {
-        self.learn(Known::Accepted).await;
+        self.learn(EarlierLogins::Accepted).await;
     }
 
     /// Records that the attempt was refused. The others are stopped.
     pub(super) async fn refused(self, why: Why) {
-        self.learn(Known::Refused { why, at: Instant::now() }).await;
+        self.learn(EarlierLogins::Refused { why, at: Instant::now() }).await;
     }
 
-    async fn learn(self, known: Known<Why>) {
+    async fn learn(self, known: EarlierLogins<Why>) {
         match self.first {
             Some(mut first) => *first = known,
             None => *self.gate.0.lock().await = known,

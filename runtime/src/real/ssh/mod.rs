@@ -25,21 +25,21 @@ use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::timeout;
 
-use self::bastion::{Bastions, Refusal};
-use self::connection::{Connection, Input, SshError, no_exit_code};
+use self::bastion::{Bastions, LoginRefusal};
+use self::connection::{CommandInput, SshConnection, SshError, no_exit_code};
 use self::control_master::{IDLE_TIMEOUT, SshTarget};
-use self::fence::Fence;
+use self::fence::FencingToken;
 use self::login_gate::LoginGate;
 use self::persistent_shell::{RawOutput, random};
 use self::quote::Invocation;
 use self::socket_folder::SocketFolder;
 use self::sudo::Sudo;
-use super::local::{LocalHost, Part};
+use super::local::{LocalHost, PartialFile};
 use crate::address::Address;
 use crate::port::{Command, Encryption, OnceOutput, Output, Shell, ShellError, Shells, SshFault};
 use crate::secret;
 
-pub use self::sudo::Passwords;
+pub use self::sudo::SudoPasswords;
 
 /// The maximum number of channels per connection. sshd allows 10 unless `MaxSessions` has another value, and
 /// a cancelled command may still use one.
@@ -71,19 +71,19 @@ pub struct SshOptions {
     /// `$XDG_RUNTIME_DIR`. If it does not exist or its path is too long, /tmp is used.
     pub sockets: Option<PathBuf>,
     /// The passwords for nodes whose sudo asks for one.
-    pub passwords: Passwords,
+    pub passwords: SudoPasswords,
     /// Receives the reason why connecting takes long.
     pub warn: Option<Warn>,
 }
 
 /// The shells of all nodes and of the local host.
-pub struct Ssh {
-    shared: Arc<Shared>,
+pub struct SshShells {
+    shared: Arc<SharedSshState>,
     nodes: Mutex<HashMap<String, Arc<SshShell>>>,
 }
 
 /// The data that the shells of all nodes share.
-struct Shared {
+struct SharedSshState {
     options: SshOptions,
     /// The directory of the control sockets.
     sockets: OnceCell<SocketFolder>,
@@ -92,9 +92,9 @@ struct Shared {
     /// One warning about retries is enough, because all nodes usually have the same proxy.
     retry_warning: Once,
     /// Protects the nodes from earlier processes of the run, if there can be any.
-    fence: Mutex<Option<Fence>>,
+    fence: Mutex<Option<FencingToken>>,
     /// The connections that are no longer used.
-    unused: Mutex<Vec<Connection>>,
+    unused: Mutex<Vec<SshConnection>>,
 }
 
 /// The shell of one node.
@@ -102,23 +102,23 @@ struct SshShell {
     /// The name that ssh uses for the node.
     name: String,
     channels: Semaphore,
-    connection: tokio::sync::Mutex<Option<Connection>>,
-    logins: LoginGate<Refusal>,
+    connection: tokio::sync::Mutex<Option<SshConnection>>,
+    logins: LoginGate<LoginRefusal>,
     /// sudo with a password. Without a password, sudo must not ask for one.
     sudo: Option<Sudo>,
     /// The answer of the first sudo without a password, if it has asked for one. Each further call could count as a failed login.
     first_refusal: OnceLock<Option<RawOutput>>,
     // This field comes after the connection, because the last owner deletes the directory.
-    shared: Arc<Shared>,
+    shared: Arc<SharedSshState>,
 }
 
 /// A connection, and the output of the command that was sent along with its greeting.
-type Connected = (Connection, Option<RawOutput>);
+type NewConnection = (SshConnection, Option<RawOutput>);
 
-impl Ssh {
+impl SshShells {
     /// Creates the shells. Connections are opened later.
-    pub fn new(options: SshOptions) -> Ssh {
-        let shared = Shared {
+    pub fn new(options: SshOptions) -> SshShells {
+        let shared = SharedSshState {
             options,
             sockets: OnceCell::new(),
             connecting: Semaphore::new(MAX_CONNECTING),
@@ -127,11 +127,11 @@ impl Ssh {
             fence: Mutex::default(),
             unused: Mutex::default(),
         };
-        Ssh { shared: Arc::new(shared), nodes: Mutex::default() }
+        SshShells { shared: Arc::new(shared), nodes: Mutex::default() }
     }
 }
 
-impl Shells for Ssh {
+impl Shells for SshShells {
     fn on(&self, ssh: &str) -> Arc<dyn Shell> {
         let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
         let shell = nodes.entry(ssh.to_string()).or_insert_with(|| {
@@ -153,11 +153,12 @@ impl Shells for Ssh {
     }
 
     fn refuse_earlier(&self, file: &str, mark: &str) {
-        *self.shared.fence.lock().unwrap_or_else(PoisonError::into_inner) = Some(Fence::new(file, mark));
+        *self.shared.fence.lock().unwrap_or_else(PoisonError::into_inner) =
+            Some(FencingToken::new(file, mark));
     }
 }
 
-impl Shared {
+impl SharedSshState {
     /// Returns the directory of the control sockets. The first call creates it.
     async fn sockets(&self) -> std::io::Result<&Path> {
         let create = async || match self.options.sockets.as_deref().map(SocketFolder::create) {
@@ -168,7 +169,7 @@ impl Shared {
     }
 }
 
-impl Drop for Shared {
+impl Drop for SharedSshState {
     /// Closes the connections in the background. They may end only after kup itself.
     fn drop(&mut self) {
         drop(self.sockets.take());
@@ -195,7 +196,7 @@ impl SshShell {
         self.not_connected((SshFault::NoAnswer, reason.into()))
     }
 
-    fn not_connected(&self, (obstacle, reason): Refusal) -> ShellError {
+    fn not_connected(&self, (obstacle, reason): LoginRefusal) -> ShellError {
         // ssh takes `ann:PASSWORD` for the name of a user, and repeats it when the login fails.
         let address = Address(&self.name);
         let reason = match self.name.rsplit_once('@').filter(|_| address.has_login()) {
@@ -222,7 +223,7 @@ impl SshShell {
     }
 
     /// Returns a connection that works. If it is new, the command `first` is sent along with the greeting.
-    async fn connection(&self, first: Option<Invocation>) -> Result<Connected, ShellError> {
+    async fn connection(&self, first: Option<Invocation>) -> Result<NewConnection, ShellError> {
         let mut connection = self.connection.lock().await;
         if let Some(open) = &*connection
             && open.is_alive().await
@@ -235,7 +236,7 @@ impl SshShell {
         Ok((open, output))
     }
 
-    async fn connect(&self, first: Option<&Invocation>) -> Result<Connected, ShellError> {
+    async fn connect(&self, first: Option<&Invocation>) -> Result<NewConnection, ShellError> {
         // ssh would treat such a name as an option, for example `-oProxyCommand=..`.
         if self.name.is_empty() || self.name.starts_with('-') || self.name.contains(char::is_whitespace) {
             return Err(ShellError::Refused(format!(
@@ -320,7 +321,7 @@ impl SshShell {
 
     /// Returns whether the login is root. If sudo needs a password to become root, the command runs as root with the
     /// returned sudo.
-    async fn login(&self, open: &Connection, as_root: bool) -> Result<(bool, Option<&Sudo>), ShellError> {
+    async fn login(&self, open: &SshConnection, as_root: bool) -> Result<(bool, Option<&Sudo>), ShellError> {
         match (&open.is_root, &self.sudo) {
             (Ok(false), Some(sudo)) if as_root => Ok((true, Some(sudo))),
             (Ok(is_root), _) => Ok((*is_root, None)),
@@ -373,8 +374,8 @@ impl SshShell {
     async fn stream(
         &self,
         command: &Command,
-        stdin: Input<'_>,
-        file: Option<&mut Part>,
+        stdin: CommandInput<'_>,
+        file: Option<&mut PartialFile>,
     ) -> Result<RawOutput, ShellError> {
         let command = self.fenced(command)?;
         let _channel = self.channels.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
@@ -422,7 +423,7 @@ async fn connect(
     target: &SshTarget<'_>,
     first: Option<&Invocation>,
     warn: impl Fn(&str),
-) -> Result<Connected, String> {
+) -> Result<NewConnection, String> {
     let mut longest = FIRST_DELAY;
     let started = Instant::now();
     let connected = loop {
@@ -439,13 +440,13 @@ async fn connect(
         }
     };
     if let Some((master, greeting)) = connected {
-        let mut connection = Connection::new(master, Some(greeting.shell));
+        let mut connection = SshConnection::new(master, Some(greeting.shell));
         connection.is_root = Ok(greeting.user == "0");
         connection.login_shell = greeting.login_shell;
         return Ok((connection, greeting.first));
     }
     // There is no POSIX shell, so this may be Windows.
-    match Connection::new(target.connect().await?, None).find_user().await {
+    match SshConnection::new(target.connect().await?, None).find_user().await {
         Ok(connection) => Ok((connection, None)),
         Err(SshError::NotStarted(e) | SshError::Lost(e) | SshError::Output(e)) => Err(e),
     }
@@ -495,7 +496,7 @@ impl Shell for SshShell {
         into: &Path,
         encryption: Option<&dyn Encryption>,
     ) -> Result<u64, ShellError> {
-        let mut part = Part::create(into, encryption).await?;
+        let mut part = PartialFile::create(into, encryption).await?;
         match self.stream(&quote::cat(path)?, &mut tokio::io::empty(), Some(&mut part)).await? {
             (0, _, _) => part.commit(0o600).await,
             (quote::MISSING, _, _) => {

@@ -24,7 +24,7 @@ use openssh::{Session, Stdio};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::process;
 
-use super::connection::{Channel, SshError, SshResult, check_size, message, no_exit_code};
+use super::connection::{SshChannel, SshError, SshResult, check_size, message, no_exit_code};
 use super::frame::split;
 use super::quote::{self, Invocation};
 
@@ -35,14 +35,14 @@ pub(super) struct PersistentShell {
     /// The mark at the end of an answer. It is random, so a command cannot print it by chance.
     mark: String,
     /// Keeps the channel open, if the shell does not run in the first session of the connection.
-    _channel: Option<Channel>,
+    _channel: Option<SshChannel>,
 }
 
 /// The exit code of a command, its output, and its errors.
 pub(super) type RawOutput = (i32, Vec<u8>, Vec<u8>);
 
 /// A shell that has just started, the id and the login shell of its user, and the answer to the command that was sent along.
-pub(super) struct Greeting {
+pub(super) struct ShellGreeting {
     pub(super) shell: PersistentShell,
     pub(super) user: String,
     pub(super) login_shell: String,
@@ -61,7 +61,7 @@ impl PersistentShell {
     }
 
     /// Uses a shell that was already started in a channel.
-    pub(super) async fn within(mut shell: Channel) -> SshResult<PersistentShell> {
+    pub(super) async fn within(mut shell: SshChannel) -> SshResult<PersistentShell> {
         let stdin = shell.stdin().take();
         let stdout = shell.stdout().take();
         Ok(PersistentShell::greeted(stdin, stdout, Some(shell), None).await?.shell)
@@ -74,16 +74,16 @@ impl PersistentShell {
 
     /// Uses the shell in the first session of an ssh process, which may still be connecting. The command
     /// `first` is sent along with the greeting.
-    pub(super) async fn of(ssh: &mut process::Child, first: Option<&Invocation>) -> SshResult<Greeting> {
+    pub(super) async fn of(ssh: &mut process::Child, first: Option<&Invocation>) -> SshResult<ShellGreeting> {
         PersistentShell::greeted(ssh.stdin.take(), ssh.stdout.take(), None, first).await
     }
 
     async fn greeted(
         stdin: Option<impl AsyncWrite + Send + Sync + Unpin + 'static>,
         stdout: Option<impl AsyncRead + Send + Sync + Unpin + 'static>,
-        channel: Option<Channel>,
+        channel: Option<SshChannel>,
         first: Option<&Invocation>,
-    ) -> SshResult<Greeting> {
+    ) -> SshResult<ShellGreeting> {
         let (Some(stdin), Some(stdout)) = (stdin, stdout) else {
             return Err(SshError::Lost("cannot open the shell's stdin and stdout".to_string()));
         };
@@ -100,7 +100,7 @@ impl PersistentShell {
             line.split_once(' ').filter(|(user, _)| !user.is_empty()).ok_or_else(no_user)?;
 
         let first = first.map(|_| shell.output(rest)).transpose()?;
-        Ok(Greeting { shell, user: user.into(), login_shell: login_shell.into(), first })
+        Ok(ShellGreeting { shell, user: user.into(), login_shell: login_shell.into(), first })
     }
 
     /// Returns whether the shell is still waiting for a command: its output is open, and there is nothing to read.

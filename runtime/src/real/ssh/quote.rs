@@ -2,7 +2,7 @@
 //! passes one string to the login shell, so everything in this string is quoted here.
 
 use super::connection::SshResult;
-use super::frame::Frame;
+use super::frame::CommandFrame;
 use super::persistent_shell::RawOutput;
 use crate::port::{Command, OnceOutput, Output, ShellError};
 use crate::shell_script::{ShellScript, code};
@@ -68,12 +68,12 @@ pub(super) fn refuse<T>(why: impl Into<String>) -> Result<T, ShellError> {
 /// A program with its arguments, to be run by a shell.
 pub(super) struct Invocation {
     words: Vec<String>,
-    kind: Kind,
+    kind: InvocationKind,
     /// The frame inside sudo, if the words start with sudo.
-    pub(super) sudo_frame: Option<Frame>,
+    pub(super) sudo_frame: Option<CommandFrame>,
 }
 
-enum Kind {
+enum InvocationKind {
     /// The output is text.
     Text,
     /// The output can contain any bytes.
@@ -87,15 +87,15 @@ impl Invocation {
     pub(super) fn new(command: &Command, is_root: bool) -> Result<Invocation, ShellError> {
         let words = words_after_sudo(command, is_root)?;
         if command.root && !is_root {
-            return Ok(Invocation::sudo(&["-n"], Frame::new(), words));
+            return Ok(Invocation::sudo(&["-n"], CommandFrame::new(), words));
         }
-        Ok(Invocation { words, kind: Kind::Text, sudo_frame: None })
+        Ok(Invocation { words, kind: InvocationKind::Text, sudo_frame: None })
     }
 
-    fn sudo(options: &[&str], frame: Frame, words: Vec<String>) -> Invocation {
+    fn sudo(options: &[&str], frame: CommandFrame, words: Vec<String>) -> Invocation {
         Invocation {
             words: with_sudo(options, frame.around(words)),
-            kind: Kind::Text,
+            kind: InvocationKind::Text,
             sudo_frame: Some(frame),
         }
     }
@@ -103,13 +103,13 @@ impl Invocation {
     /// Like `new`, but keeps every byte of the output. A shell variable cannot contain NUL bytes, so this
     /// needs another process.
     pub(super) fn bytes(command: &Command, is_root: bool) -> Result<Invocation, ShellError> {
-        Ok(Invocation { kind: Kind::Bytes, ..Invocation::new(command, is_root)? })
+        Ok(Invocation { kind: InvocationKind::Bytes, ..Invocation::new(command, is_root)? })
     }
 
     /// Runs a persistent shell. Its own error messages are discarded, because each command has separate streams.
     pub(super) fn shell() -> Invocation {
         let words = ["sh", "-c", "exec sh 2> /dev/null"].map(String::from);
-        Invocation { words: words.into(), kind: Kind::Text, sudo_frame: None }
+        Invocation { words: words.into(), kind: InvocationKind::Text, sudo_frame: None }
     }
 
     /// Runs a command at most once, as described for [`Shell::once`](crate::port::Shell::once).
@@ -117,7 +117,7 @@ impl Invocation {
         let marker = absolute(marker)?.to_string();
         let run = words(&Command { root: false, ..command.clone() }, true)?;
         if is_root || !command.root {
-            return Ok(Invocation { words: run, kind: Kind::Once(marker), sudo_frame: None });
+            return Ok(Invocation { words: run, kind: InvocationKind::Once(marker), sudo_frame: None });
         }
         // Only root may write the marker file.
         let argv = once_words(marker, run);
@@ -125,19 +125,19 @@ impl Invocation {
     }
 
     /// Returns a command line for the login shell of a node.
-    pub(super) fn line(&self, frame: &Frame) -> Result<String, ShellError> {
+    pub(super) fn line(&self, frame: &CommandFrame) -> Result<String, ShellError> {
         join(frame.around(self.whole()).iter().map(String::as_str))
     }
 
     /// Adds a sudo that may ask for a password with this prompt.
-    pub(super) fn with_password(&self, prompt: &str, frame: Frame) -> Invocation {
+    pub(super) fn with_password(&self, prompt: &str, frame: CommandFrame) -> Invocation {
         Invocation::sudo(&["-S", "-p", prompt], frame, [SEARCH.argv(&[""]), self.whole()].concat())
     }
 
     fn whole(&self) -> Vec<String> {
         match &self.kind {
-            Kind::Once(marker) => once_words(marker.clone(), self.words.clone()),
-            Kind::Text | Kind::Bytes => self.words.clone(),
+            InvocationKind::Once(marker) => once_words(marker.clone(), self.words.clone()),
+            InvocationKind::Text | InvocationKind::Bytes => self.words.clone(),
         }
     }
 
@@ -149,7 +149,7 @@ impl Invocation {
 
     /// Returns whether a persistent shell would trim the output, but cannot, because a marker follows it.
     pub(super) fn is_framed_text(&self) -> bool {
-        self.sudo_frame.is_some() && !matches!(self.kind, Kind::Bytes)
+        self.sudo_frame.is_some() && !matches!(self.kind, InvocationKind::Bytes)
     }
 
     /// Returns a command line for a persistent shell. The answer consists of the command's output, a mark
@@ -160,11 +160,11 @@ impl Invocation {
         let ended = format!("\\n{mark} %d\\n");
         let collected = |run: String| format!("{{ {run}; printf '%s{ended}' \"$said\" $? >&4; }} 2>&1");
         let run = match &self.kind {
-            Kind::Text => collected(format!("kup_run {words}")),
-            Kind::Once(marker) => {
+            InvocationKind::Text => collected(format!("kup_run {words}")),
+            InvocationKind::Once(marker) => {
                 collected(format!("kup_once {} {words}", join([marker.as_str()].into_iter())?))
             }
-            Kind::Bytes => {
+            InvocationKind::Bytes => {
                 let run = format!("{{ printf %s \"$said\"; (exec {words}); printf '{ended}' $?; }}");
                 format!("{{ {run} 2>&3 3>&- 4>&- | cat >&4; }} 3>&1")
             }
@@ -183,7 +183,7 @@ impl Invocation {
 
     /// Returns whether the command only prints files.
     pub(super) fn is_cat(&self) -> bool {
-        matches!(self.kind, Kind::Text)
+        matches!(self.kind, InvocationKind::Text)
             && matches!(self.words.as_slice(), [cat, files @ ..] if cat == "cat" && files.iter().all(|file| file.starts_with('/')))
     }
 }
@@ -333,7 +333,7 @@ mod tests {
             let once = || Invocation::once(&command, &marker, true).unwrap();
             // In a login shell, and in a persistent shell.
             let fed = |run: Invocation| greeting("M", Some(&run)).unwrap();
-            let frame = Frame::new();
+            let frame = CommandFrame::new();
             let scripts = [
                 plain().line(&frame).unwrap(),
                 fed(plain()),

@@ -19,21 +19,21 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::frame::{Frame, split};
-use super::login_gate::{Attempt, LoginGate};
+use super::frame::{CommandFrame, split};
+use super::login_gate::{LoginAttempt, LoginGate};
 use super::persistent_shell::{RawOutput, random};
 
 /// The passwords for sudo, by the ssh name of a node.
 #[derive(Clone, Debug, Default)]
-pub struct Passwords {
+pub struct SudoPasswords {
     common: Option<Arc<Password>>,
     own: HashMap<String, Arc<Password>>,
 }
 
-impl Passwords {
+impl SudoPasswords {
     /// Creates the passwords. `common` applies to every node that has no separate one.
-    pub fn new(common: Option<String>) -> Passwords {
-        Passwords { common: common.map(Password::new), own: HashMap::new() }
+    pub fn new(common: Option<String>) -> SudoPasswords {
+        SudoPasswords { common: common.map(Password::new), own: HashMap::new() }
     }
 
     /// Adds the password of one node.
@@ -105,9 +105,9 @@ pub(super) enum SudoStart {
 }
 
 /// The last message of sudo.
-enum Message {
+enum SudoMessage {
     /// sudo asks for a password.
-    Prompt(Prompt),
+    Prompt(SudoPrompt),
     /// The command has started. Contains what it has written to stderr so far.
     Started(Vec<u8>),
     /// sudo has ended.
@@ -116,7 +116,7 @@ enum Message {
 
 impl SudoMarks {
     /// Creates the marks for a command in this frame.
-    pub(super) fn new(frame: &Frame) -> SudoMarks {
+    pub(super) fn new(frame: &CommandFrame) -> SudoMarks {
         // The prompt contains no `%`, because sudo would expand it.
         SudoMarks { ask: format!("kup-{:016x}:", random()), begun: frame.stderr_start() }
     }
@@ -125,20 +125,20 @@ impl SudoMarks {
     /// form in which it asked before.
     async fn listen(
         &self,
-        known: Option<Prompt>,
+        known: Option<SudoPrompt>,
         said: &mut Vec<u8>,
         stderr: &mut (dyn AsyncRead + Send + Unpin),
-    ) -> io::Result<Message> {
+    ) -> io::Result<SudoMessage> {
         loop {
             if let Some((_, rest)) = split(said, &self.begun) {
-                return Ok(Message::Started(rest.to_vec()));
+                return Ok(SudoMessage::Started(rest.to_vec()));
             }
             let prompt = prompt(&String::from_utf8_lossy(said), &self.ask);
             if let Some(prompt) = prompt.filter(|prompt| known.is_none_or(|known| known == *prompt)) {
-                return Ok(Message::Prompt(prompt));
+                return Ok(SudoMessage::Prompt(prompt));
             }
             if stderr.read_buf(said).await? == 0 {
-                return Ok(Message::Ended);
+                return Ok(SudoMessage::Ended);
             }
         }
     }
@@ -146,7 +146,7 @@ impl SudoMarks {
 
 /// The form in which sudo asks for a password.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Prompt {
+enum SudoPrompt {
     /// With the prompt of kup. sudo-rs adds the prompt of PAM after it: `[sudo: OURS] Password: `.
     Ours,
     /// With the prompt of PAM only, if sudoers turns off `passprompt_override`.
@@ -154,12 +154,12 @@ enum Prompt {
 }
 
 /// Returns the form of the prompt at the end of a text.
-fn prompt(said: &str, ask: &str) -> Option<Prompt> {
+fn prompt(said: &str, ask: &str) -> Option<SudoPrompt> {
     let last = said.rsplit('\n').next().unwrap_or_default().trim_end();
     if last.contains(ask) {
-        return Some(Prompt::Ours);
+        return Some(SudoPrompt::Ours);
     }
-    (last.ends_with(':') && last.to_lowercase().contains("password")).then_some(Prompt::Pam)
+    (last.ends_with(':') && last.to_lowercase().contains("password")).then_some(SudoPrompt::Pam)
 }
 
 impl Sudo {
@@ -170,7 +170,7 @@ impl Sudo {
 
     /// Waits until the password may be tried on this node. Until this node has accepted the password, it receives it
     /// only once, and not with every waiting command.
-    async fn attempt(&self) -> Result<(Attempt<'_>, Attempt<'_>), Vec<u8>> {
+    async fn attempt(&self) -> Result<(LoginAttempt<'_>, LoginAttempt<'_>), Vec<u8>> {
         let here = self.gate.attempt(Duration::MAX).await.map_err(String::into_bytes)?;
         let anywhere = self.password.gate.attempt(Duration::MAX).await;
         let anywhere = anywhere.map_err(|node| {
@@ -188,9 +188,9 @@ impl Sudo {
     ) -> io::Result<SudoStart> {
         let mut said = Vec::new();
         let prompt = match marks.listen(None, &mut said, stderr).await? {
-            Message::Started(rest) => return Ok(SudoStart::Started(rest)),
-            Message::Ended => return Ok(SudoStart::Refused(said)),
-            Message::Prompt(prompt) => prompt,
+            SudoMessage::Started(rest) => return Ok(SudoStart::Started(rest)),
+            SudoMessage::Ended => return Ok(SudoStart::Refused(said)),
+            SudoMessage::Prompt(prompt) => prompt,
         };
         let (here, anywhere) = match self.attempt().await {
             Ok(attempt) => attempt,
@@ -205,16 +205,16 @@ impl Sudo {
         let is_forbidden =
             ["sudoers", "not allowed", "I'm afraid I can't"].iter().any(|sign| text.contains(sign));
         match answer {
-            Message::Started(rest) => {
+            SudoMessage::Started(rest) => {
                 here.accepted().await;
                 anywhere.accepted().await;
                 Ok(SudoStart::Started(rest))
             }
-            Message::Ended if is_forbidden => {
+            SudoMessage::Ended if is_forbidden => {
                 anywhere.accepted().await;
                 Ok(SudoStart::Refused(said))
             }
-            Message::Prompt(_) | Message::Ended => {
+            SudoMessage::Prompt(_) | SudoMessage::Ended => {
                 let why = format!("sudo: the password was refused on {}", self.node);
                 here.refused(why.clone()).await;
                 // If other nodes have accepted the password, only this node has a different one.
@@ -236,7 +236,7 @@ mod tests {
     /// Simulates a sudo that writes these pieces, and reads a line of input between them. Returns everything
     /// that was sent to it, and whether the command has started.
     async fn talk(pieces: &[&str]) -> (String, bool) {
-        let sudo = Passwords::new(Some("hunter2".into())).on("w1").unwrap();
+        let sudo = SudoPasswords::new(Some("hunter2".into())).on("w1").unwrap();
         let marks = SudoMarks { ask: "ASK:".into(), begun: "BEGUN".into() };
         let (mut ours, theirs) = tokio::io::duplex(1000);
         // A network may deliver only a few bytes at a time.

@@ -40,7 +40,7 @@ const VALUES: [(Kind, [(&str, u8); 2]); 15] = [
 /// Returns the result of a script, or `None` for an error of a comparison.
 fn result(text: &str) -> Option<String> {
     match run(text, &variables(), &[]) {
-        ScriptResult::Decided(Ruling::Go(result)) => Some(result),
+        ScriptResult::Decided(ScriptVerdict::Go(result)) => Some(result),
         ScriptResult::Broken(why)
             if why.starts_with("cannot compare") || why.starts_with("Function not found: m") =>
         {

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use runtime::port::Output;
 
-use super::installation::{self, Update, hold_lock, locks};
+use super::installation::{self, PackageChange, hold_lock, locks};
 use super::{containerd, dpkg, system_upgrade};
-use crate::cli::{Args, ToolResult, exit, failure, for_each, lines, matches_pattern, success, unsupported};
+use crate::cli::{
+    ToolArgs, ToolResult, exit, failure, for_each, lines, matches_pattern, success, unsupported,
+};
 use crate::node::keyring;
 use crate::node::process::Process;
 use crate::node::symptoms::{dpkg_lock, mirror};
@@ -21,11 +23,11 @@ use crate::world::{FaultKind, Node, Packages, Repository};
 const FAILED: i32 = 100;
 
 /// The output of a command so far, or its result if it ends early.
-type Printed = Result<String, Output>;
+type PartialOutput = Result<String, Output>;
 
 /// Runs `apt-get`.
 pub(super) async fn get(process: &Process, all: &[&str]) -> ToolResult {
-    let args = Args::parse(all, &["-o"]);
+    let args = ToolArgs::parse(all, &["-o"]);
     match args.words.as_slice() {
         ["update"] => update(process, &args).await,
         [verb @ ("install" | "remove" | "purge"), others @ ..]
@@ -44,12 +46,12 @@ pub(super) async fn get(process: &Process, all: &[&str]) -> ToolResult {
 }
 
 /// Returns the file that names the only repository of this call.
-fn source<'a>(args: &Args<'a>) -> Option<&'a str> {
+fn source<'a>(args: &ToolArgs<'a>) -> Option<&'a str> {
     args.setting(&["-o"], "Dir::Etc::SourceList")
 }
 
 /// Returns the repository that this call uses.
-fn repository(node: &Node, args: &Args<'_>) -> Option<Repository> {
+fn repository(node: &Node, args: &ToolArgs<'_>) -> Option<Repository> {
     match source(args) {
         Some(path) => Repository::named(&node.files.text(path)?),
         None => Repository::of(PackageManager::Apt, &node.files),
@@ -57,12 +59,12 @@ fn repository(node: &Node, args: &Args<'_>) -> Option<Repository> {
 }
 
 /// Returns the URL of this call's repository, and the versions that it offers.
-fn offered(node: &Node, args: &Args<'_>) -> (String, Vec<Release>) {
+fn offered(node: &Node, args: &ToolArgs<'_>) -> (String, Vec<Release>) {
     let Some(found) = repository(node, args) else { return Default::default() };
     (found.url.clone(), node.packages.offered_by(&found))
 }
 
-async fn update(process: &Process, args: &Args<'_>) -> ToolResult {
+async fn update(process: &Process, args: &ToolArgs<'_>) -> ToolResult {
     let now = process.now();
     if process.on(|node| dpkg_lock::holds_lists(node, now)) {
         return Err(messages::lists_locked(dpkg_lock::PID));
@@ -93,11 +95,11 @@ async fn update(process: &Process, args: &Args<'_>) -> ToolResult {
 }
 
 /// Waits for the dpkg lock up to the requested timeout. Returns the messages about the wait.
-async fn wait_for_lock(process: &Process, args: &Args<'_>) -> Printed {
+async fn wait_for_lock(process: &Process, args: &ToolArgs<'_>) -> PartialOutput {
     let seconds = args.setting(&["-o"], "DPkg::Lock::Timeout").and_then(|seconds| seconds.parse().ok());
     let mut timeout = Duration::from_secs(seconds.unwrap_or(0));
     let mut text = String::new();
-    while let Some(installation::Lock { pid, name, left }) = locks(process).next() {
+    while let Some(installation::PackageLock { pid, name, left }) = locks(process).next() {
         process.sleep(left.min(timeout)).await?;
         if left > timeout {
             return Err(exit(FAILED, text, messages::locked(pid, name)));
@@ -109,11 +111,11 @@ async fn wait_for_lock(process: &Process, args: &Args<'_>) -> Printed {
 }
 
 /// Aborts without `-y`, because no person answers the question of apt. `text` is the output so far.
-fn confirm(args: &Args<'_>, text: String) -> Printed {
+fn confirm(args: &ToolArgs<'_>, text: String) -> PartialOutput {
     if args.has(&["-y", "--yes", "--assume-yes"]) { Ok(text) } else { Err(exit(1, text, "Abort.\n")) }
 }
 
-async fn upgrade(process: &Process, kept: &[&str], args: &Args<'_>) -> ToolResult {
+async fn upgrade(process: &Process, kept: &[&str], args: &ToolArgs<'_>) -> ToolResult {
     let text = confirm(args, wait_for_lock(process, args).await?)?;
     // If the node goes down during the upgrade, dpkg stays interrupted.
     process.on(|node| node.packages.broken = !node.packages.updates.is_empty());
@@ -129,7 +131,7 @@ async fn upgrade(process: &Process, kept: &[&str], args: &Args<'_>) -> ToolResul
 }
 
 /// Installs or removes packages that the simulation does not know.
-async fn change_others(process: &Process, verb: &str, others: &[&str], args: &Args<'_>) -> ToolResult {
+async fn change_others(process: &Process, verb: &str, others: &[&str], args: &ToolArgs<'_>) -> ToolResult {
     let mut text = confirm(args, wait_for_lock(process, args).await?)?;
     hold_lock(process, process.random_time(2000, 4000)).await?;
     let setting_up = |(name, version)| format!("Setting up {name} ({version}) ...\n");
@@ -141,7 +143,7 @@ async fn change_others(process: &Process, verb: &str, others: &[&str], args: &Ar
 }
 
 /// Finds a requested package, or returns the reason why it is not available.
-fn resolve(node: &Node, args: &Args<'_>, word: &str) -> Result<Update, String> {
+fn resolve(node: &Node, args: &ToolArgs<'_>, word: &str) -> Result<PackageChange, String> {
     let (name, version) = word.split_once('=').unwrap_or((word, "*"));
     let known = NAMES.into_iter().find(|known| *known == name);
     let name = known.ok_or_else(|| format!("E: Unable to locate package {name}\n"))?;
@@ -150,14 +152,14 @@ fn resolve(node: &Node, args: &Args<'_>, word: &str) -> Result<Update, String> {
     let (_, offered) = offered(node, args);
     let to = offered.into_iter().chain(from).find(|release| matches_pattern(version, &release.deb()));
     let to = to.ok_or_else(|| format!("E: Version '{version}' for '{name}' was not found\n"))?;
-    Ok(Update { name, from, to })
+    Ok(PackageChange { name, from, to })
 }
 
-async fn install(process: &Process, wanted: &[&str], args: &Args<'_>) -> ToolResult {
+async fn install(process: &Process, wanted: &[&str], args: &ToolArgs<'_>) -> ToolResult {
     let mut text = wait_for_lock(process, args).await? + messages::READING;
     let all: Result<Vec<_>, _> = process.on(|n| wanted.iter().map(|word| resolve(n, args, word)).collect());
     let all = all.map_err(|stderr| exit(FAILED, &text, stderr))?;
-    let (changes, same): (Vec<_>, Vec<_>) = all.into_iter().partition(Update::is_needed);
+    let (changes, same): (Vec<_>, Vec<_>) = all.into_iter().partition(PackageChange::is_needed);
     text.extend(same.iter().map(|c| format!("{} is already the newest version ({}).\n", c.name, c.to.deb())));
     if changes.is_empty() {
         return Ok(success(text + &messages::summary(0, 0)));
@@ -173,7 +175,7 @@ async fn install(process: &Process, wanted: &[&str], args: &Args<'_>) -> ToolRes
     process.on(|node| node.packages.broken = false);
     let url =
         process.on(|n| Repository::of(PackageManager::Apt, &n.files)).map(|r| r.url).unwrap_or_default();
-    for (number, Update { name, from, to }) in (1..).zip(&changes) {
+    for (number, PackageChange { name, from, to }) in (1..).zip(&changes) {
         let to = to.deb();
         let over = from.map(|from| format!(" over ({})", from.deb())).unwrap_or_default();
         text += &format!("Get:{number} {url}  {name} {to} [11.6 MB]\nUnpacking {name} ({to}){over} ...\n");
@@ -184,13 +186,18 @@ async fn install(process: &Process, wanted: &[&str], args: &Args<'_>) -> ToolRes
 }
 
 /// Adds the list of changes to the output. Fails if the arguments do not allow them.
-fn announce(packages: &Packages, changes: &[Update], args: &Args<'_>, mut text: String) -> Printed {
-    let line = |change: &Update| format!("  {}", change.name);
+fn announce(
+    packages: &Packages,
+    changes: &[PackageChange],
+    args: &ToolArgs<'_>,
+    mut text: String,
+) -> PartialOutput {
+    let line = |change: &PackageChange| format!("  {}", change.name);
     let held = lines(changes.iter().filter(|change| packages.held.contains(change.name)).map(line));
     if !held.is_empty() {
         text += &format!("The following held packages will be changed:\n{held}");
     }
-    let is_downgrade = changes.iter().any(Update::is_downgrade);
+    let is_downgrade = changes.iter().any(PackageChange::is_downgrade);
     let count = changes.len();
     let (verb, summary) = match is_downgrade {
         true => ("DOWNGRADED", messages::downgrade_summary(count)),
@@ -209,7 +216,7 @@ fn announce(packages: &Packages, changes: &[Update], args: &Args<'_>, mut text: 
 
 /// Runs `apt-cache madison NAMES`.
 pub(super) async fn cache(process: &Process, all: &[&str]) -> ToolResult {
-    let args = Args::parse(all, &["-o"]);
+    let args = ToolArgs::parse(all, &["-o"]);
     let ["madison", names @ ..] = args.words.as_slice() else { return Err(unsupported("apt-cache", all)) };
     process.busy(150, 400).await?;
     let (url, offered) = process.on(|node| offered(node, &args));

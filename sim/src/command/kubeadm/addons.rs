@@ -4,7 +4,7 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 
 use super::init::cluster_configuration;
-use super::{Run, addon_image, messages, running};
+use super::{KubeadmRun, addon_image, messages, running};
 use crate::release::Release;
 use crate::world::World;
 use crate::world::manifests::image;
@@ -43,7 +43,7 @@ pub(super) fn failed_checks(world: &World, kubeadm: Release) -> Vec<(&'static st
 }
 
 /// Upgrades CoreDNS and kube-proxy, but only together with the last control plane.
-pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+pub(super) async fn upgrade(run: &mut KubeadmRun<'_>, to: Release) -> Result<(), Output> {
     let process = run.process;
     // kubeadm looks at the mirror pods of the API servers, and those of a deleted node are removed with it (kubernetes:
     // cmd/kubeadm/app/phases/upgrade/postupgrade.go, pkg/controller/podgc).

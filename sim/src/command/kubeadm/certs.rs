@@ -8,7 +8,7 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 
 use super::facts::{Certificate, FACTS};
-use super::{Run, fail, messages};
+use super::{KubeadmRun, fail, messages};
 use crate::cli::{ToolResult, lines, pretty_json, success, unsupported};
 use crate::clock::{stamp, timestamp};
 use crate::shape::Expired;
@@ -20,7 +20,7 @@ const AUTHORITIES: [&str; 3] = ["ca", "etcd-ca", "front-proxy-ca"];
 const TEN_YEARS: Duration = Duration::from_secs(3650 * 24 * 3600);
 
 /// Runs `kubeadm certs`.
-pub(super) async fn certs(run: &Run<'_>, args: &[&str]) -> ToolResult {
+pub(super) async fn certs(run: &KubeadmRun<'_>, args: &[&str]) -> ToolResult {
     let process = run.process;
     if !process.on(|n| n.control_plane) {
         return Err(fail(messages::NO_CERTIFICATE));

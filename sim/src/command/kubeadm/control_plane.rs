@@ -6,9 +6,9 @@ use std::time::Duration;
 use runtime::port::Output;
 use serde_json::Value;
 
-use super::facts::{FACTS, Timing};
+use super::facts::{FACTS, RestartTiming};
 use super::init::{cluster_configuration, new_manifest};
-use super::{Run, fail_in_phase, messages, only_server};
+use super::{KubeadmRun, fail_in_phase, messages, only_server};
 use crate::clock;
 use crate::node::process::Killed;
 use crate::node::{power, static_pods};
@@ -29,8 +29,8 @@ const SLOW_MEMBER: u64 = 100;
 pub(super) const UNAVAILABLE: &str = "timeout waiting for etcd cluster to be available";
 
 /// The state of the phase.
-struct Phase<'p, 'r> {
-    run: &'p mut Run<'r>,
+struct ControlPlanePhase<'p, 'r> {
+    run: &'p mut KubeadmRun<'r>,
     /// The ClusterConfiguration at the start. kubeadm reads it once.
     configuration: Value,
     /// The time of the start, in the names of the backup folders.
@@ -40,13 +40,13 @@ struct Phase<'p, 'r> {
 }
 
 /// Runs the phase.
-pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+pub(super) async fn upgrade(run: &mut KubeadmRun<'_>, to: Release) -> Result<(), Output> {
     let process = run.process;
     let stamp = clock::stamp(process.now()).replace(['T', ':'], "-").replace('Z', "");
     run.say(messages::writing_manifests(process.on(|n| n.random.below(1 << 31))));
     process.on(|n| n.files.make_folder(&format!("/etc/kubernetes/tmp/kubeadm-backup-manifests-{stamp}")));
     let configuration = process.world(|w| cluster_configuration(w));
-    let mut phase = Phase { run, configuration, stamp, replaced: Vec::new() };
+    let mut phase = ControlPlanePhase { run, configuration, stamp, replaced: Vec::new() };
     let keeps_etcd = phase.keeps_etcd();
     // kubeadm does not upgrade an external etcd.
     for component in process.on(|n| n.components()).filter(|component| !keeps_etcd || *component != "etcd") {
@@ -71,7 +71,7 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
     Ok(())
 }
 
-impl Phase<'_, '_> {
+impl ControlPlanePhase<'_, '_> {
     fn keeps_etcd(&self) -> bool {
         self.run.args.value(&["--etcd-upgrade"]) == Some("false")
     }
@@ -142,7 +142,7 @@ impl Phase<'_, '_> {
             process.sleep(TIMEOUT).await?;
             return self.give_up(component).await;
         }
-        let Timing { exited, serving, reported } = FACTS.components[component].seconds;
+        let RestartTiming { exited, serving, reported } = FACTS.components[component].seconds;
         // The kubelet reports a new etcd late only if its own API server waits for this member.
         let reported = match component {
             "etcd" if !process.on(|n| n.uses_only_own_member()) => serving + 1,
@@ -193,7 +193,7 @@ impl Phase<'_, '_> {
         let hash = static_pods::hash(&old);
         process.on(|n| n.files.write(&manifest_path(component), old, 0o600));
         if process.world(|w| w.static_pod(&process.node, component).is_none_or(|pod| pod.hash != hash)) {
-            let Timing { exited, serving, .. } = FACTS.components[component].seconds;
+            let RestartTiming { exited, serving, .. } = FACTS.components[component].seconds;
             static_pods::restart_static_pod(process, component, exited, serving);
         }
     }

@@ -5,7 +5,7 @@ use runtime::port::Output;
 use serde_json::Value;
 
 use super::facts::FACTS;
-use super::{Run, fail, version_of};
+use super::{KubeadmRun, fail, version_of};
 use crate::cli::unsupported;
 use crate::node::static_pods;
 use crate::release::Release;
@@ -13,7 +13,7 @@ use crate::world::manifests::{image, manifest, manifest_path};
 use crate::world::{Node, World};
 
 /// Runs one of the phases.
-pub(super) async fn phase(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
+pub(super) async fn phase(run: &mut KubeadmRun<'_>, args: &[&str]) -> Result<(), Output> {
     let unknown = || unsupported("kubeadm", &[&["init", "phase"], args].concat());
     let [phase @ .., "--config", path] = args else { return Err(unknown()) };
     let (component, facts) =

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::facts::FACTS;
 use super::init::{cluster_configuration, document, new_manifest};
-use super::{Run, configuration, fail, fail_in_phase, messages, preflight, version_of};
+use super::{KubeadmRun, configuration, fail, fail_in_phase, messages, preflight, version_of};
 use crate::cli::{failure, option};
 use crate::node::{kubelet, registration, static_pods};
 use crate::release::Release;
@@ -16,7 +16,7 @@ use crate::world::manifests::manifest_path;
 use crate::world::node::{COMPONENTS, KUBELET_CONFIG};
 
 /// Runs `kubeadm token create --ttl TTL --print-join-command`.
-pub(super) async fn token(run: &mut Run<'_>) -> Result<(), Output> {
+pub(super) async fn token(run: &mut KubeadmRun<'_>) -> Result<(), Output> {
     run.process.busy(300, 900).await?;
     run.wait_for_api("failed to create a token").await?;
     let token = run.process.world(|w| format!("{}.{}", w.random.hex(6), w.random.hex(16)));
@@ -26,7 +26,7 @@ pub(super) async fn token(run: &mut Run<'_>) -> Result<(), Output> {
 }
 
 /// Runs `kubeadm init phase upload-certs --upload-certs`.
-pub(super) async fn upload_certs(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
+pub(super) async fn upload_certs(run: &mut KubeadmRun<'_>, args: &[&str]) -> Result<(), Output> {
     let file = option(args, "--config").and_then(|path| run.process.on(|n| n.files.text(path)));
     let given = document(&file.unwrap_or_default(), "ClusterConfiguration");
     run.process.busy(300, 900).await?;
@@ -42,7 +42,7 @@ pub(super) async fn upload_certs(run: &mut Run<'_>, args: &[&str]) -> Result<(),
 }
 
 /// Runs `kubeadm reset --force`.
-pub(super) async fn reset(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
+pub(super) async fn reset(run: &mut KubeadmRun<'_>, args: &[&str]) -> Result<(), Output> {
     if !args.iter().any(|a| matches!(*a, "-f" | "--force")) {
         run.say("[reset] Are you sure you want to proceed? [y/N]: ");
         return Err(fail("aborted reset operation"));
@@ -68,7 +68,7 @@ pub(super) async fn reset(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
 }
 
 /// Runs `kubeadm join --config FILE`.
-pub(super) async fn join(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
+pub(super) async fn join(run: &mut KubeadmRun<'_>, args: &[&str]) -> Result<(), Output> {
     let ["--config", path] = args else {
         return Err(failure(64, "kubeadm: the simulator supports joining only with a configuration file\n"));
     };
@@ -101,7 +101,7 @@ pub(super) async fn join(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output>
 }
 
 /// Runs the preflight checks of `join`. Returns the version of the cluster.
-async fn check_cluster(run: &mut Run<'_>, given: &Value) -> Result<Release, Output> {
+async fn check_cluster(run: &mut KubeadmRun<'_>, given: &Value) -> Result<Release, Output> {
     const FAILED: &str = "error execution phase preflight: couldn't validate the identity of the API Server";
     run.say("[preflight] Running pre-flight checks");
     run.process.busy(1000, 3000).await?;
@@ -121,7 +121,7 @@ async fn check_cluster(run: &mut Run<'_>, given: &Value) -> Result<Release, Outp
 }
 
 /// Downloads the certificates with their key, and checks that etcd accepts a member.
-async fn prepare_control_plane(run: &mut Run<'_>, key: Option<&str>) -> Result<(), Output> {
+async fn prepare_control_plane(run: &mut KubeadmRun<'_>, key: Option<&str>) -> Result<(), Output> {
     if key.is_none() || run.process.world(|w| w.certificate_key.as_deref() != key) {
         return Err(fail_in_phase("control-plane-prepare/download-certs", messages::BAD_KEY));
     }
@@ -138,7 +138,7 @@ async fn prepare_control_plane(run: &mut Run<'_>, key: Option<&str>) -> Result<(
 }
 
 /// Applies the patches to the written files.
-fn patch(run: &Run<'_>) -> Result<(), Output> {
+fn patch(run: &KubeadmRun<'_>) -> Result<(), Output> {
     let pods = COMPONENTS.into_iter().map(|component| (component, manifest_path(component)));
     let kubelet = ("kubeletconfiguration", KUBELET_CONFIG.to_string());
     for (target, path) in pods.chain([kubelet]) {

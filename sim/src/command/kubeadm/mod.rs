@@ -25,7 +25,7 @@ use indoc::formatdoc;
 use runtime::port::Output;
 use serde_json::Value;
 
-use crate::cli::{Args, ToolResult, failure, lines, success, unsupported};
+use crate::cli::{ToolArgs, ToolResult, failure, lines, success, unsupported};
 use crate::clock;
 use crate::node::process::Process;
 use crate::node::{certificates, kubelet};
@@ -45,11 +45,11 @@ pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
 /// Runs the kubeadm of a release, which need not be installed.
 pub(super) async fn run(process: &Process, version: Release, args: &[&str], input: &str) -> ToolResult {
     let is_upgrade = args.first() == Some(&"upgrade");
-    let options = if is_upgrade { options::parse(args, version)? } else { Args::default() };
+    let options = if is_upgrade { options::parse(args, version)? } else { ToolArgs::default() };
     let words = if is_upgrade { options.words.clone() } else { args.to_vec() };
     let patches = options.value(&["--patches"]).map(str::to_string);
     let mut run =
-        Run { process, version, args: options, patches, stdout: String::new(), stderr: String::new() };
+        KubeadmRun { process, version, args: options, patches, stdout: String::new(), stderr: String::new() };
     let done = match words.as_slice() {
         ["version", "-o", "short"] | ["version", "-o=short"] => return Ok(success(format!("v{version}\n"))),
         ["certs", rest @ ..] => return certs::certs(&run, rest).await,
@@ -84,12 +84,12 @@ pub(super) fn first_on_path(node: &Node) -> Option<Release> {
 }
 
 /// A running kubeadm command.
-struct Run<'a> {
+struct KubeadmRun<'a> {
     process: &'a Process,
     /// The version of kubeadm.
     version: Release,
     /// The arguments of `kubeadm upgrade`. Empty for other commands.
-    args: Args<'a>,
+    args: ToolArgs<'a>,
     /// The directory of patches. Other commands than `upgrade` read it from their configuration file.
     patches: Option<String>,
     stdout: String,
@@ -97,7 +97,7 @@ struct Run<'a> {
     stderr: String,
 }
 
-impl Run<'_> {
+impl KubeadmRun<'_> {
     fn say(&mut self, line: impl AsRef<str>) {
         self.process.print(&mut self.stdout, line.as_ref());
     }

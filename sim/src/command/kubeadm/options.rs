@@ -3,8 +3,8 @@
 use runtime::port::Output;
 
 use super::facts::FACTS;
-use super::{Run, fail};
-use crate::cli::{Args, unsupported};
+use super::{KubeadmRun, fail};
+use crate::cli::{ToolArgs, unsupported};
 use crate::release::Release;
 
 /// The options with a value, and the flags.
@@ -14,8 +14,8 @@ const FLAGS: [&str; 6] =
     ["-y", "--yes", "-f", "--force", "--allow-experimental-upgrades", "--allow-release-candidate-upgrades"];
 
 /// Parses the arguments of `kubeadm upgrade`. Returns the error of kubeadm if this release does not support them.
-pub(super) fn parse<'a>(all: &[&'a str], own: Release) -> Result<Args<'a>, Output> {
-    let args = Args::parse(all, &WITH_VALUE);
+pub(super) fn parse<'a>(all: &[&'a str], own: Release) -> Result<ToolArgs<'a>, Output> {
+    let args = ToolArgs::parse(all, &WITH_VALUE);
     // Unknown flags are an error, because ignoring them would be wrong. For example, `--dry-run` must not
     // upgrade anything.
     let is_known =
@@ -40,7 +40,7 @@ pub(super) fn parse<'a>(all: &[&'a str], own: Release) -> Result<Args<'a>, Outpu
     }
 }
 
-impl Run<'_> {
+impl KubeadmRun<'_> {
     /// Returns whether a phase is skipped, either directly or with its parent phase.
     pub(super) fn skips(&self, phase: &str) -> bool {
         let whole = phase.split('/').next().unwrap_or(phase);

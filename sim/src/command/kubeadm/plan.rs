@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::upgrade::cluster_health;
-use super::{Run, addon_image, messages, parse_version, running};
+use super::{KubeadmRun, addon_image, messages, parse_version, running};
 use crate::cli::{ToolResult, lines, pretty_json};
 use crate::release::Release;
 use crate::world::World;
@@ -15,7 +15,7 @@ use crate::world::node::COMPONENTS;
 /// A component in the plan.
 #[derive(PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Row<'a> {
+struct ComponentRow<'a> {
     name: &'a str,
     current_version: String,
     new_version: &'a str,
@@ -24,7 +24,7 @@ struct Row<'a> {
 }
 
 /// Runs `kubeadm upgrade plan`.
-pub(super) async fn plan(run: &mut Run<'_>, args: &[&str]) -> ToolResult {
+pub(super) async fn plan(run: &mut KubeadmRun<'_>, args: &[&str]) -> ToolResult {
     let wanted = args.iter().find(|a| a.starts_with(|c: char| c == 'v' || c.is_ascii_digit()));
     let to = wanted.map_or(Ok(run.version), |text| parse_version(text))?;
     // With `-o json`, the real command prints its messages to stderr. Here they are omitted.
@@ -40,7 +40,7 @@ pub(super) async fn plan(run: &mut Run<'_>, args: &[&str]) -> ToolResult {
             let plan = if run.version.minor < 30 { v1alpha2(rows) } else { v1alpha3(world, rows, to) };
             return Ok(Output { stderr: run.stderr.clone(), ..pretty_json(plan) });
         }
-        let line = |r: &Row<'_>| {
+        let line = |r: &ComponentRow<'_>| {
             format!("{:<25} {:<9} {:<10} {}", r.name, r.node_name, r.current_version, r.new_version)
         };
         Ok(messages::plan(&run.stdout, &lines(rows.iter().map(line))))
@@ -48,9 +48,13 @@ pub(super) async fn plan(run: &mut Run<'_>, args: &[&str]) -> ToolResult {
 }
 
 /// Returns all components, or none if all have the new version. `target` is `to` as a text.
-fn rows<'a>(world: &'a World, own: Release, to: Release, target: &'a str) -> Vec<Row<'a>> {
-    let row =
-        |name, node_name, current_version, new_version| Row { name, current_version, new_version, node_name };
+fn rows<'a>(world: &'a World, own: Release, to: Release, target: &'a str) -> Vec<ComponentRow<'a>> {
+    let row = |name, node_name, current_version, new_version| ComponentRow {
+        name,
+        current_version,
+        new_version,
+        node_name,
+    };
     let nodes = world.nodes.values().filter(|node| !node.outside_cluster);
     let mut rows: Vec<_> =
         nodes.map(|n| row("kubelet", &n.name, n.kubelet_running.clone(), target)).collect();
@@ -70,7 +74,7 @@ fn rows<'a>(world: &'a World, own: Release, to: Release, target: &'a str) -> Vec
 }
 
 /// Returns the plan in the format of 1.30 and later.
-fn v1alpha3(world: &World, rows: Vec<Row<'_>>, to: Release) -> Value {
+fn v1alpha3(world: &World, rows: Vec<ComponentRow<'_>>, to: Release) -> Value {
     let series =
         world.nodes.keys().next().and_then(|node| running(world, node, "kube-apiserver")).unwrap_or(to);
     let description = match series.minor == to.minor {
@@ -88,11 +92,13 @@ fn v1alpha3(world: &World, rows: Vec<Row<'_>>, to: Release) -> Value {
 
 /// Returns the plan in the format of 1.29 and earlier: one list, in which all kubelets of the same version
 /// are one row (kubernetes: cmd/kubeadm/app/cmd/upgrade/plan_test.go of v1.29).
-fn v1alpha2(rows: Vec<Row<'_>>) -> Value {
-    let mut counts: IndexMap<Row<'_>, usize> = IndexMap::new();
-    rows.into_iter().for_each(|row| *counts.entry(Row { node_name: "", ..row }).or_default() += 1);
-    let row = |(row, count): (Row<'_>, usize)| match row.name {
-        "kubelet" => json!(Row { current_version: format!("{count} x {}", row.current_version), ..row }),
+fn v1alpha2(rows: Vec<ComponentRow<'_>>) -> Value {
+    let mut counts: IndexMap<ComponentRow<'_>, usize> = IndexMap::new();
+    rows.into_iter().for_each(|row| *counts.entry(ComponentRow { node_name: "", ..row }).or_default() += 1);
+    let row = |(row, count): (ComponentRow<'_>, usize)| match row.name {
+        "kubelet" => {
+            json!(ComponentRow { current_version: format!("{count} x {}", row.current_version), ..row })
+        }
         _ => json!(row),
     };
     json!({

@@ -7,17 +7,17 @@ use crate::cli::lines;
 use crate::release::Release;
 
 /// The versions that the policy compares.
-pub(super) struct Versions {
+pub(super) struct PolicyVersions {
     pub(super) cluster: Release,
     pub(super) kubeadm: Release,
     pub(super) kubelets: Vec<Release>,
     pub(super) allows_candidates: bool,
 }
 
-impl Versions {
+impl PolicyVersions {
     /// Checks the target version. `force` ignores errors that are not mandatory.
     pub(super) fn check(&self, to: Release, force: bool) -> Result<(), Output> {
-        let Versions { cluster, kubeadm, kubelets, allows_candidates } = self;
+        let PolicyVersions { cluster, kubeadm, kubelets, allows_candidates } = self;
         let minor = to.minor;
         let own = kubeadm.minor;
         let old: Vec<_> = kubelets.iter().filter(|k| k.minor + 3 < minor).map(|k| format!("v{k}")).collect();
@@ -54,7 +54,7 @@ mod tests {
 
     fn check(cluster: &str, kubeadm: &str, kubelet: &str, to: &str, wanted: &str) {
         let read = |text| Release::parse(text).unwrap();
-        let versions = Versions {
+        let versions = PolicyVersions {
             cluster: read(cluster),
             kubeadm: read(kubeadm),
             kubelets: vec![read(kubelet)],

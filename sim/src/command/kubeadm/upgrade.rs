@@ -2,10 +2,10 @@
 
 use runtime::port::Output;
 
-use super::policy::Versions;
+use super::policy::PolicyVersions;
 use super::{
-    PREFLIGHT, Run, addons, checks_failed, control_plane, fail, fail_in_phase, messages, parse_version,
-    preflight, running, set_configured_version,
+    KubeadmRun, PREFLIGHT, addons, checks_failed, control_plane, fail, fail_in_phase, messages,
+    parse_version, preflight, running, set_configured_version,
 };
 use crate::node::container_runtime::SOCKET_ANNOTATION;
 use crate::node::symptoms::image_pull;
@@ -19,7 +19,7 @@ use crate::world::{FaultKind, Node, World};
 const INSTANCE: &str = "/var/lib/kubelet/instance-config.yaml";
 const FLAGS_PREFIX: &str = "KUBELET_KUBEADM_ARGS=";
 
-pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
+pub(super) async fn apply(run: &mut KubeadmRun<'_>, args: &[&str]) -> Result<(), Output> {
     let missing = || fail("missing one or more required arguments. Required arguments: [version]");
     let to = parse_version(args.first().ok_or_else(missing)?)?;
     if !run.process.on(|n| n.files.exists("/etc/kubernetes/admin.conf")) {
@@ -43,7 +43,7 @@ pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
     Ok(())
 }
 
-async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+async fn preflight_of_apply(run: &mut KubeadmRun<'_>, to: Release) -> Result<(), Output> {
     run.say("[upgrade/preflight] Running preflight checks");
     verify_system(run)?;
     run.say("[upgrade] Running cluster health checks");
@@ -56,7 +56,7 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
     }
     run.say(format!("[upgrade/preflight] You have chosen to upgrade the cluster version to \"v{to}\""));
     let kubelet = |node: &Node| Release::parse(&node.kubelet_running).filter(|_| !node.outside_cluster);
-    let versions = run.process.world(|w| Versions {
+    let versions = run.process.world(|w| PolicyVersions {
         cluster: w.first_up("kube-apiserver").and_then(|n| running(w, n, "kube-apiserver")).unwrap_or(to),
         kubeadm: run.version,
         allows_candidates: run
@@ -75,7 +75,7 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
 }
 
 /// Runs the preflight of `kubeadm upgrade node`, and returns the version of the cluster. `config` is the UpgradeConfiguration.
-pub(super) async fn node_preflight(run: &mut Run<'_>, config: &str) -> Result<Release, Output> {
+pub(super) async fn node_preflight(run: &mut KubeadmRun<'_>, config: &str) -> Result<Release, Output> {
     let to = run.configured_version().await?;
     // The undos of older simulated runs remove the annotation, which those clusters lacked, and such runs must continue.
     if run.args.words.contains(&"phase") {
@@ -96,12 +96,12 @@ pub(super) async fn node_preflight(run: &mut Run<'_>, config: &str) -> Result<Re
     Ok(to)
 }
 
-fn is_control_plane(run: &Run<'_>) -> bool {
+fn is_control_plane(run: &KubeadmRun<'_>) -> bool {
     run.process.on(|n| n.files.exists(&manifest_path("kube-apiserver")))
 }
 
 /// Up to v1.34, kubeadm needs a record of the runtime's socket. Older releases read it only on a control plane node.
-fn find_socket(run: &Run<'_>) -> Result<(), Output> {
+fn find_socket(run: &KubeadmRun<'_>) -> Result<(), Output> {
     let name = &run.process.node;
     let is_needed = run.version.minor == 34 || (run.version.minor < 34 && is_control_plane(run));
     let is_missing = run.process.world(|w| {
@@ -118,7 +118,7 @@ fn find_socket(run: &Run<'_>) -> Result<(), Output> {
     Ok(())
 }
 
-pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
+pub(super) async fn node(run: &mut KubeadmRun<'_>) -> Result<(), Output> {
     let to = node_preflight(run, "").await?;
     let control_plane_node = is_control_plane(run);
     if control_plane_node {
@@ -143,7 +143,7 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
 }
 
 /// From v1.33 on, kubeadm refuses a node without a required cgroup controller, and from v1.35 on one with cgroups v1.
-fn verify_system(run: &Run<'_>) -> Result<(), Output> {
+fn verify_system(run: &KubeadmRun<'_>) -> Result<(), Output> {
     const CHECK: &str = "SystemVerification";
     let is_old = run.process.on(|n| n.files.text("/proc/self/cgroup").is_some_and(|t| !t.starts_with("0::")));
     if is_old && run.version.minor >= 35 && !run.ignores(CHECK) {
@@ -163,7 +163,7 @@ fn kubelet_config_forbidden(node: &mut Node) -> Option<String> {
 }
 
 /// Runs the health checks of the cluster that `plan` and `apply` have in common. `context` begins the error message.
-pub(super) fn cluster_health(run: &mut Run<'_>, context: &str) -> Result<(), Output> {
+pub(super) fn cluster_health(run: &mut KubeadmRun<'_>, context: &str) -> Result<(), Output> {
     let process = run.process;
     let mut failed = process.world(|w| addons::failed_checks(w, run.version));
     for (check, why) in &failed {
@@ -208,7 +208,7 @@ fn is_ready(world: &World, name: &str) -> bool {
     world.store.get("nodes", "", name).is_none_or(|node| object::condition(node, "Ready"))
 }
 
-async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+async fn pull_images(run: &mut KubeadmRun<'_>, to: Release) -> Result<(), Output> {
     run.say(messages::PULLING);
     let missing: Vec<String> =
         run.process.on(|n| n.images_for(to).into_iter().filter(|image| !n.images.contains(image)).collect());
@@ -229,14 +229,14 @@ async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
 }
 
 /// Runs `kubeadm upgrade node phase control-plane`.
-pub(super) async fn static_pods(run: &mut Run<'_>) -> Result<(), Output> {
+pub(super) async fn static_pods(run: &mut KubeadmRun<'_>) -> Result<(), Output> {
     let to = run.configured_version().await?;
     run.say(messages::upgrading_node(to));
     control_plane::upgrade(run, to).await
 }
 
 /// Runs `kubeadm upgrade node phase kubelet-config`.
-pub(super) async fn kubelet_config(run: &mut Run<'_>) -> Result<(), Output> {
+pub(super) async fn kubelet_config(run: &mut KubeadmRun<'_>) -> Result<(), Output> {
     let to = run.configured_version().await?;
     if let Some(forbidden) = run.process.on(kubelet_config_forbidden) {
         return Err(fail_in_phase("kubelet-config", forbidden));
@@ -244,7 +244,7 @@ pub(super) async fn kubelet_config(run: &mut Run<'_>) -> Result<(), Output> {
     write_kubelet_config(run, to).await
 }
 
-async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+async fn write_kubelet_config(run: &mut KubeadmRun<'_>, to: Release) -> Result<(), Output> {
     if run.skips("kubelet-config") {
         return Ok(());
     }

@@ -13,14 +13,14 @@ use crate::command::{self, coreutils};
 use crate::managed;
 use crate::node::symptoms::stale_reports;
 use crate::shape::scenario::LOCAL;
-use crate::world::{Files, Shared, lock};
+use crate::world::{Files, SharedWorld, lock};
 
 /// The simulation reads no larger file from the real disk. The snapshot of a real etcd can have gigabytes.
 const LARGEST_IMPORT: u64 = 64 << 20;
 
 /// The shell of the computer that runs kup.
 pub(super) struct LocalShell {
-    pub(super) shared: Shared,
+    pub(super) shared: SharedWorld,
 }
 
 impl LocalShell {

@@ -12,10 +12,10 @@ use runtime::port::{self, Encryption, Shell, ShellError, Shells};
 use self::local::LocalShell;
 use self::ssh::SshShell;
 use crate::cli::STAND_IN;
-use crate::world::{Shared, lock};
+use crate::world::{SharedWorld, lock};
 
 /// The shells of all nodes, and of the computer that runs kup.
-pub(crate) struct NodeShells(pub(crate) Shared);
+pub(crate) struct NodeShells(pub(crate) SharedWorld);
 
 impl Shells for NodeShells {
     fn on(&self, ssh: &str) -> Arc<dyn Shell> {
@@ -35,7 +35,7 @@ fn stand_in(file: &Path) -> Result<Vec<u8>, ShellError> {
 
 /// Saves a fetched file on the computer that runs kup. Returns its size.
 fn save(
-    shared: &Shared,
+    shared: &SharedWorld,
     from: &str,
     into: &Path,
     content: Option<Vec<u8>>,

@@ -12,7 +12,7 @@ use crate::node::power::power_off;
 use crate::node::process::Process;
 use crate::node::windows;
 use crate::world::files::folder_of;
-use crate::world::{CommandRecord, FaultKind, Shared, lock};
+use crate::world::{CommandRecord, FaultKind, SharedWorld, lock};
 
 /// How long ssh tries to connect to a node that does not respond.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -23,7 +23,7 @@ const CHANGES_PER_CRASH: u64 = 5;
 
 /// The shell of a node over ssh.
 pub(super) struct SshShell {
-    pub(super) shared: Shared,
+    pub(super) shared: SharedWorld,
     pub(super) node: String,
 }
 

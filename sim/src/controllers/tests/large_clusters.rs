@@ -8,7 +8,7 @@ use kube::api::{Api, EvictParams};
 use serde_json::{Value, json};
 
 use crate::object::{self, pod};
-use crate::store::{ChangeKind, Key};
+use crate::store::{ChangeKind, ObjectKey};
 use crate::world::deletion::delete_pod;
 use crate::world::lock;
 use crate::{Cluster, Shape, runtime};
@@ -36,7 +36,7 @@ fn large_cluster() -> Cluster {
 }
 
 /// Returns the pods of the app that are ready.
-fn ready_pods(cluster: &Cluster) -> Vec<Key> {
+fn ready_pods(cluster: &Cluster) -> Vec<ObjectKey> {
     let world = lock(&cluster.world);
     let pods = world.store.list_in("pods", "default");
     pods.filter(|pod| pod::ready(pod) && !object::terminating(pod)).map(|pod| object::key(pod)).collect()

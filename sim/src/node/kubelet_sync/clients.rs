@@ -9,7 +9,7 @@ use crate::clock;
 use crate::node::symptoms::pod_start::crash_loop;
 use crate::object::{self, pod};
 use crate::shape::Workload;
-use crate::world::{Shared, World, backend, lock};
+use crate::world::{SharedWorld, World, backend, lock};
 
 /// How long a container tries to connect.
 const UPTIME: u64 = 10;
@@ -18,7 +18,7 @@ const UPTIME: u64 = 10;
 const BACKOFF: [u64; 7] = [1, 10, 20, 40, 80, 160, 300];
 
 /// Follows the clients for as long as the runtime lives.
-pub(crate) async fn watch_clients(shared: Shared) {
+pub(crate) async fn watch_clients(shared: SharedWorld) {
     let mut changes = lock(&shared).store.watch();
     let mut clients = lock(&shared).shape.workloads.clone().unwrap_or_default();
     clients.retain(|client| client.needs.is_some());

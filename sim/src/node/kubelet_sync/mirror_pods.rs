@@ -8,10 +8,10 @@ use super::kubelet_and_api_up;
 use crate::clock::stamp;
 use crate::node::symptoms::{connection, hidden_pod};
 use crate::object::pod;
-use crate::world::etcd::Member;
+use crate::world::etcd::EtcdMember;
 use crate::world::layout::{KubeadmLayout, url};
 use crate::world::manifests::manifest_path;
-use crate::world::{Shared, StaticPod, StaticPodKey, StaticPods, World, lock};
+use crate::world::{SharedWorld, StaticPod, StaticPodKey, StaticPods, World, lock};
 
 /// How long a static pod takes from its start until it is Ready. The startup probes of kubeadm begin after 10
 /// seconds and run every 10 seconds (kubernetes:cmd/kubeadm/app/util/staticpod/utils.go, 1.33).
@@ -23,7 +23,7 @@ const MIRROR_UPDATE: (Duration, Duration) = (Duration::from_millis(600), Duratio
 type SetRunning = fn(&mut Value, &str, u32);
 
 /// Detects static pods that stopped, started or were replaced.
-pub(super) fn detect_static_pod_changes(shared: &Shared, world: &mut World, seen: &mut StaticPods) {
+pub(super) fn detect_static_pod_changes(shared: &SharedWorld, world: &mut World, seen: &mut StaticPods) {
     if world.static_pods == *seen || !world.shape.has_mirror_pods() {
         return;
     }
@@ -45,7 +45,7 @@ pub(super) fn detect_static_pod_changes(shared: &Shared, world: &mut World, seen
 /// Updates the mirror pod after a delay, and sets it to Ready after another one, unless the static pod has
 /// changed again.
 pub(crate) async fn follow_static_pod(
-    shared: Shared,
+    shared: SharedWorld,
     key: StaticPodKey,
     process: StaticPod,
     wait: Duration,
@@ -60,7 +60,7 @@ pub(crate) async fn follow_static_pod(
 }
 
 /// Writes the mirror pod of a static pod. If the process runs, `up` sets the status.
-async fn update_mirror_pod(shared: &Shared, key: &StaticPodKey, process: &StaticPod, up: SetRunning) {
+async fn update_mirror_pod(shared: &SharedWorld, key: &StaticPodKey, process: &StaticPod, up: SetRunning) {
     kubelet_and_api_up(shared, &key.0).await;
     let mut world = lock(shared);
     if world.static_pods.get(key) != Some(process) {
@@ -130,7 +130,7 @@ fn command_of(world: &World, node: &str, component: &str, process: &StaticPod) -
     if component == "kube-apiserver" {
         let servers = match world.shape.has_stacked_etcd() {
             true => url(KubeadmLayout::of(&world.shape).loopback(), 2379),
-            false => world.etcd.members.values().map(Member::endpoint).collect::<Vec<_>>().join(","),
+            false => world.etcd.members.values().map(EtcdMember::endpoint).collect::<Vec<_>>().join(","),
         };
         let servers = world.nodes.get(node).and_then(|node| node.etcd_servers()).unwrap_or(servers);
         let address = world.nodes.get(node).map_or("", |node| node.address.as_str());

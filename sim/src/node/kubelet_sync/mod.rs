@@ -19,10 +19,10 @@ use self::mirror_pods::{detect_static_pod_changes, show_added_flags};
 use self::node_status::{detect_kubelet_changes, reports};
 use self::renewals::move_leader_leases;
 use super::network;
-use crate::world::{Shared, World, lock};
+use crate::world::{SharedWorld, World, lock};
 
 /// Watches hosts and static pods for as long as the runtime lives.
-pub(crate) async fn watch_nodes(shared: Shared) {
+pub(crate) async fn watch_nodes(shared: SharedWorld) {
     show_added_flags(&mut lock(&shared));
     network::begin(&mut lock(&shared));
     node_status::show_expired(&shared, &mut lock(&shared));
@@ -39,7 +39,11 @@ pub(crate) async fn watch_nodes(shared: Shared) {
 }
 
 /// Changes the world after a delay, as soon as the API responds.
-pub(crate) fn write_later(shared: &Shared, wait: Duration, change: impl FnOnce(&mut World) + Send + 'static) {
+pub(crate) fn write_later(
+    shared: &SharedWorld,
+    wait: Duration,
+    change: impl FnOnce(&mut World) + Send + 'static,
+) {
     let shared = shared.clone();
     tokio::spawn(async move {
         tokio::time::sleep(wait).await;
@@ -49,19 +53,19 @@ pub(crate) fn write_later(shared: &Shared, wait: Duration, change: impl FnOnce(&
 }
 
 /// Waits until the API responds.
-pub(crate) async fn api_up(shared: &Shared) {
+pub(crate) async fn api_up(shared: &SharedWorld) {
     wait_until(shared, World::api_up).await;
 }
 
 /// Waits until a kubelet can write the status of its pods. On a control plane node, it uses the API server of this node, which
 /// needs the etcd member next to it (kubeadm since 1.33, KEP-4471).
-async fn kubelet_and_api_up(shared: &Shared, node: &str) {
+async fn kubelet_and_api_up(shared: &SharedWorld, node: &str) {
     let alive = |world: &World| world.nodes.get(node).is_some_and(reports);
     wait_until(shared, |world| alive(world) && world.api_up() && world.reaches_etcd(node)).await;
 }
 
 /// Waits until a change of the nodes brings a state.
-pub(super) async fn wait_until(shared: &Shared, reached: impl Fn(&World) -> bool) {
+pub(super) async fn wait_until(shared: &SharedWorld, reached: impl Fn(&World) -> bool) {
     while !reached(&lock(shared)) {
         let waiters = lock(shared).node_waiters.clone();
         waiters.notified().await;

@@ -10,7 +10,7 @@ use crate::node::container_runtime;
 use crate::node::process::Process;
 use crate::node::symptoms::{connection, stale_reports};
 use crate::object;
-use crate::world::{FaultKind, Heartbeat, Node, Shared, World};
+use crate::world::{FaultKind, Heartbeat, Node, SharedWorld, World};
 
 /// How long a node without heartbeats stays Ready (`node-monitor-grace-period`, 1.32 and later).
 const NODE_GRACE_PERIOD: Duration = Duration::from_secs(50);
@@ -30,7 +30,7 @@ pub(crate) fn begin(world: &mut World) {
 }
 
 /// Shows the nodes with an expired kubelet certificate as NotReady, because they went silent before the simulation began.
-pub(super) fn show_expired(shared: &Shared, world: &mut World) {
+pub(super) fn show_expired(shared: &SharedWorld, world: &mut World) {
     let now = world.now();
     for name in world.shape.expired.clone().map(|expired| expired.kubelets).unwrap_or_default() {
         let Some(node) = world.nodes.get_mut(&name).filter(|node| !reports(node)) else { continue };
@@ -77,7 +77,7 @@ pub(super) fn reports(node: &Node) -> bool {
 }
 
 /// Detects kubelets that stopped, started or restarted. `accesses` is the number of accesses to nodes at the last call.
-pub(super) fn detect_kubelet_changes(shared: &Shared, world: &mut World, accesses: &mut u64) {
+pub(super) fn detect_kubelet_changes(shared: &SharedWorld, world: &mut World, accesses: &mut u64) {
     let now = world.now();
     let heartbeat = |(_, node): (usize, &Node)| {
         let last = node.heartbeat.as_ref()?;
@@ -107,7 +107,7 @@ pub(super) fn detect_kubelet_changes(shared: &Shared, world: &mut World, accesse
 }
 
 /// Writes the status of a node, unless its kubelet has changed again.
-fn report(shared: &Shared, world: &mut World, name: String, heartbeat: Heartbeat) {
+fn report(shared: &SharedWorld, world: &mut World, name: String, heartbeat: Heartbeat) {
     let is_unchanged = |host: &&Node| host.heartbeat.as_ref() == Some(&heartbeat);
     let Some(host) = world.nodes.get(&name).filter(is_unchanged) else { return };
     let now = world.clock.stamp();

@@ -10,7 +10,7 @@ use crate::node::{network, static_pods};
 use crate::object::{self, pod};
 use crate::store::{ChangeKind, PodId};
 use crate::world::deletion::remove_stopped_pod;
-use crate::world::{Shared, World, lock};
+use crate::world::{SharedWorld, World, lock};
 
 /// How long a pod takes from being scheduled until it is Ready.
 const POD_START: (Duration, Duration) = (Duration::from_millis(1500), Duration::from_millis(4500));
@@ -23,7 +23,7 @@ const POD_STOP: (Duration, Duration) = (Duration::from_millis(500), Duration::fr
 
 /// Watches the pods for as long as the runtime lives. Starts pods that were scheduled, and stops pods that
 /// were deleted.
-pub(crate) async fn watch_pods(shared: Shared) {
+pub(crate) async fn watch_pods(shared: SharedWorld) {
     let (mut changes, mut revision) = {
         let world = lock(&shared);
         (world.store.watch(), world.store.revision())
@@ -67,7 +67,7 @@ fn is_mirror(object: &Value) -> bool {
 }
 
 /// Starts a pod after a delay. `loads` is how long it then takes until it is Ready.
-async fn start_pod(shared: Shared, id: PodId, wait: Duration, loads: Duration) {
+async fn start_pod(shared: SharedWorld, id: PodId, wait: Duration, loads: Duration) {
     tokio::time::sleep(wait).await;
     kubelet_and_api_up(&shared, &id.node).await;
     let mut shown = "";
@@ -105,7 +105,7 @@ async fn start_pod(shared: Shared, id: PodId, wait: Duration, loads: Duration) {
 }
 
 /// Starts a pod with the pause image. It has not passed the scheduler, so only its kubelet looks whether the node has room.
-async fn start_pause(shared: Shared, id: PodId) {
+async fn start_pause(shared: SharedWorld, id: PodId) {
     kubelet_and_api_up(&shared, &id.node).await;
     {
         let mut world = lock(&shared);
@@ -135,7 +135,7 @@ fn update_pod(world: &mut World, id: &PodId, status: impl FnOnce(&mut Value, &st
 }
 
 /// Stops a pod after a delay, and removes it.
-async fn stop_pod(shared: Shared, id: PodId, wait: Duration) {
+async fn stop_pod(shared: SharedWorld, id: PodId, wait: Duration) {
     tokio::time::sleep(wait).await;
     kubelet_and_api_up(&shared, &id.node).await;
     let mut world = lock(&shared);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::clock::{micro_stamp, stamp};
 use crate::object;
-use crate::store::Stored;
+use crate::store::StoredObject;
 use crate::world::{Heartbeat, Node, World};
 
 /// How often a kubelet renews its lease.
@@ -34,7 +34,7 @@ pub(crate) fn last_heartbeat(world: &World, host: &Node, node: &Value) -> Option
 
 /// Returns the time of the last renewal that the holder of a lease would have written by now. Returns `None` for leases of
 /// other holders.
-pub(crate) fn last_renewal(world: &World, (namespace, name, version): Stored) -> Option<String> {
+pub(crate) fn last_renewal(world: &World, (namespace, name, version): StoredObject) -> Option<String> {
     let renewed = match (namespace, name) {
         ("kube-node-lease", node) => last_report(heartbeat_of(world, node)?, world.now(), LEASE_RENEWAL),
         ("kube-system", component @ ("kube-controller-manager" | "kube-scheduler")) => {

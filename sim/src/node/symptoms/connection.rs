@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use crate::world::{FaultKind, Node, Shared, World, lock};
+use crate::world::{FaultKind, Node, SharedWorld, World, lock};
 
 /// How long Linux sends the same packets again until it closes a connection (`tcp_retries2`).
 const TCP_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
 /// Cuts off the kubelets with this fault, because an apiserver has stopped.
-pub(crate) fn lose(shared: &Shared, world: &mut World) {
+pub(crate) fn lose(shared: &SharedWorld, world: &mut World) {
     let now = world.now();
     let mut is_lost = false;
     for node in world.nodes.values_mut() {

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use crate::node::kubelet_sync::mirror_pods;
-use crate::world::{FaultKind, Shared, World};
+use crate::world::{FaultKind, SharedWorld, World};
 
 /// How long the API does not show the pod.
 const ABSENCE: Duration = Duration::from_secs(120);
 
 /// Removes the pod from the API, because the kubelet has restarted. The process continues.
-pub(crate) fn hide(shared: &Shared, world: &mut World, name: &str) {
+pub(crate) fn hide(shared: &SharedWorld, world: &mut World, name: &str) {
     let now = world.now();
     let key = (name.to_string(), "kube-apiserver".to_string());
     if !world.nodes.get_mut(name).is_some_and(|node| node.fault_begins(FaultKind::MirrorPod, now)) {

@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::object::{self, pod};
 use crate::release::Release;
-use crate::world::{FaultKind, Node, Withheld, World};
+use crate::world::{FaultKind, Node, PullFailure, World};
 
 /// Returns the error of the container runtime for an image that it cannot pull. No registry has the images of
 /// a release that does not exist.
@@ -21,8 +21,8 @@ pub(crate) fn error(node: &mut Node, image: &str) -> Option<String> {
 /// Returns the error of a pull without credentials. The runtime asks the registry even if the node has a copy.
 pub(crate) fn anonymous_error(world: &World, image: &str) -> Option<String> {
     Some(match world.withheld_images.get(image)? {
-        Withheld::Deleted | Withheld::Hidden => not_found(image),
-        Withheld::Private => format!(
+        PullFailure::Deleted | PullFailure::Hidden => not_found(image),
+        PullFailure::Private => format!(
             "failed to pull and unpack image \"{image}\": failed to resolve reference \"{image}\": pull access denied, \
              repository does not exist or may require authorization: authorization failed: no basic auth credentials"
         ),
@@ -36,7 +36,7 @@ pub(super) fn back_off(world: &World, new: &Value) -> Option<String> {
     for container in object::items(&spec["initContainers"]).chain(object::items(&spec["containers"])) {
         let image = object::text(container, "image");
         let needs_pull = container["imagePullPolicy"] == "Always" || !node.images.contains(image);
-        if needs_pull && world.withheld_images.get(image) == Some(&Withheld::Deleted) {
+        if needs_pull && world.withheld_images.get(image) == Some(&PullFailure::Deleted) {
             return Some(format!("Back-off pulling image \"{image}\": ErrImagePull: {}", not_found(image)));
         }
     }

@@ -11,7 +11,7 @@ use crate::object;
 use crate::object::pod::{self, ContainerProblem};
 use crate::release::Release;
 use crate::store::PodId;
-use crate::world::{FaultKind, Shared, World, emulation, lock};
+use crate::world::{FaultKind, SharedWorld, World, emulation, lock};
 
 /// How long the attach-detach controller waits for a volume that the kubelet does not unmount.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(6 * 60);
@@ -120,7 +120,7 @@ fn attachment(object: &Value) -> String {
 }
 
 /// Detaches the volume of a pod that has stopped, but only after a while (F30).
-pub(crate) fn detach_later(shared: &Shared, world: &World, object: &Value) {
+pub(crate) fn detach_later(shared: &SharedWorld, world: &World, object: &Value) {
     if attached_to(world, object) == Some(pod::node(object)) {
         let shared = shared.clone();
         let name = attachment(object);

@@ -3,7 +3,7 @@
 use runtime::port::Output;
 use serde_json::{Value, json};
 
-use super::{Etcd, IN_USE, Member};
+use super::{EtcdCluster, EtcdMember, IN_USE};
 use crate::cli::{error, exit, json_line, success};
 use crate::object::without_nulls;
 use crate::world::layout::url;
@@ -11,7 +11,7 @@ use crate::world::layout::url;
 /// The error of a client that gets no answer.
 const DEADLINE: &str = "context deadline exceeded";
 
-impl Etcd {
+impl EtcdCluster {
     /// Answers `member remove ID`.
     pub(crate) fn remove_member(&mut self, id: &str) -> Output {
         if !self.quorum() {
@@ -49,7 +49,7 @@ impl Etcd {
 
     /// Returns why etcdctl calls a member unhealthy. It reads a key, which a learner refuses, and since 3.5 it then lists the
     /// alarms (etcd: etcdctl/ctlv3/command/ep_command.go).
-    fn health_error(&self, member: &Member) -> Option<&'static str> {
+    fn health_error(&self, member: &EtcdMember) -> Option<&'static str> {
         if !self.is_healthy(member) {
             Some(DEADLINE)
         } else if member.learner {
@@ -62,9 +62,9 @@ impl Etcd {
     /// Answers `endpoint status --cluster -w json`. Members that do not respond appear only on stderr.
     pub(crate) fn status(&self, revision: u64) -> Output {
         let Some(leader) = self.leader().and_then(|l| self.members.get(l)) else { return no_quorum() };
-        let (up, down): (Vec<&Member>, Vec<&Member>) =
+        let (up, down): (Vec<&EtcdMember>, Vec<&EtcdMember>) =
             self.members.values().partition(|m| self.is_healthy(m));
-        let status = |m: &&Member| self.status_of(m, &m.endpoint(), leader.id, revision);
+        let status = |m: &&EtcdMember| self.status_of(m, &m.endpoint(), leader.id, revision);
         let all: Value = up.iter().map(status).collect();
         let stderr = down.iter().map(|m| no_status(&m.endpoint())).collect();
         Output { code: i32::from(!down.is_empty()), stdout: format!("{all}\n"), stderr }
@@ -102,8 +102,8 @@ impl Etcd {
         success(format!("Finished defragmenting etcd member[{endpoint}]\n"))
     }
 
-    fn status_of(&self, member: &Member, endpoint: &str, leader: u64, revision: u64) -> Value {
-        let Member { id, version, size, .. } = member;
+    fn status_of(&self, member: &EtcdMember, endpoint: &str, leader: u64, revision: u64) -> Value {
+        let EtcdMember { id, version, size, .. } = member;
         let header = self.header(*id, revision);
         let index = revision + 200;
         let term = self.term + 1;
@@ -128,7 +128,7 @@ impl Etcd {
         if !self.quorum() {
             return no_quorum();
         }
-        let member = |(name, m): (&String, &Member)| {
+        let member = |(name, m): (&String, &EtcdMember)| {
             let peer = url(&m.address, 2380);
             let client = m.endpoint();
             let learner = m.learner.then_some(true);

@@ -13,34 +13,34 @@ use crate::random::Random;
 
 /// The etcd cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Etcd {
+pub struct EtcdCluster {
     /// The members by node name.
-    pub members: IndexMap<String, Member>,
+    pub members: IndexMap<String, EtcdMember>,
     /// The raft term. It increases with each election.
     term: u64,
     leader: Option<String>,
     /// The data that the last quorum had.
-    current_data: Disk,
+    current_data: MemberData,
 }
 
 /// The data on the disk of a member. Members with different data belong to different clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Disk {
+pub struct MemberData {
     /// The cluster ID. It depends on the token and on the list of members.
     pub cluster: u64,
     /// The revision of the snapshot that the data was restored from. `None` for a cluster that was never restored.
     pub revision: Option<u64>,
 }
 
-impl Default for Disk {
-    fn default() -> Disk {
-        Disk::FIRST
+impl Default for MemberData {
+    fn default() -> MemberData {
+        MemberData::FIRST
     }
 }
 
-impl Disk {
+impl MemberData {
     /// The data of a new cluster.
-    pub(crate) const FIRST: Disk = Disk { cluster: 0x1f2e_3d4c_5b6a_7988, revision: None };
+    pub(crate) const FIRST: MemberData = MemberData { cluster: 0x1f2e_3d4c_5b6a_7988, revision: None };
 
     /// Returns the path of the database file in a data directory.
     pub(crate) fn path(folder: &str) -> String {
@@ -48,28 +48,28 @@ impl Disk {
     }
 
     /// Reads the data from a data directory.
-    pub(crate) fn read(files: &Files, folder: &str) -> Option<Disk> {
-        serde_json::from_str(&files.text(&Disk::path(folder))?).ok()
+    pub(crate) fn read(files: &Files, folder: &str) -> Option<MemberData> {
+        serde_json::from_str(&files.text(&MemberData::path(folder))?).ok()
     }
 
     /// Writes the data to a data directory.
     pub(crate) fn write(self, files: &mut Files, folder: &str) {
-        files.write(&Disk::path(folder), json!(self).to_string(), 0o600);
+        files.write(&MemberData::path(folder), json!(self).to_string(), 0o600);
     }
 
     /// Creates the data that a restore writes.
-    pub(crate) fn restored(token: &str, members: &str, revision: Option<u64>) -> Disk {
+    pub(crate) fn restored(token: &str, members: &str, revision: Option<u64>) -> MemberData {
         let mut members: Vec<&str> = members.split(',').collect();
         members.sort_unstable();
         let digest = Sha256::digest(format!("{token} {}", members.join(",")));
         let cluster = digest[..8].iter().fold(0, |id, byte| (id << 8) | u64::from(*byte));
-        Disk { cluster, revision }
+        MemberData { cluster, revision }
     }
 }
 
 /// An etcd member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct EtcdMember {
     /// Whether the member responds.
     pub up: bool,
     /// The version of its binary, such as `3.5.24`.
@@ -79,7 +79,7 @@ pub struct Member {
     /// The address for clients.
     pub address: String,
     /// The data of the member. `None` if its data directory is empty.
-    pub data: Option<Disk>,
+    pub data: Option<MemberData>,
     /// The size of the database on the disk, in bytes. [`IN_USE`] bytes of it are in use.
     pub size: u64,
     /// Whether the member receives the data, but does not vote yet.
@@ -93,12 +93,12 @@ const IN_USE: u64 = 40_960;
 /// The size of a database on the disk after weeks of changes, in bytes.
 const GROWN_SIZE: u64 = 81_920;
 
-impl Etcd {
+impl EtcdCluster {
     /// Adds a running member.
     pub fn join(&mut self, name: &str, version: &str, address: String) {
         // Real IDs have 64 bits. These have 53 bits, because JSON readers that use doubles would round larger numbers.
         let id = Random::named(0, name).bits() >> 11;
-        let member = Member {
+        let member = EtcdMember {
             up: true,
             version: version.to_string(),
             id,
@@ -119,7 +119,7 @@ impl Etcd {
     }
 
     /// Returns the data that the cluster serves.
-    pub(crate) fn data(&self) -> Disk {
+    pub(crate) fn data(&self) -> MemberData {
         self.current_data
     }
 
@@ -129,22 +129,22 @@ impl Etcd {
     }
 
     /// Returns the data that more than half of the members have and serve.
-    fn quorum_data(&self) -> Option<Disk> {
+    fn quorum_data(&self) -> Option<MemberData> {
         let voters = || self.members.values().filter(|m| !m.learner);
-        let having = |data: Disk| voters().filter(|m| m.up && m.data == Some(data)).count();
+        let having = |data: MemberData| voters().filter(|m| m.up && m.data == Some(data)).count();
         let mut all = self.members.values().filter_map(|m| m.data);
         all.find(|data| 2 * having(*data) > voters().count())
     }
 
     /// Returns the data that now has a quorum, if it differs from the data that had the last quorum.
-    pub(crate) fn new_data(&mut self) -> Option<Disk> {
+    pub(crate) fn new_data(&mut self) -> Option<MemberData> {
         let data = self.quorum_data().filter(|data| *data != self.current_data)?;
         self.current_data = data;
         Some(data)
     }
 
     /// Updates the data of a member at its start. Restored data gives the member a new ID.
-    pub(crate) fn set_data(&mut self, name: &str, data: Option<Disk>) {
+    pub(crate) fn set_data(&mut self, name: &str, data: Option<MemberData>) {
         let Some(member) = self.members.get_mut(name).filter(|m| m.data != data) else { return };
         member.data = data;
         member.size = IN_USE;
@@ -159,7 +159,7 @@ impl Etcd {
     }
 
     /// Returns whether a member responds and has the data of the quorum.
-    fn is_healthy(&self, member: &Member) -> bool {
+    fn is_healthy(&self, member: &EtcdMember) -> bool {
         member.up && member.data.is_some() && member.data == self.quorum_data()
     }
 
@@ -190,13 +190,13 @@ impl Etcd {
     }
 
     /// Returns the name of the first member with a property.
-    fn find(&self, has: impl Fn(&Member) -> bool) -> Option<String> {
+    fn find(&self, has: impl Fn(&EtcdMember) -> bool) -> Option<String> {
         self.members.iter().find(|(_, member)| has(member)).map(|(name, _)| name.clone())
     }
 
     fn elect(&mut self) {
         // Without a quorum, no member is healthy.
-        let can_lead = |member: &Member| !member.learner && self.is_healthy(member);
+        let can_lead = |member: &EtcdMember| !member.learner && self.is_healthy(member);
         if !self.leader.as_ref().and_then(|name| self.members.get(name)).is_some_and(can_lead) {
             self.leader = self.find(can_lead);
             self.term += u64::from(self.leader.is_some());
@@ -209,7 +209,7 @@ impl Etcd {
     }
 }
 
-impl Member {
+impl EtcdMember {
     /// Returns the URL for clients.
     pub(crate) fn endpoint(&self) -> String {
         url(&self.address, 2379)
@@ -223,8 +223,8 @@ mod tests {
     use super::answers::no_quorum;
     use super::*;
 
-    fn three() -> Etcd {
-        let mut etcd = Etcd::default();
+    fn three() -> EtcdCluster {
+        let mut etcd = EtcdCluster::default();
         for name in ["cp1", "cp2", "cp3"] {
             etcd.join(name, "3.5.24", format!("10.77.0.{}", 11 + etcd.members.len()));
         }

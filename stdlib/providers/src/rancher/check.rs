@@ -14,7 +14,7 @@ use stdlib::checks::{Findings, nameless};
 use stdlib::etcd::releases;
 use stdlib::health::etcd;
 use stdlib::host::rancher::layout::RancherLayout;
-use stdlib::host::rancher::{Assets, K3S, RKE2, RancherDistribution, embedded_etcd};
+use stdlib::host::rancher::{K3S, RKE2, RancherDistribution, ReleaseAssets, embedded_etcd};
 use stdlib::host::{Host, binary, everywhere, systemd};
 use stdlib::preflight::selects;
 use stdlib::verb::Result;
@@ -119,7 +119,12 @@ async fn plans(cx: &Context, distribution: &RancherDistribution) -> Result<()> {
 /// Rejects a node that loads its images from a local folder, if they belong to another release: the server would not start
 /// again. Returns the path of an archive if no release has one with this name.
 /// <https://docs.rke2.io/install/airgap>, <https://docs.k3s.io/installation/airgap>
-async fn images(host: &Host, data: &str, release: &Assets, version: &Version) -> Result<Option<String>> {
+async fn images(
+    host: &Host,
+    data: &str,
+    release: &ReleaseAssets,
+    version: &Version,
+) -> Result<Option<String>> {
     let folder = format!("{data}/agent/images");
     let listed = host.run(Command::read(["ls", "-A", &folder]).as_root()).await?;
     let archives: BTreeSet<&str> = listed.stdout.lines().filter(|name| name.contains(".tar")).collect();
@@ -213,7 +218,7 @@ mod tests {
         }
         let host = Host::of(&fixture.step(&[])).unwrap();
         let release =
-            Assets { binary: String::new(), hashes: "file:///srv/sums".into(), asset: String::new() };
+            ReleaseAssets { binary: String::new(), hashes: "file:///srv/sums".into(), asset: String::new() };
         let version = version.parse().unwrap();
         images(&host, &format!("/var/lib/rancher/{}", distribution.name), &release, &version)
             .await

@@ -8,7 +8,7 @@ use runtime::action::{Action, Check, Context, Progress};
 use runtime::download::Download;
 use stdlib::args::{self, K3sArgs, VerbArgs};
 use stdlib::host::binary::{self, Binary, version_of};
-use stdlib::host::rancher::{Assets, RancherDistribution};
+use stdlib::host::rancher::{RancherDistribution, ReleaseAssets};
 use stdlib::host::{Host, background};
 use stdlib::node::restart_kubelet::wait_for_version;
 use stdlib::verb::{Result, done, needs_with, record};
@@ -83,7 +83,7 @@ impl Action for RancherInstall {
 /// Returns the binary that a step names.
 pub(super) async fn wanted(distribution: &RancherDistribution, cx: &Context, host: &Host) -> Result<Binary> {
     let version = distribution.version(cx, "version")?;
-    let Assets { binary: address, hashes, asset } =
+    let ReleaseAssets { binary: address, hashes, asset } =
         distribution.release(args::text(cx, "from")?, &version, host);
     Ok(Binary {
         path: distribution.binary(host).await?,
@@ -99,7 +99,7 @@ pub(super) async fn wanted(distribution: &RancherDistribution, cx: &Context, hos
 mod tests {
     use std::sync::Arc;
 
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use fixtures::fixture::{Fixture, perform};
@@ -178,7 +178,7 @@ mod tests {
     async fn rejects_a_download_with_another_hash() {
         let fixture = agent("0000");
         let failure = perform(&INSTALL, &fixture.step(&args())).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient);
+        assert_eq!(failure.class, FailureClass::Transient);
         assert!(failure.message.contains("expected 0000"), "{}", failure.message);
         assert!(!fixture.sent().contains("mv -f"));
     }

@@ -18,10 +18,10 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("k3s snapshot", snapshot::RancherSnapshot(&K3S)),
         verb("k3s download", download::RancherDownload(&K3S)),
         verb("k3s install", install::RancherInstall(&K3S)),
-        verb("k3s restart", restart::Restart(&K3S)),
+        verb("k3s restart", restart::RancherRestart(&K3S)),
         checks::check("check rke2", |cx| Box::pin(check::check(&RKE2, cx))),
         verb("rke2 snapshot", snapshot::RancherSnapshot(&RKE2)),
         verb("rke2 install", install::RancherInstall(&RKE2)),
-        verb("rke2 restart", restart::Restart(&RKE2)),
+        verb("rke2 restart", restart::RancherRestart(&RKE2)),
     ]
 }

@@ -13,10 +13,10 @@ use stdlib::node::restart_kubelet::{POLL_INTERVAL, before_restart, follow, other
 use stdlib::verb::{Result, pending};
 
 /// Implements `k3s restart` and `rke2 restart`.
-pub(crate) struct Restart(pub(crate) &'static RancherDistribution);
+pub(crate) struct RancherRestart(pub(crate) &'static RancherDistribution);
 
 #[async_trait]
-impl Action for Restart {
+impl Action for RancherRestart {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let installed = version_of(&host, &self.0.binary(&host).await?).await?;

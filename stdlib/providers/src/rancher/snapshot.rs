@@ -8,7 +8,7 @@ use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::Command;
 use runtime::step_warnings::warn_in_step;
 use stdlib::args::{RancherSnapshotArgs, VerbArgs};
-use stdlib::etcd::destination::{CopiedSnapshot, Destination, is_copied};
+use stdlib::etcd::destination::{CopiedSnapshot, SnapshotDestination, is_copied};
 use stdlib::etcd::sqlite;
 use stdlib::host::Host;
 use stdlib::host::rancher::layout::RancherLayout;
@@ -67,7 +67,7 @@ impl RancherSnapshot {
         cx: &Context,
         host: &Host,
         layout: &RancherLayout,
-        into: &Destination,
+        into: &SnapshotDestination,
     ) -> Result<CopiedSnapshot> {
         let base = format!("kup-{}", cx.run_id);
         let binary = self.0.binary(host).await?;
@@ -85,9 +85,9 @@ impl RancherSnapshot {
     }
 }
 
-fn destination(cx: &Context) -> Result<Destination> {
+fn destination(cx: &Context) -> Result<SnapshotDestination> {
     let RancherSnapshotArgs { into, encrypt_to } = RancherSnapshotArgs::of(cx)?;
-    Destination::of(cx, &into, &encrypt_to)
+    SnapshotDestination::of(cx, &into, &encrypt_to)
 }
 
 /// Finds the saved file. The server adds the node's name and the time to the file name, and `.zip` if it is compressed.

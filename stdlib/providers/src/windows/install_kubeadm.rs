@@ -56,7 +56,7 @@ impl Action for InstallKubeadm {
 mod tests {
     use std::sync::Arc;
 
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
     use fixtures::fixture::{self, Fixture, perform};
 
     use super::*;
@@ -95,7 +95,7 @@ mod tests {
         assert!(good.sent().contains("[IO.File]::Replace"));
         let (other, cx) = fixture("AB13");
         let failure = perform(&InstallKubeadm, &cx).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient);
+        assert_eq!(failure.class, FailureClass::Transient);
         assert!(!other.sent().contains("Replace"));
     }
 

@@ -13,7 +13,7 @@ use stdlib::host::windows::restart;
 use stdlib::node::restart_kubelet::{
     SETTLE, before_restart, reports, running_version, settle, wait_for_version,
 };
-use stdlib::verb::{Result, Trouble, done, needs_with};
+use stdlib::verb::{HealthProblem, Result, done, needs_with};
 
 use crate::windows::{self, WindowsBinary};
 
@@ -85,7 +85,7 @@ async fn restart_old(cx: &Context, host: &Host, old: &Version) -> Result<()> {
 }
 
 /// Returns what the step still waits for, or `None` if the new kubelet works.
-async fn waits_for(cx: &Context, host: &Host, handle: &Value) -> Result<Trouble> {
+async fn waits_for(cx: &Context, host: &Host, handle: &Value) -> Result<HealthProblem> {
     let status = match host.answered(host.shell.run(&windows::ask_status()).await)? {
         Ok(output) => windows::read_status(&output.stdout),
         Err(reason) => return Ok(Some(reason)),

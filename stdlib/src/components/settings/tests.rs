@@ -18,22 +18,25 @@ pub(crate) fn unit(extra: &str) -> String {
     )
 }
 
-async fn read(fixture: &Fixture) -> Kubelet {
+async fn read(fixture: &Fixture) -> KubeletSettings {
     let cx = fixture.step(&[]);
-    Kubelet::read(&cx, &cx.inventory.nodes[0], Vec::new()).await.unwrap()
+    KubeletSettings::read(&cx, &cx.inventory.nodes[0], Vec::new()).await.unwrap()
 }
 
 #[tokio::test]
 async fn an_environment_file_replaces_a_variable_of_the_unit() {
     let fixture = Fixture::default().says(SHOW, &unit("--root-dir /data/kubelet/ --max-pods=9"));
     let kubelet = read(&fixture).await;
-    assert_eq!((kubelet.path(Holds::Data).as_str(), kubelet.flag("max-pods")), ("/data/kubelet", Some("9")));
+    assert_eq!(
+        (kubelet.path(PathContent::Data).as_str(), kubelet.flag("max-pods")),
+        ("/data/kubelet", Some("9"))
+    );
     assert_eq!(kubelet.flag("v"), None, "the command does not use this variable");
     assert_eq!(fixture.sent().lines().count(), 1);
     // The file has no line break at its end.
     let kubelet = read(&fixture.file("/etc/default/kubelet", "KUBELET_EXTRA_ARGS=--max-pods=5")).await;
     assert_eq!(
-        (kubelet.path(Holds::Data).as_str(), kubelet.flag("max-pods")),
+        (kubelet.path(PathContent::Data).as_str(), kubelet.flag("max-pods")),
         ("/var/lib/kubelet", Some("5"))
     );
 }
@@ -64,7 +67,7 @@ async fn asks_the_process_if_a_script_starts_the_kubelet() {
         .file("/var/lib/kubelet/kubeadm-flags.env", "KUBELET_KUBEADM_ARGS=\"--node-ip=10.0.0.1\"\n")
         .file("/proc/42/cmdline", "kubelet\0--node-ip=10.0.0.1\0--root-dir\0/data\0");
     let kubelet = read(&fixture).await;
-    assert_eq!(kubelet.path(Holds::Data), "/data");
+    assert_eq!(kubelet.path(PathContent::Data), "/data");
     let with_ip = kubelet.sources.iter().filter(|source| source.flags.contains_key("node-ip"));
     assert_eq!(with_ip.map(|source| source.is_kubeadms).collect::<Vec<_>>(), [true]);
 }

@@ -33,12 +33,12 @@ fn apart_from(workload: &str, more: &Json) -> Json {
     json!({ "affinity": { "podAntiAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": [with(rule, more)] } } })
 }
 
-fn is_blocked(cluster: &Cluster) -> bool {
+fn is_blocked(cluster: &ForecastCluster) -> bool {
     let drain = DrainStep { timeout: u64::MAX, ..DrainStep::default() };
     cluster.forecast(&turns_of(&[&["w1"]], &drain))[0].verdict == DrainVerdict::Blocked
 }
 
-fn unchecked(cluster: &Cluster) -> String {
+fn unchecked(cluster: &ForecastCluster) -> String {
     cluster.unchecked_room(&HashSet::from(["w1"]), &[]).join("; ")
 }
 
@@ -205,8 +205,11 @@ fn the_pod_of_a_daemon_set_can_be_preempted() {
             table.pods.push(agent);
         }
         let daemon_sets = BTreeSet::from(["shop/logs".to_string()]);
-        let cluster =
-            table.with_pods(Objects { nodes: read(&table.nodes), daemon_sets, ..Objects::default() });
+        let cluster = table.with_pods(ForecastObjects {
+            nodes: read(&table.nodes),
+            daemon_sets,
+            ..ForecastObjects::default()
+        });
         let seen =
             cluster.play(&turns_of(&[&["w1"]], &DrainStep { timeout: u64::MAX, ..DrainStep::default() }));
         assert_eq!(seen.preemptions.len(), expected, "{cpu} CPUs, priority {priority}");

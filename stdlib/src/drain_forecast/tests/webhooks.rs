@@ -23,7 +23,7 @@ fn forecast(table: &Table, servers: &[&str]) -> DrainForecast {
     let webhooks = vec![(webhook, servers.iter().map(|server| server.to_string()).collect())];
     let nodes = read(&table.nodes);
     let budgets = read(&table.budgets);
-    let cluster = table.with_pods(Objects { nodes, budgets, webhooks, ..Objects::default() });
+    let cluster = table.with_pods(ForecastObjects { nodes, budgets, webhooks, ..ForecastObjects::default() });
     let drain = DrainStep { timeout: u64::MAX, ..DrainStep::default() };
     cluster.forecast(&turns_of(&[&["w1"]], &drain)).remove(0)
 }
@@ -53,7 +53,7 @@ fn a_budget_is_not_lowered_because_of_a_webhook() {
     let cause = |table: &Table| {
         let mut forecast = forecast(table, &[]);
         assert_eq!((forecast.verdict, forecast.causes.len()), (DrainVerdict::Blocked, 1), "{forecast:?}");
-        let Delay { text, fix, .. } = forecast.causes.remove(0);
+        let DelayCause { text, fix, .. } = forecast.causes.remove(0);
         (text, fix.to_string())
     };
     let mut table = Table::new();
@@ -86,8 +86,11 @@ fn an_injector_leaves_in_a_round_after_its_clients() {
         }
 
         let webhooks = vec![(webhook, vec!["shop/mesh-1".to_string()])];
-        let mut cluster =
-            table.with_pods(Objects { nodes: read(&table.nodes), webhooks, ..Objects::default() });
+        let mut cluster = table.with_pods(ForecastObjects {
+            nodes: read(&table.nodes),
+            webhooks,
+            ..ForecastObjects::default()
+        });
         cluster.waits = true;
         let drain = DrainStep { orders_injectors, timeout: u64::MAX, ..DrainStep::default() };
         cluster.forecast(&turns_of(&[&["w1"]], &drain)).remove(0).rounds

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use super::{Pause, Timeline};
-use crate::drain_forecast::Blocker;
+use super::{PauseCause, Timeline};
+use crate::drain_forecast::StopObstacle;
 use crate::drain_forecast::ids::{BudgetId, PodId};
 use crate::workloads::rules::PdbVerdict;
 
 impl Timeline {
     /// Returns why some budgets would keep pods on a node even if every pod that can recover became Ready.
-    pub(super) fn obstacle(&self, budgets: &[BudgetId], kept: &[PodId]) -> Option<Blocker> {
+    pub(super) fn obstacle(&self, budgets: &[BudgetId], kept: &[PodId]) -> Option<StopObstacle> {
         let pods = &self.cluster.pods;
-        let [id] = budgets else { return Some(Blocker::Spec) };
+        let [id] = budgets else { return Some(StopObstacle::Spec) };
         let budget = &self.cluster.budgets[*id];
         if budget.never.is_some() {
-            return Some(Blocker::Spec);
+            return Some(StopObstacle::Spec);
         }
 
         let is_own = |pod: &&PodId| pods[**pod].budgets.contains(id);
@@ -31,13 +31,13 @@ impl Timeline {
         };
         let failing: BTreeSet<&PodId> = failing.collect();
         if blocks(failing.len().max(budget.stranded.lost)) {
-            return Some(Blocker::Health);
+            return Some(StopObstacle::Health);
         }
         // A pod that has lost the race for its returned node may win it in the run.
         let is_by_chance = budget
             .workloads
             .iter()
-            .any(|workload| self.seen.pauses.contains_key(&(*workload, Pause::Displaced)));
-        (!is_by_chance && blocks(failing.union(&pending).count())).then_some(Blocker::Room)
+            .any(|workload| self.seen.pauses.contains_key(&(*workload, PauseCause::Displaced)));
+        (!is_by_chance && blocks(failing.union(&pending).count())).then_some(StopObstacle::Room)
     }
 }

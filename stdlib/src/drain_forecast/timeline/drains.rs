@@ -4,16 +4,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Drain, Pause, Timeline, TimelineEvent, Timeout, Wait};
+use super::{Drain, DrainTimeout, DrainWait, PauseCause, Timeline, TimelineEvent};
 use crate::drain_forecast::Pace;
 use crate::drain_forecast::ids::{BudgetId, NodeId, PodId, WorkloadIndex};
 use crate::drain_forecast::workload::ForecastWorkload;
 use crate::node::drain::kubevirt;
-use crate::node::drain::pods::Migration;
-use crate::workloads::rules::{Cordon, Counts, Decision, MissingPodState, OtherDrains, OwnPods, PodFacts};
+use crate::node::drain::pods::VmMigration;
+use crate::workloads::rules::{
+    CordonDecision, EvictionDecision, MissingPodState, OtherDrains, OwnPods, PodFacts, WorkloadCounts,
+};
 
-/// The result of a look.
-enum Next {
+/// What a drain does next.
+enum NextAction {
     End,
     /// It waits for this workload.
     Await(WorkloadIndex),
@@ -22,7 +24,7 @@ enum Next {
 }
 
 /// The result of an attempt to evict a pod.
-enum Attempt {
+enum EvictionAttempt {
     Evicted,
     /// kup keeps it until more pods of its workload are ready.
     Kept,
@@ -89,12 +91,12 @@ impl Timeline {
         };
 
         task.awaited = match next {
-            Next::End => return self.ended.push(node),
-            Next::Await(workload) => {
+            NextAction::End => return self.ended.push(node),
+            NextAction::Await(workload) => {
                 self.workloads[workload].waiting.insert(node);
                 Some(workload)
             }
-            Next::Sleep => None,
+            NextAction::Sleep => None,
         };
         self.tasks.insert(node, task);
     }
@@ -104,12 +106,12 @@ impl Timeline {
     }
 
     /// Returns the numbers of a workload for the rules.
-    pub(super) fn counts(&self, workload: WorkloadIndex) -> Counts {
+    pub(super) fn counts(&self, workload: WorkloadIndex) -> WorkloadCounts {
         let counts = self.cluster.workloads[workload].counts();
         let budgets = self.cluster.workloads[workload].selected.iter().flat_map(|(_, budgets)| budgets);
         let budgets = budgets.map(|id| &self.cluster.budgets[*id]).filter(|budget| !budget.is_listed());
         let spare = budgets.map(|budget| budget.spare()).min();
-        Counts {
+        WorkloadCounts {
             steady: counts.available.saturating_sub(self.workloads[workload].settling as u32),
             spare,
             ..counts
@@ -154,23 +156,23 @@ impl Timeline {
             let is_recovering = |node: &NodeId| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
             let others = OtherDrains { reserved: reserved as u32 };
             let is_awaited = || state.taken.keys().any(is_recovering);
-            self.counts(*workload).cordon(*own, others, is_awaited) != Cordon::Proceed
+            self.counts(*workload).cordon(*own, others, is_awaited) != CordonDecision::Proceed
         };
         all.into_iter().filter(must_wait).map(|(workload, _)| workload)
     }
 
     /// Lets a drain go as far as it can now: it waits for its turn, cordons the node, evicts pods, and waits for their end.
-    fn continue_drain(&mut self, node: NodeId, drain: &mut Drain) -> Next {
+    fn continue_drain(&mut self, node: NodeId, drain: &mut Drain) -> NextAction {
         // It has given way to another drain, whose node must be back first.
         if drain.follows.is_some() {
-            return Next::Sleep;
+            return NextAction::Sleep;
         }
 
         // Add the wait that ends now to the duration.
         let forecast = &mut self.records[drain.record].forecast;
         match drain.wait.take() {
-            Some(Wait::Budget { since }) => forecast.ms += self.now - since,
-            Some(Wait::Workloads { since }) => forecast.waits_ms += self.now - since,
+            Some(DrainWait::Budget { since }) => forecast.ms += self.now - since,
+            Some(DrainWait::Workloads { since }) => forecast.waits_ms += self.now - since,
             None => {}
         }
 
@@ -178,31 +180,31 @@ impl Timeline {
             let is_last = false;
             let obstacle = self.obstacles_to_turn(node, is_last).next();
             if let Some(workload) = obstacle {
-                drain.wait = Some(Wait::Workloads { since: self.now });
+                drain.wait = Some(DrainWait::Workloads { since: self.now });
                 self.records[drain.record].awaited = Some(workload);
-                return Next::Await(workload);
+                return NextAction::Await(workload);
             }
             self.cordon(node, drain);
             self.await_jobs(node, drain);
         }
         if drain.jobs_end > self.now {
             self.schedule(drain.jobs_end - self.now, TimelineEvent::Look(node));
-            return Next::Sleep;
+            return NextAction::Sleep;
         }
 
         self.evict_round(node, drain);
         if let Some(pod) = drain.pods.first() {
-            return Next::Await(self.cluster.pods[*pod].workload);
+            return NextAction::Await(self.cluster.pods[*pod].workload);
         }
 
         // All pods are evicted, and the last one must still end.
-        let Some((end, workload)) = drain.last_end else { return Next::End };
+        let Some((end, workload)) = drain.last_end else { return NextAction::End };
         if end > self.now {
             self.schedule(end - self.now, TimelineEvent::Look(node));
-            return Next::Sleep;
+            return NextAction::Sleep;
         }
-        self.check_timeout(node, drain, workload, Pause::SlowStop);
-        Next::End
+        self.check_timeout(node, drain, workload, PauseCause::SlowStop);
+        NextAction::End
     }
 
     /// Takes a node out of service, and gives its drain the pods to evict.
@@ -222,7 +224,7 @@ impl Timeline {
         self.refuse_machines(drain);
 
         // Each workload keeps the shortest timeout of its drains.
-        let timeout = Timeout { ms: drain.options.timeout, node };
+        let timeout = DrainTimeout { ms: drain.options.timeout, node };
         for workload in drain.pods.iter().map(|pod| self.cluster.pods[*pod].workload) {
             let known = &mut self.seen.workloads[workload].timeout;
             *known = Some(known.map_or(timeout, |known| known.min(timeout)));
@@ -248,7 +250,7 @@ impl Timeline {
     fn refuse_machines(&mut self, drain: &mut Drain) {
         drain.pods.retain(|id| {
             let pod = &self.cluster.pods[*id];
-            let Some(Migration::Denied(why)) = &pod.migration else { return true };
+            let Some(VmMigration::Denied(why)) = &pod.migration else { return true };
             self.records[drain.record].block(&pod.name, why, kubevirt::FIX.into());
             self.cluster.move_away(*id);
             false
@@ -291,7 +293,7 @@ impl Timeline {
             drain.pods.iter().map(|pod| self.cluster.pods[*pod].workload).collect();
         for workload in &workloads {
             if self.workloads[*workload].held_on.remove(&node) {
-                self.check_timeout(node, drain, *workload, Pause::Budget);
+                self.check_timeout(node, drain, *workload, PauseCause::Budget);
                 drain.timed_since.take_if(|_| self.workloads[*workload].gained_at == Some(self.now));
             }
         }
@@ -311,12 +313,12 @@ impl Timeline {
                 self.workloads[awaited].waiting.insert(node);
             } else if !self.yields(pod, &first) {
                 match self.try_to_evict(pod, node, drain, &answering) {
-                    Attempt::Evicted => continue,
-                    Attempt::Kept => {
+                    EvictionAttempt::Evicted => continue,
+                    EvictionAttempt::Kept => {
                         has_round_wait = true;
                         self.records[drain.record].awaited = Some(*workload);
                     }
-                    Attempt::Held => {
+                    EvictionAttempt::Held => {
                         has_budget_wait = true;
                         self.workloads[*workload].held_on.insert(node);
                     }
@@ -342,9 +344,9 @@ impl Timeline {
             drain.timed_since = None;
         }
         if has_budget_wait {
-            drain.wait = Some(Wait::Budget { since: self.now });
+            drain.wait = Some(DrainWait::Budget { since: self.now });
         } else if has_round_wait || has_injector_wait {
-            drain.wait = Some(Wait::Workloads { since: self.now });
+            drain.wait = Some(DrainWait::Workloads { since: self.now });
         }
 
         // Look again when the workload of a remaining pod changes, or another one with the same budget.
@@ -357,27 +359,33 @@ impl Timeline {
     }
 
     /// Evicts a pod if the rules and the API allow it. `answering` says for each webhook whether it answered before this round.
-    fn try_to_evict(&mut self, pod: PodId, node: NodeId, drain: &mut Drain, answering: &[bool]) -> Attempt {
+    fn try_to_evict(
+        &mut self,
+        pod: PodId,
+        node: NodeId,
+        drain: &mut Drain,
+        answering: &[bool],
+    ) -> EvictionAttempt {
         // Ask the rules. `successor` is the node of a new pod that starts before this one ends.
         let mut successor = None;
         match self.decide(pod, drain) {
-            Decision::Evict => {}
-            Decision::Surge if self.cluster.allows_with_second_pod(pod) => {
+            EvictionDecision::Evict => {}
+            EvictionDecision::Surge if self.cluster.allows_with_second_pod(pod) => {
                 successor = self.node_for_successor(pod, node, answering);
             }
-            Decision::Surge => {}
+            EvictionDecision::Surge => {}
             // A wait would not help, because no drained node can run the new pod after its return.
-            Decision::NoNode if !self.is_node_expected(pod, node) => {}
-            Decision::Wait(Some(time)) => {
+            EvictionDecision::NoNode if !self.is_node_expected(pod, node) => {}
+            EvictionDecision::Wait(Some(time)) => {
                 self.schedule(time.as_millis() as u64, TimelineEvent::Look(node));
-                return Attempt::Kept;
+                return EvictionAttempt::Kept;
             }
-            Decision::NoNode => {
+            EvictionDecision::NoNode => {
                 self.awaiting_room.insert(node);
-                return Attempt::Kept;
+                return EvictionAttempt::Kept;
             }
-            Decision::Wait(None) | Decision::Delay(_) | Decision::Hold => {
-                return Attempt::Kept;
+            EvictionDecision::Wait(None) | EvictionDecision::Delay(_) | EvictionDecision::Hold => {
+                return EvictionAttempt::Kept;
             }
         }
 
@@ -387,16 +395,16 @@ impl Timeline {
         if successor.is_none() && !self.cluster.allows(state, is_lifted) {
             if let Some(budget) = self.cluster.bypassed_budget(pod, &drain.options) {
                 if self.delays_deletion(budget, pod, node) {
-                    return Attempt::Held;
+                    return EvictionAttempt::Held;
                 }
                 self.evict(pod, node, None, drain, answering);
-                return Attempt::Evicted;
+                return EvictionAttempt::Evicted;
             }
 
             self.records[drain.record].kept_by.extend(&state.budgets);
             // An operator may lift its budget.
             if !self.is_released(pod) {
-                return Attempt::Held;
+                return EvictionAttempt::Held;
             }
         }
 
@@ -404,12 +412,12 @@ impl Timeline {
         if state.migration.is_some() {
             successor = self.node_for_successor(pod, node, answering);
             if successor.is_none() {
-                return Attempt::Held;
+                return EvictionAttempt::Held;
             }
         }
 
         self.evict(pod, node, successor, drain, answering);
-        Attempt::Evicted
+        EvictionAttempt::Evicted
     }
 
     /// Returns whether a pod of a bypassed PDB waits for the previous one.
@@ -426,8 +434,10 @@ impl Timeline {
                 ..MissingPodState::default()
             };
 
-            let counts =
-                Counts { need: self.cluster.workloads[*workload].need as u32, ..self.counts(*workload) };
+            let counts = WorkloadCounts {
+                need: self.cluster.workloads[*workload].need as u32,
+                ..self.counts(*workload)
+            };
             let is_recovering =
                 self.cluster.workloads[*workload].moves && counts.delays_deletion(missing, gone as u32);
             if state.ending > 0 || (is_recovering && self.cluster.pods[pod].is_healthy()) {
@@ -438,9 +448,9 @@ impl Timeline {
     }
 
     /// Asks the rules about a pod.
-    fn decide(&self, pod: PodId, drain: &Drain) -> Decision {
+    fn decide(&self, pod: PodId, drain: &Drain) -> EvictionDecision {
         if !drain.options.has_rounds || !self.cluster.pods[pod].is_healthy() {
-            return Decision::Evict;
+            return EvictionDecision::Evict;
         }
 
         let workload = self.cluster.pods[pod].workload;
@@ -499,7 +509,7 @@ impl Timeline {
     }
 
     /// Records a pause if a drain has used its time. The run then continues as if a person had resumed it at once.
-    fn check_timeout(&mut self, node: NodeId, drain: &mut Drain, workload: WorkloadIndex, cause: Pause) {
+    fn check_timeout(&mut self, node: NodeId, drain: &mut Drain, workload: WorkloadIndex, cause: PauseCause) {
         if drain.timed_since.is_some_and(|since| self.now > since.saturating_add(drain.options.timeout)) {
             self.note_pause(workload, cause, node);
             self.records[drain.record].times_out = true;
@@ -521,7 +531,7 @@ impl Timeline {
     }
 
     /// Waits for one workload, or for all if `name` is empty, while a node is drained. Other drains excuse no missing pod.
-    fn continue_early_wait(&mut self, node: NodeId, name: &str) -> Next {
+    fn continue_early_wait(&mut self, node: NodeId, name: &str) -> NextAction {
         let is_named = |workload: &ForecastWorkload| {
             workload.full_name.eq_ignore_ascii_case(name) || (name.is_empty() && workload.is_awaited)
         };
@@ -529,23 +539,23 @@ impl Timeline {
             let mut named = self.cluster.all_workloads().filter(|(_, workload)| is_named(workload));
             return named
                 .find(|(_, workload)| workload.ready < workload.need)
-                .map_or(Next::End, |(id, _)| Next::Await(id));
+                .map_or(NextAction::End, |(id, _)| NextAction::Await(id));
         }
 
         // Chance decides which of several workloads finds no room, so the plan only warns: this one loses at a single pace.
         let named = self.cluster.all_workloads().find(|(_, workload)| is_named(workload));
         if let Some((workload, _)) = named.filter(|_| self.pace == Pace::Fast) {
-            self.note_pause(workload, Pause::EarlyWait, node);
+            self.note_pause(workload, PauseCause::EarlyWait, node);
         }
-        Next::End
+        NextAction::End
     }
 
     /// Waits until the workloads of a returned node have their pods again, and then ends its lane. `began` is the start of this wait.
-    fn continue_recovery(&mut self, node: NodeId, began: u64) -> Next {
+    fn continue_recovery(&mut self, node: NodeId, began: u64) -> NextAction {
         let pods = self.drained.get(&node).into_iter().flatten();
         let workloads: Vec<WorkloadIndex> = pods.map(|pod| self.cluster.pods[*pod].workload).collect();
         if let Some(workload) = workloads.iter().find(|workload| self.is_short(**workload, node)) {
-            return Next::Await(*workload);
+            return NextAction::Await(*workload);
         }
 
         if let Some(record) = self.last_records.remove(&node) {
@@ -566,6 +576,6 @@ impl Timeline {
                 self.due.insert(*other);
             }
         }
-        Next::End
+        NextAction::End
     }
 }

@@ -19,15 +19,15 @@ mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use dsl::program::Property;
-use engine::claim::Name;
+use dsl::program::VerbProperty;
+use engine::claim::ClaimName;
 use engine::plan::{Plan, Step, StepId};
 
-use self::records::Record;
+use self::records::DrainRecord;
 pub(super) use self::stalls::{BlockedPods, NO_TARGET};
-use super::cluster::Cluster;
+use super::cluster::ForecastCluster;
 use super::ids::{DrainId, NodeId, PodId, WorkloadIndex, index};
-use super::{DrainForecast, DrainStep, Pace, Turn, returned_node};
+use super::{AvailabilityChange, DrainForecast, DrainStep, Pace, returned_node};
 use crate::args::{HealthScope, KubeadmUpgradeArgs, VerbArgs, WaitHealthyArgs, WaitRolloutArgs};
 
 /// How long Kubernetes needs to replace kube-proxy on one node. It takes one node at a time.
@@ -36,7 +36,7 @@ const PROXY_PER_NODE: u64 = 5_000;
 /// A cluster while a run drains its nodes.
 #[derive(Default)]
 pub struct Timeline {
-    cluster: Cluster,
+    cluster: ForecastCluster,
     pace: Pace,
     now: u64,
     /// The future changes, by their time and then in the order in which they were added.
@@ -56,7 +56,7 @@ pub struct Timeline {
     /// The new pods that a webhook refuses, because it does not answer.
     refused: Vec<PodId>,
     /// The steps that wait for pods, by their node.
-    tasks: BTreeMap<NodeId, Task>,
+    tasks: BTreeMap<NodeId, WaitingStep>,
     /// The step of the plan for each of these tasks.
     steps: HashMap<NodeId, StepId>,
     /// The nodes whose step may be able to continue now.
@@ -64,7 +64,7 @@ pub struct Timeline {
     /// The nodes whose step looks again when another node is back.
     awaiting_room: BTreeSet<NodeId>,
     /// One record for each drain, in the order in which they have begun.
-    records: Vec<Record>,
+    records: Vec<DrainRecord>,
     /// The record of each node whose workloads have not recovered yet.
     last_records: HashMap<NodeId, DrainId>,
     /// The evicted pods, each after its time.
@@ -81,21 +81,21 @@ pub struct Timeline {
     all_ready_at: u64,
     /// The nodes whose task has just ended.
     ended: Vec<NodeId>,
-    seen: Seen,
+    seen: TimelineEffects,
 }
 
 /// The effects of a timeline on the workloads.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct TimelineEffects {
     /// The drains in the order in which they have begun. The pods that budgets block are only in `blocked`.
     pub(super) drains: Vec<DrainForecast>,
     pub(super) blocked: Vec<BlockedPods>,
     /// The drains and returns of nodes, in the order of the run.
-    pub(super) turns: Vec<Turn>,
+    pub(super) availability_changes: Vec<AvailabilityChange>,
     /// One entry for each workload of the cluster.
     pub(super) workloads: Vec<WorkloadEffects>,
     /// The nodes at which the run pauses, by workload and cause.
-    pub(super) pauses: BTreeMap<(WorkloadIndex, Pause), Vec<NodeId>>,
+    pub(super) pauses: BTreeMap<(WorkloadIndex, PauseCause), Vec<NodeId>>,
     /// The workloads that a preemption would harm, each with the one that needs the room.
     pub(super) preemptions: BTreeMap<WorkloadIndex, WorkloadIndex>,
     /// The workloads whose new pod has started before the old one was evicted.
@@ -124,19 +124,19 @@ pub(super) struct WorkloadEffects {
     /// The same without pods that had moved there. Chance decides where they go.
     pub(super) most_unmoved: usize,
     /// The shortest timeout of the drains that have evicted its pods.
-    pub(super) timeout: Option<Timeout>,
+    pub(super) timeout: Option<DrainTimeout>,
 }
 
 /// The time limit of a drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Timeout {
+pub(super) struct DrainTimeout {
     pub(super) ms: u64,
     pub(super) node: NodeId,
 }
 
 /// Why a run pauses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Pause {
+pub(super) enum PauseCause {
     /// A disruption budget keeps a pod for longer than the timeout of the drain.
     Budget,
     /// A pod needs longer to stop than the timeout of the drain.
@@ -170,7 +170,7 @@ enum TimelineEvent {
     Look(NodeId),
 }
 
-/// The numbers of a workload, besides those that [`Cluster`] has.
+/// The numbers of a workload, besides those that [`ForecastCluster`] has.
 #[derive(Clone, Default)]
 struct WorkloadCounters {
     /// The pods that are Ready, but not yet for long enough.
@@ -197,7 +197,7 @@ struct WorkloadCounters {
 
 index!(Vec<WorkloadCounters>, WorkloadIndex => WorkloadCounters);
 index!(Vec<WorkloadEffects>, WorkloadIndex => WorkloadEffects);
-index!(Vec<Record>, DrainId => Record);
+index!(Vec<DrainRecord>, DrainId => DrainRecord);
 
 #[derive(Clone, Copy, Default)]
 struct NewPod {
@@ -216,7 +216,7 @@ struct Eviction {
 }
 
 /// A step that waits for pods.
-struct Task {
+struct WaitingStep {
     began: u64,
     /// `None` for the wait after the return of the node.
     drain: Option<Drain>,
@@ -226,7 +226,7 @@ struct Task {
     early_wait: Option<String>,
 }
 
-impl Task {
+impl WaitingStep {
     /// Returns the place of its drain among all drains. A recovery has none.
     fn place(&self) -> Option<DrainId> {
         self.drain.as_ref().map(|drain| drain.record)
@@ -243,7 +243,7 @@ struct Drain {
     jobs_end: u64,
     /// The pods that it has not evicted yet.
     pods: Vec<PodId>,
-    wait: Option<Wait>,
+    wait: Option<DrainWait>,
     /// When its last round was.
     last_round: Option<u64>,
     /// When the last evicted pod has ended, and its workload.
@@ -256,21 +256,21 @@ struct Drain {
 
 /// The reason why a drain cannot evict its next pod yet.
 #[derive(Clone, Copy)]
-enum Wait {
+enum DrainWait {
     Budget { since: u64 },
     Workloads { since: u64 },
 }
 
 impl Timeline {
     /// Begins a run.
-    pub(super) fn new(cluster: Cluster, pace: Pace) -> Timeline {
+    pub(super) fn new(cluster: ForecastCluster, pace: Pace) -> Timeline {
         let seen = cluster
             .workloads
             .values()
             .map(|workload| WorkloadEffects { lowest: workload.need, ..WorkloadEffects::default() });
         let mut timeline = Timeline {
             workloads: vec![WorkloadCounters::default(); cluster.workloads.len()],
-            seen: Seen { workloads: seen.collect(), ..Seen::default() },
+            seen: TimelineEffects { workloads: seen.collect(), ..TimelineEffects::default() },
             cluster,
             pace,
             ..Timeline::default()
@@ -309,9 +309,9 @@ impl Timeline {
     /// Begins a step. Returns true if the pods decide when it ends; [`Timeline::advance`] then returns it.
     pub fn begin(&mut self, plan: &Plan, id: StepId) -> bool {
         let step = plan.step(id);
-        let drained = if step.changes() { Name::Drained.subject_in(&step.ensures) } else { None };
+        let drained = if step.changes() { ClaimName::Drained.subject_in(&step.ensures) } else { None };
         let one = WaitRolloutArgs::of_step(step).map(|own| [own.namespace, own.kind, own.name].join("/"));
-        let wait = one.or_else(|| step.has(Property::AwaitsWorkloads).then(String::new));
+        let wait = one.or_else(|| step.has(VerbProperty::AwaitsWorkloads).then(String::new));
         let node = drained.or(step.recovered_node()).and_then(|name| self.cluster.placement.node(name));
         let node = node.or_else(|| wait.as_ref().and_then(|_| self.node_out_during(plan, id)));
         let Some(node) = node.filter(|node| !self.tasks.contains_key(node)) else { return false };
@@ -338,15 +338,20 @@ impl Timeline {
         }
     }
 
-    /// Adds the turn, the record and the task for the drain of a node. The next look at the node starts its work.
+    /// Adds the availability change, the record and the task for the drain of a node. The next look at the node starts its work.
     fn begin_drain(&mut self, node: NodeId, options: DrainStep) {
         let name = self.cluster.placement.name(node).to_string();
-        let turn = Turn { at: self.now, node: name.clone(), drain: Some(options.clone()), is_new: false };
-        self.seen.turns.push(turn);
+        let availability_change = AvailabilityChange {
+            at: self.now,
+            node: name.clone(),
+            drain: Some(options.clone()),
+            is_new: false,
+        };
+        self.seen.availability_changes.push(availability_change);
 
         let record = DrainId(self.records.len());
         self.last_records.insert(node, record);
-        self.records.push(Record {
+        self.records.push(DrainRecord {
             forecast: DrainForecast {
                 step: options.step.clone(),
                 node: name,
@@ -357,11 +362,11 @@ impl Timeline {
             node,
             comes_back: self.cluster.placement.nodes[node].comes_back && !options.leaves,
             timeout: options.timeout,
-            ..Record::default()
+            ..DrainRecord::default()
         });
 
         let drain = Some(Drain { options, record, ..Drain::default() });
-        self.tasks.insert(node, Task { began: self.now, drain, awaited: None, early_wait: None });
+        self.tasks.insert(node, WaitingStep { began: self.now, drain, awaited: None, early_wait: None });
         self.due.insert(node);
 
         // A node that waits here can get its turn sooner in the run, where pods land elsewhere.
@@ -371,14 +376,19 @@ impl Timeline {
     }
 
     fn begin_recovery(&mut self, node: NodeId, early_wait: Option<String>) {
-        self.tasks.insert(node, Task { began: self.now, drain: None, awaited: None, early_wait });
+        self.tasks.insert(node, WaitingStep { began: self.now, drain: None, awaited: None, early_wait });
         self.due.insert(node);
     }
 
     /// Returns a node to service. A new node with the same name is not cordoned.
     fn return_node(&mut self, node: NodeId, is_new: bool) {
         let name = self.cluster.placement.name(node).to_string();
-        self.seen.turns.push(Turn { at: self.now, node: name, drain: None, is_new });
+        self.seen.availability_changes.push(AvailabilityChange {
+            at: self.now,
+            node: name,
+            drain: None,
+            is_new,
+        });
         self.cluster.placement.nodes[node].comes_back |= is_new;
         self.cluster.placement.nodes[node].is_absent = false;
         self.reopen(node);
@@ -389,9 +399,9 @@ impl Timeline {
         let node = step.node.as_deref().and_then(|node| self.cluster.placement.node(node));
         let until = if WaitHealthyArgs::of_step(step).is_some_and(|wait| wait.scope == HealthScope::Cluster) {
             self.proxies_at
-        } else if step.has(Property::AwaitsWorkloads) {
+        } else if step.has(VerbProperty::AwaitsWorkloads) {
             self.all_ready_at
-        } else if step.has(Property::AwaitsPods) {
+        } else if step.has(VerbProperty::AwaitsPods) {
             let pods = node.and_then(|node| self.drained.get(&node)).into_iter().flatten();
             pods.filter_map(|pod| self.new_pods.get(pod)?.ready_at).max().unwrap_or(0)
         } else {
@@ -402,7 +412,7 @@ impl Timeline {
 
     /// Notes that a step has made its change.
     pub fn changed_by(&mut self, step: &Step) {
-        if KubeadmUpgradeArgs::is_of(step) && Name::ApiServer.is_in(&step.ensures) {
+        if KubeadmUpgradeArgs::is_of(step) && ClaimName::ApiServer.is_in(&step.ensures) {
             let nodes = self.cluster.placement.nodes.len() as u64;
             self.proxies_at = self.now + self.pace.of_step(nodes * PROXY_PER_NODE);
         }
@@ -436,7 +446,7 @@ impl Timeline {
         while !self.due.is_empty() {
             // If drains compete for a budget, the one that has begun first asks first.
             let mut due = Vec::from_iter(self.due.iter().copied());
-            due.sort_by_key(|node| self.tasks.get(node).map(Task::place));
+            due.sort_by_key(|node| self.tasks.get(node).map(WaitingStep::place));
             for node in due {
                 self.due.remove(&node);
                 self.look(node);
@@ -446,7 +456,7 @@ impl Timeline {
     }
 
     /// Ends the run, and lets the last pods start.
-    pub fn finish(mut self) -> Seen {
+    pub fn finish(mut self) -> TimelineEffects {
         while let Some(at) = self.next_change() {
             self.pass_until(at);
         }

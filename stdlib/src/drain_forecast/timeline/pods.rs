@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::{Drain, Eviction, NewPod, Pause, Timeline, TimelineEvent, Timeout};
+use super::{Drain, DrainTimeout, Eviction, NewPod, PauseCause, Timeline, TimelineEvent};
 use crate::drain_forecast::ids::{DrainId, NodeId, PodId, WorkloadIndex};
 use crate::drain_forecast::{DrainVerdict, Pace};
 
@@ -78,7 +78,7 @@ impl Timeline {
         let (drained, ms) = (self.records[eviction.record].node, self.records[eviction.record].timeout);
         for victim in victims {
             let workload = self.cluster.pods[victim].workload;
-            self.seen.workloads[workload].timeout.get_or_insert(Timeout { ms, node: drained });
+            self.seen.workloads[workload].timeout.get_or_insert(DrainTimeout { ms, node: drained });
             if self.cluster.is_needed(victim) {
                 return self.note_disruption(victim, pod, drained);
             }
@@ -103,7 +103,7 @@ impl Timeline {
     fn note_disruption(&mut self, victim: PodId, by: PodId, drained: NodeId) {
         let workload = self.cluster.pods[victim].workload;
         self.seen.preemptions.insert(workload, self.cluster.pods[by].workload);
-        self.note_pause(workload, Pause::Preempted, drained);
+        self.note_pause(workload, PauseCause::Preempted, drained);
     }
 
     /// Adds the eviction of a pod to the record of its drain, if the pod is lost or leaves its workload short.
@@ -229,7 +229,7 @@ impl Timeline {
             let is_known = self.seen.pauses.keys().any(|(other, _)| *other == workload);
             let is_tight = self.cluster.placement.is_tight(&self.cluster.pods[pod].demand);
             if has_rival && is_tight && !is_known && self.cluster.workloads[workload].is_awaited {
-                self.note_pause(workload, Pause::Displaced, node);
+                self.note_pause(workload, PauseCause::Displaced, node);
             }
         }
     }

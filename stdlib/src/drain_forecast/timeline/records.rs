@@ -7,9 +7,9 @@ use engine::problem::{Advice, Reason};
 use indexmap::IndexMap;
 
 use super::Timeline;
-use crate::drain_forecast::cluster::Cluster;
+use crate::drain_forecast::cluster::ForecastCluster;
 use crate::drain_forecast::ids::{BudgetId, DrainId, NodeId, PodId, WorkloadIndex};
-use crate::drain_forecast::{Delay, DrainForecast, DrainStep, DrainVerdict, ForecastShortage};
+use crate::drain_forecast::{DelayCause, DrainForecast, DrainStep, DrainVerdict, ForecastShortage};
 use crate::node::drain::filters::{allow_emptydir, allow_unmanaged};
 
 /// From how many seconds on a grace period is worth a warning. Most pods end long before theirs.
@@ -20,7 +20,7 @@ const LONG_WAIT: u64 = 60_000;
 
 /// What has happened in a drain so far.
 #[derive(Default)]
-pub(super) struct Record {
+pub(super) struct DrainRecord {
     /// Its `ms` has only the waits for budgets until the timeline ends.
     pub(super) forecast: DrainForecast,
     pub(super) node: NodeId,
@@ -44,7 +44,7 @@ pub(super) struct Record {
     pub(super) short: IndexMap<WorkloadIndex, ForecastShortage>,
 }
 
-impl Record {
+impl DrainRecord {
     /// Records that a pod blocks the drain, and that no change of a budget helps.
     pub(super) fn block(&mut self, pod: &str, text: &str, fix: Advice) {
         let DrainForecast { verdict, causes, .. } = &mut self.forecast;
@@ -53,12 +53,14 @@ impl Record {
         let pod = pod.to_string();
         match causes.iter_mut().find(|cause| cause.text == text) {
             Some(cause) => cause.pods.push(pod),
-            None => causes.push(Delay { text: text.into(), pods: vec![pod], fix, ..Delay::default() }),
+            None => {
+                causes.push(DelayCause { text: text.into(), pods: vec![pod], fix, ..DelayCause::default() })
+            }
         }
     }
 
     /// Records the pods that the drain refuses before its first eviction.
-    pub(super) fn note_refusals(&mut self, cluster: &Cluster, pods: &[PodId], options: &DrainStep) {
+    pub(super) fn note_refusals(&mut self, cluster: &ForecastCluster, pods: &[PodId], options: &DrainStep) {
         let rules = [(options.emptydir, allow_emptydir()), (options.unmanaged, allow_unmanaged())];
         for pod in pods.iter().map(|pod| &cluster.pods[*pod]) {
             for ((is_allowed, fix), why) in rules.iter().zip(&pod.refusals) {
@@ -71,7 +73,7 @@ impl Record {
     }
 
     /// Returns what slows the drain down.
-    fn delays(&self, cluster: &Cluster) -> Vec<String> {
+    fn delays(&self, cluster: &ForecastCluster) -> Vec<String> {
         let mut texts: Vec<String> =
             self.kept_by.iter().map(|budget| cluster.budgets[*budget].delay()).collect();
         if let Some(workload) = self.paused_by {
@@ -105,7 +107,7 @@ impl Record {
         texts
     }
 
-    fn conclude(mut self, cluster: &Cluster) -> DrainForecast {
+    fn conclude(mut self, cluster: &ForecastCluster) -> DrainForecast {
         self.forecast.waits_ms += self.surge_ms;
         if self.forecast.verdict == DrainVerdict::Blocked {
             self.forecast.ms = 0;
@@ -113,7 +115,7 @@ impl Record {
             self.forecast.ms += self.grace * 1000;
             for text in self.delays(cluster) {
                 self.forecast.verdict = DrainVerdict::Slow;
-                self.forecast.causes.push(Delay { text, ..Delay::default() });
+                self.forecast.causes.push(DelayCause { text, ..DelayCause::default() });
             }
         }
 

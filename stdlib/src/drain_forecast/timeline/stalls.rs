@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::pods::no_answer;
-use super::{Drain, Pause, Timeline};
-use crate::drain_forecast::cluster::{Cluster, existing};
+use super::{Drain, PauseCause, Timeline};
+use crate::drain_forecast::cluster::{ForecastCluster, existing};
 use crate::drain_forecast::ids::{BudgetId, DrainId, NodeId, PodId, WorkloadIndex};
-use crate::drain_forecast::pdb::Loosening;
-use crate::drain_forecast::{Blocker, DrainVerdict};
+use crate::drain_forecast::pdb::BudgetLoosening;
+use crate::drain_forecast::{DrainVerdict, StopObstacle};
 
 /// The fix for a virtual machine that has no node to migrate to.
 pub(in crate::drain_forecast) const NO_TARGET: &str =
@@ -27,11 +27,11 @@ pub(in crate::drain_forecast) struct BlockedPods {
     /// Whether the budgets wait for pods that find no node.
     pub(in crate::drain_forecast) lacks_room: bool,
     /// The obstacle to their eviction. `None` if it may clear by itself.
-    pub(in crate::drain_forecast) obstacle: Option<Blocker>,
+    pub(in crate::drain_forecast) obstacle: Option<StopObstacle>,
     /// Whether the setting `surge` would start their new pods first.
     pub(in crate::drain_forecast) could_surge: bool,
     /// The smallest change that releases them, if they have only one budget.
-    pub(in crate::drain_forecast) loosening: Option<Loosening>,
+    pub(in crate::drain_forecast) loosening: Option<BudgetLoosening>,
     /// The names of the pods.
     pub(in crate::drain_forecast) pods: Vec<String>,
 }
@@ -59,14 +59,14 @@ impl Timeline {
             // It cannot begin, because it would take the last ready pod of a workload.
             (Some(_), Some(workload)) if self.cluster.workloads[workload].has_last_pod() => {
                 self.cluster.workloads[workload].may_stop = true;
-                self.note_pause(workload, Pause::LastPod, node);
+                self.note_pause(workload, PauseCause::LastPod, node);
             }
             // It cannot begin, because a workload lacks pods.
             (Some(drain), awaited) => {
                 self.cordon(node, drain);
                 if let Some(workload) = awaited {
                     self.records[drain.record].paused_by = Some(workload);
-                    self.note_pause(workload, Pause::NoNode, node);
+                    self.note_pause(workload, PauseCause::NoNode, node);
                 }
             }
             // A workload does not recover. Accept it as it is: a pause for its last pod would only repeat this one.
@@ -74,8 +74,12 @@ impl Timeline {
                 self.cluster.workloads[workload].need = self.counts(workload).steady as usize;
                 self.cluster.workloads[workload].may_stop = true;
                 let state = &self.cluster.placement.nodes[node];
-                let if_out = if state.comes_back && !state.leaves { Pause::EarlyWait } else { Pause::NoNode };
-                self.note_pause(workload, if state.is_out { if_out } else { Pause::Displaced }, node);
+                let if_out = if state.comes_back && !state.leaves {
+                    PauseCause::EarlyWait
+                } else {
+                    PauseCause::NoNode
+                };
+                self.note_pause(workload, if state.is_out { if_out } else { PauseCause::Displaced }, node);
             }
             (None, None) => {}
         }
@@ -83,7 +87,7 @@ impl Timeline {
         self.due.insert(node);
     }
 
-    pub(super) fn note_pause(&mut self, workload: WorkloadIndex, cause: Pause, node: NodeId) {
+    pub(super) fn note_pause(&mut self, workload: WorkloadIndex, cause: PauseCause, node: NodeId) {
         self.seen.pauses.entry((workload, cause)).or_default().push(node);
     }
 
@@ -135,7 +139,7 @@ impl Timeline {
             let pod = &self.cluster.pods[*id];
             if !self.is_released(*id) && self.cluster.bypassed_budget(*id, &drain.options).is_none() {
                 by_budgets.entry(pod.budgets.clone()).or_default().push(*id);
-                pauses.insert((pod.workload, Pause::Blocked));
+                pauses.insert((pod.workload, PauseCause::Blocked));
             } else if pod.migration.is_some() {
                 let why = self.cluster.placement.why_none(&pod.demand);
                 let text = format!(
@@ -145,7 +149,7 @@ impl Timeline {
                 self.records[drain.record].block(&pod.name, &text, NO_TARGET.into());
             } else {
                 self.records[drain.record].paused_by = Some(pod.workload);
-                pauses.insert((pod.workload, Pause::NoNode));
+                pauses.insert((pod.workload, PauseCause::NoNode));
             }
         }
 
@@ -220,14 +224,14 @@ impl Timeline {
     }
 
     /// Returns the smallest change with which a budget releases some pods of a drain.
-    fn loosening(&mut self, budget: BudgetId, drain: &Drain, pods: &[PodId]) -> Loosening {
+    fn loosening(&mut self, budget: BudgetId, drain: &Drain, pods: &[PodId]) -> BudgetLoosening {
         let has_unready = pods.iter().any(|pod| !self.cluster.pods[*pod].is_ready);
         if !pods.iter().any(|pod| self.cluster.pods[*pod].is_ready) {
-            return Loosening { budget, needed: None, frees_unready: true };
+            return BudgetLoosening { budget, needed: None, frees_unready: true };
         }
 
         let (healthy, can_move) = self.worst_case(budget, drain);
-        Loosening {
+        BudgetLoosening {
             budget,
             // The pods that find a node move one after another, so one of them is always missing.
             needed: Some(healthy - i32::from(can_move)),
@@ -273,7 +277,7 @@ impl Timeline {
         order.retain(|pod| self.cluster.silent_webhook(*pod, &answering).is_none());
 
         // Place them all again. The budget loses those of its pods that find no node.
-        let Cluster { placement, pods: all, budgets, .. } = &mut self.cluster;
+        let ForecastCluster { placement, pods: all, budgets, .. } = &mut self.cluster;
         let order: Vec<_> = order.into_iter().map(|pod| (pod, &all[pod].demand, all[pod].node)).collect();
         let found = placement.movable(&order).into_iter().filter(|pod| all[*pod].counts_for(budget)).count();
         (budgets[budget].healthy - own.len() as i32 + found as i32, found > 0)

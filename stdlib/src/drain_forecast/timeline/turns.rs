@@ -1,16 +1,16 @@
-//! Plays a timeline from a list of [`Turn`]s, without a plan. kup uses this to try a change: another budget, order or batch.
+//! Plays a timeline from a list of [`AvailabilityChange`]s, without a plan. kup uses this to try a change: another budget, order or batch.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
-use super::{Seen, Timeline};
+use super::{Timeline, TimelineEffects};
 use crate::drain_forecast::ids::NodeId;
-use crate::drain_forecast::{Cluster, Pace, Turn};
+use crate::drain_forecast::{AvailabilityChange, ForecastCluster, Pace};
 
 /// A drain with the return of its node, or a return without a drain.
 struct Lane<'t> {
     node: NodeId,
-    first: &'t Turn,
-    back: Option<&'t Turn>,
+    first: &'t AvailabilityChange,
+    back: Option<&'t AvailabilityChange>,
     /// How many lanes must have closed before it opens.
     follows: usize,
 }
@@ -33,17 +33,24 @@ struct Lanes<'t> {
     late: u64,
 }
 
-impl Cluster {
-    /// Plays some turns through at the usual pace.
-    pub(in crate::drain_forecast) fn play(&self, turns: &[Turn]) -> Seen {
-        self.play_at(turns, Pace::Usual)
+impl ForecastCluster {
+    /// Plays some availability changes through at the usual pace.
+    pub(in crate::drain_forecast) fn play(
+        &self,
+        availability_changes: &[AvailabilityChange],
+    ) -> TimelineEffects {
+        self.play_at(availability_changes, Pace::Usual)
     }
 
     /// Does the same at any pace.
-    pub(in crate::drain_forecast) fn play_at(&self, turns: &[Turn], pace: Pace) -> Seen {
+    pub(in crate::drain_forecast) fn play_at(
+        &self,
+        availability_changes: &[AvailabilityChange],
+        pace: Pace,
+    ) -> TimelineEffects {
         let mut lanes = Lanes {
             timeline: Timeline::new(self.clone(), pace),
-            waiting: self.lanes(turns),
+            waiting: self.lanes(availability_changes),
             open: HashMap::new(),
             returns: BTreeSet::new(),
             closed: 0,
@@ -59,21 +66,21 @@ impl Cluster {
     }
 
     /// Pairs each drain with the return of its node.
-    /// A lane `follows` as many lanes as have closed before it in `turns`. A return without a drain is a separate lane.
-    fn lanes<'t>(&self, turns: &'t [Turn]) -> VecDeque<Lane<'t>> {
+    /// A lane `follows` as many lanes as have closed before it in `availability_changes`. A return without a drain is a separate lane.
+    fn lanes<'t>(&self, availability_changes: &'t [AvailabilityChange]) -> VecDeque<Lane<'t>> {
         let mut lanes: VecDeque<Lane<'t>> = VecDeque::new();
         let mut lane_of_drained: HashMap<NodeId, usize> = HashMap::new();
         let mut returned = 0;
-        for turn in turns {
-            let Some(node) = self.placement.node(&turn.node) else { continue };
-            if turn.drain.is_some() {
+        for availability_change in availability_changes {
+            let Some(node) = self.placement.node(&availability_change.node) else { continue };
+            if availability_change.drain.is_some() {
                 lane_of_drained.insert(node, lanes.len());
             } else if let Some(lane) = lane_of_drained.remove(&node) {
-                lanes[lane].back = Some(turn);
+                lanes[lane].back = Some(availability_change);
                 returned += 1;
                 continue;
             }
-            lanes.push_back(Lane { node, first: turn, back: None, follows: returned });
+            lanes.push_back(Lane { node, first: availability_change, back: None, follows: returned });
         }
 
         // A lane whose node does not return closes before the later ones open.
@@ -116,7 +123,8 @@ impl Lanes<'_> {
             && let Some((_, node)) = self.returns.pop_first()
         {
             let back = self.open.get_mut(&node).and_then(|open| open.lane.back.take());
-            self.timeline.return_node(node, back.is_some_and(|turn| turn.is_new));
+            self.timeline
+                .return_node(node, back.is_some_and(|availability_change| availability_change.is_new));
             self.timeline.begin_recovery(node, None);
         }
     }

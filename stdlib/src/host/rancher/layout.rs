@@ -20,7 +20,7 @@ const SETTINGS: [(&str, &str, &str); 4] = [
 ];
 
 /// The values of such settings, by their flags.
-type Settings = BTreeMap<&'static str, String>;
+type RancherSettings = BTreeMap<&'static str, String>;
 
 /// The places of a node.
 #[derive(Debug, PartialEq, Eq)]
@@ -44,7 +44,7 @@ impl RancherLayout {
         let unit = distribution.unit(host);
         let of_flags = flags(&host.ask(systemd::show(unit, "ExecStart")).await?);
 
-        let mut settings = Settings::new();
+        let mut settings = RancherSettings::new();
         for file in [
             format!("/etc/default/{unit}"),
             format!("/etc/sysconfig/{unit}"),
@@ -63,7 +63,7 @@ impl RancherLayout {
         Ok(RancherLayout::of(name, config, &settings))
     }
 
-    fn of(name: &str, config: String, settings: &Settings) -> RancherLayout {
+    fn of(name: &str, config: String, settings: &RancherSettings) -> RancherLayout {
         let mut flags = Vec::new();
         let mut folder = |setting: &str, flag: &str| {
             let value = settings.get(setting).filter(|value| !value.is_empty())?.trim_end_matches('/');
@@ -101,9 +101,9 @@ async fn config_files(host: &Host, config: &str) -> Result<Vec<String>> {
 }
 
 /// Finds the settings in the `ExecStart` of a unit.
-fn flags(shown: &str) -> Settings {
+fn flags(shown: &str) -> RancherSettings {
     let words: Vec<&str> = binary::exec_words(shown).collect();
-    let mut settings = Settings::new();
+    let mut settings = RancherSettings::new();
     for (index, word) in words.iter().enumerate() {
         let (flag, value) =
             word.split_once('=').unwrap_or((word, words.get(index + 1).copied().unwrap_or_default()));
@@ -117,9 +117,9 @@ fn flags(shown: &str) -> Settings {
 }
 
 /// Finds the settings in a file with variables, such as `K3S_DATA_DIR='/data'`.
-fn variables(distribution: &str, text: &str) -> Settings {
+fn variables(distribution: &str, text: &str) -> RancherSettings {
     let prefix = format!("{}_", distribution.to_uppercase());
-    let mut settings = Settings::new();
+    let mut settings = RancherSettings::new();
     for (variable, value) in
         text.lines().filter_map(|line| line.trim().strip_prefix(&prefix)?.split_once('='))
     {
@@ -131,7 +131,7 @@ fn variables(distribution: &str, text: &str) -> Settings {
 }
 
 /// Finds the settings in a configuration file.
-fn keys(text: &str) -> Settings {
+fn keys(text: &str) -> RancherSettings {
     let object = document::object(text).unwrap_or_default();
     let value = |name: &str| object.get(name).and_then(Json::as_str).map(str::to_string);
     SETTINGS.iter().filter_map(|(name, ..)| Some((*name, value(name)?))).collect()

@@ -62,7 +62,7 @@ pub(crate) fn kubelet_unit(host: &Host) -> &'static str {
 }
 
 /// The files of a release for one CPU architecture.
-pub struct Assets {
+pub struct ReleaseAssets {
     /// The URL of the binary.
     pub binary: String,
     /// The URL of the list of hashes.
@@ -99,7 +99,7 @@ impl RancherDistribution {
     }
 
     /// Returns the files of a release for a node. `from` is the URL of the folder with all releases.
-    pub fn release(&self, from: &str, version: &Version, host: &Host) -> Assets {
+    pub fn release(&self, from: &str, version: &Version, host: &Host) -> ReleaseAssets {
         let arch = binary::arch(host);
         let asset = match (self.name, arch) {
             ("k3s", "amd64") => "k3s".to_string(),
@@ -108,7 +108,11 @@ impl RancherDistribution {
             (name, arch) => format!("{name}.linux-{arch}"),
         };
         let base = format!("{}/{}", from.trim_end_matches('/'), version.to_string().replace('+', "%2B"));
-        Assets { binary: format!("{base}/{asset}"), hashes: format!("{base}/sha256sum-{arch}.txt"), asset }
+        ReleaseAssets {
+            binary: format!("{base}/{asset}"),
+            hashes: format!("{base}/sha256sum-{arch}.txt"),
+            asset,
+        }
     }
 
     /// Requests `/readyz` from the apiserver on a server.

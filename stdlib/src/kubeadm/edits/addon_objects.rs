@@ -10,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::TABLE;
 use crate::components::settings;
-use crate::kubeadm::patches::Patches;
+use crate::kubeadm::patches::KubeadmPatches;
 use crate::kubeadm::registry;
 use crate::verb::{Result, first_of};
 use crate::{api, document};
@@ -24,10 +24,10 @@ pub(super) struct AddonObject {
 }
 
 /// The inputs from which kubeadm builds an add-on.
-pub(crate) struct Sources<'a> {
+pub(crate) struct AddonSources<'a> {
     /// The ClusterConfiguration.
     pub(crate) cluster: &'a Json,
-    pub(crate) patches: &'a Patches,
+    pub(crate) patches: &'a KubeadmPatches,
     /// The target of the patches for the add-on's workload, if this kubeadm has one.
     pub(crate) patch_target: Option<&'a str>,
     pub(crate) inventory: &'a Inventory,
@@ -35,7 +35,7 @@ pub(crate) struct Sources<'a> {
 
 /// The differences between an add-on and kubeadm's.
 #[derive(Debug, Default)]
-pub(crate) struct Edits {
+pub(crate) struct AddonEdits {
     /// Each edited object with its fields, such as `Service kube-dns (spec.type)`. Values are left out, because they can be secret.
     pub(crate) objects: Vec<String>,
     /// Whether the DNS Service has another IP than kubeadm's. This field is immutable, so kubeadm would fail.
@@ -47,14 +47,14 @@ pub(crate) struct Edits {
 const CLUSTER_IP: &str = "spec.clusterIP";
 
 /// Reads the objects of an add-on, and returns their edits.
-pub(crate) async fn read(kube: &kube::Client, addon: &str, sources: &Sources<'_>) -> Result<Edits> {
+pub(crate) async fn read(kube: &kube::Client, addon: &str, sources: &AddonSources<'_>) -> Result<AddonEdits> {
     let objects: Vec<&AddonObject> = TABLE.object.iter().filter(|object| object.addon == addon).collect();
     let reads = objects.iter().map(|object| async {
         api::find(&format!("read {}", object.title()), api::get(kube, &object.path)).await
     });
     let found = futures::future::try_join_all(reads).await?;
 
-    let mut edits = Edits::default();
+    let mut edits = AddonEdits::default();
     for (object, live) in objects.into_iter().zip(found) {
         let Some(live) = live else { continue };
         let written = object.after_upgrade(&live, sources);
@@ -81,7 +81,7 @@ impl AddonObject {
     }
 
     /// Returns the object that kubeadm would write.
-    fn after_upgrade(&self, live: &Json, sources: &Sources<'_>) -> Json {
+    fn after_upgrade(&self, live: &Json, sources: &AddonSources<'_>) -> Json {
         let mut written = self.template();
         if written["kind"] == "Service" {
             let address = dns_address(sources.cluster).map(|address| json!(address));
@@ -116,7 +116,7 @@ fn dns_address(cluster: &Json) -> Option<IpAddr> {
 }
 
 /// Returns the fields of an object that were added, changed or removed.
-fn edited_fields(live: &Json, written: &Json, sources: &Sources<'_>) -> Vec<String> {
+fn edited_fields(live: &Json, written: &Json, sources: &AddonSources<'_>) -> Vec<String> {
     let mut edited = Vec::new();
     if let Some(corefile) = live["data"]["Corefile"].as_str() {
         if !is_taken_for_default(corefile) {
@@ -221,7 +221,7 @@ fn has_own_arguments(corefile: &str, cluster: &Json) -> bool {
 
 /// Returns the address at which kube-proxy reaches the API, unless kubeadm has written it: `controlPlaneEndpoint`, or the address
 /// of a control plane node. Kubespray, for one, uses a load balancer on each node.
-fn own_server<'a>(kubeconfig: &'a str, sources: &Sources<'_>) -> Option<&'a str> {
+fn own_server<'a>(kubeconfig: &'a str, sources: &AddonSources<'_>) -> Option<&'a str> {
     let server = settings::values(kubeconfig, "server").next()?;
     let host = Address(server).host();
 
@@ -245,9 +245,9 @@ mod tests {
         let cluster = json!({ "controlPlaneEndpoint": "api.example:6443", "networking": { "serviceSubnet": "10.96.0.0/12" } });
         let node = Node { control_plane: true, internal_ip: Some("10.0.0.11".into()), ..Node::default() };
         let inventory = Inventory { nodes: [("cp1".to_string(), node)].into(), ..Inventory::default() };
-        let sources = Sources {
+        let sources = AddonSources {
             cluster: &cluster,
-            patches: &Patches::default(),
+            patches: &KubeadmPatches::default(),
             patch_target: None,
             inventory: &inventory,
         };

@@ -10,7 +10,7 @@ use runtime::action::Context;
 use serde::Deserialize;
 
 use super::TABLE;
-use crate::components::settings::Kubelet;
+use crate::components::settings::KubeletSettings;
 use crate::finding::LOST_FLAG;
 use crate::host::{Host, facts, flags};
 use crate::kubeadm::kubelet_files::{FLAGS, INSTANCE, SOCKET_FLAG};
@@ -31,7 +31,7 @@ pub(super) struct Reader {
 
 /// The file in the form that kubeadm understands.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Rewrite {
+pub(crate) struct FlagsRewrite {
     text: String,
     /// The edit that this form cannot hold.
     lost: Option<String>,
@@ -40,11 +40,16 @@ pub(crate) struct Rewrite {
 type FlagList = Vec<(String, String)>;
 
 /// Returns how the file of a node must change before a kubeadm of this version runs, or `None` if it can stay.
-pub(crate) async fn needed_rewrite(cx: &Context, node: &Node, kubeadm: &Version) -> Result<Option<Rewrite>> {
+pub(crate) async fn needed_rewrite(
+    cx: &Context,
+    node: &Node,
+    kubeadm: &Version,
+) -> Result<Option<FlagsRewrite>> {
     let Some(reader) = TABLE.flags_file.iter().find(|reader| reader.minor == kubeadm.minor()) else {
         return Ok(None);
     };
-    let mut kubelet = Kubelet::read(cx, node, vec![facts::file(FLAGS), facts::file(INSTANCE)]).await?;
+    let mut kubelet =
+        KubeletSettings::read(cx, node, vec![facts::file(FLAGS), facts::file(INSTANCE)]).await?;
     Ok(rewrite(&mut kubelet, reader, kubeadm))
 }
 
@@ -60,7 +65,7 @@ pub(crate) async fn keep(cx: &Context, host: &Host, kubeadm: &Version) -> Result
     host.write(FLAGS, &rewrite.text, 0o644).await
 }
 
-impl Rewrite {
+impl FlagsRewrite {
     /// Returns the finding if an edit cannot be kept.
     pub(crate) fn loss(&self, node: &str, kubeadm: &Version) -> Option<Finding> {
         let text = format!("kubeadm {kubeadm} rewrites {FLAGS}, and would lose {}", self.lost.as_ref()?);
@@ -79,7 +84,7 @@ impl Rewrite {
     }
 }
 
-fn rewrite(kubelet: &mut Kubelet, reader: &Reader, kubeadm: &Version) -> Option<Rewrite> {
+fn rewrite(kubelet: &mut KubeletSettings, reader: &Reader, kubeadm: &Version) -> Option<FlagsRewrite> {
     let moves_socket = kubelet.facts.of(INSTANCE).is_empty();
     let removed =
         Vec::from_iter(reader.removes.as_deref().into_iter().chain(moves_socket.then_some(SOCKET_FLAG)));
@@ -125,11 +130,11 @@ fn rewrite(kubelet: &mut Kubelet, reader: &Reader, kubeadm: &Version) -> Option<
 
     let mut list = kept.unwrap_or(own);
     list.extend(added.filter(|(name, _)| list.iter().all(|(known, _)| known != name)));
-    Some(Rewrite { text: line(&list), lost })
+    Some(FlagsRewrite { text: line(&list), lost })
 }
 
 /// Returns the socket that the kubelet uses now.
-fn runtime_socket(kubelet: &Kubelet, configured: Option<&str>) -> String {
+fn runtime_socket(kubelet: &KubeletSettings, configured: Option<&str>) -> String {
     kubelet.flag(SOCKET_FLAG).or(configured).unwrap_or("unix:///run/containerd/containerd.sock").to_string()
 }
 
@@ -166,7 +171,7 @@ mod tests {
     const UNIT: &str = "ExecStart={ argv[]=/usr/bin/kubelet $KUBELET_KUBEADM_ARGS $KUBELET_EXTRA_ARGS ; }\n";
     const SOCKET: &str = "--container-runtime-endpoint=unix:///run/c.sock";
 
-    async fn on(fixture: Fixture, file: &str, kubeadm: &str) -> Option<Rewrite> {
+    async fn on(fixture: Fixture, file: &str, kubeadm: &str) -> Option<FlagsRewrite> {
         let cx = fixture.says(SHOW, UNIT).file(FLAGS, file).step(&[]);
         needed_rewrite(&cx, &cx.inventory.nodes[0], &kubeadm.parse().unwrap()).await.unwrap()
     }
@@ -211,7 +216,7 @@ mod tests {
             (String::new(), default_socket.to_string()),
         ] {
             let rewrite = on(Fixture::default(), &text, "v1.34.3").await;
-            assert_eq!(rewrite, Some(Rewrite { text: file(&flags), lost: None }), "{text}");
+            assert_eq!(rewrite, Some(FlagsRewrite { text: file(&flags), lost: None }), "{text}");
             assert_eq!(on(Fixture::default(), &file(&flags), "v1.34.3").await, None);
         }
     }
@@ -220,7 +225,10 @@ mod tests {
     async fn a_flag_without_effect_does_not_come_to_life() {
         let overridden = Fixture::default().file("/etc/default/kubelet", "KUBELET_EXTRA_ARGS=\n");
         let text = format!("{}KUBELET_EXTRA_ARGS=--max-pods=66\n", file(SOCKET));
-        assert_eq!(on(overridden, &text, "v1.34.3").await, Some(Rewrite { text: file(SOCKET), lost: None }));
+        assert_eq!(
+            on(overridden, &text, "v1.34.3").await,
+            Some(FlagsRewrite { text: file(SOCKET), lost: None })
+        );
     }
 
     #[tokio::test]

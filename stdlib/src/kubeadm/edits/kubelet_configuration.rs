@@ -11,13 +11,13 @@ use serde_json::{Value as Json, json};
 use super::advice;
 use crate::checks::Findings;
 use crate::components::configuration::KUBELET;
-use crate::components::settings::{self, Holds, Kubelet, OMITTED_IF_FALSE};
+use crate::components::settings::{self, KubeletSettings, OMITTED_IF_FALSE, PathContent};
 use crate::finding::{DANGEROUS_LOSS, LOST_FLAG};
 use crate::host::facts::{self, NamedCommand, SWAPS, has_swap};
 use crate::host::{Host, try_together};
 use crate::kubeadm::kubelet_files::INSTANCE;
 use crate::kubeadm::overwrite_edits;
-use crate::kubeadm::patches::Patches;
+use crate::kubeadm::patches::KubeadmPatches;
 use crate::verb::Result;
 use crate::{api, document};
 
@@ -33,7 +33,7 @@ const SOCKET: &str = "containerRuntimeEndpoint";
 const FIXED: [&str; 2] = ["cgroupDriver", "staticPodPath"];
 
 /// The configuration that kubeadm is about to write.
-pub(crate) struct Rewrite<'a> {
+pub(crate) struct ConfigurationRewrite<'a> {
     /// The KubeletConfiguration.
     pub(crate) configuration: &'a Json,
     /// The one that it replaces, for `std/kubeadm-config`. Its settings may change.
@@ -43,14 +43,14 @@ pub(crate) struct Rewrite<'a> {
     pub(crate) refuse: bool,
 }
 
-impl Rewrite<'_> {
+impl ConfigurationRewrite<'_> {
     /// Reads the kubelets of some nodes, and reports what they would lose.
     pub(crate) async fn losses(
         &self,
         cx: &Context,
         nodes: Vec<&Node>,
         are_all_nodes: bool,
-    ) -> Result<(Findings, Vec<Kubelet>)> {
+    ) -> Result<(Findings, Vec<KubeletSettings>)> {
         let reads = nodes.iter().map(|node| wanted(cx, node, self.patches, self.configuration)).collect();
         let mut queries = facts::queries(&[SWAPS, RESOLVED]);
         queries.push(facts::file(INSTANCE));
@@ -58,7 +58,7 @@ impl Rewrite<'_> {
             futures::try_join!(settings::kubelets(cx, nodes.clone(), &queries), try_together(reads))?;
 
         let mut findings = Findings::default();
-        let mut losses = Losses::new();
+        let mut losses = LostSettings::new();
         for (kubelet, wanted) in kubelets.iter().zip(&wanted) {
             for (field, value, finding) in compare(kubelet, wanted, self.before, &mut findings) {
                 losses.entry((field, value)).or_default().push(finding);
@@ -72,17 +72,17 @@ impl Rewrite<'_> {
 /// Fails if kubeadm is about to overwrite a setting on a host. The preflight checks can be days old by now.
 pub(crate) async fn protect(cx: &Context, host: &Host, patches: Option<&str>) -> Result<()> {
     let Some(stored) = KUBELET.find(&api::client(&cx.ports)?).await? else { return Ok(()) };
-    let rewrite = Rewrite { configuration: &stored.value, before: None, patches, refuse: true };
+    let rewrite = ConfigurationRewrite { configuration: &stored.value, before: None, patches, refuse: true };
     let (findings, _) = rewrite.losses(cx, Vec::from_iter(host.node.as_deref()), false).await?;
     super::refuse_losses(cx, findings.named)
 }
 
 /// The findings for lost settings, by the top-level field and its value on the node.
-type Losses = IndexMap<(String, Json), Vec<Finding>>;
+type LostSettings = IndexMap<(String, Json), Vec<Finding>>;
 
 /// Reports lost settings, with the commands that keep them. `node_count` is the size of the cluster, if all nodes were read.
 fn report(
-    losses: Losses,
+    losses: LostSettings,
     node_count: Option<usize>,
     folder: Option<&str>,
     refuse: bool,
@@ -108,14 +108,14 @@ fn report(
 
 /// Returns the settings that a kubelet would lose, each with its top-level field and that field's value. Adds the warnings.
 fn compare(
-    kubelet: &Kubelet,
+    kubelet: &KubeletSettings,
     wanted: &Json,
     before: Option<&Json>,
     findings: &mut Findings,
 ) -> Vec<(String, Json, Finding)> {
-    let file = settings::usual("kubelet", Holds::Configuration);
+    let file = settings::usual("kubelet", PathContent::Configuration);
     let node = &kubelet.facts.node.name;
-    let used = kubelet.path(Holds::Configuration);
+    let used = kubelet.path(PathContent::Configuration);
     if used != file {
         let text = format!(
             "the kubelet reads {used}, so it ignores the configuration that kubeadm writes to {file}"
@@ -165,14 +165,14 @@ fn compare(
 }
 
 /// Returns whether a flag of the kubelet overrides a field. `cpuManagerPolicy` has the flag `--cpu-manager-policy`.
-fn has_flag(kubelet: &Kubelet, path: &str) -> bool {
+fn has_flag(kubelet: &KubeletSettings, path: &str) -> bool {
     let mut flags = kubelet.sources.iter().flat_map(|source| source.flags.keys());
     flags.any(|flag| flag.replace('-', "").eq_ignore_ascii_case(path))
 }
 
 /// Returns whether a kubelet keeps a value that differs from the configuration of the cluster. It is the default of the kubelet,
 /// or kubeadm has it in a place of its own for this node.
-fn stays(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> bool {
+fn stays(kubelet: &KubeletSettings, path: &str, there: &Json, wanted: &Json) -> bool {
     let Some(value) = there[path].as_str() else { return false };
     match path {
         RESOLV_CONF => wanted[path].is_null() && value == "/etc/resolv.conf",
@@ -192,7 +192,7 @@ fn stays(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> bool {
 async fn wanted(cx: &Context, node: &Node, folder: Option<&str>, kept: &Json) -> Result<Json> {
     let mut wanted = kept.clone();
     if let Some(folder) = folder
-        && let Some(patches) = Patches::read(&Host::named(cx, node), folder).await?
+        && let Some(patches) = KubeadmPatches::read(&Host::named(cx, node), folder).await?
     {
         patches
             .apply("kubeletconfiguration", &mut wanted)
@@ -208,7 +208,7 @@ fn at<'a>(document: &'a Json, path: &str) -> &'a Json {
 }
 
 /// Returns the effect if it is dangerous for this kubelet to lose a setting.
-fn danger(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> Option<&'static str> {
+fn danger(kubelet: &KubeletSettings, path: &str, there: &Json, wanted: &Json) -> Option<&'static str> {
     let plain = |value: &Json| (!value.is_null()).then(|| value.to_string().trim_matches('"').to_string());
     let matters = match path {
         "failSwapOn" => has_swap(&kubelet.facts),
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn an_edit_of_all_nodes_belongs_in_the_configuration_and_any_other_in_a_patch() {
         let on = |nodes: &[&str], text| Vec::from_iter(nodes.iter().map(|node| LOST_FLAG.on(node, text)));
-        let losses = Losses::from([
+        let losses = LostSettings::from([
             (("maxPods".to_string(), json!(250)), on(&["n1", "n2"], "all")),
             (("kubeReserved".to_string(), json!({ "cpu": "1" })), on(&["n2"], "one")),
         ]);

@@ -24,7 +24,7 @@ use crate::node_test;
 use crate::verb::Result;
 
 #[derive(Deserialize)]
-pub(crate) struct Table {
+pub(crate) struct EditTable {
     pub(crate) packages: Vec<String>,
     upgraded_directories: Vec<String>,
     pub(crate) oldest_kept_coredns: String,
@@ -35,7 +35,7 @@ pub(crate) struct Table {
     object: Vec<addon_objects::AddonObject>,
 }
 
-pub(crate) static TABLE: DatedTable<Table> = table!("replaced.toml");
+pub(crate) static TABLE: DatedTable<EditTable> = table!("replaced.toml");
 
 /// Fails a step that is about to lose edits without permission. They can be newer than the plan.
 pub(crate) fn refuse_losses(cx: &Context, mut losses: Vec<Finding>) -> Result<()> {

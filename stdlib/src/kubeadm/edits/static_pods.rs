@@ -7,12 +7,12 @@ use serde_json::{Value as Json, json};
 use crate::components::settings;
 use crate::document;
 use crate::finding::{DANGEROUS_LOSS, LOST_FLAG};
-use crate::host::facts::Facts;
+use crate::host::facts::HostFacts;
 use crate::host::flags;
 use crate::kubeadm::expected_pod::{self, TABLE};
 use crate::kubeadm::manifest;
 use crate::kubeadm::own_flags::ENDPOINT;
-use crate::kubeadm::patches::Patches;
+use crate::kubeadm::patches::KubeadmPatches;
 
 const APISERVER: &str = "kube-apiserver";
 const ADDRESS_FLAG: &str = "advertise-address";
@@ -20,9 +20,9 @@ const ADDRESS_FLAG: &str = "advertise-address";
 /// Returns a finding if a node has a new address in its flags, but the old one in the annotation from which kubeadm takes it:
 /// kubernetes/kubeadm#338. It corrects the annotation in `facts`, so that the five flags with this address are not reported too.
 pub(crate) fn correct_address(
-    facts: &mut Facts,
+    facts: &mut HostFacts,
     cluster: &Json,
-    patches: Option<&Patches>,
+    patches: Option<&KubeadmPatches>,
 ) -> Option<Finding> {
     let mut pod = document::object(facts.of(APISERVER))?;
     let endpoint = pod["metadata"]["annotations"][ENDPOINT].as_str()?.to_string();
@@ -58,7 +58,7 @@ pub(crate) fn removed_flags(
     component: &str,
     pod: &Json,
     cluster: &Json,
-    patches: &Patches,
+    patches: &KubeadmPatches,
 ) -> Vec<Finding> {
     if component == "etcd" || patches.has(component) {
         return Vec::new();
@@ -81,15 +81,15 @@ pub(crate) fn removed_flags(
 }
 
 /// The items of a ClusterConfiguration's list that produce one setting of a static pod.
-pub(crate) struct Entry {
+pub(crate) struct ConfigurationEntry {
     component: String,
     list: &'static str,
     items: Vec<Json>,
 }
 
-impl Entry {
+impl ConfigurationEntry {
     /// Returns the entry for a flag or a `hostPath` mount. Variables get none, because a hint must not print their values.
-    pub(crate) fn of(component: &str, pod: &Json, setting: &str) -> Option<Entry> {
+    pub(crate) fn of(component: &str, pod: &Json, setting: &str) -> Option<ConfigurationEntry> {
         let container = settings::container(component, pod);
         let (list, items) = match setting.strip_prefix("--") {
             Some(name) => ("extraArgs", flag_items(container, name)),
@@ -99,7 +99,7 @@ impl Entry {
             ),
         };
         (!items.is_empty())
-            .then(|| Entry { component: component.to_string(), list, items })
+            .then(|| ConfigurationEntry { component: component.to_string(), list, items })
             .filter(|_| component != "etcd" || list == "extraArgs")
     }
 }
@@ -126,9 +126,12 @@ fn volume_item(pod: &Json, container: &Json, path: &str) -> Option<Json> {
 }
 
 /// Returns the part of a ClusterConfiguration with these entries, in the API version of the stored one.
-pub(crate) fn configuration<'a>(entries: impl Iterator<Item = &'a Entry>, stored: &Json) -> Json {
+pub(crate) fn configuration<'a>(
+    entries: impl Iterator<Item = &'a ConfigurationEntry>,
+    stored: &Json,
+) -> Json {
     let mut all = json!({});
-    for Entry { component, list, items } in entries {
+    for ConfigurationEntry { component, list, items } in entries {
         let part = match component.as_str() {
             "etcd" => &mut all["etcd"]["local"],
             APISERVER => &mut all["apiServer"],
@@ -166,8 +169,9 @@ mod tests {
         let written =
             json!({ "bind-address": "127.0.0.1", "leader-elect": "true", "of-a-newer-kubeadm": "1" });
         let asked = json!({ "node": { "answers": { SCHEDULER: written } } });
-        let found =
-            |flags, cluster| removed_flags("cp1", SCHEDULER, &pod(flags), cluster, &Patches::default());
+        let found = |flags, cluster| {
+            removed_flags("cp1", SCHEDULER, &pod(flags), cluster, &KubeadmPatches::default())
+        };
 
         let [finding] = &found(&["--leader-elect=true"], &asked)[..] else { panic!() };
         assert!(finding.text.ends_with("lacks --bind-address=127.0.0.1: kubeadm would add it again"));
@@ -177,7 +181,7 @@ mod tests {
 
     #[test]
     fn flags_are_a_map_in_v1beta3() {
-        let entry = Entry::of(SCHEDULER, &pod(&["--v", "2"]), "--v").unwrap();
+        let entry = ConfigurationEntry::of(SCHEDULER, &pod(&["--v", "2"]), "--v").unwrap();
         let written = |version| configuration([&entry].into_iter(), &json!({ "apiVersion": version }));
         assert_eq!(written("kubeadm.k8s.io/v1beta3"), json!({ "scheduler": { "extraArgs": { "v": "2" } } }));
         assert_eq!(

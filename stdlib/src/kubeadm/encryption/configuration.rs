@@ -8,11 +8,11 @@ use crate::verb::PLACEHOLDER;
 
 /// The entries of a file in their order: a resource or a wildcard, with its keys.
 #[derive(PartialEq)]
-pub(super) struct Configuration(Vec<(String, Vec<Key>)>);
+pub(super) struct EncryptionConfiguration(Vec<(String, Vec<EncryptionKey>)>);
 
 /// It has no `Debug`, so that it cannot be printed.
 #[derive(Clone, PartialEq)]
-struct Key {
+struct EncryptionKey {
     provider: String,
     name: String,
     /// The secret, or the API version of a KMS plugin.
@@ -20,14 +20,15 @@ struct Key {
 }
 
 /// The keys of a resource that is stored as plain text.
-static PLAIN: [Key; 1] = [Key { provider: String::new(), name: String::new(), material: String::new() }];
+static PLAIN: [EncryptionKey; 1] =
+    [EncryptionKey { provider: String::new(), name: String::new(), material: String::new() }];
 
-impl Configuration {
+impl EncryptionConfiguration {
     /// Returns `None` for an invalid file. The parser's error could quote a key.
-    pub(super) fn parse(text: &str) -> Option<Configuration> {
+    pub(super) fn parse(text: &str) -> Option<EncryptionConfiguration> {
         if text == PLACEHOLDER {
-            let key = Key { provider: "aescbc".into(), ..PLAIN[0].clone() };
-            return Some(Configuration(vec![("secrets".into(), vec![key])]));
+            let key = EncryptionKey { provider: "aescbc".into(), ..PLAIN[0].clone() };
+            return Some(EncryptionConfiguration(vec![("secrets".into(), vec![key])]));
         }
 
         let [file] = <[Json; 1]>::try_from(document::documents(text).ok()?).ok()?;
@@ -41,15 +42,15 @@ impl Configuration {
                 entries.push((format!("{resource}.{group}").trim_end_matches('.').to_string(), keys.clone()));
             }
         }
-        (file["kind"] == "EncryptionConfiguration").then_some(Configuration(entries))
+        (file["kind"] == "EncryptionConfiguration").then_some(EncryptionConfiguration(entries))
     }
 
     /// Returns the keys that read a resource. The first one also writes it.
-    fn keys(&self, resource: &str) -> Vec<&Key> {
+    fn keys(&self, resource: &str) -> Vec<&EncryptionKey> {
         // The API server joins the entries with the same name, and prefers a name to a wildcard.
         for name in [resource, format!("*.{}", split(resource).1).trim_end_matches('.'), "*.*"] {
             let entries = self.0.iter().filter(|(known, _)| known == name);
-            let keys: Vec<&Key> = entries.flat_map(|(_, keys)| keys).collect();
+            let keys: Vec<&EncryptionKey> = entries.flat_map(|(_, keys)| keys).collect();
             if !keys.is_empty() {
                 return keys;
             }
@@ -72,11 +73,11 @@ fn split(resource: &str) -> (&str, &str) {
     resource.split_once('.').unwrap_or((resource, ""))
 }
 
-fn keys_of(provider: &Json) -> Option<Vec<Key>> {
+fn keys_of(provider: &Json) -> Option<Vec<EncryptionKey>> {
     let (kind, settings) = provider.as_object()?.iter().find(|(_, settings)| !settings.is_null())?;
     let key = |name: &Json, material: &str| {
         let name = name.as_str()?.to_string();
-        Some(Key { provider: kind.clone(), name, material: material.to_string() })
+        Some(EncryptionKey { provider: kind.clone(), name, material: material.to_string() })
     };
     match kind.as_str() {
         "identity" => Some(PLAIN.to_vec()),
@@ -91,12 +92,15 @@ fn keys_of(provider: &Json) -> Option<Vec<Key>> {
 }
 
 /// A configuration with its name for messages.
-pub(super) type Named<'a> = (&'a str, &'a Configuration);
+pub(super) type NamedConfiguration<'a> = (&'a str, &'a EncryptionConfiguration);
 
 /// Returns why a rotation from the `current` file would leave objects unreadable, if it would.
-pub(super) fn inconsistency(current: Option<Named>, [added, first, only]: [Named; 3]) -> Option<String> {
+pub(super) fn inconsistency(
+    current: Option<NamedConfiguration>,
+    [added, first, only]: [NamedConfiguration; 3],
+) -> Option<String> {
     // Any current key may be in use. A resumed run compares `added` with a node that already has `first`.
-    let mut needs: Vec<(Named, Named, usize)> = Vec::new();
+    let mut needs: Vec<(NamedConfiguration, NamedConfiguration, usize)> = Vec::new();
     needs.extend(current.map(|current| (added, current, usize::MAX)));
     needs.push((added, first, usize::MAX));
     // During a round, and in its rollback, each file must read what its neighbor writes.
@@ -108,7 +112,8 @@ pub(super) fn inconsistency(current: Option<Named>, [added, first, only]: [Named
         for (resource, _) in own.0.iter().chain(&other.0) {
             let known = own.keys(resource);
             for key in other.keys(resource).into_iter().take(count) {
-                let is_namesake = |one: &&Key| (&one.provider, &one.name) == (&key.provider, &key.name);
+                let is_namesake =
+                    |one: &&EncryptionKey| (&one.provider, &one.name) == (&key.provider, &key.name);
                 let lack = if known.iter().any(|one| is_namesake(one) && *one != key) {
                     format!("has another key named `{}`", key.name)
                 } else if known.contains(&key) {
@@ -132,7 +137,7 @@ mod tests {
     use super::*;
 
     /// Parses `secrets,configmaps=new,old,-; *.*=old`. `-` is `identity`, and `old'` is a second key named `old`.
-    fn file(short: &str) -> Configuration {
+    fn file(short: &str) -> EncryptionConfiguration {
         let provider = |key: &str| match key {
             "-" => "{identity: {}}".to_string(),
             _ => format!("{{aescbc: {{keys: [{{name: {}, secret: \"s3cr3t{key}\"}}]}}}}", &key[..3]),
@@ -145,7 +150,7 @@ mod tests {
                 Vec::from_iter(resources.split(','))
             );
         }
-        Configuration::parse(&text).unwrap()
+        EncryptionConfiguration::parse(&text).unwrap()
     }
 
     fn judge(files: [&str; 4]) -> String {
@@ -211,8 +216,12 @@ mod tests {
             )
         };
         for text in ["", "words", "kind: Pod\nresources: []", "{", &entry(""), &entry("{rot13: {}}")] {
-            assert!(Configuration::parse(text).is_none(), "{text}");
+            assert!(EncryptionConfiguration::parse(text).is_none(), "{text}");
         }
-        assert!(Configuration::parse(&entry("{kms: {name: vault, apiVersion: v2}}")).unwrap().covers("a"));
+        assert!(
+            EncryptionConfiguration::parse(&entry("{kms: {name: vault, apiVersion: v2}}"))
+                .unwrap()
+                .covers("a")
+        );
     }
 }

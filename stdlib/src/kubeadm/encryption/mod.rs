@@ -9,7 +9,7 @@ use runtime::action::{Action, Check, Context, Progress, Verb, verb};
 use runtime::port::Command;
 use serde_json::Value as Json;
 
-use self::configuration::{Configuration, inconsistency};
+use self::configuration::{EncryptionConfiguration, inconsistency};
 use crate::checks::check;
 use crate::host::{Host, failure};
 use crate::verb::{Result, needs};
@@ -31,19 +31,19 @@ fn refusal(text: String) -> Failure {
     Failure::last(text).with_hint(HINT).for_certain()
 }
 
-fn parse(name: &str, text: &str) -> Result<Configuration> {
-    Configuration::parse(text)
+fn parse(name: &str, text: &str) -> Result<EncryptionConfiguration> {
+    EncryptionConfiguration::parse(text)
         .ok_or_else(|| refusal(format!("{name} is not a valid EncryptionConfiguration")))
 }
 
 /// Reads the file in the argument `path` on a node.
-async fn installed(cx: &Context, host: &Host) -> Result<Option<Configuration>> {
+async fn installed(cx: &Context, host: &Host) -> Result<Option<EncryptionConfiguration>> {
     let path = args::text(cx, "path")?;
     host.read(path).await?.map(|text| parse(&format!("{path} on {}", host.name), &text)).transpose()
 }
 
 async fn check_keys(cx: &Context) -> Result<String> {
-    let read = async |name: &str| -> Result<Option<Configuration>> {
+    let read = async |name: &str| -> Result<Option<EncryptionConfiguration>> {
         let text = match cx.args.get(name) {
             Some(Value::Secret(secret)) if cx.is_plan() => cx.secrets.remembered(secret),
             _ => args::secret(cx, name).await?,
@@ -107,7 +107,7 @@ impl Action for RewriteObjects {
 }
 
 /// Returns the stored resources that a configuration covers. It reads only their groups, so that an unrelated API may be down.
-async fn covered(kube: &kube::Client, configuration: &Configuration) -> Result<BTreeSet<String>> {
+async fn covered(kube: &kube::Client, configuration: &EncryptionConfiguration) -> Result<BTreeSet<String>> {
     let get =
         async |path: &str| api::call(&format!("list the resources of {path}"), api::get(kube, path)).await;
     let text = |value: &Json| value.as_str().unwrap_or_default().to_string();

@@ -19,7 +19,7 @@ pub(crate) fn kubeconfig(pem: &str) -> String {
 
 async fn judged(fixture: Fixture, left: Duration) -> Result<String, Failure> {
     let cx = fixture.step(&[]);
-    let mut kubelet = Kubelet::read(&cx, &cx.inventory.nodes[0], vec![query()]).await?;
+    let mut kubelet = KubeletSettings::read(&cx, &cx.inventory.nodes[0], vec![query()]).await?;
     let findings = check(&cx, &mut kubelet, left, true).await?;
     assert!(
         !kubelet.facts.of("/etc/kubernetes/kubelet.conf").contains("c2VjcmV0"),

@@ -100,21 +100,21 @@ pub(super) fn check_flags(path: &str, stored: &Json, changes: &Json) -> Result<(
 }
 
 /// A configuration with the changes of a file.
-pub(super) struct Merged {
+pub(super) struct MergedConfiguration {
     pub(super) value: Json,
     /// What the lists of the file leave out, such as `apiServer.extraArgs[profiling]`.
     pub(super) omitted: Vec<String>,
 }
 
 /// Applies the changes. `keep` says whether a list with names keeps what the file leaves out.
-pub(super) fn merged(stored: &Json, changes: &Json, keep: bool) -> Merged {
+pub(super) fn merged(stored: &Json, changes: &Json, keep: bool) -> MergedConfiguration {
     let mut changes = changes.clone();
     let mut omitted = Vec::new();
     complete_lists("", stored, &mut changes, keep, &mut omitted);
 
     let mut value = stored.clone();
     merge(&mut value, &changes);
-    Merged { value, omitted }
+    MergedConfiguration { value, omitted }
 }
 
 /// Replaces each list with names in the changes by the whole list that is to be stored.

@@ -13,8 +13,14 @@ pub(super) mod write_static_pods;
 /// Returns the actions of the native verbs.
 pub(super) fn verbs() -> Vec<Verb> {
     vec![
-        verb("upload cluster configuration", upload_configuration::Upload(&configuration::CLUSTER)),
-        verb("upload kubelet configuration", upload_configuration::Upload(&configuration::KUBELET)),
+        verb(
+            "upload cluster configuration",
+            upload_configuration::UploadConfiguration(&configuration::CLUSTER),
+        ),
+        verb(
+            "upload kubelet configuration",
+            upload_configuration::UploadConfiguration(&configuration::KUBELET),
+        ),
         verb("write static pods", KeepWarnings(write_static_pods::WriteStaticPods)),
         verb(
             "write kubelet configuration",

@@ -37,10 +37,10 @@ const KUBELET_MAY_NOT: [(&str, &str); 2] = [
 ];
 
 /// Implements both verbs. The field is the configuration to change.
-pub(crate) struct Upload(pub(crate) &'static ConfigurationKind);
+pub(crate) struct UploadConfiguration(pub(crate) &'static ConfigurationKind);
 
 #[async_trait]
-impl Action for Upload {
+impl Action for UploadConfiguration {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let kind = self.0;
         let kube = api::client(&cx.ports)?;
@@ -109,7 +109,8 @@ async fn wanted(cx: &Context, kind: &ConfigurationKind, kept: &StoredConfigurati
     let Some(changes) = change_file::read(cx, &path, kind).await? else { return Ok(None) };
 
     let keep = args::is(cx, "omitted", "keep");
-    let change_file::Merged { value: wanted, omitted } = change_file::merged(&kept.value, &changes, keep);
+    let change_file::MergedConfiguration { value: wanted, omitted } =
+        change_file::merged(&kept.value, &changes, keep);
     if let Some(text) = kept.version().and_then(|now| removed_flags::of_kubeadm(&wanted, now.minor()).pop()) {
         let hint = format!(
             "set it to `null` under `featureGates` in {path}: kubeadm cannot generate static pods with it"
@@ -202,7 +203,7 @@ mod tests {
     use crate::document::documents;
     use crate::testing::fixture::{Fixture, perform};
 
-    const UPLOAD: Upload = Upload(&CLUSTER);
+    const UPLOAD: UploadConfiguration = UploadConfiguration(&CLUSTER);
     const MAP: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
     const NOW: &str = "apiServer:\n  timeoutForControlPlane: 4m0s\netcd:\n  local:\n    dataDir: /var/lib/etcd\nkind: ClusterConfiguration\n\
          kubernetesVersion: v1.33.4\nnetworking:\n  podSubnet: 10.244.0.0/16\n";

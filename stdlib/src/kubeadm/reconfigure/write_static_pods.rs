@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use indexmap::IndexMap;
 use runtime::action::{Action, Check, Context, Progress};
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use crate::components::configuration::{CLUSTER, StoredConfiguration};
 use crate::components::{settings, yaml};
 use crate::host::Host;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
-use crate::kubeadm::upgrade::{self, ServerPod};
+use crate::kubeadm::upgrade::{self, ControlPlanePod};
 use crate::kubeadm::{options, warnings};
 use crate::verb::{Result, done, needs_with, pending, read_text, text_fields};
 use crate::{api, document, handle};
@@ -82,11 +82,11 @@ impl Action for WriteStaticPods {
             return Err(Failure::last("the saved state of `write static pods` is invalid"));
         };
 
-        let is_new = |pod: &ServerPod| was.is_empty() || pod.hash != was;
+        let is_new = |pod: &ControlPlanePod| was.is_empty() || pod.hash != was;
         match manifest::missing(cx, &host, name, &format!("{name} again"), is_new).await {
             None => match next(cx, at + 1).await {
                 // The apiserver has just restarted and may not be stable yet.
-                Err(failure) if failure.class == Class::Transient => {
+                Err(failure) if failure.class == FailureClass::Transient => {
                     Ok(pending(handle, failure.message, POLL_INTERVAL))
                 }
                 ended => ended,
@@ -110,7 +110,7 @@ impl Action for WriteStaticPods {
             let text = read_text(old.get("text"));
             let hash = read_text(old.get("hash"));
             if manifest::replace(&host, name, text).await? {
-                let is_old = |pod: &ServerPod| hash.is_empty() || pod.hash == hash;
+                let is_old = |pod: &ControlPlanePod| hash.is_empty() || pod.hash == hash;
                 manifest::wait(cx, &host, name, &format!("{name} again"), is_old).await?;
             }
         }
@@ -119,7 +119,7 @@ impl Action for WriteStaticPods {
 }
 
 /// Returns the hash of a component's pod; empty if the API does not show it.
-fn hash_of(pods: &[ServerPod], name: &str) -> String {
+fn hash_of(pods: &[ControlPlanePod], name: &str) -> String {
     pods.iter().find(|pod| pod.name == name).map(|pod| pod.hash.clone()).unwrap_or_default()
 }
 

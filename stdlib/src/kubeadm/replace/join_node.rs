@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use dsl::value::Value;
 use engine::inventory::Node;
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use k8s_openapi::api::core::v1 as core;
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::{Command, Output};
@@ -102,7 +102,7 @@ async fn ended(cx: &Context, host: &Host, handle: &Value, output: Output) -> Res
         Ok(Some(said)) => Ok(warnings::done(cx, said, output)),
         Ok(None) => Ok(pending(handle, format!("waiting for {} to register", host.name), POLL_INTERVAL)),
         // The apiserver that has just joined may receive this request and may not be ready yet.
-        Err(failure) if failure.class == Class::Transient => {
+        Err(failure) if failure.class == FailureClass::Transient => {
             Ok(pending(handle, failure.message, POLL_INTERVAL))
         }
         Err(failure) => Err(failure),

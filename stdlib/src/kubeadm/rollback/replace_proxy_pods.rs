@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Action, Check, Context, Progress};
 use serde::{Deserialize, Serialize};
 
-use crate::node::drain::evict_request::{self, Evictee, EvictionResult};
+use crate::node::drain::evict_request::{self, EvictionResult, EvictionTarget};
 use crate::verb::{Result, count, done, needs, next_poll, pending};
 use crate::{api, args, handle};
 
@@ -37,7 +37,7 @@ struct Handle {
 impl Action for ReplaceProxyPods {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let to = args::version(cx, "to")?.release();
-        let pods = Pods::read(&api::client(&cx.ports)?).await?;
+        let pods = ProxyPods::read(&api::client(&cx.ports)?).await?;
         Ok(match pods.newer(&to).count() {
             0 => done(format!("no kube-proxy pod is newer than {to}")),
             newer => needs(count(newer, "newer pod"), to.to_string()),
@@ -59,7 +59,7 @@ impl Action for ReplaceProxyPods {
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let to = args::version(cx, "to")?.release();
         let kube = api::client(&cx.ports)?;
-        let pods = Pods::read(&kube).await?;
+        let pods = ProxyPods::read(&kube).await?;
         let now = cx.ports.clock.wall();
 
         let known: Handle = handle::read(handle)?;
@@ -83,7 +83,7 @@ impl Action for ReplaceProxyPods {
         let mut reason = Reason::from(format!("waiting for kube-proxy {to} on {node}"));
         let stays =
             |pod: &&Pod| api::node_name(pod) == Some(node) && pod.metadata.deletion_timestamp.is_none();
-        let targets: Vec<Evictee> = pods.newer(&to).filter(stays).map(target).collect();
+        let targets: Vec<EvictionTarget> = pods.newer(&to).filter(stays).map(target).collect();
         for target in targets {
             match evict_request::evict(&kube, &target, None, None).await {
                 EvictionResult::Accepted | EvictionResult::Gone => {}
@@ -100,13 +100,13 @@ impl Action for ReplaceProxyPods {
 }
 
 /// The nodes that are Ready, and their pods of kube-proxy. The kubelet of another node could not replace its pod.
-struct Pods {
+struct ProxyPods {
     nodes: HashSet<String>,
     all: Vec<Pod>,
 }
 
-impl Pods {
-    async fn read(kube: &kube::Client) -> Result<Pods> {
+impl ProxyPods {
+    async fn read(kube: &kube::Client) -> Result<ProxyPods> {
         let (nodes, pods) = futures::try_join!(api::live_nodes(kube), api::other_system_pods(kube))?;
         let ready = nodes.iter().filter(|node| node.is_ready());
         let nodes: HashSet<String> = ready.map(|node| node.name.clone()).collect();
@@ -116,7 +116,7 @@ impl Pods {
                 && api::node_name(pod).is_some_and(|node| nodes.contains(node))
         };
         let all = pods.iter().filter(is_own).cloned().collect();
-        Ok(Pods { nodes, all })
+        Ok(ProxyPods { nodes, all })
     }
 
     fn newer<'p>(&'p self, to: &'p Version) -> impl Iterator<Item = &'p Pod> {
@@ -128,8 +128,8 @@ fn is_newer(pod: &Pod, to: &Version) -> bool {
     api::image_version(pod, PROXY).is_some_and(|version| version.release() > *to)
 }
 
-fn target(pod: &Pod) -> Evictee {
-    Evictee {
+fn target(pod: &Pod) -> EvictionTarget {
+    EvictionTarget {
         uid: pod.metadata.uid.clone().unwrap_or_default(),
         namespace: api::SYSTEM.to_string(),
         name: api::name(&pod.metadata).to_string(),

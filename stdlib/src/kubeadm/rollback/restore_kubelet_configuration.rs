@@ -36,7 +36,7 @@ impl Action for RestoreKubeletConfiguration {
             return Ok(done("already restored"));
         }
         let node = api::live_node(&api::client(&cx.ports)?, &host.name).await?;
-        let upgrade = Upgrade::find(&host, &to).await?;
+        let upgrade = ConfigurationUpgrade::find(&host, &to).await?;
         let is_old = running_version(&node).is_some_and(|version| version.release() <= to);
         if is_old && !upgrade.as_ref().is_some_and(|upgrade| upgrade.is_last_change) {
             return Ok(done(format!("the kubelet is not newer than {to}")));
@@ -58,7 +58,7 @@ impl Action for RestoreKubeletConfiguration {
         let to = args::version(cx, "to")?.release();
         let files = KubeletFiles::read(cx, &host).await?;
         files.for_version(&to).write(cx, &host).await?;
-        if let Some(upgrade) = Upgrade::find(&host, &to).await? {
+        if let Some(upgrade) = ConfigurationUpgrade::find(&host, &to).await? {
             host.write(CONFIG, &upgrade.replaced, 0o644).await?;
             return Ok(Progress::Done(Value::None));
         }
@@ -86,16 +86,16 @@ impl Action for RestoreKubeletConfiguration {
 }
 
 /// What the installed kubeadm has done to the configuration of a node.
-struct Upgrade {
+struct ConfigurationUpgrade {
     /// The configuration that it found.
     replaced: String,
     /// Whether nothing else has changed the configuration since.
     is_last_change: bool,
 }
 
-impl Upgrade {
+impl ConfigurationUpgrade {
     /// Returns `None` if kubeadm is not newer than a version, or has made no backup since its installation.
-    async fn find(host: &Host, to: &Version) -> Result<Option<Upgrade>> {
+    async fn find(host: &Host, to: &Version) -> Result<Option<ConfigurationUpgrade>> {
         let names = host.files("-At", BACKUPS).await?;
         let folders = names.iter().filter(|name| name.starts_with(BACKUP));
         let backups: Vec<String> = folders.map(|name| format!("{BACKUPS}/{name}/config.yaml")).collect();
@@ -118,7 +118,7 @@ impl Upgrade {
             return Ok(None);
         }
         let is_last_change = time(CONFIG) <= time(newest).map(|saved| saved + WRITE_TIME);
-        Ok(host.read(oldest).await?.map(|replaced| Upgrade { replaced, is_last_change }))
+        Ok(host.read(oldest).await?.map(|replaced| ConfigurationUpgrade { replaced, is_last_change }))
     }
 }
 

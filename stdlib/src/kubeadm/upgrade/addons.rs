@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use crate::api;
 use crate::components::configuration::CLUSTER;
-use crate::kubeadm::options::{self, Options};
+use crate::kubeadm::options::{self, KubeadmOptions};
 use crate::kubeadm::registry;
 use crate::release::numbers;
 use crate::verb::Result;
@@ -22,7 +22,7 @@ const DNS_CHECKS: [&str; 2] = ["CoreDNSUnsupportedPlugins", "CoreDNSMigration"];
 
 /// Why kubeadm must leave an add-on as it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Spared {
+pub(crate) enum AddonSkipReason {
     /// The cluster does not run it. Another program may replace it, as Cilium does for kube-proxy.
     Removed,
     /// Its image has the tag `now`, and kubeadm would go back to `then`.
@@ -96,8 +96,8 @@ pub(crate) fn spared(
     pods: Option<&PodTemplateSpec>,
     cluster: &Json,
     to: &Version,
-) -> Option<Spared> {
-    let Some(pods) = pods else { return Some(Spared::Removed) };
+) -> Option<AddonSkipReason> {
+    let Some(pods) = pods else { return Some(AddonSkipReason::Removed) };
     // kube-proxy must not be newer than the API servers.
     if name == PROXY {
         return None;
@@ -106,11 +106,11 @@ pub(crate) fn spared(
     let now = api::tag(image(name, pods)?)?.to_string();
     let then = api::tag(&registry::of_addon(cluster, name, to)?)?.to_string();
     let is_newer = !numbers(&then).is_empty() && numbers(&now) > numbers(&then);
-    is_newer.then_some(Spared::Newer { now, then })
+    is_newer.then_some(AddonSkipReason::Newer { now, then })
 }
 
 /// Adds the options with which the kubeadm of a version leaves these add-ons as they are.
-pub(crate) async fn spare(kube: &kube::Client, to: &Version, options: &mut Options) -> Result<()> {
+pub(crate) async fn spare(kube: &kube::Client, to: &Version, options: &mut KubeadmOptions) -> Result<()> {
     let can_skip = options::can_skip_addons(to.minor());
     let Some(cluster) = CLUSTER.find(kube).await? else { return Ok(()) };
 
@@ -123,8 +123,9 @@ pub(crate) async fn spare(kube: &kube::Client, to: &Version, options: &mut Optio
             options.skip(&phase);
         }
 
-        let is_left_alone =
-            why == Some(Spared::Removed) || options.skips(&phase) || cluster.value["dns"]["disabled"] == true;
+        let is_left_alone = why == Some(AddonSkipReason::Removed)
+            || options.skips(&phase)
+            || cluster.value["dns"]["disabled"] == true;
         if name == DNS && is_left_alone {
             DNS_CHECKS.into_iter().for_each(|check| options.ignore(check));
         }

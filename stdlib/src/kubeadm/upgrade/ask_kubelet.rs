@@ -8,15 +8,15 @@ use engine::problem::Failure;
 use runtime::action::Context;
 
 use crate::args;
-use crate::components::settings::Kubelet;
+use crate::components::settings::KubeletSettings;
 use crate::finding::REMOVED_FLAG;
 use crate::host::Host;
-use crate::packages::downloaded::{BinaryAnswer, Downloaded};
+use crate::packages::downloaded::{BinaryAnswer, DownloadedBinary};
 use crate::release::removed_flags;
 use crate::verb::Result;
 
 /// A flag of a kubelet, with the place that it comes from.
-struct Flag<'k> {
+struct KubeletFlag<'k> {
     name: &'k str,
     value: &'k str,
     place: &'k str,
@@ -29,8 +29,10 @@ pub(super) async fn ask(cx: &Context) -> Result<Vec<String>> {
     let Some(node) = host.node.as_ref().filter(|node| node.kubelet.as_ref() != Some(&version)) else {
         return Ok(Vec::new());
     };
-    let Some(program) = Downloaded::find(&host, "kubelet", &version).await? else { return Ok(Vec::new()) };
-    let kubelet = Kubelet::read(cx, node, Vec::new()).await?;
+    let Some(program) = DownloadedBinary::find(&host, "kubelet", &version).await? else {
+        return Ok(Vec::new());
+    };
+    let kubelet = KubeletSettings::read(cx, node, Vec::new()).await?;
     let mut flags = flags_after_upgrade(&kubelet);
     let mut findings = Vec::new();
     let mut warnings = Vec::new();
@@ -50,7 +52,7 @@ pub(super) async fn ask(cx: &Context) -> Result<Vec<String>> {
             warnings.push(format!("kubelet {version} cannot parse its flags on {}: {error}", host.name));
             break;
         };
-        let Flag { name, place, .. } = flags.remove(index);
+        let KubeletFlag { name, place, .. } = flags.remove(index);
         if error.contains("unknown flag") {
             let text = format!("kubelet {version} does not support --{name}: {place}");
             let hint = "remove the flag, then run `systemctl daemon-reload`";
@@ -68,13 +70,13 @@ pub(super) async fn ask(cx: &Context) -> Result<Vec<String>> {
 }
 
 /// Returns the flags without those that kubeadm will remove.
-fn flags_after_upgrade(kubelet: &Kubelet) -> Vec<Flag<'_>> {
+fn flags_after_upgrade(kubelet: &KubeletSettings) -> Vec<KubeletFlag<'_>> {
     let mut flags = Vec::new();
     for source in &kubelet.sources {
         for (name, value) in &source.flags {
             let is_taken_out = source.is_kubeadms && removed_flags::taken_out_by(name).is_some();
             if !is_taken_out && !name.is_empty() {
-                flags.push(Flag { name, value, place: &source.place });
+                flags.push(KubeletFlag { name, value, place: &source.place });
             }
         }
     }
@@ -82,7 +84,7 @@ fn flags_after_upgrade(kubelet: &Kubelet) -> Vec<Flag<'_>> {
 }
 
 /// Each flag is one word with its value, so none can take `--help` as its value, or end the flags before it.
-fn arguments(flags: &[Flag<'_>]) -> Vec<String> {
+fn arguments(flags: &[KubeletFlag<'_>]) -> Vec<String> {
     let words = flags.iter().map(|flag| format!("--{}={}", flag.name, flag.value));
     words.chain(["--help".to_string()]).collect()
 }

@@ -5,15 +5,15 @@
 
 use dsl::value::Version;
 use engine::inventory::Node;
-use engine::problem::{Advice, Class, Failure, Finding, Remedy};
+use engine::problem::{Advice, Failure, FailureClass, Finding, Remedy};
 use runtime::action::Context;
 
 use crate::components::configuration::CLUSTER;
 use crate::finding::KUBEADM_PREFLIGHT;
 use crate::host::{Host, failure};
-use crate::kubeadm::options::Options;
+use crate::kubeadm::options::KubeadmOptions;
 use crate::kubeadm::{ask_kubeadm, kubelet_files};
-use crate::packages::downloaded::{BinaryAnswer, Downloaded};
+use crate::packages::downloaded::{BinaryAnswer, DownloadedBinary};
 use crate::verb::Result;
 use crate::{api, args};
 
@@ -28,7 +28,7 @@ const CONFIG_FROM: u32 = 32;
 pub(super) async fn ask(cx: &Context) -> Result<Vec<String>> {
     let host = Host::of(cx)?;
     let version = args::version(cx, "version")?;
-    let options = Options::of(cx)?;
+    let options = KubeadmOptions::of(cx)?;
     let Some(node) = host.node.as_deref().filter(|node| needs_preflight(node, &version)) else {
         return Ok(Vec::new());
     };
@@ -36,7 +36,9 @@ pub(super) async fn ask(cx: &Context) -> Result<Vec<String>> {
         return Ok(Vec::new());
     }
 
-    let Some(kubeadm) = Downloaded::find(&host, "kubeadm", &version).await? else { return Ok(Vec::new()) };
+    let Some(kubeadm) = DownloadedBinary::find(&host, "kubeadm", &version).await? else {
+        return Ok(Vec::new());
+    };
     // The kubeadm of a later hop rejects the cluster's current version.
     if !ask_kubeadm::is_next(&CLUSTER.read(&api::client(&cx.ports)?).await?, &version) {
         return Ok(Vec::new());
@@ -63,7 +65,7 @@ fn needs_preflight(node: &Node, version: &Version) -> bool {
 }
 
 /// Returns the failure for the errors that kubeadm has printed.
-fn refusal(node: &Node, version: &Version, options: &Options, said: &str) -> Failure {
+fn refusal(node: &Node, version: &Version, options: &KubeadmOptions, said: &str) -> Failure {
     let finding = |cause: &str, hint: Advice| -> Finding {
         let text = format!("the preflight of kubeadm {version} failed: {cause}");
         KUBEADM_PREFLIGHT.on(&node.name, text).with_hint(hint)
@@ -82,14 +84,14 @@ fn refusal(node: &Node, version: &Version, options: &Options, said: &str) -> Fai
             || format!("fix this on {}; `kubeadm upgrade` would fail in the same way", node.name).into(),
             failure::KnownFailure::advice,
         );
-        let class = known.map_or(Class::Transient, |known| known.class);
+        let class = known.map_or(FailureClass::Transient, |known| known.class);
         Failure { class, ..Failure::of(vec![finding(cause, hint)]) }
     };
     failure.with_output(failure::tail(said))
 }
 
 /// Proposes to ignore the checks in lines such as `[ERROR SystemVerification]: TEXT`, besides those that are ignored already.
-fn ignore_hint(options: &Options, errors: &[&str]) -> Advice {
+fn ignore_hint(options: &KubeadmOptions, errors: &[&str]) -> Advice {
     let mut names: Vec<&str> = options.ignored_checks().collect();
     for (name, _) in errors.iter().filter_map(|line| line.strip_prefix("[ERROR ")?.split_once(']')) {
         if !names.contains(&name) {
@@ -159,7 +161,8 @@ mod tests {
         node.control_plane = case.control_plane;
         node.kubelet = "v1.30.1".parse().ok();
         node.runtime = "containerd://2.1.4".into();
-        let program = engine::inventory::Program { path: "/opt/bin/kubeadm".into(), ..Default::default() };
+        let program =
+            engine::inventory::InstalledBinary { path: "/opt/bin/kubeadm".into(), ..Default::default() };
         node.programs.insert("kubeadm".into(), program);
         ask(&cx).await
     }
@@ -182,7 +185,7 @@ mod tests {
         );
         assert_eq!(
             (failure.class, failure.findings[0].name()),
-            (Class::Final, "kubeadm-preflight@n1".into())
+            (FailureClass::Final, "kubeadm-preflight@n1".into())
         );
     }
 
@@ -194,7 +197,7 @@ mod tests {
         for (said, end) in [(RUNTIME, "runtime service: no such socket"), (API, "ConfigMap: EOF")] {
             let failure = ask_plainly(Case { answer: ("", 1, said), ..WORKER }).await.unwrap_err();
             assert!(failure.message.ends_with(end) && failure.hint.remedies().is_empty(), "{failure:?}");
-            assert_eq!(failure.class, Class::Transient);
+            assert_eq!(failure.class, FailureClass::Transient);
         }
     }
 

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::Command;
 use serde::{Deserialize, Serialize};
 
 use crate::components::installers::is_kubeadm;
-use crate::components::settings::{Holds, Kubelet};
+use crate::components::settings::{KubeletSettings, PathContent};
 use crate::health::probe;
 use crate::host::containers::{self, Container};
 use crate::host::{Host, failure};
@@ -203,7 +203,7 @@ impl<'h> Pki<'h> {
     /// it had expired.
     async fn renew_kubelet(&self, cx: &Context) -> Result<bool> {
         let Some((kubelet, node)) = expired_kubelet(cx, self.host).await? else { return Ok(false) };
-        let kubeconfig = kubelet.path(Holds::Kubeconfig);
+        let kubeconfig = kubelet.path(PathContent::Kubeconfig);
         let rotated = kubelet_certificate::rotated_path(&kubelet);
         let argv =
             scripts::RENEW_KUBELET.argv(&[&node, &kubeconfig, &rotated, &self.directory, &self.address]);
@@ -214,9 +214,9 @@ impl<'h> Pki<'h> {
 
 /// Returns the kubelet and its node name, if its certificate has expired and the run has no API. With an API,
 /// `check certificates` reports it.
-async fn expired_kubelet(cx: &Context, host: &Host) -> Result<Option<(Kubelet, String)>> {
+async fn expired_kubelet(cx: &Context, host: &Host) -> Result<Option<(KubeletSettings, String)>> {
     let Some(node) = host.node.as_deref().filter(|_| cx.ports.kube.is_none()) else { return Ok(None) };
-    let mut kubelet = Kubelet::read(cx, node, vec![kubelet_certificate::query()]).await?;
+    let mut kubelet = KubeletSettings::read(cx, node, vec![kubelet_certificate::query()]).await?;
     let Some((user, _)) = kubelet_certificate::expired(cx, &mut kubelet).await? else { return Ok(None) };
 
     let Some(name) = user.strip_prefix("system:node:") else {
@@ -256,7 +256,7 @@ fn must_be_renewable(host: &Host, found: &Certificates) -> Result<()> {
 
 /// Blocks the plan if kubeadm fails because another tool has set up the cluster. Without a cluster, kup does not know this.
 fn with_other_tool(cx: &Context, failure: Failure) -> Failure {
-    if failure.class != Class::Final || cx.inventory.cluster.is_empty() || is_kubeadm(&cx.inventory) {
+    if failure.class != FailureClass::Final || cx.inventory.cluster.is_empty() || is_kubeadm(&cx.inventory) {
         return failure;
     }
     let hint = "kubeadm did not set up this cluster: renew its certificates with the tool that did; k3s and \

@@ -9,7 +9,7 @@ use runtime::action::Context;
 use crate::components::configuration::CLUSTER;
 use crate::finding::VERSION_SKEW;
 use crate::host::flags::{self, Flags};
-use crate::kubeadm::emulation::{self, Server, TABLE};
+use crate::kubeadm::emulation::{self, ApiServerVersion, TABLE};
 use crate::kubeadm::expected_pod;
 use crate::release::{RELEASES, numbers};
 use crate::verb::Result;
@@ -19,7 +19,7 @@ const NO_ROLLBACK_WINDOW: &str = "remove `rollback_window` to upgrade without a 
 
 /// The state of the control plane.
 struct ControlPlane {
-    servers: Vec<Server>,
+    servers: Vec<ApiServerVersion>,
     /// The emulated version of each component in the ClusterConfiguration.
     configured: [(&'static str, Option<Minor>); 3],
     /// The image tag of each etcd member that runs as a static pod, by node.
@@ -92,7 +92,7 @@ fn judge(to: &Version, now: &ControlPlane, run: &str) -> Result<String> {
     }
     // The flag leaves the ClusterConfiguration when the upgrade is finished. Until then, only one run can go back.
     let is_open = now.configured.iter().any(|(_, minor)| minor.is_some());
-    let is_switched = |server: &&Server| server.version.minor() > server.behaves_like();
+    let is_switched = |server: &&ApiServerVersion| server.version.minor() > server.behaves_like();
     if is_open
         && now.opened_by.as_deref() != Some(run)
         && let Some(server) = now.servers.iter().find(is_switched)
@@ -135,10 +135,12 @@ fn judge_emulation(to: &Version, now: &ControlPlane) -> Result<String> {
 }
 
 /// Judges a control plane in which the apiserver `settled` already behaves like the new version.
-fn judge_closed(to: &Version, servers: &[Server], settled: &Server) -> Result<String> {
+fn judge_closed(to: &Version, servers: &[ApiServerVersion], settled: &ApiServerVersion) -> Result<String> {
     let (old, new) = (emulation::before(to), to.minor());
     // The programs are replaced first, so the upgrade is on its way if all of them are new.
-    if let Some(Server { node, version, .. }) = servers.iter().find(|server| server.version.minor() != new) {
+    if let Some(ApiServerVersion { node, version, .. }) =
+        servers.iter().find(|server| server.version.minor() != new)
+    {
         let older = format!("kube-apiserver on {node} is {version}");
         let text = format!("{older}, but the one on {} already acts as {new}", settled.node);
         return refuse(text, NO_ROLLBACK_WINDOW);
@@ -159,7 +161,7 @@ fn judge_closed(to: &Version, servers: &[Server], settled: &Server) -> Result<St
 }
 
 /// Returns the failure for a control plane on which another run keeps a way back open, with the next commands.
-fn belongs_to_another(server: &Server, run: Option<&str>) -> Failure {
+fn belongs_to_another(server: &ApiServerVersion, run: Option<&str>) -> Failure {
     let node = &server.node;
     let version = &server.version;
     let old = server.behaves_like();
@@ -194,7 +196,7 @@ mod tests {
     fn control_plane(servers: &[&str], configured: &str, etcd: &str) -> ControlPlane {
         let server = |(i, text): (usize, &&str)| {
             let (version, emulates) = text.split_once(" as ").unwrap_or((*text, ""));
-            Server {
+            ApiServerVersion {
                 node: format!("cp{}", i + 1),
                 version: version.parse().unwrap(),
                 emulates: emulates.parse().ok(),

@@ -34,15 +34,15 @@ impl Action for DownloadImages {
         let host = Host::of(cx)?;
         let version = args::version(cx, "version")?;
         Ok(match missing(cx, &host, &version).await? {
-            Missing::NoClient => {
+            MissingImages::NoClient => {
                 done(format!("{} has no crictl, so the kubelet will pull images on demand", host.name))
             }
-            Missing::Images(images) if images.is_empty() => {
+            MissingImages::Images(images) if images.is_empty() => {
                 done(format!("{} already has the {version} images", host.name))
             }
-            Missing::Images(_) => needs("", version.to_string()),
+            MissingImages::Images(_) => needs("", version.to_string()),
             // The step itself fails for it, before anything is changed.
-            Missing::Unknown(failure) => needs(failure.message, version.to_string()),
+            MissingImages::Unknown(failure) => needs(failure.message, version.to_string()),
         })
     }
 
@@ -53,9 +53,9 @@ impl Action for DownloadImages {
             return Ok(background::started(cx, &unit, &host, WHAT));
         }
         let images = match missing(cx, &host, &version).await? {
-            Missing::Images(images) if !images.is_empty() => images,
-            Missing::Images(_) | Missing::NoClient => return Ok(Progress::Done(Value::None)),
-            Missing::Unknown(failure) => return Err(failure),
+            MissingImages::Images(images) if !images.is_empty() => images,
+            MissingImages::Images(_) | MissingImages::NoClient => return Ok(Progress::Done(Value::None)),
+            MissingImages::Unknown(failure) => return Err(failure),
         };
         let size = if host.is_control_plane() { CONTROL_PLANE_SIZE } else { WORKER_SIZE };
         let stores: Vec<&str> = runtimes::TABLE.runtime.iter().map(Runtime::usual_images).collect();
@@ -120,7 +120,7 @@ struct Image {
 }
 
 /// The images that a node lacks.
-enum Missing {
+enum MissingImages {
     Images(Vec<String>),
     /// It has no crictl.
     NoClient,
@@ -144,23 +144,23 @@ fn tags(output: &Output) -> Result<Vec<String>> {
 }
 
 /// Returns the images that a node lacks.
-async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<Missing> {
+async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<MissingImages> {
     let output = host.run(Command::read(LIST).as_root()).await?;
     if failure::is_missing(&output) {
         // kubeadm must still accept its configuration.
         if host.is_control_plane() {
             wanted(cx, host, version).await?;
         }
-        return Ok(Missing::NoClient);
+        return Ok(MissingImages::NoClient);
     }
     if !output.ok() {
-        return Ok(Missing::Unknown(failure::classify("crictl images", &output)));
+        return Ok(MissingImages::Unknown(failure::classify("crictl images", &output)));
     }
 
     let stored = tags(&output)?;
     let mut images = wanted(cx, host, version).await?;
     images.retain(|image| !stored.contains(image));
-    Ok(Missing::Images(images))
+    Ok(MissingImages::Images(images))
 }
 
 /// Returns the images that a node needs for a version.

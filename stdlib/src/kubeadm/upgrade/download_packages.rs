@@ -11,9 +11,9 @@ use runtime::port::Output;
 use crate::args;
 use crate::host::{Host, background, failure};
 use crate::node::package_repository;
-use crate::packages::downloaded::Cache;
+use crate::packages::downloaded::PackageCache;
 use crate::packages::trusted_key::TrustedKey;
-use crate::packages::{InstallMode, KUBERNETES, Packages, old_packages};
+use crate::packages::{InstallMode, KUBERNETES, NodePackages, old_packages};
 use crate::verb::{Result, done, needs};
 
 const WHAT: &str = "the download";
@@ -28,7 +28,7 @@ impl Action for DownloadPackages {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let version = args::version(cx, "version")?;
         let host = Host::of(cx)?;
-        let packages = Packages::of(&host).await?;
+        let packages = NodePackages::of(&host).await?;
         Ok(match missing(&packages, &version).await?.is_empty() {
             true => done(format!("{} already has the {version} packages", host.name)),
             false => needs("", version.to_string()),
@@ -41,7 +41,7 @@ impl Action for DownloadPackages {
         if let Some(unit) = background::find_if_long(cx, &host).await? {
             return Ok(background::started(cx, &unit, &host, WHAT));
         }
-        let mut packages = Packages::of(&host).await?;
+        let mut packages = NodePackages::of(&host).await?;
         let names = missing(&packages, &version).await?;
         if names.is_empty() {
             return Ok(Progress::Done(Value::None));
@@ -66,7 +66,7 @@ impl Action for DownloadPackages {
             return Err(packages.lacks(&names, &version).with_hint(hint));
         };
 
-        let own = Packages::of(&host).await?;
+        let own = NodePackages::of(&host).await?;
         old_packages::keep(cx, &own, &own.installed(&names).await?).await?;
 
         let command = host.with_proxies(packages.install(&exact, InstallMode::DownloadOnly).await?).await?;
@@ -82,7 +82,7 @@ impl Action for DownloadPackages {
 }
 
 /// Returns the packages that are neither installed at the version nor in a cache.
-async fn missing(packages: &Packages<'_>, version: &Version) -> Result<Vec<String>> {
+async fn missing(packages: &NodePackages<'_>, version: &Version) -> Result<Vec<String>> {
     let names = KUBERNETES.map(str::to_string);
     let installed = packages.installed(&names).await?;
     let is_wanted = |name: &&String| !installed.iter().any(|p| p.name == **name && p.is_at(version));
@@ -90,13 +90,13 @@ async fn missing(packages: &Packages<'_>, version: &Version) -> Result<Vec<Strin
     if missing.is_empty() {
         return Ok(missing);
     }
-    let cache = Cache::read(packages, version).await?;
+    let cache = PackageCache::read(packages, version).await?;
     Ok(missing.into_iter().filter(|name| cache.path(name).is_none()).collect())
 }
 
 /// Evaluates the output of an ended download.
 async fn ended(cx: &Context, host: &Host, output: &Output) -> Result<Progress> {
-    if Packages::of(host).await?.is_success(output) {
+    if NodePackages::of(host).await?.is_success(output) {
         return Ok(Progress::Done(Value::None));
     }
     let Some(why) = why_postponed(cx, host, &failure::said(output)).await? else {
@@ -112,7 +112,7 @@ async fn ended(cx: &Context, host: &Host, output: &Output) -> Result<Progress> {
 /// Returns why only the installation can download the packages, or `None` if it would fail too. The words of the failed
 /// download only choose a question, and the package manager answers it.
 async fn why_postponed(cx: &Context, host: &Host, said: &str) -> Result<Option<&'static str>> {
-    let mut packages = Packages::of(host).await?;
+    let mut packages = NodePackages::of(host).await?;
     let names = KUBERNETES.map(str::to_string);
     if said.contains("excluded by versionlock") {
         return Ok((!packages.held(&names).await?.is_empty()).then_some("they are version-locked"));

@@ -10,9 +10,9 @@ use crate::api;
 use crate::components::configuration::CLUSTER;
 use crate::finding::{CHANGED_ADDON, DANGEROUS_LOSS};
 use crate::host::Host;
-use crate::kubeadm::edits::addon_objects::{self, Edits, Sources};
-use crate::kubeadm::options::{self, Options};
-use crate::kubeadm::patches::Patches;
+use crate::kubeadm::edits::addon_objects::{self, AddonEdits, AddonSources};
+use crate::kubeadm::options::{self, KubeadmOptions};
+use crate::kubeadm::patches::KubeadmPatches;
 use crate::kubeadm::{ask_kubeadm, edits, registry, set_version};
 use crate::release::numbers;
 use crate::verb::Result;
@@ -29,7 +29,7 @@ const DEFAULT_REGISTRIES: [&str; 2] = ["registry.k8s.io/", "k8s.gcr.io/"];
 pub(crate) struct EditedAddon {
     name: &'static str,
     to: Version,
-    edits: Edits,
+    edits: AddonEdits,
     /// The image that it runs.
     image: String,
     /// The image that kubeadm would give it, according to kup's tables.
@@ -42,13 +42,13 @@ pub(crate) async fn find(
     cx: &Context,
     host: &Host,
     to: &Version,
-    options: &Options,
+    options: &KubeadmOptions,
 ) -> Result<Vec<EditedAddon>> {
     let kube = api::client(&cx.ports)?;
     let cluster = CLUSTER.read(&kube).await?.value;
     let patches = match &options.patches {
-        Some(directory) => Patches::read(host, directory).await?.unwrap_or_default(),
-        None => Patches::default(),
+        Some(directory) => KubeadmPatches::read(host, directory).await?.unwrap_or_default(),
+        None => KubeadmPatches::default(),
     };
 
     let mut edited = Vec::new();
@@ -65,7 +65,7 @@ pub(crate) async fn find(
 
         let patch_target = (to.minor >= since).then_some(target);
         let sources =
-            Sources { cluster: &cluster, patches: &patches, patch_target, inventory: &cx.inventory };
+            AddonSources { cluster: &cluster, patches: &patches, patch_target, inventory: &cx.inventory };
         let edits = addon_objects::read(&kube, name, &sources).await?;
         let new_image = edits.patched_image.clone().unwrap_or(new_image);
         let image = addons::image(name, &pods).unwrap_or(&new_image).to_string();
@@ -79,7 +79,12 @@ pub(crate) async fn find(
 }
 
 /// Lets kubeadm skip the add-ons whose edits kup keeps, and fails for an edit that would be lost.
-pub(super) async fn keep(cx: &Context, host: &Host, to: &Version, options: &mut Options) -> Result<()> {
+pub(super) async fn keep(
+    cx: &Context,
+    host: &Host,
+    to: &Version,
+    options: &mut KubeadmOptions,
+) -> Result<()> {
     let edited = find(cx, host, to, options).await?;
     edits::refuse_losses(cx, edited.iter().flat_map(EditedAddon::losses).collect())?;
     for addon in edited.iter().filter(|addon| addon.is_kept()) {
@@ -90,7 +95,12 @@ pub(super) async fn keep(cx: &Context, host: &Host, to: &Version, options: &mut 
 
 /// Gives the kept add-ons their new images, after kubeadm has upgraded the last control plane node. kube-proxy comes last,
 /// because its version tells a later attempt that this work is unfinished.
-pub(super) async fn upgrade_images(cx: &Context, host: &Host, to: &Version, options: &Options) -> Result<()> {
+pub(super) async fn upgrade_images(
+    cx: &Context,
+    host: &Host,
+    to: &Version,
+    options: &KubeadmOptions,
+) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     for addon in find(cx, host, to, options).await?.into_iter().filter(EditedAddon::is_kept) {
         // The tables may not know the CoreDNS of a new patch release.
@@ -217,7 +227,7 @@ mod tests {
     async fn is_skipped(fixture: Fixture, to: &str, args: &[(&str, &str)]) -> Result<bool, String> {
         let args = Vec::from_iter(args.iter().map(|(name, value)| (*name, Value::Text((*value).into()))));
         let cx = fixture.step(&args);
-        let mut options = Options::of(&cx).unwrap();
+        let mut options = KubeadmOptions::of(&cx).unwrap();
         let kept = keep(&cx, &Host::of(&cx).unwrap(), &to.parse().unwrap(), &mut options).await;
         kept.map(|()| options.skips("addon/coredns")).map_err(|failure| failure.message)
     }

@@ -15,8 +15,8 @@ use crate::args::{self, KubeadmUpgradeArgs, VerbArgs};
 use crate::components::component::SERVER;
 use crate::host::quote::in_one_shell;
 use crate::host::{Host, background};
-use crate::kubeadm::options::{KEEP_ETCD, Options};
-use crate::kubeadm::patches::Patches;
+use crate::kubeadm::options::{KEEP_ETCD, KubeadmOptions};
+use crate::kubeadm::patches::KubeadmPatches;
 use crate::kubeadm::upgrade::graceful_shutdown::ServerChange;
 use crate::kubeadm::{etcd_servers, expected_pod};
 use crate::node::service::member_list::{self, PATCHES};
@@ -48,7 +48,7 @@ pub(crate) async fn is_unfinished(host: &Host) -> Result<bool> {
 }
 
 /// Returns whether the list saves time on a host, and replaces no choice of the user.
-async fn wants_list(cx: &Context, host: &Host, options: &Options, cluster: &Json) -> Result<bool> {
+async fn wants_list(cx: &Context, host: &Host, options: &KubeadmOptions, cluster: &Json) -> Result<bool> {
     let is_local = is_stacked(host) && !cluster["etcd"]["external"].is_object();
     if !KubeadmUpgradeArgs::of(cx)?.lists_members || !is_local || is_configured(cluster) {
         return Ok(false);
@@ -63,7 +63,7 @@ async fn wants_list(cx: &Context, host: &Host, options: &Options, cluster: &Json
     }
 
     let Some(folder) = &options.patches else { return Ok(true) };
-    let patches = Patches::read(host, folder).await?;
+    let patches = KubeadmPatches::read(host, folder).await?;
     Ok(patches.is_some_and(|patches| !patches.sets_flag(SERVER, etcd_servers::FLAG)))
 }
 
@@ -71,7 +71,7 @@ async fn wants_list(cx: &Context, host: &Host, options: &Options, cluster: &Json
 pub(crate) async fn command(
     cx: &Context,
     host: &Host,
-    options: &Options,
+    options: &KubeadmOptions,
     cluster: &Json,
     mut upgrade: Vec<String>,
 ) -> Result<Command> {
@@ -113,7 +113,7 @@ pub(crate) async fn command(
 }
 
 /// Writes the patch that adds a flag to the API server. Returns the commands that put the user's patches next to it.
-async fn prepare_patches(host: &Host, options: &Options, flag: &str) -> Result<Vec<Vec<String>>> {
+async fn prepare_patches(host: &Host, options: &KubeadmOptions, flag: &str) -> Result<Vec<Vec<String>>> {
     let patch = json!([{ "op": "add", "path": "/spec/containers/0/command/-", "value": flag }]);
     host.make_folder(background::FOLDER).await?;
     host.make_folder(PATCHES).await?;

@@ -22,21 +22,21 @@ use crate::finding::IMAGE_REGISTRY;
 use crate::host::{Host, background};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::registry;
-use crate::kubeadm::upgrade::{ServerPod, download_images};
+use crate::kubeadm::upgrade::{ControlPlanePod, download_images};
 use crate::verb::{Result, done, needs, needs_with, pending, with_fields};
 use crate::{api, args, document, handle, release};
 
 const ETCD: &str = "etcd";
 
 /// The member of a node, as its manifest describes it.
-struct Member {
+struct MemberManifest {
     manifest: String,
     image: String,
     release: Version,
 }
 
-impl Member {
-    async fn read(host: &Host) -> Result<Member> {
+impl MemberManifest {
+    async fn read(host: &Host) -> Result<MemberManifest> {
         let manifest = manifest::read(host, ETCD).await?;
         let pod = document::object(&manifest).unwrap_or_default();
         let containers = pod["spec"]["containers"].as_array().cloned().unwrap_or_default();
@@ -48,7 +48,7 @@ impl Member {
             let hint = format!("remove `{SETTING}`, and change the image manually");
             return Err(Failure::last(text).with_hint(hint).for_certain());
         };
-        Ok(Member { image: image.to_string(), release, manifest })
+        Ok(MemberManifest { image: image.to_string(), release, manifest })
     }
 
     /// Returns the images of the patches that are newer than the member. Each upgrade on the way can need one.
@@ -96,7 +96,7 @@ fn due<'p>(patches: &'p [Version], now: &Version, before: &Version, is_last: boo
 }
 
 /// Returns the release that a member has at the time of its step. In a plan, earlier upgrades can still come.
-fn expected(cx: &Context, member: &Member, before: &Version) -> Version {
+fn expected(cx: &Context, member: &MemberManifest, before: &Version) -> Version {
     let now = member.release.clone();
     let Some(cluster) = cx.inventory.version.as_ref().filter(|_| cx.is_plan()) else { return now };
     let stops = release::stops(&cx.inventory.stops, cluster, before);
@@ -120,7 +120,7 @@ pub(super) async fn check(cx: &Context) -> Result<Note> {
     let mut all: Vec<String> = Vec::new();
     for node in nodes {
         let host = Host::named(cx, node);
-        let member = Member::read(&host).await?;
+        let member = MemberManifest::read(&host).await?;
         refuse_unused(cx, &patches, &member.release, &to)?;
 
         let mut images = member.later_images(&patches);
@@ -176,7 +176,7 @@ pub(super) struct DownloadPatch;
 
 impl DownloadPatch {
     async fn wanted(cx: &Context, host: &Host) -> Result<Vec<String>> {
-        Ok(Member::read(host).await?.later_images(&patches(cx)))
+        Ok(MemberManifest::read(host).await?.later_images(&patches(cx)))
     }
 
     /// Returns the images that a node lacks. Without crictl, its kubelet pulls them.
@@ -223,7 +223,7 @@ pub(super) struct PatchMember;
 
 impl PatchMember {
     /// Returns the release that the member has at the time of the step, and its patch.
-    fn releases(cx: &Context, member: &Member) -> Result<(Version, Option<Version>)> {
+    fn releases(cx: &Context, member: &MemberManifest) -> Result<(Version, Option<Version>)> {
         let before = args::version(cx, "before")?;
         let now = expected(cx, member, &before);
         let patch = due(&patches(cx), &now, &before, args::is_true(cx, "last")).cloned();
@@ -254,7 +254,7 @@ struct Images {
     new: String,
 }
 
-fn runs(pod: &ServerPod, release: &Version) -> bool {
+fn runs(pod: &ControlPlanePod, release: &Version) -> bool {
     pod.version.as_ref().is_some_and(|version| version.release() == *release)
 }
 
@@ -262,7 +262,7 @@ fn runs(pod: &ServerPod, release: &Version) -> bool {
 impl Action for PatchMember {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
-        let member = Member::read(&host).await?;
+        let member = MemberManifest::read(&host).await?;
         let (now, patch) = PatchMember::releases(cx, &member)?;
         let Some(patch) = patch else { return Ok(done(format!("etcd {} needs no patch", now.bare()))) };
 
@@ -280,7 +280,7 @@ impl Action for PatchMember {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let member = Member::read(&host).await?;
+        let member = MemberManifest::read(&host).await?;
         let (_, Some(patch)) = PatchMember::releases(cx, &member)? else {
             return Ok(Progress::Done(Value::None));
         };
@@ -319,7 +319,7 @@ impl Action for PatchMember {
         let Images { old, new } = handle::read(before)?;
         let Some(release) = release_of(&old) else { return Ok(()) };
         let host = Host::of(cx)?;
-        let member = Member::read(&host).await?;
+        let member = MemberManifest::read(&host).await?;
 
         if member.image == new {
             member.set_image(&host, &old).await?;

@@ -14,10 +14,10 @@ use crate::components::shutdown::{DELAY, WATCHES};
 use crate::components::yaml::yaml;
 use crate::host::{Host, facts, flags};
 use crate::kubeadm::etcd_servers::FLAG as MEMBERS;
-use crate::kubeadm::expected_pod::{self, PodFlags};
+use crate::kubeadm::expected_pod::{self, PodSettings};
 use crate::kubeadm::manifest;
-use crate::kubeadm::options::Options;
-use crate::kubeadm::patches::Patches;
+use crate::kubeadm::options::KubeadmOptions;
+use crate::kubeadm::patches::KubeadmPatches;
 use crate::verb::Result;
 use crate::{api, document};
 
@@ -33,7 +33,7 @@ fn unset(cx: &Context, cluster: &Json) -> Vec<&'static str> {
 }
 
 /// Returns the names of the flags that `graceful_shutdown=true` adds: those that no patch of any node sets either.
-async fn to_add(cx: &Context, options: &Options, cluster: &Json) -> Result<Vec<&'static str>> {
+async fn to_add(cx: &Context, options: &KubeadmOptions, cluster: &Json) -> Result<Vec<&'static str>> {
     let mut names = unset(cx, cluster);
     for node in facts::control_planes(cx) {
         if names.is_empty() {
@@ -53,13 +53,13 @@ async fn to_add(cx: &Context, options: &Options, cluster: &Json) -> Result<Vec<&
     Ok(names)
 }
 
-async fn patches_of(host: &Host, options: &Options) -> Result<Patches> {
-    let Some(folder) = &options.patches else { return Ok(Patches::default()) };
-    Ok(Patches::read(host, folder).await?.unwrap_or_default())
+async fn patches_of(host: &Host, options: &KubeadmOptions) -> Result<KubeadmPatches> {
+    let Some(folder) = &options.patches else { return Ok(KubeadmPatches::default()) };
+    Ok(KubeadmPatches::read(host, folder).await?.unwrap_or_default())
 }
 
 /// Returns the note of a plan: the offer of the setting, or what it adds.
-pub(crate) async fn note(cx: &Context, options: &Options, cluster: &Json) -> Result<Option<String>> {
+pub(crate) async fn note(cx: &Context, options: &KubeadmOptions, cluster: &Json) -> Result<Option<String>> {
     if options.graceful_shutdown {
         let names = to_add(cx, options, cluster).await?;
         let flags: Vec<String> = names.iter().map(|name| format!("--{name}")).collect();
@@ -78,7 +78,7 @@ pub(crate) async fn note(cx: &Context, options: &Options, cluster: &Json) -> Res
 }
 
 /// Adds the flags to the ClusterConfiguration. The next `kubeadm upgrade` of each node puts them into effect.
-pub(crate) async fn configure(cx: &Context, options: &Options) -> Result<()> {
+pub(crate) async fn configure(cx: &Context, options: &KubeadmOptions) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     let mut kept = CLUSTER.read(&kube).await?;
     let names = to_add(cx, options, &kept.value).await?;
@@ -96,12 +96,12 @@ pub(crate) async fn configure(cx: &Context, options: &Options) -> Result<()> {
 
 /// The API server of a node as it is, and as kubeadm will write it.
 pub(crate) struct ServerChange {
-    now: PodFlags,
-    then: PodFlags,
+    now: PodSettings,
+    then: PodSettings,
 }
 
 impl ServerChange {
-    pub(crate) async fn of(host: &Host, options: &Options, cluster: &Json) -> Result<ServerChange> {
+    pub(crate) async fn of(host: &Host, options: &KubeadmOptions, cluster: &Json) -> Result<ServerChange> {
         let pod = document::object(&manifest::read(host, SERVER).await?).unwrap_or_default();
         let patches = patches_of(host, options).await?;
         let then = expected_pod::after_upgrade(SERVER, &pod, cluster, &patches).map_err(Failure::last)?;
@@ -110,8 +110,9 @@ impl ServerChange {
 
     /// Returns whether the server uses only one member of etcd now, and will use several.
     pub(crate) fn gains_members(&self) -> bool {
-        let members =
-            |all: &PodFlags| all.get(&format!("--{MEMBERS}")).map_or(0, |list| flags::listed(list).count());
+        let members = |all: &PodSettings| {
+            all.get(&format!("--{MEMBERS}")).map_or(0, |list| flags::listed(list).count())
+        };
         members(&self.now) == 1 && members(&self.then) > 1
     }
 
@@ -121,7 +122,12 @@ impl ServerChange {
 }
 
 /// Returns whether the cluster or a node still lacks a flag that `graceful_shutdown=true` adds.
-pub(crate) async fn is_missing(cx: &Context, host: &Host, options: &Options, cluster: &Json) -> Result<bool> {
+pub(crate) async fn is_missing(
+    cx: &Context,
+    host: &Host,
+    options: &KubeadmOptions,
+    cluster: &Json,
+) -> Result<bool> {
     Ok(!to_add(cx, options, cluster).await?.is_empty()
         || !ServerChange::of(host, options, cluster).await?.has_flags())
 }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use dsl::value::{Minor, Value, Version};
-use engine::problem::{Advice, Class, Failure, Remedy, RootCause};
+use engine::problem::{Advice, Failure, FailureClass, Remedy, RootCause};
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Context, Progress, Verb, verb};
 use runtime::failed_read::{OrLog, retried};
@@ -14,11 +14,11 @@ use crate::args::{KubeadmApplyArgs, VerbArgs};
 use crate::checks::check;
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::cluster::EtcdClient;
-use crate::host::background::{self, Unit};
+use crate::host::background::{self, UnitState};
 use crate::host::log_cause::{decisive_line, quoted};
 use crate::host::{Host, failure, pod_log, unit_log};
 use crate::kubeadm::edits::{flags_file, kubelet_configuration};
-use crate::kubeadm::options::{self, Options, UpgradeCommand};
+use crate::kubeadm::options::{self, KubeadmOptions, UpgradeCommand};
 use crate::kubeadm::warnings::{self, KeepWarnings};
 use crate::kubeadm::{emulation, installer};
 use crate::node::service::closed_port::{self, ClosedPort};
@@ -79,7 +79,7 @@ pub(super) fn verbs() -> Vec<Verb> {
 const MOST_ATTEMPTS: u32 = 16;
 
 /// A static pod of a control plane node.
-pub(crate) struct ServerPod {
+pub(crate) struct ControlPlanePod {
     /// The name of the component, e.g. `kube-apiserver`.
     pub(crate) name: String,
     /// The node on which it runs.
@@ -95,10 +95,10 @@ pub(crate) struct ServerPod {
 }
 
 /// Returns the static pods of all control plane nodes.
-pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<ServerPod>> {
+pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<ControlPlanePod>> {
     let component = |pod: &Pod| {
         let name = api::component(pod)?;
-        Some(ServerPod {
+        Some(ControlPlanePod {
             name: name.to_string(),
             node: api::node_name(pod).map(str::to_string),
             version: api::image_version(pod, name),
@@ -111,7 +111,7 @@ pub(crate) async fn static_pods(kube: &kube::Client) -> Result<Vec<ServerPod>> {
 }
 
 /// Returns the static pods of a node.
-pub(crate) async fn components(kube: &kube::Client, node: &str) -> Result<Vec<ServerPod>> {
+pub(crate) async fn components(kube: &kube::Client, node: &str) -> Result<Vec<ControlPlanePod>> {
     Ok(static_pods(kube).await?.into_iter().filter(|pod| pod.node.as_deref() == Some(node)).collect())
 }
 
@@ -122,7 +122,7 @@ pub(crate) async fn lacks(
     cx: &Context,
     host: &Host,
     target: &Version,
-    options: &Options,
+    options: &KubeadmOptions,
 ) -> Result<Option<String>> {
     match node_lacks(cx, host, target, options).await? {
         None => old_proxy(&api::client(&cx.ports)?, &host.name, target, options).await,
@@ -135,7 +135,7 @@ pub(super) async fn node_lacks(
     cx: &Context,
     host: &Host,
     target: &Version,
-    options: &Options,
+    options: &KubeadmOptions,
 ) -> Result<Option<String>> {
     let kube = api::client(&cx.ports)?;
     if let Some(lacks) = pods_lack(&kube, &host.name, target, options).await? {
@@ -158,20 +158,22 @@ async fn pods_lack(
     kube: &kube::Client,
     node: &str,
     target: &Version,
-    options: &Options,
+    options: &KubeadmOptions,
 ) -> Result<Option<String>> {
     let components = components(kube, node).await?;
     for name in VERSIONED {
         let lacks = match components.iter().find(|component| component.name == name) {
             None => format!("no {name}"),
-            Some(ServerPod { version: None, .. }) => format!("{name} with a custom image"),
-            Some(ServerPod { version: Some(other), .. }) if other != target => {
+            Some(ControlPlanePod { version: None, .. }) => format!("{name} with a custom image"),
+            Some(ControlPlanePod { version: Some(other), .. }) if other != target => {
                 format!("{name} {other}")
             }
-            Some(ServerPod { emulates: Some(old), .. }) if !options.emulate && *old < target.minor() => {
+            Some(ControlPlanePod { emulates: Some(old), .. })
+                if !options.emulate && *old < target.minor() =>
+            {
                 format!("{name} emulating {old}")
             }
-            Some(ServerPod { ready: false, .. }) => format!("{name} is not Ready"),
+            Some(ControlPlanePod { ready: false, .. }) => format!("{name} is not Ready"),
             Some(_) => continue,
         };
         return Ok(Some(lacks));
@@ -187,7 +189,7 @@ async fn old_proxy(
     kube: &kube::Client,
     node: &str,
     target: &Version,
-    options: &Options,
+    options: &KubeadmOptions,
 ) -> Result<Option<String>> {
     if !options.skips(PROXY_PHASE)
         && is_last(kube, node, target).await?
@@ -203,8 +205,8 @@ async fn old_proxy(
 /// Returns whether the apiservers of all other nodes run the target version.
 async fn is_last(kube: &kube::Client, node: &str, target: &Version) -> Result<bool> {
     let is_other_server =
-        |pod: &&ServerPod| pod.name == "kube-apiserver" && pod.node.as_deref() != Some(node);
-    let is_upgraded = |pod: &ServerPod| {
+        |pod: &&ControlPlanePod| pod.name == "kube-apiserver" && pod.node.as_deref() != Some(node);
+    let is_upgraded = |pod: &ControlPlanePod| {
         pod.version.as_ref() == Some(target) && pod.emulates.is_none_or(|old| old >= target.minor())
     };
     Ok(static_pods(kube).await?.iter().filter(is_other_server).all(is_upgraded))
@@ -217,7 +219,7 @@ pub(crate) async fn prepare(
     cx: &Context,
     host: &Host,
     target: &Version,
-    options: &mut Options,
+    options: &mut KubeadmOptions,
 ) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     emulation::configure(&kube, options.emulate.then(|| emulation::before(target)), &cx.run_id).await?;
@@ -236,7 +238,7 @@ pub(crate) async fn prepare(
 
 /// Ends the upgrade of a control plane node with what kubeadm has left out.
 async fn finish(cx: &Context, host: &Host) -> Result<()> {
-    let options = Options::of(cx)?;
+    let options = KubeadmOptions::of(cx)?;
     if !host.is_control_plane() || options.emulate {
         return Ok(());
     }
@@ -292,7 +294,7 @@ impl UpgradeCommand {
         cx: &Context,
         host: &Host,
         target: &Version,
-        options: &Options,
+        options: &KubeadmOptions,
         words: Vec<String>,
     ) -> Result<Progress> {
         if !options.skips("kubelet-config") {
@@ -337,13 +339,13 @@ impl UpgradeCommand {
         }
 
         let unit = background::poll(cx, host, handle, what).await;
-        let handle = &closed_port::verify_open(host, handle, matches!(unit, Ok(Unit::Ended(_)))).await?;
+        let handle = &closed_port::verify_open(host, handle, matches!(unit, Ok(UnitState::Ended(_)))).await?;
         match unit {
-            Ok(Unit::Ended(output)) if output.ok() => {
+            Ok(UnitState::Ended(output)) if output.ok() => {
                 finish(cx, host).await?;
                 Ok(warnings::add(new_pods::poll(cx, host, handle, result).await?, warnings::of(cx, output)))
             }
-            Ok(Unit::Ended(output)) => {
+            Ok(UnitState::Ended(output)) => {
                 // The cause is truncated, so it is masked before.
                 let masked = cx.secrets.mask_output(output.clone());
                 let failure = with_cause(failure::classify_work(what, &output), what, &masked);
@@ -358,8 +360,8 @@ impl UpgradeCommand {
                 let again = is_preflight(&said) || is_repeatable(&said);
                 Err(if again { failure } else { at_most_one_rerun(cx, host, self, failure) })
             }
-            Ok(Unit::Away) => Ok(background::pending(cx, handle, host, what, &Unit::Away)),
-            Ok(unit @ Unit::Runs(_)) => {
+            Ok(UnitState::Away) => Ok(background::pending(cx, handle, host, what, &UnitState::Away)),
+            Ok(unit @ UnitState::Runs(_)) => {
                 let handle = old_server::end_if_closed(cx, host, handle).await;
                 Ok(background::pending(cx, &handle, host, what, &unit))
             }
@@ -373,7 +375,7 @@ pub(crate) async fn wait_for_end(cx: &Context, host: &Host) -> Result<()> {
     // An undo does not know the number of the attempt.
     let all = Context { attempt: MOST_ATTEMPTS, ..cx.clone() };
     let Some(handle) = background::find(&all, host).await? else { return Ok(()) };
-    while !matches!(background::poll(cx, host, &handle, "`kubeadm upgrade`").await?, Unit::Ended(_)) {
+    while !matches!(background::poll(cx, host, &handle, "`kubeadm upgrade`").await?, UnitState::Ended(_)) {
         cx.ports.clock.sleep(Duration::from_secs(2)).await;
     }
     Ok(())
@@ -419,7 +421,7 @@ async fn with_etcd_log(host: &Host, failure: Failure, said: &str) -> Failure {
     let found = found.or_log().map(|output| output.stdout).unwrap_or_default();
     if let Some(known) = failure::known(&found) {
         // kubeadm would stop etcd for some minutes again, and fail in the same way.
-        let class = if known.class == Class::Final { Class::Final } else { failure.class };
+        let class = if known.class == FailureClass::Final { FailureClass::Final } else { failure.class };
         return Failure { class, ..failure }
             .because(known.message.as_str())
             .because(quoted(decisive_line(&found)))
@@ -465,11 +467,11 @@ fn is_repeatable(said: &str) -> bool {
 /// its preflight. After that, the user decides whether to continue.
 fn at_most_one_rerun(cx: &Context, host: &Host, upgrade: UpgradeCommand, failure: Failure) -> Failure {
     let is_control_plane = upgrade == UpgradeCommand::Apply || host.is_control_plane();
-    if !is_control_plane || cx.attempt == 1 || failure.class == Class::Final {
+    if !is_control_plane || cx.attempt == 1 || failure.class == FailureClass::Final {
         return failure;
     }
     let hint = Advice::join([&failure.hint, &"kup retries kubeadm only once".into()]);
-    Failure { class: Class::Final, hint, ..failure }
+    Failure { class: FailureClass::Final, hint, ..failure }
 }
 
 /// Adds the cause to the message if the table of failures has no entry for the output.

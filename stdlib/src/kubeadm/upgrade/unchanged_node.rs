@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::{VERSIONED, etcd_last};
 use crate::components::configuration::CLUSTER;
 use crate::host::{Host, background, hash};
-use crate::kubeadm::options::Options;
+use crate::kubeadm::options::KubeadmOptions;
 use crate::kubeadm::{manifest, restore_static_pods};
 use crate::verb::Result;
 use crate::{api, handle};
@@ -28,7 +28,7 @@ struct Handle {
 /// Runs the `start` of a step, and keeps the earlier fingerprint in its handle.
 pub(super) async fn around(cx: &Context, start: impl Future<Output = Result<Progress>>) -> Result<Progress> {
     let host = Host::of_any(cx)?;
-    let options = Options::of(cx)?;
+    let options = KubeadmOptions::of(cx)?;
     let can_tell = host.is_control_plane() && !options.emulate && !options.skips("control-plane");
     if !can_tell || host.read(etcd_last::MARK).await.or_log() != Some(None) {
         return start.await;

@@ -9,7 +9,7 @@ use runtime::download::Download;
 
 use crate::components::configuration::CLUSTER;
 use crate::host::{Host, background};
-use crate::kubeadm::options::{Options, UpgradeCommand};
+use crate::kubeadm::options::{KubeadmOptions, UpgradeCommand};
 use crate::kubeadm::restore_static_pods;
 use crate::kubeadm::upgrade::{self, download_images, unchanged_node};
 use crate::verb::{Result, done, needs_with, with_fields};
@@ -30,7 +30,7 @@ impl Action for KubeadmApply {
         let target = args::version(cx, "to")?;
         let kube = api::client(&cx.ports)?;
         let host = Host::of(cx)?;
-        let options = Options::of(cx)?;
+        let options = KubeadmOptions::of(cx)?;
         options.words(UpgradeCommand::Apply, target.minor())?;
         let configured = upgrade::configured(&kube).await?;
         let now = match configured == target {
@@ -83,7 +83,7 @@ async fn begin(cx: &Context, before: &Value) -> Result<Progress> {
     let target = args::version(cx, "to")?;
     let host = Host::of(cx)?;
     upgrade::fits(&host, &target).await?;
-    let mut options = Options::of(cx)?;
+    let mut options = KubeadmOptions::of(cx)?;
     upgrade::prepare(cx, &host, &target, &mut options).await?;
     if check::is_outside_of_node(before) {
         options.spared.extend(KUBELET_PHASES.map(String::from));
@@ -97,7 +97,12 @@ async fn begin(cx: &Context, before: &Value) -> Result<Progress> {
 }
 
 /// Returns whether the static pods and the kubelet of a node are upgraded, so that only kube-proxy can be old.
-async fn has_upgraded_node(cx: &Context, host: &Host, target: &Version, options: &Options) -> Result<bool> {
+async fn has_upgraded_node(
+    cx: &Context,
+    host: &Host,
+    target: &Version,
+    options: &KubeadmOptions,
+) -> Result<bool> {
     if upgrade::node_lacks(cx, host, target, options).await?.is_some() {
         return Ok(false);
     }
@@ -109,7 +114,7 @@ async fn has_upgraded_node(cx: &Context, host: &Host, target: &Version, options:
 mod tests {
     use std::sync::Arc;
 
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
     use serde_json::json;
 
     use super::*;
@@ -238,12 +243,14 @@ mod tests {
             .says(SHOW, "LoadState=loaded\nActiveState=failed\nSubState=failed\nResult=exit-code\nExecMainCode=1\nExecMainStatus=1\n")
             .file("/run/kup/kup-r1-a2906e1d50-1.err", "error: couldn't upgrade control plane. kubeadm has tried to recover everything into the earlier state. Errors faced: static Pod hash for component etcd on Node n1 did not change after 5m0s\n");
         let failure = perform(&KubeadmApply, &step(&fixture)).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient);
+        assert_eq!(failure.class, FailureClass::Transient);
         assert!(failure.message.ends_with("kubeadm restored the old manifests"), "{}", failure.message);
         let second = SHOW.replace("50-1", "50-2");
         // Both failures have exit code 1. Only the output shows the difference.
         let preflight = "error: error execution phase preflight: [preflight] Some fatal errors occurred:\n\t[ERROR ImagePull]: failed to pull image\n";
-        for (said, class) in [("error: timed out\n", Class::Final), (preflight, Class::Transient)] {
+        for (said, class) in
+            [("error: timed out\n", FailureClass::Final), (preflight, FailureClass::Transient)]
+        {
             let fixture = cluster("v1.33.4", "v1.33.4").says(&second, failed);
             let fixture = fixture.file("/run/kup/kup-r1-a2906e1d50-2.err", said);
             let mut cx = step(&fixture);

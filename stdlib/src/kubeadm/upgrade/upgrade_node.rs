@@ -9,10 +9,10 @@ use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 
 use crate::api;
-use crate::components::settings::Kubelet;
+use crate::components::settings::KubeletSettings;
 use crate::host::{Host, background, windows};
 use crate::kubeadm::kubelet_files::{CONFIG, KubeletFiles};
-use crate::kubeadm::options::{Options, UpgradeCommand};
+use crate::kubeadm::options::{KubeadmOptions, UpgradeCommand};
 use crate::kubeadm::{emulation, patches, restore_static_pods, upgrade};
 use crate::release::removed_flags;
 use crate::verb::{Result, done, needs, needs_with};
@@ -28,7 +28,7 @@ impl Action for KubeadmNode {
         let kube = api::client(&cx.ports)?;
         let host = Host::of_any(cx)?;
         let target = upgrade::configured(&kube).await?;
-        let options = Options::of(cx)?;
+        let options = KubeadmOptions::of(cx)?;
         options.words(UpgradeCommand::Node, target.minor())?;
         if host.is_control_plane() {
             return Ok(match upgrade::lacks(cx, &host, &target, &options).await? {
@@ -106,7 +106,7 @@ async fn begin(cx: &Context) -> Result<Progress> {
     let kube = api::client(&cx.ports)?;
     let host = Host::of_any(cx)?;
     let target = upgrade::configured(&kube).await?;
-    let mut options = Options::of(cx)?;
+    let mut options = KubeadmOptions::of(cx)?;
     if host.is_control_plane() {
         upgrade::prepare(cx, &host, &target, &mut options).await?;
     } else {
@@ -126,7 +126,7 @@ async fn begin(cx: &Context) -> Result<Progress> {
 async fn refuse_left_flags(cx: &Context, host: &Host, target: &Version) -> Result<()> {
     let skips = |node: &&Node| node.kubelet.as_ref().is_some_and(|old| old.minor + 1 < target.minor);
     let Some(node) = host.node.as_deref().filter(skips) else { return Ok(()) };
-    let kubelet = Kubelet::read(cx, node, Vec::new()).await?;
+    let kubelet = KubeletSettings::read(cx, node, Vec::new()).await?;
     for source in kubelet.sources.iter().filter(|source| source.is_kubeadms) {
         for name in source.flags.keys() {
             if let Some(minor) = removed_flags::taken_out_by(name).filter(|minor| *minor < target.minor()) {
@@ -147,7 +147,7 @@ fn config(host: &Host) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
     use serde_json::json;
 
     use super::*;
@@ -229,7 +229,7 @@ mod tests {
             .says(SHOW, "LoadState=loaded\nActiveState=failed\nSubState=failed\nResult=exit-code\nExecMainCode=1\nExecMainStatus=1\n")
             .file("/run/kup/kup-r1-a2906e1d50-1.err", "error: configmaps \"kubelet-config\" is forbidden: User \"system:node:n1\" cannot get resource\n");
         let failure = perform(&KubeadmNode, &fixture.step(&[])).await.unwrap_err();
-        assert_eq!(failure.class, Class::Transient);
+        assert_eq!(failure.class, FailureClass::Transient);
     }
 
     #[tokio::test]

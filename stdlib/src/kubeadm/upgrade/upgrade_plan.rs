@@ -10,7 +10,7 @@ use runtime::port::Command;
 use serde::Deserialize;
 
 use crate::host::{Host, failure};
-use crate::kubeadm::options::Options;
+use crate::kubeadm::options::KubeadmOptions;
 use crate::kubeadm::upgrade::addons;
 use crate::kubeadm::warnings;
 use crate::verb::{Result, needs};
@@ -27,7 +27,7 @@ impl Action for KubeadmPlan {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let to = args::version(cx, "to")?;
         let host = Host::of(cx)?;
-        let mut options = Options::of(cx)?;
+        let mut options = KubeadmOptions::of(cx)?;
         addons::spare(&api::client(&cx.ports)?, &to, &mut options).await?;
 
         let argv = ["kubeadm", "upgrade", "plan", &to.to_string(), "-o", "json"].map(str::to_string);
@@ -100,7 +100,7 @@ struct ConfigVersion {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
@@ -136,7 +136,7 @@ mod tests {
         let said = r#"{"configVersions":[{"group":"kubeproxy.config.k8s.io","currentVersion":"v1alpha1","preferredVersion":"v1","manualUpgradeRequired":true}]}"#;
         let failure =
             perform(&KubeadmPlan, &Fixture::default().says(PLAN, said).step(&[to()])).await.unwrap_err();
-        assert_eq!(failure.class, Class::Final);
+        assert_eq!(failure.class, FailureClass::Final);
         assert_eq!(
             failure.message,
             "a component config needs a manual upgrade: kubeproxy.config.k8s.io from v1alpha1 to v1"
@@ -147,6 +147,9 @@ mod tests {
     async fn a_skipped_minor_is_final() {
         let err = "couldn't upgrade: specified version to upgrade to \"v1.34.4\" is too high; kubeadm can upgrade only 1 minor version at a time";
         let fixture = Fixture::default().ends(PLAN, 1, "", err);
-        assert_eq!(perform(&KubeadmPlan, &fixture.step(&[to()])).await.unwrap_err().class, Class::Final);
+        assert_eq!(
+            perform(&KubeadmPlan, &fixture.step(&[to()])).await.unwrap_err().class,
+            FailureClass::Final
+        );
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::plan::{KEEPS_EMPTYDIRS, Plan, Step};
 use engine::problem::{Failure, named};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -12,18 +12,18 @@ use runtime::pod;
 
 use super::filters::AllowedEvictions;
 use super::pods::DrainedPod;
-use crate::args::{DrainArgs, NodeGroupArgs, Permission, VerbArgs};
+use crate::args::{DrainArgs, EvictionPermission, NodeGroupArgs, VerbArgs};
 use crate::finding::DATA_LOSS;
 use crate::scheduling::{label_selector, selects};
 use crate::verb::Result;
-use crate::workloads::Watch;
+use crate::workloads::WorkloadWatch;
 
 /// A plan expects that a pod of this age or less finishes while its drain waits. Such pods come and go all the time.
 const SHORT_WORK: Duration = Duration::from_secs(15 * 60);
 
 /// The permissions of one drain at one moment.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Permissions {
+pub(crate) struct DrainPermissions {
     allow: AllowedEvictions,
     accepted: Vec<String>,
     job_wait: Option<Duration>,
@@ -43,33 +43,33 @@ pub(crate) struct Permissions {
     pub(super) own: Option<String>,
 }
 
-impl Permissions {
+impl DrainPermissions {
     /// Returns the permissions of a step that is probed, or that runs.
-    pub(crate) fn of(cx: &Context) -> Result<Permissions> {
+    pub(crate) fn of(cx: &Context) -> Result<DrainPermissions> {
         let clock = &cx.ports.clock;
         let run_began = cx.workloads.as_ref().map(|_| clock.wall().saturating_sub(clock.now()));
-        Ok(Permissions {
+        Ok(DrainPermissions {
             run_began,
             protects_jobs: true,
-            outlasted: Watch::of(cx).map(Watch::outlasted_jobs).unwrap_or_default(),
-            ..Permissions::new(&DrainArgs::of(cx)?, cx.accepted.clone(), cx.timeout, clock.wall())?
+            outlasted: WorkloadWatch::of(cx).map(WorkloadWatch::outlasted_jobs).unwrap_or_default(),
+            ..DrainPermissions::new(&DrainArgs::of(cx)?, cx.accepted.clone(), cx.timeout, clock.wall())?
         })
     }
 
     /// Returns the permissions of a step in a plan.
-    pub(crate) fn of_step(plan: &Plan, step: &Step, now: Duration) -> Result<Permissions> {
+    pub(crate) fn of_step(plan: &Plan, step: &Step, now: Duration) -> Result<DrainPermissions> {
         let accepted = plan.accepted_for(step, &[]);
         let drain = DrainArgs::of_planned(step);
-        let permissions = Permissions::new(&drain, accepted, Duration::from_millis(step.timeout), now)?;
+        let permissions = DrainPermissions::new(&drain, accepted, Duration::from_millis(step.timeout), now)?;
         if NodeGroupArgs::is_of(step) {
             return Ok(permissions.without_waits());
         }
-        Ok(Permissions { protects_jobs: step.kind == Kind::Drain, ..permissions })
+        Ok(DrainPermissions { protects_jobs: step.kind == VerbKind::Drain, ..permissions })
     }
 
     /// Returns the same permissions for the drain of a provider, which waits for the end of no pod.
-    pub(super) fn without_waits(self) -> Permissions {
-        Permissions { timeout: Duration::ZERO, protects_jobs: false, ..self }
+    pub(super) fn without_waits(self) -> DrainPermissions {
+        DrainPermissions { timeout: Duration::ZERO, protects_jobs: false, ..self }
     }
 
     /// Returns whether the drain can wait for the end of pods.
@@ -82,10 +82,10 @@ impl Permissions {
         accepted: Vec<String>,
         timeout: Duration,
         now: Duration,
-    ) -> Result<Permissions> {
+    ) -> Result<DrainPermissions> {
         let allow = AllowedEvictions {
-            emptydir: drain.emptydir == Permission::Delete,
-            unmanaged: drain.unmanaged == Permission::Delete,
+            emptydir: drain.emptydir == EvictionPermission::Delete,
+            unmanaged: drain.unmanaged == EvictionPermission::Delete,
         };
 
         let job_selector = match &drain.job_selector {
@@ -95,7 +95,7 @@ impl Permissions {
         let job_wait = drain.job_wait.or(job_selector.as_ref().map(|_| timeout));
 
         let own = pod::uid();
-        Ok(Permissions {
+        Ok(DrainPermissions {
             allow,
             accepted,
             job_wait,
@@ -103,7 +103,7 @@ impl Permissions {
             timeout,
             now,
             own,
-            ..Permissions::default()
+            ..DrainPermissions::default()
         })
     }
 

@@ -10,8 +10,8 @@ use super::pods::{DrainedPod, pods_on};
 use crate::api::{self, ListSource, LiveNode};
 use crate::args::{DrainArgs, VerbArgs};
 use crate::scheduling::{balancers, node_marks};
-use crate::verb::{Result, Trouble};
-use crate::workloads::{Drains, Watch};
+use crate::verb::{HealthProblem, Result};
+use crate::workloads::{SharedDrainState, WorkloadWatch};
 
 /// Marks a node for load balancers and autoscalers. The wait begins if the node has left a load balancer that has an address.
 pub(super) async fn add_marks(
@@ -20,7 +20,7 @@ pub(super) async fn add_marks(
     node: &str,
     work: &mut DrainState,
 ) -> Result<()> {
-    let Some(drains) = Drains::of(cx) else { return Ok(()) };
+    let Some(drains) = SharedDrainState::of(cx) else { return Ok(()) };
     let marks = drains.watch.labels_for(node);
 
     // The request comes first: after a failure, a second try would find the label, and would not wait.
@@ -33,7 +33,8 @@ pub(super) async fn add_marks(
 
 /// Returns whether a drain was interrupted between its cordon and the label for load balancers.
 pub(super) fn lacks_label(cx: &Context, node: &LiveNode) -> bool {
-    let is_wanted = Watch::of(cx).is_some_and(|watch| watch.labels_for(&node.name).contains(api::NO_TRAFFIC));
+    let is_wanted =
+        WorkloadWatch::of(cx).is_some_and(|watch| watch.labels_for(&node.name).contains(api::NO_TRAFFIC));
     is_wanted && node.cordoned_by.is_some() && !node.has_marks.contains(&api::NO_TRAFFIC)
 }
 
@@ -44,7 +45,7 @@ pub(super) async fn leave_late(
     node: &str,
     work: &mut DrainState,
 ) -> Result<()> {
-    let Some(drains) = Drains::of(cx) else { return Ok(()) };
+    let Some(drains) = SharedDrainState::of(cx) else { return Ok(()) };
     let Some(since) = Box::pin(drains.balancers.exclude_during_drain(node)).await? else { return Ok(()) };
 
     work.leaves_balancers = work.leaves_balancers.max(Some(since + DrainArgs::of(cx)?.balancer_wait));
@@ -54,13 +55,13 @@ pub(super) async fn leave_late(
 
 /// Checks that the load balancers can do without an empty node.
 pub(super) async fn check_spare(cx: &Context, node: &str) -> Result<()> {
-    let Some(drains) = Drains::of(cx) else { return Ok(()) };
+    let Some(drains) = SharedDrainState::of(cx) else { return Ok(()) };
     Box::pin(drains.balancers.check_last_serving_node(cx, node)).await
 }
 
 /// Makes the last decision for a drain whose earlier attempt has emptied the node. Such a drain ends with its check.
 pub(super) async fn leave_after_retry(cx: &Context, node: &str) -> Result<()> {
-    let Some(drains) = Drains::of(cx).filter(|_| cx.attempt > 1) else { return Ok(()) };
+    let Some(drains) = SharedDrainState::of(cx).filter(|_| cx.attempt > 1) else { return Ok(()) };
     let Some(since) = Box::pin(drains.balancers.exclude_during_drain(node)).await? else {
         return check_spare(cx, node).await;
     };
@@ -77,7 +78,9 @@ pub(super) async fn delay_pods(
     work: &mut DrainState,
     pods: &[DrainedPod],
 ) -> Result<()> {
-    let (Some(drains), Some(until)) = (Drains::of(cx), work.leaves_balancers) else { return Ok(()) };
+    let (Some(drains), Some(until)) = (SharedDrainState::of(cx), work.leaves_balancers) else {
+        return Ok(());
+    };
     let Some(why) = reason(work, node, cx.ports.clock.wall()) else { return Ok(()) };
 
     let services = drains.balancers.with_address().await?;
@@ -92,7 +95,7 @@ pub(super) async fn delay_pods(
 }
 
 /// Returns why a drain cannot end while the wait lasts.
-pub(super) fn reason(work: &DrainState, node: &str, now: Duration) -> Trouble {
+pub(super) fn reason(work: &DrainState, node: &str, now: Duration) -> HealthProblem {
     let lasts = work.leaves_balancers.is_some_and(|until| now < until);
     lasts.then(|| format!("waiting for load balancers to stop sending traffic to {node}").into())
 }

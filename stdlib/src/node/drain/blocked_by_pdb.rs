@@ -17,7 +17,7 @@ use crate::health::lost_node::NodeAbsence;
 use crate::pod_owner::Workload;
 use crate::scheduling::pdb_operators;
 use crate::scheduling::pdbs::{allow_second_pod, commands, for_the_run, only_bypass, or_bypass, spare_one};
-use crate::verb::{Trouble, first_of, rest_in_parens};
+use crate::verb::{HealthProblem, first_of, rest_in_parens};
 use crate::workloads::lacks_surge;
 use crate::workloads::placement::cordoned_for;
 use crate::workloads::rules::{Pdb, PdbVerdict};
@@ -79,7 +79,7 @@ fn is_starting(cx: &Context, pod: &Pod) -> bool {
 
 /// Returns the pod that cannot be replaced because its node has failed, and what helps. Kubernetes deletes the pods of such a node
 /// after five minutes, but they end only when the node is back, and a StatefulSet waits for this. A ReplicaSet does not wait.
-async fn on_failed_node(cx: &Context, kube: &kube::Client, pods: &[Pod]) -> Trouble {
+async fn on_failed_node(cx: &Context, kube: &kube::Client, pods: &[Pod]) -> HealthProblem {
     let is_replaced =
         |pod: &Pod| pod.metadata.deletion_timestamp.is_some() && api::is_owned_by(pod, "ReplicaSet");
     let sick = pods.iter().filter(|pod| !api::is_finished(pod) && !api::is_ready(pod) && !is_replaced(pod));
@@ -105,7 +105,7 @@ async fn on_sick_pod(
     budget: &PodDisruptionBudget,
     pods: &[Pod],
     cordoned: &[String],
-) -> Trouble {
+) -> HealthProblem {
     let unfinished = pods.iter().filter(|pod| !api::is_finished(pod));
     let sick: Vec<_> =
         unfinished.filter_map(|pod| Some((pod, health::pod::not_ready_anywhere(pod)?))).collect();
@@ -139,7 +139,7 @@ async fn on_sick_pod(
 
 /// Returns a pod that a budget counts as evicted although it is not ending. The API notes an eviction in the budget before it deletes
 /// the pod, and a client that is killed in between leaves this note: `DeletionTimeout` in pkg/controller/disruption/disruption.go.
-fn on_unfinished_eviction(budget: &PodDisruptionBudget, pods: &[Pod]) -> Trouble {
+fn on_unfinished_eviction(budget: &PodDisruptionBudget, pods: &[Pod]) -> HealthProblem {
     let noted = budget.status.as_ref()?.disrupted_pods.as_ref()?;
     let mut living = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let pod = living.find(|pod| noted.contains_key(api::name(&pod.metadata)))?;

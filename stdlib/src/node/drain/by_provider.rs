@@ -4,8 +4,8 @@ use engine::inventory::Node;
 use futures::{StreamExt, TryStreamExt};
 use runtime::action::Context;
 
-use super::allowed_deletions::Permissions;
-use super::emptydir_and_jobs::Losses;
+use super::allowed_deletions::DrainPermissions;
+use super::emptydir_and_jobs::DrainLosses;
 use super::filters::sort_pods;
 use crate::api::{self, ListSource};
 use crate::args::{NodeGroupArgs, VerbArgs};
@@ -29,8 +29,8 @@ pub async fn refuse_losses_in_group(cx: &Context, group: &str) -> Result<()> {
     let reads: Vec<_> = nodes.iter().map(|node| sort_pods(&kube, &node.name, ListSource::Cache)).collect();
     let all: Vec<_> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
 
-    let permissions = Permissions::of(cx)?.without_waits();
-    let mut losses = Losses::default();
+    let permissions = DrainPermissions::of(cx)?.without_waits();
+    let mut losses = DrainLosses::default();
     for (node, pods) in nodes.iter().zip(all) {
         pods.add_losses(&node.name, &permissions, &mut losses);
     }

@@ -7,7 +7,7 @@ use runtime::action::Quarantine;
 use runtime::session::Session;
 use serde_json::json;
 
-use super::evict_request::{self, Evictee, EvictionResult};
+use super::evict_request::{self, EvictionResult, EvictionTarget};
 use crate::api::{self, ListSource};
 use crate::health::{self, unready_pod};
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, cordon_owner};
@@ -94,7 +94,7 @@ fn can_start_elsewhere(pod: &Pod) -> bool {
 /// Evicts a pod, and returns whether the API has accepted this. No disruption budget holds a pod that is `Pending`
 /// (kubernetes: pkg/registry/core/pod/storage/eviction.go).
 async fn evict(kube: &kube::Client, pod: &Pod) -> bool {
-    let target = Evictee {
+    let target = EvictionTarget {
         uid: pod.metadata.uid.clone().unwrap_or_default(),
         namespace: api::namespace(&pod.metadata).to_string(),
         name: api::name(&pod.metadata).to_string(),

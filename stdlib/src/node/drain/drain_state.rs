@@ -7,7 +7,7 @@ use dsl::value::Value;
 use engine::problem::{Advice, Failure, Reason, Remedy};
 use serde_json::json;
 
-use super::evict_request::Evictee;
+use super::evict_request::EvictionTarget;
 use super::pods::DrainedPod;
 use crate::verb::{Result, count, number, read_text, read_texts, record, texts};
 
@@ -43,7 +43,7 @@ pub(crate) struct DrainState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PodToEvict {
     /// The identity of the pod.
-    pub(crate) target: Evictee,
+    pub(crate) target: EvictionTarget,
     /// Whether the API accepted the eviction.
     pub(crate) evicted: bool,
     /// The time of the next request, since the Unix epoch.
@@ -88,7 +88,7 @@ impl DrainState {
     pub(crate) fn to_value(&self) -> Value {
         // A record for each pod would need several times the memory, and a large cluster has very many pods.
         let pod = |PodToEvict { target, evicted, retry, why }: &PodToEvict| {
-            let Evictee { uid, namespace, name } = target;
+            let EvictionTarget { uid, namespace, name } = target;
             let text = |why: &str| format!("{namespace}/{name}/{uid}/{evicted}/{}/{why}", retry.as_millis());
             let parts: Vec<String> = why.parts().into_iter().map(str::to_string).collect();
             if why.cause.is_none() && why.advice.is_none() && parts.len() < 2 {
@@ -167,7 +167,7 @@ fn pod_of_text(text: &str) -> Option<PodToEvict> {
     let parts: Vec<&str> = text.splitn(6, '/').collect();
     let [namespace, name, uid, evicted, retry, why] = parts[..] else { return None };
     Some(PodToEvict {
-        target: Evictee { uid: uid.into(), namespace: namespace.into(), name: name.into() },
+        target: EvictionTarget { uid: uid.into(), namespace: namespace.into(), name: name.into() },
         evicted: evicted == "true",
         retry: Duration::from_millis(retry.parse().ok()?),
         why: why.into(),
@@ -182,7 +182,8 @@ mod tests {
     use crate::verb::with_fields;
 
     fn state() -> DrainState {
-        let target = |name: &str| Evictee { uid: "u-1".into(), namespace: "shop".into(), name: name.into() };
+        let target =
+            |name: &str| EvictionTarget { uid: "u-1".into(), namespace: "shop".into(), name: name.into() };
         let pod = |name: &str| DrainedPod { target: target(name), ..DrainedPod::default() };
         let mut state = DrainState::new(vec![pod("db-0"), pod("db-1")], vec!["pv-7".into()]);
         let retry = Duration::from_millis(1_795_262_585_123);

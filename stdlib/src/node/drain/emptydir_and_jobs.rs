@@ -8,13 +8,13 @@ use dsl::wording::and_more;
 use engine::plan::{self, Plan};
 use engine::problem::{self, Advice, Failure, Reason};
 
-use super::allowed_deletions::{JobWait, Permissions};
+use super::allowed_deletions::{DrainPermissions, JobWait};
 use super::filters::{AllowedEvictions, PodAction, SortedPods, allow_emptydir, allow_unmanaged, verdict};
 use super::job_failure;
 use super::pods::{DrainedPod, claims};
 use crate::finding;
-use crate::verb::{Result, Trouble, count, duration_value, first_of, rest_in_parens};
-use crate::workloads::Watch;
+use crate::verb::{HealthProblem, Result, count, duration_value, first_of, rest_in_parens};
+use crate::workloads::WorkloadWatch;
 
 /// How many workloads or pods a sentence names.
 const NAMED: usize = 3;
@@ -24,8 +24,8 @@ const DESCRIBED: usize = 8;
 
 /// The losses of some drains.
 #[derive(Clone, Debug, Default)]
-pub struct Losses {
-    all: BTreeMap<(LossKind, LossDecision, String), Loss>,
+pub struct DrainLosses {
+    all: BTreeMap<(LossKind, LossDecision, String), WorkloadLoss>,
 }
 
 /// The kind of a loss.
@@ -58,7 +58,7 @@ pub enum LossDecision {
 
 /// What one workload loses.
 #[derive(Clone, Debug, Default)]
-pub struct Loss {
+pub struct WorkloadLoss {
     /// The kind.
     pub kind: LossKind,
     /// What the drains do about it.
@@ -86,7 +86,7 @@ pub struct Loss {
     has_persistent_volume: bool,
 }
 
-impl Loss {
+impl WorkloadLoss {
     /// Returns whether a person should look at it. Paths only sort the list, and decide nothing.
     pub fn stands_out(&self) -> bool {
         self.kind != LossKind::EmptyDirs || self.paths.values().any(|may_hold_data| *may_hold_data)
@@ -160,15 +160,15 @@ impl Loss {
 
 impl SortedPods {
     /// Adds what the drain of the node would destroy.
-    pub(crate) fn add_losses(&self, node: &str, permissions: &Permissions, losses: &mut Losses) {
+    pub(crate) fn add_losses(&self, node: &str, permissions: &DrainPermissions, losses: &mut DrainLosses) {
         for pod in &self.evict {
             losses.add(node, pod, &self.daemon_sets, permissions);
         }
     }
 
     /// Returns the same. Fails if a single pod must not be evicted, and the drain then evicts none at all.
-    pub(super) fn allowed_losses(&self, node: &str, permissions: &Permissions) -> Result<Losses> {
-        let mut losses = Losses::default();
+    pub(super) fn allowed_losses(&self, node: &str, permissions: &DrainPermissions) -> Result<DrainLosses> {
+        let mut losses = DrainLosses::default();
         self.add_losses(node, permissions, &mut losses);
         losses.refusal().or_else(|| losses.final_refusal()).map_or(Ok(losses), Err)
     }
@@ -177,10 +177,10 @@ impl SortedPods {
     pub(super) async fn confirmed_losses(
         &mut self,
         kube: &kube::Client,
-        watch: Option<&Watch>,
+        watch: Option<&WorkloadWatch>,
         node: &str,
-        permissions: &Permissions,
-    ) -> Result<Losses> {
+        permissions: &DrainPermissions,
+    ) -> Result<DrainLosses> {
         let losses = self.allowed_losses(node, permissions)?;
         if losses.awaited().is_some() || !self.evict.iter().any(job_failure::is_of_job) {
             return Ok(losses);
@@ -190,7 +190,7 @@ impl SortedPods {
     }
 }
 
-impl Losses {
+impl DrainLosses {
     /// Adds a pod of a drained node. `daemon_sets` has the `namespace/name` of all existing DaemonSets. Returns how the drain
     /// waits for the end of the pod, if it does.
     pub(crate) fn add(
@@ -198,7 +198,7 @@ impl Losses {
         node: &str,
         pod: &DrainedPod,
         daemon_sets: &BTreeSet<String>,
-        permissions: &Permissions,
+        permissions: &DrainPermissions,
     ) -> Option<JobWait> {
         if pod.is_finished || matches!(verdict(pod, daemon_sets, AllowedEvictions::ALL), PodAction::Stay) {
             return None;
@@ -264,10 +264,10 @@ impl Losses {
         decision: LossDecision,
         node: &str,
         pod: &DrainedPod,
-        permissions: &Permissions,
-    ) -> &mut Loss {
+        permissions: &DrainPermissions,
+    ) -> &mut WorkloadLoss {
         let workload = &pod.contents.workload;
-        let new = || Loss { kind, decision, workload: workload.clone(), ..Loss::default() };
+        let new = || WorkloadLoss { kind, decision, workload: workload.clone(), ..WorkloadLoss::default() };
         let loss = self.all.entry((kind, decision, workload.clone())).or_insert_with(new);
 
         loss.ends_by_itself |= pod.contents.ends_by_itself && permissions.can_wait();
@@ -281,13 +281,13 @@ impl Losses {
     }
 
     /// Returns all losses.
-    pub fn all(&self) -> impl Iterator<Item = &Loss> {
+    pub fn all(&self) -> impl Iterator<Item = &WorkloadLoss> {
         self.all.values()
     }
 
     /// Returns the losses with a decision, first those that stand out.
-    pub fn with(&self, decision: LossDecision) -> Vec<&Loss> {
-        let mut losses: Vec<&Loss> = self.all().filter(|loss| loss.decision == decision).collect();
+    pub fn with(&self, decision: LossDecision) -> Vec<&WorkloadLoss> {
+        let mut losses: Vec<&WorkloadLoss> = self.all().filter(|loss| loss.decision == decision).collect();
         losses.sort_by_key(|loss| !loss.stands_out());
         losses
     }
@@ -300,7 +300,7 @@ impl Losses {
     }
 
     /// Returns why a drain waits before its first eviction, if it does.
-    pub(super) fn awaited(&self) -> Trouble {
+    pub(super) fn awaited(&self) -> HealthProblem {
         let awaited = self.with(LossDecision::Awaited);
         let first = awaited.first()?;
         let pods: usize = awaited.iter().map(|loss| loss.pods.len()).sum();
@@ -314,7 +314,7 @@ impl Losses {
     fn final_refusal(&self) -> Option<Failure> {
         let mut findings = Vec::new();
         for loss in self.with(LossDecision::Refused).into_iter().filter(|loss| !loss.final_cause.is_empty()) {
-            let Loss { workload, final_cause, .. } = loss;
+            let WorkloadLoss { workload, final_cause, .. } = loss;
             let (text, hint) = if loss.kind == LossKind::Job {
                 let text = format!(
                     "Job {workload} is still running on {}, and could fail permanently",
@@ -338,7 +338,7 @@ impl Losses {
     pub fn refusal(&self) -> Option<Failure> {
         let mut refused = self.with(LossDecision::Refused);
         refused.retain(|loss| loss.final_cause.is_empty());
-        let (data, bare): (Vec<&Loss>, Vec<&Loss>) =
+        let (data, bare): (Vec<&WorkloadLoss>, Vec<&WorkloadLoss>) =
             refused.iter().copied().partition(|loss| loss.kind == LossKind::EmptyDirs);
         let mut texts = Vec::new();
         let mut hints = Vec::new();
@@ -376,7 +376,7 @@ pub fn is_refusal(advice: &Advice) -> bool {
 }
 
 /// Describes the losses that stand out, and sums up the others.
-fn table(losses: &[&Loss]) -> String {
+fn table(losses: &[&WorkloadLoss]) -> String {
     let standing_out = losses.iter().filter(|loss| loss.stands_out()).count();
     let shown = if losses.len() <= NAMED { losses.len() } else { standing_out.min(DESCRIBED) };
 

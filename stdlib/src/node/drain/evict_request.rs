@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, DeleteParams, Preconditions};
 use kube::core::Status;
@@ -16,7 +16,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// The identity of a pod at the start of the drain. A pod with the same name but another UID is a different pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Evictee {
+pub(crate) struct EvictionTarget {
     /// The UID of the pod. It comes first, because a comparison then ends after a few letters.
     pub(crate) uid: String,
     /// The namespace of the pod.
@@ -43,7 +43,7 @@ pub(crate) enum EvictionResult {
 /// Requests the eviction of a pod. With a `version`, the API refuses if the pod has changed since.
 pub(crate) async fn evict(
     kube: &kube::Client,
-    target: &Evictee,
+    target: &EvictionTarget,
     grace: Option<u64>,
     version: Option<&str>,
 ) -> EvictionResult {
@@ -66,7 +66,7 @@ pub(crate) async fn evict(
 /// Deletes a pod with the same grace period and preconditions as [`evict`], but regardless of its PDB.
 pub(super) async fn delete(
     kube: &kube::Client,
-    target: &Evictee,
+    target: &EvictionTarget,
     grace: Option<u64>,
     version: Option<&str>,
 ) -> EvictionResult {
@@ -102,7 +102,11 @@ pub(crate) fn grant_deletion(namespace: &str) -> String {
 
 /// Returns the body of the request. A drain sends one for each pod, so kup writes the text at once. It needs no escapes, because the API
 /// allows none of those characters in names, and creates the UIDs and versions itself.
-fn body(Evictee { uid, namespace, name }: &Evictee, grace: Option<u64>, version: Option<&str>) -> String {
+fn body(
+    EvictionTarget { uid, namespace, name }: &EvictionTarget,
+    grace: Option<u64>,
+    version: Option<&str>,
+) -> String {
     let metadata = format!(r#"{{"name":"{name}","namespace":"{namespace}"}}"#);
     let grace = grace.map(|seconds| format!(r#","gracePeriodSeconds":{seconds}"#)).unwrap_or_default();
     let version = version.map(|version| format!(r#","resourceVersion":"{version}""#)).unwrap_or_default();
@@ -112,7 +116,7 @@ fn body(Evictee { uid, namespace, name }: &Evictee, grace: Option<u64>, version:
     )
 }
 
-fn judge(target: &Evictee, status: &Status) -> EvictionResult {
+fn judge(target: &EvictionTarget, status: &Status) -> EvictionResult {
     let details = status.details.as_ref();
     let causes = details.map(|details| details.causes.as_slice()).unwrap_or_default();
     let cause = |reason: &str| causes.iter().find(|cause| cause.reason == reason);
@@ -167,13 +171,15 @@ fn is_throttled(message: &str) -> bool {
 /// Retries temporary errors, for example while an apiserver restarts. A final error stops the drain.
 fn by_class(failure: Failure) -> EvictionResult {
     match failure.class {
-        Class::Transient | Class::Unknown => EvictionResult::Later(failure.message, RETRY_AFTER),
-        Class::Final => EvictionResult::Refused(failure),
+        FailureClass::Transient | FailureClass::Unknown => {
+            EvictionResult::Later(failure.message, RETRY_AFTER)
+        }
+        FailureClass::Final => EvictionResult::Refused(failure),
     }
 }
 
 /// Shortens the message `The disruption budget db needs 2 healthy pods and has 1 currently`.
-fn budget(target: &Evictee, cause: &str, wait: Duration) -> EvictionResult {
+fn budget(target: &EvictionTarget, cause: &str, wait: Duration) -> EvictionResult {
     let read = || {
         let (_, about) = cause.split_once("disruption budget ")?;
         // Newer API servers give no numbers for a PDB whose pods cannot be counted.
@@ -192,7 +198,7 @@ fn budget(target: &Evictee, cause: &str, wait: Duration) -> EvictionResult {
     }
 }
 
-impl std::fmt::Display for Evictee {
+impl std::fmt::Display for EvictionTarget {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}/{}", self.namespace, self.name)
     }
@@ -204,8 +210,8 @@ mod tests {
 
     use super::*;
 
-    fn target() -> Evictee {
-        Evictee { namespace: "shop".into(), name: "db-1".into(), uid: "u-1".into() }
+    fn target() -> EvictionTarget {
+        EvictionTarget { namespace: "shop".into(), name: "db-1".into(), uid: "u-1".into() }
     }
 
     fn answer(status: Json) -> EvictionResult {
@@ -270,7 +276,7 @@ mod tests {
         let right = "pods \"db-1\" is forbidden: User \"ann\" cannot create resource \"pods/eviction\"";
         for status in [two, json!({ "code": 403, "message": right }), json!({ "code": 401 })] {
             assert!(
-                matches!(answer(status.clone()), EvictionResult::Refused(f) if f.class == Class::Final),
+                matches!(answer(status.clone()), EvictionResult::Refused(f) if f.class == FailureClass::Final),
                 "{status}"
             );
         }

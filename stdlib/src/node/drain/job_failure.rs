@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use super::pods::DrainedPod;
 use crate::api;
 use crate::verb::Result;
-use crate::workloads::Watch;
+use crate::workloads::WorkloadWatch;
 
 /// The exit codes after SIGKILL and after SIGTERM.
 const EXIT_CODES: [u64; 2] = [137, 143];
@@ -28,7 +28,7 @@ pub(crate) fn is_of_job(pod: &DrainedPod) -> bool {
 pub(crate) async fn describe(
     kube: &kube::Client,
     pods: &mut [DrainedPod],
-    watch: Option<&Watch>,
+    watch: Option<&WorkloadWatch>,
 ) -> Result<()> {
     let mut namespaces = BTreeSet::new();
     let mut evicted: HashMap<String, usize> = HashMap::new();

@@ -11,7 +11,7 @@ use super::pods::{DrainedPod, overdue};
 use crate::api::LiveNode;
 use crate::args::{DrainArgs, VerbArgs};
 use crate::health;
-use crate::verb::{Result, Trouble};
+use crate::verb::{HealthProblem, Result};
 
 /// A kubelet that only restarts is back after this time. Then kup asks its node.
 const USUAL_RESTART: Duration = Duration::from_secs(30);
@@ -24,7 +24,7 @@ pub(super) async fn problem(
     pods: &[DrainedPod],
     work: &mut DrainState,
     now: Duration,
-) -> Result<Trouble> {
+) -> Result<HealthProblem> {
     let name = node.map_or("", |node| node.name.as_str());
     let was_ready = cx.inventory.nodes.get(name).is_some_and(|known| known.ready);
     let Some(why) = node.filter(|_| was_ready).and_then(|node| judge(node, pods, now)) else {

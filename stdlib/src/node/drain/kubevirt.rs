@@ -7,7 +7,7 @@ use engine::problem::Failure;
 use kube::api::ListParams;
 use serde_json::Value as Json;
 
-use super::pods::{DrainedPod, Migration};
+use super::pods::{DrainedPod, VmMigration};
 use crate::api;
 use crate::verb::Result;
 
@@ -33,7 +33,7 @@ pub(crate) async fn describe(kube: &kube::Client, pods: &mut [DrainedPod]) -> Re
     }
 
     let mut is_allowed = true;
-    let mut migrations: HashMap<String, Migration> = HashMap::new();
+    let mut migrations: HashMap<String, VmMigration> = HashMap::new();
     let mut standalone = BTreeSet::new();
     for namespace in namespaces {
         let what = format!("list the virtual machines of {namespace}");
@@ -67,7 +67,7 @@ pub(crate) async fn describe(kube: &kube::Client, pods: &mut [DrainedPod]) -> Re
 /// Fails if KubeVirt denies the eviction of one of these pods, so that a drain evicts none of them.
 pub(super) fn refuse_denied(pods: &[DrainedPod]) -> Result<()> {
     for pod in pods {
-        if let Some(Migration::Denied(why)) = &pod.migration {
+        if let Some(VmMigration::Denied(why)) = &pod.migration {
             return Err(Failure::last(why.clone()).with_hint(FIX));
         }
     }
@@ -75,18 +75,18 @@ pub(super) fn refuse_denied(pods: &[DrainedPod]) -> Result<()> {
 }
 
 /// Reads a VirtualMachineInstance. KubeVirt writes the default strategy of the cluster into it when the machine starts.
-fn migration_of(name: &str, machine: &Json) -> Option<Migration> {
+fn migration_of(name: &str, machine: &Json) -> Option<VmMigration> {
     let mut conditions = machine["status"]["conditions"].as_array().into_iter().flatten();
     let condition = conditions.find(|condition| condition["type"] == "LiveMigratable")?;
     let can_migrate = condition["status"] == "True";
 
     match machine["spec"]["evictionStrategy"].as_str()? {
-        "LiveMigrate" | "LiveMigrateIfPossible" if can_migrate => Some(Migration::Live),
+        "LiveMigrate" | "LiveMigrateIfPossible" if can_migrate => Some(VmMigration::Live),
         "LiveMigrate" => {
             let why = condition["reason"].as_str().unwrap_or("LiveMigratable is false");
             let text =
                 format!("virtual machine {name} cannot migrate ({why}), so KubeVirt denies its eviction");
-            Some(Migration::Denied(text))
+            Some(VmMigration::Denied(text))
         }
         _ => None,
     }
@@ -109,9 +109,9 @@ mod tests {
         };
         let denied = "virtual machine vms/ledger cannot migrate (DisksNotLiveMigratable), so KubeVirt denies its eviction";
 
-        assert_eq!(of("LiveMigrate", "True"), Some(Migration::Live));
-        assert_eq!(of("LiveMigrateIfPossible", "True"), Some(Migration::Live));
-        assert_eq!(of("LiveMigrate", "False"), Some(Migration::Denied(denied.to_string())));
+        assert_eq!(of("LiveMigrate", "True"), Some(VmMigration::Live));
+        assert_eq!(of("LiveMigrateIfPossible", "True"), Some(VmMigration::Live));
+        assert_eq!(of("LiveMigrate", "False"), Some(VmMigration::Denied(denied.to_string())));
         for (strategy, status) in [("LiveMigrateIfPossible", "False"), ("None", "True"), ("External", "True")]
         {
             assert_eq!(of(strategy, status), None);

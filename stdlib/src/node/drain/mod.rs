@@ -13,12 +13,12 @@
 
 use std::time::Duration;
 
-use allowed_deletions::Permissions;
+use allowed_deletions::DrainPermissions;
 use async_trait::async_trait;
 use drain_state::{DrainState, POLL_INTERVAL, PodToEvict};
 use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::problem::{Awaited, Class, Note, Reason, RootCause};
+use engine::problem::{Awaited, FailureClass, Note, Reason, RootCause};
 use filters::SortedPods;
 use k8s_openapi::api::core::v1::Pod;
 use pods::{DrainedPod, overdue, pods_on};
@@ -32,9 +32,9 @@ use crate::node_test::baseline;
 use crate::scheduling::cordon::{self, CordonOwner};
 use crate::scheduling::volumes::Volumes;
 use crate::verb::{
-    Result, Trouble, count, done, duration_value, needs, next_poll, pending, read_texts, rest_in_parens,
+    HealthProblem, Result, count, done, duration_value, needs, next_poll, pending, read_texts, rest_in_parens,
 };
-use crate::workloads::{Drains, Watch};
+use crate::workloads::{SharedDrainState, WorkloadWatch};
 
 pub(crate) use filters::sort_pods;
 
@@ -72,10 +72,13 @@ impl Action for Drain {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let kube = api::client(&cx.ports)?;
         let name = args::node_of(cx)?;
-        let permissions = Permissions::of(cx)?;
+        let permissions = DrainPermissions::of(cx)?;
         let list = |source| sort_pods(&kube, name, source);
         let allowed = async |mut sorted: SortedPods| {
-            sorted.confirmed_losses(&kube, Watch::of(cx), name, &permissions).await.map(|_| sorted.evict)
+            sorted
+                .confirmed_losses(&kube, WorkloadWatch::of(cx), name, &permissions)
+                .await
+                .map(|_| sorted.evict)
         };
         let (node, sorted) = futures::try_join!(api::live_node(&kube, name), list(ListSource::Cache))?;
         let mut pods = allowed(sorted).await?;
@@ -97,7 +100,7 @@ impl Action for Drain {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let kube = api::client(&cx.ports)?;
         let name = args::node_of(cx)?;
-        if let Some(drains) = Drains::of(cx) {
+        if let Some(drains) = SharedDrainState::of(cx) {
             drains.evictions.prepare(name);
         }
 
@@ -133,7 +136,7 @@ impl Action for Drain {
             }
             Err(failure) if failure == watched::uncordoned(name) => return Err(failure),
             // The apiserver may be running on this node, or may be restarting.
-            Err(failure) if failure.class == Class::Transient => (failure.reason(), 2 * POLL_INTERVAL),
+            Err(failure) if failure.class == FailureClass::Transient => (failure.reason(), 2 * POLL_INTERVAL),
             Err(failure) => return Err(failure),
         };
         Ok(Progress::Pending { handle: work.to_value(), reason, again: next_poll(cx, again) })
@@ -145,7 +148,7 @@ impl Action for Drain {
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         cordon::revert(&api::client(&cx.ports)?, args::node_of(cx)?).await?;
-        match Watch::of(cx) {
+        match WorkloadWatch::of(cx) {
             Some(_) => surge::undo(cx, &api::client(&cx.ports)?, args::node_of(cx)?).await,
             None => Ok(()),
         }
@@ -168,19 +171,19 @@ async fn begin_drain(
     kube: &kube::Client,
     node: &str,
     work: &mut DrainState,
-) -> Result<Trouble> {
-    let mut permissions = Permissions::of(cx)?;
+) -> Result<HealthProblem> {
+    let mut permissions = DrainPermissions::of(cx)?;
     let since = work.awaits_jobs.unwrap_or(permissions.now);
     permissions.waited = permissions.now.saturating_sub(since);
 
     let ours = cordon::cordon_with(kube, node, &cx.run_id, baseline::for_cordon(cx, node)).await?;
     let mut sorted = sort_pods(kube, node, ListSource::Etcd).await?;
-    if let Some(watch) = Watch::of(cx) {
+    if let Some(watch) = WorkloadWatch::of(cx) {
         let late = sorted.evict.iter().filter(|pod| permissions.has_outlasted(pod));
         watch.note_outlasted_jobs(node, late.map(|pod| pod.job_uid().to_string()).collect());
     }
     let losses = match kubevirt::refuse_denied(&sorted.evict) {
-        Ok(()) => sorted.confirmed_losses(kube, Watch::of(cx), node, &permissions).await,
+        Ok(()) => sorted.confirmed_losses(kube, WorkloadWatch::of(cx), node, &permissions).await,
         Err(failure) => Err(failure),
     };
     if losses.is_err() && ours {
@@ -196,7 +199,7 @@ async fn begin_drain(
 
     let mut volumes = volumes::of_evicted_pods(kube, &sorted).await?;
     balancer_wait::add_marks(cx, kube, node, work).await?;
-    if let Some(watch) = Watch::of(cx).filter(|_| work.awaits_jobs.is_some()) {
+    if let Some(watch) = WorkloadWatch::of(cx).filter(|_| work.awaits_jobs.is_some()) {
         watch.forget_finished(node);
     }
 
@@ -217,7 +220,7 @@ async fn step(
     node: &str,
     work: &mut DrainState,
     own: Option<&str>,
-) -> Result<Trouble> {
+) -> Result<HealthProblem> {
     if work.awaits_jobs.is_some() {
         watched::expect_cordon(cx, kube, node).await?;
         if let Some(reason) = begin_drain(cx, kube, node, work).await? {
@@ -281,7 +284,7 @@ async fn finish(
     work: &mut DrainState,
     pods: &[DrainedPod],
     now: Duration,
-) -> Result<Trouble> {
+) -> Result<HealthProblem> {
     balancer_wait::leave_late(cx, kube, node, work).await?;
     if let Some(reason) = balancer_wait::reason(work, node, now) {
         return Ok(Some(reason));
@@ -367,7 +370,7 @@ fn reason(
     now: Duration,
     own: Option<&str>,
 ) -> Reason {
-    let root_cause = |pod: &evict_request::Evictee| {
+    let root_cause = |pod: &evict_request::EvictionTarget| {
         RootCause::workload(format!("{}/Pod/{}", pod.namespace, pod.name)).blocking(node)
     };
     let waits = pass::waits_for_others(work, pods, own);
@@ -377,12 +380,12 @@ fn reason(
     if let Some(first) = held.first() {
         let others = held.iter().skip(1).filter(|victim| !pass::is_postponed(victim)).count();
         let pod = format!("pod {}{}", first.target, rest_in_parens(1 + others));
-        let workload = Watch::of(cx).and_then(|watch| watch.workload_name(&first.target.uid));
+        let workload = WorkloadWatch::of(cx).and_then(|watch| watch.workload_name(&first.target.uid));
         let cause = workload
             .map_or_else(|| root_cause(&first.target), |name| RootCause::workload(name).blocking(node));
         let reason = Reason::from(pod).because(first.why.clone()).blaming(cause);
         // The timeout starts again when a PDB makes progress.
-        if Watch::of(cx)
+        if WorkloadWatch::of(cx)
             .is_some_and(|watch| held.iter().any(|victim| watch.has_budget_gained(&victim.target.uid)))
         {
             return reason.awaiting(Awaited::Workloads);

@@ -8,15 +8,15 @@ use runtime::action::Context;
 use runtime::step_warnings::warn_in_step;
 
 use super::drain_state::{DrainState, PodToEvict};
-use super::evict_request::{self, Evictee, EvictionResult};
+use super::evict_request::{self, EvictionResult, EvictionTarget};
 use super::pods::{DrainedPod, pods_on};
 use super::{blocked_by_pdb, surge, watched};
 use crate::api::ListSource;
 use crate::args::{self, DrainArgs, VerbArgs};
 use crate::verb::Result;
-use crate::workloads::eviction::{Eviction, bypass_pdbs};
+use crate::workloads::eviction::{EvictionAction, bypass_pdbs};
 use crate::workloads::wait::failed_create::failed_create_beside;
-use crate::workloads::{Drains, Watch};
+use crate::workloads::{SharedDrainState, WorkloadWatch};
 
 /// The end of the reason for a pod that [`postpone`] has returned.
 const POSTPONED: &str = "are evicted first";
@@ -46,9 +46,9 @@ pub(super) async fn evict_due(
     let mut blocked_by = Vec::new();
     for at in due {
         match decide(cx, kube, node, &work.pods[at], &kept).await? {
-            Eviction::Now(version) => allowed.push((at, version)),
-            Eviction::Surge => work.pods[at].why = "its Deployment is starting a surge pod".into(),
-            Eviction::Later(why, nodes) => {
+            EvictionAction::Now(version) => allowed.push((at, version)),
+            EvictionAction::Surge => work.pods[at].why = "its Deployment is starting a surge pod".into(),
+            EvictionAction::Later(why, nodes) => {
                 work.pods[at].why = why;
                 blocked_by.extend(nodes);
             }
@@ -59,14 +59,15 @@ pub(super) async fn evict_due(
         && let Err(failure) = watched::expect_cordon(cx, kube, node).await
     {
         // The watch already counts these pods as evicted.
-        if let Some(watch) = Watch::of(cx) {
+        if let Some(watch) = WorkloadWatch::of(cx) {
             allowed.iter().for_each(|(at, _)| watch.keep(&work.pods[*at].target.uid));
         }
         return Err(failure);
     }
 
     // The watch forgets a pod as soon as it has ended.
-    let job_of = |(at, _): &(usize, _)| Some((*at, Watch::of(cx)?.job_name(&work.pods[*at].target.uid)?));
+    let job_of =
+        |(at, _): &(usize, _)| Some((*at, WorkloadWatch::of(cx)?.job_name(&work.pods[*at].target.uid)?));
     let mut jobs: Vec<(usize, String)> = allowed.iter().filter_map(job_of).collect();
 
     let requests = allowed
@@ -84,7 +85,7 @@ pub(super) async fn evict_due(
         !is_own
             && answers.iter().any(|(other, answer)| other == at && matches!(answer, EvictionResult::Accepted))
     });
-    if let Some(watch) = Watch::of(cx) {
+    if let Some(watch) = WorkloadWatch::of(cx) {
         watch.note_lost_jobs(node, jobs.into_iter().map(|(_, name)| name).collect());
     }
 
@@ -99,13 +100,13 @@ pub(super) async fn evict_due(
 async fn evict(
     cx: &Context,
     kube: &kube::Client,
-    target: &Evictee,
+    target: &EvictionTarget,
     grace: Option<u64>,
     version: Option<&str>,
 ) -> EvictionResult {
     let answer = evict_request::evict(kube, target, grace, version).await;
     if !matches!(answer, EvictionResult::Accepted | EvictionResult::Gone)
-        && let Some(watch) = Watch::of(cx)
+        && let Some(watch) = WorkloadWatch::of(cx)
     {
         watch.keep(&target.uid);
     }
@@ -120,7 +121,9 @@ async fn postpone(
     pods: &[DrainedPod],
     own: Option<&str>,
 ) -> Result<BTreeSet<String>> {
-    let Some(Drains { evictions, .. }) = Drains::of(cx) else { return Ok(BTreeSet::new()) };
+    let Some(SharedDrainState { evictions, .. }) = SharedDrainState::of(cx) else {
+        return Ok(BTreeSet::new());
+    };
     let mut kept: Vec<&str> = Vec::new();
     for victim in &work.pods {
         // The pod of kup itself always leaves last.
@@ -153,17 +156,17 @@ async fn decide(
     node: &str,
     victim: &PodToEvict,
     kept: &[String],
-) -> Result<Eviction> {
-    let Some(drains) = Drains::of(cx) else { return Ok(Eviction::Now(None)) };
+) -> Result<EvictionAction> {
+    let Some(drains) = SharedDrainState::of(cx) else { return Ok(EvictionAction::Now(None)) };
     let decision = drains.evictions.decide(cx, node, &victim.target.uid, kept).await?;
-    if matches!(decision, Eviction::Surge)
+    if matches!(decision, EvictionAction::Surge)
         && let Some(pod) = victim.find(&pods_on(kube, node, ListSource::Etcd).await?)
         && pod.owner.is_some()
         && pod.replaced.is_none()
         && !surge::begin(kube, pod).await?
     {
         drains.watch.evict(&victim.target.uid);
-        return Ok(Eviction::Now(None));
+        return Ok(EvictionAction::Now(None));
     }
     Ok(decision)
 }
@@ -173,11 +176,11 @@ async fn decide(
 async fn bypass_pdb(
     cx: &Context,
     kube: &kube::Client,
-    target: &Evictee,
+    target: &EvictionTarget,
     version: Option<&str>,
     answer: EvictionResult,
 ) -> Result<EvictionResult> {
-    let (EvictionResult::Held(name, why, wait), Some(watch)) = (&answer, Watch::of(cx)) else {
+    let (EvictionResult::Held(name, why, wait), Some(watch)) = (&answer, WorkloadWatch::of(cx)) else {
         return Ok(answer);
     };
     let drain = DrainArgs::of(cx)?;
@@ -250,7 +253,7 @@ async fn note_answers(
             blocked_by_pdb::causes(cx, kube, node, &target.namespace, &budget).await.unwrap_or_default();
         if causes.cause.is_none()
             && causes.advice.is_none()
-            && let Some(watch) = Watch::of(cx)
+            && let Some(watch) = WorkloadWatch::of(cx)
         {
             causes = causes.because(failed_create_beside(watch, &target.uid).await);
         }

@@ -14,7 +14,7 @@ const TEMPORARY: &str = "bin cache caches cert certs conf config credentials etc
 
 /// What a pod loses in an eviction.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Contents {
+pub(crate) struct PodContents {
     /// The name of its workload in a plan.
     pub(crate) workload: String,
     /// When it was created, since the Unix epoch.
@@ -36,7 +36,7 @@ pub(super) struct EmptyDir {
     pub(super) seems_temporary: bool,
 }
 
-impl Contents {
+impl PodContents {
     /// Reads the parts of a pod. `mounts` are those of its containers. Those of init containers only prepare files for them.
     pub(super) fn new<'p>(
         pod: PodIdentity<'_>,
@@ -44,7 +44,7 @@ impl Contents {
         restart_policy: Option<&str>,
         volumes: &[Volume],
         mounts: impl Iterator<Item = &'p VolumeMount> + Clone,
-    ) -> Contents {
+    ) -> PodContents {
         let mut emptydirs = Vec::new();
         for volume in volumes {
             let Some(source) = &volume.empty_dir else { continue };
@@ -64,7 +64,7 @@ impl Contents {
         let runs_once = matches!(restart_policy, Some("Never" | "OnFailure"));
         let ends_by_itself = runs_once && is_known_to_end(workload.kind);
         let can_be_awaited = runs_once || pod.controller.is_none();
-        Contents {
+        PodContents {
             workload: workload.name_in_plan(),
             created: created.and_then(|time| u64::try_from(time.0.as_second()).ok()).map(Duration::from_secs),
             ends_by_itself,

@@ -13,8 +13,8 @@ use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 
-use super::evict_request::Evictee;
-use super::pod_contents::Contents;
+use super::evict_request::EvictionTarget;
+use super::pod_contents::PodContents;
 use crate::api::{self, ListSource, PodObject};
 use crate::pod_owner::PodIdentity;
 use crate::scheduling::cordon::UNSCHEDULABLE;
@@ -23,14 +23,14 @@ use crate::verb::Result;
 use crate::workloads::controller;
 
 thread_local! {
-    static PODS: api::Last<DrainedPod> = RefCell::default();
-    static DAEMON_SETS: api::Last<Named> = RefCell::default();
+    static PODS: api::LastAnswer<DrainedPod> = RefCell::default();
+    static DAEMON_SETS: api::LastAnswer<Named> = RefCell::default();
 }
 
 /// A pod of a node that is drained.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct DrainedPod {
-    pub(crate) target: Evictee,
+    pub(crate) target: EvictionTarget,
     pub(super) labels: BTreeMap<String, String>,
     /// Its controller.
     pub(crate) owner: Option<OwnerReference>,
@@ -49,7 +49,7 @@ pub(crate) struct DrainedPod {
     /// Whether its operator keeps only temporary files in its emptyDirs.
     pub(crate) has_only_scratch: bool,
     /// What an eviction does to its virtual machine, unless it shuts the machine down. The pod itself does not show this.
-    pub(crate) migration: Option<Migration>,
+    pub(crate) migration: Option<VmMigration>,
     /// Whether it runs a virtual machine that its eviction shuts down.
     pub(super) is_shut_down: bool,
     /// Whether it can run on a cordoned node. It can come back after each eviction.
@@ -58,7 +58,7 @@ pub(crate) struct DrainedPod {
     pub(super) lost_for_good: Option<String>,
     /// How often its index has failed, in a Job with `backoffLimitPerIndex`.
     pub(super) index_failures: u64,
-    pub(crate) contents: Contents,
+    pub(crate) contents: PodContents,
 }
 
 /// Lists the pods of a node.
@@ -133,11 +133,11 @@ impl DrainedPod {
         };
         let mounts = containers.iter().flat_map(|container| container.volume_mounts.iter().flatten());
         let contents =
-            Contents::new(identity, created.as_ref(), spec.restart_policy.as_deref(), &volumes, mounts);
+            PodContents::new(identity, created.as_ref(), spec.restart_policy.as_deref(), &volumes, mounts);
 
         Ok(DrainedPod {
             contents,
-            target: Evictee {
+            target: EvictionTarget {
                 namespace: metadata.namespace.into_owned(),
                 name: metadata.name.into_owned(),
                 uid: metadata.uid.into_owned(),
@@ -188,9 +188,9 @@ impl DrainedPod {
     }
 }
 
-/// The fate of a KubeVirt machine that an eviction does not shut down.
+/// The migration of a KubeVirt VM that an eviction does not shut down.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Migration {
+pub(crate) enum VmMigration {
     /// It moves to another node while it runs.
     Live,
     /// It must migrate and cannot, so KubeVirt denies each eviction. The text names the machine and the cause.

@@ -57,7 +57,7 @@ impl DrainCheck for RemainingPods {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
     use serde_json::json;
 
     use super::*;
@@ -82,7 +82,7 @@ mod tests {
         cluster.pod("shop", "web", "w1", |_| {});
         let failure = RemainingPods.expect_drained("w1", &ports).await.unwrap_err();
         let text = "a task claims `ensures drained(w1)`, but w1 has 2 pods that a drain would evict: shop/ends, shop/web";
-        assert_eq!((failure.class, failure.message.as_str()), (Class::Final, text));
+        assert_eq!((failure.class, failure.message.as_str()), (FailureClass::Final, text));
         cluster.down(true);
         assert_eq!(RemainingPods.expect_drained("w1", &ports).await, Ok(()));
     }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use engine::problem::{Class, Failure};
+use engine::problem::{Failure, FailureClass};
 use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{Api, ListParams, Patch, PatchParams};
@@ -40,9 +40,9 @@ pub(super) async fn begin(kube: &kube::Client, pod: &DrainedPod) -> Result<bool>
     }
     let hint = "allow kup to patch pods, or accept the downtime and remove the kup.dev/surge annotation or the `surge` setting";
     let patched = patch(kube, pod, Json::Null, json!(set.name)).await;
-    patched
-        .map(|()| true)
-        .map_err(|failure| if failure.class == Class::Final { failure.with_hint(hint) } else { failure })
+    patched.map(|()| true).map_err(|failure| {
+        if failure.class == FailureClass::Final { failure.with_hint(hint) } else { failure }
+    })
 }
 
 /// Returns the pods of a node to their ReplicaSets. A set then deletes the pod that it does not need.

@@ -77,7 +77,7 @@ async fn a_drain_begins_again_if_someone_has_uncordoned_its_node() {
     cluster.pod("shop", "new-1", "w1", |_| {});
     let failure = Drain.poll(&cx, &handle).await.unwrap_err();
     assert_eq!(failure.message, "w1 was uncordoned by another client during its drain");
-    assert_eq!(failure.class, Class::Transient);
+    assert_eq!(failure.class, FailureClass::Transient);
     assert!(
         matches!(Drain.check(&cx).await, Ok(Check::Needs { current, .. }) if current == "1 pod to evict")
     );
@@ -394,7 +394,7 @@ async fn two_budgets_for_a_pod_fail_the_drain_after_the_other_evictions() {
     let cx = context(&cluster, "w1", &[]).await;
     let handle = begin(&cx).await;
     let failure = Drain.poll(&cx, &handle).await.unwrap_err();
-    assert_eq!(failure.class, Class::Final);
+    assert_eq!(failure.class, FailureClass::Final);
     assert_eq!(cluster.get("/api/v1/namespaces/shop/pods/web-2"), Json::Null);
     Drain.undo(&cx, &Value::None).await.unwrap();
     assert_eq!(cluster.get("/api/v1/nodes/w1")["spec"], json!({}));
@@ -424,7 +424,7 @@ async fn the_pod_of_kup_is_evicted_last() {
     let own = Some("uid-kup");
     let kube = api::client(&cx.ports).unwrap();
     let sorted = sort_pods(&kube, "w1", ListSource::Etcd).await.unwrap();
-    let mut permissions = Permissions::of(&cx).unwrap();
+    let mut permissions = DrainPermissions::of(&cx).unwrap();
     assert!(
         sorted
             .allowed_losses("w1", &permissions)
@@ -540,7 +540,7 @@ async fn waits_five_minutes_for_a_silent_node() {
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     cx.ports.clock.sleep(Duration::from_secs(1)).await;
     let failure = Drain.poll(&cx, &handle).await.unwrap_err();
-    assert_eq!((failure.class, failure.message.as_str()), (Class::Final, SILENT));
+    assert_eq!((failure.class, failure.message.as_str()), (FailureClass::Final, SILENT));
     assert_eq!(failure.hint, "check `kubectl describe node w1`");
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use engine::problem::Class;
+use engine::problem::FailureClass;
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use runtime::action::Context;
@@ -13,9 +13,9 @@ use super::drain_state::DrainState;
 use super::filters::SortedPods;
 use super::pods::claims;
 use crate::api;
-use crate::scheduling::attachments::Attachments;
-use crate::verb::{Result, Trouble};
-use crate::workloads::Drains;
+use crate::scheduling::attachments::VolumeAttachments;
+use crate::verb::{HealthProblem, Result};
+use crate::workloads::SharedDrainState;
 
 /// How long to wait until the volumes of evicted pods are detached. The attach-detach controller
 /// forces this after six minutes, so a longer wait would not help.
@@ -31,14 +31,14 @@ pub(super) async fn wait(
     node: &str,
     work: &mut DrainState,
     now: Duration,
-) -> Result<Trouble> {
+) -> Result<HealthProblem> {
     if work.volumes.is_empty() || now.saturating_sub(*work.gone.get_or_insert(now)) > DETACH_TIMEOUT {
         return Ok(None);
     }
 
-    let mut held = match Drains::of(cx) {
+    let mut held = match SharedDrainState::of(cx) {
         Some(drains) => drains.attachments.lock().await.of(cx, kube, node).await?,
-        None => Attachments::default().of(cx, kube, node).await?,
+        None => VolumeAttachments::default().of(cx, kube, node).await?,
     };
     held.retain(|volume| work.volumes.contains(volume));
     Ok(match held.as_slice() {
@@ -66,7 +66,7 @@ pub(super) async fn of_evicted_pods(kube: &kube::Client, sorted: &SortedPods) ->
     while let Some(answer) = answers.next().await {
         match answer {
             Ok(claim) => volumes.extend(claim.and_then(|claim| claim.spec?.volume_name)),
-            Err(failure) if failure.class == Class::Final => {
+            Err(failure) if failure.class == FailureClass::Final => {
                 warn_in_step(format!("kup did not wait for volumes to detach: {failure}"));
                 return Ok(Vec::new());
             }

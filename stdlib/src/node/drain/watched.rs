@@ -21,7 +21,7 @@ use super::drain_state::DrainState;
 use super::pods::{DrainedPod, pods_on};
 use crate::api::{self, ListSource, LiveNode};
 use crate::verb::Result;
-use crate::workloads::{PodState, Watch};
+use crate::workloads::{PodState, WorkloadWatch};
 
 /// How long kup uses the state of a node while it waits for pods. Kubernetes needs 40 seconds to notice that a kubelet is gone.
 const NODE_AGE: Duration = Duration::from_secs(5);
@@ -32,7 +32,7 @@ const JUST_READ: Duration = Duration::from_millis(100);
 /// Fails if another client has uncordoned the node.
 pub(super) async fn expect_cordon(cx: &Context, kube: &kube::Client, node: &str) -> Result<()> {
     let is_schedulable = |live: Option<LiveNode>| live.is_some_and(|live| !live.is_unschedulable);
-    if let Some(watch) = Watch::of(cx)
+    if let Some(watch) = WorkloadWatch::of(cx)
         && !is_schedulable(watch.recent_node(node, JUST_READ).await?)
     {
         return Ok(());
@@ -55,7 +55,7 @@ pub(super) async fn node_and_pods(
     node: &str,
     work: &mut DrainState,
 ) -> Result<(Arc<Vec<DrainedPod>>, Option<LiveNode>)> {
-    let Some(watch) = Watch::of(cx).filter(|watch| watch.is_watching()) else {
+    let Some(watch) = WorkloadWatch::of(cx).filter(|watch| watch.is_watching()) else {
         return futures::try_join!(pods_on(kube, node, ListSource::Cache), api::find_live_node(kube, node));
     };
 

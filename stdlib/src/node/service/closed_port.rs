@@ -9,15 +9,15 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use dsl::value::{Value, Version};
-use engine::problem::Class;
+use engine::problem::FailureClass;
 use runtime::failed_read::OrLog;
 use runtime::port::Command;
 use runtime::session::Session;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::firewall::{self, Rule};
-use super::vip_holders::{Endpoint, port_of};
+use super::firewall::{self, FirewallRule};
+use super::vip_holders::{ControlPlaneEndpoint, port_of};
 use crate::args::KubeadmApplyArgs;
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::member::MANIFESTS;
@@ -38,7 +38,7 @@ const LONGEST: &str = "45";
 /// The firewall rules for one upgrade.
 pub(crate) struct ClosedPort {
     /// A rule for each address of the kubelet's server.
-    rules: BTreeSet<Rule>,
+    rules: BTreeSet<FirewallRule>,
     etcd_port: u16,
 }
 
@@ -93,7 +93,7 @@ pub(crate) async fn verify_open(host: &Host, handle: &Value, has_kubeadm_ended: 
     match firewall::remove(host).await {
         Ok(()) => Ok(handle::add(handle, &Handle { has_firewall_rules: false })),
         // A lost connection must not cost kubeadm an attempt. The next poll tries again.
-        Err(failure) if failure.class != Class::Final && !has_kubeadm_ended => Ok(handle.clone()),
+        Err(failure) if failure.class != FailureClass::Final && !has_kubeadm_ended => Ok(handle.clone()),
         Err(failure) => Err(failure),
     }
 }
@@ -112,17 +112,17 @@ fn replaces_etcd(tag: &str, cluster: &Json, from: &Version, to: &Version) -> boo
 }
 
 /// Returns `None` if the kubelet's server is unknown, or iptables is missing.
-async fn rules(host: &Host) -> Option<BTreeSet<Rule>> {
+async fn rules(host: &Host) -> Option<BTreeSet<FirewallRule>> {
     let kubeconfig = read(host, KUBECONFIG).await?;
     let url = kubeconfig["clusters"][0]["cluster"]["server"].as_str()?;
     let port = port_of(url).unwrap_or(443);
 
     let mut rules = BTreeSet::new();
-    for address in BTreeSet::from_iter(Endpoint::resolve(host, url).await.or_log()??.addresses) {
+    for address in BTreeSet::from_iter(ControlPlaneEndpoint::resolve(host, url).await.or_log()??.addresses) {
         let binary = firewall::binary(address.parse().ok());
         let version = host.run(Command::read([binary, "--version"]).with_env("PATH", PATH)).await.or_log()?;
         if !failure::is_missing(&version) {
-            rules.insert(Rule {
+            rules.insert(FirewallRule {
                 binary,
                 parent: "OUTPUT",
                 packets: format!("-d {address} -p tcp --dport {port}"),
@@ -164,8 +164,9 @@ mod tests {
                 .says("ip6tables --version", "")
                 .ends("iptables --version", code, "", error);
             let found = rules(&Host::of(&fixture.step(&[])).unwrap()).await.unwrap_or_default();
-            let found =
-                found.iter().map(|Rule { binary, parent, packets }| format!("{binary} {parent} {packets}"));
+            let found = found
+                .iter()
+                .map(|FirewallRule { binary, parent, packets }| format!("{binary} {parent} {packets}"));
             assert_eq!(Vec::from_iter(found), wanted);
         }
     }

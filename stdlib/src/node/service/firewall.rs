@@ -21,7 +21,7 @@ const MARKS: &str = "/run/kup-closed-port";
 
 /// A rule that rejects some TCP packets.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Rule {
+pub(crate) struct FirewallRule {
     /// The result of [`binary`].
     pub(crate) binary: &'static str,
     /// `INPUT` or `OUTPUT`.
@@ -36,9 +36,9 @@ pub(crate) fn binary(address: Option<IpAddr>) -> &'static str {
 }
 
 /// Returns the command lines that add some rules. Only their unit may run them.
-pub(crate) fn additions(rules: &BTreeSet<Rule>) -> Vec<String> {
+pub(crate) fn additions(rules: &BTreeSet<FirewallRule>) -> Vec<String> {
     let mut lines = Vec::new();
-    for Rule { binary, packets, .. } in rules {
+    for FirewallRule { binary, packets, .. } in rules {
         lines.push(format!("{binary} -w 5 -A {CHAIN} {packets} -j REJECT --reject-with tcp-reset"));
     }
     for (binary, parent) in jumps(rules) {
@@ -47,7 +47,7 @@ pub(crate) fn additions(rules: &BTreeSet<Rule>) -> Vec<String> {
     lines
 }
 
-fn jumps(rules: &BTreeSet<Rule>) -> BTreeSet<(&str, &str)> {
+fn jumps(rules: &BTreeSet<FirewallRule>) -> BTreeSet<(&str, &str)> {
     rules.iter().map(|rule| (rule.binary, rule.parent)).collect()
 }
 
@@ -55,7 +55,7 @@ fn jumps(rules: &BTreeSet<Rule>) -> BTreeSet<(&str, &str)> {
 /// whether it has started, which it does only if the removal works on this host.
 pub(crate) async fn start_unit(
     host: &Host,
-    rules: &BTreeSet<Rule>,
+    rules: &BTreeSet<FirewallRule>,
     setup: &[String],
     main: &[String],
 ) -> Result<bool> {
@@ -107,7 +107,7 @@ pub(crate) async fn remove(host: &Host) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use engine::problem::Class;
+    use engine::problem::FailureClass;
 
     use super::*;
     use crate::testing::fixture::Fixture;
@@ -120,7 +120,7 @@ mod tests {
 
         let failure = remove(&Host::of(&fixture.step(&[])).unwrap()).await.unwrap_err();
 
-        assert_eq!(failure.class, Class::Final);
+        assert_eq!(failure.class, FailureClass::Final);
         assert!(failure.hint.to_string().contains("`sudo ip6tables -w -F KUP-CLOSED-PORT`"), "{failure:?}");
     }
 }

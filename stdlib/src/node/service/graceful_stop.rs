@@ -11,7 +11,7 @@ use runtime::action::Context;
 use runtime::failed_read::{OrLog, retried};
 use runtime::port::Command;
 
-use super::vip_holders::Endpoint;
+use super::vip_holders::ControlPlaneEndpoint;
 use super::{has_other_server, member_list, peers};
 use crate::api;
 use crate::args::{KubeletRestartArgs, VerbArgs};
@@ -54,7 +54,7 @@ async fn can_others_serve(cx: &Context, host: &Host, flags: &Flags) -> Result<bo
     if others.is_empty() || !peers::keep_quorum(host, &others).await? {
         return Ok(false);
     }
-    match Endpoint::of(cx, host).await? {
+    match ControlPlaneEndpoint::of(cx, host).await? {
         Some(endpoint) => Ok(!endpoint.is_server_of(host, flags).await?),
         None => Ok(true),
     }

@@ -5,7 +5,7 @@ use engine::problem::Failure;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::vip_holders::Holder;
+use super::vip_holders::VipHolder;
 use crate::host::Host;
 use crate::verb::Result;
 
@@ -14,11 +14,11 @@ pub(crate) const MARK: &str = "/var/lib/kup/out-of-service";
 /// What kup has taken away from a node.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Mark {
+pub(super) struct OutOfServiceMark {
     /// Whether the command in `api_leave` has run.
     pub(super) balancer: bool,
     /// The programs for a virtual address that kup has stopped.
-    pub(super) holders: Vec<Holder>,
+    pub(super) holders: Vec<VipHolder>,
     /// The addresses that only this node had before that.
     pub(super) addresses: Vec<String>,
     /// The flag with the other members of etcd, which the API server may have during this turn.
@@ -29,8 +29,8 @@ pub(super) struct Mark {
     pub(super) server_with_members: Option<String>,
 }
 
-impl Mark {
-    pub(super) async fn read(host: &Host) -> Result<Option<Mark>> {
+impl OutOfServiceMark {
+    pub(super) async fn read(host: &Host) -> Result<Option<OutOfServiceMark>> {
         let Some(text) = host.read(MARK).await? else { return Ok(None) };
         let unreadable = |error| {
             Failure::last(format!("cannot read {MARK} on {}: {error}", host.name))

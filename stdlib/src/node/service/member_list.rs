@@ -10,13 +10,13 @@ use runtime::address::Address;
 use runtime::failed_read::{OrLog, retried};
 use runtime::port::Command;
 
-use super::mark::Mark;
+use super::mark::OutOfServiceMark;
 use crate::components::component::SERVER;
 use crate::components::etcd::cluster::EtcdClient;
 use crate::components::etcd::member::MANIFESTS;
 use crate::health::servers;
 use crate::host::{Host, containers};
-use crate::verb::{Result, Trouble};
+use crate::verb::{HealthProblem, Result};
 
 const FLAG: &str = "--etcd-servers=";
 
@@ -36,7 +36,7 @@ fn manifest_path() -> String {
 /// Returns the flag with the other members, and records it. Returns `None` if they cannot take over, or if the node has not left
 /// service, because no step would remove the flag then.
 pub(crate) async fn begin(cx: &Context, host: &Host) -> Result<Option<String>> {
-    let Some(mut mark) = Mark::read(host).await? else { return Ok(None) };
+    let Some(mut mark) = OutOfServiceMark::read(host).await? else { return Ok(None) };
     // With the flag of an earlier attempt, the API server need not restart again.
     if mark.members.is_none() {
         // kubeadm explains what is wrong with etcd, before it changes anything.
@@ -88,7 +88,7 @@ fn without(manifest: &str, flag: &str) -> Option<String> {
 }
 
 /// Returns the manifest of a host without the list, or `None` if it does not have the list.
-async fn next_manifest(host: &Host, mark: &Mark) -> Result<Option<String>> {
+async fn next_manifest(host: &Host, mark: &OutOfServiceMark) -> Result<Option<String>> {
     let Some(flag) = &mark.members else { return Ok(None) };
     Ok(host.read(&manifest_path()).await?.and_then(|text| without(&text, flag)))
 }
@@ -97,26 +97,26 @@ async fn next_manifest(host: &Host, mark: &Mark) -> Result<Option<String>> {
 pub(crate) async fn original(host: &Host, manifest: &str) -> Result<String> {
     let mut flag = None;
     if manifest.matches(FLAG).count() > 1 {
-        flag = Mark::read(host).await?.and_then(|mark| mark.members);
+        flag = OutOfServiceMark::read(host).await?.and_then(|mark| mark.members);
     }
     Ok(flag.and_then(|flag| without(manifest, &flag)).unwrap_or_else(|| manifest.to_string()))
 }
 
 /// Returns whether the manifest of a host has the list.
-pub(super) async fn is_in_place(host: &Host, mark: &Mark) -> Result<bool> {
+pub(super) async fn is_in_place(host: &Host, mark: &OutOfServiceMark) -> Result<bool> {
     Ok(next_manifest(host, mark).await?.is_some())
 }
 
 /// Returns the command that removes the list, if the manifest has it. It costs no restart while the static pods are stopped.
 pub(super) async fn prepare_removal(host: &Host) -> Result<Option<Vec<String>>> {
-    let Some(mark) = Mark::read(host).await? else { return Ok(None) };
+    let Some(mark) = OutOfServiceMark::read(host).await? else { return Ok(None) };
     let Some(text) = next_manifest(host, &mark).await? else { return Ok(None) };
     host.write(NEXT, &text, 0o600).await?;
     Ok(Some(["mv", "-f", "-T", NEXT, manifest_path().as_str()].map(String::from).to_vec()))
 }
 
 /// Removes the list from a running API server. Returns what kup waits for, until a server without the list works.
-pub(super) async fn remove(cx: &Context, host: &Host, mark: &mut Mark) -> Result<Trouble> {
+pub(super) async fn remove(cx: &Context, host: &Host, mark: &mut OutOfServiceMark) -> Result<HealthProblem> {
     if mark.members.is_some() && mark.server_with_members.is_none() {
         host.change(&["rm", "-rf", PATCHES]).await?;
     }

@@ -23,13 +23,13 @@ use runtime::action::{Action, Check, Context, Progress};
 use runtime::failed_read::OrLog;
 use runtime::port::Command;
 
-use self::mark::Mark;
+use self::mark::OutOfServiceMark;
 use self::peers::has_other_server;
 use crate::args::{self, LeaveServiceArgs, VerbArgs};
 use crate::etcd::move_leader;
 use crate::health::servers;
 use crate::host::{self, Host, failure};
-use crate::verb::{Result, Trouble, done, needs, pending};
+use crate::verb::{HealthProblem, Result, done, needs, pending};
 use crate::workloads::decide_alone;
 
 pub(crate) use self::mark::MARK;
@@ -42,7 +42,7 @@ const UNDO_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Names what kup has taken away from a node that is out of service. `return to service` explains a mark that it cannot read.
 pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
-    let Some(mark) = Mark::read(host).await.or_log().flatten() else { return Vec::new() };
+    let Some(mark) = OutOfServiceMark::read(host).await.or_log().flatten() else { return Vec::new() };
     let mut parts: Vec<String> = mark.holders.iter().map(|holder| format!("{holder} is stopped")).collect();
     if mark.balancer {
         parts.push("removed from the API load balancer".to_string());
@@ -55,8 +55,8 @@ pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
 
 /// Returns a holder of virtual addresses that runs on several of these hosts. A host that does not answer has none.
 pub(super) async fn shared_holder(hosts: &[Host]) -> Option<String> {
-    let answers = host::together(hosts.iter().map(vip_holders::Holder::running_on).collect()).await;
-    let all: Vec<vip_holders::Holder> =
+    let answers = host::together(hosts.iter().map(vip_holders::VipHolder::running_on).collect()).await;
+    let all: Vec<vip_holders::VipHolder> =
         answers.into_iter().filter_map(|answer| answer.or_log()).flatten().collect();
     all.iter().find(|holder| all.iter().filter(|other| other == holder).count() > 1).map(ToString::to_string)
 }
@@ -87,7 +87,7 @@ impl Action for LeaveService {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let LeaveServiceArgs { hands_over, moves_leader } = LeaveServiceArgs::of(cx)?;
-        let mut mark = Mark::read(&host).await?.unwrap_or_default();
+        let mut mark = OutOfServiceMark::read(&host).await?.unwrap_or_default();
         let mut results = Vec::new();
         let mut warnings = Vec::new();
         let others = {
@@ -144,7 +144,7 @@ impl Action for LeaveService {
 }
 
 /// Takes a node out of the load balancer. If the API then stops answering, puts it back and fails.
-async fn leave_balancer(cx: &Context, host: &Host, leave: &str, mark: &mut Mark) -> Result<()> {
+async fn leave_balancer(cx: &Context, host: &Host, leave: &str, mark: &mut OutOfServiceMark) -> Result<()> {
     let has_answered = vip_failover::api_answers_before(cx).await;
     mark.balancer = true;
     mark.write(host).await?;
@@ -181,7 +181,7 @@ impl Action for ReturnToService {
         if !host.is_control_plane() {
             return Ok(done(format!("{} has no API server", host.name)));
         }
-        let Some(mark) = Mark::read(&host).await? else { return Ok(done("in service")) };
+        let Some(mark) = OutOfServiceMark::read(&host).await? else { return Ok(done("in service")) };
         join_command(cx, &host, &mark)?;
         Ok(needs("out of service", "in service"))
     }
@@ -199,8 +199,8 @@ impl Action for ReturnToService {
 }
 
 /// Gives a node back what its mark names. Returns what it still waits for.
-async fn come_back(cx: &Context, host: &Host) -> Result<Trouble> {
-    let Some(mut mark) = Mark::read(host).await? else { return Ok(None) };
+async fn come_back(cx: &Context, host: &Host) -> Result<HealthProblem> {
+    let Some(mut mark) = OutOfServiceMark::read(host).await? else { return Ok(None) };
     let Some(node) = &host.node else { return Ok(None) };
     // `/readyz` does not prove that the member on this node works, if the API server also uses the other ones.
     if let Some(problem) = servers::check_one(cx, node).await {
@@ -225,12 +225,12 @@ async fn come_back(cx: &Context, host: &Host) -> Result<Trouble> {
     }
 
     if keeps_list {
-        Mark { members: mark.members, ..Mark::default() }.write(host).await?;
+        OutOfServiceMark { members: mark.members, ..OutOfServiceMark::default() }.write(host).await?;
         let name = &host.name;
         let text = format!("the API server on {name} must restart with only its local etcd member");
         return Ok(Some(Reason::from(text).because("no other API server is healthy")));
     }
-    Mark::delete(host).await.map(|()| None)
+    OutOfServiceMark::delete(host).await.map(|()| None)
 }
 
 /// Returns a command of the user for the load balancer.
@@ -240,7 +240,7 @@ fn command<'c>(cx: &'c Context, name: &str) -> Option<&'c str> {
 
 /// Returns the command that puts a node back, if it has left its load balancer. The mark does not contain the command, because
 /// a file on a node must not decide what runs on this machine.
-fn join_command<'c>(cx: &'c Context, host: &Host, mark: &Mark) -> Result<Option<&'c str>> {
+fn join_command<'c>(cx: &'c Context, host: &Host, mark: &OutOfServiceMark) -> Result<Option<&'c str>> {
     let join = command(cx, "join");
     if mark.balancer && join.is_none() {
         let text = format!("an earlier run removed {} from its load balancer", host.name);

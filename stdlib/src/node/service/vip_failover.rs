@@ -12,8 +12,8 @@ use runtime::failed_read::{OrLog, retried};
 use runtime::port::Command;
 
 use super::POLL_INTERVAL;
-use super::mark::Mark;
-use super::vip_holders::{self, Endpoint, Holder};
+use super::mark::OutOfServiceMark;
+use super::vip_holders::{self, ControlPlaneEndpoint, VipHolder};
 use crate::api;
 use crate::host::quote::in_one_shell;
 use crate::host::{Host, failure, together};
@@ -42,10 +42,10 @@ pub(super) async fn choose(
     cx: &Context,
     host: &Host,
     others: &[Host],
-    mark: &mut Mark,
+    mark: &mut OutOfServiceMark,
 ) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
-    for holder in Holder::running_on(host).await? {
+    for holder in VipHolder::running_on(host).await? {
         if mark.holders.contains(&holder) {
             continue;
         }
@@ -105,41 +105,41 @@ async fn stranded_service(cx: &Context, addresses: &[String], takers: &[String])
     Ok(None)
 }
 
-/// Why a handover is not complete.
-enum Shortfall {
+/// Why a failover is not complete.
+enum FailoverProblem {
     /// No node has this address.
     Lost(String),
     /// The holder has ended, and has left this address on its node.
     Kept(String),
-    Running(Holder),
+    Running(VipHolder),
     /// The API has answered before.
     Silent,
 }
 
-impl fmt::Display for Shortfall {
+impl fmt::Display for FailoverProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = TAKEOVER.as_secs();
         match self {
-            Shortfall::Lost(address) => {
+            FailoverProblem::Lost(address) => {
                 write!(f, "no other node took over the VIP {address} within {seconds}s")
             }
-            Shortfall::Kept(address) => write!(f, "the VIP {address} was not released"),
-            Shortfall::Running(holder) => {
+            FailoverProblem::Kept(address) => write!(f, "the VIP {address} was not released"),
+            FailoverProblem::Running(holder) => {
                 write!(f, "{holder} did not stop within {}s", HOLDER_TIMEOUT.as_secs())
             }
-            Shortfall::Silent => {
+            FailoverProblem::Silent => {
                 write!(f, "the API was unreachable for {seconds}s during the failover")
             }
         }
     }
 }
 
-/// A handover, with what was known before it.
-struct Handover<'h> {
+/// A VIP failover, with what was known before it.
+struct VipFailover<'h> {
     cx: &'h Context,
     host: &'h Host,
     others: &'h [Host],
-    mark: &'h Mark,
+    mark: &'h OutOfServiceMark,
     /// The addresses that the manifests of the holders name for the API.
     named: Vec<String>,
     /// All known addresses of the API.
@@ -153,9 +153,9 @@ pub(super) async fn perform(
     cx: &Context,
     host: &Host,
     others: &[Host],
-    mark: &mut Mark,
+    mark: &mut OutOfServiceMark,
 ) -> Result<Option<String>> {
-    let handover = Handover::prepare(cx, host, others, mark).await?;
+    let handover = VipFailover::prepare(cx, host, others, mark).await?;
     handover.start_guard().await?;
     let shortfall = match handover.stop_holders().await {
         Ok(None) => return stop_guard(host).await.map(|()| None),
@@ -165,18 +165,18 @@ pub(super) async fn perform(
     handover.give_back().await?;
 
     let api = handover.api;
-    let holders = mark.holders.iter().map(Holder::to_string).collect::<Vec<String>>().join(" and ");
+    let holders = mark.holders.iter().map(VipHolder::to_string).collect::<Vec<String>>().join(" and ");
     mark.holders.clear();
     mark.addresses.clear();
     mark.write(host).await?;
 
     let shortfall = shortfall?;
     let text = format!("{holders} did not fail over, so kup restarted it on {}", host.name);
-    if matches!(&shortfall, Shortfall::Lost(address) if !api.is_empty() && !api.contains(address)) {
+    if matches!(&shortfall, FailoverProblem::Lost(address) if !api.is_empty() && !api.contains(address)) {
         return Ok(Some(format!("{text}: {shortfall}")));
     }
     if !mark.balancer && mark.members.is_none() {
-        Mark::delete(host).await?;
+        OutOfServiceMark::delete(host).await?;
     }
     let hint = format!(
         "fix {holders} on the other control plane nodes, then run `kup resume`; or skip the failover and \
@@ -186,13 +186,13 @@ pub(super) async fn perform(
     Err(Failure::last(text).because(shortfall.to_string()).with_hint(hint).blaming(RootCause::cluster()))
 }
 
-impl<'h> Handover<'h> {
+impl<'h> VipFailover<'h> {
     async fn prepare(
         cx: &'h Context,
         host: &'h Host,
         others: &'h [Host],
-        mark: &'h Mark,
-    ) -> Result<Handover<'h>> {
+        mark: &'h OutOfServiceMark,
+    ) -> Result<VipFailover<'h>> {
         let mut named = Vec::new();
         for holder in &mark.holders {
             named.extend(holder.duties(host).await?.api);
@@ -202,16 +202,17 @@ impl<'h> Handover<'h> {
         let has_api_answered = api_answers_before(cx).await;
         let mut api = named.clone();
         if has_api_answered
-            && let Some(endpoint) = retried(&cx.ports, || Endpoint::of(cx, host)).await.or_log().flatten()
+            && let Some(endpoint) =
+                retried(&cx.ports, || ControlPlaneEndpoint::of(cx, host)).await.or_log().flatten()
         {
             api.extend(endpoint.addresses);
         }
-        Ok(Handover { cx, host, others, mark, named, api, has_api_answered })
+        Ok(VipFailover { cx, host, others, mark, named, api, has_api_answered })
     }
 
     async fn start_guard(&self) -> Result<()> {
         let mut commands = vec![["sleep", GUARD_SECONDS].map(String::from).to_vec()];
-        commands.extend(self.mark.holders.iter().map(Holder::start_command));
+        commands.extend(self.mark.holders.iter().map(VipHolder::start_command));
         let run = ["systemd-run", &format!("--unit={GUARD}"), "--collect", "-q", "--"].map(String::from);
         let command = Command::change(run.into_iter().chain(in_one_shell(&commands, ";")?.argv));
 
@@ -221,7 +222,7 @@ impl<'h> Handover<'h> {
     }
 
     /// Stops the holders, and returns what is still missing when the time is over.
-    async fn stop_holders(&self) -> Result<Option<Shortfall>> {
+    async fn stop_holders(&self) -> Result<Option<FailoverProblem>> {
         for holder in &self.mark.holders {
             holder.stop(self.host).await?;
         }
@@ -235,19 +236,19 @@ impl<'h> Handover<'h> {
             let asks_workers = takeover_limit.is_some_and(|limit| asked_at + ANSWER_TIMEOUT >= limit);
             let Some(shortfall) = self.shortfall(asks_workers).await? else { return Ok(None) };
             // Nothing is lost while a holder still runs and has its addresses.
-            let limit = if matches!(shortfall, Shortfall::Running(_)) {
+            let limit = if matches!(shortfall, FailoverProblem::Running(_)) {
                 holder_limit
             } else {
                 *takeover_limit.get_or_insert(asked_at + TAKEOVER)
             };
-            if clock.now() >= limit && (asks_workers || !matches!(shortfall, Shortfall::Lost(_))) {
+            if clock.now() >= limit && (asks_workers || !matches!(shortfall, FailoverProblem::Lost(_))) {
                 return Ok(Some(shortfall));
             }
             clock.sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn shortfall(&self, asks_workers: bool) -> Result<Option<Shortfall>> {
+    async fn shortfall(&self, asks_workers: bool) -> Result<Option<FailoverProblem>> {
         let here = vip_holders::of(self.host).await?;
         let elsewhere = addresses_of(self.cx, self.others).await;
         let mut lost = self.mark.addresses.clone();
@@ -256,24 +257,24 @@ impl<'h> Handover<'h> {
             lost = self.not_on_workers(lost).await;
         }
         if let Some(address) = lost.iter().find(|address| self.api.contains(address)).or(lost.first()) {
-            return Ok(Some(Shortfall::Lost(address.clone())));
+            return Ok(Some(FailoverProblem::Lost(address.clone())));
         }
 
         for holder in &self.mark.holders {
             if holder.runs(self.host).await? {
-                return Ok(Some(Shortfall::Running(holder.clone())));
+                return Ok(Some(FailoverProblem::Running(holder.clone())));
             }
         }
 
         // kube-vip leaves its address with `vip_preserve_on_leadership_loss`, and so does any holder that is killed.
         for address in &self.mark.addresses {
             if here.contains(address) && (self.named.contains(address) || elsewhere.contains(address)) {
-                return Ok(Some(Shortfall::Kept(address.clone())));
+                return Ok(Some(FailoverProblem::Kept(address.clone())));
             }
         }
 
         if self.has_api_answered && !api_answers(self.cx).await {
-            return Ok(Some(Shortfall::Silent));
+            return Ok(Some(FailoverProblem::Silent));
         }
         Ok(None)
     }

@@ -29,10 +29,10 @@ const PODS: [&str; 2] = [KUBE_VIP, "keepalived"];
 
 pub(crate) const KUBE_VIP: &str = "kube-vip";
 
-/// A program that can hold a virtual address.
+/// A program that can hold a virtual IP (VIP).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Holder {
+pub(super) enum VipHolder {
     /// keepalived as a systemd service.
     Unit,
     /// A static pod, with the name of its manifest file.
@@ -40,18 +40,18 @@ pub(super) enum Holder {
 }
 
 /// What a holder is set up for, as far as kup knows.
-pub(super) struct Duties {
+pub(super) struct HolderDuties {
     /// The addresses of the API.
     pub(super) api: Vec<String>,
     /// Whether it also holds the addresses of Services.
     pub(super) has_services: bool,
 }
 
-impl fmt::Display for Holder {
+impl fmt::Display for VipHolder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Holder::Unit => UNIT,
-            Holder::Pod(file) => pod_of(file).unwrap_or_default(),
+            VipHolder::Unit => UNIT,
+            VipHolder::Pod(file) => pod_of(file).unwrap_or_default(),
         })
     }
 }
@@ -66,15 +66,16 @@ fn pod_of(file: &str) -> Option<&'static str> {
 pub(crate) async fn kube_vip(host: &Host) -> Result<Option<Container>> {
     let mut files = host.files("-A", MANIFESTS).await?.into_iter();
     let Some(file) = files.find(|file| pod_of(file) == Some(KUBE_VIP)) else { return Ok(None) };
-    Holder::Pod(file).container(host).await
+    VipHolder::Pod(file).container(host).await
 }
 
-impl Holder {
+impl VipHolder {
     /// Returns the programs that run on a host.
-    pub(super) async fn running_on(host: &Host) -> Result<Vec<Holder>> {
+    pub(super) async fn running_on(host: &Host) -> Result<Vec<VipHolder>> {
         let files = host.files("-A", MANIFESTS).await?.into_iter();
         let mut running = Vec::new();
-        for holder in files.filter(|file| pod_of(file).is_some()).map(Holder::Pod).chain([Holder::Unit]) {
+        for holder in files.filter(|file| pod_of(file).is_some()).map(VipHolder::Pod).chain([VipHolder::Unit])
+        {
             if holder.runs(host).await? {
                 running.push(holder);
             }
@@ -83,7 +84,7 @@ impl Holder {
     }
 
     pub(super) async fn runs(&self, host: &Host) -> Result<bool> {
-        if *self == Holder::Unit {
+        if *self == VipHolder::Unit {
             return Ok(host.run(Command::read(["systemctl", "is-active", UNIT])).await?.ok());
         }
 
@@ -101,7 +102,7 @@ impl Holder {
 
     /// Reads the manifest of a static pod, also if it is stopped. It is `null` if there is none.
     async fn manifest(&self, host: &Host) -> Result<Json> {
-        let Holder::Pod(file) = self else { return Ok(Json::Null) };
+        let VipHolder::Pod(file) = self else { return Ok(Json::Null) };
         for folder in [MANIFESTS, STOPPED] {
             if let Some(text) = host.read(&format!("{folder}/{file}")).await? {
                 return Ok(document::object(&text).unwrap_or_default());
@@ -112,7 +113,7 @@ impl Holder {
 
     /// Reads what kube-vip is set up for. kup does not read the configuration of keepalived.
     /// <https://kube-vip.io/docs/installation/flags/>
-    pub(super) async fn duties(&self, host: &Host) -> Result<Duties> {
+    pub(super) async fn duties(&self, host: &Host) -> Result<HolderDuties> {
         let manifest = self.manifest(host).await?;
         let container = settings::container(&self.to_string(), &manifest);
         let flags = flags::of_container(container);
@@ -123,7 +124,7 @@ impl Holder {
         };
 
         let addresses = setting("address", "address").or_else(|| setting("vip_address", "vip"));
-        Ok(Duties {
+        Ok(HolderDuties {
             api: flags::listed(&addresses.unwrap_or_default()).filter_map(normalized).collect(),
             has_services: setting("svc_enable", "services").and_then(|value| flags::truth(&value))
                 == Some(true),
@@ -132,8 +133,8 @@ impl Holder {
 
     pub(super) async fn stop(&self, host: &Host) -> Result<()> {
         match self {
-            Holder::Unit => host.change(&["systemctl", "stop", UNIT]).await,
-            Holder::Pod(file) => {
+            VipHolder::Unit => host.change(&["systemctl", "stop", UNIT]).await,
+            VipHolder::Pod(file) => {
                 host.make_folder(STOPPED).await?;
                 move_manifest(host, file, MANIFESTS, STOPPED).await
             }
@@ -143,8 +144,8 @@ impl Holder {
     /// Returns the command that starts a stopped program.
     pub(super) fn start_command(&self) -> Vec<String> {
         match self {
-            Holder::Unit => ["systemctl", "start", UNIT].map(String::from).to_vec(),
-            Holder::Pod(file) => {
+            VipHolder::Unit => ["systemctl", "start", UNIT].map(String::from).to_vec(),
+            VipHolder::Pod(file) => {
                 let from = format!("{STOPPED}/{file}");
                 let to = format!("{MANIFESTS}/{file}");
                 ["mv", "-f", "-T", from.as_str(), to.as_str()].map(String::from).to_vec()
@@ -154,8 +155,8 @@ impl Holder {
 
     pub(super) async fn start(&self, host: &Host) -> Result<()> {
         match self {
-            Holder::Unit => host.change(&["systemctl", "start", UNIT]).await,
-            Holder::Pod(file) => move_manifest(host, file, STOPPED, MANIFESTS).await,
+            VipHolder::Unit => host.change(&["systemctl", "start", UNIT]).await,
+            VipHolder::Pod(file) => move_manifest(host, file, STOPPED, MANIFESTS).await,
         }
     }
 }
@@ -199,16 +200,16 @@ pub(super) fn port_of(url: &str) -> Option<u16> {
 }
 
 /// The `controlPlaneEndpoint` of a cluster.
-pub(super) struct Endpoint {
+pub(super) struct ControlPlaneEndpoint {
     /// Its addresses, as a host resolves them.
     pub(super) addresses: Vec<String>,
     /// Its port, unless it is that of the API servers.
     port: Option<u16>,
 }
 
-impl Endpoint {
+impl ControlPlaneEndpoint {
     /// Returns `None` if the cluster names no endpoint, if kup may not read it, or if its name does not resolve.
-    pub(super) async fn of(cx: &Context, host: &Host) -> Result<Option<Endpoint>> {
+    pub(super) async fn of(cx: &Context, host: &Host) -> Result<Option<ControlPlaneEndpoint>> {
         let Some(kube) = &cx.ports.kube else { return Ok(None) };
         let Some(cluster) = if_available(CLUSTER.find(kube).await)? else {
             let gap = "kup cannot read kubeadm-config, so it cannot check that the control plane endpoint fails over";
@@ -217,15 +218,15 @@ impl Endpoint {
         };
         let Some(cluster) = cluster else { return Ok(None) };
         let Some(endpoint) = cluster.value["controlPlaneEndpoint"].as_str() else { return Ok(None) };
-        Endpoint::resolve(host, &format!("https://{endpoint}")).await
+        ControlPlaneEndpoint::resolve(host, &format!("https://{endpoint}")).await
     }
 
     /// Resolves the server of a URL on a host.
-    pub(super) async fn resolve(host: &Host, url: &str) -> Result<Option<Endpoint>> {
+    pub(super) async fn resolve(host: &Host, url: &str) -> Result<Option<ControlPlaneEndpoint>> {
         let name = Address(url).host();
         let port = port_of(url);
         if let Some(address) = normalized(name) {
-            return Ok(Some(Endpoint { addresses: vec![address], port }));
+            return Ok(Some(ControlPlaneEndpoint { addresses: vec![address], port }));
         }
         if name.is_empty() || name.starts_with('-') {
             return Ok(None);
@@ -234,7 +235,7 @@ impl Endpoint {
         let said = host.ask(Command::read(["getent", "ahosts", name])).await;
         let Some(said) = if_available(said)? else { return Ok(None) };
         let addresses = said.lines().filter_map(|line| normalized(line.split_whitespace().next()?));
-        Ok(Some(Endpoint { addresses: addresses.collect(), port }))
+        Ok(Some(ControlPlaneEndpoint { addresses: addresses.collect(), port }))
     }
 
     /// Returns whether all clients come straight to the API server of a host, which has these flags.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use kube::api::ListParams;
 use serde_json::Value as Json;
 
-use super::round::Round;
+use super::round::ComparisonRound;
 use super::{API_SERVICE, Regression};
 use crate::api;
 use crate::finding::CLUSTER_REGRESSION;
@@ -26,7 +26,7 @@ pub(super) fn facts_of(all: &[Json]) -> BTreeMap<String, String> {
 }
 
 /// Adds a regression for each API that was available, still exists, and is down.
-pub(super) fn compare(before: &BTreeMap<String, String>, now: &[Json], round: &mut Round) {
+pub(super) fn compare(before: &BTreeMap<String, String>, now: &[Json], round: &mut ComparisonRound) {
     for service in now {
         let name = name(service);
         let Some(condition) = outage(service) else { continue };

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use engine::problem::root_cause::LastingProblem;
 use engine::problem::{Failure, Reason};
 use runtime::action::Context;
 use runtime::workloads::OnWait;
 
-use super::round::Round;
+use super::round::ComparisonRound;
 use super::{ADMISSION, Regression, WORKLOAD, pause};
 use crate::node_test::facts::TEST;
-use crate::node_test::{Tester, outcome};
+use crate::node_test::{NodeTester, outcome};
 use crate::verb::{Result, next_poll, rest_in_parens};
-use crate::workloads::Watch;
+use crate::workloads::WorkloadWatch;
 use crate::workloads::health::crashes;
 
 /// How long anything but a workload may be broken or unknown.
@@ -50,7 +50,7 @@ impl Suspects {
     }
 
     /// Removes the facts that hold and are costly to test again.
-    fn narrow(&self, expected: &mut Facts) {
+    fn narrow(&self, expected: &mut NodeTestFacts) {
         if !self.has_group(TEST) {
             expected.remove(TEST);
         }
@@ -97,10 +97,10 @@ impl GraceTimer {
 /// Returns the last round, which has regressions if they have outlasted their grace time. Fails if the facts stay unknown.
 pub(super) async fn compare(
     cx: &Context,
-    tester: &Tester,
-    baseline: &Facts,
+    tester: &NodeTester,
+    baseline: &NodeTestFacts,
     waiting: OnWait<'_>,
-) -> Result<Round> {
+) -> Result<ComparisonRound> {
     let clock = &cx.ports.clock;
     let began = clock.now();
     let mut expected = baseline.clone();
@@ -111,10 +111,10 @@ pub(super) async fn compare(
     let mut saved = 0;
 
     loop {
-        if let Some(watch) = Watch::of(cx) {
+        if let Some(watch) = WorkloadWatch::of(cx) {
             crashes::refuse_crashes(watch).await?;
         }
-        let round = Round::of(cx, tester, &expected).await;
+        let round = ComparisonRound::of(cx, tester, &expected).await;
         let now = clock.now();
         let waited = now.saturating_sub(began);
         let usual_pause = next_poll(cx, (waited / 5).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
@@ -154,10 +154,10 @@ pub(super) async fn compare(
 
             let untested = round.rolling_daemon_sets.iter();
             warnings.extend(untested.map(|(name, is_automatic)| not_fully_tested(name, *is_automatic)));
-            if let Some(watch) = Watch::of(cx) {
+            if let Some(watch) = WorkloadWatch::of(cx) {
                 crashes::await_stability(watch, cx, waiting).await?;
             }
-            return Ok(Round { warnings, ..round });
+            return Ok(ComparisonRound { warnings, ..round });
         }
 
         suspects.narrow(&mut expected);
@@ -190,7 +190,7 @@ fn not_fully_tested(name: &str, is_automatic: bool) -> String {
 }
 
 /// While a workload restarts, the API or the webhook that it serves gets the same time.
-fn grace_time(tester: &Tester, suspects: &Suspects, missing_pods: u32) -> Duration {
+fn grace_time(tester: &NodeTester, suspects: &Suspects, missing_pods: u32) -> Duration {
     let of_workloads = match tester.plan.workloads.recovery_timeout {
         0 => WORKLOAD_GRACE,
         timeout => Duration::from_millis(timeout),

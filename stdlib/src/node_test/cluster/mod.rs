@@ -1,5 +1,5 @@
 //! Cluster checkpoints. kup reads the cluster's facts before the run's first change, and compares with them whenever
-//! [`engine::checkpoint_schedule::Schedule`] says so.
+//! [`engine::checkpoint_schedule::CheckpointSchedule`] says so.
 //!
 //! ```text
 //! round        one comparison: `workloads`, `api_services`, `test_pod` and admission
@@ -27,23 +27,23 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use dsl::value::Value;
-use engine::checkpoint::{Checked, WORKLOAD};
-use engine::checkpoint_schedule::{Schedule, can_compare};
+use engine::checkpoint::{CheckpointRecord, WORKLOAD};
+use engine::checkpoint_schedule::{CheckpointSchedule, can_compare};
 use engine::event::Event;
 use engine::inventory::Inventory;
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use engine::plan::{Step, StepId, service};
 use engine::problem::{Failure, Finding, Reason};
-use engine::workloads::Count;
+use engine::workloads::ReplicaCount;
 use runtime::action::Context;
 use runtime::failed_read::{OrLog, retried};
-use runtime::node_tests::Moment;
+use runtime::node_tests::CheckpointMoment;
 use runtime::session::Session;
 use runtime::workloads::OnWait;
 
-use self::round::Round;
+use self::round::ComparisonRound;
 use super::facts::{self, FAILED, OK, SCHEDULER, TEST};
-use super::{Tester, network_policy, outcome};
+use super::{NodeTester, network_policy, outcome};
 use crate::verb::Result;
 use crate::workloads::health::controller_status::{RecordedWorkload, without_template};
 
@@ -55,7 +55,7 @@ const WITNESS: &str = "witness";
 
 /// The checkpoints of one process of a run.
 pub(super) struct Checkpoints {
-    schedule: Schedule,
+    schedule: CheckpointSchedule,
     /// Steps that run at the same time wait for the same checkpoint.
     turn: tokio::sync::Mutex<()>,
     /// The warnings that the journal already has.
@@ -73,7 +73,7 @@ struct Regression {
 }
 
 impl Checkpoints {
-    pub(super) fn new(schedule: Schedule) -> Checkpoints {
+    pub(super) fn new(schedule: CheckpointSchedule) -> Checkpoints {
         Checkpoints {
             schedule,
             turn: tokio::sync::Mutex::default(),
@@ -83,7 +83,7 @@ impl Checkpoints {
     }
 }
 
-impl Tester {
+impl NodeTester {
     pub(super) fn needs_baseline(&self, step: StepId) -> bool {
         let Some(checkpoints) = &self.checkpoints else { return false };
         checkpoints.schedule.needs_baseline(&self.plan, &self.notes().cluster, step)
@@ -108,14 +108,14 @@ impl Tester {
         !self.notes().cluster.addons.is_empty()
     }
 
-    pub(super) fn is_checkpoint_due(&self, step: StepId, moment: Moment) -> bool {
+    pub(super) fn is_checkpoint_due(&self, step: StepId, moment: CheckpointMoment) -> bool {
         let Some(checkpoints) = &self.checkpoints else { return false };
         let notes = self.notes();
         match moment {
-            Moment::Before => checkpoints.schedule.is_due_before(&self.plan, &notes.cluster, step),
-            Moment::Undone | Moment::Soak => can_compare(&notes.cluster),
-            Moment::End => checkpoints.schedule.is_due_at_end(&notes.cluster),
-            Moment::After => checkpoints.schedule.is_due_after(&self.plan, &notes.cluster, step),
+            CheckpointMoment::Before => checkpoints.schedule.is_due_before(&self.plan, &notes.cluster, step),
+            CheckpointMoment::Undone | CheckpointMoment::Soak => can_compare(&notes.cluster),
+            CheckpointMoment::End => checkpoints.schedule.is_due_at_end(&notes.cluster),
+            CheckpointMoment::After => checkpoints.schedule.is_due_after(&self.plan, &notes.cluster, step),
         }
     }
 
@@ -131,7 +131,7 @@ impl Tester {
         &self,
         cx: &Context,
         step: StepId,
-        moment: Moment,
+        moment: CheckpointMoment,
         waiting: OnWait<'_>,
     ) -> Result<()> {
         let Some(checkpoints) = &self.checkpoints else { return Ok(()) };
@@ -139,7 +139,7 @@ impl Tester {
         if self.needs_baseline(step) {
             self.take_baseline(cx).await?;
         }
-        if moment == Moment::Before && self.lacks_scheduler(step) {
+        if moment == CheckpointMoment::Before && self.lacks_scheduler(step) {
             self.await_scheduler(cx, waiting).await?;
             checkpoints.trusts_scheduler.store(true, Ordering::Relaxed);
         }
@@ -150,7 +150,7 @@ impl Tester {
         let notes = self.notes().cluster.clone();
         let mut expected = notes.baseline.clone().unwrap_or_default();
         // Admission costs requests for each workload, and each drain tests it for its own pods.
-        let follows_nodes = moment == Moment::Soak || !notes.unchecked.is_empty();
+        let follows_nodes = moment == CheckpointMoment::Soak || !notes.unchecked.is_empty();
         if follows_nodes && checkpoints.schedule.last_cluster_wide(&notes).is_none() {
             expected.remove(ADMISSION);
         }
@@ -163,16 +163,20 @@ impl Tester {
         let round = grace_period::compare(cx, self, &expected, waiting).await?;
         if !round.regressions.is_empty() {
             let failure = pause::failure(cx, &self.plan, &notes, Some(step), round.regressions);
-            return Err(if moment == Moment::Undone { pause::despite_undo(&failure) } else { failure });
+            return Err(if moment == CheckpointMoment::Undone {
+                pause::despite_undo(&failure)
+            } else {
+                failure
+            });
         }
         unresolved::clear(cx, &expected).await.or_log();
         self.warn(cx, round.warnings);
-        self.record(Checked { updated: round.updated, ..Checked::default() });
+        self.record(CheckpointRecord { updated: round.updated, ..CheckpointRecord::default() });
         Ok(())
     }
 
     async fn await_scheduler(&self, cx: &Context, waiting: OnWait<'_>) -> Result<()> {
-        let mut expected = Facts::new();
+        let mut expected = NodeTestFacts::new();
         facts::set(&mut expected, TEST, SCHEDULER, OK);
         let reason = Reason::from(pause::NO_RETURN).because(facts::failure_of(SCHEDULER));
         waiting(reason);
@@ -192,7 +196,11 @@ impl Tester {
             network_policy::warn_if_blocked(cx, self, &baseline).await;
             let inherited = unresolved::inherit(cx, &self.plan, &mut baseline, &mut warnings).await?;
             self.warn(cx, warnings);
-            self.record(Checked { baseline: Some(baseline), inherited, ..Checked::default() });
+            self.record(CheckpointRecord {
+                baseline: Some(baseline),
+                inherited,
+                ..CheckpointRecord::default()
+            });
             Ok(())
         };
         read.await.map_err(pause::without_baseline)
@@ -216,7 +224,7 @@ impl Tester {
         }
     }
 
-    fn record(&self, checked: Checked) {
+    fn record(&self, checked: CheckpointRecord) {
         let event = Event::ClusterChecked(Box::new(checked));
         // Other steps must know it before the journal does.
         self.notes().add(&self.plan, &event);
@@ -236,8 +244,8 @@ impl Tester {
 }
 
 /// Returns the size of each workload before the run. It is empty if the run has no baseline.
-pub(crate) fn workloads_before(cx: &Context) -> BTreeMap<String, Count> {
-    let Some(tester) = Tester::of(cx) else { return BTreeMap::new() };
+pub(crate) fn workloads_before(cx: &Context) -> BTreeMap<String, ReplicaCount> {
+    let Some(tester) = NodeTester::of(cx) else { return BTreeMap::new() };
     let notes = tester.notes();
     let all = notes.cluster.baseline.as_ref().and_then(|baseline| baseline.get(WORKLOAD));
     all.into_iter().flatten().map(|(name, fact)| (name.clone(), RecordedWorkload::read(fact).count)).collect()
@@ -245,9 +253,11 @@ pub(crate) fn workloads_before(cx: &Context) -> BTreeMap<String, Count> {
 
 /// Fails if an unchanged node fails a test because the whole cluster has regressed since the last checkpoint. Otherwise the run's
 /// own damage would become the baseline of each further node.
-pub(super) async fn refuse_regression(cx: &Context, of_node: &Facts) -> Result<()> {
-    let Some(tester) = Tester::of(cx).filter(|tester| tester.checkpoints.is_some()) else { return Ok(()) };
-    let mut expected = Facts::new();
+pub(super) async fn refuse_regression(cx: &Context, of_node: &NodeTestFacts) -> Result<()> {
+    let Some(tester) = NodeTester::of(cx).filter(|tester| tester.checkpoints.is_some()) else {
+        return Ok(());
+    };
+    let mut expected = NodeTestFacts::new();
     for test in test_pod::TESTS.into_iter().filter(|test| facts::get(of_node, TEST, test) == Some(FAILED)) {
         let notes = tester.notes();
         let before = notes.cluster.baseline.as_ref().and_then(|baseline| facts::get(baseline, TEST, test));
@@ -259,7 +269,7 @@ pub(super) async fn refuse_regression(cx: &Context, of_node: &Facts) -> Result<(
         return Ok(());
     }
 
-    let round = Round::of(cx, tester, &expected).await?;
+    let round = ComparisonRound::of(cx, tester, &expected).await?;
     if round.regressions.is_empty() {
         return Ok(());
     }
@@ -270,8 +280,8 @@ pub(super) async fn refuse_regression(cx: &Context, of_node: &Facts) -> Result<(
 
 /// Returns the failure of the cluster, if a node fails its test after an API server upgrade and other nodes fail it too.
 #[runtime::boxed]
-pub(super) async fn regression_by_upgrade(cx: &Context, of_node: &Facts) -> Option<Failure> {
-    let tester = Tester::of(cx)?;
+pub(super) async fn regression_by_upgrade(cx: &Context, of_node: &NodeTestFacts) -> Option<Failure> {
+    let tester = NodeTester::of(cx)?;
     let changes = tester.notes().cluster.unchecked.clone();
     if !changes.iter().any(|id| service::upgraded_server(tester.plan.step(*id)).is_some()) {
         return None;
@@ -283,7 +293,7 @@ pub(super) async fn regression_by_upgrade(cx: &Context, of_node: &Facts) -> Opti
 /// Returns whether the run downgrades an API server, and a test did not pass before the run. Kubelets are downgraded first, so
 /// their node tests come before the repair.
 pub(super) fn awaits_downgrade(cx: &Context, test: &str) -> bool {
-    let Some(tester) = Tester::of(cx) else { return false };
+    let Some(tester) = NodeTester::of(cx) else { return false };
     let notes = tester.notes();
     let Some(baseline) = &notes.cluster.baseline else { return false };
     facts::get(baseline, TEST, test) != Some(OK)

@@ -1,10 +1,10 @@
 //! The failures of a checkpoint: what has regressed, after which steps, and which rollback can help.
 
-use dsl::program::{Effect, Kind};
+use dsl::program::{Effect, VerbKind};
 use dsl::wording::and_more;
 use engine::checkpoint::{CheckpointNotes, node_in_turn};
 use engine::plan::{Plan, StepId, Undo};
-use engine::problem::{Advice, Class, Failure, Finding, RootCause};
+use engine::problem::{Advice, Failure, FailureClass, Finding, RootCause};
 use indexmap::IndexSet;
 use runtime::action::Context;
 
@@ -49,7 +49,7 @@ pub(super) fn failure(
     if let Some(addon) = notes.addons.last().filter(|_| !notes.inherited) {
         let addon = plan.step(*addon).short_text();
         hints.insert(0, format!("`{addon}` is the likely cause: undo it first, then fix it").into());
-    } else if notes.unchecked.iter().any(|id| plan.step(*id).kind == Kind::Object) {
+    } else if notes.unchecked.iter().any(|id| plan.step(*id).kind == VerbKind::Object) {
         hints.push("if the new manifest or chart is the cause, apply the previous one".into());
     }
 
@@ -82,7 +82,7 @@ fn when(plan: &Plan, notes: &CheckpointNotes, step: Option<StepId>) -> String {
         return "during an earlier run".to_string();
     }
     if notes.unchecked.is_empty() {
-        let is_soak = step.is_some_and(|step| plan.step(step).kind == Kind::Soak);
+        let is_soak = step.is_some_and(|step| plan.step(step).kind == VerbKind::Soak);
         return if is_soak { "during the soak" } else { "during this run, since its last checkpoint" }
             .to_string();
     }
@@ -91,7 +91,7 @@ fn when(plan: &Plan, notes: &CheckpointNotes, step: Option<StepId>) -> String {
     let takes_effect = |id: &StepId| {
         let step = plan.step(*id);
         !step.prepares
-            && (step.effect != Effect::ChangesNode || step.is_custom() || step.kind == Kind::Restart)
+            && (step.effect != Effect::ChangesNode || step.is_custom() || step.kind == VerbKind::Restart)
     };
     let mut changes = Vec::from_iter(notes.unchecked.iter().copied().filter(takes_effect));
     if changes.is_empty() {
@@ -123,7 +123,7 @@ pub(super) fn without_baseline(failure: Failure) -> Failure {
 /// Returns the failure of a checkpoint whose facts have stayed unknown.
 pub(super) fn without_answer(failure: Failure) -> Failure {
     let failure = explained("cannot compare the cluster with its baseline", failure);
-    Failure { class: Class::Final, pauses: true, ..failure }
+    Failure { class: FailureClass::Final, pauses: true, ..failure }
 }
 
 fn explained(what: &str, failure: Failure) -> Failure {

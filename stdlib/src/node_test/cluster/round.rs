@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use engine::problem::Failure;
 use runtime::action::Context;
 
@@ -10,11 +10,11 @@ use super::{
     ADMISSION, API_SERVICE, Regression, WORKLOAD, all_nodes, api_services, test_pod, untested, workloads,
 };
 use crate::api;
-use crate::node_test::Tester;
+use crate::node_test::NodeTester;
 use crate::node_test::facts::{self, OK};
 use crate::verb::Result;
-use crate::workloads::Drains;
-use crate::workloads::admission::{self, Admission};
+use crate::workloads::SharedDrainState;
+use crate::workloads::admission::{self, AdmissionResult};
 
 const NO_WORKLOADS: &str =
     "workloads, because kup is not allowed to list Deployments, StatefulSets and DaemonSets";
@@ -22,11 +22,11 @@ const NO_API_SERVICES: &str = "aggregated APIs, because kup is not allowed to li
 
 /// The result of one comparison.
 #[derive(Default)]
-pub(super) struct Round {
+pub(super) struct ComparisonRound {
     pub(super) regressions: Vec<Regression>,
     pub(super) warnings: Vec<String>,
     /// The workloads that have completed a rollout.
-    pub(super) updated: Facts,
+    pub(super) updated: NodeTestFacts,
     /// The workloads whose pod template has changed.
     pub(super) rolled_out: BTreeSet<String>,
     /// The DaemonSets among them that are not complete, each with whether it replaces its pods by itself.
@@ -39,7 +39,7 @@ pub(super) struct Round {
 
 /// Returns the facts before the first change, and warnings about the permanent gaps in them.
 #[runtime::boxed]
-pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Vec<String>)> {
+pub(super) async fn baseline(cx: &Context, tester: &NodeTester) -> Result<(NodeTestFacts, Vec<String>)> {
     let kube = api::client(&cx.ports)?;
     // A failed read must not cancel the pod test, which deletes its pod at its end.
     let (tests, workloads, services, admitted) = futures::join!(
@@ -60,7 +60,7 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
     }
     // The drain of any other workload reports its result.
     for (workload, result) in admitted? {
-        if matches!(result, Admission::Admitted) {
+        if matches!(result, AdmissionResult::Admitted) {
             facts::set(&mut baseline, ADMISSION, &workload, OK);
         }
     }
@@ -68,20 +68,27 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
 }
 
 /// Tests the admission of all workloads that the run evicts, or `only` of those in some facts.
-async fn test_admission(cx: &Context, only: Option<&Facts>) -> Result<BTreeMap<String, Admission>> {
-    let Some(drains) = Drains::of(cx) else { return Ok(BTreeMap::new()) };
+async fn test_admission(
+    cx: &Context,
+    only: Option<&NodeTestFacts>,
+) -> Result<BTreeMap<String, AdmissionResult>> {
+    let Some(drains) = SharedDrainState::of(cx) else { return Ok(BTreeMap::new()) };
     let tests = &drains.pre_cordon.admission;
     let Some(expected) = only else { return tests.test_admission_of(|_: &str| true).await };
     let Some(names) = expected.get(ADMISSION) else { return Ok(BTreeMap::new()) };
     tests.test_admission_of(|name: &str| names.contains_key(name)).await
 }
 
-impl Round {
+impl ComparisonRound {
     /// Compares the cluster with some facts. It reads only the groups that these have.
-    pub(super) async fn of(cx: &Context, tester: &Tester, expected: &Facts) -> Result<Round> {
+    pub(super) async fn of(
+        cx: &Context,
+        tester: &NodeTester,
+        expected: &NodeTestFacts,
+    ) -> Result<ComparisonRound> {
         let (of_pod, round) = futures::join!(
             test_pod::compare(cx, tester, expected),
-            Box::pin(Round::of_objects(cx, expected))
+            Box::pin(ComparisonRound::of_objects(cx, expected))
         );
         let (mut of_pod, mut round) = (of_pod?, round?);
         if of_pod.regressions.is_empty() {
@@ -106,9 +113,9 @@ impl Round {
         Ok(round)
     }
 
-    async fn of_objects(cx: &Context, expected: &Facts) -> Result<Round> {
+    async fn of_objects(cx: &Context, expected: &NodeTestFacts) -> Result<ComparisonRound> {
         let kube = api::client(&cx.ports)?;
-        let mut round = Round::default();
+        let mut round = ComparisonRound::default();
         if let Some(before) = expected.get(WORKLOAD) {
             match workloads::list(&kube).await? {
                 Some(now) => workloads::compare(cx, before, &now, &mut round).await?,
@@ -124,12 +131,12 @@ impl Round {
 
         for (workload, result) in test_admission(cx, Some(expected)).await? {
             match result {
-                Admission::Refused(words) if !round.rolled_out.contains(&workload) => {
+                AdmissionResult::Refused(words) if !round.rolled_out.contains(&workload) => {
                     let finding = admission::finding(&workload, &words);
                     round.regressions.push(Regression { fact: (ADMISSION, workload), finding });
                 }
-                Admission::Unknown(why) => return Err(Failure::transient(why)),
-                Admission::Admitted | Admission::Refused(_) | Admission::Untested(_) => {}
+                AdmissionResult::Unknown(why) => return Err(Failure::transient(why)),
+                AdmissionResult::Admitted | AdmissionResult::Refused(_) | AdmissionResult::Untested(_) => {}
             }
         }
         Ok(round)

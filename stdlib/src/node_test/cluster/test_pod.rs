@@ -4,14 +4,14 @@
 use std::collections::BTreeMap;
 
 use engine::inventory::Node;
-use engine::node_test::Facts;
+use engine::node_test::NodeTestFacts;
 use engine::problem::Failure;
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::Context;
 use runtime::failed_read::{OrLog, if_available};
 use serde_json::{Value as Json, json};
 
-use super::round::Round;
+use super::round::ComparisonRound;
 use super::{Regression, untested};
 use crate::api;
 use crate::finding::CLUSTER_REGRESSION;
@@ -21,9 +21,9 @@ use crate::node_test::facts::{
     self, API, DNS, ESSENTIAL, LARGE_PACKETS, OK, POD, SCHEDULER, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
     subject_of,
 };
-use crate::node_test::observation::{self, Look};
-use crate::node_test::on_host::{self, Tools};
-use crate::node_test::{Tester, compare, hints, in_api, network, outcome, pod};
+use crate::node_test::observation::{self, NodeObservation};
+use crate::node_test::on_host::{self, HostTools};
+use crate::node_test::{NodeTester, compare, hints, in_api, network, outcome, pod};
 use crate::verb::Result;
 
 /// The tests that one change can break on all nodes.
@@ -35,28 +35,30 @@ const CANDIDATES: usize = 5;
 
 /// Returns the results before the first change, and warnings about the gaps in them.
 #[runtime::boxed]
-pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Vec<String>)> {
-    let mut results = Facts::new();
+pub(super) async fn baseline(cx: &Context, tester: &NodeTester) -> Result<(NodeTestFacts, Vec<String>)> {
+    let mut results = NodeTestFacts::new();
     let mut gaps = Vec::new();
     for node in candidates(cx, tester).into_iter().take(WITNESSES) {
-        let Some(mut look) = try_on(cx, node).await? else { continue };
+        let Some(mut observation) = try_on(cx, node).await? else { continue };
         // A test that failed by chance would be missing from all comparisons.
         if gaps.is_empty()
-            && !look.unknown.is_empty()
+            && !observation.unknown.is_empty()
             && let Some(second) = try_on(cx, node).await?
         {
-            look.improve(second);
+            observation.improve(second);
         }
 
         for test in TESTS {
-            let Some(result) = facts::get(&look.facts, TEST, test) else { continue };
+            let Some(result) = facts::get(&observation.facts, TEST, test) else { continue };
             if facts::get(&results, TEST, test).is_none_or(|known| facts::is_worse(known, result)) {
                 facts::set(&mut results, TEST, test, result);
             }
         }
-        let is_complete = look.failed_tests().next().is_none() && facts::has(&results, TO_OTHER_NODE);
-        gaps = look.untested;
-        gaps.extend(look.unknown.iter().map(|(fact, why)| observation::untested(subject_of(fact), why)));
+        let is_complete = observation.failed_tests().next().is_none() && facts::has(&results, TO_OTHER_NODE);
+        gaps = observation.untested;
+        gaps.extend(
+            observation.unknown.iter().map(|(fact, why)| observation::untested(subject_of(fact), why)),
+        );
         if is_complete || facts::get(&results, TEST, SCHEDULER) == Some(facts::FAILED) {
             break;
         }
@@ -76,7 +78,11 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
 
 /// Repeats the tests that have passed. A healthy cluster usually needs one pod.
 #[runtime::boxed]
-pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> Result<Round> {
+pub(super) async fn compare(
+    cx: &Context,
+    tester: &NodeTester,
+    expected: &NodeTestFacts,
+) -> Result<ComparisonRound> {
     let mut open = passed(expected);
     let mut failed = BTreeMap::new();
     let mut unknown = None;
@@ -86,19 +92,19 @@ pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> 
         if open.is_empty() || witnesses == WITNESSES {
             break;
         }
-        let Some(look) = try_on(cx, node).await? else { continue };
+        let Some(observation) = try_on(cx, node).await? else { continue };
         witnesses += 1;
 
-        open.retain(|test| facts::get(&look.facts, TEST, test) != Some(OK));
+        open.retain(|test| facts::get(&observation.facts, TEST, test) != Some(OK));
         for test in &open {
-            failed.extend(regression(cx, node, &look, test).map(|found| (*test, found)));
+            failed.extend(regression(cx, node, &observation, test).map(|found| (*test, found)));
         }
-        unknown = look.unknown.into_values().next().or(unknown);
-        gaps = look.untested;
+        unknown = observation.unknown.into_values().next().or(unknown);
+        gaps = observation.untested;
     }
 
     let regressions = Vec::from_iter(open.iter().filter_map(|test| failed.remove(test)));
-    let mut round = Round { regressions, ..Round::default() };
+    let mut round = ComparisonRound { regressions, ..ComparisonRound::default() };
     if !round.regressions.is_empty() {
         return Ok(round);
     }
@@ -116,23 +122,28 @@ pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> 
     Ok(round)
 }
 
-pub(super) fn passed(results: &Facts) -> Vec<&'static str> {
+pub(super) fn passed(results: &NodeTestFacts) -> Vec<&'static str> {
     TESTS.into_iter().filter(|test| facts::get(results, TEST, test) == Some(OK)).collect()
 }
 
 /// Returns the regression of a test that has not passed, unless it could not run or a user has accepted it for this node.
-pub(super) fn regression(cx: &Context, node: &Node, look: &Look, test: &str) -> Option<Regression> {
-    let loss = compare::failed_test(test, facts::get(&look.facts, TEST, test)?);
-    if outcome::is_accepted(cx, node, &loss) {
+pub(super) fn regression(
+    cx: &Context,
+    node: &Node,
+    observation: &NodeObservation,
+    test: &str,
+) -> Option<Regression> {
+    let regression = compare::failed_test(test, facts::get(&observation.facts, TEST, test)?);
+    if outcome::is_accepted(cx, node, &regression) {
         return None;
     }
 
-    let detail = look.details.get(test).map(|detail| format!(" ({detail})")).unwrap_or_default();
-    let text = format!("{}{detail}", loss.text);
+    let detail = observation.details.get(test).map(|detail| format!(" ({detail})")).unwrap_or_default();
+    let text = format!("{}{detail}", regression.text);
     let hint = match test {
         SCHEDULER => SCHEDULER_HINT,
         POD => "check the admission webhooks and the CNI pods: `kubectl get pods -A -o wide`",
-        _ => hints::of_cluster(&[loss]),
+        _ => hints::of_cluster(&[regression]),
     };
     Some(Regression {
         fact: (TEST, test.to_string()),
@@ -141,7 +152,7 @@ pub(super) fn regression(cx: &Context, node: &Node, look: &Look, test: &str) -> 
 }
 
 /// Returns the nodes for the test pod. The last workers come first, because they stay unchanged for longest.
-fn candidates<'c>(cx: &'c Context, tester: &Tester) -> Vec<&'c Node> {
+fn candidates<'c>(cx: &'c Context, tester: &NodeTester) -> Vec<&'c Node> {
     if tester.plan.turns_off("node_test") {
         return Vec::new();
     }
@@ -155,7 +166,7 @@ fn candidates<'c>(cx: &'c Context, tester: &Tester) -> Vec<&'c Node> {
 }
 
 /// Runs the tests on a node. Returns `None` if it is out of service or does not answer.
-pub(super) async fn try_on(cx: &Context, node: &Node) -> Result<Option<Look>> {
+pub(super) async fn try_on(cx: &Context, node: &Node) -> Result<Option<NodeObservation>> {
     let kube = api::client(&cx.ports)?;
     let live = if_available(api::find_live_node(&kube, &node.name).await)?.flatten();
     if live.is_none_or(|live| !live.is_ready() || live.is_unschedulable) {
@@ -166,36 +177,36 @@ pub(super) async fn try_on(cx: &Context, node: &Node) -> Result<Option<Look>> {
     let cx = &Context { key: format!("{}/checkpoint", cx.key), ..cx.clone() };
     match look_at(cx, node).await {
         Err(failure) if failure.unreachable || failure.is_absence() => Ok(None),
-        look => look.map(Some),
+        observation => observation.map(Some),
     }
 }
 
 #[runtime::boxed]
-async fn look_at(cx: &Context, node: &Node) -> Result<Look> {
+async fn look_at(cx: &Context, node: &Node) -> Result<NodeObservation> {
     let kube = api::client(&cx.ports)?;
     let host = Host::named(cx, node);
     let (object, tools, missing_right) =
-        futures::join!(in_api::node(&kube, &node.name), Tools::of(&host), pod::missing_right(&kube));
+        futures::join!(in_api::node(&kube, &node.name), HostTools::of(&host), pod::missing_right(&kube));
     let (object, tools) = (object?, tools?);
 
     // Without an image there is no pod, so a failed permission check does not matter.
-    let image = tools.image(&object, &Facts::new());
+    let image = tools.image(&object, &NodeTestFacts::new());
     let missing_right = if image.is_some() { missing_right? } else { missing_right.or_log().flatten() };
 
-    let mut look = Look::default();
+    let mut observation = NodeObservation::default();
     if let Some(error) = &tools.error {
-        look.cannot_read(API, error);
+        observation.cannot_read(API, error);
     } else if let Some(why) = tools.cannot_enter_pods() {
-        look.cannot_test("Services and DNS", &why);
+        observation.cannot_test("Services and DNS", &why);
     }
     let (Some(image), None) = (image, &missing_right) else {
-        look.cannot_test(subject_of(POD), missing_right.as_deref().unwrap_or(pod::NO_IMAGE));
-        return Ok(look);
+        observation.cannot_test(subject_of(POD), missing_right.as_deref().unwrap_or(pod::NO_IMAGE));
+        return Ok(observation);
     };
 
-    let mut of_host = Look::default();
+    let mut of_host = NodeObservation::default();
     let (tried, read) = futures::join!(
-        try_pod(cx, node, for_scheduler(pod::manifest(cx, &object, &image)), &tools, &mut look),
+        try_pod(cx, node, for_scheduler(pod::manifest(cx, &object, &image)), &tools, &mut observation),
         on_host::read(cx, &host, &object, &tools, &mut of_host),
     );
     pod::remove(cx, &node.name).await;
@@ -203,12 +214,12 @@ async fn look_at(cx: &Context, node: &Node) -> Result<Look> {
     read?;
 
     if let Some(result) = facts::get(&of_host.facts, TEST, SERVICE_UPDATES) {
-        facts::set(&mut look.facts, TEST, SERVICE_UPDATES, result);
-        look.details.extend(of_host.details);
+        facts::set(&mut observation.facts, TEST, SERVICE_UPDATES, result);
+        observation.details.extend(of_host.details);
     } else if let Some(why) = of_host.unknown.get(SERVICE_UPDATES).or(of_host.unknown.get(facts::HOST)) {
-        look.cannot_test(subject_of(SERVICE_UPDATES), why);
+        observation.cannot_test(subject_of(SERVICE_UPDATES), why);
     }
-    Ok(look)
+    Ok(observation)
 }
 
 /// Replaces `nodeName` by the affinity that the pods of a DaemonSet have.
@@ -221,37 +232,43 @@ fn for_scheduler(mut pod: Json) -> Json {
     pod
 }
 
-async fn try_pod(cx: &Context, node: &Node, manifest: Json, tools: &Tools, look: &mut Look) -> Result<()> {
+async fn try_pod(
+    cx: &Context,
+    node: &Node,
+    manifest: Json,
+    tools: &HostTools,
+    observation: &mut NodeObservation,
+) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     if let Some(refusal) = pod::submit(cx, &manifest).await? {
         // A quota fills up without any fault.
         if refusal.contains("exceeded quota") {
-            look.cannot_test(subject_of(POD), &refusal);
+            observation.cannot_test(subject_of(POD), &refusal);
         } else {
-            look.tested(POD, Err(refusal));
+            observation.tested(POD, Err(refusal));
         }
         return Ok(());
     }
 
     let name = manifest["metadata"]["name"].as_str().unwrap_or_default();
     let Some(found) = pod::await_start(cx, &kube, name).await? else {
-        look.cannot_read(POD, "the test pod was deleted");
+        observation.cannot_read(POD, "the test pod was deleted");
         return Ok(());
     };
     if api::node_name(&found).is_none() && !is_unschedulable(&found) {
-        look.tested(SCHEDULER, Err("the test pod stays Pending".to_string()));
+        observation.tested(SCHEDULER, Err("the test pod stays Pending".to_string()));
         return Ok(());
     }
-    look.tested(SCHEDULER, Ok(()));
+    observation.tested(SCHEDULER, Ok(()));
 
     let state = found.status.as_ref().and_then(|status| status.reason.as_deref()).unwrap_or_default();
     if let Some(running) = pod::running(&found) {
-        look.tested(POD, Ok(()));
-        network::try_from_pod(cx, node, &running, tools, &[], &Facts::new(), look).await?;
+        observation.tested(POD, Ok(()));
+        network::try_from_pod(cx, node, &running, tools, &[], &NodeTestFacts::new(), observation).await?;
     } else if is_unschedulable(&found) || state.starts_with("OutOf") {
-        look.cannot_test(subject_of(POD), "the node has no room for a pod");
+        observation.cannot_test(subject_of(POD), "the node has no room for a pod");
     } else {
-        look.tested(POD, Err(pod::why_not_running(&kube, &found).await));
+        observation.tested(POD, Err(pod::why_not_running(&kube, &found).await));
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! Records open regressions in an annotation of a Lease. Otherwise the run after an abort would take the broken cluster as its
 //! baseline, and drain the workers.
 
-use engine::claim::Name;
-use engine::node_test::Facts;
+use engine::claim::ClaimName;
+use engine::node_test::NodeTestFacts;
 use engine::plan::{Plan, Step};
 use engine::problem::Finding;
 use runtime::action::Context;
@@ -12,14 +12,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{API_SERVICE, WORKLOAD};
 use crate::api;
-use crate::api::lease::{Content, REGRESSIONS, Record};
+use crate::api::lease::{LeaseRecord, REGRESSIONS, RecordContent};
 use crate::finding::ADMISSION;
 use crate::node_test::facts::{self, OK, TEST};
 use crate::playbook_id::PlaybookId;
 use crate::verb::{Result, first_of};
 use crate::workloads::health::controller_status::{RecordedWorkload, without_template};
 
-static RECORD: Record<'static, Regressions> = Record::at(REGRESSIONS);
+static RECORD: LeaseRecord<'static, Regressions> = LeaseRecord::at(REGRESSIONS);
 
 /// The annotations of an object may have 256 KiB.
 const MOST_SAVED: usize = 200;
@@ -29,12 +29,12 @@ pub(super) struct Regressions {
     /// The title of the playbook.
     playbook: String,
     /// The regressed facts, as the baseline had them.
-    facts: Facts,
+    facts: NodeTestFacts,
 }
 
 /// Returns the record for the places of some findings, or `None` without any.
-pub(super) fn record_of(plan: &Plan, baseline: &Facts, findings: &[Finding]) -> Option<Regressions> {
-    let mut lost = Facts::new();
+pub(super) fn record_of(plan: &Plan, baseline: &NodeTestFacts, findings: &[Finding]) -> Option<Regressions> {
+    let mut lost = NodeTestFacts::new();
     // Each plan tests admission without a baseline.
     let kept = findings.iter().filter(|finding| !ADMISSION.is(finding)).take(MOST_SAVED);
     for name in kept.flat_map(|finding| &finding.places) {
@@ -54,10 +54,10 @@ pub(super) fn record_of(plan: &Plan, baseline: &Facts, findings: &[Finding]) -> 
 }
 
 /// Removes the record after a checkpoint has passed with these facts. A run that has not inherited them proves nothing.
-pub(super) async fn clear(cx: &Context, baseline: &Facts) -> Result<()> {
+pub(super) async fn clear(cx: &Context, baseline: &NodeTestFacts) -> Result<()> {
     match read(cx).await? {
-        Content::Valid(record) if still_lost(&record, baseline).is_empty() => write(cx, None).await,
-        Content::Valid(_) | Content::Absent | Content::Unparsable(_) => Ok(()),
+        RecordContent::Valid(record) if still_lost(&record, baseline).is_empty() => write(cx, None).await,
+        RecordContent::Valid(_) | RecordContent::Absent | RecordContent::Unparsable(_) => Ok(()),
     }
 }
 
@@ -66,14 +66,14 @@ pub(super) async fn clear(cx: &Context, baseline: &Facts) -> Result<()> {
 pub(super) async fn inherit(
     cx: &Context,
     plan: &Plan,
-    baseline: &mut Facts,
+    baseline: &mut NodeTestFacts,
     warnings: &mut Vec<String>,
 ) -> Result<bool> {
     let record = match retried(&cx.ports, || read(cx)).await? {
-        Content::Valid(record) => record,
-        Content::Absent => return Ok(false),
-        Content::Unparsable(record) if is_upgrade(plan) => return Err(record.failure()),
-        Content::Unparsable(record) => {
+        RecordContent::Valid(record) => record,
+        RecordContent::Absent => return Ok(false),
+        RecordContent::Unparsable(record) if is_upgrade(plan) => return Err(record.failure()),
+        RecordContent::Unparsable(record) => {
             warnings.push(record.warning());
             return Ok(false);
         }
@@ -94,8 +94,8 @@ pub(super) async fn inherit(
 }
 
 /// Returns the recorded facts that are worse in a baseline.
-fn still_lost(record: &Regressions, baseline: &Facts) -> Facts {
-    let mut lost = Facts::new();
+fn still_lost(record: &Regressions, baseline: &NodeTestFacts) -> NodeTestFacts {
+    let mut lost = NodeTestFacts::new();
     for (group, values) in &record.facts {
         for (name, before) in values {
             let Some(now) = facts::get(baseline, group, name) else { continue };
@@ -114,13 +114,13 @@ fn still_lost(record: &Regressions, baseline: &Facts) -> Facts {
 }
 
 fn is_upgrade(plan: &Plan) -> bool {
-    let upgrades = |step: &Step| step.changes() && Name::KubeletInstalled.is_in(&step.ensures);
+    let upgrades = |step: &Step| step.changes() && ClaimName::KubeletInstalled.is_in(&step.ensures);
     plan.steps.iter().any(upgrades) && !plan.steps.iter().any(Step::may_downgrade)
 }
 
-async fn read(cx: &Context) -> Result<Content<Regressions>> {
+async fn read(cx: &Context) -> Result<RecordContent<Regressions>> {
     let content = RECORD.read(&api::client(&cx.ports)?).await;
-    Ok(if_available(content)?.unwrap_or(Content::Absent))
+    Ok(if_available(content)?.unwrap_or(RecordContent::Absent))
 }
 
 /// Replaces or removes the record.

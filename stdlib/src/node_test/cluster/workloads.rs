@@ -11,29 +11,31 @@ use runtime::action::Context;
 use runtime::failed_read::if_available;
 
 use super::all_nodes::is_manifest_or_chart;
-use super::round::Round;
+use super::round::ComparisonRound;
 use super::{Regression, WORKLOAD, test_pod};
 use crate::api;
 use crate::finding::NOT_RECOVERED;
 use crate::health::pod::not_ready_anywhere;
 use crate::health::unready_pod::find_unready;
-use crate::node_test::{Tester, facts};
+use crate::node_test::{NodeTester, facts};
 use crate::pod_owner::namespace_of;
 use crate::verb::{Result, count};
-use crate::workloads::health::Evidence;
-use crate::workloads::health::controller_status::{ControllerStatus, RecordedWorkload, Statuses, list_all};
-use crate::workloads::{Watch, title};
+use crate::workloads::health::WorkloadEvidence;
+use crate::workloads::health::controller_status::{
+    ControllerStatus, ControllerStatuses, RecordedWorkload, list_all,
+};
+use crate::workloads::{WorkloadWatch, title};
 
 /// How many regressed workloads get their cause, which costs a few requests each.
 const MOST_EXPLAINED: usize = 3;
 
 /// Returns `None` without the permissions.
-pub(super) async fn list(kube: &kube::Client) -> Result<Option<Statuses>> {
+pub(super) async fn list(kube: &kube::Client) -> Result<Option<ControllerStatuses>> {
     let is_optional = true;
     list_all(kube, is_optional).await
 }
 
-pub(super) fn facts_of(all: &Statuses) -> BTreeMap<String, String> {
+pub(super) fn facts_of(all: &ControllerStatuses) -> BTreeMap<String, String> {
     all.iter().map(|(name, workload)| (name.clone(), workload.fact())).collect()
 }
 
@@ -41,8 +43,8 @@ pub(super) fn facts_of(all: &Statuses) -> BTreeMap<String, String> {
 pub(super) async fn compare(
     cx: &Context,
     before: &BTreeMap<String, String>,
-    now: &Statuses,
-    round: &mut Round,
+    now: &ControllerStatuses,
+    round: &mut ComparisonRound,
 ) -> Result<()> {
     find_emptied(cx, before, now, round);
     let degraded = find_degraded(cx, before, now, round);
@@ -51,7 +53,7 @@ pub(super) async fn compare(
     }
 
     let absent = AbsentNodes::read(cx).await?;
-    for Degraded { name, workload, mut evidence } in degraded {
+    for DegradedWorkload { name, workload, mut evidence } in degraded {
         let ready = evidence.now.ready;
         let needed = evidence.had();
         evidence.on_absent_nodes = absent.pods_of(cx, name, workload).await?;
@@ -80,8 +82,13 @@ pub(super) async fn compare(
 }
 
 /// Finds the DaemonSets that the run's own manifest or chart has left without a node. Their rollout counts as complete.
-fn find_emptied(cx: &Context, before: &BTreeMap<String, String>, now: &Statuses, round: &mut Round) {
-    let Some(tester) = Tester::of(cx) else { return };
+fn find_emptied(
+    cx: &Context,
+    before: &BTreeMap<String, String>,
+    now: &ControllerStatuses,
+    round: &mut ComparisonRound,
+) {
+    let Some(tester) = NodeTester::of(cx) else { return };
     let addons = tester.notes().cluster.addons.clone();
     let follows_manifest =
         !addons.is_empty() && addons.iter().all(|id| is_manifest_or_chart(&tester.plan, *id));
@@ -110,20 +117,20 @@ fn find_emptied(cx: &Context, before: &BTreeMap<String, String>, now: &Statuses,
 }
 
 /// A workload with fewer Ready pods than it needs.
-struct Degraded<'w> {
+struct DegradedWorkload<'w> {
     name: &'w str,
     workload: &'w ControllerStatus,
-    evidence: Evidence,
+    evidence: WorkloadEvidence,
 }
 
 /// Compares the numbers, and notes the rollouts.
 fn find_degraded<'w>(
     cx: &Context,
     before: &'w BTreeMap<String, String>,
-    now: &'w Statuses,
-    round: &mut Round,
-) -> Vec<Degraded<'w>> {
-    let watch = Watch::of(cx);
+    now: &'w ControllerStatuses,
+    round: &mut ComparisonRound,
+) -> Vec<DegradedWorkload<'w>> {
+    let watch = WorkloadWatch::of(cx);
     let own_node = cx.node.as_ref().map(|node| node.name.as_str());
     let mut degraded = Vec::new();
     for (name, fact) in before {
@@ -159,7 +166,7 @@ fn find_degraded<'w>(
         }
 
         if evidence.is_degraded() {
-            degraded.push(Degraded { name, workload, evidence });
+            degraded.push(DegradedWorkload { name, workload, evidence });
         } else if evidence.now.ready < evidence.had() {
             excuse(round, name, evidence.now.ready);
         }
@@ -168,7 +175,7 @@ fn find_degraded<'w>(
 }
 
 /// Notes that a workload may be down, which also excuses the APIs that it serves.
-fn excuse(round: &mut Round, workload: &str, ready: u32) {
+fn excuse(round: &mut ComparisonRound, workload: &str, ready: u32) {
     if ready == 0 {
         round.excused_namespaces.insert(namespace_of(workload).to_string());
     }

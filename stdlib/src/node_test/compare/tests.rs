@@ -3,11 +3,21 @@ use serde_json::json;
 use super::*;
 
 /// Returns the losses as "NAME: TEXT", and the differences.
-fn compared(before: &str, now: &str, asked: &Asked) -> (Vec<String>, Vec<String>) {
-    let look =
-        Look { facts: facts::read(now), folders: vec!["/data/kubelet".to_string()], ..Look::default() };
-    let result = compare(&facts::read(before), &look, &HostPaths::default(), asked);
-    (result.losses.iter().map(|loss| format!("{}: {}", loss.name, loss.text)).collect(), result.differences)
+fn compared(before: &str, now: &str, intended: &IntendedChanges) -> (Vec<String>, Vec<String>) {
+    let observation = NodeObservation {
+        facts: facts::read(now),
+        folders: vec!["/data/kubelet".to_string()],
+        ..NodeObservation::default()
+    };
+    let result = compare(&facts::read(before), &observation, &HostPaths::default(), intended);
+    (
+        result
+            .regressions
+            .iter()
+            .map(|regression| format!("{}: {}", regression.name, regression.text))
+            .collect(),
+        result.differences,
+    )
 }
 
 #[test]
@@ -84,8 +94,11 @@ fn names_each_kind_of_loss() {
             "failSwapOn: the kubelet lost a setting: failSwapOn was removed",
         ),
     ];
-    for (before, now, loss) in cases {
-        assert_eq!(compared(before, now, &Asked::default()), (vec![loss.to_string()], Vec::new()));
+    for (before, now, regression) in cases {
+        assert_eq!(
+            compared(before, now, &IntendedChanges::default()),
+            (vec![regression.to_string()], Vec::new())
+        );
     }
 }
 
@@ -108,7 +121,7 @@ fn is_silent_about_what_changes_by_itself_or_is_unknown() {
         ("route default static", "route default dynamic"),
     ];
     for (before, now) in cases {
-        assert_eq!(compared(before, now, &Asked::default()), (Vec::new(), Vec::new()), "{before}");
+        assert_eq!(compared(before, now, &IntendedChanges::default()), (Vec::new(), Vec::new()), "{before}");
     }
 }
 
@@ -129,17 +142,20 @@ fn only_shows_a_harmless_change() {
         ),
     ];
     for (before, now, difference) in cases {
-        assert_eq!(compared(before, now, &Asked::default()), (Vec::new(), vec![difference.to_string()]));
+        assert_eq!(
+            compared(before, now, &IntendedChanges::default()),
+            (Vec::new(), vec![difference.to_string()])
+        );
     }
 }
 
 #[test]
 fn overwriting_edits_excuses_only_what_an_upgrade_replaces() {
-    let asked = Asked { overwrites_edits: true, ..Asked::default() };
+    let intended = IntendedChanges { overwrites_edits: true, ..IntendedChanges::default() };
     let before = "kubelet --v 2\nkubelet --node-ip 10.0.0.1\nown-kubelet --node-ip /etc/default/kubelet";
-    let (losses, differences) = compared(before, "kubelet\nown-kubelet", &asked);
+    let (regressions, differences) = compared(before, "kubelet\nown-kubelet", &intended);
     assert_eq!(
-        losses,
+        regressions,
         ["node-ip: the kubelet lost a setting from /etc/default/kubelet: --node-ip was removed"]
     );
     assert_eq!(differences, ["kubelet settings: --v was removed"]);
@@ -148,14 +164,21 @@ fn overwriting_edits_excuses_only_what_an_upgrade_replaces() {
 #[test]
 fn a_change_that_the_playbook_asks_for_is_no_loss() {
     let effects = engine::plan::effects::HostEffects::of_line("umount /data");
-    let asked = Asked { kubelet: true, runtime: true, static_pods: true, effects, ..Asked::default() };
+    let intended = IntendedChanges {
+        kubelet: true,
+        runtime: true,
+        static_pods: true,
+        effects,
+        ..IntendedChanges::default()
+    };
     let before = "resource pods 110\nport 2381 etcd\nmount /data xfs\nruntime config_path own";
-    let (losses, differences) = compared(before, "resource pods 50\nport\nmount\nruntime", &asked);
-    assert_eq!((losses.len(), differences.len()), (0, 4));
+    let (regressions, differences) = compared(before, "resource pods 50\nport\nmount\nruntime", &intended);
+    assert_eq!((regressions.len(), differences.len()), (0, 4));
 
     // No playbook asks for a broken network, or for fewer GPUs.
-    let (losses, _) = compared("test dns ok\nresource a.com/gpu 1", "test dns failed\nresource", &asked);
-    assert_eq!(losses.len(), 2);
+    let (regressions, _) =
+        compared("test dns ok\nresource a.com/gpu 1", "test dns failed\nresource", &intended);
+    assert_eq!(regressions.len(), 2);
 }
 
 #[test]
@@ -176,10 +199,13 @@ fn a_disk_must_return_if_it_was_mounted_at_the_reboot_or_is_still_in_fstab() {
         ("umount /data", listed, "", "at-boot /data", false),
         ("mount -o remount,ro /data", listed, "", "mount /data xfs, read-only\nat-boot /data enabled", false),
     ] {
-        let asked = Asked { effects: engine::plan::effects::HostEffects::of_line(line), ..Asked::default() };
+        let intended = IntendedChanges {
+            effects: engine::plan::effects::HostEffects::of_line(line),
+            ..IntendedChanges::default()
+        };
         let baseline = format!("mount /data xfs\n{before}\n{at_reboot}");
-        let (losses, _) = compared(&baseline, &format!("mount\n{now}"), &asked);
-        assert_eq!(!losses.is_empty(), is_lost, "{line}: {baseline}");
+        let (regressions, _) = compared(&baseline, &format!("mount\n{now}"), &intended);
+        assert_eq!(!regressions.is_empty(), is_lost, "{line}: {baseline}");
     }
 }
 
@@ -191,8 +217,8 @@ fn an_unused_mount_must_return_only_if_it_is_a_local_disk_in_fstab() {
         ("mount /srv xfs", "", false),
         ("mount\nat-boot /srv disk", "at-boot /srv disk", false),
     ] {
-        let (losses, _) = compared(before, &format!("mount\n{now}"), &Asked::default());
-        assert_eq!(!losses.is_empty(), is_lost, "{before}: {now}");
+        let (regressions, _) = compared(before, &format!("mount\n{now}"), &IntendedChanges::default());
+        assert_eq!(!regressions.is_empty(), is_lost, "{before}: {now}");
     }
 }
 
@@ -215,9 +241,13 @@ fn a_disk_that_a_step_adds_to_fstab_must_be_there_after_the_reboot() {
         let read = |text: &str| facts::read(&format!("mount / ext4\n{text}"));
         let mut baseline = read(before);
         note_reboot(&mut baseline, &read(at_reboot));
-        let look = Look { facts: read(now), folders: vec!["/data/kubelet".to_string()], ..Look::default() };
-        let result = compare(&baseline, &look, &HostPaths::default(), &Asked::default());
-        assert_eq!(!result.losses.is_empty(), is_lost, "{before}; {at_reboot}; {now}");
+        let observation = NodeObservation {
+            facts: read(now),
+            folders: vec!["/data/kubelet".to_string()],
+            ..NodeObservation::default()
+        };
+        let result = compare(&baseline, &observation, &HostPaths::default(), &IntendedChanges::default());
+        assert_eq!(!result.regressions.is_empty(), is_lost, "{before}; {at_reboot}; {now}");
     }
 }
 
@@ -227,13 +257,17 @@ fn the_mounts_of_containers_never_count_but_the_disks_around_them_do() {
     let mut paths = HostPaths::default();
     paths.add("DaemonSet", &json!({}), &agent);
     let folders = vec!["/var/lib/docker".to_string()];
-    let look =
-        Look { facts: facts::read("mount"), container_folders: folders.clone(), folders, ..Look::default() };
+    let observation = NodeObservation {
+        facts: facts::read("mount"),
+        container_folders: folders.clone(),
+        folders,
+        ..NodeObservation::default()
+    };
 
     let before = "mount /var/lib/docker/containers/1/mounts/shm tmpfs\nmount /var/lib/docker/zfs zfs\nmount /iso iso9660\n\
                   mount /var/lib/docker/volumes/a xfs\nat-boot /var/lib/docker/volumes/a";
-    let result = compare(&facts::read(before), &look, &paths, &Asked::default());
-    let lost = Vec::from_iter(result.losses.iter().map(|loss| loss.name.as_str()));
+    let result = compare(&facts::read(before), &observation, &paths, &IntendedChanges::default());
+    let lost = Vec::from_iter(result.regressions.iter().map(|regression| regression.name.as_str()));
     assert_eq!(lost, ["/var/lib/docker/volumes/a", "/var/lib/docker/zfs"]);
     assert_eq!(result.differences, ["/iso is not mounted"]);
 }

@@ -6,7 +6,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use runtime::action::Context;
 use runtime::failed_read::retried;
 
-use super::Issue;
+use super::StepFinding;
 use crate::api;
 use crate::args::DrainArgs;
 use crate::checks::nameless;
@@ -14,21 +14,21 @@ use crate::finding::DISRUPTION_BUDGET;
 use crate::node::drain::evict_request::grant_deletion;
 use crate::verb::Result;
 
-pub(super) async fn check(cx: &Context, plan: &Plan) -> Vec<Issue> {
+pub(super) async fn check(cx: &Context, plan: &Plan) -> Vec<StepFinding> {
     let mut all = Vec::new();
     for (name, step) in DrainArgs::bypassed_in(plan) {
         match retried(&cx.ports, || check_budget(cx, &name, step)).await {
             Ok(found) => all.extend(found),
             Err(failure) => {
                 let finding = nameless(format!("kup cannot check {name} in `bypass_pdbs`: {failure}"));
-                all.push(Issue { step, refuses: false, finding });
+                all.push(StepFinding { step, refuses: false, finding });
             }
         }
     }
     all
 }
 
-async fn check_budget(cx: &Context, name: &str, step: StepId) -> Result<Option<Issue>> {
+async fn check_budget(cx: &Context, name: &str, step: StepId) -> Result<Option<StepFinding>> {
     let kube = api::client(&cx.ports)?;
     let budgets = api::all::<PodDisruptionBudget>("list PDBs", &kube).await?;
     let names: Vec<String> = budgets.iter().map(|budget| api::full_name(&budget.metadata)).collect();
@@ -40,7 +40,7 @@ async fn check_budget(cx: &Context, name: &str, step: StepId) -> Result<Option<I
             None => "list the PDBs with `kubectl get pdb -A`".to_string(),
         };
         let finding = nameless(format!("PDB `{name}` in `bypass_pdbs` does not exist")).with_hint(hint);
-        return Ok(Some(Issue { step, refuses: false, finding }));
+        return Ok(Some(StepFinding { step, refuses: false, finding }));
     }
 
     let (namespace, _) = name.split_once('/').unwrap_or_default();
@@ -51,5 +51,5 @@ async fn check_budget(cx: &Context, name: &str, step: StepId) -> Result<Option<I
         format!("kup cannot bypass PDB {name}, because it is not allowed to delete pods in {namespace}");
     let finding = DISRUPTION_BUDGET.at(name, text).with_hint(grant_deletion(namespace));
     let finding = Finding { never: "the drain would fail".to_string(), ..finding };
-    Ok(Some(Issue { step, refuses: true, finding }))
+    Ok(Some(StepFinding { step, refuses: true, finding }))
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::plan::effects::{Certainty, Change};
+use engine::plan::effects::{Certainty, HostChange};
 use engine::plan::{Plan, StepId};
 use engine::problem::{Advice, Remedy};
 use indexmap::IndexMap;
@@ -12,7 +12,7 @@ use runtime::failed_read::retried;
 use runtime::local_files;
 use runtime::session::Session;
 
-use super::{Issue, context, doubt_about, merge};
+use super::{StepFinding, context, doubt_about, merge};
 use crate::args::{KubeadmUpgradeArgs, VerbArgs};
 use crate::finding::{CERTIFICATE_EXPIRY, is_renewal};
 use crate::host::{Host, together};
@@ -25,7 +25,7 @@ const ESSENTIAL: [&str; 5] = ["admin.conf", "apiserver", "ca", "etcd-ca", "etcd-
 
 /// Checks each control plane node that the plan upgrades. `starts` has the expected start of each change, in milliseconds from now.
 #[runtime::boxed]
-pub async fn check(plan: &Plan, session: Session, starts: &[(u64, StepId)]) -> Vec<Issue> {
+pub async fn check(plan: &Plan, session: Session, starts: &[(u64, StepId)]) -> Vec<StepFinding> {
     let cx = context(session);
 
     let mut upgrades: IndexMap<&str, (&Node, StepId, Duration)> = IndexMap::new();
@@ -51,13 +51,23 @@ pub async fn check(plan: &Plan, session: Session, starts: &[(u64, StepId)]) -> V
 }
 
 /// Checks a node whose upgrade starts after `wait`.
-async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId, wait: Duration) -> Vec<Issue> {
+async fn check_node(
+    cx: &Context,
+    plan: &Plan,
+    node: &Node,
+    step: StepId,
+    wait: Duration,
+) -> Vec<StepFinding> {
     let host = Host::named(cx, node);
     let found = match retried(&cx.ports, || Certificates::of(&host)).await {
         Ok(found) => found,
         Err(failure) => {
             let text = format!("kup cannot check when the certificates expire: {}", failure.message);
-            return vec![Issue { step, refuses: false, finding: CERTIFICATE_EXPIRY.on(&node.name, text) }];
+            return vec![StepFinding {
+                step,
+                refuses: false,
+                finding: CERTIFICATE_EXPIRY.on(&node.name, text),
+            }];
         }
     };
 
@@ -75,7 +85,7 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId, wait: 
     // Any unknown binary may renew them, also one that runs on another host. The finding then says so.
     let mut renewal = (Certainty::No, String::new());
     for earlier in plan.steps[..step.0 as usize].iter().filter(|earlier| earlier.changes()) {
-        let answer = local_files::effects(earlier, &cx.playbook_dir).does(Change::Certificates);
+        let answer = local_files::effects(earlier, &cx.playbook_dir).does(HostChange::Certificates);
         renewal =
             renewal.max((if is_renewal(earlier) { Certainty::Yes } else { answer }, earlier.short_text()));
     }
@@ -96,7 +106,7 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId, wait: 
         if let (Some(_), (Certainty::Unknown, earlier)) = (fatal, &renewal) {
             finding.text += &doubt_about(earlier);
         }
-        all.push(Issue { step, refuses, finding });
+        all.push(StepFinding { step, refuses, finding });
     }
     all
 }

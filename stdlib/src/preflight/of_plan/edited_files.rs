@@ -1,6 +1,6 @@
 //! Finds the edits on nodes that the plan's packages or its `kubeadm upgrade` would overwrite.
 
-use dsl::program::Role;
+use dsl::program::ArgumentRole;
 use dsl::value::{Value, Version};
 use engine::inventory::Node;
 use engine::plan::{Plan, StepId};
@@ -9,18 +9,18 @@ use indexmap::{IndexMap, IndexSet};
 use runtime::action::Context;
 use runtime::failed_read::retried;
 
-use super::Issue;
+use super::StepFinding;
 use crate::args::{InstallRuntimeArgs, KubeadmUpgradeArgs, OverwriteEditsArgs, VerbArgs};
 use crate::checks::nameless;
 use crate::host::{Host, together};
-use crate::kubeadm::edits::flags_file::{self, Rewrite};
+use crate::kubeadm::edits::flags_file::{self, FlagsRewrite};
 use crate::kubeadm::edits::{TABLE, package_files};
 use crate::sudo::node_of;
 use crate::verb::read_texts;
 
 /// The parts of one node that a plan replaces.
 #[derive(Default)]
-struct Replaced {
+struct ReplacedParts {
     /// The first step that replaces something.
     step: Option<StepId>,
     packages: IndexSet<&'static str>,
@@ -30,7 +30,7 @@ struct Replaced {
 }
 
 /// Returns the issues of all nodes.
-pub(super) async fn check(cx: &Context, plan: &Plan) -> Vec<Issue> {
+pub(super) async fn check(cx: &Context, plan: &Plan) -> Vec<StepFinding> {
     let refuses = !OverwriteEditsArgs::allowed_by(plan);
     let mut asks = Vec::new();
     for (name, replaced) in replaced(plan) {
@@ -41,8 +41,8 @@ pub(super) async fn check(cx: &Context, plan: &Plan) -> Vec<Issue> {
     together(asks).await.into_iter().flatten().collect()
 }
 
-fn replaced(plan: &Plan) -> IndexMap<&str, Replaced> {
-    let mut nodes: IndexMap<&str, Replaced> = IndexMap::new();
+fn replaced(plan: &Plan) -> IndexMap<&str, ReplacedParts> {
+    let mut nodes: IndexMap<&str, ReplacedParts> = IndexMap::new();
     for (id, step) in plan.ids().zip(&plan.steps) {
         let Some(node) = node_of(step) else { continue };
         let replaced = nodes.entry(node).or_default();
@@ -57,7 +57,7 @@ fn replaced(plan: &Plan) -> IndexMap<&str, Replaced> {
             continue;
         }
 
-        let named = read_texts(step.arg(Role::Packages));
+        let named = read_texts(step.arg(ArgumentRole::Packages));
         let is_installed = |package: &&String| {
             named.contains(package) || (InstallRuntimeArgs::is_of(step) && !package.starts_with("kube"))
         };
@@ -73,11 +73,11 @@ fn replaced(plan: &Plan) -> IndexMap<&str, Replaced> {
 async fn check_node(
     cx: &Context,
     node: &Node,
-    replaced: Replaced,
+    replaced: ReplacedParts,
     step: StepId,
     refuses: bool,
-) -> Vec<Issue> {
-    let issue = |refuses, finding| Issue { step, refuses, finding };
+) -> Vec<StepFinding> {
+    let issue = |refuses, finding| StepFinding { step, refuses, finding };
     let unchecked = |subject: &str, failure: Failure| {
         let finding = nameless(format!("kup cannot check {subject} for edits: {}", failure.message));
         issue(
@@ -92,7 +92,7 @@ async fn check_node(
             Ok(None) => continue,
             Ok(Some(rewrite)) => match rewrite.loss(&node.name, version) {
                 Some(loss) => issue(refuses, loss),
-                None => issue(false, Rewrite::announcement(&node.name, version)),
+                None => issue(false, FlagsRewrite::announcement(&node.name, version)),
             },
             Err(failure) => unchecked("kubeadm-flags.env", failure),
         });

@@ -2,14 +2,14 @@
 //! its machine is gone (k/k: cmd/kubeadm/app/phases/upgrade/policy.go).
 
 use dsl::value::{Value, Version};
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::plan::{self, Plan, StepId};
 use engine::problem::{Advice, Remedy};
 use engine::version_skew::max_skew;
 use runtime::action::Context;
 use runtime::failed_read::retried;
 
-use super::{Issue, is_inevitable};
+use super::{StepFinding, is_inevitable};
 use crate::api;
 use crate::args::{KubeadmUpgradeArgs, VerbArgs};
 use crate::checks::nameless;
@@ -17,14 +17,14 @@ use crate::finding::VERSION_SKEW;
 use crate::health::lost_node::NodeAbsence;
 use crate::verb::Result;
 
-struct Excluded {
+struct ExcludedKubelet {
     name: String,
     kubelet: Version,
     absence: Option<NodeAbsence>,
 }
 
 /// Returns a finding for the first `kubeadm upgrade apply` that an excluded kubelet is too old for.
-pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<Issue> {
+pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<StepFinding> {
     if cx.inventory.excluded.is_empty() {
         return None;
     }
@@ -35,14 +35,15 @@ pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<Issue> {
         Ok(excluded) => excluded,
         Err(failure) => {
             let text = format!("kup cannot check the versions of the excluded nodes: {}", failure.message);
-            return Some(Issue { step: *first, refuses: false, finding: nameless(text) });
+            return Some(StepFinding { step: *first, refuses: false, finding: nameless(text) });
         }
     };
 
     let mut furthest = None;
     for (step, to) in hops {
-        let is_too_old = |node: &&Excluded| to.minor > node.kubelet.minor + max_skew(node.kubelet.minor);
-        let old: Vec<&Excluded> = excluded.iter().filter(is_too_old).collect();
+        let is_too_old =
+            |node: &&ExcludedKubelet| to.minor > node.kubelet.minor + max_skew(node.kubelet.minor);
+        let old: Vec<&ExcludedKubelet> = excluded.iter().filter(is_too_old).collect();
         let Some(oldest) = old.iter().map(|node| &node.kubelet).min() else {
             furthest = Some(to);
             continue;
@@ -63,12 +64,12 @@ pub(super) async fn check(cx: &Context, plan: &Plan) -> Option<Issue> {
         }
 
         let finding = VERSION_SKEW.here(text).with_hint(hint);
-        return Some(Issue { step, refuses: is_inevitable(plan, step), finding });
+        return Some(StepFinding { step, refuses: is_inevitable(plan, step), finding });
     }
     None
 }
 
-async fn read(cx: &Context) -> Result<Vec<Excluded>> {
+async fn read(cx: &Context) -> Result<Vec<ExcludedKubelet>> {
     let mut all = Vec::new();
     for node in api::nodes(&api::client(&cx.ports)?).await? {
         let name = api::name(&node.metadata).to_string();
@@ -76,7 +77,11 @@ async fn read(cx: &Context) -> Result<Vec<Excluded>> {
             && let Some(info) = node.status.as_ref().and_then(|status| status.node_info.as_ref())
             && let Ok(kubelet) = info.kubelet_version.parse()
         {
-            all.push(Excluded { name, kubelet, absence: NodeAbsence::of_node(&node, cx.ports.clock.wall()) });
+            all.push(ExcludedKubelet {
+                name,
+                kubelet,
+                absence: NodeAbsence::of_node(&node, cx.ports.clock.wall()),
+            });
         }
     }
     Ok(all)
@@ -86,7 +91,7 @@ async fn read(cx: &Context) -> Result<Vec<Excluded>> {
 fn hops(plan: &Plan) -> Vec<(StepId, &Version)> {
     let mut hops = Vec::new();
     for (id, step) in plan.ids().zip(&plan.steps) {
-        if step.changes() && KubeadmUpgradeArgs::is_of(step) && Name::Applied.is_in(&step.ensures) {
+        if step.changes() && KubeadmUpgradeArgs::is_of(step) && ClaimName::Applied.is_in(&step.ensures) {
             for value in step.args.values() {
                 if let Value::Version(version) = value {
                     hops.push((id, version));

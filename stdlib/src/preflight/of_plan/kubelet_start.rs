@@ -3,14 +3,14 @@
 
 use dsl::value::Version;
 use engine::inventory::{Inventory, Node};
-use runtime::yaml::{self, Dialect};
+use runtime::yaml::{self, YamlDialect};
 
 use super::swap;
 use crate::checks::Findings;
-use crate::components::settings::{self, Holds, Kubelet};
+use crate::components::settings::{self, KubeletSettings, PathContent};
 use crate::container_runtime::configuration;
 use crate::finding::{BROKEN_CONFIGURATION, KUBELET_TOO_NEW, NOT_ENABLED, SWAP};
-use crate::host::facts::{self, Facts, NamedCommand, Query};
+use crate::host::facts::{self, FactQuery, HostFacts, NamedCommand};
 use crate::host::facts::{SWAPS, has_swap};
 use crate::host::{failure, rancher, systemd};
 
@@ -23,12 +23,12 @@ pub(super) fn has_own_kubelet(node: &Node) -> bool {
 }
 
 /// Returns the commands that [`kubelet`] needs.
-pub(crate) fn queries() -> Vec<Query> {
+pub(crate) fn queries() -> Vec<FactQuery> {
     facts::queries(&[SWAPS, KUBELET_START])
 }
 
 /// Returns the commands that [`installed_version`] and the checks of the runtime need.
-pub(super) fn other_queries(node: &Node) -> Vec<Query> {
+pub(super) fn other_queries(node: &Node) -> Vec<FactQuery> {
     let mut queries = Vec::new();
     // Only packages are updated without a person.
     if has_own_kubelet(node) && node.programs.is_empty() {
@@ -39,7 +39,7 @@ pub(super) fn other_queries(node: &Node) -> Vec<Query> {
 }
 
 /// Reports the reasons why a kubelet does not start.
-pub(crate) fn kubelet(kubelet: &Kubelet, findings: &mut Findings) {
+pub(crate) fn kubelet(kubelet: &KubeletSettings, findings: &mut Findings) {
     let facts = &kubelet.facts;
     let node = &facts.node.name;
     if has_swap(facts) && !swap::is_harmless(kubelet) {
@@ -56,15 +56,15 @@ pub(crate) fn kubelet(kubelet: &Kubelet, findings: &mut Findings) {
         findings.refuse(NOT_ENABLED.on(node, text).with_hint("run `systemctl unmask kubelet` on the node"));
     }
 
-    let path = kubelet.path(Holds::Configuration);
+    let path = kubelet.path(PathContent::Configuration);
     if kubelet.files.iter().any(|(file, _)| *file == path) {
         return;
     }
     let text = facts.of(&path);
     // A kubelet in a container can have its file at another path than the node.
-    let is_needed = kubelet.flag("config") == Some(settings::usual("kubelet", Holds::Configuration));
+    let is_needed = kubelet.flag("config") == Some(settings::usual("kubelet", PathContent::Configuration));
     // The kubelet accepts a key that appears twice, as kubectl does.
-    let problem = match yaml::documents(text, Dialect::Kubeconfig) {
+    let problem = match yaml::documents(text, YamlDialect::Kubeconfig) {
         Err(why) => format!("is not valid YAML: {}", failure::printable(&why.message)),
         Ok(_) if is_needed && text.trim().is_empty() => "is missing or empty".to_string(),
         Ok(_) => return,
@@ -75,12 +75,12 @@ pub(crate) fn kubelet(kubelet: &Kubelet, findings: &mut Findings) {
 }
 
 /// Returns whether the unit of a kubelet turns swap off before each start.
-pub(super) fn turns_swap_off(facts: &Facts) -> bool {
+pub(super) fn turns_swap_off(facts: &HostFacts) -> bool {
     facts.of(KUBELET_START.0).contains("swapoff")
 }
 
 /// Reports a kubelet that was installed, but has not run yet. A restart would upgrade the node.
-pub(super) fn installed_version(facts: &Facts, cluster: &Inventory, findings: &mut Findings) {
+pub(super) fn installed_version(facts: &HostFacts, cluster: &Inventory, findings: &mut Findings) {
     let node = &facts.node;
     let installed =
         facts.of(INSTALLED.0).split_whitespace().last().and_then(|word| word.parse::<Version>().ok());

@@ -5,7 +5,7 @@
 use dsl::program::Effect;
 use engine::inventory::Node;
 use engine::law::kept_out;
-use engine::plan::effects::{Certainty, Change};
+use engine::plan::effects::{Certainty, HostChange};
 use engine::plan::{Plan, Step};
 use engine::problem::Finding;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -15,7 +15,7 @@ use runtime::failed_read::{if_available, retried};
 use runtime::local_files;
 use serde_json::Value as Json;
 
-use super::Issue;
+use super::StepFinding;
 use crate::api;
 use crate::checks::{MOST_NAMED, nameless};
 use crate::finding::SINGLE_POINT;
@@ -25,7 +25,7 @@ use crate::verb::{Result, first_of};
 const CLASS: &str = "io.cilium/l2-announcer";
 
 /// Returns the warning, with the first step that can restart the only API server.
-pub(super) async fn warning(cx: &Context, plan: &Plan) -> Option<Issue> {
+pub(super) async fn warning(cx: &Context, plan: &Plan) -> Option<StepFinding> {
     let kube = cx.ports.kube.as_ref()?;
     let servers: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.control_plane).collect();
     let [server] = servers.as_slice() else { return None };
@@ -36,13 +36,13 @@ pub(super) async fn warning(cx: &Context, plan: &Plan) -> Option<Issue> {
         Ok(services) => outage(&services?),
         Err(failure) => nameless(format!("kup cannot check for Cilium's L2 announcements: {failure}")),
     };
-    Some(Issue { step, refuses: false, finding })
+    Some(StepFinding { step, refuses: false, finding })
 }
 
 /// Returns whether a step can restart the API server of a node. A drain leaves it running.
 fn restarts(cx: &Context, step: &Step, node: &str) -> bool {
     let disrupts = step.effect == Effect::DisruptsNode && kept_out(step).is_none();
-    let reboots = || local_files::effects(step, &cx.playbook_dir).does(Change::Reboot) == Certainty::Yes;
+    let reboots = || local_files::effects(step, &cx.playbook_dir).does(HostChange::Reboot) == Certainty::Yes;
     step.node.as_deref() == Some(node) && step.work.is_wanted() && (disrupts || reboots())
 }
 

@@ -6,9 +6,9 @@ use runtime::action::Context;
 
 use super::kubelet_start;
 use crate::checks::Findings;
-use crate::components::settings::{self, Holds};
+use crate::components::settings::{self, PathContent};
 use crate::finding::{LOST_AT_BOOT, NOT_ENABLED};
-use crate::host::facts::{self, Facts, Query};
+use crate::host::facts::{self, FactQuery, HostFacts};
 use crate::host::quote::{quoted, quoted_if_needed};
 use crate::host::runtimes::{self, Runtime};
 use crate::host::{Host, failure, rancher, systemd};
@@ -33,14 +33,14 @@ const BALANCERS: [&str; 2] = ["keepalived", "haproxy"];
 const STARTED_BY: [&str; 4] = ["WantedBy", "RequiredBy", "BoundBy", "TriggeredBy"];
 
 /// A line of /etc/fstab or /proc/mounts: fstab(5).
-pub(super) struct Entry {
+pub(super) struct MountEntry {
     pub(super) source: String,
     folder: String,
     pub(super) kind: String,
     options: String,
 }
 
-impl Entry {
+impl MountEntry {
     pub(super) fn has_option(&self, name: &str) -> bool {
         self.options.split(',').any(|option| option == name)
     }
@@ -57,20 +57,20 @@ impl Entry {
 }
 
 /// Parses /etc/fstab or /proc/mounts.
-pub(super) fn entries(text: &str) -> Vec<Entry> {
+pub(super) fn entries(text: &str) -> Vec<MountEntry> {
     let mut entries = Vec::new();
     for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
         let mut fields = line.split_whitespace().map(|field| field.replace("\\040", " "));
         if let (Some(source), Some(folder), Some(kind)) = (fields.next(), fields.next(), fields.next()) {
             let folder = folder.trim_end_matches('/').to_string();
-            entries.push(Entry { source, folder, kind, options: fields.next().unwrap_or_default() });
+            entries.push(MountEntry { source, folder, kind, options: fields.next().unwrap_or_default() });
         }
     }
     entries
 }
 
 /// Returns the command that shows how a unit starts. Its name is that of the unit.
-pub(super) fn unit(name: &str) -> Query {
+pub(super) fn unit(name: &str) -> FactQuery {
     let properties = format!(
         "LoadState,ActiveState,UnitFileState,FragmentPath,SourcePath,NeedDaemonReload,{}",
         STARTED_BY.join(",")
@@ -93,17 +93,17 @@ pub(super) fn unit_name(path: &str, kind: &str) -> String {
 }
 
 /// Returns the command for [`is_there`].
-pub(super) fn exists(path: &str) -> Query {
+pub(super) fn exists(path: &str) -> FactQuery {
     (format!("exists {path}"), format!("test -e {} && echo yes", quoted(path)))
 }
 
-pub(super) fn is_there(facts: &Facts, path: &str) -> bool {
+pub(super) fn is_there(facts: &HostFacts, path: &str) -> bool {
     !facts.of(&exists(path).0).is_empty()
 }
 
 /// Returns the first commands that [`judge`] needs.
-pub(super) fn queries(host: &Host, node: &Node) -> Vec<Query> {
-    let mut queries: Vec<Query> = services(host, node).iter().map(|name| unit(name)).collect();
+pub(super) fn queries(host: &Host, node: &Node) -> Vec<FactQuery> {
+    let mut queries: Vec<FactQuery> = services(host, node).iter().map(|name| unit(name)).collect();
     queries.push(unit(FIREWALL));
     queries.extend([FSTAB, FORWARDING, SELINUX_NOW, SELINUX_AT_BOOT].map(facts::file));
     // The mounts of pods are many, and do not matter.
@@ -140,7 +140,7 @@ fn services(host: &Host, node: &Node) -> Vec<String> {
 pub(super) async fn judge(
     cx: &Context,
     host: &Host,
-    facts: &mut Facts,
+    facts: &mut HostFacts,
     findings: &mut Findings,
 ) -> Result<()> {
     for service in services(host, &facts.node) {
@@ -173,36 +173,37 @@ fn stays_off(shown: &str) -> bool {
 }
 
 /// Reports a disk that the boot waits for in vain, and data on a disk that the boot does not mount.
-pub(super) async fn mounts(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Result<()> {
+pub(super) async fn mounts(cx: &Context, facts: &mut HostFacts, findings: &mut Findings) -> Result<()> {
     let mounted = entries(facts.of(MOUNTS));
     // Without this list, kup cannot tell what is in use.
     if mounted.is_empty() {
         return Ok(());
     }
     let listed = entries(facts.of(FSTAB));
-    let has = |all: &[Entry], folder: &str| all.iter().any(|entry| entry.folder == folder);
+    let has = |all: &[MountEntry], folder: &str| all.iter().any(|entry| entry.folder == folder);
 
-    let is_required = |entry: &&Entry| {
+    let is_required = |entry: &&MountEntry| {
         let is_optional =
             ["noauto", "nofail", "x-systemd.automount"].iter().any(|name| entry.has_option(name));
         entry.folder.starts_with('/') && entry.device().starts_with("/dev/") && !is_optional
     };
-    let unused: Vec<&Entry> =
+    let unused: Vec<&MountEntry> =
         listed.iter().filter(is_required).filter(|entry| !has(&mounted, &entry.folder)).collect();
 
-    let mut data = vec![settings::usual("kubelet", Holds::Data).to_string(), "/etc/kubernetes".to_string()];
+    let mut data =
+        vec![settings::usual("kubelet", PathContent::Data).to_string(), "/etc/kubernetes".to_string()];
     data.extend(Runtime::of(&facts.node).map(|runtime| runtime.images(facts)));
     if facts.node.etcd {
-        data.push(settings::usual("etcd", Holds::Data).to_string());
+        data.push(settings::usual("etcd", PathContent::Data).to_string());
     }
-    let has_data = |entry: &&Entry| {
+    let has_data = |entry: &&MountEntry| {
         !entry.folder.is_empty()
             && data.iter().any(|path| format!("{path}/").starts_with(&format!("{}/", entry.folder)))
     };
-    let unlisted: Vec<&Entry> =
+    let unlisted: Vec<&MountEntry> =
         mounted.iter().filter(has_data).filter(|entry| !has(&listed, &entry.folder)).collect();
 
-    let mut queries: Vec<Query> = unused.iter().map(|entry| exists(&entry.device())).collect();
+    let mut queries: Vec<FactQuery> = unused.iter().map(|entry| exists(&entry.device())).collect();
     queries.extend(unlisted.iter().map(|entry| unit(&unit_name(&entry.folder, "mount"))));
     facts.add(cx, queries).await?;
 
@@ -229,7 +230,7 @@ pub(super) async fn mounts(cx: &Context, facts: &mut Facts, findings: &mut Findi
 
 /// Warns of the settings for the network of pods that no file has. Some network plugins make them themselves, and flannel does not.
 /// <https://kubernetes.io/docs/setup/production-environment/container-runtimes/#prerequisite-ipv4-forwarding-optional>
-async fn kernel(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Result<()> {
+async fn kernel(cx: &Context, facts: &mut HostFacts, findings: &mut Findings) -> Result<()> {
     if !facts.of(MODULES).is_empty() && !is_in_files(cx, facts, &MODULE_FILES, "br_netfilter").await? {
         let text =
             "the br_netfilter module is not loaded at boot, and CNI plugins such as flannel fail without it";
@@ -245,7 +246,7 @@ async fn kernel(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Res
 }
 
 /// Returns whether a line of these files or folders has a word, and neither is a comment nor sets something to 0.
-async fn is_in_files(cx: &Context, facts: &mut Facts, paths: &[&str], word: &str) -> Result<bool> {
+async fn is_in_files(cx: &Context, facts: &mut HostFacts, paths: &[&str], word: &str) -> Result<bool> {
     facts.add(cx, paths.iter().map(|path| facts::folder(path)).collect()).await?;
     for path in paths {
         for line in facts.of(path).lines() {
@@ -264,7 +265,7 @@ pub(super) fn without_file<'t>(line: &'t str, path: &'t str) -> (&'t str, &'t st
 }
 
 /// Warns of a firewall and of SELinux that somebody has turned off only until the next boot.
-fn guards(facts: &Facts, findings: &mut Findings) {
+fn guards(facts: &HostFacts, findings: &mut Findings) {
     let node = &facts.node.name;
     let firewall = |name: &str| systemd::property(facts.of(FIREWALL), name);
     if firewall("ActiveState") == "inactive" && firewall("UnitFileState") == "enabled" {

@@ -6,12 +6,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dsl::program::{Effect, Kind, Property, Role};
+use dsl::program::{ArgumentRole, Effect, VerbKind, VerbProperty};
 use dsl::value::{Value, Version};
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::{Inventory, Node};
-use engine::plan::effects::Change::Start;
-use engine::plan::effects::{Certainty, Change, HostEffects};
+use engine::plan::effects::HostChange::Start;
+use engine::plan::effects::{Certainty, HostChange, HostEffects};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Failure, Finding};
 use engine::version_skew::versioned;
@@ -23,7 +23,7 @@ use runtime::session::Session;
 
 use crate::args::{InstallRuntimeArgs, OsUpgradeArgs, VerbArgs};
 use crate::checks::{Findings, nameless};
-use crate::components::settings::Kubelet;
+use crate::components::settings::KubeletSettings;
 use crate::container_runtime::{cgroup_driver, configuration};
 use crate::etcd::restore_checks;
 use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, RUNTIME, SWAP, UNHELD_PACKAGES};
@@ -54,7 +54,7 @@ pub mod unfinished_runs;
 pub use crate::node_test::relaxed::notes as relaxed_tests;
 
 /// A finding, with the first step that it concerns.
-pub struct Issue {
+pub struct StepFinding {
     /// The step.
     pub step: StepId,
     /// Whether it prevents the run. Otherwise it is a warning.
@@ -88,7 +88,7 @@ struct NodeSteps {
 
 /// Checks a plan. The session must be that for probes.
 #[runtime::boxed]
-pub async fn check(plan: &Plan, session: Session) -> Vec<Issue> {
+pub async fn check(plan: &Plan, session: Session) -> Vec<StepFinding> {
     let cx = context(session);
     let configures_swap = uploads_swap_setting(&cx, plan).await;
 
@@ -109,7 +109,7 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<Issue> {
         merge(&mut all, found);
     }
     for (step, finding) in node_test::of_plan::lost_at_boot(&cx, &reboots).await {
-        merge(&mut all, Issue { step, refuses: false, finding });
+        merge(&mut all, StepFinding { step, refuses: false, finding });
     }
     for found in
         edited_files::check(&cx, plan).await.into_iter().chain(unfinished_runs::check(&cx, plan).await)
@@ -118,8 +118,12 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<Issue> {
     }
 
     if let Some((step, findings)) = restore_checks::check(&cx, plan).await {
-        all.extend(findings.named.into_iter().map(|finding| Issue { step, refuses: true, finding }));
-        all.extend(findings.warnings.into_iter().map(|finding| Issue { step, refuses: false, finding }));
+        all.extend(findings.named.into_iter().map(|finding| StepFinding { step, refuses: true, finding }));
+        all.extend(findings.warnings.into_iter().map(|finding| StepFinding {
+            step,
+            refuses: false,
+            finding,
+        }));
     }
     all.extend(too_deep(&cx, plan));
     all.extend(other_tool(plan, &cx.inventory));
@@ -130,11 +134,11 @@ pub async fn check(plan: &Plan, session: Session) -> Vec<Issue> {
     all.extend(bypass_pdbs::check(&cx, plan).await);
     all.extend(removed_nodes::check(&cx, plan).await);
     for (step, refuses, finding) in of_plan::check(&cx, plan).await {
-        all.push(Issue { step, refuses, finding });
+        all.push(StepFinding { step, refuses, finding });
     }
     let untested = node_test::of_plan::warnings(&cx, plan).await;
     for (step, finding) in untested.into_iter().chain(node_test::relaxed::warnings(&cx, plan).await) {
-        all.push(Issue { step, refuses: false, finding });
+        all.push(StepFinding { step, refuses: false, finding });
     }
     all
 }
@@ -163,23 +167,23 @@ fn context(session: Session) -> Context {
 
 /// Returns whether a step is certain to run into a problem that exists now. An earlier command of the user could fix it.
 pub fn is_inevitable(plan: &Plan, id: StepId) -> bool {
-    let is_command = |step: &Step| step.kind == Kind::Command && step.work.is_wanted();
+    let is_command = |step: &Step| step.kind == VerbKind::Command && step.work.is_wanted();
     !plan.step(id).maybe && !plan.steps[..id.0 as usize].iter().any(is_command)
 }
 
 /// Returns a finding if kup cannot read all commands of a step, because the other checks would miss what they do.
-fn too_deep(cx: &Context, plan: &Plan) -> Option<Issue> {
+fn too_deep(cx: &Context, plan: &Plan) -> Option<StepFinding> {
     let step = plan.ids().find(|id| local_files::effects(plan.step(*id), &cx.playbook_dir).is_too_deep())?;
     let finding = nameless("its shell commands are nested too deeply to check; use variables".to_string());
-    Some(Issue { step, refuses: true, finding })
+    Some(StepFinding { step, refuses: true, finding })
 }
 
 /// Returns a finding if the plan changes a version on a node that another tool owns.
-fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<Issue> {
+fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<StepFinding> {
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes()) {
         let changed: Vec<&str> = versioned(step).collect();
         if let Some(finding) = other_tools::cluster_api(inventory, &changed) {
-            return Some(Issue { step: id, refuses: true, finding });
+            return Some(StepFinding { step: id, refuses: true, finding });
         }
     }
     None
@@ -187,7 +191,7 @@ fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<Issue> {
 
 /// Returns a finding if `container_runtime` is set, and the playbook upgrades a kubelet without its runtime. The copy of an older
 /// playbook does this.
-fn runtime_excluded(plan: &Plan, inventory: &Inventory) -> Option<Issue> {
+fn runtime_excluded(plan: &Plan, inventory: &Inventory) -> Option<StepFinding> {
     plan.steps.iter().find(|step| step.action == "check runtime")?;
     let upgraded: BTreeSet<&str> =
         plan.steps.iter().filter(|step| InstallRuntimeArgs::is_of(step)).filter_map(node_of).collect();
@@ -195,7 +199,7 @@ fn runtime_excluded(plan: &Plan, inventory: &Inventory) -> Option<Issue> {
     let mut excluded = Vec::new();
     let mut first = None;
     for (id, step) in plan.ids().zip(&plan.steps) {
-        let Some(name) = Name::KubeletInstalled.subject_in(&step.ensures) else { continue };
+        let Some(name) = ClaimName::KubeletInstalled.subject_in(&step.ensures) else { continue };
         let is_linux = inventory.nodes.get(name).is_some_and(|node| !node.windows);
         if is_linux && !upgraded.contains(name) {
             first.get_or_insert(id);
@@ -206,7 +210,7 @@ fn runtime_excluded(plan: &Plan, inventory: &Inventory) -> Option<Issue> {
     let text = "`container_runtime` is set, but this playbook does not upgrade the runtime here";
     let hint = "add `use std/runtime`, and `upgrade runtime to=target` after the `drain` of these nodes";
     let finding = Finding { places: excluded, ..RUNTIME.on("", text).with_hint(hint) };
-    Some(Issue { step: first?, refuses: true, finding })
+    Some(StepFinding { step: first?, refuses: true, finding })
 }
 
 /// Returns what the steps with work do with each node.
@@ -217,21 +221,23 @@ fn turns<'p>(cx: &Context, plan: &'p Plan) -> IndexMap<&'p str, NodeSteps> {
         let Some(name) = node_of(step) else { continue };
         let Some(node) = inventory.nodes.get(name) else { continue };
         let turn = turns.entry(name).or_default();
-        turn.installs_kubelet |= Name::KubeletInstalled.is_in(&step.ensures);
+        turn.installs_kubelet |= ClaimName::KubeletInstalled.is_in(&step.ensures);
         if !step.work.is_wanted() {
             continue;
         }
 
         // Only the verb that disrupts its node also restarts the kubelet.
-        let writes_settings = step.has(Property::ConfiguresKubelet) && step.effect == Effect::DisruptsNode;
-        turn.configures_kubelet |= writes_settings || Name::KubeletConfigured.is_in(&step.ensures);
+        let writes_settings =
+            step.has(VerbProperty::ConfiguresKubelet) && step.effect == Effect::DisruptsNode;
+        turn.configures_kubelet |= writes_settings || ClaimName::KubeletConfigured.is_in(&step.ensures);
 
         // An unknown binary does not count as a restart, or each script would get these checks.
         let effects = local_files::effects(step, &cx.playbook_dir);
         let starts =
-            |unit| step.kind == Kind::Command && effects.does_to(Start, Some(unit)) == Certainty::Yes;
-        let boots = effects.does(Change::Reboot) == Certainty::Yes || Name::Kernel.is_in(&step.ensures);
-        let restarts_runtime = step.kind == Kind::Restart && step.has(Property::RestartsRuntime);
+            |unit| step.kind == VerbKind::Command && effects.does_to(Start, Some(unit)) == Certainty::Yes;
+        let boots =
+            effects.does(HostChange::Reboot) == Certainty::Yes || ClaimName::Kernel.is_in(&step.ensures);
+        let restarts_runtime = step.kind == VerbKind::Restart && step.has(VerbProperty::RestartsRuntime);
         let starts_runtime = boots || restarts_runtime || runtimes::units(node).into_iter().any(starts);
         if starts_runtime || writes_settings || node_test::restarts_kubelet(step, &effects) {
             if *turn.restart.get_or_insert(id) == id {
@@ -263,12 +269,13 @@ fn changes_minor(step: &Step, node: &Node) -> bool {
         Value::Version(version) => Some(version.minor()),
         _ => None,
     });
-    Name::Repository.is_in(&step.ensures) && minor != node.kubelet.as_ref().map(Version::minor)
+    ClaimName::Repository.is_in(&step.ensures) && minor != node.kubelet.as_ref().map(Version::minor)
 }
 
 /// Returns whether the new settings that the plan gives to all kubelets have `failSwapOn`.
 async fn uploads_swap_setting(cx: &Context, plan: &Plan) -> bool {
-    let Some(file) = plan.steps.iter().find_map(|step| step.text_arg(Role::KubeletConfiguration)) else {
+    let Some(file) = plan.steps.iter().find_map(|step| step.text_arg(ArgumentRole::KubeletConfiguration))
+    else {
         return false;
     };
     // The step itself reports a file that it cannot read.
@@ -277,7 +284,7 @@ async fn uploads_swap_setting(cx: &Context, plan: &Plan) -> bool {
     text.ok().flatten().is_some_and(|settings| settings.contains("failSwapOn"))
 }
 
-async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: NodeSteps) -> Vec<Issue> {
+async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: NodeSteps) -> Vec<StepFinding> {
     let mut results = Vec::new();
     if let Some(step) = turn.restart {
         let result = retried(&cx.ports, || comes_back(cx, node, &turn)).await;
@@ -298,9 +305,13 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: NodeSteps) -> 
         for mut finding in findings.named {
             // A node that is down has nothing to lose, and the plan may be its repair.
             let refuses = (node.ready || node.outside_cluster) && !may_repair(&turn, node, &mut finding);
-            all.push(Issue { step, refuses, finding });
+            all.push(StepFinding { step, refuses, finding });
         }
-        all.extend(findings.warnings.into_iter().map(|finding| Issue { step, refuses: false, finding }));
+        all.extend(findings.warnings.into_iter().map(|finding| StepFinding {
+            step,
+            refuses: false,
+            finding,
+        }));
     }
     all
 }
@@ -315,7 +326,7 @@ async fn comes_back(cx: &Context, node: &Node, turn: &NodeSteps) -> Result<Findi
         queries.extend(lost_at_boot::queries(&host, node));
         queries.extend(swap::queries());
     }
-    let mut kubelet = Kubelet::read(cx, node, queries).await?;
+    let mut kubelet = KubeletSettings::read(cx, node, queries).await?;
 
     let mut findings = Findings::default();
     if kubelet_start::has_own_kubelet(node) {
@@ -345,7 +356,7 @@ pub(crate) async fn check_restart(cx: &Context, node: &Node, (boots, ends_swap):
     let queries =
         [kubelet_start::queries(), lost_at_boot::queries(&Host::named(cx, node), node), swap::queries()];
     // Without the permission to read this, the plan has warned.
-    let read = if_available(Kubelet::read(cx, node, queries.concat()).await)?;
+    let read = if_available(KubeletSettings::read(cx, node, queries.concat()).await)?;
     let Some(mut kubelet) = read else { return Ok(()) };
     let mut findings = Findings::default();
     // A step may have given the kubelet a flag that systemd does not show yet.
@@ -374,15 +385,16 @@ fn may_repair(turn: &NodeSteps, node: &Node, finding: &mut Finding) -> bool {
     }
 
     let mut repairs = vec![
-        (SWAP, Change::Swap, None),
-        (BROKEN_CONFIGURATION, Change::Kubelet, None),
-        (BROKEN_CONFIGURATION, Change::Runtime, None),
-        (LOST_AT_BOOT, Change::Disks, None),
-        (UNHELD_PACKAGES, Change::Holds, None),
-        (NOT_ENABLED, Change::Enable, Some("kubelet")),
+        (SWAP, HostChange::Swap, None),
+        (BROKEN_CONFIGURATION, HostChange::Kubelet, None),
+        (BROKEN_CONFIGURATION, HostChange::Runtime, None),
+        (LOST_AT_BOOT, HostChange::Disks, None),
+        (UNHELD_PACKAGES, HostChange::Holds, None),
+        (NOT_ENABLED, HostChange::Enable, Some("kubelet")),
     ];
-    repairs.extend(runtimes::units(node).into_iter().map(|unit| (NOT_ENABLED, Change::Enable, Some(unit))));
-    repairs.extend(turn.boots.then_some((SWAP, Change::Disks, None)));
+    repairs
+        .extend(runtimes::units(node).into_iter().map(|unit| (NOT_ENABLED, HostChange::Enable, Some(unit))));
+    repairs.extend(turn.boots.then_some((SWAP, HostChange::Disks, None)));
 
     repairs.retain(|(kind, ..)| kind.is(finding));
     let best = repairs.iter().max_by_key(|(_, change, subject)| turn.earlier.does_to(*change, *subject));
@@ -405,7 +417,7 @@ fn doubt_about(binary: &str) -> String {
 }
 
 /// Adds a finding. Equal ones of several nodes become one.
-fn merge(all: &mut Vec<Issue>, new: Issue) {
+fn merge(all: &mut Vec<StepFinding>, new: StepFinding) {
     for known in all.iter_mut().filter(|known| known.refuses == new.refuses && known.finding.leads) {
         let Finding { kind, text, hint, places, .. } = &mut known.finding;
         if *kind == new.finding.kind && *text == new.finding.text && *hint == new.finding.hint {
@@ -417,7 +429,7 @@ fn merge(all: &mut Vec<Issue>, new: Issue) {
 }
 
 /// Returns why the evicted pods could not be created again.
-async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<Issue> {
+async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<StepFinding> {
     let tested = admission_dry_runs::test_plan(cx, plan).await;
     let dead = dead_webhooks(cx, plan, &tested.admitted).await;
 
@@ -427,27 +439,27 @@ async fn refused_pods(cx: &Context, plan: &Plan) -> Vec<Issue> {
             continue;
         }
         // A manifest or a chart before the first drain may be the repair. The drain tests again.
-        let is_addon = |step: &Step| step.changes() && step.has(Property::InstallsAddon);
+        let is_addon = |step: &Step| step.changes() && step.has(VerbProperty::InstallsAddon);
         let may_be_repaired =
             plan.step(step).drains() && plan.ids().any(|id| id < step && is_addon(plan.step(id)));
-        all.push(Issue { step, refuses: refuses && !may_be_repaired, finding });
+        all.push(StepFinding { step, refuses: refuses && !may_be_repaired, finding });
     }
     all.extend(dead);
     all
 }
 
 /// Returns the webhooks without which the pods of the drained nodes cannot be created again.
-async fn dead_webhooks(cx: &Context, plan: &Plan, admitted: &BTreeSet<String>) -> Vec<Issue> {
+async fn dead_webhooks(cx: &Context, plan: &Plan, admitted: &BTreeSet<String>) -> Vec<StepFinding> {
     let drains = || plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes() && step.drains());
     let (Some((step, _)), Some(kube)) = (drains().next(), &cx.ports.kube) else { return Vec::new() };
     let nodes: BTreeSet<&str> =
-        drains().filter_map(|(_, drain)| Name::Drained.subject_in(&drain.ensures)).collect();
+        drains().filter_map(|(_, drain)| ClaimName::Drained.subject_in(&drain.ensures)).collect();
 
     match retried(&cx.ports, || webhooks::dead_for_pods_of(kube, &nodes, admitted)).await {
-        Ok(dead) => dead.into_iter().map(|finding| Issue { step, refuses: true, finding }).collect(),
+        Ok(dead) => dead.into_iter().map(|finding| StepFinding { step, refuses: true, finding }).collect(),
         Err(failure) => {
             let finding = nameless(format!("kup cannot check the admission webhooks: {failure}"));
-            vec![Issue { step, refuses: false, finding: finding.with_hint(failure.hint) }]
+            vec![StepFinding { step, refuses: false, finding: finding.with_hint(failure.hint) }]
         }
     }
 }

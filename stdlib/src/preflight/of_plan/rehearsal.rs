@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use dsl::value::{Value, Version};
-use engine::claim::Name;
-use engine::plan::effects::{Certainty, Change};
+use engine::claim::ClaimName;
+use engine::plan::effects::{Certainty, HostChange};
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::Failure;
 use runtime::action::{Action, Context, Progress};
@@ -14,11 +14,11 @@ use runtime::local_files::effects;
 use runtime::session::Session;
 
 use crate::addons::wait_rollout::WaitRollout;
-use crate::drain_forecast::Blocker;
+use crate::drain_forecast::StopObstacle;
 use crate::host::Host;
 use crate::kubeadm::upgrade;
 use crate::node_test;
-use crate::packages::Packages;
+use crate::packages::NodePackages;
 use crate::verb::Result;
 
 /// How many nodes with the same step are asked. The first ones may have been prepared by hand.
@@ -58,7 +58,7 @@ fn earlier(plan: &Plan, id: StepId) -> impl Iterator<Item = &Step> {
 
 /// Names an earlier part of the run whose effect the rehearsal can have missed.
 pub fn doubt(plan: &Plan, playbook_dir: &Path, id: StepId) -> Option<String> {
-    let unclear = Blocker::Software.first_doubt(plan, playbook_dir, plan.step(id).node.as_deref());
+    let unclear = StopObstacle::Software.first_doubt(plan, playbook_dir, plan.step(id).node.as_deref());
     let conditional = || earlier(plan, id).find(|step| step.maybe).map(|step| format!("`{}`", step.text));
     unclear.filter(|doubt| doubt.from <= id.0 as usize).map(|doubt| doubt.text).or_else(conditional)
 }
@@ -66,10 +66,10 @@ pub fn doubt(plan: &Plan, playbook_dir: &Path, id: StepId) -> Option<String> {
 /// Returns whether a step starts the installed kubelet of its node.
 pub fn restarts_kubelet(step: &Step, playbook_dir: &Path) -> bool {
     let effects = effects(step, playbook_dir);
-    [Name::Kubelet, Name::Kernel].iter().any(|name| name.is_in(&step.ensures))
+    [ClaimName::Kubelet, ClaimName::Kernel].iter().any(|name| name.is_in(&step.ensures))
         || node_test::restarts_kubelet(step, &effects)
-        || effects.does(Change::Reboot) == Certainty::Yes
-        || effects.does_to(Change::Start, Some("kubelet")) != Certainty::No
+        || effects.does(HostChange::Reboot) == Certainty::Yes
+        || effects.does_to(HostChange::Start, Some("kubelet")) != Certainty::No
 }
 
 async fn must_fail(cx: &Context, plan: &Plan, id: StepId) -> Result<bool> {
@@ -82,7 +82,7 @@ async fn must_fail(cx: &Context, plan: &Plan, id: StepId) -> Result<bool> {
     // `kubeadm upgrade node` takes its version from the last `kubeadm upgrade apply`.
     let applied = plan.steps[..id.0 as usize]
         .iter()
-        .rfind(|other| other.changes() && Name::Applied.is_in(&other.ensures));
+        .rfind(|other| other.changes() && ClaimName::Applied.is_in(&other.ensures));
     let version = version_of(step).or(applied.and_then(version_of)).or(cx.inventory.version.as_ref());
     let Some(version) = version else { return Ok(false) };
 
@@ -98,14 +98,15 @@ async fn must_fail(cx: &Context, plan: &Plan, id: StepId) -> Result<bool> {
             })
         }
         ("install", Some(node))
-            if !earlier.iter().any(|earlier| Name::Repository.is_in(&earlier.ensures)) =>
+            if !earlier.iter().any(|earlier| ClaimName::Repository.is_in(&earlier.ensures)) =>
         {
             lacks_packages(&Host::named(cx, node), version).await
         }
         ("check versions", _) => keeps_old_kubelet(cx, &earlier, version).await,
         ("wait healthy", _) => {
             let stops = |earlier: &&Step| {
-                effects(earlier, &cx.playbook_dir).does_to(Change::Stop, Some("kubelet")) == Certainty::Yes
+                effects(earlier, &cx.playbook_dir).does_to(HostChange::Stop, Some("kubelet"))
+                    == Certainty::Yes
             };
             let restart = earlier.iter().rposition(|earlier| restarts_kubelet(earlier, &cx.playbook_dir));
             Ok(earlier.iter().rposition(stops) > restart)
@@ -125,13 +126,13 @@ async fn keeps_old_kubelet(cx: &Context, steps: &[&Step], version: &Version) -> 
         let Some(restart) = own.iter().rposition(|step| restarts_kubelet(step, &cx.playbook_dir)) else {
             return Ok(true);
         };
-        if own[..=restart].iter().any(|step| Name::KubeletInstalled.is_in(&step.ensures)) {
+        if own[..=restart].iter().any(|step| ClaimName::KubeletInstalled.is_in(&step.ensures)) {
             continue;
         }
 
         // The restart can also start a kubelet that was installed before the run.
         let installed =
-            Packages::of(&Host::named(cx, node)).await?.installed(&["kubelet".to_string()]).await?;
+            NodePackages::of(&Host::named(cx, node)).await?.installed(&["kubelet".to_string()]).await?;
         if installed.iter().any(|package| !package.is_at(version)) {
             return Ok(true);
         }
@@ -141,7 +142,7 @@ async fn keeps_old_kubelet(cx: &Context, steps: &[&Step], version: &Version) -> 
 
 /// Returns whether a node's repository belongs to another minor version, and does not have this one.
 async fn lacks_packages(host: &Host, version: &Version) -> Result<bool> {
-    let packages = Packages::of(host).await?;
+    let packages = NodePackages::of(host).await?;
     let minors = packages.repository().await?.map(|own| own.minors()).unwrap_or_default();
     let [minor] = minors[..] else { return Ok(false) };
 

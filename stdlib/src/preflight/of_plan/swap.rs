@@ -5,9 +5,9 @@ use runtime::action::Context;
 use super::kubelet_start;
 use super::lost_at_boot::{self, FSTAB};
 use crate::checks::Findings;
-use crate::components::settings::Kubelet;
+use crate::components::settings::KubeletSettings;
 use crate::finding::SWAP;
-use crate::host::facts::{self, Facts, NamedCommand, Query};
+use crate::host::facts::{self, FactQuery, HostFacts, NamedCommand};
 use crate::host::{failure, systemd};
 use crate::verb::Result;
 
@@ -22,19 +22,23 @@ const AT_BOOT: [&str; 5] =
     ["/etc/systemd/system", "/etc/rc.local", "/etc/crontab", "/etc/cron.d", "/var/spool/cron"];
 
 /// Returns the first commands that [`at_boot`] needs.
-pub(super) fn queries() -> Vec<Query> {
+pub(super) fn queries() -> Vec<FactQuery> {
     let mut queries = facts::queries(&[TARGET]);
     queries.extend(SERVICES.map(lost_at_boot::unit));
     queries
 }
 
 /// Returns whether a kubelet starts although swap is on.
-pub(super) fn is_harmless(kubelet: &Kubelet) -> bool {
+pub(super) fn is_harmless(kubelet: &KubeletSettings) -> bool {
     kubelet.is_off("fail-swap-on", "failSwapOn") || kubelet_start::turns_swap_off(&kubelet.facts)
 }
 
 /// Reports swap that returns with the next boot.
-pub(super) async fn at_boot(cx: &Context, kubelet: &mut Kubelet, findings: &mut Findings) -> Result<()> {
+pub(super) async fn at_boot(
+    cx: &Context,
+    kubelet: &mut KubeletSettings,
+    findings: &mut Findings,
+) -> Result<()> {
     if is_harmless(kubelet) {
         return Ok(());
     }
@@ -71,14 +75,14 @@ pub(super) async fn at_boot(cx: &Context, kubelet: &mut Kubelet, findings: &mut 
 }
 
 /// Returns the lines of /etc/fstab that turn swap on, each with its hint.
-async fn of_fstab(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String)>> {
+async fn of_fstab(cx: &Context, facts: &mut HostFacts) -> Result<Vec<(String, String)>> {
     let mut entries = lost_at_boot::entries(facts.of(FSTAB));
     entries.retain(|entry| entry.kind == "swap" && !entry.has_option("noauto"));
-    let unit = |entry: &lost_at_boot::Entry| lost_at_boot::unit_name(&entry.device(), "swap");
+    let unit = |entry: &lost_at_boot::MountEntry| lost_at_boot::unit_name(&entry.device(), "swap");
     let queries = entries
         .iter()
         .flat_map(|entry| [lost_at_boot::unit(&unit(entry)), lost_at_boot::exists(&entry.device())]);
-    let queries: Vec<Query> = queries.collect();
+    let queries: Vec<FactQuery> = queries.collect();
     facts.add(cx, queries).await?;
 
     let mut sources = Vec::new();
@@ -96,7 +100,7 @@ async fn of_fstab(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String
 }
 
 /// Returns the other swap units, such as those for zram or for a partition that systemd finds by its type.
-async fn of_units(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String)>> {
+async fn of_units(cx: &Context, facts: &mut HostFacts) -> Result<Vec<(String, String)>> {
     let target = facts.of(TARGET.0);
     let listed = format!("{} {}", systemd::property(target, "Wants"), systemd::property(target, "Requires"));
     // systemctl quotes a name with a backslash, and doubles the backslash.
@@ -120,7 +124,7 @@ async fn of_units(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String
 }
 
 /// Returns a file that can turn swap off during a boot.
-async fn script_with_swapoff(cx: &Context, facts: &mut Facts) -> Result<Option<String>> {
+async fn script_with_swapoff(cx: &Context, facts: &mut HostFacts) -> Result<Option<String>> {
     let search = |path: &str| {
         let (name, line) = facts::folder(path);
         (name, format!("{line} | grep swapoff"))

@@ -2,16 +2,16 @@
 //! and a node that would return to service without its checks.
 
 use dsl::printed::printable;
-use dsl::program::Kind;
+use dsl::program::VerbKind;
 use engine::check::UnfinishedChange;
 use engine::inventory::Node;
-use engine::plan::{Plan, Step, StepId, Trigger, Work, service};
+use engine::plan::{ExpectedWork, Plan, Step, StepId, Trigger, service};
 use engine::version_skew::versioned;
 use indexmap::IndexMap;
 use runtime::action::{Context, PendingChanges, lost_undos, parse_record};
 use runtime::failed_read::retried;
 
-use super::Issue;
+use super::StepFinding;
 use crate::api;
 use crate::checks::nameless;
 use crate::commands::pending_changes::{self, PendingRecords};
@@ -20,7 +20,7 @@ use crate::host::{Host, together};
 use crate::verb::{Result, first_of};
 
 /// Checks the nodes that have steps of the user.
-pub(super) async fn check(cx: &Context, plan: &Plan) -> Vec<Issue> {
+pub(super) async fn check(cx: &Context, plan: &Plan) -> Vec<StepFinding> {
     let mut first_steps: IndexMap<&str, StepId> = IndexMap::new();
     for (id, step) in plan.ids().zip(&plan.steps) {
         if (step.is_custom() || plan.trigger(id).is_some())
@@ -47,7 +47,7 @@ fn uses_host(plan: &Plan, id: StepId) -> bool {
     plan.step(id).is_custom() && plan.step(id).node.is_some()
 }
 
-async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId) -> Vec<Issue> {
+async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId) -> Vec<StepFinding> {
     let name = &node.name;
     let mut all = Vec::new();
     let mut pending = Vec::new();
@@ -56,12 +56,12 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId) -> Vec
             Ok(changes) => pending = changes,
             Err(failure) => {
                 let finding = nameless(format!("kup cannot check for pending changes: {}", failure.message));
-                all.push(Issue { step, refuses: false, finding });
+                all.push(StepFinding { step, refuses: false, finding });
             }
         }
     }
 
-    for Pending { record, adopter, change } in &pending {
+    for LeftoverChange { record, adopter, change } in &pending {
         let UnfinishedChange { run, key, paths, .. } = change;
         if let Some(adopter) = adopter {
             all.extend(
@@ -81,7 +81,7 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId) -> Vec
         let hint = format!(
             "undo that run first with `kup rollback {run}`, or delete {record} on {name} to keep the change"
         );
-        all.push(Issue { step, refuses: false, finding: LEFTOVER.on(name, text).with_hint(hint) });
+        all.push(StepFinding { step, refuses: false, finding: LEFTOVER.on(name, text).with_hint(hint) });
     }
 
     if node.unschedulable {
@@ -91,7 +91,7 @@ async fn check_node(cx: &Context, plan: &Plan, node: &Node, step: StepId) -> Vec
 }
 
 /// A change that an unfinished run has left on a node.
-struct Pending {
+struct LeftoverChange {
     /// The name of its record.
     record: String,
     /// The step that adopts it.
@@ -99,7 +99,7 @@ struct Pending {
     change: UnfinishedChange,
 }
 
-async fn read_pending(cx: &Context, plan: &Plan, node: &Node) -> Result<Vec<Pending>> {
+async fn read_pending(cx: &Context, plan: &Plan, node: &Node) -> Result<Vec<LeftoverChange>> {
     let host = Host::named(cx, node);
     let mut pending = Vec::new();
     for record in PendingRecords.list(cx, node).await? {
@@ -110,7 +110,7 @@ async fn read_pending(cx: &Context, plan: &Plan, node: &Node) -> Result<Vec<Pend
 
         for change in changes {
             if adopter.is_some() || pending_changes::is_in_place(cx, &host, &change).await? {
-                pending.push(Pending { record: record.clone(), adopter, change });
+                pending.push(LeftoverChange { record: record.clone(), adopter, change });
             }
         }
     }
@@ -118,16 +118,16 @@ async fn read_pending(cx: &Context, plan: &Plan, node: &Node) -> Result<Vec<Pend
 }
 
 /// Returns the warning that a run has left a command whose `undos` a plan lacks.
-pub fn lost_undo(step: StepId, node: &str, run: &str, undos: &str) -> Issue {
+pub fn lost_undo(step: StepId, node: &str, run: &str, undos: &str) -> StepFinding {
     let text = format!(
         "run {run} left a command whose undo this playbook lacks, so a rollback will not run {undos}"
     );
     let hint = format!("undo that run first with `kup rollback {run}`");
-    Issue { step, refuses: false, finding: LEFTOVER.on(node, printable(&text)).with_hint(hint) }
+    StepFinding { step, refuses: false, finding: LEFTOVER.on(node, printable(&text)).with_hint(hint) }
 }
 
 /// Refuses a plan that returns a node to service before it repeats the step at which a run has failed there.
-pub fn early_return(plan: &Plan, node: &str, run: &str, failed: &Step) -> Option<Issue> {
+pub fn early_return(plan: &Plan, node: &str, run: &str, failed: &Step) -> Option<StepFinding> {
     let step = first_return(plan, node)?;
     let is_same = |id: &StepId| {
         let other = plan.step(*id);
@@ -148,16 +148,21 @@ fn is_in_later_lane(plan: &Plan, id: StepId, other: StepId) -> bool {
     id > other && plan.outer_lane(plan.step(id).scope) != plan.outer_lane(plan.step(other).scope)
 }
 
-fn refuse_return(step: StepId, node: &str, run: &str, how: &str) -> Issue {
+fn refuse_return(step: StepId, node: &str, run: &str, how: &str) -> StepFinding {
     let text = format!("run {run} left it cordoned, and this plan would uncordon it {how}");
     let hint = format!(
         "undo that run first with `kup rollback {run}`, or check the node and run `kubectl uncordon {node}`"
     );
-    Issue { step, refuses: true, finding: LEFTOVER.on(node, text).with_hint(hint) }
+    StepFinding { step, refuses: true, finding: LEFTOVER.on(node, text).with_hint(hint) }
 }
 
 /// Refuses to uncordon the node of an unfinished run without the checks that it may have failed, or before them.
-async fn unchecked_return(cx: &Context, plan: &Plan, node: &str, pending: &[Pending]) -> Option<Issue> {
+async fn unchecked_return(
+    cx: &Context,
+    plan: &Plan,
+    node: &str,
+    pending: &[LeftoverChange],
+) -> Option<StepFinding> {
     let step = first_return(plan, node)?;
     let has_left_change = pending.iter().any(|change| change.adopter.is_none());
     let later =
@@ -171,7 +176,7 @@ async fn unchecked_return(cx: &Context, plan: &Plan, node: &str, pending: &[Pend
         Ok(live) => printable(&live.cordoned_by?),
         Err(failure) => {
             let finding = LEFTOVER.on(node, format!("kup cannot check who cordoned it: {}", failure.message));
-            return Some(Issue { step, refuses: true, finding });
+            return Some(StepFinding { step, refuses: true, finding });
         }
     };
     Some(refuse_return(step, node, &run, &how))
@@ -189,12 +194,13 @@ fn missing_check(plan: &Plan, node: &str, has_left_change: bool) -> Option<Strin
         let is_triggered = plan.triggers.iter().any(triggers_it);
         if step.work.is_wanted() {
             continues |= is_triggered || plan.trigger(id).is_some() || versioned(step).next().is_some();
-            runs_own_step |= step.is_custom() || step.kind == Kind::Query;
+            runs_own_step |= step.is_custom() || step.kind == VerbKind::Query;
         }
 
         // A command other than a restart may be a check too.
-        let is_check = !step.can_change() || (step.kind == Kind::Command && !plan.repeats_in_rollback(id));
-        if is_check && is_triggered && matches!(step.work, Work::Unused(_)) && !plan.is_attached(id) {
+        let is_check =
+            !step.can_change() || (step.kind == VerbKind::Command && !plan.repeats_in_rollback(id));
+        if is_check && is_triggered && matches!(step.work, ExpectedWork::Unused(_)) && !plan.is_attached(id) {
             skipped = Some(step);
         }
     }

@@ -10,13 +10,13 @@ use std::fmt;
 use k8s_openapi::api::core::v1::PodSpec;
 
 use super::requests::HOST_PORT;
-use super::{Demand, Placement, RuleKind};
+use super::{Placement, PodDemand, RuleKind};
 use crate::api;
 use crate::scheduling::ids::{NodeId, WorkloadIndex};
 
 /// Why the model cannot tell whether a pod has room.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Unchecked {
+pub(crate) enum UncheckedReason {
     Scheduler(String),
     ResourceClaims,
     NamespaceSelector,
@@ -27,67 +27,69 @@ pub(crate) enum Unchecked {
     AttachLimit(String),
 }
 
-impl Unchecked {
+impl UncheckedReason {
     /// Returns what a pod has that leaves only its taints, node selectors and volumes to check.
-    pub(super) fn of(pod: &PodSpec) -> Option<Unchecked> {
+    pub(super) fn of(pod: &PodSpec) -> Option<UncheckedReason> {
         match pod.scheduler_name.as_deref() {
             None | Some("" | "default-scheduler") => {}
-            Some(other) => return Some(Unchecked::Scheduler(other.to_string())),
+            Some(other) => return Some(UncheckedReason::Scheduler(other.to_string())),
         }
-        pod.resource_claims.iter().flatten().next().map(|_| Unchecked::ResourceClaims)
+        pod.resource_claims.iter().flatten().next().map(|_| UncheckedReason::ResourceClaims)
     }
 }
 
-impl fmt::Display for Unchecked {
+impl fmt::Display for UncheckedReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Unchecked::Scheduler(name) => write!(f, "the pods use the scheduler `{name}`"),
-            Unchecked::ResourceClaims => write!(f, "the pods have resource claims"),
-            Unchecked::NamespaceSelector => write!(f, "an affinity rule has a `namespaceSelector`"),
-            Unchecked::Resource(port) if port.starts_with(HOST_PORT) => {
+            UncheckedReason::Scheduler(name) => write!(f, "the pods use the scheduler `{name}`"),
+            UncheckedReason::ResourceClaims => write!(f, "the pods have resource claims"),
+            UncheckedReason::NamespaceSelector => write!(f, "an affinity rule has a `namespaceSelector`"),
+            UncheckedReason::Resource(port) if port.starts_with(HOST_PORT) => {
                 write!(f, "running pods share {port}")
             }
-            Unchecked::Resource(name) => write!(f, "a node runs pods beyond its allocatable `{name}`"),
-            Unchecked::AntiAffinity => write!(f, "running pods violate their anti-affinity"),
-            Unchecked::AttachLimit(driver) => write!(f, "a node may reach the volume limit of {driver}"),
+            UncheckedReason::Resource(name) => write!(f, "a node runs pods beyond its allocatable `{name}`"),
+            UncheckedReason::AntiAffinity => write!(f, "running pods violate their anti-affinity"),
+            UncheckedReason::AttachLimit(driver) => {
+                write!(f, "a node may reach the volume limit of {driver}")
+            }
         }
     }
 }
 
 /// The constraints that running pods have violated. They stay dropped after these pods have gone.
 #[derive(Clone, Default)]
-pub(super) struct Dropped {
+pub(super) struct DroppedConstraints {
     /// The resources, each for a workload, or for all.
     resources: HashSet<(usize, Option<WorkloadIndex>)>,
     /// The terms of anti-affinities.
     pub(super) terms: HashSet<usize>,
 }
 
-impl Dropped {
-    pub(super) fn has_resource(&self, demand: &Demand, resource: usize) -> bool {
+impl DroppedConstraints {
+    pub(super) fn has_resource(&self, demand: &PodDemand, resource: usize) -> bool {
         [None, Some(demand.workload)].iter().any(|workload| self.resources.contains(&(resource, *workload)))
     }
 }
 
 impl Placement {
     /// Returns why the model may find a node for a pod where the scheduler finds none.
-    pub(crate) fn unchecked(&self, demand: &Demand) -> Option<Unchecked> {
+    pub(crate) fn unchecked(&self, demand: &PodDemand) -> Option<UncheckedReason> {
         if demand.lacking.is_some() {
             return demand.lacking.clone();
         }
 
         let mut resources = demand.resources.iter().map(|(resource, _)| *resource);
         if let Some(resource) = resources.find(|resource| self.dropped.has_resource(demand, *resource)) {
-            return Some(Unchecked::Resource(self.resources[resource].clone()));
+            return Some(UncheckedReason::Resource(self.resources[resource].clone()));
         }
         if demand.repelled_terms().any(|term| self.dropped.terms.contains(&term)) {
-            return Some(Unchecked::AntiAffinity);
+            return Some(UncheckedReason::AntiAffinity);
         }
-        demand.selects_namespaces.then_some(Unchecked::NamespaceSelector)
+        demand.selects_namespaces.then_some(UncheckedReason::NamespaceSelector)
     }
 
     /// Drops the constraints that a pod violates on its node. The pod must not be counted there yet.
-    pub(super) fn doubt(&mut self, demand: &Demand, node: NodeId) {
+    pub(super) fn doubt(&mut self, demand: &PodDemand, node: NodeId) {
         let state = &self.nodes[node];
         for (resource, amount) in demand.resources.iter().filter(|_| !demand.gives_way) {
             // The devices of a node that is down disappear before its pods do.
@@ -119,7 +121,7 @@ impl Placement {
     }
 }
 
-impl Demand {
+impl PodDemand {
     /// Returns the terms of its anti-affinity.
     fn repelled_terms(&self) -> impl Iterator<Item = usize> {
         self.rules.iter().filter(|rule| matches!(rule.kind, RuleKind::Apart)).map(|rule| rule.term)

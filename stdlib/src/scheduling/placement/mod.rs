@@ -11,8 +11,8 @@ use indexmap::{IndexMap, IndexSet};
 use k8s_openapi::api::core::v1::{Node, NodeSelector, PodSpec, Toleration};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
-use self::doubts::{Dropped, Unchecked};
-use self::requests::{HOST_PORT, ONE, PODS, Requests};
+use self::doubts::{DroppedConstraints, UncheckedReason};
+use self::requests::{HOST_PORT, ONE, PODS, PodRequests};
 use super::ids::{NodeId, PodId, WorkloadIndex, index};
 use crate::api;
 use crate::document::thousandths;
@@ -38,12 +38,12 @@ pub(crate) struct Placement {
     /// The topologies by their keys.
     topologies: IndexMap<String, Topology>,
     /// The terms by their namespaces, their selector and their topology key.
-    terms: IndexMap<String, Term>,
+    terms: IndexMap<String, AffinityTerm>,
     /// The terms by the namespace of the pods that they are about; an empty name means all namespaces.
     terms_of: HashMap<String, Vec<usize>>,
     /// The resources of the pods that hold other ones than their replacement will need.
     held: HashMap<PodId, Resources>,
-    dropped: Dropped,
+    dropped: DroppedConstraints,
     /// The number of searches so far. Each begins at another node, so that the pods spread.
     searches: usize,
 }
@@ -83,7 +83,7 @@ impl NodeState {
     }
 
     /// Returns how much of a resource a pod can get.
-    fn available(&self, demand: &Demand, resource: usize) -> i64 {
+    fn available(&self, demand: &PodDemand, resource: usize) -> i64 {
         let (free, lent) = (self.free[resource], self.lent[resource]);
         // If more is lent than is free, another pod has preempted the borrowers.
         if demand.never_preempts && lent <= free { free - lent } else { free }
@@ -100,7 +100,7 @@ struct Topology {
 
 /// The pods that an affinity, an anti-affinity or a spread constraint is about.
 #[derive(Clone)]
-struct Term {
+struct AffinityTerm {
     selector: LabelSelector,
     topology: usize,
     /// The number of these pods in each domain.
@@ -111,11 +111,11 @@ struct Term {
 
 /// The needs of a pod.
 #[derive(Clone, Default)]
-pub(crate) struct Demand {
+pub(crate) struct PodDemand {
     workload: WorkloadIndex,
     node_set: usize,
     resources: Resources,
-    rules: Vec<Rule>,
+    rules: Vec<PlacementRule>,
     /// The terms that select the pod.
     terms: Vec<usize>,
     /// Whether it has a negative priority.
@@ -123,12 +123,12 @@ pub(crate) struct Demand {
     /// Whether it cannot take the room of such pods.
     never_preempts: bool,
     /// What it has that the model lacks.
-    lacking: Option<Unchecked>,
+    lacking: Option<UncheckedReason>,
     /// Whether its rules omit an affinity that selects namespaces by their labels, which the model does not know.
     selects_namespaces: bool,
 }
 
-impl Demand {
+impl PodDemand {
     /// Returns whether the pod gets a node even if none has room. Nothing may be blocked because of such a pod.
     fn needs_no_room(&self) -> bool {
         self.gives_way || self.lacking.is_some()
@@ -146,7 +146,7 @@ impl Demand {
 }
 
 #[derive(Clone)]
-struct Rule {
+struct PlacementRule {
     term: usize,
     kind: RuleKind,
 }
@@ -184,7 +184,7 @@ impl Placement {
     }
 
     /// Returns whether a pod cannot move to the node of another one like it. `node` is its own, and must still be empty.
-    pub(crate) fn keeps_apart(&self, demand: &Demand, node: Option<NodeId>) -> bool {
+    pub(crate) fn keeps_apart(&self, demand: &PodDemand, node: Option<NodeId>) -> bool {
         let fills = |node: NodeId| {
             let free = &self.nodes[node].free;
             self.checked_resources(demand)
@@ -194,17 +194,17 @@ impl Placement {
     }
 
     /// Returns whether volumes, node affinity or taints leave a pod no second node.
-    pub(crate) fn is_pinned(&self, demand: &Demand) -> bool {
+    pub(crate) fn is_pinned(&self, demand: &PodDemand) -> bool {
         self.node_sets[demand.node_set].len() < 2
     }
 
     /// Lets a pod use only one node, as `nodeName` in its template does.
-    pub(crate) fn pin(&mut self, demand: &mut Demand, node: NodeId) {
+    pub(crate) fn pin(&mut self, demand: &mut PodDemand, node: NodeId) {
         demand.node_set = self.node_sets.insert_full(self.name(node).to_string(), vec![node]).0;
     }
 
     /// Returns whether the free room is so small that a running pod could lose its place if the other pods were shuffled.
-    pub(crate) fn is_tight(&self, demand: &Demand) -> bool {
+    pub(crate) fn is_tight(&self, demand: &PodDemand) -> bool {
         let nodes = &self.node_sets[demand.node_set];
         self.checked_resources(demand).any(|(resource, amount)| {
             let free =
@@ -216,18 +216,18 @@ impl Placement {
     }
 
     /// Returns the resources for which a pod needs room.
-    fn checked_resources<'d>(&'d self, demand: &'d Demand) -> impl Iterator<Item = &'d (usize, i64)> {
+    fn checked_resources<'d>(&'d self, demand: &'d PodDemand) -> impl Iterator<Item = &'d (usize, i64)> {
         let is_checked = |resource| !demand.needs_no_room() && !self.dropped.has_resource(demand, resource);
         demand.resources.iter().filter(move |(resource, _)| is_checked(*resource))
     }
 
     /// Returns whether a pod may use any node other than this one.
-    pub(crate) fn fits_elsewhere(&self, demand: &Demand, node: Option<NodeId>) -> bool {
+    pub(crate) fn fits_elsewhere(&self, demand: &PodDemand, node: Option<NodeId>) -> bool {
         self.node_sets[demand.node_set].iter().any(|other| Some(*other) != node)
     }
 
     /// Returns whether a pod may use a node, whether it has room or not.
-    pub(crate) fn may_use(&self, demand: &Demand, node: NodeId) -> bool {
+    pub(crate) fn may_use(&self, demand: &PodDemand, node: NodeId) -> bool {
         self.node_sets[demand.node_set].binary_search(&node).is_ok()
     }
 
@@ -239,16 +239,16 @@ impl Placement {
         labels: &BTreeMap<String, String>,
         pod: &PodSpec,
         volumes: &[&NodeSelector],
-    ) -> Demand {
+    ) -> PodDemand {
         let gives_way = pod.priority.is_some_and(|priority| priority < 0);
-        let mut demand = Demand {
+        let mut demand = PodDemand {
             workload,
             node_set: self.node_set(pod, volumes),
-            resources: self.resources_of(&Requests::of(pod)),
+            resources: self.resources_of(&PodRequests::of(pod)),
             gives_way,
             never_preempts: gives_way || pod.preemption_policy.as_deref() == Some("Never"),
-            lacking: Unchecked::of(pod),
-            ..Demand::default()
+            lacking: UncheckedReason::of(pod),
+            ..PodDemand::default()
         };
         self.add_affinity_rules(&mut demand, namespace, pod);
         self.add_spread_rules(&mut demand.rules, namespace, labels, pod);
@@ -258,8 +258,8 @@ impl Placement {
     /// Gives a demand the requests of a pod's replacement. If that pod is `running`, it keeps its own until it is taken.
     pub(crate) fn expect_requests(
         &mut self,
-        demand: &mut Demand,
-        requests: &Requests,
+        demand: &mut PodDemand,
+        requests: &PodRequests,
         running: Option<PodId>,
     ) {
         let own = std::mem::replace(&mut demand.resources, self.resources_of(requests));
@@ -269,7 +269,7 @@ impl Placement {
     }
 
     /// Adds the rules for the required affinity and anti-affinity of a pod.
-    fn add_affinity_rules(&mut self, demand: &mut Demand, namespace: &str, pod: &PodSpec) {
+    fn add_affinity_rules(&mut self, demand: &mut PodDemand, namespace: &str, pod: &PodSpec) {
         let affinity = pod.affinity.as_ref();
         let near = affinity.and_then(|affinity| affinity.pod_affinity.as_ref());
         let near = near.and_then(|near| near.required_during_scheduling_ignored_during_execution.as_deref());
@@ -290,7 +290,7 @@ impl Placement {
                     }
                 };
                 let term = self.term(namespaces, selector.clone(), &term.topology_key);
-                demand.rules.push(Rule { term, kind });
+                demand.rules.push(PlacementRule { term, kind });
             }
         }
     }
@@ -298,7 +298,7 @@ impl Placement {
     /// Adds the rules for the required topology spread of a pod.
     fn add_spread_rules(
         &mut self,
-        rules: &mut Vec<Rule>,
+        rules: &mut Vec<PlacementRule>,
         namespace: &str,
         labels: &BTreeMap<String, String>,
         pod: &PodSpec,
@@ -323,26 +323,26 @@ impl Placement {
             let among = self.node_set(&honored, &[]);
             let min_domains = rule.min_domains.unwrap_or(1).unsigned_abs() as usize;
             let kind = RuleKind::Spread { skew: rule.max_skew, among, honors_taints, min_domains };
-            rules.push(Rule { term, kind });
+            rules.push(PlacementRule { term, kind });
         }
     }
 
     /// Finds the terms that select a pod. All pods must be known before.
-    pub(crate) fn connect(&self, demand: &mut Demand, namespace: &str, labels: &BTreeMap<String, String>) {
+    pub(crate) fn connect(&self, demand: &mut PodDemand, namespace: &str, labels: &BTreeMap<String, String>) {
         let terms = [namespace, ""].into_iter().filter_map(|name| self.terms_of.get(name)).flatten();
         let is_meant = |term: &usize| selects(&self.terms[*term].selector, Some(labels));
         demand.terms = terms.copied().filter(is_meant).collect();
     }
 
     /// Puts a pod on the node where it really runs, and drops the constraints that it violates there.
-    pub(crate) fn put(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
+    pub(crate) fn put(&mut self, pod: PodId, demand: &PodDemand, node: NodeId) {
         self.doubt(demand, node);
         self.put_back(pod, demand, node);
     }
 
     /// Puts a future pod on a node that `find` or `fits` has allowed. A pod whose room is unchecked may really stay Pending, so it
     /// takes none that the node lacks.
-    pub(crate) fn assume(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
+    pub(crate) fn assume(&mut self, pod: PodId, demand: &PodDemand, node: NodeId) {
         if self.lacks_room(demand, node) {
             let checked = self.checked_resources(demand).copied().collect();
             self.held.insert(pod, checked);
@@ -351,24 +351,24 @@ impl Placement {
     }
 
     /// Takes a pod from its node.
-    pub(crate) fn take(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
+    pub(crate) fn take(&mut self, pod: PodId, demand: &PodDemand, node: NodeId) {
         self.lift(pod, demand, node);
         self.held.remove(&pod);
     }
 
     /// Takes a pod from its node until `put_back`, to see what would fit without it.
-    pub(crate) fn lift(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
+    pub(crate) fn lift(&mut self, pod: PodId, demand: &PodDemand, node: NodeId) {
         self.nodes[node].pods.retain(|other| *other != pod);
         self.count(pod, demand, node, -1);
     }
 
     /// Undoes `lift`.
-    pub(crate) fn put_back(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
+    pub(crate) fn put_back(&mut self, pod: PodId, demand: &PodDemand, node: NodeId) {
         self.nodes[node].pods.push(pod);
         self.count(pod, demand, node, 1);
     }
 
-    fn count(&mut self, pod: PodId, demand: &Demand, node: NodeId, by: i32) {
+    fn count(&mut self, pod: PodId, demand: &PodDemand, node: NodeId, by: i32) {
         let state = &mut self.nodes[node];
         for (resource, amount) in self.held.get(&pod).unwrap_or(&demand.resources) {
             if demand.gives_way {
@@ -385,13 +385,13 @@ impl Placement {
         }
 
         for term in &demand.terms {
-            let Term { topology, pods, .. } = &mut self.terms[*term];
+            let AffinityTerm { topology, pods, .. } = &mut self.terms[*term];
             if let Some(domain) = self.topologies[*topology].domains[node.0] {
                 pods[domain] += by;
             }
         }
         for rule in demand.rules.iter().filter(|rule| matches!(rule.kind, RuleKind::Apart)) {
-            let Term { topology, opponents, .. } = &mut self.terms[rule.term];
+            let AffinityTerm { topology, opponents, .. } = &mut self.terms[rule.term];
             if let Some(domain) = self.topologies[*topology].domains[node.0] {
                 opponents[domain] += by;
             }
@@ -400,7 +400,7 @@ impl Placement {
 
     /// Returns a node that can take a pod. Of those that fit, it prefers the one with the fewest pods of the same
     /// workload, and then with the fewest pods.
-    pub(crate) fn find(&mut self, demand: &Demand) -> Option<NodeId> {
+    pub(crate) fn find(&mut self, demand: &PodDemand) -> Option<NodeId> {
         self.searches += 1;
         let nodes = &self.node_sets[demand.node_set];
         let (before, after) = nodes.split_at(self.searches % nodes.len().max(1));
@@ -417,7 +417,7 @@ impl Placement {
 
     /// Returns which of these pods get a node if all of them move, one after another. Each has its index, its demand and its
     /// current node. Afterwards, all are where they were.
-    pub(crate) fn movable(&mut self, pods: &[(PodId, &Demand, Option<NodeId>)]) -> Vec<PodId> {
+    pub(crate) fn movable(&mut self, pods: &[(PodId, &PodDemand, Option<NodeId>)]) -> Vec<PodId> {
         // Free the room that the pods have now.
         let placed = pods.iter().filter_map(|(pod, demand, node)| Some((*pod, *demand, (*node)?)));
         let held = self.held.clone();
@@ -454,12 +454,12 @@ impl Placement {
     }
 
     /// Returns whether one node can take a pod.
-    pub(crate) fn fits(&self, demand: &Demand, node: NodeId) -> bool {
+    pub(crate) fn fits(&self, demand: &PodDemand, node: NodeId) -> bool {
         self.may_use(demand, node) && self.takes(demand, &self.least_pods(demand), node)
     }
 
     /// Returns why no node can take a pod.
-    pub(crate) fn why_none(&self, demand: &Demand) -> String {
+    pub(crate) fn why_none(&self, demand: &PodDemand) -> String {
         let nodes = &self.node_sets[demand.node_set];
         if self.is_pinned(demand) {
             return "no other node can run it because of taints, node selectors or volumes".to_string();
@@ -486,7 +486,7 @@ impl Placement {
     }
 
     /// Returns whether a node has room for a pod and keeps its rules. `least` is the result of `least_pods`.
-    fn takes(&self, demand: &Demand, least: &[i32], node: NodeId) -> bool {
+    fn takes(&self, demand: &PodDemand, least: &[i32], node: NodeId) -> bool {
         let state = &self.nodes[node];
         if state.is_out || demand.lacking.is_some() {
             return !state.is_out;
@@ -509,7 +509,7 @@ impl Placement {
     }
 
     /// Returns whether a node is too full for a pod's requests, even if `takes` overlooks that.
-    pub(crate) fn lacks_room(&self, demand: &Demand, node: NodeId) -> bool {
+    pub(crate) fn lacks_room(&self, demand: &PodDemand, node: NodeId) -> bool {
         demand
             .resources
             .iter()
@@ -517,7 +517,7 @@ impl Placement {
     }
 
     /// Returns whether a pod keeps one of its rules on a node. `least` is the result of `least_pods` for this rule.
-    fn keeps(&self, demand: &Demand, rule: &Rule, least: i32, node: NodeId) -> bool {
+    fn keeps(&self, demand: &PodDemand, rule: &PlacementRule, least: i32, node: NodeId) -> bool {
         let Some(domain) = self.domain(rule.term, node) else { return matches!(rule.kind, RuleKind::Apart) };
         let pods = &self.terms[rule.term].pods;
         let selects_itself = demand.terms.contains(&rule.term);
@@ -536,10 +536,10 @@ impl Placement {
     }
 
     /// Returns for each rule that spreads pods the smallest number of them in a domain.
-    fn least_pods(&self, demand: &Demand) -> Vec<i32> {
-        let least = |rule: &Rule| {
+    fn least_pods(&self, demand: &PodDemand) -> Vec<i32> {
+        let least = |rule: &PlacementRule| {
             let RuleKind::Spread { among, honors_taints, min_domains, .. } = rule.kind else { return 0 };
-            let Term { topology, pods, .. } = &self.terms[rule.term];
+            let AffinityTerm { topology, pods, .. } = &self.terms[rule.term];
             let domains = &self.topologies[*topology].domains;
             let counts = |node: &NodeState| !(node.is_absent || (honors_taints && node.is_out));
             let nodes = self.node_sets[among].iter().filter(|node| counts(&self.nodes[**node]));
@@ -572,7 +572,7 @@ impl Placement {
 
         let topology = self.topology(key);
         let none = vec![0; self.topologies[topology].count];
-        let term = Term { selector, topology, pods: none.clone(), opponents: none };
+        let term = AffinityTerm { selector, topology, pods: none.clone(), opponents: none };
         let (id, _) = self.terms.insert_full(known, term);
         for namespace in namespaces {
             self.terms_of.entry(namespace).or_default().push(id);
@@ -590,7 +590,7 @@ impl Placement {
         self.topologies.insert_full(key.to_string(), Topology { domains, count: known.len() }).0
     }
 
-    fn resources_of(&mut self, requests: &Requests) -> Resources {
+    fn resources_of(&mut self, requests: &PodRequests) -> Resources {
         requests.total().into_iter().map(|(name, amount)| (self.resource(name), amount)).collect()
     }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use engine::workloads::Usage;
+use engine::workloads::ResourceUsage;
 use k8s_openapi::api::core::v1::{Container, PodSpec, ResourceRequirements};
 use kube::api::ObjectMeta;
 
@@ -19,17 +19,17 @@ pub(super) const PODS: &str = "pods";
 /// All amounts are in thousandths, as `500m` is half a CPU.
 pub(super) const ONE: i64 = 1000;
 
-type Amounts = BTreeMap<String, i64>;
+type ResourceAmounts = BTreeMap<String, i64>;
 
 /// The requests in a pod's spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Requests {
+pub(crate) struct PodRequests {
     /// In the order in which they start.
     containers: Vec<ContainerRequests>,
     /// Those in `spec.resources`, which replace the sum of the containers.
-    of_pod: Amounts,
+    of_pod: ResourceAmounts,
     /// The overhead, the host ports and the place of the pod itself.
-    fixed: Amounts,
+    fixed: ResourceAmounts,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,12 +37,12 @@ struct ContainerRequests {
     name: String,
     /// Whether it ends before the next container starts, as an init container does unless it is a sidecar.
     ends: bool,
-    amounts: Amounts,
+    amounts: ResourceAmounts,
 }
 
 /// Whether a pod's requests may have changed since its admission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Resized {
+pub(crate) enum ResizeState {
     /// They have not, or the VPA will give the replacement the same.
     No,
     /// Its spec has changed.
@@ -51,20 +51,20 @@ pub(crate) enum Resized {
     Unknown,
 }
 
-impl Resized {
-    pub(crate) fn of(pod: &ObjectMeta) -> Resized {
+impl ResizeState {
+    pub(crate) fn of(pod: &ObjectMeta) -> ResizeState {
         match pod.generation {
-            _ if api::annotation(pod, "vpaUpdates").is_some() => Resized::No,
-            Some(1) => Resized::No,
-            Some(_) => Resized::Probably,
-            None => Resized::Unknown,
+            _ if api::annotation(pod, "vpaUpdates").is_some() => ResizeState::No,
+            Some(1) => ResizeState::No,
+            Some(_) => ResizeState::Probably,
+            None => ResizeState::Unknown,
         }
     }
 }
 
-impl Requests {
-    pub(crate) fn of(pod: &PodSpec) -> Requests {
-        let mut requests = Requests::default();
+impl PodRequests {
+    pub(crate) fn of(pod: &PodSpec) -> PodRequests {
+        let mut requests = PodRequests::default();
         requests.fixed.insert(PODS.to_string(), ONE);
         for (name, amount) in pod.overhead.iter().flatten() {
             requests.fixed.insert(name.clone(), thousandths(&amount.0).unwrap_or_default());
@@ -108,14 +108,14 @@ impl Requests {
 
     /// Returns the requests of the pod that replaces this one. An in-place resize does not reach the template. But admission
     /// will again add what the template lacks, such as a sidecar or the defaults of a LimitRange.
-    pub(crate) fn of_replacement(&self, template: &Requests, resized: Resized) -> Requests {
-        let follow = |own: &mut Amounts, template: &Amounts| {
+    pub(crate) fn of_replacement(&self, template: &PodRequests, resized: ResizeState) -> PodRequests {
+        let follow = |own: &mut ResourceAmounts, template: &ResourceAmounts| {
             for (name, amount) in own {
                 let Some(original) = template.get(name) else { continue };
                 *amount = match resized {
-                    Resized::No => *amount,
-                    Resized::Probably => *original,
-                    Resized::Unknown => *original.min(amount),
+                    ResizeState::No => *amount,
+                    ResizeState::Probably => *original,
+                    ResizeState::Unknown => *original.min(amount),
                 };
             }
         };
@@ -131,9 +131,9 @@ impl Requests {
     }
 
     /// Returns its share of the resources that all nodes have.
-    pub(crate) fn usage(&self) -> Usage {
+    pub(crate) fn usage(&self) -> ResourceUsage {
         let total = self.total();
-        Usage(["cpu", "memory", PODS].map(|name| total.get(name).copied().unwrap_or(0)))
+        ResourceUsage(["cpu", "memory", PODS].map(|name| total.get(name).copied().unwrap_or(0)))
     }
 
     /// Returns the amount of each resource that the pod reserves.
@@ -164,7 +164,7 @@ impl Requests {
 }
 
 /// Returns the resources that a container reserves. Without a request, it reserves its limit.
-fn reserved(resources: Option<&ResourceRequirements>) -> Amounts {
+fn reserved(resources: Option<&ResourceRequirements>) -> ResourceAmounts {
     let all = resources.into_iter().flat_map(|own| own.limits.iter().chain(&own.requests)).flatten();
     all.filter_map(|(name, amount)| Some((name.clone(), thousandths(&amount.0)?))).collect()
 }

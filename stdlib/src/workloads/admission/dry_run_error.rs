@@ -4,7 +4,7 @@ pub(super) const NO_PERMISSION: &str = "kup is not allowed to create pods; see `
 
 /// The result of a dry run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Admission {
+pub(crate) enum AdmissionResult {
     Admitted,
     /// The API server's message.
     Refused(String),
@@ -18,25 +18,25 @@ pub(crate) enum Admission {
 const LONGEST: usize = 600;
 
 /// Returns what an error means, or `None` if it is not from admission. With `is_copy`, kup has sent a copy of a running pod.
-pub(super) fn read(code: u16, words: &str, is_copy: bool) -> Option<Admission> {
+pub(super) fn read(code: u16, words: &str, is_copy: bool) -> Option<AdmissionResult> {
     let has = |phrase: &str| words.contains(phrase);
     let shown: String = without_pod_name(words).chars().take(LONGEST).collect();
 
     if has("cannot create resource") || has("cannot impersonate") {
-        return Some(Admission::Untested(NO_PERMISSION.to_string()));
+        return Some(AdmissionResult::Untested(NO_PERMISSION.to_string()));
     }
     if has("does not support dry run") || has("is being terminated") {
-        return Some(Admission::Untested(shown));
+        return Some(AdmissionResult::Untested(shown));
     }
     if has("status unknown for quota") {
-        return Some(Admission::Unknown(shown));
+        return Some(AdmissionResult::Unknown(shown));
     }
     // The name is checked after admission.
     if code == 409 && !is_of_policy(words) {
-        return Some(Admission::Admitted);
+        return Some(AdmissionResult::Admitted);
     }
     if failed_webhook(words).is_some() || has("violates PodSecurity") {
-        return Some(Admission::Refused(shown));
+        return Some(AdmissionResult::Refused(shown));
     }
 
     if !(is_of_policy(words) || has("is forbidden") || has("quota") || code == 422) {
@@ -44,12 +44,12 @@ pub(super) fn read(code: u16, words: &str, is_copy: bool) -> Option<Admission> {
     }
     // Webhooks have already mutated a running pod, and its operator may have exemptions.
     if is_copy {
-        return Some(Admission::Untested(match policy(words) {
+        return Some(AdmissionResult::Untested(match policy(words) {
             Some(policy) => format!("{policy} rejects a copy of a running pod"),
             None => format!("a copy of a running pod was rejected: {shown}"),
         }));
     }
-    Some(Admission::Refused(shown))
+    Some(AdmissionResult::Refused(shown))
 }
 
 /// Removes `pods "web-x7k2p" is forbidden: `. The refusal is about the new pod, and not the running one.
@@ -92,16 +92,19 @@ mod tests {
 
     #[test]
     fn a_refusal_has_the_words_of_the_api_server() {
-        assert_eq!(read(500, EXPIRED, true), Some(Admission::Refused(EXPIRED.into())));
+        assert_eq!(read(500, EXPIRED, true), Some(AdmissionResult::Refused(EXPIRED.into())));
         assert_eq!(failed_webhook(EXPIRED), Some("policy.example"));
         let insecure =
             read(403, "pods \"web-x7k2p\" is forbidden: violates PodSecurity \"baseline:latest\"", false);
-        assert_eq!(insecure, Some(Admission::Refused("violates PodSecurity \"baseline:latest\"".into())));
+        assert_eq!(
+            insecure,
+            Some(AdmissionResult::Refused("violates PodSecurity \"baseline:latest\"".into()))
+        );
     }
 
     #[test]
     fn a_name_that_is_taken_is_no_refusal() {
-        assert_eq!(read(409, "pods \"db-0\" already exists", false), Some(Admission::Admitted));
+        assert_eq!(read(409, "pods \"db-0\" already exists", false), Some(AdmissionResult::Admitted));
     }
 
     #[test]
@@ -111,7 +114,7 @@ mod tests {
             (400, "admission webhook \"old.example\" does not support dry run", false),
             (400, DENIED, true),
         ] {
-            assert!(matches!(read(code, words, is_copy), Some(Admission::Untested(_))), "{words}");
+            assert!(matches!(read(code, words, is_copy), Some(AdmissionResult::Untested(_))), "{words}");
         }
         assert_eq!(read(503, "apiserver is shutting down", false), None);
     }

@@ -9,20 +9,20 @@ mod quota;
 mod rate_limit;
 pub(super) mod replacement;
 
-use engine::problem::{Class, Failure, Finding};
+use engine::problem::{Failure, FailureClass, Finding};
 use runtime::failed_read::{OrLog, if_available};
 use runtime::port::{self, Clock};
 use serde_json::{Value as Json, json};
 
 use self::dry_run_error::NO_PERMISSION;
-use self::rate_limit::Series;
-use self::replacement::{REPLICA_SET_USER, ReplacementPod, Sample};
+use self::rate_limit::DryRunSeries;
+use self::replacement::{REPLICA_SET_USER, ReplacementPod, SamplePod};
 use super::controller::{parts, title};
 use crate::api;
 use crate::finding::{ADMISSION, WEBHOOK};
 use crate::verb::{Result, rest_in_parens};
 
-pub(crate) use self::dry_run_error::{Admission, failed_webhook, is_lasting};
+pub(crate) use self::dry_run_error::{AdmissionResult, failed_webhook, is_lasting};
 
 /// The warning for a series that has run out of time.
 pub(super) const POSTPONED: &str =
@@ -58,14 +58,14 @@ pub(super) fn untested(why: &str) -> String {
 
 /// Tests workloads, in their order.
 #[runtime::boxed]
-pub(super) async fn test(kube: &kube::Client, clock: &dyn Clock, samples: &[Sample]) -> Series {
+pub(super) async fn test(kube: &kube::Client, clock: &dyn Clock, samples: &[SamplePod]) -> DryRunSeries {
     if samples.is_empty() {
-        return Series::default();
+        return DryRunSeries::default();
     }
     if lacks_permission(kube).await {
-        let result = Admission::Untested(NO_PERMISSION.to_string());
+        let result = AdmissionResult::Untested(NO_PERMISSION.to_string());
         let results = samples.iter().map(|sample| (sample.workload.clone(), result.clone())).collect();
-        return Series { results, postponed: 0 };
+        return DryRunSeries { results, postponed: 0 };
     }
 
     // If the review fails, each dry run finds out whether kup may impersonate.
@@ -76,29 +76,33 @@ pub(super) async fn test(kube: &kube::Client, clock: &dyn Clock, samples: &[Samp
     rate_limit::run(clock, samples, test).await
 }
 
-pub(super) fn without_answer(failure: Failure) -> Admission {
-    if failure.class == Class::Final {
-        Admission::Untested(failure.message)
+pub(super) fn without_answer(failure: Failure) -> AdmissionResult {
+    if failure.class == FailureClass::Final {
+        AdmissionResult::Untested(failure.message)
     } else {
-        Admission::Unknown(failure.message)
+        AdmissionResult::Unknown(failure.message)
     }
 }
 
-async fn test_one(kube: &kube::Client, sample: &Sample, may_impersonate: bool) -> Result<Option<Admission>> {
+async fn test_one(
+    kube: &kube::Client,
+    sample: &SamplePod,
+    may_impersonate: bool,
+) -> Result<Option<AdmissionResult>> {
     let Some(new) = ReplacementPod::read(kube, sample).await? else { return Ok(None) };
     // A policy can exempt administrators, or admit only controllers.
     if may_impersonate && new.creator.is_some() {
         let result = judge(kube, sample, &new, new.creator).await?;
-        if result != Admission::Untested(NO_PERMISSION.to_string()) {
+        if result != AdmissionResult::Untested(NO_PERMISSION.to_string()) {
             return Ok(Some(result));
         }
     }
 
     let result = judge(kube, sample, &new, None).await?;
-    if let Admission::Refused(words) = &result
+    if let AdmissionResult::Refused(words) = &result
         && let Some(policy) = dry_run_error::policy(words)
     {
-        return Ok(Some(Admission::Untested(format!(
+        return Ok(Some(AdmissionResult::Untested(format!(
             "{policy} rejects pods from kup's user, but may admit them from controllers; to test this, \
              grant the `impersonate` permission that `kup rbac` prints, and use a kubeconfig without `as`"
         ))));
@@ -109,13 +113,13 @@ async fn test_one(kube: &kube::Client, sample: &Sample, may_impersonate: bool) -
 /// Sends a dry run, and reads its answer.
 async fn judge(
     kube: &kube::Client,
-    sample: &Sample,
+    sample: &SamplePod,
     new: &ReplacementPod,
     user: Option<&str>,
-) -> Result<Admission> {
+) -> Result<AdmissionResult> {
     const WHAT: &str = "create a pod (dry run)";
     let answer = api::raw(dry_run(kube, sample, &new.pod, user)).await.ok_or_else(|| api::silent(WHAT))?;
-    let Err(error) = answer else { return Ok(Admission::Admitted) };
+    let Err(error) = answer else { return Ok(AdmissionResult::Admitted) };
 
     let kube::Error::Api(status) = &error else { return Err(api::failure(WHAT, &error)) };
     let words = port::api_message(status);
@@ -123,7 +127,7 @@ async fn judge(
     if words.contains("exceeded quota") {
         let old = sample.read_pod(kube).await?.unwrap_or_default();
         if quota::fits_after_eviction(&words, &old) {
-            return Ok(Admission::Admitted);
+            return Ok(AdmissionResult::Admitted);
         }
     }
     dry_run_error::read(status.code, &words, new.creator.is_none()).ok_or_else(|| api::failure(WHAT, &error))
@@ -132,14 +136,14 @@ async fn judge(
 /// Returns the pod as the API server would store it.
 pub(super) async fn dry_run(
     kube: &kube::Client,
-    sample: &Sample,
+    sample: &SamplePod,
     pod: &Json,
     user: Option<&str>,
 ) -> kube::Result<Json> {
     post(kube, &dry_run_path(sample), pod, user).await
 }
 
-fn dry_run_path(sample: &Sample) -> String {
+fn dry_run_path(sample: &SamplePod) -> String {
     format!("/api/v1/namespaces/{}/pods?dryRun=All", parts(&sample.workload).0)
 }
 

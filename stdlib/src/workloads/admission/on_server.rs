@@ -4,15 +4,15 @@
 use engine::problem::Failure;
 use runtime::port::Command;
 
-use super::replacement::{ReplacementPod, Sample};
-use super::{Admission, dry_run_error, dry_run_path};
+use super::replacement::{ReplacementPod, SamplePod};
+use super::{AdmissionResult, dry_run_error, dry_run_path};
 use crate::components::component;
 use crate::health::probe;
 use crate::host::{Host, failure};
 use crate::verb::Result;
 
 /// Returns the refusal of a host's API server, if it has one.
-pub(crate) async fn refusal(kube: &kube::Client, host: &Host, sample: &Sample) -> Result<Option<String>> {
+pub(crate) async fn refusal(kube: &kube::Client, host: &Host, sample: &SamplePod) -> Result<Option<String>> {
     let Some(new) = ReplacementPod::read(kube, sample).await? else { return Ok(None) };
     let flags = probe::manifest_flags(host).await.map_err(|error| failure::shell(&error))?;
 
@@ -37,7 +37,7 @@ pub(crate) async fn refusal(kube: &kube::Client, host: &Host, sample: &Sample) -
     let code = if error.contains(" is invalid") { 422 } else { 0 };
     let words = error.split_once(": ").map_or("", |(_, words)| words);
     match dry_run_error::read(code, words, new.creator.is_none()) {
-        Some(Admission::Refused(words)) => Ok(Some(words)),
+        Some(AdmissionResult::Refused(words)) => Ok(Some(words)),
         Some(_) | None => {
             Err(Failure::last(format!("`kubectl` failed on {}: {}", host.name, failure::tail(&error))))
         }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use runtime::port::Clock;
 
-use super::dry_run_error::Admission;
-use super::replacement::Sample;
+use super::dry_run_error::AdmissionResult;
+use super::replacement::SamplePod;
 use crate::workloads::controller::parts;
 
 /// The most dry runs at the same time.
@@ -21,9 +21,9 @@ const BUDGET: Duration = Duration::from_secs(60);
 
 /// The results of a series of dry runs.
 #[derive(Default)]
-pub(in crate::workloads) struct Series {
+pub(in crate::workloads) struct DryRunSeries {
     /// A workload that creates no more pods has no result.
-    pub(in crate::workloads) results: BTreeMap<String, Admission>,
+    pub(in crate::workloads) results: BTreeMap<String, AdmissionResult>,
     /// How many workloads at the end of the list were not tested for lack of time.
     pub(in crate::workloads) postponed: usize,
 }
@@ -31,15 +31,15 @@ pub(in crate::workloads) struct Series {
 /// Tests one workload first, and more at once only while the answers are fast.
 pub(super) async fn run<'s, F>(
     clock: &dyn Clock,
-    samples: &'s [Sample],
-    test: impl Fn(&'s Sample) -> F,
-) -> Series
+    samples: &'s [SamplePod],
+    test: impl Fn(&'s SamplePod) -> F,
+) -> DryRunSeries
 where
-    F: Future<Output = Option<Admission>>,
+    F: Future<Output = Option<AdmissionResult>>,
 {
     let mut results = BTreeMap::new();
     let mut slow_time = Duration::ZERO;
-    let mut last: &[Sample] = &[];
+    let mut last: &[SamplePod] = &[];
     let mut rest = samples;
     while !rest.is_empty() && slow_time < BUDGET {
         let size = if slow_time.is_zero() { next_size(last, rest) } else { 1 };
@@ -59,7 +59,7 @@ where
 
         for (sample, mut answer) in last.iter().zip(answers) {
             // A failure counts only if it repeats alone.
-            if matches!(answer, Some(Admission::Refused(_) | Admission::Unknown(_))) {
+            if matches!(answer, Some(AdmissionResult::Refused(_) | AdmissionResult::Unknown(_))) {
                 answer = test(sample).await;
             }
             if let Some(result) = answer {
@@ -70,11 +70,11 @@ where
             slow_time += clock.now().saturating_sub(began);
         }
     }
-    Series { results, postponed: rest.len() }
+    DryRunSeries { results, postponed: rest.len() }
 }
 
 /// Returns how many dry runs follow the `last` ones. Webhooks select namespaces, so each namespace starts with one.
-fn next_size(last: &[Sample], rest: &[Sample]) -> usize {
+fn next_size(last: &[SamplePod], rest: &[SamplePod]) -> usize {
     let Some(tested) = last.first() else { return 1 };
     let namespace = parts(&tested.workload).0;
     let next = rest.iter().take(AT_ONCE.min(last.len() + 1));

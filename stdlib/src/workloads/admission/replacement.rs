@@ -7,14 +7,14 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde_json::{Value as Json, json};
 
 use crate::verb::Result;
-use crate::workloads::controller::{self, Controller, Found, parts};
-use crate::workloads::watch::pod_cache::{Fate, PodCache};
+use crate::workloads::controller::{self, Controller, ControllerLookup, parts};
+use crate::workloads::watch::pod_cache::{DrainRole, PodCache};
 
 pub(super) const REPLICA_SET_USER: &str = "system:serviceaccount:kube-system:replicaset-controller";
 const STATEFUL_SET_USER: &str = "system:serviceaccount:kube-system:statefulset-controller";
 
 /// A ready pod that stands for its workload.
-pub(crate) struct Sample {
+pub(crate) struct SamplePod {
     /// `NAMESPACE/KIND/NAME`.
     pub(crate) workload: String,
     pub(crate) pod: String,
@@ -24,10 +24,10 @@ pub(crate) struct Sample {
     owner: OwnerReference,
 }
 
-impl Sample {
+impl SamplePod {
     pub(super) async fn read_pod(&self, kube: &kube::Client) -> Result<Option<Json>> {
         let name = format!("{}/Pod/{}", parts(&self.workload).0, self.pod);
-        let Found::Object(pod) = controller::find(kube, "v1", &name).await? else {
+        let ControllerLookup::Object(pod) = controller::find(kube, "v1", &name).await? else {
             return Ok(None);
         };
         Ok(Some(pod))
@@ -35,12 +35,12 @@ impl Sample {
 }
 
 /// Returns a sample of each workload that loses a ready pod if these nodes are drained.
-pub(crate) fn samples<'n>(pods: &PodCache, nodes: impl IntoIterator<Item = &'n str>) -> Vec<Sample> {
+pub(crate) fn samples<'n>(pods: &PodCache, nodes: impl IntoIterator<Item = &'n str>) -> Vec<SamplePod> {
     let mut samples = BTreeMap::new();
     for pod in nodes.into_iter().flat_map(|node| pods.on(node)) {
         let workload = &pods.workloads[pod.workload];
         let name = pods.name(pod.workload);
-        let is_protected = workload.role == Fate::Moves && workload.is_awaited();
+        let is_protected = workload.role == DrainRole::Moves && workload.is_awaited();
         if !is_protected || pod.ready_since.is_none() || samples.contains_key(name) {
             continue;
         }
@@ -53,7 +53,7 @@ pub(crate) fn samples<'n>(pods: &PodCache, nodes: impl IntoIterator<Item = &'n s
         let ready_here = here.filter(|one| one.workload == pod.workload && one.ready_since.is_some()).count();
         let is_on_one_node = ready_here >= workload.available() as usize;
         let (workload, pod) = (name.to_string(), pod.name.to_string());
-        samples.insert(name, Sample { workload, pod, is_only_pod, is_on_one_node, owner });
+        samples.insert(name, SamplePod { workload, pod, is_only_pod, is_on_one_node, owner });
     }
     samples.into_values().collect()
 }
@@ -67,17 +67,17 @@ pub(crate) struct ReplacementPod {
 
 impl ReplacementPod {
     /// Returns `None` if the workload wants no new pod, or kup does not protect it.
-    pub(crate) async fn read(kube: &kube::Client, sample: &Sample) -> Result<Option<ReplacementPod>> {
+    pub(crate) async fn read(kube: &kube::Client, sample: &SamplePod) -> Result<Option<ReplacementPod>> {
         let (namespace, workload_kind, _) = parts(&sample.workload);
         let OwnerReference { api_version, kind, name, .. } = &sample.owner;
 
         if api_version == "apps/v1" {
             let mut found =
                 controller::find(kube, api_version, &format!("{namespace}/{kind}/{name}")).await?;
-            if workload_kind == "Deployment" && !matches!(found, Found::Object(_)) {
+            if workload_kind == "Deployment" && !matches!(found, ControllerLookup::Object(_)) {
                 found = controller::find(kube, api_version, &sample.workload).await?;
             }
-            if let Found::Object(object) = found {
+            if let ControllerLookup::Object(object) = found {
                 let owner = Controller::new(&object);
                 if owner.is_deleted || owner.is_ignored || owner.wanted == Some(0) {
                     return Ok(None);
@@ -92,7 +92,7 @@ impl ReplacementPod {
     }
 }
 
-fn from_template(sample: &Sample, owner: &Json) -> Option<ReplacementPod> {
+fn from_template(sample: &SamplePod, owner: &Json) -> Option<ReplacementPod> {
     let spec = &owner["spec"];
     spec["template"]["spec"]["containers"].as_array()?;
     let mut pod = manifest(sample, &spec["template"]);
@@ -118,7 +118,7 @@ fn from_template(sample: &Sample, owner: &Json) -> Option<ReplacementPod> {
     Some(ReplacementPod { pod, creator: Some(STATEFUL_SET_USER) })
 }
 
-fn from_running_pod(sample: &Sample, running: &Json) -> ReplacementPod {
+fn from_running_pod(sample: &SamplePod, running: &Json) -> ReplacementPod {
     let mut pod = manifest(sample, running);
     if let Some(spec) = pod["spec"].as_object_mut() {
         for added_later in ["nodeName", "ephemeralContainers", "priority", "preemptionPolicy", "overhead"] {
@@ -128,7 +128,7 @@ fn from_running_pod(sample: &Sample, running: &Json) -> ReplacementPod {
     ReplacementPod { pod, creator: None }
 }
 
-fn manifest(sample: &Sample, template: &Json) -> Json {
+fn manifest(sample: &SamplePod, template: &Json) -> Json {
     // Policies often require an owner. `blockOwnerDeletion` would need another permission.
     let owner = OwnerReference { block_owner_deletion: None, ..sample.owner.clone() };
     let mut metadata = json!({
@@ -150,9 +150,9 @@ fn manifest(sample: &Sample, template: &Json) -> Json {
 mod tests {
     use super::*;
 
-    fn sample(kind: &str) -> Sample {
+    fn sample(kind: &str) -> SamplePod {
         let owner = OwnerReference { kind: kind.into(), name: "db".into(), ..OwnerReference::default() };
-        Sample {
+        SamplePod {
             workload: format!("shop/{kind}/db"),
             pod: "db-1".into(),
             is_only_pod: false,

@@ -6,16 +6,16 @@ use std::time::Duration;
 use crate::verb::timestamp;
 use crate::workloads::controller::title;
 use crate::workloads::health::evidence::counts;
-use crate::workloads::rules::{Counts, MissingPodState};
-use crate::workloads::watch::Watch;
-use crate::workloads::watch::pod_cache::{Fate, WorkloadId};
-use crate::workloads::watch::state::State;
+use crate::workloads::rules::{MissingPodState, WorkloadCounts};
+use crate::workloads::watch::WorkloadWatch;
+use crate::workloads::watch::pod_cache::{DrainRole, WorkloadId};
+use crate::workloads::watch::state::WatchState;
 
 /// How long after its grace period a Terminating pod delays deletions. On a dead node, it never ends.
 const OVERDUE: Duration = Duration::from_secs(60);
 
 /// Counts a pod as leaving, so that no other drain deletes one of the same PDB. Returns the obstacle if the pod must wait.
-pub(crate) fn reserve_deletion(watch: &Watch, node: &str, uid: &str, budget: &str) -> Option<String> {
+pub(crate) fn reserve_deletion(watch: &WorkloadWatch, node: &str, uid: &str, budget: &str) -> Option<String> {
     let now = watch.now();
     let mut state = watch.state();
     let is_current = state.status.is_current();
@@ -45,16 +45,16 @@ pub(crate) fn reserve_deletion(watch: &Watch, node: &str, uid: &str, budget: &st
     None
 }
 
-fn has_ending_pod(state: &State, index: WorkloadId, wall: Duration) -> bool {
+fn has_ending_pod(state: &WatchState, index: WorkloadId, wall: Duration) -> bool {
     let overdue = timestamp(wall.saturating_sub(OVERDUE)).as_second();
     let mut endings = state.pods.ending(index).filter_map(|pod| pod.ending.as_ref());
     state.pods.of(index).any(|pod| pod.is_leaving)
         || (state.pods.workloads[index].ending > 0 && endings.any(|end| end.limit.0.as_second() > overdue))
 }
 
-fn awaits_replacement(state: &State, index: WorkloadId, node: &str, now: Duration) -> bool {
+fn awaits_replacement(state: &WatchState, index: WorkloadId, node: &str, now: Duration) -> bool {
     let workload = &state.pods.workloads[index];
-    if workload.role != Fate::Moves {
+    if workload.role != DrainRole::Moves {
         return false;
     }
 
@@ -65,5 +65,5 @@ fn awaits_replacement(state: &State, index: WorkloadId, node: &str, now: Duratio
     let here = state.pods.on(node).filter(|pod| pod.workload == index && pod.ready_since.is_some());
     let gone = workload.taken.get(node).unwrap_or(&0).saturating_sub(here.count() as u32);
     let missing = MissingPodState { is_drained: !workload.taken.is_empty(), ..state.missing(index, now) };
-    Counts { need, ..counts }.delays_deletion(missing, gone)
+    WorkloadCounts { need, ..counts }.delays_deletion(missing, gone)
 }

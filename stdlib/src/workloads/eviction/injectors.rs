@@ -11,12 +11,12 @@ use runtime::failed_read::if_available;
 
 use crate::scheduling::webhooks::{self, Webhook};
 use crate::verb::Result;
-use crate::workloads::controller::{self, Found, parts, title};
+use crate::workloads::controller::{self, ControllerLookup, parts, title};
 use crate::workloads::rules::InjectorOutage;
-use crate::workloads::wait::obstacle::{Obstacle, shortage};
-use crate::workloads::watch::pod_cache::{Fate, WorkloadId};
-use crate::workloads::watch::state::State;
-use crate::workloads::watch::{Watch, lock, returns_in_lane};
+use crate::workloads::wait::obstacle::{WaitObstacle, shortage};
+use crate::workloads::watch::pod_cache::{DrainRole, WorkloadId};
+use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::{WorkloadWatch, lock, returns_in_lane};
 
 /// How long kup uses its list of the injectors.
 const LIST_AGE: Duration = Duration::from_secs(5 * 60);
@@ -47,15 +47,15 @@ pub(crate) struct Injectors {
 pub(crate) enum InjectorHold {
     /// It is an injector's last pod.
     ForClient(Reason),
-    ForInjector(Box<Obstacle>),
+    ForInjector(Box<WaitObstacle>),
 }
 
 impl Injectors {
     /// Returns why a pod on a drained node must stay because of an injector.
     pub(crate) fn hold(
         &self,
-        watch: &Watch,
-        state: &mut State,
+        watch: &WorkloadWatch,
+        state: &mut WatchState,
         cx: &Context,
         node: &str,
         uid: &str,
@@ -88,7 +88,7 @@ impl Injectors {
     }
 
     /// Notes the workloads whose new pods a required webhook refuses until it has a node again.
-    pub(crate) fn note_refusals(&self, state: &mut State, now: Duration) {
+    pub(crate) fn note_refusals(&self, state: &mut WatchState, now: Duration) {
         state.refused.clear();
         for injector in self.all.iter().filter(|injector| injector.webhook.must_answer) {
             let Some(server) = stopped_server(state, injector, now) else { continue };
@@ -108,7 +108,7 @@ impl Injectors {
     /// Returns the injector that a pod on a drained node waits for. `returns` says whether a drained node comes back by itself.
     fn awaited_injector(
         &self,
-        state: &State,
+        state: &WatchState,
         node: &str,
         uid: &str,
         returns: impl Fn(&str) -> bool,
@@ -139,7 +139,13 @@ impl Injectors {
     }
 
     /// Returns the workload for which the last pod of an injector stays. `kept` are the pods that its drain has not evicted yet.
-    fn awaited_client(&self, state: &State, uid: &str, kept: &[String], now: Duration) -> Option<WorkloadId> {
+    fn awaited_client(
+        &self,
+        state: &WatchState,
+        uid: &str,
+        kept: &[String],
+        now: Duration,
+    ) -> Option<WorkloadId> {
         let own = state.pods.get(uid).filter(|pod| pod.ready_since.is_some())?.workload;
         for injector in self.all.iter().filter(|injector| injector.servers.contains(&own)) {
             if injector.servers.iter().map(|index| state.pods.workloads[*index].available()).sum::<u32>() > 1
@@ -162,7 +168,7 @@ impl Injectors {
     }
 
     /// Returns whether a workload leaves a node before an injector. Those that could be waiting for the injector's pod do not.
-    fn leaves_before(&self, state: &State, injector: &Injector, index: WorkloadId) -> bool {
+    fn leaves_before(&self, state: &WatchState, injector: &Injector, index: WorkloadId) -> bool {
         let workload = &state.pods.workloads[index];
         if !workload.budgets.is_empty() && (workload.spare.is_none() || workload.needs_neighbours) {
             return false;
@@ -175,20 +181,20 @@ impl Injectors {
     }
 }
 
-fn is_client(state: &State, injector: &Injector, index: WorkloadId) -> bool {
+fn is_client(state: &WatchState, injector: &Injector, index: WorkloadId) -> bool {
     let (namespace, kind, _) = parts(state.pods.name(index));
     kind != "Pod"
         && !injector.servers.contains(&index)
         && injector.webhook.covers(namespace, Some(&state.pods.workloads[index].labels))
 }
 
-fn finds_no_node(state: &State, index: WorkloadId) -> bool {
+fn finds_no_node(state: &WatchState, index: WorkloadId) -> bool {
     let workload = &state.pods.workloads[index];
     workload.unschedulable > 0 && workload.unschedulable == workload.living
 }
 
 /// Returns the workload of an injector that is down after a drain of this run.
-fn stopped_server(state: &State, injector: &Injector, now: Duration) -> Option<WorkloadId> {
+fn stopped_server(state: &WatchState, injector: &Injector, now: Duration) -> Option<WorkloadId> {
     let is_up = injector.servers.iter().any(|index| state.pods.workloads[*index].steady(now) > 0);
     let was_drained = |index: &WorkloadId| {
         state.notes.counts.contains_key(state.pods.name(*index)) && state.need(*index) > 0
@@ -197,7 +203,7 @@ fn stopped_server(state: &State, injector: &Injector, now: Duration) -> Option<W
 }
 
 /// Returns whether a controller is about to replace an evicted pod.
-fn awaits_creation(state: &State, index: WorkloadId, now: Duration) -> bool {
+fn awaits_creation(state: &WatchState, index: WorkloadId, now: Duration) -> bool {
     let workload = &state.pods.workloads[index];
     let limit = if workload.ending > 0 { TERMINATION_TIME } else { CREATION_TIME };
     let lacks_pod = workload.living < workload.size().max(state.need(index));
@@ -205,11 +211,15 @@ fn awaits_creation(state: &State, index: WorkloadId, now: Duration) -> bool {
 }
 
 /// Returns the workloads that a Service selects, and that drains move.
-fn selected_by(state: &State, namespace: &str, selector: &BTreeMap<String, String>) -> Vec<WorkloadId> {
+fn selected_by(state: &WatchState, namespace: &str, selector: &BTreeMap<String, String>) -> Vec<WorkloadId> {
     let mut selected = Vec::new();
     for (name, workload) in &state.pods.workloads {
         let has_labels = selector.iter().all(|(key, value)| workload.labels.get(key) == Some(value));
-        if has_labels && !selector.is_empty() && workload.role == Fate::Moves && parts(name).0 == namespace {
+        if has_labels
+            && !selector.is_empty()
+            && workload.role == DrainRole::Moves
+            && parts(name).0 == namespace
+        {
             selected.extend(state.pods.id_of(name));
         }
     }
@@ -217,7 +227,7 @@ fn selected_by(state: &State, namespace: &str, selector: &BTreeMap<String, Strin
 }
 
 /// Finds the injectors, unless kup has just done so.
-pub(crate) async fn read_injectors(watch: &Watch, known: &Mutex<Injectors>) -> Result<()> {
+pub(crate) async fn read_injectors(watch: &WorkloadWatch, known: &Mutex<Injectors>) -> Result<()> {
     let is_recent = || lock(known).listed_at.is_some_and(|at| watch.now() < at + LIST_AGE);
     if is_recent() {
         return Ok(());
@@ -234,8 +244,8 @@ pub(crate) async fn read_injectors(watch: &Watch, known: &Mutex<Injectors>) -> R
         let Some(service) = &webhook.service else { continue };
         let name = format!("{}/Service/{}", service.namespace, service.name);
         let found = controller::find(&watch.kube, "v1", &name).await?;
-        is_complete &= !matches!(found, Found::Forbidden(_));
-        let Found::Object(object) = found else { continue };
+        is_complete &= !matches!(found, ControllerLookup::Forbidden(_));
+        let ControllerLookup::Object(object) = found else { continue };
 
         let selector = serde_json::from_value(object["spec"]["selector"].clone()).unwrap_or_default();
         let servers = selected_by(&watch.state(), &service.namespace, &selector);
@@ -251,7 +261,7 @@ pub(crate) async fn read_injectors(watch: &Watch, known: &Mutex<Injectors>) -> R
 
 #[cfg(test)]
 mod tests {
-    use engine::workloads::{Count, NodeNote};
+    use engine::workloads::{NodeNote, ReplicaCount};
     use serde_json::json;
 
     use super::*;
@@ -259,7 +269,7 @@ mod tests {
     const NOW: Duration = Duration::from_secs(1000);
 
     /// Shows the watch the only pod of a StatefulSet, with a condition such as `Ready=True`. Without one, the pod is gone.
-    fn see(state: &mut State, name: &str, condition: &str) {
+    fn see(state: &mut WatchState, name: &str, condition: &str) {
         let (kind, status) = condition.split_once('=').unwrap_or_default();
         let owner = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": name, "uid": name, "controller": true });
         let metadata = json!({ "namespace": "shop", "name": name, "uid": name, "ownerReferences": [owner] });
@@ -270,8 +280,8 @@ mod tests {
     }
 
     /// Returns workloads with their drained nodes. All but `web` are injectors for all pods.
-    fn drained(workloads: &[(&str, &str)]) -> (State, Injectors) {
-        let mut state = State::default();
+    fn drained(workloads: &[(&str, &str)]) -> (WatchState, Injectors) {
+        let mut state = WatchState::default();
         let mut injectors = Injectors::default();
         for (name, node) in workloads {
             see(&mut state, name, "Ready=True");
@@ -282,7 +292,10 @@ mod tests {
                     .all
                     .push(Injector { webhook, servers: Vec::from_iter(state.pods.id_of(&workload)) });
             }
-            state.notes.counts.insert(workload.clone(), Count { ready: 1, wanted: 1, may_stop: false });
+            state
+                .notes
+                .counts
+                .insert(workload.clone(), ReplicaCount { ready: 1, wanted: 1, may_stop: false });
             let note: &mut NodeNote = state.notes.nodes.entry(node.to_string()).or_default();
             note.takes.insert(workload, 1);
             state.note_changed(node, NOW);
@@ -303,7 +316,7 @@ mod tests {
     #[test]
     fn a_client_waits_only_for_an_injector_that_can_start() {
         let (mut state, injectors) = drained(&[("mesh", "w1"), ("web", "w2")]);
-        let waits = |state: &State, node: &str, returns: bool| {
+        let waits = |state: &WatchState, node: &str, returns: bool| {
             injectors.awaited_injector(state, node, "web", |_| returns, NOW).is_some()
         };
         assert!(!waits(&state, "w2", true));

@@ -13,26 +13,26 @@ use engine::problem::Reason;
 use runtime::action::Context;
 
 use self::injectors::{InjectorHold, Injectors, read_injectors};
-use self::order::{Order, order};
+use self::order::{EvictionOrder, order};
 use super::controller::parts;
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::health::evidence::counts;
 use super::placement::{cordoned_for, pinned_workloads};
 use super::room::{self, NoRoom};
-use super::rules::{Decision, PodFacts};
+use super::rules::{EvictionDecision, PodFacts};
 use super::wait::explain;
-use super::wait::obstacle::{Obstacle, shortage};
+use super::wait::obstacle::{WaitObstacle, shortage};
 use super::watch::cluster_model::SCHEDULING_TIME;
-use super::watch::pod_cache::{Fate, SETTLE};
-use super::watch::reads::When;
-use super::watch::state::{CacheStatus, State};
-use super::watch::{Watch, lock};
+use super::watch::pod_cache::{DrainRole, SETTLE};
+use super::watch::reads::ReadMoment;
+use super::watch::state::{CacheStatus, WatchState};
+use super::watch::{WorkloadWatch, lock};
 use crate::args::{DrainArgs, VerbArgs};
 use crate::verb::Result;
 
 /// What a drain does with a pod now.
-pub(crate) enum Eviction {
-    /// It evicts the pod. If this fails, it must call [`Watch::keep`]. With a `resourceVersion`, the decision holds only for
+pub(crate) enum EvictionAction {
+    /// It evicts the pod. If this fails, it must call [`WorkloadWatch::keep`]. With a `resourceVersion`, the decision holds only for
     /// that version of the pod.
     Now(Option<String>),
     /// The pod is the only one of its Deployment, and the user wants a new one first.
@@ -42,8 +42,8 @@ pub(crate) enum Eviction {
 }
 
 /// Decides when drains may evict their pods.
-pub(crate) struct Evictions {
-    watch: Arc<Watch>,
+pub(crate) struct EvictionControl {
+    watch: Arc<WorkloadWatch>,
     injectors: Mutex<Injectors>,
     /// By drained node, the workloads that have all their ready pods there, and that no other node may run.
     pinned: Mutex<HashMap<String, Vec<String>>>,
@@ -51,10 +51,10 @@ pub(crate) struct Evictions {
     awaited_at: Mutex<HashMap<String, Duration>>,
 }
 
-impl Evictions {
-    pub(crate) fn new(watch: Arc<Watch>) -> Evictions {
+impl EvictionControl {
+    pub(crate) fn new(watch: Arc<WorkloadWatch>) -> EvictionControl {
         let (injectors, pinned, awaited_at) = Default::default();
-        Evictions { watch, injectors, pinned, awaited_at }
+        EvictionControl { watch, injectors, pinned, awaited_at }
     }
 
     /// Prepares the drain of a node that is not cordoned yet.
@@ -64,11 +64,11 @@ impl Evictions {
     }
 
     /// Returns the order of the pods that a drain has not evicted yet.
-    pub(crate) async fn order(&self, cx: &Context, node: &str, uids: &[&str]) -> Result<Order> {
+    pub(crate) async fn order(&self, cx: &Context, node: &str, uids: &[&str]) -> Result<EvictionOrder> {
         let drain = DrainArgs::of(cx)?;
         self.watch.note_options(&drain);
         if self.watch.settings.only_warns_at(node) || !self.watch.state().status.is_current() {
-            return Ok(Order::default());
+            return Ok(EvictionOrder::default());
         }
 
         // Another process has run the checks before the cordon of a resumed drain.
@@ -96,16 +96,16 @@ impl Evictions {
         node: &str,
         uid: &str,
         kept: &[String],
-    ) -> Result<Eviction> {
+    ) -> Result<EvictionAction> {
         let watch = &*self.watch;
-        let later = |reason: Reason| Ok(Eviction::Later(reason, Vec::new()));
+        let later = |reason: Reason| Ok(EvictionAction::Later(reason, Vec::new()));
 
         // Begin the wait of the node if it has none, and find the workload, unless the pods are not known.
         watch.start_of_wait(node);
         let workload = {
             let state = watch.state();
             match &state.status {
-                CacheStatus::Forbidden => return Ok(Eviction::Now(None)),
+                CacheStatus::Forbidden => return Ok(EvictionAction::Now(None)),
                 CacheStatus::Unread => return later("listing the cluster's pods".into()),
                 CacheStatus::Broken(why) => return later(why.clone()),
                 CacheStatus::Watching | CacheStatus::Listed(_) => {}
@@ -114,7 +114,7 @@ impl Evictions {
                 return later(if why.is_empty() { "listing the cluster's nodes".into() } else { why });
             }
             let workload = state.pods.get(uid).map(|pod| pod.workload);
-            workload.filter(|index| state.pods.workloads[*index].role == Fate::Moves)
+            workload.filter(|index| state.pods.workloads[*index].role == DrainRole::Moves)
         };
 
         refuse_crashes_beside(watch, node).await?;
@@ -124,7 +124,7 @@ impl Evictions {
             if watch.state().pods.workloads[index].controller.is_none() {
                 watch.read_budgets().await?;
             }
-            watch.read_controllers(&[index], When::Eviction).await?;
+            watch.read_controllers(&[index], ReadMoment::Eviction).await?;
             watch.complete_model(node).await?;
         }
 
@@ -141,7 +141,7 @@ impl Evictions {
                 room::check(watch, &mut state, node, Some(uid))
             {
                 blocked_by = nodes;
-                break 'decided (Decision::Wait(None), Some(obstacle));
+                break 'decided (EvictionDecision::Wait(None), Some(obstacle));
             }
 
             lock(&self.injectors).note_refusals(&mut state, now);
@@ -152,8 +152,10 @@ impl Evictions {
             let hold = injectors.and_then(|all| all.hold(watch, &mut state, cx, node, uid, kept));
             match (hold, decision) {
                 (Some(InjectorHold::ForClient(reason)), _) => return later(reason),
-                (Some(InjectorHold::ForInjector(obstacle)), _) => (Decision::Wait(None), Some(*obstacle)),
-                (None, Decision::Evict) => {
+                (Some(InjectorHold::ForInjector(obstacle)), _) => {
+                    (EvictionDecision::Wait(None), Some(*obstacle))
+                }
+                (None, EvictionDecision::Evict) => {
                     let injectors = lock(&self.injectors);
                     // An injector waits for the other pods, so they cannot wait for it.
                     let is_rival = |workload| !injectors.is_injector(workload);
@@ -162,20 +164,20 @@ impl Evictions {
                     }
                     // No other drain may decide before it sees that this pod leaves.
                     state.evict(uid, now);
-                    return Ok(Eviction::Now(version_to_evict(&state, uid, now)));
+                    return Ok(EvictionAction::Now(version_to_evict(&state, uid, now)));
                 }
-                (None, Decision::Delay(why)) => return later(why.into()),
+                (None, EvictionDecision::Delay(why)) => return later(why.into()),
                 (None, _) => (decision, obstacle),
             }
         };
 
         // A wait gets its reason only now, because this needs requests.
         match obstacle {
-            Some(obstacle) if decision == Decision::NoNode => {
+            Some(obstacle) if decision == EvictionDecision::NoNode => {
                 self.without_node(cx, node, uid, obstacle).await
             }
-            Some(obstacle) => Ok(Eviction::Later(explain(watch, node, obstacle).await?, blocked_by)),
-            None => Ok(Eviction::Surge),
+            Some(obstacle) => Ok(EvictionAction::Later(explain(watch, node, obstacle).await?, blocked_by)),
+            None => Ok(EvictionAction::Surge),
         }
     }
 
@@ -186,18 +188,18 @@ impl Evictions {
         cx: &Context,
         node: &str,
         uid: &str,
-        obstacle: Obstacle,
-    ) -> Result<Eviction> {
+        obstacle: WaitObstacle,
+    ) -> Result<EvictionAction> {
         let watch = &*self.watch;
         let name = obstacle.pod.as_ref().map_or("", |(name, _)| name);
         let pending = watch.read_pod(parts(&obstacle.place).0, name).await;
         let reason = explain(watch, node, obstacle).await?;
-        let Some(pending) = pending else { return Ok(Eviction::Later(reason, Vec::new())) };
+        let Some(pending) = pending else { return Ok(EvictionAction::Later(reason, Vec::new())) };
 
         let mut nodes = match cordoned_for(&watch.kube, node, &[pending]).await {
             Ok(nodes) => nodes,
             // Only this pod waits: the watch already counts the others of this pass as evicted.
-            Err(failure) => return Ok(Eviction::Later(reason.because(failure.message), Vec::new())),
+            Err(failure) => return Ok(EvictionAction::Later(reason.because(failure.message), Vec::new())),
         };
         // Only a rollback returns an excluded node.
         nodes.retain(|other| !cx.inventory.excluded.contains(other) || watch.goes_back());
@@ -206,23 +208,23 @@ impl Evictions {
             lock(&self.awaited_at).insert(uid.to_string(), watch.now());
         }
         if lock(&self.awaited_at).get(uid).is_some_and(|at| watch.now() < *at + SCHEDULING_TIME) {
-            return Ok(Eviction::Later(reason, nodes));
+            return Ok(EvictionAction::Later(reason, nodes));
         }
         watch.evict(uid);
-        Ok(Eviction::Now(None))
+        Ok(EvictionAction::Now(None))
     }
 }
 
 /// Collects the facts about a pod, and asks the rules. A decision to wait for a pod comes with its obstacle. The tuple has the
 /// drain's `surge`, and whether `health` is `warn`.
 fn ask_rules(
-    state: &mut State,
+    state: &mut WatchState,
     uid: &str,
     pinned: &HashMap<String, Vec<String>>,
     (surge, only_warns): (bool, bool),
     now: Duration,
-) -> (Decision, Option<Obstacle>) {
-    let Some(pod) = state.pods.get(uid) else { return (Decision::Evict, None) };
+) -> (EvictionDecision, Option<WaitObstacle>) {
+    let Some(pod) = state.pods.get(uid) else { return (EvictionDecision::Evict, None) };
     let index = pod.workload;
     let (workload, name) = (&state.pods.workloads[index], state.pods.name(index));
     let node = state.pods.node_of(pod);
@@ -232,7 +234,7 @@ fn ask_rules(
 
     let is_new = |after: Duration| pod.is_steady(after, now) && !pod.is_steady(after + SETTLE, now);
     let facts = PodFacts {
-        is_expendable: pod.ready_since.is_none() || workload.role != Fate::Moves,
+        is_expendable: pod.ready_since.is_none() || workload.role != DrainRole::Moves,
         is_steady: pod.is_steady(workload.settle(), now),
         surges: workload.living == 1 && deployment.is_some_and(|own| own.surges(surge)),
         is_replaced: pod.is_replaced,
@@ -244,19 +246,21 @@ fn ask_rules(
     };
 
     match counts(state, index, now).eviction(facts, state.missing(index, now)) {
-        Decision::Hold => (Decision::Hold, crash),
-        wait @ Decision::Wait(_) => (wait, Some(shortage(state, index, now))),
-        Decision::NoNode => {
+        EvictionDecision::Hold => (EvictionDecision::Hold, crash),
+        wait @ EvictionDecision::Wait(_) => (wait, Some(shortage(state, index, now))),
+        EvictionDecision::NoNode => {
             let without_node = state.refused.get(&index).copied().unwrap_or(index);
-            (Decision::NoNode, Some(shortage(state, without_node, now)))
+            (EvictionDecision::NoNode, Some(shortage(state, without_node, now)))
         }
-        other @ (Decision::Evict | Decision::Surge | Decision::Delay(_)) => (other, None),
+        other @ (EvictionDecision::Evict | EvictionDecision::Surge | EvictionDecision::Delay(_)) => {
+            (other, None)
+        }
     }
 }
 
 /// Returns the version in which a pod of a Deployment is not Ready. If it becomes Ready before its eviction arrives, a rollout
 /// stops the old pods, and it can be the last one. With a disruption budget, the API itself decides.
-fn version_to_evict(state: &State, uid: &str, now: Duration) -> Option<String> {
+fn version_to_evict(state: &WatchState, uid: &str, now: Duration) -> Option<String> {
     let pod = state.pods.get(uid)?;
     let version = pod.unready_version.as_deref()?;
     let (_, kind, _) = parts(state.pods.name(pod.workload));
@@ -276,7 +280,7 @@ mod tests {
     const START: Duration = Duration::from_secs(1000);
 
     /// Shows the watch a pod of CoreDNS. If it is new and Ready, it has been so for a minute.
-    fn see(state: &mut State, uid: &str, version: &str, ready: &str, now: Duration) {
+    fn see(state: &mut WatchState, uid: &str, version: &str, ready: &str, now: Duration) {
         let owner = json!({
             "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "coredns-5d78c9869d", "uid": "set", "controller": true,
         });
@@ -294,8 +298,8 @@ mod tests {
     }
 
     /// Returns two ready pods, and a new one that is starting.
-    fn rollout() -> (State, WorkloadId) {
-        let mut state = State::default();
+    fn rollout() -> (WatchState, WorkloadId) {
+        let mut state = WatchState::default();
         see(&mut state, "old-1", "1", "True", START);
         see(&mut state, "old-2", "2", "True", START);
         see(&mut state, "new", "3", "False", START);
@@ -309,7 +313,7 @@ mod tests {
     #[test]
     fn a_pod_with_a_negative_priority_that_finds_no_node_is_not_needed() {
         for (priority, need) in [(-10, 1), (0, 2)] {
-            let mut state = State::default();
+            let mut state = WatchState::default();
             let mut show = |uid: &str, condition: Json| {
                 let owner = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "spare", "uid": "set", "controller": true });
                 let metadata =
@@ -333,7 +337,7 @@ mod tests {
         let (mut state, index) = rollout();
         assert!(matches!(
             ask_rules(&mut state, "new", &HashMap::new(), (false, false), START).0,
-            Decision::Evict
+            EvictionDecision::Evict
         ));
         assert_eq!(version_to_evict(&state, "new", START).as_deref(), Some("3"));
         assert_eq!(version_to_evict(&state, "old-1", START), None);
@@ -351,11 +355,11 @@ mod tests {
 
         assert!(matches!(
             ask_rules(&mut state, "new", &HashMap::new(), (false, false), START).0,
-            Decision::Delay(_)
+            EvictionDecision::Delay(_)
         ));
         assert!(matches!(
             ask_rules(&mut state, "new", &HashMap::new(), (false, false), START + SETTLE).0,
-            Decision::Evict
+            EvictionDecision::Evict
         ));
     }
 

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use super::injectors::Injectors;
 use crate::workloads::health::evidence::counts;
-use crate::workloads::watch::pod_cache::{Fate, Pod, WorkloadId};
-use crate::workloads::watch::state::State;
+use crate::workloads::watch::pod_cache::{CachedPod, DrainRole, WorkloadId};
+use crate::workloads::watch::state::WatchState;
 
 /// The pods that leave a node before others.
 #[derive(Default)]
-pub(crate) struct Order {
+pub(crate) struct EvictionOrder {
     /// The UIDs of the ready pods that go first.
     pub(crate) first: BTreeSet<String>,
     /// The UIDs of the ready pods that wait for them.
@@ -20,7 +20,13 @@ pub(crate) struct Order {
 }
 
 /// Returns the order of the pods that a drain has not evicted yet.
-pub(super) fn order(state: &State, injectors: &Injectors, node: &str, uids: &[&str], now: Duration) -> Order {
+pub(super) fn order(
+    state: &WatchState,
+    injectors: &Injectors,
+    node: &str,
+    uids: &[&str],
+    now: Duration,
+) -> EvictionOrder {
     let mut ready: BTreeMap<WorkloadId, Vec<&str>> = BTreeMap::new();
     for uid in uids {
         if let Some(pod) = state.pods.get(uid)
@@ -32,12 +38,12 @@ pub(super) fn order(state: &State, injectors: &Injectors, node: &str, uids: &[&s
     }
 
     // Pods that their budget may never release go first. Otherwise the other workloads could lose their pods for nothing.
-    let mut order = Order { who: "pods that are covered by a PDB", ..Order::default() };
+    let mut order = EvictionOrder { who: "pods that are covered by a PDB", ..EvictionOrder::default() };
     let mut others = Vec::new();
     for (index, pods_here) in ready.clone() {
         let workload = &state.pods.workloads[index];
         // After a failed drain, the new pod can start on the same node. That does not show that another node has room.
-        let is_elsewhere = |pod: &Pod| !pod.is_unschedulable && state.pods.node_of(pod) != Some(node);
+        let is_elsewhere = |pod: &CachedPod| !pod.is_unschedulable && state.pods.node_of(pod) != Some(node);
         let starts_elsewhere = || state.pods.unready(index).any(is_elsewhere);
         if let Some(spare) = workload.spare
             && !workload.needs_neighbours
@@ -65,10 +71,13 @@ pub(super) fn order(state: &State, injectors: &Injectors, node: &str, uids: &[&s
             || (!workload.budgets.is_empty() && workload.spare.is_none());
         if workload.has_claim && workload.size() == 1 {
             order.later.extend(pods_here.into_iter().map(str::to_string));
-        } else if !workload.has_claim && workload.role == Fate::Moves && workload.size() > 1 && !awaits_others
+        } else if !workload.has_claim
+            && workload.role == DrainRole::Moves
+            && workload.size() > 1
+            && !awaits_others
         {
             order.first.extend(pods_here.into_iter().map(str::to_string));
         }
     }
-    if order.first.is_empty() || order.later.is_empty() { Order::default() } else { order }
+    if order.first.is_empty() || order.later.is_empty() { EvictionOrder::default() } else { order }
 }

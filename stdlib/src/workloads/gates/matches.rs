@@ -7,7 +7,7 @@ use engine::problem::{Failure, Finding};
 use kube::api::ListParams;
 use serde_json::Value as Json;
 
-use super::operators::{Operators, Wanted};
+use super::operators::{OperatorReader, WantedObjects};
 use super::table::{OperatorGate, own_rows, text};
 use crate::checks::MOST_NAMED;
 use crate::verb::{Result, count, first_of};
@@ -22,12 +22,12 @@ pub(crate) struct GateMatches {
     pub(crate) warnings: Vec<Finding>,
 }
 
-impl Operators {
+impl OperatorReader {
     /// Returns what a plan says about the objects of operators: what each gate finds, their problems, and the advice of their rows.
     pub(crate) async fn for_plan(kube: &kube::Client, own: &str) -> Result<GateMatches> {
-        let mut operators = Operators::default();
+        let mut operators = OperatorReader::default();
         let mut found = operators.found(kube, own).await?;
-        let objects = operators.objects(kube, own, Wanted::All, Duration::ZERO).await?;
+        let objects = operators.objects(kube, own, WantedObjects::All, Duration::ZERO).await?;
 
         // Objects with the same problem share a warning.
         let mut by_text: BTreeMap<String, Vec<String>> = BTreeMap::new();

@@ -12,17 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use engine::problem::Reason;
-use engine::workloads::{GateProblems, NodeNote, Noted};
+use engine::workloads::{GateProblems, NewWorkloadNotes, NodeNote};
 
-use self::operators::{OperatorObject, Wanted};
+use self::operators::{OperatorObject, WantedObjects};
 use super::controller::title;
-use super::wait::obstacle::Obstacle;
-use super::watch::Watch;
-use super::watch::state::State;
+use super::wait::obstacle::WaitObstacle;
+use super::watch::WorkloadWatch;
+use super::watch::state::WatchState;
 use crate::verb::{Result, duration_value, timestamp};
 
 pub(crate) use self::matches::GateMatches;
-pub(crate) use self::operators::Operators;
+pub(crate) use self::operators::OperatorReader;
 pub(crate) use self::table::TABLE;
 pub use self::table::{OperatorGate, check, rows};
 
@@ -30,22 +30,22 @@ pub use self::table::{OperatorGate, check, rows};
 const HOLD: Duration = Duration::from_secs(30);
 
 /// Holds drains while the custom resources of operators are unhealthy.
-pub(crate) struct Gates {
-    watch: Arc<Watch>,
-    operators: tokio::sync::Mutex<Operators>,
+pub(crate) struct OperatorGates {
+    watch: Arc<WorkloadWatch>,
+    operators: tokio::sync::Mutex<OperatorReader>,
 }
 
-impl Gates {
-    pub(crate) fn new(watch: Arc<Watch>) -> Gates {
-        Gates { watch, operators: tokio::sync::Mutex::default() }
+impl OperatorGates {
+    pub(crate) fn new(watch: Arc<WorkloadWatch>) -> OperatorGates {
+        OperatorGates { watch, operators: tokio::sync::Mutex::default() }
     }
 
     /// Returns the objects that depend on a node.
     pub(crate) async fn objects_of(&self, node: &str) -> Result<Vec<OperatorObject>> {
-        self.read_objects(Wanted::OfNode(node)).await
+        self.read_objects(WantedObjects::OfNode(node)).await
     }
 
-    async fn read_objects(&self, wanted: Wanted<'_>) -> Result<Vec<OperatorObject>> {
+    async fn read_objects(&self, wanted: WantedObjects<'_>) -> Result<Vec<OperatorObject>> {
         let _lock = self.watch.reads.lock().await;
         let mut operators = self.operators.lock().await;
         let objects =
@@ -61,19 +61,22 @@ impl Gates {
         &self,
         node: &str,
         note: &NodeNote,
-    ) -> Result<Option<Obstacle>> {
+    ) -> Result<Option<WaitObstacle>> {
         let Some(first) = note.objects.first() else { return Ok(None) };
         let watch = &self.watch;
         let back_for = watch.state().back_since.get(node).map_or(Duration::ZERO, |at| watch.now() - *at);
         let returned = timestamp(watch.wall().saturating_sub(back_for));
-        let objects = self.read_objects(Wanted::Noted(node, note, returned)).await?;
+        let objects = self.read_objects(WantedObjects::Noted(node, note, returned)).await?;
 
         // Compare the objects with their notes. The problems of new and of accepted objects are normal from now on.
         let (mut state, now) = (watch.state(), watch.now());
         let worse = worse_object(&state, &objects);
         let to_note = objects_to_note(&state, &objects);
         if !to_note.is_empty() {
-            watch.record(&mut state, Noted { node: node.to_string(), objects: to_note, ..Noted::default() });
+            watch.record(
+                &mut state,
+                NewWorkloadNotes { node: node.to_string(), objects: to_note, ..NewWorkloadNotes::default() },
+            );
         }
 
         let wait = state.waits.entry(node.to_string()).or_default();
@@ -88,12 +91,12 @@ impl Gates {
             return Ok(None);
         }
         let reason = format!("{} must stay healthy for {}", title(first), duration_value(HOLD));
-        Ok(Some(Obstacle { since, limit: 2 * HOLD, ..Obstacle::other(first, reason) }))
+        Ok(Some(WaitObstacle { since, limit: 2 * HOLD, ..WaitObstacle::other(first, reason) }))
     }
 }
 
 /// Returns the first object that is worse than before, unless a user has just accepted it.
-fn worse_object(state: &State, objects: &[OperatorObject]) -> Option<Obstacle> {
+fn worse_object(state: &WatchState, objects: &[OperatorObject]) -> Option<WaitObstacle> {
     for object in objects {
         if state.notes.accepted.contains(&object.name) {
             continue;
@@ -104,7 +107,10 @@ fn worse_object(state: &State, objects: &[OperatorObject]) -> Option<Obstacle> {
             if before.get(problem).is_none_or(|known| size > known) {
                 let reason = Reason::from(format!("{} has not recovered", title(&object.name)))
                     .because(problem.as_str());
-                return Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) });
+                return Some(WaitObstacle {
+                    limit: object.limit,
+                    ..WaitObstacle::other(&object.name, reason)
+                });
             }
         }
     }
@@ -113,11 +119,11 @@ fn worse_object(state: &State, objects: &[OperatorObject]) -> Option<Obstacle> {
 
 /// Returns the first object that cannot spare a node: it is worse than before, or another one of its nodes is away.
 pub(crate) fn obstacle_of_objects(
-    state: &State,
+    state: &WatchState,
     node: &str,
     objects: &[OperatorObject],
     now: Duration,
-) -> Option<Obstacle> {
+) -> Option<WaitObstacle> {
     for object in objects {
         if !object.is_about_nodes || state.notes.accepted.contains(&object.name) {
             continue;
@@ -132,7 +138,10 @@ pub(crate) fn obstacle_of_objects(
             if is_away {
                 let name = title(&object.name);
                 let reason = format!("{name} also depends on {other}, which must return to service first");
-                return Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) });
+                return Some(WaitObstacle {
+                    limit: object.limit,
+                    ..WaitObstacle::other(&object.name, reason)
+                });
             }
         }
     }
@@ -142,7 +151,10 @@ pub(crate) fn obstacle_of_objects(
 }
 
 /// Returns the problems of the objects that kup sees for the first time, or that a user has accepted.
-pub(crate) fn objects_to_note(state: &State, objects: &[OperatorObject]) -> BTreeMap<String, GateProblems> {
+pub(crate) fn objects_to_note(
+    state: &WatchState,
+    objects: &[OperatorObject],
+) -> BTreeMap<String, GateProblems> {
     let is_new = |object: &&OperatorObject| {
         !state.notes.objects.contains_key(&object.name) || state.notes.accepted.contains(&object.name)
     };

@@ -12,7 +12,7 @@ use runtime::failed_read::if_available;
 use serde_json::Value as Json;
 
 use super::discovery;
-use super::table::{Evidence, OperatorGate, rows, text};
+use super::table::{GateEvidence, OperatorGate, rows, text};
 use crate::api;
 use crate::verb::Result;
 
@@ -20,17 +20,17 @@ use crate::verb::Result;
 const LIST_AGE: Duration = Duration::from_secs(5);
 
 /// The objects of one request, and the time at which kup read them.
-type Answer = (Arc<Vec<Json>>, Duration);
+type CachedObjects = (Arc<Vec<Json>>, Duration);
 
 /// Reads the objects of operators.
 #[derive(Default)]
-pub(crate) struct Operators {
+pub(crate) struct OperatorReader {
     /// The rows whose API group the cluster has.
     rows: Option<Arc<Vec<OperatorGate>>>,
     /// The version of each CRD.
     pub(crate) versions: BTreeMap<String, String>,
     /// The last answer for each request.
-    lists: BTreeMap<(String, String), Answer>,
+    lists: BTreeMap<(String, String), CachedObjects>,
     /// A sentence for each CRD that kup may not read.
     pub(crate) forbidden: indexmap::IndexMap<String, String>,
 }
@@ -48,7 +48,7 @@ pub(crate) struct OperatorObject {
 
 /// The objects that a caller needs.
 #[derive(Clone, Copy)]
-pub(crate) enum Wanted<'w> {
+pub(crate) enum WantedObjects<'w> {
     All,
     /// Those that depend on this node.
     OfNode(&'w str),
@@ -56,13 +56,13 @@ pub(crate) enum Wanted<'w> {
     Noted(&'w str, &'w NodeNote, Timestamp),
 }
 
-impl Operators {
+impl OperatorReader {
     /// Returns the wanted objects of all active gates, each with its problems. `own` is the text of the user's file.
     pub(crate) async fn objects(
         &mut self,
         kube: &kube::Client,
         own: &str,
-        wanted: Wanted<'_>,
+        wanted: WantedObjects<'_>,
         now: Duration,
     ) -> Result<Vec<OperatorObject>> {
         let mut found = Vec::new();
@@ -79,14 +79,14 @@ impl Operators {
 
                 // Skip an object that is not wanted. Otherwise, the rules may need its node, and when this came back.
                 let (node, returned) = match wanted {
-                    Wanted::All => (None, None),
-                    Wanted::OfNode(node) if self.depends_on(kube, gate, object, node, now).await? => {
+                    WantedObjects::All => (None, None),
+                    WantedObjects::OfNode(node) if self.depends_on(kube, gate, object, node, now).await? => {
                         (Some(node), None)
                     }
-                    Wanted::Noted(node, note, returned) if note.objects.contains(&name) => {
+                    WantedObjects::Noted(node, note, returned) if note.objects.contains(&name) => {
                         (Some(node), Some(returned))
                     }
-                    Wanted::OfNode(_) | Wanted::Noted(..) => continue,
+                    WantedObjects::OfNode(_) | WantedObjects::Noted(..) => continue,
                 };
 
                 // Read what the rules need besides the object.
@@ -101,7 +101,7 @@ impl Operators {
                 let advice = gate.advice.iter().filter(|rule| rule.applies_to(object));
                 found.push(OperatorObject {
                     name,
-                    problems: gate.problems(Evidence { object, pods: &pods, taints: &taints, returned }),
+                    problems: gate.problems(GateEvidence { object, pods: &pods, taints: &taints, returned }),
                     advice: advice.map(|rule| rule.text.clone()).collect(),
                     is_about_nodes: gate.is_about_nodes(),
                     limit: gate.timeout.unwrap_or_default().0,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dsl::written::Written;
+use dsl::written::WrittenValue;
 use engine::workloads::GateProblems;
 use jiff::Timestamp;
 use runtime::syntax::toml_mistake;
@@ -13,11 +13,11 @@ use super::spelling;
 use crate::dated_table::{DatedTable, table};
 use crate::verb::Result;
 
-pub(crate) static TABLE: DatedTable<Table> = table!("gates.toml" in "..");
+pub(crate) static TABLE: DatedTable<GateTable> = table!("gates.toml" in "..");
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Table {
+pub(crate) struct GateTable {
     #[serde(default, rename = "known_until")]
     _known_until: Option<String>,
     #[serde(default)]
@@ -43,7 +43,7 @@ pub struct OperatorGate {
     /// The rules whose `text` the plan shows if they do not hold.
     pub(super) advice: Vec<Rule>,
     /// How long an object may be unhealthy.
-    pub(super) timeout: Option<Written<Duration>>,
+    pub(super) timeout: Option<WrittenValue<Duration>>,
     /// Whether this row only removes the one with its name.
     pub(super) off: bool,
     #[serde(rename = "source")]
@@ -84,7 +84,7 @@ pub(super) struct Rule {
 
 /// An object with all else that a rule can read.
 #[derive(Clone, Copy)]
-pub(super) struct Evidence<'e> {
+pub(super) struct GateEvidence<'e> {
     pub(super) object: &'e Json,
     pub(super) pods: &'e [Json],
     /// The keys of the node's taints.
@@ -102,7 +102,7 @@ pub fn rows(own: &str) -> Result<Vec<OperatorGate>, String> {
 
 /// Returns the rows of a user's file, in their usual spelling.
 pub(super) fn own_rows(own: &str) -> Result<Vec<OperatorGate>, String> {
-    let table: Table =
+    let table: GateTable =
         toml::from_str(own).map_err(|error| toml_mistake(own, error.span(), error.message()))?;
     let mut rows = table.gate;
     for gate in &mut rows {
@@ -221,7 +221,7 @@ impl OperatorGate {
     }
 
     /// Returns the problems of an object.
-    pub(super) fn problems(&self, evidence: Evidence<'_>) -> GateProblems {
+    pub(super) fn problems(&self, evidence: GateEvidence<'_>) -> GateProblems {
         let [generation, observed] = ["metadata.generation", "status.observedGeneration"]
             .map(|field| value(evidence.object, field).as_i64());
         let is_old = generation.zip(observed).is_some_and(|(generation, observed)| observed < generation);
@@ -267,12 +267,12 @@ impl Rule {
     /// Returns whether the plan shows this advice for an object. Advice without a rule is always shown.
     pub(super) fn applies_to(&self, object: &Json) -> bool {
         !self.is_complete()
-            || !self.problems(Evidence { object, pods: &[], taints: &[], returned: None }).is_empty()
+            || !self.problems(GateEvidence { object, pods: &[], taints: &[], returned: None }).is_empty()
     }
 
     /// Returns how an object breaks the rule: each problem with its size, of which a larger one is worse. The rule is about a taint of
     /// the node, about the object itself, or about an annotation of its pods.
-    fn problems(&self, evidence: Evidence<'_>) -> Vec<(String, u64)> {
+    fn problems(&self, evidence: GateEvidence<'_>) -> Vec<(String, u64)> {
         if let Some(key) = &self.no_taint {
             if evidence.taints.contains(key) {
                 return vec![(format!("its node has the taint {key}"), 1)];

@@ -2,14 +2,14 @@
 
 use serde_json::{Value as Json, json};
 
-use super::table::Evidence;
+use super::table::GateEvidence;
 use super::*;
 
 /// Returns the problems that a row finds. The node came back at noon.
 fn problems_with(name: &str, object: &Json, pods: &[Json], taints: &[String]) -> Vec<String> {
     let gate = rows("").unwrap().into_iter().find(|gate| gate.name == name).expect(name);
     let returned = "2026-12-27T12:00:00Z".parse().ok();
-    gate.problems(Evidence { object, pods, taints, returned }).into_keys().collect()
+    gate.problems(GateEvidence { object, pods, taints, returned }).into_keys().collect()
 }
 
 fn condition(kind: &str, status: &str) -> Json {

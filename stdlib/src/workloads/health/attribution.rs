@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 use engine::inventory::Node;
-use engine::workload_history::{Crashes, History, UnrelatedCause};
+use engine::workload_history::{PodCrashes, UnrelatedCause, WorkloadHistory};
 
-use super::Unrelated;
+use super::UnrelatedPods;
 use super::watch_after_crash::hold_after;
 use crate::api::{self, ContainerExit};
 use crate::workloads::controller::parts;
-use crate::workloads::watch::pod_cache::{PROVEN, Pod, SETTLE, WorkloadId};
-use crate::workloads::watch::state::State;
+use crate::workloads::watch::pod_cache::{CachedPod, PROVEN, SETTLE, WorkloadId};
+use crate::workloads::watch::state::WatchState;
 
 /// Returns the pods that a workload lacks through no fault of the run.
-pub(crate) fn unrelated(state: &State, index: WorkloadId, now: Duration) -> Option<Unrelated> {
+pub(crate) fn unrelated(state: &WatchState, index: WorkloadId, now: Duration) -> Option<UnrelatedPods> {
     let workload = &state.pods.workloads[index];
     let history = &workload.history;
     let has_history = !history.flapping.is_empty() || history.rollout.is_some() || history.evicted > 0;
@@ -50,21 +50,21 @@ pub(crate) fn unrelated(state: &State, index: WorkloadId, now: Duration) -> Opti
 
     let uncreated = workload.size().saturating_sub(others + causes.len() as u32);
     causes.extend(std::iter::repeat_n(UnrelatedCause::Flapping, flapping.min(uncreated as usize)));
-    Some(Unrelated { cause: *causes.first()?, pods: causes.len() as u32, others })
+    Some(UnrelatedPods { cause: *causes.first()?, pods: causes.len() as u32, others })
 }
 
 /// Returns how many of the `needed` pods of a workload the run must answer for.
-pub(crate) fn without_unrelated(state: &State, index: WorkloadId, needed: u32, now: Duration) -> u32 {
+pub(crate) fn without_unrelated(state: &WatchState, index: WorkloadId, needed: u32, now: Duration) -> u32 {
     unrelated(state, index, now).map_or(needed, |unrelated| unrelated.lower(needed))
 }
 
 /// Returns whether the run is not at fault if this pod fails.
-pub(crate) fn is_unrelated(state: &State, pod: &Pod, now: Duration) -> bool {
+pub(crate) fn is_unrelated(state: &WatchState, pod: &CachedPod, now: Duration) -> bool {
     own_cause(state, pod, revision_uptime(state, pod.workload, now), now).is_some()
 }
 
 /// `proven` is the result of [`revision_uptime`].
-fn own_cause(state: &State, pod: &Pod, proven: Duration, now: Duration) -> Option<UnrelatedCause> {
+fn own_cause(state: &WatchState, pod: &CachedPod, proven: Duration, now: Duration) -> Option<UnrelatedCause> {
     let (name, history) = (state.pods.name(pod.workload), &state.pods.workloads[pod.workload].history);
     if history.flapping.contains(&*pod.name) && pod.can_run() {
         return Some(UnrelatedCause::Flapping);
@@ -82,13 +82,13 @@ fn own_cause(state: &State, pod: &Pod, proven: Duration, now: Duration) -> Optio
 }
 
 /// A crash loop has no fixed number of ready pods that a user could accept.
-pub(super) fn has_accepted_crashes(state: &State, index: WorkloadId) -> bool {
+pub(super) fn has_accepted_crashes(state: &WatchState, index: WorkloadId) -> bool {
     state.pods.workloads[index].history.crashes.values().any(|crashes| crashes.count > 1)
         && state.notes.before_accepting.contains_key(state.pods.name(index))
 }
 
 /// Returns whether a pod fails on a changed node, while the same revision runs for longer on an unchanged one.
-fn fails_only_here(state: &State, pod: &Pod, now: Duration) -> bool {
+fn fails_only_here(state: &WatchState, pod: &CachedPod, now: Duration) -> bool {
     let longer = SETTLE + Duration::from_secs(pod.exit.as_ref().map_or(0, |exit| exit.uptime));
     let mut equals = state.pods.of(pod.workload).filter(|other| other.revision == pod.revision);
     state.is_on_changed_node(pod)
@@ -98,30 +98,35 @@ fn fails_only_here(state: &State, pod: &Pod, now: Duration) -> bool {
 }
 
 /// Returns whether a pod has the revision that someone else is rolling out.
-pub(super) fn is_in_rollout(state: &State, pod: &Pod) -> bool {
+pub(super) fn is_in_rollout(state: &WatchState, pod: &CachedPod) -> bool {
     pod.revision.is_some() && pod.revision == state.pods.workloads[pod.workload].rolling_revision()
 }
 
 /// Returns whether that revision can be the cause of an exit. It is not if the one before it had failed in the same way.
-pub(super) fn follows_rollout(state: &State, history: &History, pod: &Pod, exit: &ContainerExit) -> bool {
+pub(super) fn follows_rollout(
+    state: &WatchState,
+    history: &WorkloadHistory,
+    pod: &CachedPod,
+    exit: &ContainerExit,
+) -> bool {
     if history.had_regressed() {
         return is_in_rollout(state, pod) && !state.is_on_changed_node(pod);
     }
     let mut old = history.crashes.values().filter(|old| !old.in_rollout);
-    let is_alike = |old: &Crashes| old.exit.split(" after ").next() == exit.text.split(" after ").next();
+    let is_alike = |old: &PodCrashes| old.exit.split(" after ").next() == exit.text.split(" after ").next();
     is_in_rollout(state, pod)
         && !old.any(|old| is_alike(old) && old.uptime.abs_diff(exit.uptime) <= 2 + exit.uptime / 10)
 }
 
 /// Returns the longest time for which a pod of that revision has stayed Ready.
-pub(super) fn revision_uptime(state: &State, index: WorkloadId, now: Duration) -> Duration {
+pub(super) fn revision_uptime(state: &WatchState, index: WorkloadId, now: Duration) -> Duration {
     let uptimes = state.pods.of(index).filter(|pod| is_in_rollout(state, pod)).map(|pod| pod.uptime(now));
     uptimes.fold(Duration::from_secs(state.pods.workloads[index].history.proven), Duration::max)
 }
 
 /// Returns whether the run itself may have edited a workload. An upgrade replaces the system's add-ons, and a user's command
 /// can be `kubectl`. The rollout of a regressed workload is an attempt to repair it, which can fail.
-pub(crate) fn may_have_edited(state: &State, name: &str) -> bool {
+pub(crate) fn may_have_edited(state: &WatchState, name: &str) -> bool {
     let changes = &state.notes.changes;
     let is_worker = |host: &String| state.inventory.nodes.get(host).is_some_and(Node::is_worker);
     parts(name).0 == api::SYSTEM
@@ -130,14 +135,14 @@ pub(crate) fn may_have_edited(state: &State, name: &str) -> bool {
         || !changes.custom_hosts.iter().all(|host| host.as_ref().is_some_and(is_worker))
 }
 
-pub(crate) fn may_have_evicted(state: &State, name: &str) -> bool {
+pub(crate) fn may_have_evicted(state: &WatchState, name: &str) -> bool {
     let changes = &state.notes.changes;
     changes.drained.contains(name) || changes.replaces_nodes || may_have_edited(state, name)
 }
 
 /// Returns whether the pod that has preempted one of a workload can be the replacement of an evicted pod, or come from a change
 /// of the run. The scheduler does not name it, but it has a higher priority, and no node yet.
-pub(crate) fn may_have_preempted(state: &State, index: WorkloadId) -> bool {
+pub(crate) fn may_have_preempted(state: &WatchState, index: WorkloadId) -> bool {
     let changes = &state.notes.changes;
     let victim = state.pods.workloads[index].priority;
     let mut waiting =

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use engine::workloads::Count;
+use engine::workloads::ReplicaCount;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ListParams, ObjectMeta};
@@ -56,7 +56,7 @@ struct Status {
 
 /// A workload as it is now.
 pub(crate) struct ControllerStatus {
-    pub(crate) count: Count,
+    pub(crate) count: ReplicaCount,
     /// A hash of its UID and generation.
     pub(crate) generation: String,
     /// A hash of its pod template.
@@ -73,7 +73,7 @@ pub(crate) struct ControllerStatus {
 
 /// A workload in the baseline: `READY WANTED GENERATION TEMPLATE`.
 pub(crate) struct RecordedWorkload<'f> {
-    pub(crate) count: Count,
+    pub(crate) count: ReplicaCount,
     pub(crate) generation: &'f str,
     pub(crate) template: &'f str,
 }
@@ -82,14 +82,14 @@ impl<'f> RecordedWorkload<'f> {
     pub(crate) fn read(fact: &'f str) -> RecordedWorkload<'f> {
         let word = |index: usize| fact.split(' ').nth(index).unwrap_or_default();
         let number = |index: usize| word(index).parse::<u32>().unwrap_or(0);
-        let count = Count { ready: number(0), wanted: number(1), may_stop: false };
+        let count = ReplicaCount { ready: number(0), wanted: number(1), may_stop: false };
         RecordedWorkload { count, generation: word(2), template: word(3) }
     }
 }
 
 /// Returns a fact that no rollout excuses. The rollout of a regressed workload is an attempt to repair it, which can fail.
 pub(crate) fn without_template(fact: &str) -> String {
-    let Count { ready, wanted, .. } = RecordedWorkload::read(fact).count;
+    let ReplicaCount { ready, wanted, .. } = RecordedWorkload::read(fact).count;
     format!("{ready} {wanted}")
 }
 
@@ -106,7 +106,7 @@ impl ControllerStatus {
         let failure =
             status.conditions.iter().flatten().find(|condition| condition["type"] == "ReplicaFailure");
         ControllerStatus {
-            count: Count { ready: status.ready_replicas, wanted, may_stop: false },
+            count: ReplicaCount { ready: status.ready_replicas, wanted, may_stop: false },
             generation: short_hash(json!([metadata.uid, metadata.generation])),
             template: short_hash(json!([
                 metadata.uid,
@@ -136,10 +136,10 @@ impl ControllerStatus {
 }
 
 /// The workloads by `NAMESPACE/KIND/NAME`.
-pub(crate) type Statuses = BTreeMap<String, ControllerStatus>;
+pub(crate) type ControllerStatuses = BTreeMap<String, ControllerStatus>;
 
 /// Lists all three kinds of workloads. Returns `None` if a permission is missing and the list `is_optional`.
-pub(crate) async fn list_all(kube: &kube::Client, is_optional: bool) -> Result<Option<Statuses>> {
+pub(crate) async fn list_all(kube: &kube::Client, is_optional: bool) -> Result<Option<ControllerStatuses>> {
     let lists = futures::try_join!(
         list_kind::<Deployment>(kube, "Deployment", is_optional),
         list_kind::<StatefulSet>(kube, "StatefulSet", is_optional),
@@ -154,8 +154,8 @@ pub(crate) async fn list_kind<K: ResourceKind>(
     kube: &kube::Client,
     kind: &str,
     is_optional: bool,
-) -> Result<Option<Statuses>> {
-    let mut all = Statuses::new();
+) -> Result<Option<ControllerStatuses>> {
+    let mut all = ControllerStatuses::new();
     let add = |object: Object| {
         if object.metadata.deletion_timestamp.is_none() {
             let name = format!("{}/{kind}/{}", api::namespace(&object.metadata), api::name(&object.metadata));

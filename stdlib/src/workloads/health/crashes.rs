@@ -5,27 +5,27 @@ use std::time::Duration;
 
 use engine::plan;
 use engine::problem::{Failure, Finding, Reason, RootCause};
-use engine::workload_history::Crashes;
+use engine::workload_history::PodCrashes;
 use runtime::action::Context;
 use runtime::failed_read::{OrLog, retried};
 use runtime::step_warnings::warn_in_step;
 use runtime::workloads::OnWait;
 
 use super::evidence::watched_evidence;
-use super::history::{RECORD, Unresolved};
+use super::history::{RECORD, UnresolvedCrashLoops};
 use super::stability::{judge_pod, stability, worst_crash};
 use super::watch_after_crash::{USUAL_HOLD, hold};
-use super::{Health, Stability, judge};
+use super::{WorkloadHealth, WorkloadStability, judge};
 use crate::finding::NOT_RECOVERED;
 use crate::host::{Host, pod_log};
 use crate::verb::{Result, count, duration_value, rest_in_parens};
 use crate::workloads::controller::{parts, title};
-use crate::workloads::wait::obstacle::Obstacle;
-use crate::workloads::wait::{Readiness, stale_cache, wait_until_ready};
-use crate::workloads::watch::Watch;
-use crate::workloads::watch::pod_cache::{Pod, WorkloadId};
-use crate::workloads::watch::reads::When;
-use crate::workloads::watch::state::State;
+use crate::workloads::wait::obstacle::WaitObstacle;
+use crate::workloads::wait::{WorkloadReadiness, stale_cache, wait_until_ready};
+use crate::workloads::watch::WorkloadWatch;
+use crate::workloads::watch::pod_cache::{CachedPod, WorkloadId};
+use crate::workloads::watch::reads::ReadMoment;
+use crate::workloads::watch::state::WatchState;
 
 /// The kubelet delays a restart by up to this time.
 const LONGEST_BACKOFF: Duration = Duration::from_secs(5 * 60);
@@ -37,54 +37,56 @@ const LOG_LINES: usize = 5;
 const REMEMBERED: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// Returns the workloads with a crash that is still open. None holds up a rollback.
-fn crashed_workloads(state: &State, now: Duration) -> Vec<WorkloadId> {
+fn crashed_workloads(state: &WatchState, now: Duration) -> Vec<WorkloadId> {
     if state.notes.changes.is_undoing || state.notes.goes_back {
         return Vec::new();
     }
     let known = state.notes.history.keys().filter_map(|name| state.pods.id_of(name));
-    known.filter(|index| stability(state, *index, now) >= Stability::Unproven).collect()
+    known.filter(|index| stability(state, *index, now) >= WorkloadStability::Unproven).collect()
 }
 
 /// Judges only the crashes of a workload, whichever pods it lacks.
-fn judge_crashes(state: &State, index: WorkloadId, now: Duration) -> Health {
+fn judge_crashes(state: &WatchState, index: WorkloadId, now: Duration) -> WorkloadHealth {
     let mut evidence = watched_evidence(state, index, now);
     evidence.now = evidence.before;
     judge(&evidence)
 }
 
-fn crashes_on(state: &State, index: WorkloadId, node: &str, now: Duration) -> bool {
+fn crashes_on(state: &WatchState, index: WorkloadId, node: &str, now: Duration) -> bool {
     let mut all = state.pods.workloads[index].history.crashes.iter();
     all.any(|(name, one)| {
-        one.on_changed_node && one.node == node && judge_pod(state, index, name, one, now) > Stability::Stable
+        one.on_changed_node
+            && one.node == node
+            && judge_pod(state, index, name, one, now) > WorkloadStability::Stable
     })
 }
 
 /// Returns the first of some workloads that must still prove that it stays up.
 pub(crate) fn suspect(
-    state: &State,
+    state: &WatchState,
     is_meant: impl Fn(WorkloadId) -> bool,
     now: Duration,
-) -> Option<Obstacle> {
+) -> Option<WaitObstacle> {
     let mut meant = crashed_workloads(state, now).into_iter().filter(|index| is_meant(*index));
-    let index = meant.find(|index| judge_crashes(state, *index, now) != Health::Healthy)?;
+    let index = meant.find(|index| judge_crashes(state, *index, now) != WorkloadHealth::Healthy)?;
     let (_, crashes) = worst_crash(state, index, now)?;
 
     let name = state.pods.name(index);
     let time = duration_value(hold(crashes));
     let reason =
         Reason::from(format!("{} crashed on {}, and must stay up for {time}", title(name), crashes.node));
-    let obstacle = Obstacle::other(name, reason.because(crashes.exit.clone()));
+    let obstacle = WaitObstacle::other(name, reason.because(crashes.exit.clone()));
     // The verdict can need an exit in an outage, and two crashes.
-    Some(Obstacle { limit: 3 * (LONGEST_BACKOFF + hold(crashes)), ..obstacle })
+    Some(WaitObstacle { limit: 3 * (LONGEST_BACKOFF + hold(crashes)), ..obstacle })
 }
 
 /// Returns a suspect workload that holds up the drain of a node. With `only`, other workloads do not count.
 pub(crate) fn held_on(
-    state: &State,
+    state: &WatchState,
     node: &str,
     only: Option<WorkloadId>,
     now: Duration,
-) -> Option<Obstacle> {
+) -> Option<WaitObstacle> {
     // The clients of a workload that needs this node recover only after its drain.
     let needs_node = state.outages.need_node(&state.pods, node);
     let is_held = |index: WorkloadId| {
@@ -96,7 +98,7 @@ pub(crate) fn held_on(
 
 /// Waits before a node is changed, until the suspect workloads have stayed up. The node can have their last good pods, or be the
 /// only place to which they can return.
-pub(crate) async fn protect_good_pods(watch: &Watch, node: &str, waiting: OnWait<'_>) -> Result<()> {
+pub(crate) async fn protect_good_pods(watch: &WorkloadWatch, node: &str, waiting: OnWait<'_>) -> Result<()> {
     let has_crashes = watch.state().notes.history.values().any(|history| !history.crashes.is_empty());
     if !has_crashes || watch.settings.only_warns_at(node) {
         return Ok(());
@@ -105,8 +107,9 @@ pub(crate) async fn protect_good_pods(watch: &Watch, node: &str, waiting: OnWait
     watch.await_first_list().await;
     let obstacle = || {
         let (state, now) = (watch.state(), watch.now());
-        let is_good =
-            |pod: &&Pod| pod.ready_since.is_some() && (pod.exit.is_none() || pod.is_steady(USUAL_HOLD, now));
+        let is_good = |pod: &&CachedPod| {
+            pod.ready_since.is_some() && (pod.exit.is_none() || pod.is_steady(USUAL_HOLD, now))
+        };
         let is_held = |index| {
             let has_good_pod = state.pods.on(node).filter(is_good).any(|pod| pod.workload == index);
             (has_good_pod || state.pods.workloads[index].history.has_crashed())
@@ -126,7 +129,7 @@ pub(crate) async fn protect_good_pods(watch: &Watch, node: &str, waiting: OnWait
         let state = watch.state();
         Ok(obstacle
             .filter(|_| !state.outages.need_node(&state.pods, node))
-            .map_or(Readiness::Ready, Readiness::Blocked))
+            .map_or(WorkloadReadiness::Ready, WorkloadReadiness::Blocked))
     };
     wait_until_ready(watch, node, waiting, check).await?;
     waiting(Reason::default());
@@ -134,7 +137,7 @@ pub(crate) async fn protect_good_pods(watch: &Watch, node: &str, waiting: OnWait
 }
 
 /// Describes the restarts of a workload on changed or on unchanged nodes.
-fn restarts_on(state: &State, index: WorkloadId, is_changed: bool) -> String {
+fn restarts_on(state: &WatchState, index: WorkloadId, is_changed: bool) -> String {
     let known = &state.pods.workloads[index].history.crashes;
     let mut restarts = 0;
     let mut nodes = BTreeSet::new();
@@ -153,12 +156,12 @@ fn restarts_on(state: &State, index: WorkloadId, is_changed: bool) -> String {
     format!("{} on {kind} nodes ({})", count(restarts, "restart"), plan::names(&Vec::from_iter(nodes)))
 }
 
-fn follows_upgrade(state: &State, crashes: &Crashes) -> bool {
+fn follows_upgrade(state: &WatchState, crashes: &PodCrashes) -> bool {
     !crashes.on_changed_node && state.notes.changes.has_new_server
 }
 
 /// Blames a node only if it has been changed, and the same workload works on another one.
-fn root_cause(state: &State, index: WorkloadId, crashes: &Crashes, now: Duration) -> RootCause {
+fn root_cause(state: &WatchState, index: WorkloadId, crashes: &PodCrashes, now: Duration) -> RootCause {
     let known = &state.pods.workloads[index].history.crashes;
     let works_elsewhere = state.pods.of(index).any(|pod| {
         let is_stable =
@@ -176,7 +179,7 @@ fn root_cause(state: &State, index: WorkloadId, crashes: &Crashes, now: Duration
     }
 }
 
-fn crash_finding(state: &State, index: WorkloadId, crashes: &Crashes) -> Finding {
+fn crash_finding(state: &WatchState, index: WorkloadId, crashes: &PodCrashes) -> Finding {
     let name = state.pods.name(index);
     let when = if follows_upgrade(state, crashes) { " since the API server upgrade" } else { "" };
     let comparison = format!("{}, {}", restarts_on(state, index, true), restarts_on(state, index, false));
@@ -184,7 +187,7 @@ fn crash_finding(state: &State, index: WorkloadId, crashes: &Crashes) -> Finding
 }
 
 /// Returns the namespaces and names of the crashing pods of each workload that had at least as many before the run.
-pub(crate) fn old_crash_loops(watch: &Watch) -> BTreeSet<(String, String)> {
+pub(crate) fn old_crash_loops(watch: &WorkloadWatch) -> BTreeSet<(String, String)> {
     let state = watch.state();
     let mut found = BTreeSet::new();
     for (name, workload) in &state.pods.workloads {
@@ -198,47 +201,48 @@ pub(crate) fn old_crash_loops(watch: &Watch) -> BTreeSet<(String, String)> {
 }
 
 /// Fails if a workload that was stable before the run keeps crashing.
-pub(crate) async fn refuse_crashes(watch: &Watch) -> Result<()> {
+pub(crate) async fn refuse_crashes(watch: &WorkloadWatch) -> Result<()> {
     refuse_crashes_beside(watch, "").await
 }
 
 /// The same before a drain, which may be the repair for the crashes on its own node.
-pub(crate) async fn refuse_crashes_beside(watch: &Watch, node: &str) -> Result<()> {
+pub(crate) async fn refuse_crashes_beside(watch: &WorkloadWatch, node: &str) -> Result<()> {
     let mut crashed = crashed_workloads(&watch.state(), watch.now());
     if crashed.is_empty() || watch.settings.only_warns_at(node) {
         return Ok(());
     }
 
     // A controller can exempt its workload. Without an answer, kup keeps the last one.
-    watch.read_controllers(&crashed, When::Wait).await.or_log();
+    watch.read_controllers(&crashed, ReadMoment::Wait).await.or_log();
     crashed.retain(|index| {
         let state = watch.state();
-        judge_crashes(&state, *index, watch.now()) == Health::Crashing
+        judge_crashes(&state, *index, watch.now()) == WorkloadHealth::Crashing
             && !crashes_on(&state, *index, node, watch.now())
     });
     Box::pin(crash_failure(watch, &crashed)).await.map_or(Ok(()), Err)
 }
 
 /// Waits until each crashed pod has stayed up, and fails if one crashes again.
-pub(crate) async fn await_stability(watch: &Watch, cx: &Context, waiting: OnWait<'_>) -> Result<()> {
+pub(crate) async fn await_stability(watch: &WorkloadWatch, cx: &Context, waiting: OnWait<'_>) -> Result<()> {
     if watch.settings.only_warns || crashed_workloads(&watch.state(), watch.now()).is_empty() {
         return Ok(());
     }
     wait_until_ready(watch, &cx.key, waiting, || check_crashes(watch, &cx.key)).await
 }
 
-async fn check_crashes(watch: &Watch, wait: &str) -> Result<Readiness> {
+async fn check_crashes(watch: &WorkloadWatch, wait: &str) -> Result<WorkloadReadiness> {
     if let Some(unknown) = stale_cache(watch, wait) {
         return Ok(unknown);
     }
     refuse_crashes(watch).await?;
-    Ok(suspect(&watch.state(), |_| true, watch.now()).map_or(Readiness::Ready, Readiness::Blocked))
+    Ok(suspect(&watch.state(), |_| true, watch.now())
+        .map_or(WorkloadReadiness::Ready, WorkloadReadiness::Blocked))
 }
 
 /// Returns the pause for some workloads, with the details of the first one, and records them for later runs.
-async fn crash_failure(watch: &Watch, workloads: &[WorkloadId]) -> Option<Failure> {
+async fn crash_failure(watch: &WorkloadWatch, workloads: &[WorkloadId]) -> Option<Failure> {
     let until = (watch.wall() + REMEMBERED).as_secs();
-    let mut unresolved = Unresolved { until, nodes: BTreeMap::new() };
+    let mut unresolved = UnresolvedCrashLoops { until, nodes: BTreeMap::new() };
     let mut findings = Vec::new();
     let mut first = None;
     for index in workloads.iter().copied() {
@@ -269,7 +273,7 @@ async fn crash_failure(watch: &Watch, workloads: &[WorkloadId]) -> Option<Failur
     Some(Failure { findings, pauses: true, is_regression, ..failure }.blaming(cause))
 }
 
-async fn last_lines(watch: &Watch, namespace: &str, pod: &str, crashes: &Crashes) -> String {
+async fn last_lines(watch: &WorkloadWatch, namespace: &str, pod: &str, crashes: &PodCrashes) -> String {
     let Some(node) = watch.session.inventory.nodes.get(&crashes.node) else { return String::new() };
     let log = pod_log::read(&Host::on(&watch.session.ports, node), namespace, pod).await;
     pod_log::last_before(&log, crashes.at, LOG_LINES)

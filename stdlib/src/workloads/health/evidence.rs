@@ -2,30 +2,30 @@
 
 use std::time::Duration;
 
-use engine::workloads::Count;
+use engine::workloads::ReplicaCount;
 use runtime::action::Context;
 
-use super::Evidence;
+use super::WorkloadEvidence;
 use super::attribution::{unrelated, without_unrelated};
 use super::controller_status::ControllerStatus;
 use super::stability::stability;
 use crate::pod_owner::has_equal_pods;
 use crate::workloads::controller::parts;
-use crate::workloads::rules::Counts;
-use crate::workloads::watch::Watch;
+use crate::workloads::rules::WorkloadCounts;
+use crate::workloads::watch::WorkloadWatch;
 use crate::workloads::watch::pod_cache::WorkloadId;
-use crate::workloads::watch::state::State;
+use crate::workloads::watch::state::WatchState;
 
 impl ControllerStatus {
     /// Returns the evidence for a comparison with an earlier size. A run without a watch knows only the numbers.
     pub(crate) fn evidence(
         &self,
         cx: &Context,
-        watch: Option<&Watch>,
+        watch: Option<&WorkloadWatch>,
         name: &str,
-        before: Count,
-    ) -> Evidence {
-        let mut evidence = Evidence { before, now: self.count, ..Evidence::default() };
+        before: ReplicaCount,
+    ) -> WorkloadEvidence {
+        let mut evidence = WorkloadEvidence { before, now: self.count, ..WorkloadEvidence::default() };
         if let Some(watch) = watch {
             let state = watch.state();
             evidence = common_evidence(&state, name, before, self.count, watch.now());
@@ -43,7 +43,7 @@ impl ControllerStatus {
 }
 
 /// Returns the numbers of a workload for the rules.
-pub(crate) fn counts(state: &State, index: WorkloadId, now: Duration) -> Counts {
+pub(crate) fn counts(state: &WatchState, index: WorkloadId, now: Duration) -> WorkloadCounts {
     let workload = &state.pods.workloads[index];
     let (_, kind, _) = parts(state.pods.name(index));
     let count = state.count(index);
@@ -53,7 +53,7 @@ pub(crate) fn counts(state: &State, index: WorkloadId, now: Duration) -> Counts 
         need = without_unrelated(state, index, need, now);
     }
     let is_bypassed = state.is_bypassed(index);
-    Counts {
+    WorkloadCounts {
         size: workload.size().saturating_sub(workload.displaced()),
         need,
         available: workload.available(),
@@ -67,11 +67,11 @@ pub(crate) fn counts(state: &State, index: WorkloadId, now: Duration) -> Counts 
 }
 
 /// Returns the evidence for a workload whose pods the watch counts itself.
-pub(crate) fn watched_evidence(state: &State, index: WorkloadId, now: Duration) -> Evidence {
+pub(crate) fn watched_evidence(state: &WatchState, index: WorkloadId, now: Duration) -> WorkloadEvidence {
     let count = state.count(index);
     // The `replicas` of an operator need not be its number of pods.
-    let before = Count { wanted: count.wanted.max(count.ready), ..count };
-    let steady = Count { ready: state.pods.workloads[index].steady(now), ..before };
+    let before = ReplicaCount { wanted: count.wanted.max(count.ready), ..count };
+    let steady = ReplicaCount { ready: state.pods.workloads[index].steady(now), ..before };
 
     let mut evidence = common_evidence(state, state.pods.name(index), before, steady, now);
     evidence.is_exempt = !state.is_protected(index);
@@ -81,8 +81,14 @@ pub(crate) fn watched_evidence(state: &State, index: WorkloadId, now: Duration) 
     evidence
 }
 
-fn common_evidence(state: &State, name: &str, before: Count, count: Count, now: Duration) -> Evidence {
-    let mut evidence = Evidence { before, now: count, ..Evidence::default() };
+fn common_evidence(
+    state: &WatchState,
+    name: &str,
+    before: ReplicaCount,
+    count: ReplicaCount,
+    now: Duration,
+) -> WorkloadEvidence {
+    let mut evidence = WorkloadEvidence { before, now: count, ..WorkloadEvidence::default() };
     evidence.unawaited_on = state.notes.unawaited.get(name).cloned();
     if state.notes.before_accepting.contains_key(name) {
         let counted = state.notes.counts.get(name).filter(|_| !state.notes.accepted.contains(name));
@@ -99,7 +105,7 @@ fn common_evidence(state: &State, name: &str, before: Count, count: Count, now: 
 }
 
 /// Returns how many missing pods of a workload belong to nodes that are left out.
-fn pods_of_excluded_nodes(state: &State, name: &str, count: Count) -> u32 {
+fn pods_of_excluded_nodes(state: &WatchState, name: &str, count: ReplicaCount) -> u32 {
     let pods = match parts(name) {
         (_, "DaemonSet", _) => state.notes.excluded_nodes.len() as u32,
         _ => state.notes.excluded.get(name).copied().unwrap_or(0),
@@ -111,7 +117,7 @@ fn pods_of_excluded_nodes(state: &State, name: &str, count: Count) -> u32 {
 }
 
 /// Returns how many pods of a workload wait for the repair of a node that is left out. A StatefulSet does not replace them.
-fn stranded_pods(state: &State, index: WorkloadId) -> u32 {
+fn stranded_pods(state: &WatchState, index: WorkloadId) -> u32 {
     let unready = unready_on_excluded_nodes(state, index);
     if unready == 0 {
         return 0;
@@ -122,13 +128,13 @@ fn stranded_pods(state: &State, index: WorkloadId) -> u32 {
     unready.min(without_new_node(state, index, missing))
 }
 
-fn unready_on_excluded_nodes(state: &State, index: WorkloadId) -> u32 {
+fn unready_on_excluded_nodes(state: &WatchState, index: WorkloadId) -> u32 {
     let there = state.notes.excluded_nodes.iter().flat_map(|node| state.pods.all_on(node));
     there.filter(|pod| pod.workload == index && pod.ready_since.is_none()).count() as u32
 }
 
 /// Returns how many of the `missing` pods of a workload have not found a node in service. The others must start there.
-fn without_new_node(state: &State, index: WorkloadId, missing: u32) -> u32 {
+fn without_new_node(state: &WatchState, index: WorkloadId, missing: u32) -> u32 {
     let elsewhere = state.unready_in_service(index).filter(|pod| !pod.is_unschedulable).count();
     missing.saturating_sub(elsewhere as u32)
 }

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use engine::workload_history::{ExitKind, History, UnrelatedCause};
+use engine::workload_history::{ExitKind, UnrelatedCause, WorkloadHistory};
 
 use crate::api::ContainerExit;
-use crate::workloads::watch::pod_cache::{Fate, Pod};
-use crate::workloads::watch::state::State;
+use crate::workloads::watch::pod_cache::{CachedPod, DrainRole};
+use crate::workloads::watch::state::WatchState;
 
 /// Crashes that are further apart are not a loop, in seconds.
 pub(super) const LONGEST_LOOP: u64 = 3600;
@@ -36,7 +36,12 @@ fn completes(exit: &ContainerExit, wall: Duration) -> bool {
 }
 
 /// Adds the habits of a workload's pods to its history.
-pub(super) fn note_habits(history: &mut History, pods: &[&Pod], role: Fate, wall: Duration) {
+pub(super) fn note_habits(
+    history: &mut WorkloadHistory,
+    pods: &[&CachedPod],
+    role: DrainRole,
+    wall: Duration,
+) {
     for pod in pods {
         let Some(exit) = pod.exit.as_deref().filter(|_| !history.crashes.contains_key(&*pod.name)) else {
             continue;
@@ -51,30 +56,35 @@ pub(super) fn note_habits(history: &mut History, pods: &[&Pod], role: Fate, wall
 
     // Any runner can get the next job.
     history.is_habit_shared = 2 * history.flapping.len() > pods.len();
-    history.completes =
-        history.habits.contains_key(&ExitKind::Success) && (role == Fate::Moves || history.is_habit_shared);
+    history.completes = history.habits.contains_key(&ExitKind::Success)
+        && (role == DrainRole::Moves || history.is_habit_shared);
 }
 
-fn add_habit(history: &mut History, exit: &ContainerExit) {
+fn add_habit(history: &mut WorkloadHistory, exit: &ContainerExit) {
     let usual = history.habits.entry(exit.kind).or_insert(exit.uptime);
     *usual = exit.uptime.min(*usual);
 }
 
 /// Returns whether an exit resembles those before the run. Older versions did not record how they looked.
-fn is_usual(history: &History, exit: &ContainerExit) -> bool {
+fn is_usual(history: &WorkloadHistory, exit: &ContainerExit) -> bool {
     let is_as_long =
         |usual: &u64| exit.kind == ExitKind::Success || MUCH_SHORTER * (exit.uptime + 1) >= *usual;
     history.habits.is_empty() || history.habits.get(&exit.kind).is_some_and(is_as_long)
 }
 
 /// Returns whether a pod has exited out of habit.
-pub(super) fn is_habit(history: &History, pod: &Pod, exit: &ContainerExit) -> bool {
+pub(super) fn is_habit(history: &WorkloadHistory, pod: &CachedPod, exit: &ContainerExit) -> bool {
     (history.completes && exit.kind == ExitKind::Success)
         || (history.flapping.contains(&*pod.name) && is_usual(history, exit))
 }
 
 /// Lets a pod that has exited inherit the habit of one that is gone. On an unchanged node, a habit can also get a new form.
-pub(super) fn follow_habit(state: &State, history: &mut History, pod: &Pod, exit: &ContainerExit) {
+pub(super) fn follow_habit(
+    state: &WatchState,
+    history: &mut WorkloadHistory,
+    pod: &CachedPod,
+    exit: &ContainerExit,
+) {
     if history.flapping.contains(&*pod.name) {
         if !state.is_on_touched_node(pod) && !history.habits.is_empty() && !is_usual(history, exit) {
             add_habit(history, exit);

@@ -5,12 +5,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::plan::{Step, service};
-use engine::workload_history::{ChangeTime, Crashes, ExitKind, History, UnrelatedCause};
-use engine::workloads::Noted;
+use engine::workload_history::{ChangeTime, ExitKind, PodCrashes, UnrelatedCause, WorkloadHistory};
+use engine::workloads::NewWorkloadNotes;
 use runtime::failed_read::{OrLog, if_available};
 use serde::{Deserialize, Serialize};
 
-use super::Stability;
+use super::WorkloadStability;
 use super::attribution::{
     follows_rollout, has_accepted_crashes, may_have_edited, may_have_evicted, may_have_preempted, unrelated,
     without_unrelated,
@@ -19,30 +19,30 @@ use super::habits::{LONGEST_LOOP, follow_habit, is_flapping, is_habit, note_habi
 use super::stability::stability;
 use super::watch_after_crash::{LONGEST_UPTIME, hold_after, suspicious_uptime};
 use crate::api::ContainerExit;
-use crate::api::lease::{CRASHING, Content, Record};
+use crate::api::lease::{CRASHING, LeaseRecord, RecordContent};
 use crate::pod_owner::has_equal_pods;
 use crate::verb::Result;
 use crate::workloads::controller::{parts, title};
-use crate::workloads::watch::pod_cache::{Fate, Incident, Pod, WorkloadId};
-use crate::workloads::watch::reads::When;
-use crate::workloads::watch::state::State;
-use crate::workloads::watch::{Watch, lock};
+use crate::workloads::watch::pod_cache::{CachedPod, DrainRole, PodIncident, WorkloadId};
+use crate::workloads::watch::reads::ReadMoment;
+use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::{WorkloadWatch, lock};
 
 /// How long after an API outage its restarts still arrive. The kubelet reports them only when it has reconnected.
 const OUTAGE_ECHO: Duration = Duration::from_secs(45);
 
-pub(crate) static RECORD: Record<'static, Unresolved> = Record::at(CRASHING);
+pub(crate) static RECORD: LeaseRecord<'static, UnresolvedCrashLoops> = LeaseRecord::at(CRASHING);
 
 /// The crash loops at which a run has paused. Otherwise the run after an abort would excuse them as old trouble.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Unresolved {
+pub(crate) struct UnresolvedCrashLoops {
     /// In seconds since the Unix epoch.
     pub(super) until: u64,
     /// The nodes of each workload.
     pub(super) nodes: BTreeMap<String, BTreeSet<String>>,
 }
 
-impl Unresolved {
+impl UnresolvedCrashLoops {
     pub(crate) fn has(&self, workload: &str, node: &str) -> bool {
         self.nodes.get(workload).is_some_and(|nodes| nodes.contains(node))
     }
@@ -50,12 +50,12 @@ impl Unresolved {
 
 /// When restarts are the expected result of an API outage.
 #[derive(Default)]
-struct Outage {
+struct ApiOutagePeriod {
     is_upgrading: bool,
     last_seen: Duration,
 }
 
-impl Outage {
+impl ApiOutagePeriod {
     /// A container that started after the outage cannot have exited because of it.
     fn explains(&self, exit: &ContainerExit, now: Duration) -> bool {
         let echo =
@@ -65,19 +65,19 @@ impl Outage {
 }
 
 /// Records the crashes, rollouts and evictions of each workload.
-pub(crate) struct Recorder {
-    watch: Arc<Watch>,
+pub(crate) struct HistoryRecorder {
+    watch: Arc<WorkloadWatch>,
     /// The nodes that the plan drains.
     planned_drains: BTreeSet<String>,
-    outage: Mutex<Outage>,
+    outage: Mutex<ApiOutagePeriod>,
     /// When this process has begun the first and the latest change of each node that is not back yet.
     changing: Mutex<HashMap<String, (i64, i64)>>,
 }
 
-impl Recorder {
-    pub(crate) fn new(watch: Arc<Watch>) -> Recorder {
+impl HistoryRecorder {
+    pub(crate) fn new(watch: Arc<WorkloadWatch>) -> HistoryRecorder {
         let (outage, changing) = Default::default();
-        Recorder { planned_drains: watch.drains.values().cloned().collect(), outage, changing, watch }
+        HistoryRecorder { planned_drains: watch.drains.values().cloned().collect(), outage, changing, watch }
     }
 
     /// Notes a failed request to the API.
@@ -88,7 +88,7 @@ impl Recorder {
     /// Notes the start or the end of a step. In an HA cluster, only the clients of the restarted server notice its upgrade.
     pub(crate) fn note_step(&self, step: &Step, is_running: bool) {
         if step.can_change() && service::upgraded_server(step).is_some() {
-            *lock(&self.outage) = Outage { is_upgrading: is_running, last_seen: self.watch.now() };
+            *lock(&self.outage) = ApiOutagePeriod { is_upgrading: is_running, last_seen: self.watch.now() };
         }
         if let Some(node) = step.changed_node().filter(|_| is_running && !step.prepares) {
             let wall = self.watch.wall().as_secs() as i64;
@@ -97,15 +97,21 @@ impl Recorder {
     }
 
     /// Records when a node that has just returned was changed. A later process needs this to tell crashes from its restarts.
-    pub(crate) fn note_return(&self, state: &mut State, node: String) {
+    pub(crate) fn note_return(&self, state: &mut WatchState, node: String) {
         let ended = self.watch.wall().as_secs() as i64;
         let began = lock(&self.changing).remove(&node).map_or(0, |(first, _)| first);
-        self.watch
-            .record(state, Noted { node, changed: Some(ChangeTime { began, ended }), ..Noted::default() });
+        self.watch.record(
+            state,
+            NewWorkloadNotes {
+                node,
+                changed: Some(ChangeTime { began, ended }),
+                ..NewWorkloadNotes::default()
+            },
+        );
     }
 
     /// Returns whether the change of a node can have ended a container that stays there.
-    fn is_restarted(&self, state: &State, exit: &ContainerExit, node: &str) -> bool {
+    fn is_restarted(&self, state: &WatchState, exit: &ContainerExit, node: &str) -> bool {
         let changes = &state.notes.changes;
         if !changes.changing.contains(node) {
             return changes.times.get(node).is_some_and(|time| exit.at <= time.ended);
@@ -118,7 +124,13 @@ impl Recorder {
 
     /// Adds the last exit of a pod, unless it is expected. If its cause `is_unclear`, it does not count as a crash, but the pod
     /// must stay up. Returns whether the pod has crashed repeatedly.
-    fn add_exit(&self, state: &State, history: &mut History, pod: &Pod, is_unclear: bool) -> bool {
+    fn add_exit(
+        &self,
+        state: &WatchState,
+        history: &mut WorkloadHistory,
+        pod: &CachedPod,
+        is_unclear: bool,
+    ) -> bool {
         let (Some(exit), Some(node)) = (&pod.exit, state.pods.node_of(pod)) else { return false };
         let (changes, now) = (&state.notes.changes, self.watch.now());
         let is_new = history.crashes.get(&*pod.name).map_or(changes.has_begun, |known| known.at < exit.at);
@@ -136,8 +148,8 @@ impl Recorder {
             ExitKind::OutOfMemory => None,
             _ => state.outages.around(pod.workload, now).next().map(|_| UnrelatedCause::WorkloadOutage),
         };
-        let stays =
-            state.pods.workloads[pod.workload].role == Fate::Stays || !self.planned_drains.contains(node);
+        let stays = state.pods.workloads[pod.workload].role == DrainRole::Stays
+            || !self.planned_drains.contains(node);
         let is_changing = stays && changes.changing.contains(node);
         if (stays && self.is_restarted(state, exit, node))
             || (is_changing && outage == Some(UnrelatedCause::ApiOutage))
@@ -188,7 +200,7 @@ impl Recorder {
     }
 
     /// Adds the incidents since the last call.
-    pub(crate) fn note_incidents(&self, state: &mut State) {
+    pub(crate) fn note_incidents(&self, state: &mut WatchState) {
         let now = self.watch.now();
         for (incident, pod) in std::mem::take(&mut state.pods.incidents) {
             let index = pod.workload;
@@ -198,26 +210,26 @@ impl Recorder {
 
             let mut history = state.pods.workloads[index].history.clone();
             match incident {
-                Incident::Exit => {
+                PodIncident::Exit => {
                     let is_repeated = self.add_exit(state, &mut history, &pod, false);
                     state.pods.workloads[index].has_crashed_again |= is_repeated;
                 }
                 // Many pods crash a few times while they wait for another one, so this only starts a hold.
-                Incident::EarlyExit => {
+                PodIncident::EarlyExit => {
                     if state.is_on_changed_node(&pod) {
                         self.add_exit(state, &mut history, &pod, true);
                     }
                 }
-                Incident::NewRevision => add_rollout(state, &mut history, &pod),
-                Incident::Proven => {
+                PodIncident::NewRevision => add_rollout(state, &mut history, &pod),
+                PodIncident::Proven => {
                     history.proven = history.proven.max(pod.uptime(now).as_secs() / 60 * 60);
                     history.rollout.take_if(|_| history.proven > hold_after(LONGEST_UPTIME).as_secs());
                 }
-                Incident::Restart => {}
-                Incident::Evicted { is_preempted: true } => {
+                PodIncident::Restart => {}
+                PodIncident::Evicted { is_preempted: true } => {
                     history.evicted += u32::from(!may_have_preempted(state, index))
                 }
-                Incident::Evicted { is_preempted: false } => {
+                PodIncident::Evicted { is_preempted: false } => {
                     let is_ours =
                         state.is_on_touched_node(&pod) || may_have_evicted(state, state.pods.name(index));
                     history.evicted += u32::from(!is_ours);
@@ -229,7 +241,9 @@ impl Recorder {
             }
             self.set_history(state, index, history);
 
-            if matches!(incident, Incident::Exit) && stability(state, index, now) == Stability::Undecided {
+            if matches!(incident, PodIncident::Exit)
+                && stability(state, index, now) == WorkloadStability::Undecided
+            {
                 let name = title(state.pods.name(index));
                 state.warn(format!("{name} is crashing, but kup cannot tell whether this run is the cause, and keeps watching it"));
             }
@@ -237,7 +251,7 @@ impl Recorder {
     }
 
     /// Notes why a workload whose pods have changed lacks some, for the summary.
-    pub(crate) fn note_cause(&self, state: &mut State, index: WorkloadId) {
+    pub(crate) fn note_cause(&self, state: &mut WatchState, index: WorkloadId) {
         follow_outage(state, index, false, self.watch.now());
         let workload = &state.pods.workloads[index];
         let mut history = workload.history.clone();
@@ -253,11 +267,11 @@ impl Recorder {
     }
 
     /// Notes the pods that are in a crash loop before the run's first change. Those that an earlier run broke are not excused.
-    pub(crate) fn note_flapping(&self, state: &mut State, unresolved: &Unresolved) {
+    pub(crate) fn note_flapping(&self, state: &mut WatchState, unresolved: &UnresolvedCrashLoops) {
         let wall = self.watch.wall();
         for index in state.pods.ids() {
             let known = state.pods.workloads[index].history.clone();
-            let mut history = History { flapping: BTreeSet::new(), habits: BTreeMap::new(), ..known };
+            let mut history = WorkloadHistory { flapping: BTreeSet::new(), habits: BTreeMap::new(), ..known };
             let pods = Vec::from_iter(state.pods.of(index).filter(|_| is_followed(state, index)));
             for pod in &pods {
                 let (Some(exit), Some(node)) = (&pod.exit, state.pods.node_of(pod)) else { continue };
@@ -276,10 +290,10 @@ impl Recorder {
                 .pods
                 .workloads
                 .iter()
-                .filter(|(_, one)| !one.revisions.is_empty() && one.role != Fate::Ends);
+                .filter(|(_, one)| !one.revisions.is_empty() && one.role != DrainRole::Ends);
             let revisions =
                 all.map(|(name, one)| (name.clone(), one.revisions.iter().cloned().collect())).collect();
-            self.watch.record(state, Noted { revisions, ..Noted::default() });
+            self.watch.record(state, NewWorkloadNotes { revisions, ..NewWorkloadNotes::default() });
         }
     }
 
@@ -290,7 +304,7 @@ impl Recorder {
         let taken = Vec::from_iter(names.iter().filter_map(|name| self.watch.state().pods.id_of(name)));
 
         // Only the controller shows whether a drain can have started a new revision.
-        self.watch.read_controllers(&taken, When::Check).await.or_log();
+        self.watch.read_controllers(&taken, ReadMoment::Check).await.or_log();
 
         let state = &mut *self.watch.state();
         for index in taken {
@@ -321,28 +335,28 @@ impl Recorder {
         }
     }
 
-    fn set_history(&self, state: &mut State, index: WorkloadId, history: History) {
+    fn set_history(&self, state: &mut WatchState, index: WorkloadId, history: WorkloadHistory) {
         if state.pods.workloads[index].history == history {
             return;
         }
         state.pods.workloads[index].history.clone_from(&history);
         let history = BTreeMap::from([(state.pods.name(index).to_string(), history)]);
-        self.watch.record(state, Noted { history, ..Noted::default() });
+        self.watch.record(state, NewWorkloadNotes { history, ..NewWorkloadNotes::default() });
     }
 
     /// Reads the crash loops that an earlier run has caused, if they can matter. A downgrade may be their repair.
-    pub(crate) async fn read_unresolved(&self) -> Result<Unresolved> {
+    pub(crate) async fn read_unresolved(&self) -> Result<UnresolvedCrashLoops> {
         if !self.sees_flapping() || self.watch.plan.steps.iter().any(Step::may_downgrade) {
-            return Ok(Unresolved::default());
+            return Ok(UnresolvedCrashLoops::default());
         }
 
         let now = self.watch.wall().as_secs();
         match if_available(RECORD.read(&self.watch.kube).await)? {
-            Some(Content::Valid(record)) if record.until > now => return Ok(record),
-            Some(Content::Unparsable(record)) => self.watch.state().warn(record.warning()),
-            Some(Content::Valid(_) | Content::Absent) | None => {}
+            Some(RecordContent::Valid(record)) if record.until > now => return Ok(record),
+            Some(RecordContent::Unparsable(record)) => self.watch.state().warn(record.warning()),
+            Some(RecordContent::Valid(_) | RecordContent::Absent) | None => {}
         }
-        Ok(Unresolved::default())
+        Ok(UnresolvedCrashLoops::default())
     }
 
     /// Returns whether any pod is in a crash loop.
@@ -355,9 +369,9 @@ impl Recorder {
 
 /// Notes whether the run has taken a workload down. Any pod of a StatefulSet or an operator can be the only one that accepts
 /// writes. `was_taken` says that an earlier process has evicted its pods.
-fn follow_outage(state: &mut State, index: WorkloadId, was_taken: bool, now: Duration) {
+fn follow_outage(state: &mut WatchState, index: WorkloadId, was_taken: bool, now: Duration) {
     let workload = &state.pods.workloads[index];
-    let had = if workload.role == Fate::Moves { state.count(index).ready } else { 0 };
+    let had = if workload.role == DrainRole::Moves { state.count(index).ready } else { 0 };
     let needed = if has_equal_pods(parts(state.pods.name(index)).1) { had.min(1) } else { had };
     // Pods that fail for another reason would prolong the outage for ever.
     let needed = if workload.ready < needed { without_unrelated(state, index, needed, now) } else { needed };
@@ -365,30 +379,31 @@ fn follow_outage(state: &mut State, index: WorkloadId, was_taken: bool, now: Dur
     let is_down = workload.ready < needed && (is_taken || workload.living + workload.ending > 0);
 
     // A playbook can also restart a node without a drain.
-    let is_restarted =
-        |pod: &Pod| state.pods.node_of(pod).is_some_and(|node| state.notes.changes.changing.contains(node));
+    let is_restarted = |pod: &CachedPod| {
+        state.pods.node_of(pod).is_some_and(|node| state.notes.changes.changing.contains(node))
+    };
     let is_taken = is_down && (is_taken || state.pods.unready(index).any(is_restarted));
     state.outages.note(index, is_down, is_taken, now);
 }
 
 /// Returns whether a pod came to its node after the change, so that it cannot have restarted with the node.
-fn is_moved(state: &State, pod: &Pod) -> bool {
+fn is_moved(state: &WatchState, pod: &CachedPod) -> bool {
     state.notes.changes.drained.contains(state.pods.name(pod.workload)) && state.is_on_changed_node(pod)
 }
 
 /// Returns whether a workload has a history. Jobs may fail, and the control plane has its own checks.
-fn is_followed(state: &State, index: WorkloadId) -> bool {
-    state.pods.workloads[index].role != Fate::Ends && parts(state.pods.name(index)).1 != "Pod"
+fn is_followed(state: &WatchState, index: WorkloadId) -> bool {
+    state.pods.workloads[index].role != DrainRole::Ends && parts(state.pods.name(index)).1 != "Pod"
 }
 
 /// Returns whether a pod has a revision that its workload lacked before the run. Older versions did not record those.
-fn is_new_revision(state: &State, pod: &Pod) -> Option<bool> {
+fn is_new_revision(state: &WatchState, pod: &CachedPod) -> Option<bool> {
     let revision = &state.pods.workloads[pod.workload].revisions[pod.revision?];
     let all = Some(&state.notes.revisions).filter(|all| !all.is_empty())?;
     Some(all.get(state.pods.name(pod.workload)).is_none_or(|known| !known.contains(revision)))
 }
 
-fn add_rollout(state: &State, history: &mut History, pod: &Pod) {
+fn add_rollout(state: &WatchState, history: &mut WorkloadHistory, pod: &CachedPod) {
     let (workload, name) = (&state.pods.workloads[pod.workload], state.pods.name(pod.workload));
     let Some(revision) = pod.revision.map(|revision| &workload.revisions[revision]) else { return };
     let is_new =
@@ -409,7 +424,12 @@ fn survived(exit: &ContainerExit, ChangeTime { began, ended }: ChangeTime) -> Op
     (exit.uptime > seconds && exit.at.abs_diff(ended) <= LONGEST_UPTIME).then_some(seconds)
 }
 
-fn note_exit<'h>(history: &'h mut History, pod: &Pod, exit: &ContainerExit, node: &str) -> &'h mut Crashes {
+fn note_exit<'h>(
+    history: &'h mut WorkloadHistory,
+    pod: &CachedPod,
+    exit: &ContainerExit,
+    node: &str,
+) -> &'h mut PodCrashes {
     let crashes = history.crashes.entry(pod.name.to_string()).or_default();
     // A StatefulSet reuses the name for a new pod.
     if crashes.node != node || exit.uptime > LONGEST_LOOP / 2 {

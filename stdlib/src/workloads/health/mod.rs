@@ -27,14 +27,14 @@ mod watch_after_crash;
 use std::fmt;
 
 use engine::workload_history::UnrelatedCause;
-use engine::workloads::Count;
+use engine::workloads::ReplicaCount;
 
 /// The known facts about a workload. A caller leaves out the excuses that it does not grant.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Evidence {
+pub(crate) struct WorkloadEvidence {
     /// Its size before the run.
-    pub(crate) before: Count,
-    pub(crate) now: Count,
+    pub(crate) before: ReplicaCount,
+    pub(crate) now: ReplicaCount,
     pub(crate) is_exempt: bool,
     /// A node with `health=warn` from which its pods were evicted.
     pub(crate) unawaited_on: Option<String>,
@@ -42,7 +42,7 @@ pub(crate) struct Evidence {
     pub(crate) accepted: Option<u32>,
     /// Its pods that have a negative priority and find no node.
     pub(crate) displaced: u32,
-    pub(crate) unrelated: Option<Unrelated>,
+    pub(crate) unrelated: Option<UnrelatedPods>,
     /// Its pods that the excluded nodes account for.
     pub(crate) excluded: u32,
     /// Its pods for which another step waits.
@@ -51,12 +51,12 @@ pub(crate) struct Evidence {
     pub(crate) on_absent_nodes: u32,
     /// Whether its pod template has changed. Only checkpoints grant this, because the run's own rollouts have their own waits.
     pub(crate) has_new_template: bool,
-    pub(crate) stability: Stability,
+    pub(crate) stability: WorkloadStability,
 }
 
 /// The pods that a workload lacks through no fault of the run.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Unrelated {
+pub(crate) struct UnrelatedPods {
     pub(crate) cause: UnrelatedCause,
     pub(crate) pods: u32,
     /// The number of its other pods.
@@ -65,7 +65,7 @@ pub(crate) struct Unrelated {
 
 /// Whether the run's changes make a workload crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Stability {
+pub(crate) enum WorkloadStability {
     #[default]
     Stable,
     /// A pod crashes, but waiting will not show whether the run is the cause.
@@ -75,12 +75,12 @@ pub(crate) enum Stability {
     Repeating,
 }
 
-/// The verdict on a workload.
+/// The health of a workload.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Health {
+pub(crate) enum WorkloadHealth {
     Healthy,
     /// It lacks pods, but kup does not wait for them.
-    Excused(Excuse),
+    Excused(MissingPodExcuse),
     Degraded,
     /// It has its pods, but one of them may crash again.
     Suspect,
@@ -90,7 +90,7 @@ pub(crate) enum Health {
 
 /// Why kup does not wait for missing pods.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Excuse {
+pub(crate) enum MissingPodExcuse {
     Exempt,
     OnlyWarns(String),
     NewTemplate,
@@ -102,60 +102,66 @@ pub(crate) enum Excuse {
     AwaitedElsewhere,
 }
 
-pub(crate) fn judge(evidence: &Evidence) -> Health {
+pub(crate) fn judge(evidence: &WorkloadEvidence) -> WorkloadHealth {
     let is_waived = evidence.is_exempt || evidence.unawaited_on.is_some() || evidence.accepted.is_some();
-    let stability = if is_waived { Stability::Stable } else { evidence.stability };
+    let stability = if is_waived { WorkloadStability::Stable } else { evidence.stability };
 
     match (stability, judge_numbers(evidence)) {
-        (Stability::Repeating, _) => Health::Crashing,
-        (Stability::Unproven, Health::Healthy | Health::Excused(_)) => Health::Suspect,
-        (Stability::Unproven | Stability::Undecided | Stability::Stable, health) => health,
+        (WorkloadStability::Repeating, _) => WorkloadHealth::Crashing,
+        (WorkloadStability::Unproven, WorkloadHealth::Healthy | WorkloadHealth::Excused(_)) => {
+            WorkloadHealth::Suspect
+        }
+        (WorkloadStability::Unproven | WorkloadStability::Undecided | WorkloadStability::Stable, health) => {
+            health
+        }
     }
 }
 
-fn judge_numbers(evidence: &Evidence) -> Health {
-    let Count { ready, wanted, .. } = evidence.now;
+fn judge_numbers(evidence: &WorkloadEvidence) -> WorkloadHealth {
+    let ReplicaCount { ready, wanted, .. } = evidence.now;
     let mut needed = evidence.had();
     if ready >= needed {
-        return Health::Healthy;
+        return WorkloadHealth::Healthy;
     }
 
     if evidence.is_exempt {
-        return Health::Excused(Excuse::Exempt);
+        return WorkloadHealth::Excused(MissingPodExcuse::Exempt);
     }
     if let Some(node) = &evidence.unawaited_on {
-        return Health::Excused(Excuse::OnlyWarns(node.clone()));
+        return WorkloadHealth::Excused(MissingPodExcuse::OnlyWarns(node.clone()));
     }
     if evidence.has_new_template {
-        return Health::Excused(Excuse::NewTemplate);
+        return WorkloadHealth::Excused(MissingPodExcuse::NewTemplate);
     }
 
     // These can mean the same pods, so they do not add up.
-    let mut limits = vec![(Excuse::Displaced, wanted.saturating_sub(evidence.displaced))];
-    limits.extend(evidence.accepted.map(|accepted| (Excuse::Accepted, accepted)));
-    limits.extend(evidence.unrelated.map(|found| (Excuse::Unrelated(found.cause), found.lower(needed))));
+    let mut limits = vec![(MissingPodExcuse::Displaced, wanted.saturating_sub(evidence.displaced))];
+    limits.extend(evidence.accepted.map(|accepted| (MissingPodExcuse::Accepted, accepted)));
+    limits.extend(
+        evidence.unrelated.map(|found| (MissingPodExcuse::Unrelated(found.cause), found.lower(needed))),
+    );
     for (excuse, limit) in limits {
         needed = needed.min(limit);
         if ready >= needed {
-            return Health::Excused(excuse);
+            return WorkloadHealth::Excused(excuse);
         }
     }
 
     if ready + evidence.excluded >= needed {
-        Health::Excused(Excuse::Excluded)
+        WorkloadHealth::Excused(MissingPodExcuse::Excluded)
     } else if ready + evidence.on_absent_nodes >= needed {
-        Health::Excused(Excuse::AbsentNodes)
+        WorkloadHealth::Excused(MissingPodExcuse::AbsentNodes)
     } else if ready + evidence.excluded + evidence.awaited_elsewhere >= needed {
-        Health::Excused(Excuse::AwaitedElsewhere)
+        WorkloadHealth::Excused(MissingPodExcuse::AwaitedElsewhere)
     } else {
-        Health::Degraded
+        WorkloadHealth::Degraded
     }
 }
 
-impl Evidence {
+impl WorkloadEvidence {
     /// Returns whether the workload lacks pods without an excuse, whether or not it also crashes.
     pub(crate) fn is_degraded(&self) -> bool {
-        judge_numbers(self) == Health::Degraded
+        judge_numbers(self) == WorkloadHealth::Degraded
     }
 
     /// Returns how many ready pods it had, without those that were scaled away.
@@ -164,25 +170,25 @@ impl Evidence {
     }
 }
 
-impl Unrelated {
+impl UnrelatedPods {
     /// Returns how many of the `needed` pods remain. The extra pods of a rollout must not excuse any other pod.
     pub(crate) fn lower(self, needed: u32) -> u32 {
         needed.min(self.others.max(needed.saturating_sub(self.pods)))
     }
 }
 
-impl fmt::Display for Excuse {
+impl fmt::Display for MissingPodExcuse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Excuse::Exempt => "it is exempt by annotation",
-            Excuse::OnlyWarns(node) => return write!(f, "`health` is `warn` on {node}"),
-            Excuse::NewTemplate => "it is rolling out",
-            Excuse::Displaced => "its other pods have a negative priority and are unschedulable",
-            Excuse::Accepted => "this was accepted",
-            Excuse::Unrelated(cause) => cause.text(),
-            Excuse::Excluded => "its other pods belong to excluded nodes",
-            Excuse::AbsentNodes => "its other pods belong to unavailable nodes",
-            Excuse::AwaitedElsewhere => "another step is waiting for it",
+            MissingPodExcuse::Exempt => "it is exempt by annotation",
+            MissingPodExcuse::OnlyWarns(node) => return write!(f, "`health` is `warn` on {node}"),
+            MissingPodExcuse::NewTemplate => "it is rolling out",
+            MissingPodExcuse::Displaced => "its other pods have a negative priority and are unschedulable",
+            MissingPodExcuse::Accepted => "this was accepted",
+            MissingPodExcuse::Unrelated(cause) => cause.text(),
+            MissingPodExcuse::Excluded => "its other pods belong to excluded nodes",
+            MissingPodExcuse::AbsentNodes => "its other pods belong to unavailable nodes",
+            MissingPodExcuse::AwaitedElsewhere => "another step is waiting for it",
         })
     }
 }
@@ -191,24 +197,31 @@ impl fmt::Display for Excuse {
 mod tests {
     use super::*;
 
-    fn of_four(ready: u32) -> Evidence {
-        let before = Count { ready: 4, wanted: 4, may_stop: false };
-        Evidence { before, now: Count { ready, ..before }, ..Evidence::default() }
+    fn of_four(ready: u32) -> WorkloadEvidence {
+        let before = ReplicaCount { ready: 4, wanted: 4, may_stop: false };
+        WorkloadEvidence { before, now: ReplicaCount { ready, ..before }, ..WorkloadEvidence::default() }
     }
 
     #[test]
     fn the_surge_pods_of_a_broken_rollout_excuse_no_old_pod() {
-        let unrelated = Some(Unrelated { cause: UnrelatedCause::Rollout, pods: 2, others: 3 });
-        let excused = Health::Excused(Excuse::Unrelated(UnrelatedCause::Rollout));
-        assert_eq!(judge(&Evidence { unrelated, ..of_four(3) }), excused);
-        assert_eq!(judge(&Evidence { unrelated, ..of_four(2) }), Health::Degraded);
+        let unrelated = Some(UnrelatedPods { cause: UnrelatedCause::Rollout, pods: 2, others: 3 });
+        let excused = WorkloadHealth::Excused(MissingPodExcuse::Unrelated(UnrelatedCause::Rollout));
+        assert_eq!(judge(&WorkloadEvidence { unrelated, ..of_four(3) }), excused);
+        assert_eq!(judge(&WorkloadEvidence { unrelated, ..of_four(2) }), WorkloadHealth::Degraded);
     }
 
     #[test]
     fn only_a_user_can_excuse_repeated_crashes() {
-        let crashing = Evidence { stability: Stability::Repeating, has_new_template: true, ..of_four(4) };
-        assert_eq!(judge(&crashing), Health::Crashing);
-        assert_eq!(judge(&Evidence { accepted: Some(4), ..crashing.clone() }), Health::Healthy);
-        assert_eq!(judge(&Evidence { is_exempt: true, ..crashing }), Health::Healthy);
+        let crashing = WorkloadEvidence {
+            stability: WorkloadStability::Repeating,
+            has_new_template: true,
+            ..of_four(4)
+        };
+        assert_eq!(judge(&crashing), WorkloadHealth::Crashing);
+        assert_eq!(
+            judge(&WorkloadEvidence { accepted: Some(4), ..crashing.clone() }),
+            WorkloadHealth::Healthy
+        );
+        assert_eq!(judge(&WorkloadEvidence { is_exempt: true, ..crashing }), WorkloadHealth::Healthy);
     }
 }

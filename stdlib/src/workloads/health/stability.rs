@@ -9,36 +9,40 @@
 
 use std::time::Duration;
 
-use engine::workload_history::{Crashes, UnrelatedCause};
+use engine::workload_history::{PodCrashes, UnrelatedCause};
 
-use super::Stability;
+use super::WorkloadStability;
 use super::attribution::{is_in_rollout, revision_uptime};
 use super::habits::is_habit;
 use super::watch_after_crash::{hold, suspicious_uptime};
-use crate::workloads::watch::pod_cache::{Pod, WorkloadId};
-use crate::workloads::watch::state::State;
+use crate::workloads::watch::pod_cache::{CachedPod, WorkloadId};
+use crate::workloads::watch::state::WatchState;
 
 /// For how many seconds kup waits while a workload crashes on changed and unchanged nodes alike.
 const PATIENCE: i64 = 10 * 60;
 
-pub(super) fn stability(state: &State, index: WorkloadId, now: Duration) -> Stability {
+pub(super) fn stability(state: &WatchState, index: WorkloadId, now: Duration) -> WorkloadStability {
     let all = state.pods.workloads[index].history.crashes.iter();
     all.map(|(name, crashes)| judge_pod(state, index, name, crashes, now)).max().unwrap_or_default()
 }
 
 /// Returns the crashed pod that weighs most against a workload.
-pub(super) fn worst_crash(state: &State, index: WorkloadId, now: Duration) -> Option<(&String, &Crashes)> {
+pub(super) fn worst_crash(
+    state: &WatchState,
+    index: WorkloadId,
+    now: Duration,
+) -> Option<(&String, &PodCrashes)> {
     let all = state.pods.workloads[index].history.crashes.iter();
     all.max_by_key(|(name, one)| (judge_pod(state, index, name, one, now), one.on_changed_node, one.at))
 }
 
 pub(super) fn judge_pod(
-    state: &State,
+    state: &WatchState,
     index: WorkloadId,
     name: &str,
-    crashes: &Crashes,
+    crashes: &PodCrashes,
     now: Duration,
-) -> Stability {
+) -> WorkloadStability {
     let workload = &state.pods.workloads[index];
     let history = &workload.history;
     let is_affected = crashes.on_changed_node || crashes.in_outage || state.notes.changes.has_new_server;
@@ -46,21 +50,21 @@ pub(super) fn judge_pod(
         || state.notes.excluded_nodes.contains(&crashes.node)
         || !is_open(state, index, name, crashes, now)
     {
-        return Stability::Stable;
+        return WorkloadStability::Stable;
     }
 
     // A new revision has no "before", so only another one of its pods can show that it works.
     if crashes.in_rollout && history.rollout.is_some() && revision_uptime(state, index, now) < hold(crashes) {
         let fails_anywhere =
             history.crashes.values().any(|one| one.in_rollout && one.count > 0 && !one.on_changed_node);
-        let is_witness = |pod: &Pod| {
+        let is_witness = |pod: &CachedPod| {
             let has_crashed = history.crashes.get(&*pod.name).is_some_and(|own| own.count > 0);
             pod.revision == workload.rolling_revision() && *pod.name != *name && pod.can_run() && !has_crashed
         };
         return match (fails_anywhere || !crashes.on_changed_node, state.pods.of(index).any(is_witness)) {
-            (true, _) => Stability::Stable,
-            (false, true) if crashes.count <= 2 => Stability::Unproven,
-            (false, _) => Stability::Undecided,
+            (true, _) => WorkloadStability::Stable,
+            (false, true) if crashes.count <= 2 => WorkloadStability::Unproven,
+            (false, _) => WorkloadStability::Undecided,
         };
     }
 
@@ -70,16 +74,16 @@ pub(super) fn judge_pod(
         let is_ours = match crashes_elsewhere(state, index, crashes, now) {
             0 => true,
             2.. if has_waited && !history.crashes.values().any(|one| one.in_outage) => {
-                return Stability::Undecided;
+                return WorkloadStability::Undecided;
             }
             2.. => has_waited,
             1 => false,
         };
         // After a resume, the user may have fixed the cause. So only a new crash stops the run again.
         return if is_ours && workload.has_crashed_again {
-            Stability::Repeating
+            WorkloadStability::Repeating
         } else {
-            Stability::Unproven
+            WorkloadStability::Unproven
         };
     }
 
@@ -90,16 +94,16 @@ pub(super) fn judge_pod(
         && crashes.count == 0
         && crashes.uptime > suspicious_uptime(history);
     if (crashes.on_changed_node || has_restarted) && !is_explained {
-        Stability::Unproven
+        WorkloadStability::Unproven
     } else {
-        Stability::Stable
+        WorkloadStability::Stable
     }
 }
 
 /// Returns whether a crashed pod has yet to stay up, or to reach its usual end.
-fn is_open(state: &State, index: WorkloadId, name: &str, crashes: &Crashes, now: Duration) -> bool {
+fn is_open(state: &WatchState, index: WorkloadId, name: &str, crashes: &PodCrashes, now: Duration) -> bool {
     let history = &state.pods.workloads[index].history;
-    let has_stayed_up = |pod: &&Pod| {
+    let has_stayed_up = |pod: &&CachedPod| {
         // A pod that never becomes Ready again is simply missing.
         let later = pod.exit.as_ref().filter(|exit| exit.at > crashes.at);
         pod.is_steady(hold(crashes), now)
@@ -110,7 +114,7 @@ fn is_open(state: &State, index: WorkloadId, name: &str, crashes: &Crashes, now:
     let mut witnesses = Vec::from_iter(state.pods.of(index).filter(|pod| &*pod.name == name));
     if witnesses.is_empty() && crashes.count > 0 && history.flapping.is_empty() {
         // The pods of a new revision that fail are judged on their own.
-        let can_show = |pod: &&Pod| !is_in_rollout(state, pod) || (pod.exit.is_none() && pod.can_run());
+        let can_show = |pod: &&CachedPod| !is_in_rollout(state, pod) || (pod.exit.is_none() && pod.can_run());
         witnesses.extend(state.pods.of(index).filter(|pod| state.is_on_changed_node(pod)).filter(can_show));
         if let Some(successor) = witnesses.iter().find(|pod| state.pods.node_of(pod) == Some(&crashes.node)) {
             witnesses = vec![successor];
@@ -120,7 +124,7 @@ fn is_open(state: &State, index: WorkloadId, name: &str, crashes: &Crashes, now:
 }
 
 /// Returns how often at least half of the pods on unchanged nodes have crashed, unless they have outlived two of these crashes.
-fn crashes_elsewhere(state: &State, index: WorkloadId, crashes: &Crashes, now: Duration) -> u32 {
+fn crashes_elsewhere(state: &WatchState, index: WorkloadId, crashes: &PodCrashes, now: Duration) -> u32 {
     if state.notes.changes.has_new_server {
         return 0;
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use engine::workload_history::{Crashes, History, UnrelatedCause};
+use engine::workload_history::{PodCrashes, UnrelatedCause, WorkloadHistory};
 
 /// The usual bounds of the time that a pod must stay up after a crash.
 const SHORTEST_HOLD: Duration = Duration::from_secs(60);
@@ -21,11 +21,11 @@ pub(super) fn hold_after(seconds: u64) -> Duration {
     }
 }
 
-pub(super) fn hold(crashes: &Crashes) -> Duration {
+pub(super) fn hold(crashes: &PodCrashes) -> Duration {
     hold_after(crashes.survived.unwrap_or(crashes.uptime))
 }
 
 /// Returns the longest uptime after which a client's exit in an outage can also be a crash loop.
-pub(super) fn suspicious_uptime(history: &History) -> u64 {
+pub(super) fn suspicious_uptime(history: &WorkloadHistory) -> u64 {
     if history.unrelated == Some(UnrelatedCause::ApiOutage) { SHORTEST_HOLD } else { USUAL_HOLD }.as_secs()
 }

@@ -7,19 +7,20 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::plan::{Step, StepId};
 use engine::problem::{Failure, RootCause};
-use engine::workloads::{Noted, Traffic, returned_node};
+use engine::workloads::{NewWorkloadNotes, TrafficState, returned_node};
 use runtime::action::Context;
 use runtime::step_warnings::warn_in_step;
 use serde_json::Value as Json;
 
 use self::services::{
-    Backends, Balancers, Others, group_that_needs, is_leaving, read_balancers, serving_groups,
+    BackendNodes, LoadBalancerServices, OtherBackends, group_that_needs, is_leaving, read_balancers,
+    serving_groups,
 };
-use super::wait::obstacle::Obstacle;
-use super::watch::{Watch, lock};
+use super::wait::obstacle::WaitObstacle;
+use super::watch::{WorkloadWatch, lock};
 use crate::api::{self, LiveNode, NO_TRAFFIC};
 use crate::finding::NOT_RECOVERED;
 use crate::scheduling::{balancers, node_marks};
@@ -30,19 +31,19 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Takes drained nodes out of the load balancers of Services.
 pub(crate) struct LoadBalancers {
-    watch: Arc<Watch>,
-    services: OnceLock<Balancers>,
+    watch: Arc<WorkloadWatch>,
+    services: OnceLock<LoadBalancerServices>,
     /// The wall time at which a node left the load balancers late, until its drain has seen this.
     excluded_at: Mutex<HashMap<String, Duration>>,
 }
 
 impl LoadBalancers {
-    pub(crate) fn new(watch: Arc<Watch>) -> LoadBalancers {
+    pub(crate) fn new(watch: Arc<WorkloadWatch>) -> LoadBalancers {
         LoadBalancers { watch, services: OnceLock::new(), excluded_at: Mutex::default() }
     }
 
     /// Returns the Services, which kup reads only once. The caller holds the lock for reads.
-    pub(crate) async fn services(&self) -> Result<&Balancers> {
+    pub(crate) async fn services(&self) -> Result<&LoadBalancerServices> {
         if let Some(known) = self.services.get() {
             return Ok(known);
         }
@@ -61,29 +62,30 @@ impl LoadBalancers {
     pub(crate) async fn before_cordon(
         &self,
         node: &LiveNode,
-        all: &Balancers,
+        all: &LoadBalancerServices,
         may_exclude: bool,
-    ) -> Result<Option<Traffic>> {
+    ) -> Result<Option<TrafficState>> {
         if may_exclude && all.is_forbidden {
             let text = "kup is not allowed to list Services, so it does not remove nodes from load balancers";
             self.watch.state().warn(text.to_string());
         }
         // kubeadm labels control plane nodes permanently.
         if node.has_marks.contains(&NO_TRAFFIC) {
-            return Ok(node_marks::own(node).any(|key| key == NO_TRAFFIC).then_some(Traffic::Excluded));
+            return Ok(node_marks::own(node).any(|key| key == NO_TRAFFIC).then_some(TrafficState::Excluded));
         }
         if all.services.is_empty() {
             return Ok(None);
         }
         if !may_exclude {
-            return Ok(Some(Traffic::Unmanaged));
+            return Ok(Some(TrafficState::Unmanaged));
         }
 
         let Some(groups) = serving_groups(&self.watch, all).await? else {
-            return Ok(Some(Traffic::Unmanaged));
+            return Ok(Some(TrafficState::Unmanaged));
         };
-        let service = group_that_needs(&self.watch, &node.name, &groups, &mut Others::staying()).await?;
-        Ok(Some(service.map_or(Traffic::Excluded, Traffic::NeededBy)))
+        let service =
+            group_that_needs(&self.watch, &node.name, &groups, &mut OtherBackends::staying()).await?;
+        Ok(Some(service.map_or(TrafficState::Excluded, TrafficState::NeededBy)))
     }
 
     /// Decides again about a node that a Service has needed. Returns when it left the load balancers, if that was since the last call.
@@ -104,7 +106,7 @@ impl LoadBalancers {
         cx: &Context,
         node: &str,
         drain: StepId,
-    ) -> Result<Option<Obstacle>> {
+    ) -> Result<Option<WaitObstacle>> {
         let Some(other) = self.node_to_await(node) else { return Ok(None) };
         if cx.repairs_node
             || self.watch.settings.only_warns_at(node)
@@ -120,7 +122,7 @@ impl LoadBalancers {
         }
         let reason =
             format!("the LoadBalancer Service {service} needs {node} while {other} is out of service");
-        Ok(Some(Obstacle::other(&place, reason)))
+        Ok(Some(WaitObstacle::other(&place, reason)))
     }
 
     /// Returns a drained node that will return to the load balancers, unless the drain of `node` has begun.
@@ -131,7 +133,7 @@ impl LoadBalancers {
         }
         for (other, note) in &state.notes.nodes {
             let returns =
-                state.notes.traffic.get(other).is_some_and(|traffic| *traffic != Traffic::Unmanaged);
+                state.notes.traffic.get(other).is_some_and(|traffic| *traffic != TrafficState::Unmanaged);
             if returns && (!note.is_back || state.waits.contains_key(other)) {
                 return Some(other.clone());
             }
@@ -144,21 +146,22 @@ impl LoadBalancers {
         let plan = &self.watch.plan;
         let mut lane =
             plan.ids().skip(drain.0 as usize).take_while(|id| plan.nodes_of(*id).any(|own| own == node));
-        lane.any(|id| plan.step(id).changes() && Name::Kernel.is_in(&plan.step(id).ensures))
+        lane.any(|id| plan.step(id).changes() && ClaimName::Kernel.is_in(&plan.step(id).ensures))
             && lane.any(|id| returned_node(plan, id) == Some(node))
     }
 
     /// Returns a Service that only some nodes can serve, if this node is the last of them.
     async fn served_only_by(&self, node: &str) -> Result<Option<String>> {
         let mut groups = self.current_groups().await?.unwrap_or_default();
-        groups.retain(Backends::is_limited);
-        group_that_needs(&self.watch, node, &groups, &mut Others::staying()).await
+        groups.retain(BackendNodes::is_limited);
+        group_that_needs(&self.watch, node, &groups, &mut OtherBackends::staying()).await
     }
 
     /// Warns if the reboot of an empty node will take a Service down, as with the last pod of an ingress DaemonSet. Fails if the run
     /// has excluded nodes, which the user may have counted on.
     pub(crate) async fn check_last_serving_node(&self, cx: &Context, node: &str) -> Result<()> {
-        let reboots = |step: &Step| step.changes() && Name::Kernel.subject_in(&step.ensures) == Some(node);
+        let reboots =
+            |step: &Step| step.changes() && ClaimName::Kernel.subject_in(&step.ensures) == Some(node);
         if self.needed_by(node).is_none() || !self.watch.plan.steps.iter().any(reboots) {
             return Ok(());
         }
@@ -203,7 +206,7 @@ impl LoadBalancers {
 
         let _lock = self.watch.decisions.lock().await;
         let Some(groups) = self.current_groups().await? else { return Ok(()) };
-        let mut others = Others::serving();
+        let mut others = OtherBackends::serving();
         for node in &nodes {
             if let Some(service) = self.needed_by(node) {
                 // A DaemonSet pod is down while its node reboots, and must receive traffic as soon as it is back.
@@ -214,7 +217,7 @@ impl LoadBalancers {
                 && node_marks::return_to_balancers(&self.watch.kube, node).await?
             {
                 // One node may be enough, so the others wait for the next pass.
-                self.record_traffic(node, Traffic::NeededBy(service));
+                self.record_traffic(node, TrafficState::NeededBy(service));
                 break;
             }
         }
@@ -222,12 +225,14 @@ impl LoadBalancers {
     }
 
     /// Labels a node unless a Service needs it. The caller holds the lock for decisions.
-    async fn exclude_if_spare(&self, node: &str, groups: &[Backends]) -> Result<()> {
+    async fn exclude_if_spare(&self, node: &str, groups: &[BackendNodes]) -> Result<()> {
         if is_leaving(&self.watch, node) {
             return Ok(());
         }
-        if let Some(service) = group_that_needs(&self.watch, node, groups, &mut Others::staying()).await? {
-            self.record_traffic(node, Traffic::NeededBy(service));
+        if let Some(service) =
+            group_that_needs(&self.watch, node, groups, &mut OtherBackends::staying()).await?
+        {
+            self.record_traffic(node, TrafficState::NeededBy(service));
             return Ok(());
         }
 
@@ -236,12 +241,12 @@ impl LoadBalancers {
         let label = BTreeSet::from([NO_TRAFFIC.to_string()]);
         if live.has_marks.contains(&NO_TRAFFIC) || node_marks::add(&self.watch.kube, node, &label).await? {
             lock(&self.excluded_at).insert(node.to_string(), self.watch.wall());
-            self.record_traffic(node, Traffic::Excluded);
+            self.record_traffic(node, TrafficState::Excluded);
         }
         Ok(())
     }
 
-    async fn current_groups(&self) -> Result<Option<Vec<Backends>>> {
+    async fn current_groups(&self) -> Result<Option<Vec<BackendNodes>>> {
         let _lock = self.watch.reads.lock().await;
         serving_groups(&self.watch, self.services().await?).await
     }
@@ -249,14 +254,18 @@ impl LoadBalancers {
     /// Returns the Service for which a drained node is still in the load balancers.
     fn needed_by(&self, node: &str) -> Option<String> {
         let state = self.watch.state();
-        let Traffic::NeededBy(service) = state.notes.traffic.get(node)? else { return None };
+        let TrafficState::NeededBy(service) = state.notes.traffic.get(node)? else { return None };
         if state.notes.nodes.get(node)?.is_back { None } else { Some(service.clone()) }
     }
 
-    fn record_traffic(&self, node: &str, traffic: Traffic) {
+    fn record_traffic(&self, node: &str, traffic: TrafficState) {
         let mut state = self.watch.state();
         if state.notes.traffic.get(node) != Some(&traffic) {
-            let noted = Noted { node: node.to_string(), traffic: Some(traffic), ..Noted::default() };
+            let noted = NewWorkloadNotes {
+                node: node.to_string(),
+                traffic: Some(traffic),
+                ..NewWorkloadNotes::default()
+            };
             self.watch.record(&mut state, noted);
         }
     }

@@ -10,7 +10,7 @@ use serde_json::Value as Json;
 use crate::api::{self, LiveNode, NO_TRAFFIC};
 use crate::scheduling::{balancers, selects};
 use crate::verb::Result;
-use crate::workloads::watch::Watch;
+use crate::workloads::watch::WorkloadWatch;
 
 /// The objects that can limit the nodes from which MetalLB announces an address.
 /// metallb/metallb: speaker/layer2_controller.go, speaker/bgp_controller.go
@@ -21,7 +21,7 @@ const POOL: [&str; 2] = ["metallb.io/ip-allocated-from-pool", "metallb.universe.
 
 /// The Services of the type LoadBalancer.
 #[derive(Default)]
-pub(crate) struct Balancers {
+pub(crate) struct LoadBalancerServices {
     /// Whether kup lacks the permission to list them.
     pub(crate) is_forbidden: bool,
     pub(crate) services: Vec<Json>,
@@ -30,7 +30,7 @@ pub(crate) struct Balancers {
 }
 
 /// The nodes that can get the traffic of a Service. One of them must stay in its load balancer.
-pub(crate) struct Backends {
+pub(crate) struct BackendNodes {
     service: String,
     /// `None` stands for all nodes.
     nodes: Option<BTreeSet<String>>,
@@ -38,7 +38,7 @@ pub(crate) struct Backends {
     is_down: bool,
 }
 
-impl Backends {
+impl BackendNodes {
     pub(crate) fn is_outage_of(&self, service: &str) -> bool {
         self.is_down && self.service == service
     }
@@ -54,21 +54,21 @@ impl Backends {
 }
 
 /// Which other nodes count, and what the API has said about them.
-pub(crate) struct Others {
+pub(crate) struct OtherBackends {
     /// Whether a node counts during its own drain.
     counts_drained: bool,
     gets_traffic: HashMap<String, bool>,
 }
 
-impl Others {
+impl OtherBackends {
     /// Counts only the nodes that no lane works on.
-    pub(crate) fn staying() -> Others {
-        Others { counts_drained: false, gets_traffic: HashMap::new() }
+    pub(crate) fn staying() -> OtherBackends {
+        OtherBackends { counts_drained: false, gets_traffic: HashMap::new() }
     }
 
     /// Counts each node that gets traffic now.
-    pub(crate) fn serving() -> Others {
-        Others { counts_drained: true, gets_traffic: HashMap::new() }
+    pub(crate) fn serving() -> OtherBackends {
+        OtherBackends { counts_drained: true, gets_traffic: HashMap::new() }
     }
 
     /// MetalLB ignores cordons, but skips a node with the label or with `NetworkUnavailable`. Cloud load balancers skip one that
@@ -94,12 +94,12 @@ fn may_advertise(advertisement: &Json, service: &Json) -> bool {
     }
 }
 
-pub(crate) async fn read_balancers(watch: &Watch) -> Result<Balancers> {
+pub(crate) async fn read_balancers(watch: &WorkloadWatch) -> Result<LoadBalancerServices> {
     let Some(services) = balancers::all(&watch.kube).await? else {
-        return Ok(Balancers { is_forbidden: true, ..Balancers::default() });
+        return Ok(LoadBalancerServices { is_forbidden: true, ..LoadBalancerServices::default() });
     };
     if services.is_empty() {
-        return Ok(Balancers::default());
+        return Ok(LoadBalancerServices::default());
     }
 
     let mut advertisements = Vec::new();
@@ -107,16 +107,19 @@ pub(crate) async fn read_balancers(watch: &Watch) -> Result<Balancers> {
         let path = format!("/apis/metallb.io/v1beta1/{resource}");
         let what = "list the MetalLB advertisements";
         let Some(found) = api::objects(what, &watch.kube, &path, ListParams::default()).await? else {
-            return Ok(Balancers { services, ..Balancers::default() });
+            return Ok(LoadBalancerServices { services, ..LoadBalancerServices::default() });
         };
         advertisements.extend(found);
     }
-    Ok(Balancers { services, advertisements: Some(advertisements), is_forbidden: false })
+    Ok(LoadBalancerServices { services, advertisements: Some(advertisements), is_forbidden: false })
 }
 
 /// Returns the groups of all Services, or `None` if kup lacks a right to find them.
 /// A group has the nodes that can take the traffic of a Service.
-pub(crate) async fn serving_groups(watch: &Watch, all: &Balancers) -> Result<Option<Vec<Backends>>> {
+pub(crate) async fn serving_groups(
+    watch: &WorkloadWatch,
+    all: &LoadBalancerServices,
+) -> Result<Option<Vec<BackendNodes>>> {
     let local: Vec<&Json> = all.services.iter().filter(|service| balancers::is_local(service)).collect();
     let Some(mut endpoints) = balancers::endpoint_nodes(&watch.kube, &local).await? else {
         return Ok(None);
@@ -139,7 +142,7 @@ pub(crate) async fn serving_groups(watch: &Watch, all: &Balancers) -> Result<Opt
             nodes = endpoints.remove(&name).filter(|nodes| !nodes.is_empty());
         }
         let is_down = balancers::is_local(service) && nodes.is_none();
-        let group = Backends { service: name, nodes, is_down };
+        let group = BackendNodes { service: name, nodes, is_down };
 
         // Each advertisement can serve another network, so none of them replaces another one.
         for advertisement in all.advertisements.as_deref().unwrap_or_default() {
@@ -147,7 +150,7 @@ pub(crate) async fn serving_groups(watch: &Watch, all: &Balancers) -> Result<Opt
                 && let Some(mut nodes) = advertising_nodes(watch, advertisement)
             {
                 nodes.retain(|node| group.has(node));
-                groups.push(Backends { service: group.service.clone(), nodes: Some(nodes), is_down });
+                groups.push(BackendNodes { service: group.service.clone(), nodes: Some(nodes), is_down });
             }
         }
         groups.push(group);
@@ -156,7 +159,7 @@ pub(crate) async fn serving_groups(watch: &Watch, all: &Balancers) -> Result<Opt
 }
 
 /// Returns the nodes that an advertisement selects, or `None` if it has no limit.
-fn advertising_nodes(watch: &Watch, advertisement: &Json) -> Option<BTreeSet<String>> {
+fn advertising_nodes(watch: &WorkloadWatch, advertisement: &Json) -> Option<BTreeSet<String>> {
     let selectors = Vec::<LabelSelector>::deserialize(&advertisement["spec"]["nodeSelectors"]).ok()?;
     if selectors.is_empty() {
         return None;
@@ -174,10 +177,10 @@ fn advertising_nodes(watch: &Watch, advertisement: &Json) -> Option<BTreeSet<Str
 
 /// Returns the name of a Service that would get no traffic without a node.
 pub(crate) async fn group_that_needs(
-    watch: &Watch,
+    watch: &WorkloadWatch,
     node: &str,
-    groups: &[Backends],
-    others: &mut Others,
+    groups: &[BackendNodes],
+    others: &mut OtherBackends,
 ) -> Result<Option<String>> {
     for group in groups {
         if group.has(node) && !has_other_node(watch, group, node, others).await? {
@@ -188,7 +191,12 @@ pub(crate) async fn group_that_needs(
 }
 
 /// Returns whether a node of the group other than `node` gets traffic. `others` says which nodes count, and keeps the answers.
-async fn has_other_node(watch: &Watch, group: &Backends, node: &str, others: &mut Others) -> Result<bool> {
+async fn has_other_node(
+    watch: &WorkloadWatch,
+    group: &BackendNodes,
+    node: &str,
+    others: &mut OtherBackends,
+) -> Result<bool> {
     for other in watch.session.inventory.nodes.values() {
         let name = &other.name;
         let is_candidate = name != node && !other.outside_cluster && group.has(name);
@@ -216,7 +224,7 @@ async fn has_other_node(watch: &Watch, group: &Backends, node: &str, others: &mu
 }
 
 /// Returns whether this run has decided to take a node out of the load balancers, and has not returned it.
-pub(crate) fn is_leaving(watch: &Watch, node: &str) -> bool {
+pub(crate) fn is_leaving(watch: &WorkloadWatch, node: &str) -> bool {
     watch.state().notes.nodes.get(node).is_some_and(|note| !note.is_back && note.marks.contains(NO_TRAFFIC))
 }
 

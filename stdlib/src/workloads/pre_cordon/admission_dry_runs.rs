@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use dsl::value::Value;
-use engine::claim::Name;
+use engine::claim::ClaimName;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
 use engine::problem::{Finding, Reason, RootCause};
@@ -23,13 +23,13 @@ use crate::checks::{MOST_NAMED, nameless};
 use crate::finding::ADMISSION;
 use crate::host::{Host, rancher};
 use crate::verb::{Result, first_of};
-use crate::workloads::admission::replacement::{self, Sample};
-use crate::workloads::admission::{self, Admission, on_server};
+use crate::workloads::admission::replacement::{self, SamplePod};
+use crate::workloads::admission::{self, AdmissionResult, on_server};
 use crate::workloads::controller::title;
-use crate::workloads::wait::obstacle::Obstacle;
+use crate::workloads::wait::obstacle::WaitObstacle;
 use crate::workloads::watch::pod_cache::{HEAD_START, PodCache};
 use crate::workloads::watch::state::CacheStatus;
-use crate::workloads::watch::{Watch, lock, returns_in_lane};
+use crate::workloads::watch::{WorkloadWatch, lock, returns_in_lane};
 
 /// The time until a failed dry run is repeated.
 const RETRY: Duration = Duration::from_secs(5);
@@ -41,22 +41,22 @@ const PASS_AGE: Duration = Duration::from_secs(60);
 const LIST_WAIT: Duration = Duration::from_secs(60);
 
 /// A test, as its argument of `drain` and its name in `turn_off`.
-type Switch = (fn(DrainArgs) -> bool, &'static str);
+type TestSwitch = (fn(DrainArgs) -> bool, &'static str);
 
-pub(crate) const ADMISSION_TEST: Switch = (|drain| drain.tests_admission, "admission_test");
-pub(crate) const IMAGE_PULL: Switch = (|drain| drain.pulls_images, "image_pull");
+pub(crate) const ADMISSION_TEST: TestSwitch = (|drain| drain.tests_admission, "admission_test");
+pub(crate) const IMAGE_PULL: TestSwitch = (|drain| drain.pulls_images, "image_pull");
 
 /// The last dry run of a workload.
-struct Tested {
-    result: Admission,
+struct LastDryRun {
+    result: AdmissionResult,
     at: Duration,
     /// When the current wait for a better result began.
     since: Duration,
 }
 
-impl Tested {
+impl LastDryRun {
     fn has_failed(&self) -> bool {
-        matches!(self.result, Admission::Refused(_) | Admission::Unknown(_))
+        matches!(self.result, AdmissionResult::Refused(_) | AdmissionResult::Unknown(_))
     }
 
     fn is_outdated(&self, is_on_one_node: bool, now: Duration) -> bool {
@@ -65,7 +65,7 @@ impl Tested {
 }
 
 /// Returns whether a drain has a test. The drain of a user or a provider has no argument for it.
-pub(crate) fn is_on(plan: &Plan, drain: &Step, (argument, name): Switch) -> bool {
+pub(crate) fn is_on(plan: &Plan, drain: &Step, (argument, name): TestSwitch) -> bool {
     DrainArgs::of_step(drain).map_or_else(|| !plan.turns_off(name), argument)
 }
 
@@ -76,7 +76,7 @@ fn tested_nodes<'p>(plan: &'p Plan, inventory: &'p Inventory) -> BTreeMap<&'p st
         if !step.changes() || !is_on(plan, step, ADMISSION_TEST) {
             continue;
         }
-        if let Some(node) = Name::Drained.subject_in(&step.ensures) {
+        if let Some(node) = ClaimName::Drained.subject_in(&step.ensures) {
             nodes.entry(node).or_insert(id);
         } else if let Some(group) = step.upgraded_group() {
             for node in inventory.nodes.values().filter(|node| node.group() == group) {
@@ -94,7 +94,7 @@ fn only_warns(plan: &Plan, inventory: &Inventory, node: &str) -> bool {
     let downgrades = |step: &Step| {
         step.node.as_deref() == Some(node)
             && step.changes()
-            && Name::KubeletInstalled.is_in(&step.ensures)
+            && ClaimName::KubeletInstalled.is_in(&step.ensures)
             && step.args.values().any(is_older)
     };
     plan.workloads.only_warns_at(node) || plan.steps.iter().any(downgrades)
@@ -132,14 +132,14 @@ pub(crate) async fn test_plan(cx: &Context, plan: &Plan) -> PlanAdmission {
     let mut refusals: BTreeMap<String, (String, Vec<String>)> = BTreeMap::new();
     for (workload, result) in series.results {
         match result {
-            Admission::Admitted => {
+            AdmissionResult::Admitted => {
                 all.admitted.insert(workload);
             }
-            Admission::Refused(words) => {
+            AdmissionResult::Refused(words) => {
                 let name = admission::finding(&workload, &words).name();
                 refusals.entry(name).or_insert((words, Vec::new())).1.push(workload);
             }
-            Admission::Untested(why) | Admission::Unknown(why) => {
+            AdmissionResult::Untested(why) | AdmissionResult::Unknown(why) => {
                 gaps.insert(admission::untested(&why));
             }
         }
@@ -172,13 +172,13 @@ async fn list_pods(kube: &kube::Client) -> Result<PodCache> {
 
 /// Tests that the API server would admit the pods that replace a node's pods.
 pub(crate) struct AdmissionTests {
-    watch: Arc<Watch>,
+    watch: Arc<WorkloadWatch>,
     /// By workload, the last dry run since the control plane has changed.
-    results: Mutex<HashMap<String, Tested>>,
+    results: Mutex<HashMap<String, LastDryRun>>,
 }
 
 impl AdmissionTests {
-    pub(crate) fn new(watch: Arc<Watch>) -> AdmissionTests {
+    pub(crate) fn new(watch: Arc<WorkloadWatch>) -> AdmissionTests {
         AdmissionTests { watch, results: Mutex::default() }
     }
 
@@ -186,7 +186,7 @@ impl AdmissionTests {
     pub(crate) async fn test_admission_of(
         &self,
         is_wanted: impl Fn(&str) -> bool,
-    ) -> Result<BTreeMap<String, Admission>> {
+    ) -> Result<BTreeMap<String, AdmissionResult>> {
         let nodes = tested_nodes(&self.watch.plan, &self.watch.session.inventory);
         let limit = self.watch.now() + LIST_WAIT;
         // The list of a large cluster takes long, and a second one would be no faster.
@@ -217,11 +217,11 @@ impl AdmissionTests {
         Ok(series.results)
     }
 
-    fn note_admission(&self, workload: &str, result: Admission) {
+    fn note_admission(&self, workload: &str, result: AdmissionResult) {
         let at = self.watch.now();
         let mut results = lock(&self.results);
         let since = results.get(workload).filter(|old| old.has_failed()).map_or(at, |old| old.since);
-        results.insert(workload.to_string(), Tested { result, at, since });
+        results.insert(workload.to_string(), LastDryRun { result, at, since });
     }
 
     /// Forgets all results if a finished step can have changed what the API servers admit.
@@ -234,12 +234,12 @@ impl AdmissionTests {
     }
 
     /// Returns one obstacle for all workloads of a node whose new pods the API server does not admit.
-    pub(crate) async fn refused_workloads(&self, cx: &Context, node: &str) -> Option<Obstacle> {
+    pub(crate) async fn refused_workloads(&self, cx: &Context, node: &str) -> Option<WaitObstacle> {
         let _alone = self.watch.dry_runs.lock().await;
         let mut due = replacement::samples(&self.watch.state().pods, [node]);
         let workloads: Vec<String> = due.iter().map(|sample| sample.workload.clone()).collect();
         due.retain(|sample| {
-            let is_outdated = |last: &Tested| last.is_outdated(sample.is_on_one_node, self.watch.now());
+            let is_outdated = |last: &LastDryRun| last.is_outdated(sample.is_on_one_node, self.watch.now());
             lock(&self.results).get(&sample.workload).is_none_or(is_outdated)
         });
         // The oldest results come first, so that slow refusals cannot use up the time of every series.
@@ -256,18 +256,23 @@ impl AdmissionTests {
     }
 
     /// Records the results of one series of dry runs. Returns the samples that it has postponed.
-    async fn test_for_drain<'s>(&self, cx: &Context, node: &str, samples: &'s [Sample]) -> &'s [Sample] {
+    async fn test_for_drain<'s>(
+        &self,
+        cx: &Context,
+        node: &str,
+        samples: &'s [SamplePod],
+    ) -> &'s [SamplePod] {
         let mut series = admission::test(&self.watch.kube, &*cx.ports.clock, samples).await;
         let (tested, postponed) = samples.split_at(samples.len() - series.postponed);
         for sample in tested {
             // A workload without a result wants no new pod.
-            let mut result = series.results.remove(&sample.workload).unwrap_or(Admission::Admitted);
-            if result == Admission::Admitted
+            let mut result = series.results.remove(&sample.workload).unwrap_or(AdmissionResult::Admitted);
+            if result == AdmissionResult::Admitted
                 && sample.is_on_one_node
                 && let Some(host) = self.upgraded_server(cx, node)
             {
                 result = match on_server::refusal(&self.watch.kube, &host, sample).await {
-                    Ok(words) => words.map_or(Admission::Admitted, Admission::Refused),
+                    Ok(words) => words.map_or(AdmissionResult::Admitted, AdmissionResult::Refused),
                     Err(failure) => admission::without_answer(failure),
                 };
             }
@@ -277,7 +282,7 @@ impl AdmissionTests {
     }
 
     /// Returns the obstacle that follows from the last dry runs of a node's workloads.
-    fn known_refusals(&self, cx: &Context, node: &str, workloads: &[String]) -> Option<Obstacle> {
+    fn known_refusals(&self, cx: &Context, node: &str, workloads: &[String]) -> Option<WaitObstacle> {
         let mut first = None;
         let mut others = Vec::new();
         let mut findings: Vec<Finding> = Vec::new();
@@ -286,12 +291,12 @@ impl AdmissionTests {
             let Some((result, since)) = last else { continue };
             let mut cause = RootCause::workload(workload).blocking(node);
             let finding = match result {
-                Admission::Admitted => continue,
-                Admission::Untested(why) => {
+                AdmissionResult::Admitted => continue,
+                AdmissionResult::Untested(why) => {
                     self.watch.state().warn(admission::untested(&why));
                     continue;
                 }
-                Admission::Unknown(why) => {
+                AdmissionResult::Unknown(why) => {
                     cause = RootCause::cluster();
                     let text = format!(
                         "kup cannot test whether new pods of {} are admitted: {why}",
@@ -299,7 +304,7 @@ impl AdmissionTests {
                     );
                     ADMISSION.at(workload, text).with_hint("check the API server and its admission webhooks")
                 }
-                Admission::Refused(words) => {
+                AdmissionResult::Refused(words) => {
                     let is_lasting = admission::is_lasting(&words);
                     if admission::failed_webhook(&words).is_some() {
                         // The webhook may be among the pods that can only start after this drain.
@@ -332,7 +337,11 @@ impl AdmissionTests {
         if !others.is_empty() {
             text += &format!("; also blocking the drain: {}", first_of(&others, MOST_NAMED));
         }
-        Some(Obstacle { since, findings, ..Obstacle::other(workload, Reason::from(text).blaming(cause)) })
+        Some(WaitObstacle {
+            since,
+            findings,
+            ..WaitObstacle::other(workload, Reason::from(text).blaming(cause))
+        })
     }
 
     /// Returns the host of a node if the run upgrades its API server, and kup's requests can reach another one.
@@ -342,7 +351,7 @@ impl AdmissionTests {
             nodes.get(node).filter(|node| node.control_plane && rancher::distribution(node).is_none())?;
         let has_others = nodes.values().any(|other| other.control_plane && other.name != node);
         let upgrades =
-            |step: &Step| step.changes() && Name::ApiServer.subject_in(&step.ensures) == Some(node);
+            |step: &Step| step.changes() && ClaimName::ApiServer.subject_in(&step.ensures) == Some(node);
         let is_upgraded = self.watch.plan.steps.iter().any(upgrades);
         (has_others && is_upgraded && !server.programs.contains_key("kube-apiserver"))
             .then(|| Host::named(cx, server))
@@ -360,7 +369,7 @@ impl AdmissionTests {
 }
 
 /// Returns whether a finding keeps a node in service. Otherwise it becomes a warning.
-pub(crate) fn blocks(watch: &Watch, cx: &Context, node: &str, finding: &Finding) -> bool {
+pub(crate) fn blocks(watch: &WorkloadWatch, cx: &Context, node: &str, finding: &Finding) -> bool {
     let blocks = !cx.accepted.contains(&finding.name()) && !only_warns(&watch.plan, &cx.inventory, node);
     if !blocks {
         warn_in_step(finding.message());
@@ -374,15 +383,15 @@ mod tests {
 
     #[test]
     fn a_refusal_is_retried_soon_and_a_pass_expires_only_for_a_workload_on_one_node() {
-        let refused = || Admission::Refused(String::new());
+        let refused = || AdmissionResult::Refused(String::new());
         for (result, is_on_one_node, age, expected) in [
             (refused(), false, 4, false),
             (refused(), false, 5, true),
-            (Admission::Admitted, false, 3600, false),
-            (Admission::Admitted, true, 59, false),
-            (Admission::Admitted, true, 60, true),
+            (AdmissionResult::Admitted, false, 3600, false),
+            (AdmissionResult::Admitted, true, 59, false),
+            (AdmissionResult::Admitted, true, 60, true),
         ] {
-            let tested = Tested { result, at: Duration::ZERO, since: Duration::ZERO };
+            let tested = LastDryRun { result, at: Duration::ZERO, since: Duration::ZERO };
             assert_eq!(
                 tested.is_outdated(is_on_one_node, Duration::from_secs(age)),
                 expected,

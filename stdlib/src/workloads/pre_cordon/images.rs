@@ -13,7 +13,7 @@ use runtime::failed_read::{OrLog, if_available};
 use runtime::workloads::OnWait;
 use tokio::sync::OnceCell;
 
-use super::pull::{self, Pull};
+use super::pull::{self, PullResult};
 use super::pull_credentials;
 use crate::api::{self, ListSource};
 use crate::finding::MISSING_IMAGE;
@@ -22,9 +22,9 @@ use crate::scheduling::may_take;
 use crate::scheduling::volumes::Volumes;
 use crate::verb::{Result, rest_in_parens};
 use crate::workloads::admission::dry_run;
-use crate::workloads::admission::replacement::{ReplacementPod, Sample, samples};
+use crate::workloads::admission::replacement::{ReplacementPod, SamplePod, samples};
 use crate::workloads::controller::{parts, title};
-use crate::workloads::watch::{Watch, lock};
+use crate::workloads::watch::{WorkloadWatch, lock};
 
 /// How many pods are tested at the same time.
 const AT_ONCE: usize = 3;
@@ -40,16 +40,16 @@ const QUIET: Duration = Duration::from_secs(5);
 
 /// Tests that the images of a node's single pods can still be pulled.
 pub(crate) struct ImageTests {
-    watch: Arc<Watch>,
-    known: Mutex<Known>,
+    watch: Arc<WorkloadWatch>,
+    known: Mutex<ImageTestResults>,
 }
 
 /// What the tests of all drains have found so far.
 #[derive(Default)]
-struct Known {
-    layout: Option<Arc<Layout>>,
+struct ImageTestResults {
+    layout: Option<Arc<ClusterLayout>>,
     /// The one pull of each image.
-    pulls: HashMap<String, Arc<OnceCell<Pull>>>,
+    pulls: HashMap<String, Arc<OnceCell<PullResult>>>,
     /// The registries that kup no longer asks, each with whether this applies to pods with or without `imagePullSecrets`.
     private: HashSet<(String, bool)>,
     /// The workloads that may leave a node, each after this node.
@@ -57,18 +57,18 @@ struct Known {
 }
 
 /// The nodes and volumes, which decide where a pod can run.
-struct Layout {
+struct ClusterLayout {
     nodes: Vec<Node>,
     volumes: Volumes,
     read_at: Duration,
 }
 
 impl ImageTests {
-    pub(crate) fn new(watch: Arc<Watch>) -> ImageTests {
+    pub(crate) fn new(watch: Arc<WorkloadWatch>) -> ImageTests {
         ImageTests { watch, known: Mutex::default() }
     }
 
-    fn untested_pods(&self, node: &str) -> Vec<Sample> {
+    fn untested_pods(&self, node: &str) -> Vec<SamplePod> {
         let mut samples = samples(&self.watch.state().pods, [node]);
         let tested = &lock(&self.known).tested;
         samples
@@ -109,7 +109,7 @@ impl ImageTests {
         findings
     }
 
-    async fn test_pods(&self, cx: &Context, node: &str, samples: &[Sample]) -> Result<Vec<Finding>> {
+    async fn test_pods(&self, cx: &Context, node: &str, samples: &[SamplePod]) -> Result<Vec<Finding>> {
         let pods = api::pods_of(&self.watch.kube, node, ListSource::Cache).await?;
         let mut tests = Vec::new();
         for sample in samples {
@@ -126,7 +126,7 @@ impl ImageTests {
         &self,
         cx: &Context,
         node: &str,
-        sample: &Sample,
+        sample: &SamplePod,
         pod: &Pod,
     ) -> Result<Option<Finding>> {
         let Some(spec) = &pod.spec else { return Ok(None) };
@@ -136,7 +136,7 @@ impl ImageTests {
         containers.retain(|container| sample.is_only_pod || has_policy(container, "Always"));
         containers.retain(|container| {
             let pull = lock(&self.known).pulls.get(image_of(container)).cloned().unwrap_or_default();
-            pull.get().is_none_or(|pull| *pull == Pull::NotFound)
+            pull.get().is_none_or(|pull| *pull == PullResult::NotFound)
         });
         if containers.is_empty() {
             return Ok(None);
@@ -163,13 +163,13 @@ impl ImageTests {
         for container in containers {
             let image = image_of(container);
             match self.get_image(cx, own, target, container, has_secrets).await {
-                Pull::Present => {}
-                Pull::Untested(why) => self.watch.state().warn(why),
-                Pull::Denied => self.watch.state().warn(format!(
+                PullResult::Present => {}
+                PullResult::Untested(why) => self.watch.state().warn(why),
+                PullResult::Denied => self.watch.state().warn(format!(
                     "private images from {} were not tested: kup pulls without imagePullSecrets or kubelet credentials",
                     api::registry_of(image)
                 )),
-                Pull::NotFound => {
+                PullResult::NotFound => {
                     if self.is_still_used(sample, container).await? {
                         // A resumed drain asks the registry again.
                         lock(&self.known).pulls.remove(image);
@@ -189,16 +189,16 @@ impl ImageTests {
         node: &Node,
         container: &Container,
         has_secrets: bool,
-    ) -> Pull {
+    ) -> PullResult {
         let image = image_of(container);
         let Some(host) = host_of(cx, node) else {
-            return Pull::Untested(
+            return PullResult::Untested(
                 "image pulls are not tested without SSH access to a Linux node".to_string(),
             );
         };
         if !has_policy(container, "Always") && node.metadata.name != own.metadata.name {
             let copy = pull::find_copy(&host, image).await;
-            if copy != Pull::NotFound || has_policy(container, "Never") {
+            if copy != PullResult::NotFound || has_policy(container, "Never") {
                 return copy;
             }
         }
@@ -206,7 +206,7 @@ impl ImageTests {
         let registry = api::registry_of(image);
         let access = (registry.to_string(), has_secrets);
         if lock(&self.known).private.contains(&access) {
-            return Pull::Denied;
+            return PullResult::Denied;
         }
 
         let size = pull::size_on(own, image);
@@ -214,17 +214,17 @@ impl ImageTests {
         let result = once.get_or_init(|| pull::pull(cx, &host, node, image, size)).await.clone();
 
         // A registry or its mirror can answer "not found" for an image that the kubelet's credentials would reveal.
-        if matches!(result, Pull::NotFound | Pull::Denied)
+        if matches!(result, PullResult::NotFound | PullResult::Denied)
             && (has_secrets
                 || pull_credentials::kubelet_has(cx, &host, registry).await.or_log() == Some(true))
         {
             lock(&self.known).private.insert(access);
-            return Pull::Denied;
+            return PullResult::Denied;
         }
         result
     }
 
-    async fn layout(&self) -> Result<Arc<Layout>> {
+    async fn layout(&self) -> Result<Arc<ClusterLayout>> {
         let _lock = self.watch.reads.lock().await;
         if let Some(layout) = &lock(&self.known).layout
             && self.watch.now() < layout.read_at + LAYOUT_AGE
@@ -236,7 +236,7 @@ impl ImageTests {
         let volumes = if_available(Volumes::read(&self.watch.kube).await)?.unwrap_or_default();
         Ok(lock(&self.known)
             .layout
-            .insert(Arc::new(Layout { nodes, volumes, read_at: self.watch.now() }))
+            .insert(Arc::new(ClusterLayout { nodes, volumes, read_at: self.watch.now() }))
             .clone())
     }
 
@@ -268,7 +268,7 @@ impl ImageTests {
     }
 
     /// Returns whether the next pod has the image of a running container. Its template or its injector may be newer.
-    async fn is_still_used(&self, sample: &Sample, container: &Container) -> Result<bool> {
+    async fn is_still_used(&self, sample: &SamplePod, container: &Container) -> Result<bool> {
         let Some(mut new) = ReplacementPod::read(&self.watch.kube, sample).await? else { return Ok(false) };
         // Only a pod with an unused name is returned.
         if let Some(metadata) = new.pod["metadata"].as_object_mut() {
@@ -309,7 +309,7 @@ fn host_of(cx: &Context, node: &Node) -> Option<Host> {
 }
 
 /// Returns the other nodes that a pod may use. The list goes backwards from its own node, so that the drains spread their pulls.
-fn candidates<'l>(layout: &'l Layout, own: &Node, pod: &Pod) -> Vec<&'l Node> {
+fn candidates<'l>(layout: &'l ClusterLayout, own: &Node, pod: &Pod) -> Vec<&'l Node> {
     let fits = |node: &&Node| {
         let is_equal = |key: &&str| api::label(&node.metadata, key) == api::label(&own.metadata, key);
         ["kubernetes.io/os", "kubernetes.io/arch"].iter().all(is_equal) && layout.volumes.may_run(node, pod)
@@ -318,7 +318,7 @@ fn candidates<'l>(layout: &'l Layout, own: &Node, pod: &Pod) -> Vec<&'l Node> {
     sides.flat_map(|side| side.iter().rev()).filter(fits).collect()
 }
 
-fn finding(sample: &Sample, image: &str, node: &str) -> Finding {
+fn finding(sample: &SamplePod, image: &str, node: &str) -> Finding {
     let workload = &sample.workload;
     let pods = if sample.is_only_pod { "only pod" } else { "pods" };
     let text = format!(
@@ -347,7 +347,7 @@ mod tests {
             { "metadata": { "name": "w4" } },
         ]);
         let nodes = serde_json::from_value(nodes).unwrap();
-        let layout = Layout { nodes, volumes: Volumes::default(), read_at: Duration::ZERO };
+        let layout = ClusterLayout { nodes, volumes: Volumes::default(), read_at: Duration::ZERO };
         let pod: Pod = serde_json::from_value(json!({ "spec": { "containers": [] } })).unwrap();
 
         let found = candidates(&layout, &layout.nodes[2], &pod);

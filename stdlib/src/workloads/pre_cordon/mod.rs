@@ -14,49 +14,49 @@ use std::time::Duration;
 
 use engine::plan::StepId;
 use engine::problem::{Failure, Reason, RootCause};
-use engine::workloads::{NodeNote, Noted, Traffic};
+use engine::workloads::{NewWorkloadNotes, NodeNote, TrafficState};
 use runtime::action::Context;
 use runtime::workloads::OnWait;
 
 use self::admission_dry_runs::{ADMISSION_TEST, AdmissionTests, IMAGE_PULL, blocks, is_on};
 use self::images::ImageTests;
 use self::node_labels::NodeLabels;
-use self::preemption::{Foresee, Preemptions};
+use self::preemption::{PreemptionCheck, PreemptionForecast};
 use self::reservation::{blocking_workload, note_pods};
-use super::gates::{Gates, objects_to_note, obstacle_of_objects};
+use super::gates::{OperatorGates, objects_to_note, obstacle_of_objects};
 use super::health::crashes::{held_on, refuse_crashes_beside};
 use super::load_balancers::LoadBalancers;
 use super::placement::release_pinned_pods;
 use super::room;
-use super::wait::obstacle::Obstacle;
-use super::wait::{Readiness, stale_cache};
-use super::watch::Watch;
+use super::wait::obstacle::WaitObstacle;
+use super::wait::{WorkloadReadiness, stale_cache};
+use super::watch::WorkloadWatch;
 use super::watch::pod_cache::WorkloadId;
-use super::watch::reads::When;
-use super::watch::state::State;
+use super::watch::reads::ReadMoment;
+use super::watch::state::WatchState;
 use crate::api;
 use crate::args::DrainArgs;
 use crate::verb::Result;
 
 /// The checks before a cordon.
 pub(crate) struct PreCordon {
-    watch: Arc<Watch>,
-    gates: Arc<Gates>,
+    watch: Arc<WorkloadWatch>,
+    gates: Arc<OperatorGates>,
     balancers: Arc<LoadBalancers>,
     pub(crate) admission: AdmissionTests,
     images: ImageTests,
     labels: NodeLabels,
-    preemptions: Preemptions,
+    preemptions: PreemptionCheck,
 }
 
 impl PreCordon {
     pub(crate) fn new(
-        watch: Arc<Watch>,
-        gates: Arc<Gates>,
+        watch: Arc<WorkloadWatch>,
+        gates: Arc<OperatorGates>,
         balancers: Arc<LoadBalancers>,
-        foresee: Foresee,
+        foresee: PreemptionForecast,
     ) -> PreCordon {
-        let preemptions = Preemptions::new(foresee);
+        let preemptions = PreemptionCheck::new(foresee);
         let admission = AdmissionTests::new(watch.clone());
         let images = ImageTests::new(watch.clone());
         PreCordon {
@@ -77,13 +77,13 @@ impl PreCordon {
         node: &str,
         step: StepId,
         waiting: OnWait<'_>,
-    ) -> Result<Readiness> {
+    ) -> Result<WorkloadReadiness> {
         if let Some(unknown) = stale_cache(&self.watch, node) {
             return Ok(unknown);
         }
 
         if let Some(why) = self.watch.state().node_status.problem(Duration::ZERO) {
-            return Ok(Readiness::Unknown(why));
+            return Ok(WorkloadReadiness::Unknown(why));
         }
 
         refuse_crashes_beside(&self.watch, node).await?;
@@ -93,27 +93,27 @@ impl PreCordon {
         let workloads: Vec<WorkloadId> =
             self.watch.state().workloads_on(node, self.watch.now()).map(|(index, _)| index).collect();
         self.watch.read_budgets().await?;
-        self.watch.read_controllers(&workloads, When::Check).await?;
+        self.watch.read_controllers(&workloads, ReadMoment::Check).await?;
         self.watch.complete_model(node).await?;
         if self.watch.read_wait(node, |wait| wait.shown.is_none()) {
             release_pinned_pods(&self.watch, node);
         }
         if let Some(obstacle) = self.obstacle_of_workloads(&mut self.watch.state(), node) {
-            return Ok(Readiness::Blocked(obstacle));
+            return Ok(WorkloadReadiness::Blocked(obstacle));
         }
         if let Some(obstacle) = Box::pin(self.obstacle_to_restart(cx, node, step, waiting)).await? {
-            return Ok(Readiness::Blocked(obstacle));
+            return Ok(WorkloadReadiness::Blocked(obstacle));
         }
 
         let Some(live) = api::find_live_node(&self.watch.kube, node).await? else {
-            return Ok(Readiness::Ready);
+            return Ok(WorkloadReadiness::Ready);
         };
         let _lock = self.watch.decisions.lock().await;
         let (labels, traffic) = self.labels.for_drain(&live, step, &self.balancers).await?;
-        if matches!(traffic, Some(Traffic::NeededBy(_)))
+        if matches!(traffic, Some(TrafficState::NeededBy(_)))
             && let Some(obstacle) = Box::pin(self.balancers.obstacle_to_reboot(cx, node, step)).await?
         {
-            return Ok(Readiness::Blocked(obstacle));
+            return Ok(WorkloadReadiness::Blocked(obstacle));
         }
         let objects = self.gates.objects_of(node).await?;
 
@@ -122,10 +122,10 @@ impl PreCordon {
         if !self.watch.settings.only_warns_at(node)
             && let Some(obstacle) = obstacle_of_objects(&state, node, &objects, self.watch.now())
         {
-            return Ok(Readiness::Blocked(obstacle));
+            return Ok(WorkloadReadiness::Blocked(obstacle));
         }
         if let Some(obstacle) = self.obstacle_of_workloads(&mut state, node) {
-            return Ok(Readiness::Blocked(obstacle));
+            return Ok(WorkloadReadiness::Blocked(obstacle));
         }
 
         // A drain that is repeated adds to its earlier note.
@@ -146,15 +146,22 @@ impl PreCordon {
         let has_new_traffic = traffic.is_some() && traffic.as_ref() != state.notes.traffic.get(node);
         if known.as_ref() != Some(&note) || has_new_traffic || !counts.is_empty() || !objects.is_empty() {
             let node = node.to_string();
-            let noted = Noted { node, before: Some(note), counts, objects, traffic, ..Noted::default() };
+            let noted = NewWorkloadNotes {
+                node,
+                before: Some(note),
+                counts,
+                objects,
+                traffic,
+                ..NewWorkloadNotes::default()
+            };
             self.watch.record(&mut state, noted);
         }
         state.waits.remove(node);
-        Ok(Readiness::Ready)
+        Ok(WorkloadReadiness::Ready)
     }
 
     /// Returns the first workload for which the drain of a node must wait, and notes its size.
-    fn obstacle_of_workloads(&self, state: &mut State, node: &str) -> Option<Obstacle> {
+    fn obstacle_of_workloads(&self, state: &mut WatchState, node: &str) -> Option<WaitObstacle> {
         self.watch.count_accepted(state, node);
         let obstacle = room::check(&self.watch, state, node, None)
             .map(|no_room| no_room.obstacle)
@@ -178,7 +185,7 @@ impl PreCordon {
         node: &str,
         step: StepId,
         waiting: OnWait<'_>,
-    ) -> Result<Option<Obstacle>> {
+    ) -> Result<Option<WaitObstacle>> {
         // A rollback may be the repair, and it takes no `--accept`. Only an undo drains for another kind of step.
         if self.watch.goes_back() || cx.repairs_node || !self.watch.drains.contains_key(&step) {
             return Ok(None);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use engine::plan::StepId;
-use engine::workloads::{Traffic, returned_node};
+use engine::workloads::{TrafficState, returned_node};
 use runtime::failed_read::if_available;
 use runtime::step_warnings::warn_in_step;
 
@@ -15,19 +15,19 @@ use crate::scheduling::balancers::has_address;
 use crate::scheduling::cordon;
 use crate::verb::Result;
 use crate::workloads::load_balancers::LoadBalancers;
-use crate::workloads::watch::Watch;
+use crate::workloads::watch::WorkloadWatch;
 use crate::workloads::watch::reads::autoscaler_status;
 
 /// Decides which labels and annotations a node needs during its drain.
 pub(crate) struct NodeLabels {
-    watch: Arc<Watch>,
+    watch: Arc<WorkloadWatch>,
     has_autoscaler: OnceLock<bool>,
     /// The nodes that the verb `uncordon` returns.
     returned: OnceLock<BTreeSet<String>>,
 }
 
 impl NodeLabels {
-    pub(crate) fn new(watch: Arc<Watch>) -> NodeLabels {
+    pub(crate) fn new(watch: Arc<WorkloadWatch>) -> NodeLabels {
         NodeLabels { watch, has_autoscaler: OnceLock::new(), returned: OnceLock::new() }
     }
 
@@ -38,7 +38,7 @@ impl NodeLabels {
         node: &LiveNode,
         step: StepId,
         balancers: &LoadBalancers,
-    ) -> Result<(Vec<&'static str>, Option<Traffic>)> {
+    ) -> Result<(Vec<&'static str>, Option<TrafficState>)> {
         let _lock = self.watch.reads.lock().await;
         let plan = &self.watch.plan;
 
@@ -55,7 +55,7 @@ impl NodeLabels {
         let may_exclude = may_label && self.is_enabled(&node.name, |drain| drain.marks_for_balancers);
         let all = balancers.services().await?;
         let mut traffic = balancers.before_cordon(node, all, may_exclude).await?;
-        if traffic == Some(Traffic::Excluded) {
+        if traffic == Some(TrafficState::Excluded) {
             wanted.push(NO_TRAFFIC);
         }
         if !all.services.iter().any(has_address) {

@@ -15,10 +15,10 @@ use crate::finding::NOT_RECOVERED;
 use crate::scheduling::volumes::Volumes;
 use crate::verb::Result;
 use crate::workloads::controller::title;
-use crate::workloads::wait::obstacle::Obstacle;
-use crate::workloads::watch::pod_cache::Fate;
-use crate::workloads::watch::state::State;
-use crate::workloads::watch::{Watch, lock};
+use crate::workloads::wait::obstacle::WaitObstacle;
+use crate::workloads::watch::pod_cache::DrainRole;
+use crate::workloads::watch::state::WatchState;
+use crate::workloads::watch::{WorkloadWatch, lock};
 
 /// The time between two forecasts for a node that waits.
 const RETRY: Duration = Duration::from_secs(30);
@@ -50,23 +50,28 @@ pub(crate) struct Preemption {
 }
 
 /// The forecast is a higher layer, so it is passed in.
-pub(crate) type Foresee =
+pub(crate) type PreemptionForecast =
     for<'q> fn(&'q Ports, PreemptionQuery<'q>) -> BoxFuture<'q, Result<Vec<Preemption>>>;
 
 /// The check for preemptions.
-pub(super) struct Preemptions {
-    foresee: Foresee,
+pub(super) struct PreemptionCheck {
+    foresee: PreemptionForecast,
     /// The answer for each node that waits, and until when it holds.
     known: Mutex<HashMap<String, (Duration, Option<Preemption>)>>,
 }
 
-impl Preemptions {
-    pub(super) fn new(foresee: Foresee) -> Preemptions {
-        Preemptions { foresee, known: Mutex::default() }
+impl PreemptionCheck {
+    pub(super) fn new(foresee: PreemptionForecast) -> PreemptionCheck {
+        PreemptionCheck { foresee, known: Mutex::default() }
     }
 
     /// Returns why a node must wait until others are back. Fails if its drain does the downtime alone.
-    pub(super) async fn obstacle(&self, watch: &Watch, node: &str, drain: &Step) -> Result<Option<Obstacle>> {
+    pub(super) async fn obstacle(
+        &self,
+        watch: &WorkloadWatch,
+        node: &str,
+        drain: &Step,
+    ) -> Result<Option<WaitObstacle>> {
         if watch.settings.only_warns_at(node) || !may_preempt(&mut watch.state(), node, watch.now()) {
             return Ok(None);
         }
@@ -90,7 +95,7 @@ impl Preemptions {
         let Some(Preemption { victim, by }) = found else { return Ok(None) };
         let text = format!("the drain of {node} would harm {}, because {}", title(&victim), why(&title(&by)));
         if !is_alone {
-            return Ok(Some(Obstacle::other(&victim, text)));
+            return Ok(Some(WaitObstacle::other(&victim, text)));
         }
         let finding = NOT_RECOVERED.at(&victim, text).with_hint(fix(&victim));
         Err(Failure {
@@ -101,8 +106,8 @@ impl Preemptions {
 }
 
 /// Returns whether a pod of a node outranks another one, and may find no free room. Negative priorities mark placeholders.
-fn may_preempt(state: &mut State, node: &str, now: Duration) -> bool {
-    let running = state.pods.workloads.values().filter(|one| one.role != Fate::Ends && one.living > 0);
+fn may_preempt(state: &mut WatchState, node: &str, now: Duration) -> bool {
+    let running = state.pods.workloads.values().filter(|one| one.role != DrainRole::Ends && one.living > 0);
     let lowest = running.filter(|one| one.priority >= 0).map(|one| one.priority).min().unwrap_or(0);
 
     // The other drains compete for the same room. At worst, the important pods come last.
@@ -122,7 +127,7 @@ fn may_preempt(state: &mut State, node: &str, now: Duration) -> bool {
 }
 
 /// Copies the model for a forecast of the drain of a node, and of the other current ones.
-fn question<'q>(state: &State, node: &str, drain: &'q Step) -> PreemptionQuery<'q> {
+fn question<'q>(state: &WatchState, node: &str, drain: &'q Step) -> PreemptionQuery<'q> {
     let others = state.notes.nodes.keys().filter(|other| *other != node && state.pods.is_reserved(other));
     let mut pods = Vec::new();
     for (uid, pod) in state.model.pods() {

@@ -25,7 +25,7 @@ const FREE_PERCENT: u64 = 15;
 
 /// Whether a node can get an image.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Pull {
+pub(super) enum PullResult {
     Present,
     NotFound,
     /// The registry demands credentials.
@@ -48,30 +48,36 @@ pub(super) fn size_on(node: &Node, image: &str) -> Option<u64> {
 }
 
 /// Looks for an image on a node, without asking its registry.
-pub(super) async fn find_copy(host: &Host, image: &str) -> Pull {
+pub(super) async fn find_copy(host: &Host, image: &str) -> PullResult {
     let is_absent =
         |error: &str| error.is_empty() || error.contains("no such image") || error.contains("not found");
     crictl(host, Command::read(["crictl", "inspecti", "-q", image]).as_root(), image, is_absent).await
 }
 
 /// Pulls an image if the node has room for it. `size` is that of its compressed layers.
-pub(super) async fn pull(cx: &Context, host: &Host, node: &Node, image: &str, size: Option<u64>) -> Pull {
+pub(super) async fn pull(
+    cx: &Context,
+    host: &Host,
+    node: &Node,
+    image: &str,
+    size: Option<u64>,
+) -> PullResult {
     let mut conditions =
         node.status.as_ref().and_then(|status| status.conditions.as_deref()).unwrap_or_default().iter();
     if conditions.any(|condition| condition.type_ == "DiskPressure" && condition.status == "True") {
-        return Pull::Untested(untested(image, &format!("{} has DiskPressure", host.name)));
+        return PullResult::Untested(untested(image, &format!("{} has DiskPressure", host.name)));
     }
     // containerd keeps the layers both compressed and unpacked.
     let needs = size.unwrap_or(USUAL_SIZE).saturating_mul(4).saturating_add(reserve(node).unwrap_or(0));
     if let Err(failure) = host.expect_room(&STORES, needs, "its layers and the kubelet's reserve").await {
-        return Pull::Untested(untested(image, &failure.message));
+        return PullResult::Untested(untested(image, &failure.message));
     }
 
     tokio::select! {
         biased;
         result = crictl(host, Command::change(["crictl", "pull", image]), image, is_not_found) => result,
         () = cx.ports.clock.sleep(TIMEOUT) => {
-            Pull::Untested(untested(image, &format!("the pull timed out after {}", duration_value(TIMEOUT))))
+            PullResult::Untested(untested(image, &format!("the pull timed out after {}", duration_value(TIMEOUT))))
         }
     }
 }
@@ -82,29 +88,29 @@ fn reserve(node: &Node) -> Option<u64> {
     Some(document::thousandths(&capacity.0)?.unsigned_abs() / 1000 / 100 * FREE_PERCENT)
 }
 
-async fn crictl(host: &Host, command: Command, image: &str, is_missing: fn(&str) -> bool) -> Pull {
+async fn crictl(host: &Host, command: Command, image: &str, is_missing: fn(&str) -> bool) -> PullResult {
     // The pod's author chooses the name, and crictl runs as root.
     let is_plain = image.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:@[]".contains(c));
     if image.starts_with('-') || !is_plain {
-        return Pull::Untested(untested(&image.escape_debug().to_string(), "its name is invalid"));
+        return PullResult::Untested(untested(&image.escape_debug().to_string(), "its name is invalid"));
     }
 
     let output = match host.run(command).await {
         Ok(output) => output,
-        Err(failure) => return Pull::Untested(untested(image, &failure.message)),
+        Err(failure) => return PullResult::Untested(untested(image, &failure.message)),
     };
     let error = output.stderr.trim().lines().next_back().unwrap_or_default();
     if output.ok() {
-        Pull::Present
+        PullResult::Present
     } else if failure::is_missing(&output) {
-        Pull::Untested("image pulls are not tested on nodes without `crictl`".to_string())
+        PullResult::Untested("image pulls are not tested on nodes without `crictl`".to_string())
     } else if is_missing(error) {
-        Pull::NotFound
+        PullResult::NotFound
     } else if demands_credentials(error) {
-        Pull::Denied
+        PullResult::Denied
     } else {
         let cause = error.trim_end_matches('"').rsplit(": ").next().unwrap_or_default();
-        Pull::Untested(untested(image, &format!("`crictl` failed on {}: {cause}", host.name)))
+        PullResult::Untested(untested(image, &format!("`crictl` failed on {}: {cause}", host.name)))
     }
 }
 

@@ -4,7 +4,7 @@
 use runtime::action::Context;
 use runtime::port::Command;
 
-use crate::components::settings::Kubelet;
+use crate::components::settings::KubeletSettings;
 use crate::host::Host;
 use crate::verb::Result;
 
@@ -12,7 +12,7 @@ use crate::verb::Result;
 #[runtime::boxed]
 pub(super) async fn kubelet_has(cx: &Context, host: &Host, registry: &str) -> Result<bool> {
     let Some(node) = &host.node else { return Ok(false) };
-    let kubelet = Kubelet::read(cx, node, Vec::new()).await?;
+    let kubelet = KubeletSettings::read(cx, node, Vec::new()).await?;
     let root = kubelet.flag("root-dir").unwrap_or("/var/lib/kubelet");
 
     // The search runs on the node, so the credentials stay there.

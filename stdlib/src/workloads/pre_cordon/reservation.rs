@@ -5,36 +5,43 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use engine::plan;
-use engine::workloads::{Count, NodeNote};
+use engine::workloads::{NodeNote, ReplicaCount};
 use rustc_hash::FxHashMap;
 
 use crate::pod_owner::is_known_to_end;
 use crate::workloads::controller::{parts, title};
 use crate::workloads::health::evidence::counts;
-use crate::workloads::rules::{Cordon, Counts, OtherDrains, OwnPods};
-use crate::workloads::wait::obstacle::{Obstacle, shortage};
-use crate::workloads::watch::pod_cache::{Fate, WorkloadId};
-use crate::workloads::watch::state::State;
+use crate::workloads::rules::{CordonDecision, OtherDrains, OwnPods, WorkloadCounts};
+use crate::workloads::wait::obstacle::{WaitObstacle, shortage};
+use crate::workloads::watch::pod_cache::{DrainRole, WorkloadId};
+use crate::workloads::watch::state::WatchState;
 
 /// Returns whether a workload can spare its pods on a node. `soon` are its pods on other nodes that are about to be reserved.
-fn can_spare(state: &State, index: WorkloadId, node: &str, own: OwnPods, soon: u32, counts: Counts) -> bool {
+fn can_spare(
+    state: &WatchState,
+    index: WorkloadId,
+    node: &str,
+    own: OwnPods,
+    soon: u32,
+    counts: WorkloadCounts,
+) -> bool {
     let workload = &state.pods.workloads[index];
     let gone = workload.taken.get(node).map_or(0, |taken| taken.saturating_sub(own.ready));
     let own_reserved = if state.pods.is_reserved(node) { own.ready } else { 0 };
     let others = OtherDrains { reserved: soon + workload.reserved.saturating_sub(own_reserved) };
     let is_awaited = || workload.taken.keys().any(|other| other != node && is_active(state, other));
     // A node that is cordoned already has had its place in the queue.
-    let counts = Counts { spare: counts.spare.filter(|_| own_reserved == 0), ..counts };
-    counts.cordon(OwnPods { gone, ..own }, others, is_awaited) == Cordon::Proceed
+    let counts = WorkloadCounts { spare: counts.spare.filter(|_| own_reserved == 0), ..counts };
+    counts.cordon(OwnPods { gone, ..own }, others, is_awaited) == CordonDecision::Proceed
 }
 
 /// Returns whether the workloads of a noted node can still recover without another step of the run.
-fn is_active(state: &State, node: &str) -> bool {
+fn is_active(state: &WatchState, node: &str) -> bool {
     state.notes.nodes.get(node).is_some_and(|note| note.is_back && state.waits.contains_key(node))
 }
 
 /// Returns the first workload that cannot spare the pods of a node.
-pub(crate) fn blocking_workload(state: &mut State, node: &str, now: Duration) -> Option<Obstacle> {
+pub(crate) fn blocking_workload(state: &mut WatchState, node: &str, now: Duration) -> Option<WaitObstacle> {
     let (index, _) = state
         .workloads_on(node, now)
         .find(|(index, own)| !can_spare(state, *index, node, *own, 0, counts(state, *index, now)))?;
@@ -48,12 +55,12 @@ pub(crate) fn blocking_workload(state: &mut State, node: &str, now: Duration) ->
 
     let (workload, others) = (title(&obstacle.place), plan::names(&others));
     let reason = format!("{workload} cannot lose more replicas while {others} is out of service");
-    Some(Obstacle { reason: reason.into(), ..obstacle })
+    Some(WaitObstacle { reason: reason.into(), ..obstacle })
 }
 
 /// Returns the place of the first node for which the fewest workloads would have to wait. Among those, it prefers one without
 /// Jobs, which may finish in the meantime.
-pub(crate) fn least_blocked(state: &State, nodes: &[&str], now: Duration) -> usize {
+pub(crate) fn least_blocked(state: &WatchState, nodes: &[&str], now: Duration) -> usize {
     // The ready pods that each workload has on the nodes whose drain begins soon.
     let mut soon = vec![0; state.pods.workloads.len()];
     for node in &state.expected {
@@ -63,7 +70,7 @@ pub(crate) fn least_blocked(state: &State, nodes: &[&str], now: Duration) -> usi
     }
 
     // Many nodes have the same workloads, so each is counted only once.
-    let mut counted: FxHashMap<WorkloadId, Counts> = FxHashMap::default();
+    let mut counted: FxHashMap<WorkloadId, WorkloadCounts> = FxHashMap::default();
     let mut best = (usize::MAX, true, 0);
     for (place, node) in nodes.iter().enumerate() {
         let mut blocking = 0;
@@ -86,20 +93,21 @@ pub(crate) fn least_blocked(state: &State, nodes: &[&str], now: Duration) -> usi
     best.2
 }
 
-fn has_job(state: &State, node: &str) -> bool {
+fn has_job(state: &WatchState, node: &str) -> bool {
     let mut workloads = state.pods.present_on(node).iter().map(|pod| pod.workload);
     workloads.any(|index| {
-        state.pods.workloads[index].role == Fate::Ends && is_known_to_end(parts(state.pods.name(index)).1)
+        state.pods.workloads[index].role == DrainRole::Ends
+            && is_known_to_end(parts(state.pods.name(index)).1)
     })
 }
 
 /// Adds the pods of a node to its note. Returns the sizes of the workloads whose note is missing or outdated.
 pub(crate) fn note_pods(
-    state: &State,
+    state: &WatchState,
     node: &str,
     note: &mut NodeNote,
     now: Duration,
-) -> BTreeMap<String, Count> {
+) -> BTreeMap<String, ReplicaCount> {
     let mut counts = BTreeMap::new();
     for (index, own) in state.workloads_on(node, now) {
         let name = state.pods.name(index);
@@ -131,13 +139,13 @@ pub(crate) fn note_pods(
         let name = state.pods.name(pod.workload);
         let workload = &state.pods.workloads[pod.workload];
         match workload.role {
-            Fate::Stays if pod.ready_since.is_some() && workload.is_awaited() => {
+            DrainRole::Stays if pod.ready_since.is_some() && workload.is_awaited() => {
                 note.stay.insert(name.to_string());
             }
-            Fate::Ends => {
+            DrainRole::Ends => {
                 note.ends.insert(name.to_string());
             }
-            Fate::Stays | Fate::Moves => {}
+            DrainRole::Stays | DrainRole::Moves => {}
         }
     }
     counts

@@ -5,32 +5,32 @@ use std::time::Duration;
 
 use engine::plan;
 use engine::problem::Reason;
-use engine::workloads::{Count, WorkloadBaseline};
+use engine::workloads::{ReplicaCount, WorkloadBaseline};
 use runtime::action::Context;
 
 use crate::finding::NOT_RECOVERED;
 use crate::verb::Result;
 use crate::workloads::controller::title;
-use crate::workloads::health::controller_status::Statuses;
+use crate::workloads::health::controller_status::ControllerStatuses;
 use crate::workloads::health::crashes::{refuse_crashes, suspect};
-use crate::workloads::health::{Evidence, Excuse, Health, judge};
-use crate::workloads::wait::obstacle::{Obstacle, shortage_in_service};
-use crate::workloads::wait::{Polled, Readiness, explain, stale_cache};
-use crate::workloads::watch::Watch;
-use crate::workloads::watch::pod_cache::Fate;
-use crate::workloads::watch::state::State;
+use crate::workloads::health::{MissingPodExcuse, WorkloadEvidence, WorkloadHealth, judge};
+use crate::workloads::wait::obstacle::{WaitObstacle, shortage_in_service};
+use crate::workloads::wait::{WaitOutcome, WorkloadReadiness, explain, stale_cache};
+use crate::workloads::watch::WorkloadWatch;
+use crate::workloads::watch::pod_cache::DrainRole;
+use crate::workloads::watch::state::WatchState;
 
 /// The timeout in the header of `wait workloads`. Any other one is the choice of the playbook, and replaces `recovery_timeout`.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
 /// Compares all workloads with their notes. Fails if one of them has stopped making progress. `remark` ends each reason.
 pub(crate) async fn judge_all(
-    watch: &Watch,
+    watch: &WorkloadWatch,
     cx: &Context,
     baseline: &WorkloadBaseline,
-    all: &Statuses,
+    all: &ControllerStatuses,
     remark: &str,
-) -> Result<Polled> {
+) -> Result<WaitOutcome> {
     refuse_crashes(watch).await?;
     if watch.state().has_listed {
         // These notes belong to no node, so its name is empty.
@@ -41,37 +41,37 @@ pub(crate) async fn judge_all(
     for (name, workload) in all {
         let before = noted_size(&watch.state(), name, baseline, workload.count.wanted);
         let evidence = workload.evidence(cx, Some(watch), name, before);
-        if judge(&evidence) != Health::Healthy {
+        if judge(&evidence) != WorkloadHealth::Healthy {
             unhealthy.push((name.as_str(), evidence));
         }
     }
 
     let Some((first, evidence)) = unhealthy.first() else {
-        return Ok(Polled::Passes(watch.state().new_warnings()));
+        return Ok(WaitOutcome::Passes(watch.state().new_warnings()));
     };
     if watch.settings.only_warns {
         let short = unhealthy.iter().filter(|(_, evidence)| evidence.now.ready < evidence.had());
         let warnings =
             short.map(|(name, evidence)| format!("{}; `health` is `warn`", describe(name, evidence)));
-        return Ok(Polled::Passes(warnings.collect()));
+        return Ok(WaitOutcome::Passes(warnings.collect()));
     }
 
     // A run without drains begins to follow the pods only now.
-    if let Some(Readiness::Unknown(why)) = stale_cache(watch, &cx.key) {
-        return Ok(Polled::Waits(Reason::from(describe(first, evidence)).because(why)));
+    if let Some(WorkloadReadiness::Unknown(why)) = stale_cache(watch, &cx.key) {
+        return Ok(WaitOutcome::Waits(Reason::from(describe(first, evidence)).because(why)));
     }
 
     let (mut obstacles, warnings) = sort_shortages(watch, cx, &unhealthy, remark);
     // The one that has made no progress for longest reaches its time limit first.
     obstacles.sort_by_key(|obstacle| (obstacle.pod.is_none(), obstacle.since));
     if obstacles.is_empty() {
-        return Ok(Polled::Passes([warnings, watch.state().new_warnings()].concat()));
+        return Ok(WaitOutcome::Passes([warnings, watch.state().new_warnings()].concat()));
     }
 
     // Wait for this one, or fail if its time is over.
     let first = obstacles.remove(0);
     match explain(watch, &cx.key, first).await {
-        Ok(reason) => Ok(Polled::Waits(reason)),
+        Ok(reason) => Ok(WaitOutcome::Waits(reason)),
         Err(mut failure) => {
             // One command can then accept them all.
             let others =
@@ -84,11 +84,11 @@ pub(crate) async fn judge_all(
 
 /// Returns an obstacle or a warning for each workload that is not healthy.
 fn sort_shortages(
-    watch: &Watch,
+    watch: &WorkloadWatch,
     cx: &Context,
-    unhealthy: &[(&str, Evidence)],
+    unhealthy: &[(&str, WorkloadEvidence)],
     remark: &str,
-) -> (Vec<Obstacle>, Vec<String>) {
+) -> (Vec<WaitObstacle>, Vec<String>) {
     let mut state = watch.state();
 
     // The `timeout` of the step replaces `recovery_timeout` if the playbook has set it.
@@ -104,19 +104,24 @@ fn sort_shortages(
         let text = describe(name, evidence);
         match judge(evidence) {
             // The run's summary lists unrelated trouble.
-            Health::Healthy | Health::Excused(Excuse::Unrelated(_)) => {}
-            Health::Excused(Excuse::Excluded) => {
+            WorkloadHealth::Healthy | WorkloadHealth::Excused(MissingPodExcuse::Unrelated(_)) => {}
+            WorkloadHealth::Excused(MissingPodExcuse::Excluded) => {
                 let nodes = Vec::from_iter(state.notes.excluded_nodes.iter().map(String::as_str));
                 warnings.push(format!("{text}; the run excludes {}", plan::names(&nodes)));
             }
-            Health::Excused(excuse) => warnings.push(format!("{text}; {excuse}")),
-            Health::Suspect | Health::Crashing => {
+            WorkloadHealth::Excused(excuse) => warnings.push(format!("{text}; {excuse}")),
+            WorkloadHealth::Suspect | WorkloadHealth::Crashing => {
                 obstacles.extend(suspect(&state, |index| state.pods.name(index) == *name, watch.now()));
             }
-            Health::Degraded => {
+            WorkloadHealth::Degraded => {
                 // Note the earlier size, or a later process would take the shortage as normal.
-                if state.pods.workloads.get(*name).is_some_and(|own| own.role == Fate::Moves) {
-                    watch.count_once(&mut state, "", name, Count { ready: evidence.had(), ..evidence.now });
+                if state.pods.workloads.get(*name).is_some_and(|own| own.role == DrainRole::Moves) {
+                    watch.count_once(
+                        &mut state,
+                        "",
+                        name,
+                        ReplicaCount { ready: evidence.had(), ..evidence.now },
+                    );
                 }
                 obstacles.push(obstacle_of(&mut state, name, text + remark, watch.now()));
             }
@@ -125,18 +130,18 @@ fn sort_shortages(
     (obstacles, warnings)
 }
 
-fn describe(name: &str, evidence: &Evidence) -> String {
-    let Count { ready, wanted, .. } = evidence.now;
+fn describe(name: &str, evidence: &WorkloadEvidence) -> String {
+    let ReplicaCount { ready, wanted, .. } = evidence.now;
     format!("{}: {ready} of {wanted} pods are ready (was {})", title(name), evidence.had())
 }
 
 /// Returns the largest size that the run has noted for a workload. A new one is not in the baseline.
-fn noted_size(state: &State, name: &str, baseline: &WorkloadBaseline, wanted: u32) -> Count {
+fn noted_size(state: &WatchState, name: &str, baseline: &WorkloadBaseline, wanted: u32) -> ReplicaCount {
     let counts = baseline.workloads.get(name).into_iter().chain(state.notes.counts.get(name));
     counts.copied().max_by_key(|count| count.kept(wanted)).unwrap_or_default()
 }
 
-fn obstacle_of(state: &mut State, name: &str, reason: String, now: Duration) -> Obstacle {
-    let Some(index) = state.pods.id_of(name) else { return Obstacle::other(name, reason) };
-    Obstacle { reason: reason.into(), ..shortage_in_service(state, index, now) }
+fn obstacle_of(state: &mut WatchState, name: &str, reason: String, now: Duration) -> WaitObstacle {
+    let Some(index) = state.pods.id_of(name) else { return WaitObstacle::other(name, reason) };
+    WaitObstacle { reason: reason.into(), ..shortage_in_service(state, index, now) }
 }

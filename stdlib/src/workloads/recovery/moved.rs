@@ -9,20 +9,20 @@ use crate::verb::{count, first_of};
 use crate::workloads::controller::title;
 use crate::workloads::health::attribution::without_unrelated;
 use crate::workloads::health::evidence::watched_evidence;
-use crate::workloads::health::{Evidence, Excuse, Health, judge};
-use crate::workloads::watch::Watch;
+use crate::workloads::health::{MissingPodExcuse, WorkloadEvidence, WorkloadHealth, judge};
+use crate::workloads::watch::WorkloadWatch;
 use crate::workloads::watch::pod_cache::WorkloadId;
-use crate::workloads::watch::state::State;
+use crate::workloads::watch::state::WatchState;
 
 /// Returns the evidence for each workload that the drain of a node has moved.
-fn moved_from(state: &State, node: &str, now: Duration) -> Vec<(WorkloadId, Evidence)> {
+fn moved_from(state: &WatchState, node: &str, now: Duration) -> Vec<(WorkloadId, WorkloadEvidence)> {
     let Some(note) = state.notes.nodes.get(node) else { return Vec::new() };
 
     let mut moved = Vec::new();
     for name in note.takes.keys() {
         let Some(index) = state.pods.id_of(name) else { continue };
         // The node has its own `health` setting.
-        let mut evidence = Evidence { unawaited_on: None, ..watched_evidence(state, index, now) };
+        let mut evidence = WorkloadEvidence { unawaited_on: None, ..watched_evidence(state, index, now) };
         // The pods that it lacked before the drain can be the ones that are excused anyway.
         let excused =
             evidence.excluded + evidence.had() - without_unrelated(state, index, evidence.had(), now);
@@ -34,13 +34,13 @@ fn moved_from(state: &State, node: &str, now: Duration) -> Vec<(WorkloadId, Evid
 }
 
 /// Returns the workloads for which a node waits after its drain.
-pub(crate) fn recovering_workloads(state: &State, node: &str, now: Duration) -> Vec<WorkloadId> {
+pub(crate) fn recovering_workloads(state: &WatchState, node: &str, now: Duration) -> Vec<WorkloadId> {
     let moved = moved_from(state, node, now).into_iter();
     moved.filter(|(_, evidence)| evidence.is_degraded()).map(|(index, _)| index).collect()
 }
 
 /// Returns the result of `wait applications`.
-pub(crate) fn recovery_summary(watch: &Watch, node: &str) -> Note {
+pub(crate) fn recovery_summary(watch: &WorkloadWatch, node: &str) -> Note {
     let state = &mut *watch.state();
     let mut warnings = state.new_warnings();
     let Some(note) = state.notes.nodes.get(node) else {
@@ -50,7 +50,10 @@ pub(crate) fn recovery_summary(watch: &Watch, node: &str) -> Note {
     let mut short = Vec::new();
     for (index, mut evidence) in moved_from(state, node, watch.now()) {
         evidence.now.ready = state.pods.workloads[index].available();
-        if matches!(judge(&evidence), Health::Degraded | Health::Excused(Excuse::Excluded)) {
+        if matches!(
+            judge(&evidence),
+            WorkloadHealth::Degraded | WorkloadHealth::Excused(MissingPodExcuse::Excluded)
+        ) {
             short.push(title(state.pods.name(index)));
         }
     }

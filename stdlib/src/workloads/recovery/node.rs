@@ -10,12 +10,12 @@ use engine::workloads::NodeNote;
 use crate::api::LiveNode;
 use crate::health;
 use crate::scheduling::cordon::UNSCHEDULABLE;
-use crate::verb::{Result, Trouble, duration_value};
-use crate::workloads::controller::{self, Controller, Found, parts, title};
+use crate::verb::{HealthProblem, Result, duration_value};
+use crate::workloads::controller::{self, Controller, ControllerLookup, parts, title};
 use crate::workloads::health::attribution::is_unrelated;
-use crate::workloads::wait::obstacle::Obstacle;
-use crate::workloads::watch::Watch;
-use crate::workloads::watch::pod_cache::{Pod, SETTLE};
+use crate::workloads::wait::obstacle::WaitObstacle;
+use crate::workloads::watch::WorkloadWatch;
+use crate::workloads::watch::pod_cache::{CachedPod, SETTLE};
 
 /// Returns whether a condition is good if it is `True`. Those of the kubelet and of the node problem detector name problems,
 /// but others are like `NetworkingReady` of EKS, or `EtcdIsVoter` of k3s.
@@ -26,7 +26,7 @@ fn is_good(condition: &str) -> bool {
 }
 
 /// Returns why a node is not as healthy as before its drain, for `wait healthy`.
-pub(crate) async fn problem_of_node(watch: &Watch, node: &LiveNode) -> Result<Trouble> {
+pub(crate) async fn problem_of_node(watch: &WorkloadWatch, node: &LiveNode) -> Result<HealthProblem> {
     let Some(mut note) = watch.state().notes.nodes.get(&node.name).cloned() else { return Ok(None) };
     if watch.settings.only_warns_at(&node.name) {
         return Ok(None);
@@ -66,10 +66,10 @@ pub(crate) async fn problem_of_node(watch: &Watch, node: &LiveNode) -> Result<Tr
 
 /// Returns why a node is not as healthy as before its drain, after it has returned.
 pub(crate) async fn obstacle_on_node(
-    watch: &Watch,
+    watch: &WorkloadWatch,
     node: &LiveNode,
     note: &NodeNote,
-) -> Result<Option<Obstacle>> {
+) -> Result<Option<WaitObstacle>> {
     match changed_node(watch, node, note) {
         Some(obstacle) => Ok(Some(obstacle)),
         None => unready_agent(watch, &node.name, note, SETTLE).await,
@@ -77,13 +77,13 @@ pub(crate) async fn obstacle_on_node(
 }
 
 /// Returns a condition or a taint that has become worse.
-fn changed_node(watch: &Watch, node: &LiveNode, note: &NodeNote) -> Option<Obstacle> {
+fn changed_node(watch: &WorkloadWatch, node: &LiveNode, note: &NodeNote) -> Option<WaitObstacle> {
     let name = &node.name;
     let problem = first_change(node, note, |key| is_in_playbook(watch, key))?;
     if watch.state().notes.accepted.contains(name) {
         return None;
     }
-    Some(Obstacle::other(name, format!("node {name} {problem}")))
+    Some(WaitObstacle::other(name, format!("node {name} {problem}")))
 }
 
 /// Describes the first way in which a node is worse than before its drain. `is_intended` excuses a taint.
@@ -110,21 +110,21 @@ fn first_change(node: &LiveNode, note: &NodeNote, is_intended: impl Fn(&str) -> 
 }
 
 /// Returns whether a command of the playbook names a taint. It then sets the taint on purpose.
-fn is_in_playbook(watch: &Watch, key: &str) -> bool {
+fn is_in_playbook(watch: &WorkloadWatch, key: &str) -> bool {
     let arguments = watch.plan.steps.iter().flat_map(|step| step.args.values());
     arguments.filter_map(Value::as_text).any(|text| text.contains(key))
 }
 
 /// Returns the first pod that was Ready on a node before its drain, and has not been Ready for the time `settle` now.
 async fn unready_agent(
-    watch: &Watch,
+    watch: &WorkloadWatch,
     node: &str,
     note: &NodeNote,
     settle: Duration,
-) -> Result<Option<Obstacle>> {
+) -> Result<Option<WaitObstacle>> {
     for name in &note.stay {
         // Find the pod of this DaemonSet or static pod on the node. Of several, a Ready one counts.
-        let pod: Option<Pod> = {
+        let pod: Option<CachedPod> = {
             let state = watch.state();
             if state.notes.accepted.contains(name) {
                 continue;
@@ -138,10 +138,10 @@ async fn unready_agent(
         let reason = match &pod {
             Some(pod) if pod.is_steady(settle, watch.now()) => continue,
             Some(pod) if is_unrelated(&watch.state(), pod, watch.now()) => continue,
-            Some(Pod { ready_since: Some(_), .. }) => {
+            Some(CachedPod { ready_since: Some(_), .. }) => {
                 let reason =
                     format!("{} on {node} must stay Ready for {}", title(name), duration_value(settle));
-                return Ok(Some(Obstacle::other(name, reason)));
+                return Ok(Some(WaitObstacle::other(name, reason)));
             }
             Some(_) => format!("{} was healthy on {node} before the drain", title(name)),
             None => format!("{} has no pod on {node}, but had one before the drain", title(name)),
@@ -150,25 +150,25 @@ async fn unready_agent(
         // The playbook may have removed it on purpose.
         if is_wanted(watch, name, pod.is_some()).await? {
             let pod = pod.map(|pod| (pod.name.to_string(), Some(node.to_string())));
-            return Ok(Some(Obstacle { pod, ..Obstacle::other(name, reason) }));
+            return Ok(Some(WaitObstacle { pod, ..WaitObstacle::other(name, reason) }));
         }
     }
     Ok(None)
 }
 
 /// Returns whether kup waits for a pod of a DaemonSet, or for a static pod. A playbook can remove either from the node.
-async fn is_wanted(watch: &Watch, name: &str, exists: bool) -> Result<bool> {
+async fn is_wanted(watch: &WorkloadWatch, name: &str, exists: bool) -> Result<bool> {
     if parts(name).1 != "DaemonSet" {
         return Ok(exists);
     }
     Ok(match controller::find(&watch.kube, "apps/v1", name).await? {
-        Found::Object(set) => {
+        ControllerLookup::Object(set) => {
             let number = |field: &str| set["status"][field].as_u64().unwrap_or(0);
             let lacks_pods = number("numberReady") < number("desiredNumberScheduled");
             !Controller::new(&set).is_ignored && (exists || lacks_pods)
         }
-        Found::Missing => false,
-        Found::Forbidden(_) | Found::UnknownKind => exists,
+        ControllerLookup::Missing => false,
+        ControllerLookup::Forbidden(_) | ControllerLookup::UnknownKind => exists,
     })
 }
 

@@ -2,36 +2,40 @@
 
 use std::time::Duration;
 
-use engine::problem::{Class, Reason};
+use engine::problem::{FailureClass, Reason};
 use runtime::action::Context;
 
 use crate::args;
 use crate::verb::Result;
-use crate::workloads::health::Evidence;
+use crate::workloads::health::WorkloadEvidence;
 use crate::workloads::health::crashes::{refuse_crashes, suspect};
 use crate::workloads::health::evidence::watched_evidence;
 use crate::workloads::wait::obstacle::first_shortage;
-use crate::workloads::wait::{Polled, Readiness, explain, stale_cache};
-use crate::workloads::watch::Watch;
+use crate::workloads::wait::{WaitOutcome, WorkloadReadiness, explain, stale_cache};
+use crate::workloads::watch::WorkloadWatch;
 use crate::workloads::watch::pod_cache::WorkloadId;
-use crate::workloads::watch::reads::When;
-use crate::workloads::watch::state::{CacheStatus, State};
+use crate::workloads::watch::reads::ReadMoment;
+use crate::workloads::watch::state::{CacheStatus, WatchState};
 
 /// Looks at the workloads of controllers with the names `NAMESPACE/KIND/NAME`. Fails if one of them has stopped making progress.
 /// Returns `None` if kup may not list all pods. The playbook has asked for this wait, so `health=warn` does not end it.
-pub(crate) async fn judge_owners(watch: &Watch, cx: &Context, owners: &[String]) -> Result<Option<Polled>> {
+pub(crate) async fn judge_owners(
+    watch: &WorkloadWatch,
+    cx: &Context,
+    owners: &[String],
+) -> Result<Option<WaitOutcome>> {
     if watch.state().status == CacheStatus::Forbidden {
         return Ok(None);
     }
-    if let Some(Readiness::Unknown(why)) = stale_cache(watch, &cx.key) {
-        return Ok(Some(Polled::Waits(Reason::from("listing the cluster's pods").because(why))));
+    if let Some(WorkloadReadiness::Unknown(why)) = stale_cache(watch, &cx.key) {
+        return Ok(Some(WaitOutcome::Waits(Reason::from("listing the cluster's pods").because(why))));
     }
 
     let mut workloads: Vec<WorkloadId> =
         owners.iter().filter_map(|owner| watch.state().pods.id_of_owner(owner)).collect();
-    match watch.read_controllers(&workloads, When::Check).await {
-        Err(failure) if failure.class == Class::Transient => {
-            return Ok(Some(Polled::Waits(failure.reason())));
+    match watch.read_controllers(&workloads, ReadMoment::Check).await {
+        Err(failure) if failure.class == FailureClass::Transient => {
+            return Ok(Some(WaitOutcome::Waits(failure.reason())));
         }
         answer => answer?,
     }
@@ -49,17 +53,17 @@ pub(crate) async fn judge_owners(watch: &Watch, cx: &Context, owners: &[String])
         workloads.retain(|index| lacks_pods(&state, *index, node, watch.now()));
         first_shortage(&mut state, workloads, watch.now()).or(suspect)
     };
-    let Some(obstacle) = obstacle else { return Ok(Some(Polled::Passes(Vec::new()))) };
+    let Some(obstacle) = obstacle else { return Ok(Some(WaitOutcome::Passes(Vec::new()))) };
 
     // The timeout of this step also runs while its pods make progress.
     let mut reason = explain(watch, &cx.key, obstacle).await?;
     reason.awaited = None;
-    Ok(Some(Polled::Waits(reason)))
+    Ok(Some(WaitOutcome::Waits(reason)))
 }
 
 /// Returns whether a workload lacks pods that it had, or has further ones that are not Ready yet. The playbook may have created them.
-fn lacks_pods(state: &State, index: WorkloadId, node: &str, now: Duration) -> bool {
-    let mut evidence = Evidence { unawaited_on: None, ..watched_evidence(state, index, now) };
+fn lacks_pods(state: &WatchState, index: WorkloadId, node: &str, now: Duration) -> bool {
+    let mut evidence = WorkloadEvidence { unawaited_on: None, ..watched_evidence(state, index, now) };
     let existing = if evidence.accepted.is_some() { 0 } else { state.pods.workloads[index].living };
     let needed = evidence.had().saturating_sub(state.taken_by_others(index, node, 0)).max(existing);
 

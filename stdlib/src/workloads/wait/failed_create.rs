@@ -12,14 +12,14 @@ use crate::api;
 use crate::verb::timestamp;
 use crate::workloads::admission;
 use crate::workloads::controller::parts;
-use crate::workloads::watch::Watch;
+use crate::workloads::watch::WorkloadWatch;
 use crate::workloads::watch::pod_cache::WorkloadId;
 
 /// A controller retries at least this often, so an older event is about a solved problem.
 const EVENT_AGE: Duration = Duration::from_secs(20 * 60);
 
 /// Returns why a workload lacks pods, if its controller reports an error. Otherwise the reason is empty.
-pub(crate) async fn failed_create(watch: &Watch, index: WorkloadId) -> Reason {
+pub(crate) async fn failed_create(watch: &WorkloadWatch, index: WorkloadId) -> Reason {
     let (name, owners, mut words) = {
         let state = watch.state();
         let workload = &state.pods.workloads[index];
@@ -45,13 +45,13 @@ pub(crate) async fn failed_create(watch: &Watch, index: WorkloadId) -> Reason {
 }
 
 /// The same for the workload of a pod.
-pub(crate) async fn failed_create_beside(watch: &Watch, uid: &str) -> Reason {
+pub(crate) async fn failed_create_beside(watch: &WorkloadWatch, uid: &str) -> Reason {
     let index = watch.state().pods.get(uid).map(|pod| pod.workload);
     let Some(index) = index else { return Reason::default() };
     failed_create(watch, index).await
 }
 
-async fn last_failed_create(watch: &Watch, workload: &str, owners: &[String]) -> Option<String> {
+async fn last_failed_create(watch: &WorkloadWatch, workload: &str, owners: &[String]) -> Option<String> {
     let (namespace, _, name) = parts(workload);
     let path = format!("/api/v1/namespaces/{namespace}/events");
     let params = ListParams::default().fields("reason=FailedCreate");

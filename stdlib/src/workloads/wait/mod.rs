@@ -6,19 +6,19 @@ pub(super) mod obstacle;
 
 use std::time::Duration;
 
-use engine::problem::{Advice, Awaited, Class, Failure, Reason, RootCause};
-use engine::workload_history::{Crashes, ExitKind};
+use engine::problem::{Advice, Awaited, Failure, FailureClass, Reason, RootCause};
+use engine::workload_history::{ExitKind, PodCrashes};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use runtime::failed_read::OrLog;
 use runtime::workloads::OnWait;
 
 use self::failed_create::failed_create;
-use self::obstacle::Obstacle;
+use self::obstacle::WaitObstacle;
 use super::controller::parts;
-use super::watch::Watch;
+use super::watch::WorkloadWatch;
 use super::watch::pod_cache::{SETTLE, WorkloadId};
-use super::watch::reads::When;
-use super::watch::state::{CacheStatus, State};
+use super::watch::reads::ReadMoment;
+use super::watch::state::{CacheStatus, WatchState};
 use crate::api::ContainerExit;
 use crate::finding::NOT_RECOVERED;
 use crate::health::unready_pod;
@@ -40,34 +40,34 @@ const MOST_READ: usize = 10;
 const LONGEST: Duration = Duration::from_secs(2 * 3600);
 
 /// The result of one check of the workloads of a node.
-pub(crate) enum Readiness {
+pub(crate) enum WorkloadReadiness {
     /// The node can continue.
     Ready,
     /// kup does not know enough now.
     Unknown(Reason),
-    Blocked(Obstacle),
+    Blocked(WaitObstacle),
 }
 
 /// The result of one poll of `wait pods` or `wait workloads`.
-pub(crate) enum Polled {
+pub(crate) enum WaitOutcome {
     Waits(Reason),
     /// The warnings name the workloads that lack pods, and why kup does not wait for them.
     Passes(Vec<String>),
 }
 
 /// Returns the result of a check if the pod cache is older than the wait of a node.
-pub(crate) fn stale_cache(watch: &Watch, node: &str) -> Option<Readiness> {
+pub(crate) fn stale_cache(watch: &WorkloadWatch, node: &str) -> Option<WorkloadReadiness> {
     let began = watch.start_of_wait(node);
     let state = watch.state();
     match state.status {
-        CacheStatus::Forbidden => Some(Readiness::Ready),
-        _ => state.status.problem(began).map(Readiness::Unknown),
+        CacheStatus::Forbidden => Some(WorkloadReadiness::Ready),
+        _ => state.status.problem(began).map(WorkloadReadiness::Unknown),
     }
 }
 
 /// Repeats a check until a node can continue.
-pub(crate) async fn wait_until_ready<F: Future<Output = Result<Readiness>>>(
-    watch: &Watch,
+pub(crate) async fn wait_until_ready<F: Future<Output = Result<WorkloadReadiness>>>(
+    watch: &WorkloadWatch,
     node: &str,
     waiting: OnWait<'_>,
     check: impl Fn() -> F,
@@ -86,28 +86,28 @@ pub(crate) async fn wait_until_ready<F: Future<Output = Result<Readiness>>>(
 
 /// Returns why a node waits after a check, and the time until the next one. Fails if it has waited for too long.
 pub(crate) async fn next_wait(
-    watch: &Watch,
+    watch: &WorkloadWatch,
     node: &str,
-    check: Result<Readiness>,
+    check: Result<WorkloadReadiness>,
 ) -> Result<Option<(Reason, Duration)>> {
     let usual = POLL_INTERVAL.max(Duration::from_millis(watch.session.inventory.nodes.len() as u64));
     match check {
-        Ok(Readiness::Ready) => Ok(None),
-        Ok(Readiness::Unknown(reason)) if reason.is_empty() => Ok(Some((reason, MOMENT))),
-        Ok(Readiness::Unknown(reason)) => Ok(Some((reason, usual))),
-        Ok(Readiness::Blocked(obstacle)) => {
+        Ok(WorkloadReadiness::Ready) => Ok(None),
+        Ok(WorkloadReadiness::Unknown(reason)) if reason.is_empty() => Ok(Some((reason, MOMENT))),
+        Ok(WorkloadReadiness::Unknown(reason)) => Ok(Some((reason, usual))),
+        Ok(WorkloadReadiness::Blocked(obstacle)) => {
             let waited = watch.now() - watch.start_of_wait(node);
             // After a minute, a few seconds more do not matter.
             Ok(Some((explain(watch, node, obstacle).await?, usual.max((waited / 60).min(SHOWN_FOR)))))
         }
         // An API server can be restarting.
-        Err(failure) if failure.class == Class::Transient => Ok(Some((failure.reason(), 2 * usual))),
+        Err(failure) if failure.class == FailureClass::Transient => Ok(Some((failure.reason(), 2 * usual))),
         Err(failure) => Err(failure),
     }
 }
 
 /// Returns the reason for an obstacle, with its causes. Fails if its time limit is over.
-pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: Obstacle) -> Result<Reason> {
+pub(crate) async fn explain(watch: &WorkloadWatch, node: &str, obstacle: WaitObstacle) -> Result<Reason> {
     // Keep a recent reason, because each new one is a record in the journal.
     let now = watch.now();
     if let Some((reason, at)) = watch.read_wait(node, |wait| wait.shown.clone())
@@ -124,7 +124,7 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: Obstacle) -> Re
     if let Some(index) = obstacle.workload {
         // The next check uses the answer. Without one, kup keeps the last.
         let need = watch.state().need(index);
-        watch.read_controllers(&[index], When::Wait).await.or_log();
+        watch.read_controllers(&[index], ReadMoment::Wait).await.or_log();
         if watch.state().need(index) < need {
             // After a scale-down, the obstacle may be gone.
             return Ok(reason.awaiting(Awaited::Workloads));
@@ -196,11 +196,11 @@ pub(crate) async fn explain(watch: &Watch, node: &str, obstacle: Obstacle) -> Re
 }
 
 /// Returns when the run's last outage has ended, if the pods of a workload exit, and whether waiting may help them.
-fn outages_around(state: &State, name: &str, now: Duration) -> (Duration, bool) {
+fn outages_around(state: &WatchState, name: &str, now: Duration) -> (Duration, bool) {
     let Some(index) = state.pods.id_of(name) else { return (Duration::ZERO, false) };
     // One crash can be chance. Crashes on unchanged nodes point to an outage outside the cluster.
     let is_external =
-        |one: &Crashes| one.count > 0 && !one.on_changed_node && !state.notes.changes.has_new_server;
+        |one: &PodCrashes| one.count > 0 && !one.on_changed_node && !state.notes.changes.has_new_server;
     let history = &state.pods.workloads[index].history;
     // A pod that usually runs for a while between its crashes is Ready again after the kubelet's backoff.
     let returns = history.habits.values().any(|uptime| *uptime > 2 * SETTLE.as_secs());
@@ -219,7 +219,7 @@ fn outages_around(state: &State, name: &str, now: Duration) -> (Duration, bool) 
 }
 
 /// Returns how long an obstacle may make no progress.
-fn time_limit(watch: &Watch, node: &str, obstacle: &Obstacle) -> Duration {
+fn time_limit(watch: &WorkloadWatch, node: &str, obstacle: &WaitObstacle) -> Duration {
     let own = watch.read_wait(node, |wait| wait.limit);
     let usual = own.unwrap_or(Duration::from_millis(watch.settings.recovery_timeout_at(node)));
     let mut limit = usual.max(obstacle.limit);
@@ -232,7 +232,7 @@ fn time_limit(watch: &Watch, node: &str, obstacle: &Obstacle) -> Duration {
 }
 
 /// Returns whether a workload can get the pods that it needs although some are stuck, because these were missing before.
-async fn can_recover_anyway(watch: &Watch, node: &str, obstacle: &Obstacle) -> bool {
+async fn can_recover_anyway(watch: &WorkloadWatch, node: &str, obstacle: &WaitObstacle) -> bool {
     let Some(index) = obstacle.workload else { return false };
     let (spare, unready) = {
         let state = watch.state();
@@ -273,7 +273,7 @@ fn root_cause_of(place: &str) -> RootCause {
 }
 
 /// Adds the finding with which a user can accept an obstacle to a failure.
-fn not_recovered(obstacle: &Obstacle, failure: Failure) -> Failure {
+fn not_recovered(obstacle: &WaitObstacle, failure: Failure) -> Failure {
     if let Some(finding) = obstacle.findings.first() {
         let findings = obstacle.findings.clone();
         return Failure {

@@ -7,11 +7,11 @@ use engine::problem::{Finding, Reason};
 use crate::verb::{count, duration_value};
 use crate::workloads::controller::title;
 use crate::workloads::watch::pod_cache::WorkloadId;
-use crate::workloads::watch::state::State;
+use crate::workloads::watch::state::WatchState;
 
 /// Something that a node waits for.
 #[derive(Default)]
-pub(crate) struct Obstacle {
+pub(crate) struct WaitObstacle {
     /// The workload that lacks pods; `None` for a pod that stays on the node, the node itself, or the object of an operator.
     pub(crate) workload: Option<WorkloadId>,
     /// The name with which a user accepts it.
@@ -31,10 +31,10 @@ pub(crate) struct Obstacle {
     pub(crate) keeps_hint: bool,
 }
 
-impl Obstacle {
+impl WaitObstacle {
     /// Creates an obstacle that is not a workload.
-    pub(crate) fn other(place: &str, reason: impl Into<Reason>) -> Obstacle {
-        Obstacle { place: place.to_string(), reason: reason.into(), ..Obstacle::default() }
+    pub(crate) fn other(place: &str, reason: impl Into<Reason>) -> WaitObstacle {
+        WaitObstacle { place: place.to_string(), reason: reason.into(), ..WaitObstacle::default() }
     }
 }
 
@@ -42,7 +42,7 @@ impl Obstacle {
 const USUAL_END: Duration = Duration::from_secs(60);
 
 /// Describes a workload that lacks pods, and records its progress.
-pub(crate) fn shortage(state: &mut State, index: WorkloadId, now: Duration) -> Obstacle {
+pub(crate) fn shortage(state: &mut WatchState, index: WorkloadId, now: Duration) -> WaitObstacle {
     let name = state.pods.name(index).to_string();
     let need = state.need(index);
     let keeps_last_pod = state.is_about_last_pod(index);
@@ -85,20 +85,24 @@ pub(crate) fn shortage(state: &mut State, index: WorkloadId, now: Duration) -> O
         _ => numbers.into(),
     };
 
-    Obstacle { workload: Some(index), pod, since, keeps_last_pod, ..Obstacle::other(&name, reason) }
+    WaitObstacle { workload: Some(index), pod, since, keeps_last_pod, ..WaitObstacle::other(&name, reason) }
 }
 
 /// Describes a workload that lacks pods. A pod on a node that is left out is the cause only if there is no other.
-pub(crate) fn shortage_in_service(state: &mut State, index: WorkloadId, now: Duration) -> Obstacle {
+pub(crate) fn shortage_in_service(state: &mut WatchState, index: WorkloadId, now: Duration) -> WaitObstacle {
     let obstacle = shortage(state, index, now);
 
     let pod = state.unready_in_service(index).min_by_key(|pod| (pod.is_unschedulable, pod.name.clone()));
     let pod = pod.map(|pod| (pod.name.to_string(), state.pods.node_of(pod).map(str::to_string)));
-    Obstacle { pod: pod.or(obstacle.pod), ..obstacle }
+    WaitObstacle { pod: pod.or(obstacle.pod), ..obstacle }
 }
 
 /// Describes one of the workloads that are `short` of pods.
-pub(crate) fn first_shortage(state: &mut State, short: Vec<WorkloadId>, now: Duration) -> Option<Obstacle> {
+pub(crate) fn first_shortage(
+    state: &mut WatchState,
+    short: Vec<WorkloadId>,
+    now: Duration,
+) -> Option<WaitObstacle> {
     // The one that has made no progress for longest reaches its time limit first.
     let mut ranks = Vec::new();
     for index in short {

@@ -5,18 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::workloads::Usage;
+use engine::workloads::ResourceUsage;
 use indexmap::IndexSet;
 use k8s_openapi::api::core::v1::{Node, Pod, Taint};
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::layout::{Layout, ModelPod};
+use super::layout::{ModelPod, PodLayout};
 use super::pod_cache::WorkloadId;
 use crate::api::{self, NO_TRAFFIC, PodObject};
 use crate::scheduling::cordon::{CORDONED, UNSCHEDULABLE};
 use crate::scheduling::ids::PodId;
 use crate::scheduling::placement::Placement;
-use crate::scheduling::placement::requests::Requests;
+use crate::scheduling::placement::requests::PodRequests;
 use crate::scheduling::volumes::Volumes;
 
 /// How long the room for an evicted pod stays reserved after that pod is gone. Its controller may create no other one.
@@ -31,7 +31,7 @@ pub(crate) struct ClusterModel {
     pub(crate) nodes: BTreeMap<String, Node>,
     pub(crate) volumes: Volumes,
     /// The requests in the pod template of each workload whose controller kup has read.
-    pub(crate) templates: FxHashMap<WorkloadId, Requests>,
+    pub(crate) templates: FxHashMap<WorkloadId, PodRequests>,
     /// When a node last began to take more pods.
     opened_at: Duration,
     /// The pods that wait for a node, without those that have a scheduling gate.
@@ -43,12 +43,12 @@ pub(crate) struct ClusterModel {
     pods: FxHashMap<PodId, ModelPod>,
     shapes: FxHashSet<Arc<str>>,
     /// The evicted pods whose replacements do not exist yet.
-    evicted: BTreeMap<(WorkloadId, PodId), Evicted>,
+    evicted: BTreeMap<(WorkloadId, PodId), EvictedPod>,
     /// It follows from the other fields. A change that it cannot follow drops it, and the next question builds it again.
-    layout: Option<Layout>,
+    layout: Option<PodLayout>,
 }
 
-struct Evicted {
+struct EvictedPod {
     uid: Box<str>,
     /// The node on which it stays if the API refuses the eviction.
     from: String,
@@ -207,7 +207,7 @@ impl ClusterModel {
             Some(layout.placement.name(node).to_string())
         });
         let evicted =
-            Evicted { uid: uid.into(), from: pod.node.clone(), has_begun_to_end: false, gone_at: None };
+            EvictedPod { uid: uid.into(), from: pod.node.clone(), has_begun_to_end: false, gone_at: None };
         self.evicted.insert((pod.workload, id), evicted);
         self.insert(id, ModelPod { node: node.unwrap_or_default(), ..pod });
     }
@@ -232,7 +232,7 @@ impl ClusterModel {
 
     /// Returns those of some pods of a node that find no other one, if they all leave in this order.
     pub(crate) fn without_place<'u>(&mut self, node: &str, uids: &[&'u str], now: Duration) -> Vec<&'u str> {
-        let is_over = |evicted: &Evicted| evicted.gone_at.is_some_and(|at| now > at + RESERVED_FOR);
+        let is_over = |evicted: &EvictedPod| evicted.gone_at.is_some_and(|at| now > at + RESERVED_FOR);
         let over = self.evicted.iter().filter(|(_, evicted)| is_over(evicted)).map(|(key, _)| *key);
         for key in Vec::from_iter(over) {
             self.cancel_reservation(key);
@@ -294,9 +294,9 @@ impl ClusterModel {
     }
 
     /// Returns what the pods of each workload request together. Those with a negative priority take no room from others.
-    pub(crate) fn usage(&mut self) -> BTreeMap<WorkloadId, Usage> {
+    pub(crate) fn usage(&mut self) -> BTreeMap<WorkloadId, ResourceUsage> {
         self.lay_out();
-        let mut all: BTreeMap<WorkloadId, Usage> = BTreeMap::new();
+        let mut all: BTreeMap<WorkloadId, ResourceUsage> = BTreeMap::new();
         let Some(layout) = &self.layout else { return all };
         for (id, pod) in &self.pods {
             if pod.priority >= 0 && !self.evicted.contains_key(&(pod.workload, *id)) {
@@ -354,7 +354,7 @@ impl ClusterModel {
     fn remove(&mut self, id: PodId) -> Option<ModelPod> {
         let pod = self.pods.remove(&id)?;
         self.pending.remove(&id);
-        if let Some(Layout { placement, needs }) = &mut self.layout
+        if let Some(PodLayout { placement, needs }) = &mut self.layout
             && let Some(node) = placement.node(&pod.node)
         {
             placement.take(id, &needs[&pod.shape].demand, node);
@@ -368,7 +368,7 @@ impl ClusterModel {
             return;
         }
         let placement = Placement::new(self.nodes.values().cloned().collect());
-        let mut layout = Layout { placement, needs: FxHashMap::default() };
+        let mut layout = PodLayout { placement, needs: FxHashMap::default() };
         for (name, node) in &mut layout.placement.nodes {
             node.is_out = self.is_closed(name);
         }

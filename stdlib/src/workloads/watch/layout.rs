@@ -8,8 +8,8 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::pod_cache::WorkloadId;
 use crate::api;
 use crate::scheduling::ids::{PodId, WorkloadIndex};
-use crate::scheduling::placement::requests::{Requests, Resized};
-use crate::scheduling::placement::{Demand, Placement};
+use crate::scheduling::placement::requests::{PodRequests, ResizeState};
+use crate::scheduling::placement::{Placement, PodDemand};
 use crate::scheduling::volumes::Volumes;
 
 /// A pod that is not ending, or the room that is reserved for its replacement.
@@ -26,20 +26,20 @@ pub(crate) struct ModelPod {
 }
 
 /// The nodes with their pods.
-pub(super) struct Layout {
+pub(super) struct PodLayout {
     pub(super) placement: Placement,
-    pub(super) needs: FxHashMap<Arc<str>, Needs>,
+    pub(super) needs: FxHashMap<Arc<str>, PodNeeds>,
 }
 
 /// What the pods of one shape need.
-pub(super) struct Needs {
-    pub(super) demand: Demand,
-    pub(super) requests: Requests,
-    resized: Resized,
+pub(super) struct PodNeeds {
+    pub(super) demand: PodDemand,
+    pub(super) requests: PodRequests,
+    resized: ResizeState,
 }
 
-impl Layout {
-    /// Learns what a pod needs. Returns the pod if its shape is new. That still needs [`Layout::connect`].
+impl PodLayout {
+    /// Learns what a pod needs. Returns the pod if its shape is new. That still needs [`PodLayout::connect`].
     pub(super) fn read(&mut self, pod: &ModelPod, volumes: &Volumes) -> Option<Pod> {
         if self.needs.contains_key(&pod.shape) {
             return None;
@@ -50,7 +50,8 @@ impl Layout {
 
         let (workload, namespace) = (WorkloadIndex(pod.workload.place()), api::namespace(&object.metadata));
         let demand = self.placement.demand(workload, namespace, &labels, &spec, &volumes.selectors(&object));
-        let needs = Needs { demand, requests: Requests::of(&spec), resized: Resized::of(&object.metadata) };
+        let needs =
+            PodNeeds { demand, requests: PodRequests::of(&spec), resized: ResizeState::of(&object.metadata) };
         self.needs.insert(pod.shape.clone(), needs);
         Some(object)
     }
@@ -85,7 +86,7 @@ impl Layout {
     pub(super) fn try_moves(
         &mut self,
         pods: &[(PodId, &ModelPod)],
-        templates: &FxHashMap<WorkloadId, Requests>,
+        templates: &FxHashMap<WorkloadId, PodRequests>,
     ) -> Vec<PodId> {
         let (mut moved, mut lifted, mut stuck) = (Vec::new(), Vec::new(), Vec::new());
         let mut without_room = FxHashSet::default();
@@ -123,7 +124,7 @@ impl Layout {
         pods: &[(PodId, &ModelPod)],
         call: impl FnOnce(&mut Placement) -> T,
     ) -> T {
-        let Layout { placement, needs } = self;
+        let PodLayout { placement, needs } = self;
         let placed = pods
             .iter()
             .filter_map(|(id, pod)| Some((*id, &needs[&pod.shape].demand, placement.node(&pod.node)?)));
@@ -138,12 +139,12 @@ impl Layout {
     pub(super) fn of_replacement(
         &mut self,
         pod: &ModelPod,
-        templates: &FxHashMap<WorkloadId, Requests>,
-    ) -> Demand {
-        let Needs { demand, requests, resized } = &self.needs[&pod.shape];
+        templates: &FxHashMap<WorkloadId, PodRequests>,
+    ) -> PodDemand {
+        let PodNeeds { demand, requests, resized } = &self.needs[&pod.shape];
         let mut demand = demand.clone();
         if let Some(template) =
-            templates.get(&pod.workload).filter(|one| *resized != Resized::No && *one != requests)
+            templates.get(&pod.workload).filter(|one| *resized != ResizeState::No && *one != requests)
         {
             self.placement.expect_requests(&mut demand, &requests.of_replacement(template, *resized), None);
         }

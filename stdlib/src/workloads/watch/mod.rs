@@ -12,34 +12,34 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use dsl::program::Property;
-use engine::claim::Name;
+use dsl::program::VerbProperty;
+use engine::claim::ClaimName;
 use engine::event::Event;
 use engine::plan::{Plan, Step, StepId};
-use engine::workloads::{Count, Noted, WorkloadBaseline, WorkloadSettings};
+use engine::workloads::{NewWorkloadNotes, ReplicaCount, WorkloadBaseline, WorkloadSettings};
 use runtime::action::Context;
 use runtime::session::Session;
-use runtime::workloads::{Observation, WatchedRun};
+use runtime::workloads::{WatchObservation, WatchedRun};
 
-use self::pod_cache::{Ending, Fate, HEAD_START};
-use self::state::{CacheStatus, State, Wait};
+use self::pod_cache::{DrainRole, HEAD_START, TerminatingPod};
+use self::state::{CacheStatus, WatchState, WorkloadWait};
 use super::controller::parts;
 use crate::args::DrainArgs;
 use crate::pod_owner::is_known_to_end;
 
 /// The view of the cluster that all steps of one process share.
-pub(crate) struct Watch {
+pub(crate) struct WorkloadWatch {
     pub(crate) plan: Arc<Plan>,
     pub(crate) settings: WorkloadSettings,
     pub(crate) session: Session,
     pub(crate) kube: kube::Client,
     pub(crate) measures: bool,
-    pub(crate) send: Box<dyn Fn(Observation) + Send + Sync>,
+    pub(crate) send: Box<dyn Fn(WatchObservation) + Send + Sync>,
     /// The steps with which a drain begins, with their nodes.
     pub(crate) drains: HashMap<StepId, String>,
     pub(crate) is_at_work: tokio::sync::watch::Sender<bool>,
     /// Lock this before the state of any part.
-    state: Mutex<State>,
+    state: Mutex<WatchState>,
     /// Held while a lane reads what all lanes need, so that no other one sends the same requests.
     pub(crate) reads: tokio::sync::Mutex<()>,
     /// Held while a step decides whether the cluster can spare something, and records this. Otherwise two lanes could each count
@@ -54,7 +54,7 @@ pub(crate) enum PodState {
     /// It is gone, has finished, or is newer than the watch.
     Unknown,
     Living,
-    Ending(Ending),
+    Ending(TerminatingPod),
 }
 
 /// How long the choice of a lane waits for the first list of the pods, and how often it looks.
@@ -69,12 +69,12 @@ pub(crate) fn lock<T>(state: &Mutex<T>) -> MutexGuard<'_, T> {
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Watch {
+impl WorkloadWatch {
     /// Creates the watch, unless an older version has made the plan, or the run has no cluster.
-    pub(crate) fn new(run: WatchedRun) -> Option<Watch> {
+    pub(crate) fn new(run: WatchedRun) -> Option<WorkloadWatch> {
         let WatchedRun { plan, session, notes, measures, send } = run;
-        let state = State::new(notes, session.inventory.clone(), HEAD_START + session.ports.clock.now());
-        Some(Watch {
+        let state = WatchState::new(notes, session.inventory.clone(), HEAD_START + session.ports.clock.now());
+        Some(WorkloadWatch {
             settings: plan.workloads.clone(),
             kube: session.ports.kube.clone()?,
             measures: measures && plan.steps.iter().any(|step| step.changes() && step.touches_cluster()),
@@ -90,7 +90,7 @@ impl Watch {
         })
     }
 
-    pub(in crate::workloads) fn state(&self) -> MutexGuard<'_, State> {
+    pub(in crate::workloads) fn state(&self) -> MutexGuard<'_, WatchState> {
         lock(&self.state)
     }
 
@@ -126,7 +126,8 @@ impl Watch {
 
     /// Returns whether the plan has steps that wait for workloads, other than those of a drain.
     pub(crate) fn awaits_workloads(&self) -> bool {
-        let waits = |step: &Step| step.has(Property::AwaitsWorkloads) || step.has(Property::AwaitsPods);
+        let waits =
+            |step: &Step| step.has(VerbProperty::AwaitsWorkloads) || step.has(VerbProperty::AwaitsPods);
         self.plan.steps.iter().any(waits)
     }
 
@@ -139,44 +140,52 @@ impl Watch {
     }
 
     /// Adds notes at once, so that no other lane can take the same pods, and sends them to the journal.
-    pub(crate) fn record(&self, state: &mut State, noted: Noted) {
+    pub(crate) fn record(&self, state: &mut WatchState, noted: NewWorkloadNotes) {
         let event = Event::WorkloadsNoted(Box::new(noted));
         self.apply(state, &event);
-        (self.send)(Observation::Event(Box::new(event)));
+        (self.send)(WatchObservation::Event(Box::new(event)));
     }
 
     /// Adds an event of the journal to the notes.
-    pub(crate) fn apply(&self, state: &mut State, event: &Event) {
+    pub(crate) fn apply(&self, state: &mut WatchState, event: &Event) {
         for node in state.notes.add(&self.plan, event) {
             state.note_changed(&node, self.now());
         }
     }
 
     /// Records the sizes of some workloads, if there are any.
-    pub(crate) fn record_counts(&self, state: &mut State, node: &str, counts: BTreeMap<String, Count>) {
+    pub(crate) fn record_counts(
+        &self,
+        state: &mut WatchState,
+        node: &str,
+        counts: BTreeMap<String, ReplicaCount>,
+    ) {
         if !counts.is_empty() {
-            self.record(state, Noted { node: node.to_string(), counts, ..Noted::default() });
+            self.record(
+                state,
+                NewWorkloadNotes { node: node.to_string(), counts, ..NewWorkloadNotes::default() },
+            );
         }
     }
 
     /// Records the workloads that a user has accepted, with as many ready pods as they have now.
-    pub(crate) fn count_accepted(&self, state: &mut State, node: &str) {
+    pub(crate) fn count_accepted(&self, state: &mut WatchState, node: &str) {
         let mut counts = BTreeMap::new();
         for name in &state.notes.accepted {
             let Some(index) = state.pods.id_of(name) else { continue };
             let workload = &state.pods.workloads[index];
-            if workload.role == Fate::Moves {
+            if workload.role == DrainRole::Moves {
                 let count = state.count(index);
                 let ready = count.ready.min(workload.available());
                 let may_stop = count.may_stop || state.is_about_last_pod(index);
-                counts.insert(name.clone(), Count { ready, may_stop, ..count });
+                counts.insert(name.clone(), ReplicaCount { ready, may_stop, ..count });
             }
         }
         self.record_counts(state, node, counts);
     }
 
     /// Notes the size of a workload for which a step waits, unless it has a note. The next process would take it as normal.
-    pub(crate) fn count_once(&self, state: &mut State, node: &str, name: &str, count: Count) {
+    pub(crate) fn count_once(&self, state: &mut WatchState, node: &str, name: &str, count: ReplicaCount) {
         if !state.notes.counts.contains_key(name) {
             self.record_counts(state, node, BTreeMap::from([(name.to_string(), count)]));
         }
@@ -184,16 +193,23 @@ impl Watch {
 
     /// Begins a new wait for a node.
     pub(crate) fn begin_wait(&self, node: &str) {
-        self.state().waits.insert(node.to_string(), Wait { began: self.now(), ..Wait::default() });
+        self.state()
+            .waits
+            .insert(node.to_string(), WorkloadWait { began: self.now(), ..WorkloadWait::default() });
     }
 
     /// Reads the wait of a node. A resumed step has none yet, so its wait begins now.
-    pub(crate) fn read_wait<T>(&self, node: &str, read: impl FnOnce(&Wait) -> T) -> T {
+    pub(crate) fn read_wait<T>(&self, node: &str, read: impl FnOnce(&WorkloadWait) -> T) -> T {
         let mut state = self.state();
         if let Some(wait) = state.waits.get(node) {
             return read(wait);
         }
-        read(state.waits.entry(node.to_string()).or_insert(Wait { began: self.now(), ..Wait::default() }))
+        read(
+            state
+                .waits
+                .entry(node.to_string())
+                .or_insert(WorkloadWait { began: self.now(), ..WorkloadWait::default() }),
+        )
     }
 
     /// Returns when the wait of a node has begun.
@@ -208,7 +224,10 @@ impl Watch {
 
     /// Writes a baseline to the journal.
     pub(crate) fn note_baseline(&self, baseline: WorkloadBaseline) {
-        self.record(&mut self.state(), Noted { baseline: Some(baseline), ..Noted::default() });
+        self.record(
+            &mut self.state(),
+            NewWorkloadNotes { baseline: Some(baseline), ..NewWorkloadNotes::default() },
+        );
     }
 
     /// Returns the baseline that the journal has for a folder.
@@ -219,7 +238,7 @@ impl Watch {
     /// Returns how many pods of a workload have only just become Ready, as one in a crash loop does again and again.
     pub(crate) fn unsettled_pods(&self, name: &str) -> u32 {
         let state = self.state();
-        let workload = state.pods.workloads.get(name).filter(|own| own.role == Fate::Moves);
+        let workload = state.pods.workloads.get(name).filter(|own| own.role == DrainRole::Moves);
         workload.map_or(0, |own| own.available() - own.steady(self.now()))
     }
 
@@ -235,7 +254,10 @@ impl Watch {
         let mut state = self.state();
         let Some(mut note) = state.notes.nodes.get(node).cloned() else { return };
         note.ends.retain(|name| state.pods.on(node).any(|pod| state.pods.name(pod.workload) == name));
-        self.record(&mut state, Noted { node: node.to_string(), before: Some(note), ..Noted::default() });
+        self.record(
+            &mut state,
+            NewWorkloadNotes { node: node.to_string(), before: Some(note), ..NewWorkloadNotes::default() },
+        );
     }
 
     /// Returns the labels and annotations that a drain of a node adds.
@@ -267,13 +289,16 @@ impl Watch {
         let state = self.state();
         let index = state.pods.get(uid).filter(|pod| !pod.is_ending())?.workload;
         let name = state.pods.name(index);
-        (state.pods.workloads[index].role == Fate::Ends && is_known_to_end(parts(name).1))
+        (state.pods.workloads[index].role == DrainRole::Ends && is_known_to_end(parts(name).1))
             .then(|| name.to_string())
     }
 
     pub(crate) fn note_lost_jobs(&self, node: &str, lost_jobs: Vec<String>) {
         if !lost_jobs.is_empty() {
-            self.record(&mut self.state(), Noted { node: node.to_string(), lost_jobs, ..Noted::default() });
+            self.record(
+                &mut self.state(),
+                NewWorkloadNotes { node: node.to_string(), lost_jobs, ..NewWorkloadNotes::default() },
+            );
         }
     }
 
@@ -286,7 +311,7 @@ impl Watch {
         if !outlasted_jobs.is_empty() {
             self.record(
                 &mut self.state(),
-                Noted { node: node.to_string(), outlasted_jobs, ..Noted::default() },
+                NewWorkloadNotes { node: node.to_string(), outlasted_jobs, ..NewWorkloadNotes::default() },
             );
         }
     }
@@ -340,9 +365,9 @@ impl Watch {
 
 /// Returns whether the lane that drains a node also uncordons it. Otherwise the node may stay cordoned until all are drained.
 pub(crate) fn returns_in_lane(plan: &Plan, node: &str) -> bool {
-    let drain = plan.steps.iter().find(|step| Name::Drained.subject_in(&step.ensures) == Some(node));
+    let drain = plan.steps.iter().find(|step| ClaimName::Drained.subject_in(&step.ensures) == Some(node));
     let Some(lane) = drain.and_then(|drain| plan.lane_of(drain.scope)) else { return false };
-    let is_return = |step: &Step| Name::Drained.subject_in(&step.ends) == Some(node);
+    let is_return = |step: &Step| ClaimName::Drained.subject_in(&step.ends) == Some(node);
     plan.steps.iter().any(|step| is_return(step) && plan.lane_of(step.scope) == Some(lane))
 }
 

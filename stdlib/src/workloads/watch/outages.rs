@@ -12,29 +12,29 @@ const SHORTEST_ECHO: Duration = Duration::from_secs(45);
 const LONGEST_ECHO: Duration = Duration::from_secs(5 * 60);
 
 #[derive(Clone, Copy)]
-struct Outage {
+struct WorkloadOutage {
     began: Duration,
     ended: Option<Duration>,
 }
 
 /// The latest outage of each workload.
 #[derive(Default)]
-pub(crate) struct WorkloadOutages(BTreeMap<WorkloadId, Outage>);
+pub(crate) struct WorkloadOutages(BTreeMap<WorkloadId, WorkloadOutage>);
 
 impl WorkloadOutages {
     /// Notes whether a workload is down. An outage begins only if the run has taken its pods, so that a workload which crashes
     /// after its move excuses no other one.
     pub(crate) fn note(&mut self, index: WorkloadId, is_down: bool, is_taken: bool, now: Duration) {
         match self.0.get_mut(&index) {
-            Some(Outage { ended: ended @ None, .. }) => *ended = (!is_down).then_some(now),
-            _ if is_down && is_taken => _ = self.0.insert(index, Outage { began: now, ended: None }),
+            Some(WorkloadOutage { ended: ended @ None, .. }) => *ended = (!is_down).then_some(now),
+            _ if is_down && is_taken => _ = self.0.insert(index, WorkloadOutage { began: now, ended: None }),
             _ => {}
         }
     }
 
     /// Returns the other workloads whose outage can make the pods of one exit now.
     pub(crate) fn around(&self, own: WorkloadId, now: Duration) -> impl Iterator<Item = WorkloadId> {
-        let is_felt = move |Outage { began, ended }: Outage| {
+        let is_felt = move |WorkloadOutage { began, ended }: WorkloadOutage| {
             ended.is_none_or(|end| now < end + (end - began).clamp(SHORTEST_ECHO, LONGEST_ECHO))
         };
         self.0

@@ -6,8 +6,8 @@ use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 use std::time::Duration;
 
-use engine::downtime_totals::Reading;
-use engine::workload_history::History;
+use engine::downtime_totals::MeasuredState;
+use engine::workload_history::WorkloadHistory;
 use indexmap::{IndexMap, IndexSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use rustc_hash::{FxBuildHasher, FxHashMap};
@@ -30,7 +30,7 @@ pub(crate) const PROVEN: Duration = Duration::from_secs(2 * 60);
 const RESIZE_TIME: Duration = Duration::from_secs(5 * 60);
 
 /// A change of a pod that can matter for its workload's history.
-pub(crate) enum Incident {
+pub(crate) enum PodIncident {
     /// A container has exited after its pod was steady.
     Exit,
     /// The same, only a moment after the pod became Ready.
@@ -73,7 +73,7 @@ impl IndexMut<WorkloadId> for IndexMap<String, CachedWorkload> {
 /// The pods of a cluster.
 #[derive(Default)]
 pub(crate) struct PodCache {
-    by_uid: FxHashMap<Arc<str>, Pod>,
+    by_uid: FxHashMap<Arc<str>, CachedPod>,
     /// The workloads by their names, `NAMESPACE/KIND/NAME`. Each keeps its index.
     pub(crate) workloads: IndexMap<String, CachedWorkload>,
     /// The index of the workload of each controller, by its UID.
@@ -87,7 +87,7 @@ pub(crate) struct PodCache {
     /// The workloads whose pods have changed since this set was emptied.
     pub(crate) changed: BTreeSet<WorkloadId>,
     /// The changes that are not in the history yet.
-    pub(crate) incidents: Vec<(Incident, Pod)>,
+    pub(crate) incidents: Vec<(PodIncident, CachedPod)>,
 }
 
 #[derive(Default)]
@@ -108,7 +108,7 @@ pub(crate) struct PresentPod {
 
 /// A pod that has not finished.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Pod {
+pub(crate) struct CachedPod {
     pub(crate) name: Arc<str>,
     pub(crate) workload: WorkloadId,
     /// The place of its node in [`PodCache::nodes`], if it has one.
@@ -117,7 +117,7 @@ pub(crate) struct Pod {
     pub(crate) ready_since: Option<Duration>,
     /// Its `resourceVersion`, while it can become Ready.
     pub(crate) unready_version: Option<Arc<str>>,
-    pub(crate) ending: Option<Box<Ending>>,
+    pub(crate) ending: Option<Box<TerminatingPod>>,
     /// Whether it is not Ready, and one of its containers has crashed or cannot start.
     pub(crate) is_failing: bool,
     /// Whether the scheduler finds no node for it.
@@ -144,13 +144,13 @@ pub(crate) struct Pod {
 
 /// What a drain needs of a pod that is being deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Ending {
+pub(crate) struct TerminatingPod {
     /// When it must have ended.
     pub(crate) limit: Time,
     pub(crate) finalizers: Vec<String>,
 }
 
-impl Pod {
+impl CachedPod {
     pub(crate) fn is_ending(&self) -> bool {
         self.ending.is_some()
     }
@@ -183,7 +183,7 @@ pub(crate) fn is_steady(ready_since: Option<Duration>, settle: Duration, now: Du
 
 /// What happens to the pods of a workload in a drain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum DrainRole {
     /// Their controller creates new ones.
     #[default]
     Moves,
@@ -196,7 +196,7 @@ pub(crate) enum Fate {
 /// The pods of one controller.
 #[derive(Default)]
 pub(crate) struct CachedWorkload {
-    pub(crate) role: Fate,
+    pub(crate) role: DrainRole,
     pub(crate) api_version: String,
     /// The direct owners of its pods, such as the ReplicaSets of a Deployment.
     pub(crate) owners: Vec<OwnerReference>,
@@ -251,12 +251,12 @@ pub(crate) struct CachedWorkload {
     /// The lowest number of ready pods that this process has recorded.
     pub(crate) lowest: Option<u32>,
     /// The last reading that it has recorded.
-    pub(crate) reading: Option<Reading>,
+    pub(crate) reading: Option<MeasuredState>,
     /// Its living pods.
     uids: BTreeSet<Arc<str>>,
     /// The pod templates that this process has seen: the ReplicaSets of a Deployment, or else the revision hashes.
     pub(crate) revisions: IndexSet<String>,
-    pub(crate) history: History,
+    pub(crate) history: WorkloadHistory,
     /// Whether this process has seen a pod repeat its crash.
     pub(crate) has_crashed_again: bool,
 }
@@ -316,12 +316,12 @@ impl PodCache {
         self.by_uid.len()
     }
 
-    pub(crate) fn get(&self, uid: &str) -> Option<&Pod> {
+    pub(crate) fn get(&self, uid: &str) -> Option<&CachedPod> {
         self.by_uid.get(uid)
     }
 
     /// Returns the pods of a node that are not ending.
-    pub(crate) fn on(&self, node: &str) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn on(&self, node: &str) -> impl Iterator<Item = &CachedPod> {
         self.all_on(node).filter(|pod| !pod.is_ending())
     }
 
@@ -331,15 +331,17 @@ impl PodCache {
     }
 
     /// Returns all pods of a node.
-    pub(crate) fn all_on(&self, node: &str) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn all_on(&self, node: &str) -> impl Iterator<Item = &CachedPod> {
         let uids = self.nodes.get(node).into_iter().flat_map(|node| &node.uids);
         uids.map(|uid| &self.by_uid[uid])
     }
 
     /// Returns the pods that a drain must still evict from a node, with their UIDs.
-    pub(crate) fn moving_on(&self, node: &str) -> impl Iterator<Item = (&Arc<str>, &Pod)> {
+    pub(crate) fn moving_on(&self, node: &str) -> impl Iterator<Item = (&Arc<str>, &CachedPod)> {
         let uids = self.nodes.get(node).into_iter().flat_map(|node| &node.uids);
-        let moves = |pod: &Pod| pod.present().is_some() && self.workloads[pod.workload].role != Fate::Stays;
+        let moves = |pod: &CachedPod| {
+            pod.present().is_some() && self.workloads[pod.workload].role != DrainRole::Stays
+        };
         uids.map(|uid| (uid, &self.by_uid[uid])).filter(move |(_, pod)| moves(pod))
     }
 
@@ -353,22 +355,22 @@ impl PodCache {
     }
 
     /// Returns the living pods of a workload.
-    pub(crate) fn of(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn of(&self, workload: WorkloadId) -> impl Iterator<Item = &CachedPod> {
         self.workloads[workload].uids.iter().map(|uid| &self.by_uid[uid])
     }
 
     /// Returns the living pods of a workload that are not Ready.
-    pub(crate) fn unready(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn unready(&self, workload: WorkloadId) -> impl Iterator<Item = &CachedPod> {
         self.workloads[workload].unready.iter().map(|uid| &self.by_uid[uid])
     }
 
     /// Returns the pods of a workload that are ending. This reads all pods, so it is only for a workload that is stuck.
-    pub(crate) fn ending(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn ending(&self, workload: WorkloadId) -> impl Iterator<Item = &CachedPod> {
         self.by_uid.values().filter(move |pod| pod.workload == workload && pod.is_ending())
     }
 
     /// Returns the node of a pod, if it has one.
-    pub(crate) fn node_of(&self, pod: &Pod) -> Option<&str> {
+    pub(crate) fn node_of(&self, pod: &CachedPod) -> Option<&str> {
         let (name, _) = self.nodes.get_index(pod.node?)?;
         Some(name.as_str())
     }
@@ -413,7 +415,7 @@ impl PodCache {
         let pods: Vec<_> = uids.into_iter().filter_map(|uid| Some((self.remove(&uid)?, uid))).collect();
         self.nodes[index].is_reserved = is_reserved;
         for (pod, uid) in pods {
-            self.insert(uid, Pod { is_leaving: false, ..pod });
+            self.insert(uid, CachedPod { is_leaving: false, ..pod });
         }
     }
 
@@ -438,7 +440,7 @@ impl PodCache {
         let known = self.by_uid.get_key_value(uid).filter(|(_, pod)| pod.is_leaving != is_leaving);
         let Some(uid) = known.map(|(uid, _)| uid.clone()) else { return };
         if let Some(pod) = self.remove(&uid) {
-            self.insert(uid, Pod { is_leaving, ..pod });
+            self.insert(uid, CachedPod { is_leaving, ..pod });
         }
     }
 
@@ -471,15 +473,15 @@ impl PodCache {
         if let Some(old) = old.as_ref().filter(|old| !old.is_ending()) {
             let rolling = self.workloads[old.workload].rolling_revision();
             if old.is_steady(PROVEN, now) && rolling.is_some() && old.revision == rolling {
-                self.incidents.push((Incident::Proven, old.clone()));
+                self.incidents.push((PodIncident::Proven, old.clone()));
             }
-            if new.as_ref().is_none_or(Pod::is_ending)
+            if new.as_ref().is_none_or(CachedPod::is_ending)
                 && !old.is_leaving
                 && let Some(target) = status.condition("DisruptionTarget").filter(|one| one.status == "True")
             {
                 let is_preempted =
                     target.reason.parse::<String>().is_ok_and(|why| why == "PreemptionByScheduler");
-                self.incidents.push((Incident::Evicted { is_preempted }, old.clone()));
+                self.incidents.push((PodIncident::Evicted { is_preempted }, old.clone()));
             }
         }
 
@@ -502,10 +504,15 @@ impl PodCache {
     }
 
     /// Returns what kup keeps of a pod. `old` is what it has known so far.
-    fn read(&mut self, object: &PodObject<'_>, old: Option<&Pod>, (now, wall): (Duration, Duration)) -> Pod {
+    fn read(
+        &mut self,
+        object: &PodObject<'_>,
+        old: Option<&CachedPod>,
+        (now, wall): (Duration, Duration),
+    ) -> CachedPod {
         let PodObject { metadata, spec, status } = object;
         let ending = metadata.deletion_timestamp.clone().map(|limit| {
-            Box::new(Ending { limit, finalizers: metadata.finalizers.clone().unwrap_or_default() })
+            Box::new(TerminatingPod { limit, finalizers: metadata.finalizers.clone().unwrap_or_default() })
         });
         let is_ending = ending.is_some();
 
@@ -551,7 +558,7 @@ impl PodCache {
             old.and_then(|old| if old.resources == resources { old.resized_at } else { Some(now) });
         let is_failing = ready_since.is_none() && !is_ending && status.shows_failure();
         let has_version = ready_since.is_none() && !is_ending && !metadata.resource_version.is_empty();
-        let pod = Pod {
+        let pod = CachedPod {
             name: old.map_or_else(|| Arc::from(&*metadata.name), |old| old.name.clone()),
             workload,
             node: if spec.node_name.is_empty() { None } else { Some(self.index_of_node(&spec.node_name)) },
@@ -579,16 +586,16 @@ impl PodCache {
         // A pod that never becomes Ready is simply missing.
         if has_exited && resized_at.is_none_or(|at| now > at + RESIZE_TIME) {
             let incident = match (was_steady, old.and_then(|old| old.ready_since)) {
-                (true, _) => Incident::Exit,
-                (false, Some(_)) => Incident::EarlyExit,
-                (false, None) => Incident::Restart,
+                (true, _) => PodIncident::Exit,
+                (false, Some(_)) => PodIncident::EarlyExit,
+                (false, None) => PodIncident::Restart,
             };
             self.incidents.push((incident, pod.clone()));
         } else if old.is_some_and(|old| old.exit != pod.exit) {
-            self.incidents.push((Incident::Restart, pod.clone()));
+            self.incidents.push((PodIncident::Restart, pod.clone()));
         }
         if revision == Some(known_revisions) {
-            self.incidents.push((Incident::NewRevision, pod.clone()));
+            self.incidents.push((PodIncident::NewRevision, pod.clone()));
         }
         pod
     }
@@ -603,19 +610,19 @@ impl PodCache {
         }
     }
 
-    fn insert(&mut self, uid: Arc<str>, pod: Pod) {
+    fn insert(&mut self, uid: Arc<str>, pod: CachedPod) {
         self.tally(&uid, &pod, true);
         self.by_uid.insert(uid, pod);
     }
 
-    fn remove(&mut self, uid: &str) -> Option<Pod> {
+    fn remove(&mut self, uid: &str) -> Option<CachedPod> {
         let (uid, pod) = self.by_uid.remove_entry(uid)?;
         self.tally(&uid, &pod, false);
         Some(pod)
     }
 
     /// Adds a pod to its node and to the numbers of its workload, or takes it from both.
-    fn tally(&mut self, uid: &Arc<str>, pod: &Pod, is_added: bool) {
+    fn tally(&mut self, uid: &Arc<str>, pod: &CachedPod, is_added: bool) {
         let list =
             |uids: &mut BTreeSet<_>| if is_added { uids.insert(uid.clone()) } else { uids.remove(uid) };
         let count = |number: &mut u32, counts: bool| {
@@ -693,11 +700,11 @@ impl PodCache {
         });
 
         let role = match found.kind {
-            "DaemonSet" if found.api_version.starts_with("apps/") => Fate::Stays,
-            "Pod" if metadata.annotations.mirror.is_some() => Fate::Stays,
-            "Pod" | "Job" => Fate::Ends,
-            _ if matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure")) => Fate::Ends,
-            _ => Fate::Moves,
+            "DaemonSet" if found.api_version.starts_with("apps/") => DrainRole::Stays,
+            "Pod" if metadata.annotations.mirror.is_some() => DrainRole::Stays,
+            "Pod" | "Job" => DrainRole::Ends,
+            _ if matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure")) => DrainRole::Ends,
+            _ => DrainRole::Moves,
         };
 
         let entry = self.workloads.entry(found.to_string());

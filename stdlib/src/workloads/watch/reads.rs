@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
-use engine::problem::Class;
+use engine::problem::FailureClass;
 use futures::{StreamExt, TryStreamExt};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 use runtime::failed_read::{OrLog, if_available};
 
-use super::Watch;
+use super::WorkloadWatch;
 use super::pod_cache::WorkloadId;
-use super::state::State;
+use super::state::WatchState;
 use crate::api::{self, LiveNode};
 use crate::scheduling::pdb_index::BudgetIndex;
 use crate::scheduling::pdbs::spare;
 use crate::scheduling::volumes::Volumes;
 use crate::scheduling::{pdb_operators, selects};
 use crate::verb::Result;
-use crate::workloads::controller::{self, Controller, Found, parts};
+use crate::workloads::controller::{self, Controller, ControllerLookup, parts};
 
 /// How many controllers are read at the same time.
 const AT_ONCE: usize = 8;
@@ -37,7 +37,7 @@ const VOLUMES_AGE: Duration = Duration::from_secs(60);
 
 /// The moment at which kup needs a controller. It decides how old the last answer may be.
 #[derive(Clone, Copy)]
-pub(crate) enum When {
+pub(crate) enum ReadMoment {
     /// kup compares the pods with their notes.
     Check,
     /// A drain is about to evict a pod.
@@ -46,9 +46,9 @@ pub(crate) enum When {
     Wait,
 }
 
-impl Watch {
+impl WorkloadWatch {
     /// Reads the controllers of those of some workloads that kup has not read, or that may have changed.
-    pub(crate) async fn read_controllers(&self, workloads: &[WorkloadId], moment: When) -> Result<()> {
+    pub(crate) async fn read_controllers(&self, workloads: &[WorkloadId], moment: ReadMoment) -> Result<()> {
         if self.due_controllers(workloads, moment).is_empty() {
             return Ok(());
         }
@@ -59,20 +59,20 @@ impl Watch {
         let reads = due.into_iter().map(|(index, version, name)| async move {
             controller::find(&self.kube, &version, &name).await.map(|found| (index, found))
         });
-        let found: Vec<(WorkloadId, Found)> =
+        let found: Vec<(WorkloadId, ControllerLookup)> =
             futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
 
         let mut state = self.state();
         for (index, found) in found {
             let controller = match found {
-                Found::Object(object) => Controller::new(&object),
+                ControllerLookup::Object(object) => Controller::new(&object),
                 // Pods can outlive their controller.
-                Found::Missing => Controller { is_deleted: true, ..Controller::default() },
-                Found::Forbidden(right) => {
+                ControllerLookup::Missing => Controller { is_deleted: true, ..Controller::default() },
+                ControllerLookup::Forbidden(right) => {
                     state.warn(format!("kup is not allowed to {right}, so it treats a scale-down of these workloads as missing pods"));
                     Controller::default()
                 }
-                Found::UnknownKind => Controller::default(),
+                ControllerLookup::UnknownKind => Controller::default(),
             };
             state.model.templates.insert(index, controller.requests.clone());
             let workload = &mut state.pods.workloads[index];
@@ -83,7 +83,11 @@ impl Watch {
     }
 
     /// Returns the workloads whose controller kup must read, each with its API version and its name.
-    fn due_controllers(&self, workloads: &[WorkloadId], moment: When) -> Vec<(WorkloadId, String, String)> {
+    fn due_controllers(
+        &self,
+        workloads: &[WorkloadId],
+        moment: ReadMoment,
+    ) -> Vec<(WorkloadId, String, String)> {
         let state = self.state();
         let now = self.now();
 
@@ -110,7 +114,7 @@ impl Watch {
 
         let budgets = match api::all::<PodDisruptionBudget>("list PDBs", &self.kube).await {
             // Without the right, all workloads get the stricter rule.
-            Err(failure) if failure.class == Class::Final => Vec::new(),
+            Err(failure) if failure.class == FailureClass::Final => Vec::new(),
             budgets => budgets?,
         };
 
@@ -192,7 +196,7 @@ pub(crate) async fn autoscaler_status(kube: &kube::Client) -> Result<Option<serd
     api::find("look for Cluster Autoscaler", status).await
 }
 
-fn must_read_controller(state: &State, index: WorkloadId, moment: When, now: Duration) -> bool {
+fn must_read_controller(state: &WatchState, index: WorkloadId, moment: ReadMoment, now: Duration) -> bool {
     let workload = &state.pods.workloads[index];
     let Some((controller, read_at)) = &workload.controller else { return true };
     if workload.has_grown {
@@ -201,12 +205,12 @@ fn must_read_controller(state: &State, index: WorkloadId, moment: When, now: Dur
 
     let age = now.saturating_sub(*read_at);
     match moment {
-        When::Check => false,
+        ReadMoment::Check => false,
         // After this eviction, a rollout that begins could take the last pod.
-        When::Eviction if workload.available() == 2 => controller.is_behind || age >= FEWER_PODS,
+        ReadMoment::Eviction if workload.available() == 2 => controller.is_behind || age >= FEWER_PODS,
         // A controller can want a second pod, and fail to create it.
-        When::Eviction => workload.wanted() == Some(1) && age >= FEWER_PODS,
-        When::Wait if workload.living < state.need(index) => age >= FEWER_PODS,
-        When::Wait => age >= UNREADY_PODS,
+        ReadMoment::Eviction => workload.wanted() == Some(1) && age >= FEWER_PODS,
+        ReadMoment::Wait if workload.living < state.need(index) => age >= FEWER_PODS,
+        ReadMoment::Wait => age >= UNREADY_PODS,
     }
 }

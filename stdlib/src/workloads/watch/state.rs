@@ -7,14 +7,14 @@ use std::time::Duration;
 use engine::inventory::Inventory;
 use engine::problem::Reason;
 use engine::problem::root_cause::LastingProblem;
-use engine::workloads::{Count, WorkloadNotes};
+use engine::workloads::{ReplicaCount, WorkloadNotes};
 use rustc_hash::FxHashMap;
 
 use super::cluster_model::ClusterModel;
 use super::outages::WorkloadOutages;
-use super::pod_cache::{Fate, Pod, PodCache, WorkloadId, is_steady};
+use super::pod_cache::{CachedPod, DrainRole, PodCache, WorkloadId, is_steady};
 use crate::api::{LiveNode, PodObject};
-use crate::verb::Trouble;
+use crate::verb::HealthProblem;
 use crate::workloads::rules::{MissingPodState, OwnPods};
 
 /// How current the pod cache is.
@@ -39,7 +39,7 @@ impl CacheStatus {
     }
 
     /// Returns why the pods are not known as they are at a time, or later.
-    pub(crate) fn problem(&self, since: Duration) -> Trouble {
+    pub(crate) fn problem(&self, since: Duration) -> HealthProblem {
         match self {
             CacheStatus::Watching | CacheStatus::Forbidden => None,
             CacheStatus::Listed(at) if *at >= since => None,
@@ -51,7 +51,7 @@ impl CacheStatus {
 
 /// The state of one wait for workloads.
 #[derive(Default)]
-pub(crate) struct Wait {
+pub(crate) struct WorkloadWait {
     pub(crate) began: Duration,
     /// Since when the objects of operators have been healthy.
     pub(crate) healthy_since: Option<Duration>,
@@ -72,7 +72,7 @@ pub(crate) struct RoomWait {
 
 /// What the watch knows about the cluster.
 #[derive(Default)]
-pub(crate) struct State {
+pub(crate) struct WatchState {
     pub(crate) pods: PodCache,
     pub(crate) outages: WorkloadOutages,
     pub(crate) model: ClusterModel,
@@ -105,15 +105,15 @@ pub(crate) struct State {
     /// The drained nodes, each with the time at which kup has read it.
     pub(crate) recent_nodes: HashMap<String, (Option<LiveNode>, Duration)>,
     /// The wait of each node or step.
-    pub(crate) waits: FxHashMap<String, Wait>,
+    pub(crate) waits: FxHashMap<String, WorkloadWait>,
     /// The warnings about things that kup cannot watch, each with whether a step has shown it.
     warnings: BTreeMap<String, bool>,
 }
 
-impl State {
+impl WatchState {
     /// Derives the state from the notes of earlier processes.
-    pub(crate) fn new(notes: WorkloadNotes, inventory: Arc<Inventory>, now: Duration) -> State {
-        let mut state = State { notes, inventory, ..State::default() };
+    pub(crate) fn new(notes: WorkloadNotes, inventory: Arc<Inventory>, now: Duration) -> WatchState {
+        let mut state = WatchState { notes, inventory, ..WatchState::default() };
         for (name, history) in &state.notes.history {
             let index = state.pods.add_name(name);
             state.pods.workloads[index].history.clone_from(history);
@@ -171,7 +171,7 @@ impl State {
         by_workload.filter_map(move |pods| {
             let index = pods[0].workload;
             let workload = &self.pods.workloads[index];
-            if workload.role != Fate::Moves || !workload.is_awaited() {
+            if workload.role != DrainRole::Moves || !workload.is_awaited() {
                 return None;
             }
 
@@ -186,16 +186,20 @@ impl State {
 
     /// Returns the size of a workload as kup would note it now. It is the noted one, unless the workload has been scaled or has
     /// healed since.
-    pub(crate) fn count(&self, index: WorkloadId) -> Count {
+    pub(crate) fn count(&self, index: WorkloadId) -> ReplicaCount {
         let workload = &self.pods.workloads[index];
         let Some(noted) = self.notes.counts.get(self.pods.name(index)) else {
             let ready = workload.ready_at_start.max(workload.ready).min(workload.size());
-            return Count { ready, wanted: workload.wanted().unwrap_or(workload.size()), may_stop: false };
+            return ReplicaCount {
+                ready,
+                wanted: workload.wanted().unwrap_or(workload.size()),
+                may_stop: false,
+            };
         };
 
         let wanted = workload.wanted().unwrap_or(noted.wanted);
         let ready = noted.kept(wanted).max(workload.available().min(wanted));
-        Count { ready, wanted, may_stop: noted.may_stop && ready < 2 }
+        ReplicaCount { ready, wanted, may_stop: noted.may_stop && ready < 2 }
     }
 
     /// Returns how many ready pods a workload must have. Pods that were not Ready before are excused, and so is a scale-down.
@@ -204,7 +208,7 @@ impl State {
     }
 
     /// Returns the same for a workload with this size.
-    pub(crate) fn need_with(&self, index: WorkloadId, count: Count) -> u32 {
+    pub(crate) fn need_with(&self, index: WorkloadId, count: ReplicaCount) -> u32 {
         if !self.is_protected(index) {
             return 0;
         }
@@ -252,7 +256,7 @@ impl State {
             .pods
             .get(&object.metadata.uid)
             .filter(|old| is_evicted && !old.is_ending() && !old.is_replaced);
-        if old.is_some_and(|old| self.pods.workloads[old.workload].role == Fate::Moves) {
+        if old.is_some_and(|old| self.pods.workloads[old.workload].role == DrainRole::Moves) {
             self.model.evict(&object.metadata.uid);
         }
 
@@ -304,7 +308,7 @@ impl State {
         self.pods.workloads[index].budgets.iter().any(|budget| self.bypassed.contains(budget))
     }
 
-    pub(crate) fn unready_in_service(&self, index: WorkloadId) -> impl Iterator<Item = &Pod> {
+    pub(crate) fn unready_in_service(&self, index: WorkloadId) -> impl Iterator<Item = &CachedPod> {
         let excluded = &self.notes.excluded_nodes;
         self.pods
             .unready(index)
@@ -318,11 +322,11 @@ impl State {
     }
 
     /// Returns whether a pod is on a node that the run has changed or added.
-    pub(crate) fn is_on_changed_node(&self, pod: &Pod) -> bool {
+    pub(crate) fn is_on_changed_node(&self, pod: &CachedPod) -> bool {
         self.pods.node_of(pod).is_some_and(|node| self.is_changed(node))
     }
 
-    pub(crate) fn is_on_touched_node(&self, pod: &Pod) -> bool {
+    pub(crate) fn is_on_touched_node(&self, pod: &CachedPod) -> bool {
         let Some(node) = self.pods.node_of(pod) else { return false };
         self.is_changed(node)
             || self.notes.changes.changing.contains(node)

@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use engine::workloads::{Count, NodeNote};
+use engine::workloads::{NodeNote, ReplicaCount};
 use serde_json::json;
 
 use super::pod_cache::WorkloadId;
-use super::state::State;
+use super::state::WatchState;
 use crate::verb::timestamp;
 use crate::workloads::controller::Controller;
 
@@ -14,7 +14,7 @@ pub(crate) const NOW: Duration = Duration::from_secs(100_000);
 pub(crate) const WEB: &str = "shop/Deployment/web";
 
 /// Shows the watch pods of [`WEB`], each as `NAME@NODE:STATE`. Without a state, a pod has been Ready for an hour.
-pub(crate) fn see(state: &mut State, pods: &str) {
+pub(crate) fn see(state: &mut WatchState, pods: &str) {
     for pod in pods.split_whitespace() {
         let (pod, kind) = pod.split_once(':').unwrap_or((pod, "ready"));
         let (name, node) = pod.split_once('@').unwrap_or((pod, ""));
@@ -38,23 +38,26 @@ pub(crate) fn see(state: &mut State, pods: &str) {
     }
 }
 
-pub(crate) fn state_with(pods: &str) -> State {
-    let mut state = State::default();
+pub(crate) fn state_with(pods: &str) -> WatchState {
+    let mut state = WatchState::default();
     see(&mut state, pods);
     state
 }
 
 /// Gives [`WEB`] its controller, and records that all its replicas were Ready before the run.
-pub(crate) fn web(state: &mut State, replicas: u32) -> WorkloadId {
+pub(crate) fn web(state: &mut WatchState, replicas: u32) -> WorkloadId {
     let index = state.pods.id_of(WEB).unwrap();
     state.pods.workloads[index].controller =
         Some((Controller::new(&json!({ "spec": { "replicas": replicas } })), NOW));
-    state.notes.counts.insert(WEB.into(), Count { ready: replicas, wanted: replicas, may_stop: false });
+    state
+        .notes
+        .counts
+        .insert(WEB.into(), ReplicaCount { ready: replicas, wanted: replicas, may_stop: false });
     index
 }
 
 /// Records the start of a node's drain.
-pub(crate) fn drain(state: &mut State, node: &str) {
+pub(crate) fn drain(state: &mut WatchState, node: &str) {
     let takes = [(WEB.to_string(), state.pods.on(node).count() as u32)].into();
     state.notes.nodes.insert(node.into(), NodeNote { takes, ..NodeNote::default() });
     state.note_changed(node, NOW);

@@ -8,7 +8,7 @@ impl World {
         let state = self.scheduler.state();
         let has_failed = self.plan.ids().any(|id| state.step(id).failed)
             || self.plan.scope_ids().any(|id| state.scope(id).failed);
-        if !self.scheduler.is_active() || state.mode != Mode::Going || has_failed || self.disturbed {
+        if !self.scheduler.is_active() || state.mode != RunMode::Going || has_failed || self.disturbed {
             return;
         }
         for id in self.plan.ids() {
