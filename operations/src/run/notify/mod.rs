@@ -72,25 +72,8 @@ impl NotifyConfig {
             return Ok(NotifyConfig::default());
         }
         let text = loader::read(path, "notify file").map_err(|error| error.hint(HOW_TO_SWITCH_OFF))?;
-        let wrong = |why: &str| Error::usage(format!("`{}`: {why}", path.display())).hint(SEE_EXAMPLE);
+        let wrong = |why: &str| invalid(path, why);
         let file: NotifyFile = loader::toml(path, &text).map_err(|error| error.hint(SEE_EXAMPLE))?;
-
-        // As in a hosts file, relative paths start at the folder of the file.
-        let folder = folder_of(path)?;
-        let reveal = async |name: &str, value: toml::Value| {
-            if let toml::Value::String(text) = value {
-                return Ok(text);
-            }
-            // A secret is written as in a values file.
-            let neither = format!("`{name}` must be a string or a reference such as `{{ env = \"NAME\" }}`");
-            let mut secret = hosts::secret_reference(value).ok_or_else(|| wrong(&neither))?;
-            if let Secret::File(file) = &mut secret {
-                *file = folder.join(&*file).to_string_lossy().into_owned();
-            }
-            let Some(secrets) = secrets else { return Ok(String::new()) };
-            let failed = |why: &str| Error::environment(format!("`{name}`: {why}")).hint(HOW_TO_SWITCH_OFF);
-            secrets.reveal(&secret).await.map_err(|failure| failed(&failure.message))
-        };
 
         let mut notify = NotifyConfig::default();
         if let Some(Entry { url, label, authorization }) = file.alertmanager {
@@ -102,7 +85,7 @@ impl NotifyConfig {
                 return Err(wrong(&format!("`{label}` is not a valid label name")));
             }
             let authorization = match authorization {
-                Some(value) => Some(reveal("authorization", value).await?),
+                Some(value) => Some(reveal(path, "authorization", value, secrets).await?),
                 None => None,
             };
             let url = url.trim_end_matches('/').to_string();
@@ -112,7 +95,7 @@ impl NotifyConfig {
         for (name, value) in file.owners {
             // A simulated run does not read secrets.
             let is_known = secrets.is_some() || value.is_str();
-            let address = reveal(&name, value).await?;
+            let address = reveal(path, &name, value, secrets).await?;
             if is_known && !is_url(&address) {
                 return Err(wrong(&format!("the URL for `{name}` must start with http:// or https://")));
             }
@@ -120,6 +103,28 @@ impl NotifyConfig {
         }
         Ok(notify)
     }
+}
+
+/// Returns a value of the file at `path`. A secret is written as in a values file, and is empty without `secrets`.
+async fn reveal(path: &Path, name: &str, value: toml::Value, secrets: Option<&Secrets>) -> Result<String> {
+    if let toml::Value::String(text) = value {
+        return Ok(text);
+    }
+
+    let neither = format!("`{name}` must be a string or a reference such as `{{ env = \"NAME\" }}`");
+    let mut secret = hosts::secret_reference(value).ok_or_else(|| invalid(path, &neither))?;
+    // As in a hosts file, relative paths start at the folder of the file.
+    if let Secret::File(file) = &mut secret {
+        *file = folder_of(path)?.join(&*file).to_string_lossy().into_owned();
+    }
+
+    let Some(secrets) = secrets else { return Ok(String::new()) };
+    let failed = |why: &str| Error::environment(format!("`{name}`: {why}")).hint(HOW_TO_SWITCH_OFF);
+    secrets.reveal(&secret).await.map_err(|failure| failed(&failure.message))
+}
+
+fn invalid(path: &Path, why: &str) -> Error {
+    Error::usage(format!("`{}`: {why}", path.display())).hint(SEE_EXAMPLE)
 }
 
 fn is_url(text: &str) -> bool {

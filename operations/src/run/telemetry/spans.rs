@@ -130,6 +130,7 @@ impl OpenSpans {
                 self.closed.insert(*scope);
                 end(self.scopes.remove(scope));
             }
+
             Event::AttemptStarted { step, attempt } => {
                 self.step(plan, at, *step);
                 self.attempt(plan, at, *step, "attempt", *attempt);
@@ -150,6 +151,7 @@ impl OpenSpans {
                 end(self.attempts.remove(step));
                 end(self.steps.remove(step).map(|span| span.with(RESULT, "skip")));
             }
+
             Event::UndoStarted { step, attempt } => {
                 end(self.attempts.remove(step));
                 end(self.steps.remove(step));
@@ -159,6 +161,7 @@ impl OpenSpans {
                 end(self.attempts.remove(step).map(|span| span.failed(failure)));
             }
             Event::UndoDone { step } => end(self.attempts.remove(step)),
+
             Event::RunFinished { outcome } => {
                 let result = match outcome {
                     Outcome::Done => Some("success"),
