@@ -13,7 +13,7 @@ use operations::wording::{first_of, step_label, took, without_node};
 use operations::{one_line, printable};
 use stdlib::host::log_cause;
 
-use super::row_steps::RowParts;
+use super::row_steps::ProgressParts;
 use super::rows::RowFormatter;
 use crate::layout::Layout;
 use crate::style::{CYAN, DIM, RED, RESET};
@@ -30,7 +30,7 @@ const LINES_OF_COMMAND: usize = 4;
 /// Formats failures in the columns of a terminal.
 pub(super) struct FailureRows<'r> {
     pub(super) rows: RowFormatter,
-    pub(super) parts: &'r RowParts,
+    pub(super) parts: &'r ProgressParts,
     pub(super) scheduler: &'r Scheduler,
     pub(super) summary: &'r RunSummary,
     /// Whether each failure has the whole output of its command.
@@ -118,7 +118,7 @@ pub(crate) fn failure_rows(saved: &RunRecord, layout: Layout, is_complete: bool)
         return Vec::new();
     }
 
-    let parts = RowParts::of(saved.plan(), &saved.stored.inventory);
+    let parts = ProgressParts::of(saved.plan(), &saved.stored.inventory);
     let writer = FailureRows {
         rows: RowFormatter::new(layout, parts.longest_name),
         parts: &parts,

@@ -25,7 +25,7 @@ use operations::wording::{count, snapshot_place, step_label, took, without_node}
 use super::EventPrinter;
 use super::downtime::without_kind;
 use super::failures::{FailureRows, root_cause};
-use super::row_steps::{RowContent, RowPart, RowParts, is_own_work};
+use super::row_steps::{ProgressParts, RowContent, RowPart, is_own_work};
 use super::rows::{RowFormatter, RowMark};
 use super::text::TextReporter;
 use crate::layout::{Layout, width_of};
@@ -50,7 +50,7 @@ const TROUBLE: RowMark = (YELLOW, "!");
 pub(super) struct ResultReporter {
     scheduler: Scheduler,
     summary: RunSummary,
-    parts: RowParts,
+    parts: ProgressParts,
     playbook_dir: PathBuf,
     /// Whether each step gets a row instead. A playbook that only checks has no other results, nor has one with a single small stage.
     shows_steps: bool,
@@ -94,7 +94,7 @@ impl ResultReporter {
             summary.add(saved.plan(), *at, event);
         }
 
-        let parts = RowParts::of(saved.plan(), &saved.stored.inventory);
+        let parts = ProgressParts::of(saved.plan(), &saved.stored.inventory);
         // The tests of all nodes share one row.
         let plan = saved.plan();
         let is_test = |id: &StepId| plan.step(*id).kind == VerbKind::NodeTest;

@@ -45,7 +45,7 @@ pub(crate) struct RowPart {
 
 /// The parts of a plan. Each step belongs to one of them.
 #[derive(Debug)]
-pub(crate) struct RowParts {
+pub(crate) struct ProgressParts {
     pub(crate) all: Vec<RowPart>,
     /// The width of the longest name.
     pub(crate) longest_name: usize,
@@ -55,9 +55,9 @@ pub(crate) struct RowParts {
     of_scopes: HashMap<ScopeId, usize>,
 }
 
-impl RowParts {
+impl ProgressParts {
     /// Divides a plan into its parts. A step belongs to the part of its pool, or else of its lane, or else of its stage.
-    pub(crate) fn of(plan: &Plan, inventory: &Inventory) -> RowParts {
+    pub(crate) fn of(plan: &Plan, inventory: &Inventory) -> ProgressParts {
         // Downloads and the checks of kup are alike on all nodes, so their lanes get no rows.
         let with_work = plan.steps.iter().filter(|step| is_own_work(step) && !step.only_downloads());
         let lanes: HashSet<ScopeId> =
@@ -104,7 +104,7 @@ impl RowParts {
 
         let with_rows = all.iter().filter(|part| part.has_row(plan));
         let longest_name = with_rows.map(|part| width_of(&part.name)).max().unwrap_or(0);
-        RowParts { all, longest_name, of_steps, of_scopes }
+        ProgressParts { all, longest_name, of_steps, of_scopes }
     }
 
     /// Returns the index of the part of a step.

@@ -45,7 +45,7 @@ pub use self::calls::ActionCall;
 use self::decide::{ActiveRun, HookTrigger, LaneSteps, WindowState};
 pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT, Hold};
 pub use self::input::Input;
-pub use self::operation::{HealthCheck, Operation, UnfinishedWork};
+pub use self::operation::{HealthCheck, Operation, WorkStartedOnNode};
 pub use self::state::{
     AttemptPhase, OpenHook, POSTPONER, RunMode, RunState, ScopeRecord, StepRecord, StepState,
 };

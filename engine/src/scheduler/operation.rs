@@ -56,7 +56,7 @@ pub enum Operation {
         /// count, because it may be incomplete.
         is_drained: bool,
         /// The work of a `long` step that has not succeeded. It may still run on its node.
-        unfinished: Option<UnfinishedWork>,
+        unfinished: Option<WorkStartedOnNode>,
         /// Whether the undo is part of a rollback.
         rolls_back: bool,
         /// The health of the node, if the undo uncordons it. If the node is not healthy, the answer is `StaysCordoned`.
@@ -117,7 +117,7 @@ pub enum HealthCheck {
 
 /// Work that a step has started on its node.
 #[derive(Clone, Debug, PartialEq)]
-pub struct UnfinishedWork {
+pub struct WorkStartedOnNode {
     /// The key of its call.
     pub key: String,
     /// The number of its last attempt.

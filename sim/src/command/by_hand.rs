@@ -18,7 +18,7 @@ use crate::node::{kubelet, power, rancher, static_pods};
 use crate::world::files::{folder_of, name_of};
 use crate::world::manifests::manifest_path;
 use crate::world::node::COMPONENTS;
-use crate::world::{Files, World};
+use crate::world::{NodeFileSystem, World};
 
 /// The home directory of root, in which a command begins.
 pub(super) const HOME: &str = "/root";
@@ -68,8 +68,9 @@ fn paths(machine: Machine<'_>, arg: &str, folder: &str) -> Vec<String> {
         _ => format!("{}/{}", folder.trim_end_matches('/'), arg.trim_start_matches("./")),
     };
     let is_match = |file: &&str| folder_of(file) == folder_of(&path) && matches_pattern(&path, file);
-    let matching =
-        |files: &mut Files| files.under(folder_of(&path)).filter(is_match).map(String::from).collect();
+    let matching = |files: &mut NodeFileSystem| {
+        files.under(folder_of(&path)).filter(is_match).map(String::from).collect()
+    };
     let found: Vec<String> = if path.contains('*') { machine.files(matching) } else { Vec::new() };
     if found.is_empty() { vec![path] } else { found }
 }

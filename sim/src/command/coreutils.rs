@@ -11,11 +11,11 @@ use super::file_states;
 use crate::cli::{
     ToolArgs, exit, failure, for_each, lines, matches_pattern, sha256, sha512, success, unsupported,
 };
-use crate::world::Files;
+use crate::world::NodeFileSystem;
 use crate::world::files::{lossy, name_of};
 
 /// Runs a file command with a standard input. Returns `None` for other commands.
-pub(super) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Option<Output> {
+pub(super) fn run(files: &mut NodeFileSystem, argv: &[&str], stdin: &[u8]) -> Option<Output> {
     Some(match argv {
         ["true"] => success(""),
         ["echo", words @ ..] => success(format!("{}\n", words.join(" "))),
@@ -64,7 +64,7 @@ pub(super) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Option<Outp
 }
 
 /// Lists the names in a folder, in the order of the alphabet or with the newest first.
-fn list(files: &Files, folder: &str, newest_first: bool) -> Output {
+fn list(files: &NodeFileSystem, folder: &str, newest_first: bool) -> Output {
     if !files.exists(folder) {
         return failure(2, format!("ls: cannot access '{folder}': {MISSING}\n"));
     }
@@ -86,7 +86,7 @@ fn grep(stdin: &[u8], pattern: &str) -> Option<Output> {
 }
 
 /// Runs `stat -c FORMAT PATHS`.
-fn stat(files: &mut Files, format: &str, paths: &[&str]) -> Output {
+fn stat(files: &mut NodeFileSystem, format: &str, paths: &[&str]) -> Output {
     let output = for_each(paths, |path| {
         let is_folder = files.get(path).is_none();
         let file = files.get_mut(path).ok_or_else(|| format!("stat: cannot statx '{path}': {MISSING}"))?;
@@ -113,7 +113,7 @@ fn stat(files: &mut Files, format: &str, paths: &[&str]) -> Output {
 }
 
 /// Answers `test FLAG PATH`. Returns `None` for a flag that is not about a path.
-fn test(files: &Files, flag: &str, path: &str) -> Option<bool> {
+fn test(files: &NodeFileSystem, flag: &str, path: &str) -> Option<bool> {
     let file = files.get(path);
     Some(match flag {
         "-e" | "-r" | "-w" => files.exists(path) || files.has_folder(path),
@@ -126,7 +126,7 @@ fn test(files: &Files, flag: &str, path: &str) -> Option<bool> {
 }
 
 /// Lists the files in directories whose names match a pattern.
-fn find(files: &Files, folders: &[&str], pattern: &str) -> Output {
+fn find(files: &NodeFileSystem, folders: &[&str], pattern: &str) -> Output {
     for_each(folders, |folder| match files.exists(folder) {
         true => Ok(lines(files.under(folder).filter(|path| matches_pattern(pattern, name_of(path))))),
         false => Err(format!("find: '{folder}': {MISSING}")),
@@ -134,7 +134,7 @@ fn find(files: &Files, folders: &[&str], pattern: &str) -> Output {
 }
 
 /// Prints every line of all files in a directory with the path of its file, as grep does.
-fn grep_folder(files: &Files, folder: &str) -> Output {
+fn grep_folder(files: &NodeFileSystem, folder: &str) -> Output {
     if !files.exists(folder) {
         return failure(2, format!("grep: {folder}: {MISSING}\n"));
     }
@@ -143,7 +143,7 @@ fn grep_folder(files: &Files, folder: &str) -> Output {
 }
 
 /// Prints something about each of the files.
-fn each(files: &Files, program: &str, paths: &[&str], print: fn(&str, &[u8]) -> String) -> Output {
+fn each(files: &NodeFileSystem, program: &str, paths: &[&str], print: fn(&str, &[u8]) -> String) -> Output {
     for_each(&ToolArgs::parse(paths, &[]).words, |path| {
         Ok(print(path, files.read(path).ok_or_else(|| format!("{program}: {path}: {MISSING}"))?))
     })
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     fn check(argv: &[&str], code: i32, stdout: &str, stderr: &str) {
-        let mut files = Files::default();
+        let mut files = NodeFileSystem::default();
         files.write("/etc/machine-id", "abc\n", 0o444);
         let output = run(&mut files, argv, b"").unwrap();
         assert_eq!(
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn the_newest_is_listed_first_by_its_time() {
-        let mut files = Files::default();
+        let mut files = NodeFileSystem::default();
         for path in ["/t/b/x", "/t/a", "/t/c", "/t/b/y"] {
             files.write(path, "", 0o600);
         }

@@ -6,7 +6,7 @@ use runtime::port::Output;
 use crate::cli::{failure, for_each, success};
 use crate::world::files::{folder_of, lossy, name_of};
 use crate::world::node::ETCD_DATA_DIR;
-use crate::world::{File, Files};
+use crate::world::{File, NodeFileSystem};
 
 /// The error for a path that does not exist.
 pub(super) const MISSING: &str = "No such file or directory";
@@ -18,7 +18,7 @@ pub(super) fn is_known(program: &str) -> bool {
 }
 
 /// Runs a command that changes files. Returns `None` for other commands.
-pub(super) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Option<Output> {
+pub(super) fn run(files: &mut NodeFileSystem, argv: &[&str], stdin: &[u8]) -> Option<Output> {
     let [program, words @ ..] = argv else { return None };
     if !is_known(program) {
         return None;
@@ -120,7 +120,7 @@ fn set_owner(file: &mut File, owner: &str) {
     file.owner = Some(format!("{user}:{group}")).filter(|owner| owner != "root:root");
 }
 
-fn chmod(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
+fn chmod(files: &mut NodeFileSystem, args: &FileArgs<'_>) -> Result<(), String> {
     let (mode, paths) = args.words.split_first().ok_or("missing operand")?;
     for path in with_content(files, paths, args.has('R')) {
         let file = access(files, &path)?;
@@ -129,7 +129,7 @@ fn chmod(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn chown(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
+fn chown(files: &mut NodeFileSystem, args: &FileArgs<'_>) -> Result<(), String> {
     let (owner, paths) = match (args.reference, args.words.as_slice()) {
         (Some(path), paths) => (access(files, path)?.owner.clone().unwrap_or("root:root".into()), paths),
         (None, [owner, paths @ ..]) => (owner.to_string(), paths),
@@ -141,18 +141,18 @@ fn chown(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn access<'f>(files: &'f mut Files, path: &str) -> Result<&'f mut File, String> {
+fn access<'f>(files: &'f mut NodeFileSystem, path: &str) -> Result<&'f mut File, String> {
     files.get_mut(path).ok_or_else(|| format!("cannot access '{path}': {MISSING}"))
 }
 
 /// Returns the paths, and with `-R` everything below them.
-fn with_content(files: &Files, paths: &[&str], recursive: bool) -> Vec<String> {
+fn with_content(files: &NodeFileSystem, paths: &[&str], recursive: bool) -> Vec<String> {
     let inside = |path| files.under(path).chain(files.folders_under(path)).filter(move |_| recursive);
     paths.iter().flat_map(|path| std::iter::once(*path).chain(inside(path))).map(str::to_string).collect()
 }
 
 /// Runs `cp`, `install` and `ln` without `-s`. A link is simulated as a copy.
-fn copy(files: &mut Files, program: &str, args: &FileArgs<'_>, stdin: &[u8]) -> Result<(), String> {
+fn copy(files: &mut NodeFileSystem, program: &str, args: &FileArgs<'_>, stdin: &[u8]) -> Result<(), String> {
     let (sources, target) = args.target()?;
     let keeps = program == "ln" || args.has('p') || args.has('a');
     for source in sources.iter().map(|source| source.trim_end_matches('/')) {
@@ -194,7 +194,7 @@ fn copy(files: &mut Files, program: &str, args: &FileArgs<'_>, stdin: &[u8]) -> 
 
 /// Writes a copy of a file. Like `cp`, keeps the mode and the owner of a file that it replaces, unless `keeps` says that
 /// the copy has those of its source.
-fn put(files: &mut Files, path: &str, file: File, keeps: bool) {
+fn put(files: &mut NodeFileSystem, path: &str, file: File, keeps: bool) {
     let old = files.get(path).map(|old| (old.mode, old.owner.clone()));
     let (mode, owner) = match old {
         _ if keeps => (file.mode, file.owner),
@@ -209,7 +209,7 @@ fn put(files: &mut Files, path: &str, file: File, keeps: bool) {
 }
 
 /// Sets what `-m`, `-o` and `-g` of `install` say. The default is an executable file of root.
-fn set_attributes(files: &mut Files, path: &str, args: &FileArgs<'_>) -> Result<(), String> {
+fn set_attributes(files: &mut NodeFileSystem, path: &str, args: &FileArgs<'_>) -> Result<(), String> {
     let mode = mode_of(args.mode.unwrap_or("755"), 0)?;
     if let Some(new) = files.get_mut(path) {
         new.mode = mode;
@@ -221,7 +221,7 @@ fn set_attributes(files: &mut Files, path: &str, args: &FileArgs<'_>) -> Result<
 }
 
 /// Returns the path of a copied or moved file. If the target is a folder, the file gets its old name there.
-fn destination(files: &Files, source: &str, target: &str, args: &FileArgs<'_>) -> String {
+fn destination(files: &NodeFileSystem, source: &str, target: &str, args: &FileArgs<'_>) -> String {
     let name = name_of(source.trim_end_matches('/'));
     match files.is_folder(target) && !args.has('T') {
         true => format!("{}/{name}", target.trim_end_matches('/')),
@@ -229,7 +229,12 @@ fn destination(files: &Files, source: &str, target: &str, args: &FileArgs<'_>) -
     }
 }
 
-fn make_folders(files: &mut Files, program: &str, args: &FileArgs<'_>, parents: bool) -> Result<(), String> {
+fn make_folders(
+    files: &mut NodeFileSystem,
+    program: &str,
+    args: &FileArgs<'_>,
+    parents: bool,
+) -> Result<(), String> {
     for path in &args.words {
         let refused = |why: &str| Err(format!("cannot create directory '{path}': {why}"));
         let exists = files.has_folder(path);
@@ -253,7 +258,7 @@ fn make_folders(files: &mut Files, program: &str, args: &FileArgs<'_>, parents: 
 }
 
 /// Moves files and folders. Returns an error if this would replace a folder that is not empty.
-fn rename(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
+fn rename(files: &mut NodeFileSystem, args: &FileArgs<'_>) -> Result<(), String> {
     let (sources, target) = args.target()?;
     for source in sources {
         if !files.exists(source) {
@@ -277,7 +282,7 @@ fn rename(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
     Ok(())
 }
 
-fn remove(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
+fn remove(files: &mut NodeFileSystem, args: &FileArgs<'_>) -> Result<(), String> {
     for path in &args.words {
         if files.is_folder(path) && !args.has('r') && !args.has('R') {
             return Err(format!("cannot remove '{path}': Is a directory"));
@@ -292,11 +297,11 @@ fn remove(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
 }
 
 /// Keeps the folder of a path that was removed, even if it is empty now.
-fn keep_folder(files: &mut Files, removed: &str) {
+fn keep_folder(files: &mut NodeFileSystem, removed: &str) {
     files.make_folder(folder_of(removed));
 }
 
-fn remove_folders(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
+fn remove_folders(files: &mut NodeFileSystem, args: &FileArgs<'_>) -> Result<(), String> {
     for path in &args.words {
         if files.has_files(path) || files.folders_under(path).next().is_some() {
             return Err(format!("failed to remove '{path}': Directory not empty"));
@@ -309,7 +314,7 @@ fn remove_folders(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> 
 }
 
 /// Runs `sed -i`. It replaces plain text. Any other expression only adds a comment, so that the file counts as changed.
-fn edit(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
+fn edit(files: &mut NodeFileSystem, args: &FileArgs<'_>) -> Result<(), String> {
     let (expressions, path) = args.target()?;
     let file = files.get_mut(path).ok_or_else(|| format!("can't read {path}: {MISSING}"))?;
     let mut text = lossy(&file.content).into_owned();
@@ -336,7 +341,7 @@ fn edit(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
 }
 
 /// Writes the standard input to files and to the standard output.
-fn tee(files: &mut Files, args: &FileArgs<'_>, stdin: &[u8]) -> Output {
+fn tee(files: &mut NodeFileSystem, args: &FileArgs<'_>, stdin: &[u8]) -> Output {
     let output = for_each(&args.words, |path| {
         if !files.has_folder(folder_of(path)) {
             return Err(format!("tee: {path}: {MISSING}"));
@@ -350,7 +355,7 @@ fn tee(files: &mut Files, args: &FileArgs<'_>, stdin: &[u8]) -> Output {
     Output { stdout: lossy(stdin).into(), ..output }
 }
 
-fn touch(files: &mut Files, args: &FileArgs<'_>) -> Result<(), String> {
+fn touch(files: &mut NodeFileSystem, args: &FileArgs<'_>) -> Result<(), String> {
     for path in &args.words {
         if !files.has_folder(folder_of(path)) {
             return Err(format!("cannot touch '{path}': {MISSING}"));
@@ -366,8 +371,8 @@ mod tests {
     use super::*;
 
     /// Runs commands one after the other, and returns the error of the last one.
-    fn after(lines: &[&str]) -> (Files, String) {
-        let mut files = Files::default();
+    fn after(lines: &[&str]) -> (NodeFileSystem, String) {
+        let mut files = NodeFileSystem::default();
         let mut error = String::new();
         files.write("/etc/app.conf", "a", 0o640);
         for line in lines {
@@ -377,7 +382,7 @@ mod tests {
         (files, error)
     }
 
-    fn shown(files: &Files, path: &str) -> String {
+    fn shown(files: &NodeFileSystem, path: &str) -> String {
         let file = files.get(path).unwrap();
         let owner = file.owner.as_deref().unwrap_or("root:root");
         format!("{} {:o} {owner}", lossy(&file.content), file.mode)

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use runtime::port::Output;
 
 use crate::cli::{lines, matches_pattern, sha256, success};
-use crate::world::Files;
+use crate::world::NodeFileSystem;
 use crate::world::files::folder_of;
 
 /// Prints the state of each path and of everything below it. Of the wildcards in a pattern, it knows only `*`.
-pub(super) fn run(files: &mut Files, words: &[&str]) -> Output {
+pub(super) fn run(files: &mut NodeFileSystem, words: &[&str]) -> Output {
     let mut paths = BTreeSet::new();
     for word in words {
         match word.strip_prefix("glob:") {
@@ -31,7 +31,7 @@ pub(super) fn run(files: &mut Files, words: &[&str]) -> Output {
 }
 
 /// Returns a path with all files and directories below it.
-fn tree(files: &Files, root: &str) -> BTreeSet<String> {
+fn tree(files: &NodeFileSystem, root: &str) -> BTreeSet<String> {
     let mut paths = BTreeSet::from([root.to_string()]);
     for mut path in files.under(root).chain(files.folders_under(root)) {
         while path.len() > root.len() {

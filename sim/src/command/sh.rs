@@ -19,7 +19,7 @@ use crate::node::process::{CommandResult, Killed, KnownResult, Process};
 use crate::shape::Answer;
 use crate::shape::scenario::LOCAL;
 use crate::world::files::lossy;
-use crate::world::{Files, GapCause, SharedWorld, SimulationGap, World, lock};
+use crate::world::{GapCause, NodeFileSystem, SharedWorld, SimulationGap, World, lock};
 
 /// How many parsed lines each thread keeps.
 const PARSED_LINES: usize = 16;
@@ -66,7 +66,7 @@ impl Machine<'_> {
         act(&mut lock(self.shared()))
     }
 
-    pub(super) fn files<T>(&self, act: impl FnOnce(&mut Files) -> T) -> T {
+    pub(super) fn files<T>(&self, act: impl FnOnce(&mut NodeFileSystem) -> T) -> T {
         match self {
             Machine::Node(process) => process.on(|node| act(&mut node.files)),
             Machine::Local(shared) => act(&mut lock(shared).local_files),

@@ -8,7 +8,7 @@ use indoc::formatdoc;
 use crate::cli::lines;
 use crate::shape::PackageManager;
 use crate::world::files::lossy;
-use crate::world::{Files, Node};
+use crate::world::{Node, NodeFileSystem};
 
 /// The keyring file that apt uses.
 pub(crate) const KEYRING: &str = "/etc/apt/keyrings/kubernetes-apt-keyring.gpg";
@@ -45,7 +45,7 @@ pub(crate) fn expired_key() -> Vec<u8> {
 }
 
 /// Returns the reason why apt rejects the signature of the repository, or `None` if apt accepts it.
-pub(crate) fn signature_error(files: &Files) -> Option<&'static str> {
+pub(crate) fn signature_error(files: &NodeFileSystem) -> Option<&'static str> {
     let keyring = files.read(KEYRING).unwrap_or_default();
     let has = |key: &[u8]| keyring.windows(key.len()).any(|part| part == key);
     let error = if has(&expired_key()) { EXPIRED_KEY_ERROR } else { MISSING_KEY_ERROR };
@@ -66,7 +66,7 @@ pub(crate) fn trust(node: &mut Node, key: &[u8]) {
 }
 
 /// Returns whether the key in the database of rpm has expired.
-pub(crate) fn has_imported_expired_key(files: &Files) -> bool {
+pub(crate) fn has_imported_expired_key(files: &NodeFileSystem) -> bool {
     files.text(IMPORTED) == Some(armored(&expired_key()))
 }
 

@@ -14,7 +14,7 @@ static FOLDERS: LazyLock<Vec<&str>> =
 
 /// The files of a node, by path.
 #[derive(Clone, Debug, Default)]
-pub struct Files {
+pub struct NodeFileSystem {
     files: BTreeMap<String, File>,
     /// The folders that are empty, or whose mode or owner was set. Other folders exist as long as they have files.
     folders: BTreeMap<String, File>,
@@ -44,7 +44,7 @@ impl File {
     }
 }
 
-impl Files {
+impl NodeFileSystem {
     /// Returns the content of a file.
     pub fn read(&self, path: &str) -> Option<&[u8]> {
         self.files.get(path).map(|f| f.content.as_slice())
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn a_folder_is_removed_with_what_is_in_it() {
-        let mut files = Files::default();
+        let mut files = NodeFileSystem::default();
         files.write("/run/kup/a.out", "a", 0o600);
         files.write("/run/kupx", "b", 0o600);
         // `-` is before `/` in the order of the paths.
@@ -224,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_created_folder_needs_no_files() {
-        let mut files = Files::default();
+        let mut files = NodeFileSystem::default();
         assert!(files.has_folder("/etc/") && !files.exists("/etc"));
         assert!(!files.has_folder("/etc/app/conf.d"));
         files.make_folder("/etc/app/conf.d/");

@@ -32,7 +32,7 @@ pub use self::backend::ServiceBackend;
 use self::etcd::EtcdCluster;
 pub(crate) use self::fault::FaultPlace;
 pub use self::fault::{ActiveFault, Fault, FaultKind};
-pub use self::files::{File, Files};
+pub use self::files::{File, NodeFileSystem};
 pub use self::gap::{GapCause, SimulationGap};
 pub(crate) use self::heartbeat::Heartbeat;
 use self::helm::HelmReleases;
@@ -62,7 +62,7 @@ pub struct World {
     /// The static pods by node and component (`etcd`, `kube-apiserver`, ...).
     pub static_pods: StaticPods,
     /// The files of the computer that runs kup. They exist only in memory.
-    pub local_files: Files,
+    pub local_files: NodeFileSystem,
     /// The provider's state of a managed cluster.
     pub managed: Option<ManagedCluster>,
     /// The etcd cluster.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use indexmap::IndexMap;
 
 use super::fault::ActiveFault;
-use super::files::Files;
+use super::files::NodeFileSystem;
 use super::heartbeat::Heartbeat;
 use super::images::Images;
 use super::layout::KubeadmLayout;
@@ -116,7 +116,7 @@ pub struct Node {
     /// How often the node has booted. A process belongs to one boot and ends with it.
     pub boots: u32,
     /// The files of the node that commands read or write.
-    pub files: Files,
+    pub files: NodeFileSystem,
     /// The images that the container runtime has pulled.
     pub images: Images,
     /// The release of the containerd that runs, unless it comes from a package.

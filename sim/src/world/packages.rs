@@ -8,7 +8,7 @@ use std::time::Duration;
 use indexmap::IndexMap;
 use indoc::formatdoc;
 
-use super::files::Files;
+use super::files::NodeFileSystem;
 use crate::release::Release;
 use crate::shape::PackageManager;
 
@@ -141,7 +141,7 @@ impl Packages {
 
     /// Returns the Kubernetes packages that can be updated, each with its new version, and the names of those
     /// that are held back.
-    pub fn newer(&self, files: &Files) -> (Vec<(String, Release)>, Vec<String>) {
+    pub fn newer(&self, files: &NodeFileSystem) -> (Vec<(String, Release)>, Vec<String>) {
         let Some(newest) = self.offered(files).into_iter().max() else { return Default::default() };
         let old = NAMES.iter().filter(|name| self.version(name).is_some_and(|there| there < newest));
         let (held, free): (Vec<&str>, Vec<&str>) = old.copied().partition(|name| self.held.contains(*name));
@@ -151,7 +151,7 @@ impl Packages {
 
     /// Returns the versions that can be installed now, the newest first. The index is used only if the
     /// repository file still has the same minor version.
-    pub fn offered(&self, files: &Files) -> Vec<Release> {
+    pub fn offered(&self, files: &NodeFileSystem) -> Vec<Release> {
         Repository::of(self.manager, files).map_or_else(Vec::new, |repository| self.offered_by(&repository))
     }
 
@@ -188,7 +188,7 @@ pub struct Repository {
 
 impl Repository {
     /// Returns the first Kubernetes repository in the files of a package manager. The file can have any name.
-    pub fn of(manager: PackageManager, files: &Files) -> Option<Repository> {
+    pub fn of(manager: PackageManager, files: &NodeFileSystem) -> Option<Repository> {
         let (folder, endings): (_, &[&str]) = match manager {
             PackageManager::Apt => ("/etc/apt", &[".list", ".sources"]),
             PackageManager::Dnf => ("/etc/yum.repos.d", &[".repo"]),
@@ -275,7 +275,7 @@ mod tests {
 
     #[test]
     fn the_index_counts_only_for_the_minor_that_the_file_names() {
-        let mut files = Files::default();
+        let mut files = NodeFileSystem::default();
         let (path, text) = Repository::file(PackageManager::Apt, 33);
         files.write(path, text, 0o644);
         let packages = Packages::new(PackageManager::Apt, Release::new(33, 13));
@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn a_star_takes_the_newest_patch() {
-        let mut files = Files::default();
+        let mut files = NodeFileSystem::default();
         let (path, text) = Repository::file(PackageManager::Dnf, 34);
         files.write(path, text, 0o644);
         let packages = Packages::new(PackageManager::Dnf, Release::new(34, 0));
@@ -317,7 +317,7 @@ mod tests {
     #[test]
     fn a_repository_counts_in_any_file_unless_it_is_switched_off() {
         let url = "http://pkgs.k8s.io/core:/stable:/v1.33";
-        let mut files = Files::default();
+        let mut files = NodeFileSystem::default();
         files.write("/etc/apt/sources.list", "deb http://mirror.example/debian bookworm main\n", 0o644);
         files.write("/etc/apt/sources.list.d/a.list", format!("# deb {url}/deb/ /\n"), 0o644);
         let stanza = format!("Types: deb\nURIs: {url}/deb/\nEnabled: no\n");
@@ -332,7 +332,7 @@ mod tests {
     #[test]
     fn the_minor_is_read_out_of_both_files() {
         for manager in [PackageManager::Apt, PackageManager::Dnf] {
-            let mut files = Files::default();
+            let mut files = NodeFileSystem::default();
             let (path, text) = Repository::file(manager, 33);
             files.write(path, text, 0o644);
             assert_eq!(Repository::of(manager, &files).map(|r| r.minor), Some(33));

@@ -19,7 +19,7 @@ use operations::record::summary::{RunSummary, StepSummary};
 use operations::wording::{count, step_label, took, without_node};
 
 use crate::layout::{Layout, width_of};
-use crate::report::row_steps::{RowContent, RowPart, RowParts, is_done};
+use crate::report::row_steps::{ProgressParts, RowContent, RowPart, is_done};
 use crate::report::rows::{RowFormatter, RowMark};
 use crate::report::{downtime_now, name_of_gate, root_cause};
 use crate::style::{CYAN, DIM, GREEN, RED, RESET, YELLOW};
@@ -43,7 +43,7 @@ pub(super) struct LiveProgress {
     scheduler: Scheduler,
     summary: RunSummary,
     inventory: Arc<Inventory>,
-    parts: RowParts,
+    parts: ProgressParts,
     /// The durations of steps that were known when this view started.
     durations: StepDurations,
 }
@@ -77,7 +77,7 @@ impl LiveProgress {
             summary.add(run.plan(), *at, event);
         }
 
-        let parts = RowParts::of(run.plan(), &run.stored.inventory);
+        let parts = ProgressParts::of(run.plan(), &run.stored.inventory);
         LiveProgress { scheduler: run.scheduler().clone(), summary, inventory, parts, durations }
     }
 

@@ -27,7 +27,7 @@ pub struct ExtraStepFacts {
     /// See [`node_ports`].
     pub node_ports: Option<String>,
     /// See [`shortcuts`].
-    pub shortcuts: ShortenedWaits,
+    pub shortcuts: ShortenedKubeadmWaits,
     /// Whether a Service has the type LoadBalancer.
     pub has_balancers: bool,
     /// Whether Cluster Autoscaler or Karpenter runs.
@@ -36,7 +36,7 @@ pub struct ExtraStepFacts {
 
 /// The idle waits that kup cuts short while kubeadm runs.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct ShortenedWaits {
+pub struct ShortenedKubeadmWaits {
     ends_old_server: bool,
     closes_port: bool,
 }
@@ -64,9 +64,9 @@ pub async fn address_holder(plan: &Plan, session: &Session) -> Option<String> {
 }
 
 /// Asks the control plane nodes which shortcuts apply, as the run will.
-pub async fn shortcuts(plan: &Plan, session: &Session) -> ShortenedWaits {
+pub async fn shortcuts(plan: &Plan, session: &Session) -> ShortenedKubeadmWaits {
     let session = session.for_probes();
-    let mut found = ShortenedWaits::default();
+    let mut found = ShortenedKubeadmWaits::default();
     for step in &plan.steps {
         let Some(upgrade) = KubeadmUpgradeArgs::of_step(step).filter(|_| step.work.is_wanted()) else {
             continue;

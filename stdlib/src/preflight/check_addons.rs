@@ -44,7 +44,7 @@ struct Addon {
     #[serde(default)]
     releases: Vec<TestedRange>,
     #[serde(default)]
-    needs: Vec<Minimum>,
+    needs: Vec<OldestAddonRelease>,
     /// Whether its releases have the minor version of Kubernetes.
     #[serde(default)]
     same_minor: bool,
@@ -54,7 +54,7 @@ struct Addon {
 
 /// The oldest release that works from a minor release of Kubernetes on.
 #[derive(Deserialize)]
-struct Minimum {
+struct OldestAddonRelease {
     from: Minor,
     release: String,
 }
@@ -241,7 +241,7 @@ impl Addon {
                 "is no longer supported; its vendor supports {from} and later"
             ));
         }
-        let is_unmet = |needs: &&Minimum| needs.from <= to && of < numbers(&needs.release);
+        let is_unmet = |needs: &&OldestAddonRelease| needs.from <= to && of < numbers(&needs.release);
         if let Some(needs) = self.needs.iter().rfind(is_unmet) {
             return AddonSupport::Untested(format!(
                 "is too old for {to}, which needs {} or later",

@@ -20,7 +20,7 @@ use crate::retry::{self, FailedAttempts};
 use crate::scheduler::calls::with_round;
 use crate::scheduler::early_returns::EarlyReturn;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{HealthCheck, Operation, Scheduler, StepState, UnfinishedWork};
+use crate::scheduler::{HealthCheck, Operation, Scheduler, StepState, WorkStartedOnNode};
 
 /// The steps of a rollback.
 #[derive(Clone, Debug, Default)]
@@ -287,7 +287,7 @@ impl Scheduler {
             before: record.undo_state.clone().unwrap_or(Value::None),
             drain: self.drain_before_undo(step),
             is_drained: node.is_some_and(|node| self.state.out_of_service.is_drained(node)),
-            unfinished: (self.plan.step(step).long && !record.passed).then(|| UnfinishedWork {
+            unfinished: (self.plan.step(step).long && !record.passed).then(|| WorkStartedOnNode {
                 key: with_round(self.plan.step(step).key.clone(), record.round),
                 attempt: record.attempt,
             }),

@@ -9,7 +9,7 @@ use engine::problem::{Advice, Awaited, Reason, Remedy};
 use crate::action::Check;
 use engine::plan::{StepId, Undo, UndoStep};
 use engine::problem::Failure;
-use engine::scheduler::{ActionCall, Input, UnfinishedWork};
+use engine::scheduler::{ActionCall, Input, WorkStartedOnNode};
 
 use super::adopted::restores_kept_files;
 use super::{ActionJob, Executor, OperationCalls, guarded};
@@ -22,9 +22,9 @@ impl Executor {
         &self,
         step: StepId,
         undo: u32,
-        unfinished: Option<UnfinishedWork>,
+        unfinished: Option<WorkStartedOnNode>,
     ) -> Result<(), Failure> {
-        let Some(UnfinishedWork { key, attempt }) = unfinished else { return Ok(()) };
+        let Some(WorkStartedOnNode { key, attempt }) = unfinished else { return Ok(()) };
         let Some(work) = &self.actions.background_work else { return Ok(()) };
 
         let node = self.plan.step(step).node.as_deref();

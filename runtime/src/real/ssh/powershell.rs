@@ -44,7 +44,7 @@ const FINISH: &str = "}catch{[Console]::Error.WriteLine($_.Exception.Message)};\
     [Console]::Out.Write(\"`nkup ended with $c`n\");exit $c";
 
 /// The kind of a command, according to its first word.
-enum CommandKind {
+enum PowerShellCommandKind {
     /// A cmdlet such as `Get-Service`. Its parameters are PowerShell words, and its result is printed as
     /// `Name : Value`.
     Cmdlet,
@@ -58,16 +58,17 @@ fn is_letters(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|b| b.is_ascii_alphabetic())
 }
 
-fn kind(program: &str) -> Option<CommandKind> {
+fn kind(program: &str) -> Option<PowerShellCommandKind> {
     if program.to_ascii_lowercase().ends_with(".exe") {
-        return Some(CommandKind::Program);
+        return Some(PowerShellCommandKind::Program);
     }
     if let Some((class, method)) = program.strip_prefix('[').and_then(|rest| rest.split_once("]::")) {
-        return (class.split('.').all(is_letters) && is_letters(method)).then_some(CommandKind::Method);
+        return (class.split('.').all(is_letters) && is_letters(method))
+            .then_some(PowerShellCommandKind::Method);
     }
     let (verb, noun) = program.split_once('-')?;
     let begins = |word: &str| word.starts_with(|c: char| c.is_ascii_uppercase()) && is_letters(word);
-    (begins(verb) && begins(noun)).then_some(CommandKind::Cmdlet)
+    (begins(verb) && begins(noun)).then_some(PowerShellCommandKind::Cmdlet)
 }
 
 /// Returns whether a command is for Windows: its first word is a cmdlet, a .NET method, or ends in `.exe`.
@@ -97,14 +98,14 @@ pub(super) fn line(command: &Command) -> Result<String, ShellError> {
     }
     let joined = |separator| args.iter().map(|word| text(word)).collect::<Vec<_>>().join(separator);
     let call = match kind {
-        CommandKind::Cmdlet => {
+        PowerShellCommandKind::Cmdlet => {
             let words: Vec<String> = args.iter().map(|word| parameter(word)).collect();
             let words = words.join(" ");
             let width = 4096; // by default it wraps lines at the width of a screen
             format!("[Console]::Out.Write(({program} {words}|Format-List|Out-String -Width {width}));$c=0")
         }
-        CommandKind::Method => format!("{program}({});$c=0", joined(",")),
-        CommandKind::Program => {
+        PowerShellCommandKind::Method => format!("{program}({});$c=0", joined(",")),
+        PowerShellCommandKind::Program => {
             if let Some(word) = command.argv.iter().find(|word| !is_passed_unchanged(word)) {
                 let word = word.escape_debug();
                 return refuse(format!("PowerShell cannot pass `{word}` to a program unchanged"));

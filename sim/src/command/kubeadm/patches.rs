@@ -6,11 +6,16 @@ use serde_json::Value;
 
 use super::facts::FACTS;
 use super::messages;
-use crate::world::Files;
+use crate::world::NodeFileSystem;
 use crate::world::files::name_of;
 
 /// Returns a text after applying the patches for a target. Returns it unchanged if there are none.
-pub(super) fn apply(files: &Files, folder: &str, target: &str, text: String) -> Result<String, String> {
+pub(super) fn apply(
+    files: &NodeFileSystem,
+    folder: &str,
+    target: &str,
+    text: String,
+) -> Result<String, String> {
     if !files.exists(folder) {
         return Err(messages::no_patches(folder));
     }

@@ -13,7 +13,7 @@ use crate::command::{self, coreutils};
 use crate::managed;
 use crate::node::symptoms::stale_reports;
 use crate::shape::scenario::LOCAL;
-use crate::world::{Files, SharedWorld, lock};
+use crate::world::{NodeFileSystem, SharedWorld, lock};
 
 /// The simulation reads no larger file from the real disk. The snapshot of a real etcd can have gigabytes.
 const LARGEST_IMPORT: u64 = 64 << 20;
@@ -24,7 +24,7 @@ pub(super) struct LocalShell {
 }
 
 impl LocalShell {
-    fn files<T>(&self, act: impl FnOnce(&mut Files) -> T) -> T {
+    fn files<T>(&self, act: impl FnOnce(&mut NodeFileSystem) -> T) -> T {
         act(&mut lock(&self.shared).local_files)
     }
 

@@ -7,7 +7,7 @@ use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::files::Files;
+use super::files::NodeFileSystem;
 use super::layout::url;
 use crate::random::Random;
 
@@ -48,12 +48,12 @@ impl MemberData {
     }
 
     /// Reads the data from a data directory.
-    pub(crate) fn read(files: &Files, folder: &str) -> Option<MemberData> {
+    pub(crate) fn read(files: &NodeFileSystem, folder: &str) -> Option<MemberData> {
         serde_json::from_str(&files.text(&MemberData::path(folder))?).ok()
     }
 
     /// Writes the data to a data directory.
-    pub(crate) fn write(self, files: &mut Files, folder: &str) {
+    pub(crate) fn write(self, files: &mut NodeFileSystem, folder: &str) {
         files.write(&MemberData::path(folder), json!(self).to_string(), 0o600);
     }
 
