@@ -341,19 +341,18 @@ impl RunRecord {
         Error::usage(format!("run {} {why}", self.id())).see_status(self.id())
     }
 
-    /// Describes the run in a few words: its playbook, and its target or its nodes.
+    /// Describes the run in a few words: its playbook, with its target and its nodes.
     pub fn description(&self) -> String {
         let plan = self.scheduler.plan();
-        let file = self.run_options().and_then(|options| options.file);
-        let name = file
-            .as_deref()
-            .filter(|file| file.extension().is_some() || file.starts_with("std"))
-            .and_then(Path::file_stem);
-        let mut text = name.map_or_else(|| plan.title.clone(), |name| name.to_string_lossy().into_owned());
-
+        let mut text = plan.title.clone();
         if let Some(target) = plan.target() {
-            text += &format!(" to {target}");
+            // The title of an upgrade is a whole sentence.
+            let file = self.run_options().and_then(|options| options.file);
+            let name =
+                file.as_deref().and_then(Path::file_stem).map(|name| name.to_string_lossy().into_owned());
+            text = format!("{} to {target}", name.unwrap_or(text));
         }
+
         for (name, value) in plan.params.iter().filter(|(name, _)| plan.is_set(name)) {
             if matches!(value, Value::Node(_) | Value::Nodes(_)) {
                 text += &format!(", {name}={}", value.brief());
