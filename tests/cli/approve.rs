@@ -109,13 +109,12 @@ fn an_approval_can_be_given_on_the_terminal() {
 }
 
 #[test]
-fn the_question_before_a_resume_names_the_given_parameters() {
+fn the_question_before_a_resume_names_the_run_without_its_settings() {
     let params = "param size: number = 1\nparam color: string = \"red\"\n\nstage restart";
     let kup = Kup::new().with("app.kup", PLAYBOOK.replace("stage restart", params));
     kup.run(&format!("{RUN} --set size=2 --yes")).exits(3);
     let asked = on_a_terminal(&kup, "resume", "n\\n").stdout;
-    let question =
-        format!("Continue run {} (Restart the app on all workers: size=2) on\r\n  1+3@", run_id(&kup));
+    let question = format!("Continue run {} (Restart the app on all workers) on", run_id(&kup));
     assert!(asked.contains(&question), "{asked}");
 }
 

@@ -12,7 +12,7 @@ fn a_copy_can_be_simulated_and_copied_again() {
     assert_eq!(second.stdout, first.stdout);
     let plan = |shape: &str| {
         let plan = kup.run(&format!("plan std/kubeadm-minor --set target=v1.34.2 --sim {shape}")).exits(0);
-        plan.stdout.replace(&format!("cluster: {shape} "), "")
+        plan.stdout.replace(&format!("\n{shape} "), "")
     };
     assert_eq!(plan("cluster.toml"), plan("3+2@v1.33.4"));
 }

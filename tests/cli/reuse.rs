@@ -179,7 +179,7 @@ fn a_shared_extension_may_miss_the_nodes_of_a_playbook_but_not_all_nodes() {
     let site =
         |condition: &str| format!("at outage where {condition} {{ before {{ read command \"true\" }} }}\n");
     let kup = Kup::new().with("prod.toml", "with = ['site.kup']").with("site.kup", site("worker"));
-    kup.run(plan).exits(0).says("matches nothing in this playbook");
+    kup.run(plan).exits(0).prints("matches nothing in this playbook");
     kup.with("site.kup", site("pool == \"wbe\"")).run(plan).exits(4).says("matches no node");
 }
 

@@ -77,7 +77,7 @@ fn the_first_screen_has_three_examples_and_the_commands_of_an_upgrade() {
 
     let names: Vec<String> =
         lists(&help).into_iter().flat_map(|list| list.rows).map(|(name, _)| name).collect();
-    assert_eq!(names, ["upgrade", "plan", "status", "why", "logs", "resume", "rollback", "doc"]);
+    assert_eq!(names, ["upgrade", "plan", "run", "status", "why", "logs", "resume", "rollback", "doc"]);
     assert_eq!(help.matches("\n  kup ").count(), 3, "{help}");
 
     assert_eq!(kup.run("-h").exits(0).stdout, help);

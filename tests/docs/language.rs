@@ -173,7 +173,7 @@ fn a_batch_includes_control_plane_nodes_only_if_the_playbook_allows_it() {
     ] {
         let lines = format!("stage s {{ each node in nodes batch=100% {{ {steps} }} }}");
         let plan = with_lines(&lines, "plan book.kup --sim 1+1@v1.33.4").exits(0);
-        assert_eq!(plan.stderr.contains("go one at a time"), is_serial, "{steps}\n{}", plan.stderr);
+        assert_eq!(plan.stdout.contains("go one at a time"), is_serial, "{steps}\n{}", plan.stdout);
     }
 }
 

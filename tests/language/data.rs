@@ -154,7 +154,7 @@ stage s { each host in hosts { if host.disks != none { each disk in host.disks {
     assert_eq!(run.log(), "a;b");
 
     run.write("hosts.json", "[]");
-    run.kup.run(&format!("plan p.kup {OPTIONS}")).says("`hosts` was read and is empty");
+    run.kup.run(&format!("plan p.kup {OPTIONS}")).prints("`hosts` was read and is empty");
 
     let Some(run) = LoggedRun::new(&guarded.replace("host.disks != none", "count(hosts) > 0")) else {
         return;

@@ -222,7 +222,8 @@ fn an_unknown_binary_lifts_the_refusal_only_if_the_run_checks_after_it() {
         ("", &command("puppet agent -t && systemctl restart kubelet"), 4),
     ] {
         let kup = Kup::new().with("p.kup", playbook(first, second));
-        kup.run("plan p.kup --sim 1+2@v1.33.4 --fault F53@w1").exits(exit).says("swap is on");
+        let plan = kup.run("plan p.kup --sim 1+2@v1.33.4 --fault F53@w1").exits(exit);
+        assert!(plan.all().contains("swap is on"), "{plan:?}");
     }
 }
 

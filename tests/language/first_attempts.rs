@@ -99,7 +99,7 @@ fn the_plan_finds_a_url_that_hosts_lacks() {
     }
 
     let notify = "stage s { run command \"x\" on=local }\non run done { notify webhook \"x\" url=\"https://a.example:9093/\" }";
-    project(notify).run(&format!("plan p.kup {SIM}")).exits(0).says("`hosts \"a.example:9093\"`");
+    project(notify).run(&format!("plan p.kup {SIM}")).exits(0).prints("`hosts \"a.example:9093\"`");
 }
 
 #[test]

@@ -155,8 +155,8 @@ fn the_plan_warns_about_a_message_that_cannot_be_sent() {
     let kup = Kup::new().with("book.kup", book("{ hosts \"hooks.slack.com\" }"));
     kup.run("plan book.kup --sim 1+1@v1.33.4")
         .exits(0)
-        .says("will not be sent")
-        .says("$KUP_TEST_WEBHOOK is not set");
+        .prints("will not be sent")
+        .prints("$KUP_TEST_WEBHOOK is not set");
 }
 
 #[test]

@@ -216,9 +216,9 @@ fn a_step_that_needs_the_api_blocks_a_plan_without_a_cluster() {
 }
 
 #[test]
-fn an_undo_that_uses_its_own_result_gets_a_hint() {
+fn an_undo_can_use_its_own_result() {
     let step = r#"let id = run command "snapshot" { undo { run command "revert ${id}" } }"#;
-    with_lane(step).run("plan p.kup --sim c.toml").exits(2).says("save the value to a file");
+    with_lane(step).run("plan p.kup --sim c.toml").exits(0).prints("revert <id, known during the run>");
 }
 
 /// Hashing this sparse file would exceed the test's timeout.

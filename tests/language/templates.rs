@@ -39,7 +39,7 @@ fn what_is_unknown_or_secret_refuses_the_plan_with_its_line() {
         "{% include 'p.kup' %}",
     ] {
         let ran = plan(&format!("first\n{line}\n")).exits(4).says("K0611").says("app.j2:2");
-        assert!(!ran.stderr.contains("hunter22"));
+        assert!(!ran.all().contains("hunter22"));
     }
 }
 

@@ -38,7 +38,7 @@ fn an_upgrade_is_refused_with_a_command_that_accepts_the_findings() {
         assert!(accepted.stdout.contains("accepted: "), "{fault}: {}", accepted.stdout);
         // Accepting a finding that does not exist does not remove the refusal.
         let other = format!("{line} --fault F26@w2 --accept node-not-ready@w1 --why a");
-        kup.run(&other).exits(4).says("`node-not-ready@w1` is accepted, but no check reports it now");
+        kup.run(&other).exits(4).prints("`node-not-ready@w1` is accepted, but no check reports it now");
     }
 }
 

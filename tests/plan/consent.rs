@@ -86,7 +86,7 @@ fn a_paused_run_labels_the_command_that_bypasses_a_pdb() {
 fn a_values_file_accepts_findings_for_the_upgrade_and_its_downgrade() {
     let kup = kup().with("prod.toml", VALUES);
     let plan = kup.run(&format!("plan {JOB} --values prod.toml")).exits(0);
-    let plan = plan.prints("accepted: data-loss@shop/metrics by prod.toml: only /tmp\n");
+    let plan = plan.prints("accepted: data-loss@shop/metrics by prod.toml: only /tmp");
     plan.prints("accepted: data-loss@shop/cache by prod.toml: it refills\n");
 
     let request = kup.run(&format!("plan {JOB} --values prod.toml --markdown")).exits(0).stdout;
@@ -100,7 +100,7 @@ fn a_values_file_accepts_findings_for_the_upgrade_and_its_downgrade() {
 
     // Another playbook has no such check, which is no news.
     let backup = kup.run("run std/etcd-backup --sim c.toml --values prod.toml --yes").exits(0);
-    assert!(!backup.stderr.contains("no check reports"), "{}", backup.stderr);
+    assert!(!backup.all().contains("no check reports"), "{}", backup.stderr);
 }
 
 #[test]

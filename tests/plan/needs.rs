@@ -149,9 +149,9 @@ fn the_commands_of_a_user_get_the_check_unless_they_repair_the_node() {
         Kup::new().with("p.kup", text).run(&format!("plan p.kup --sim 1+2@v1.33.4 --fault F53@w2{more}"))
     };
     plan("systemctl restart kubelet.service", "").exits(4).says("[swap@w2]");
-    plan("systemctl restart kubelet", " --accept swap@w2 --why later").exits(0).says("swap@w2 accepted by");
-    plan("swapoff -a && systemctl restart kubelet", "").exits(0).says("swap is on");
-    assert!(!plan("systemctl restart chrony", "").exits(0).stderr.contains("swap"));
+    plan("systemctl restart kubelet", " --accept swap@w2 --why later").exits(0).prints("swap@w2 accepted by");
+    plan("swapoff -a && systemctl restart kubelet", "").exits(0).prints("swap is on");
+    assert!(!plan("systemctl restart chrony", "").exits(0).all().contains("swap"));
 }
 
 #[test]

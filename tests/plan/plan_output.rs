@@ -17,12 +17,12 @@ fn an_order_cannot_depend_on_the_result_of_an_earlier_step() {
 #[test]
 fn a_plan_says_how_long_it_takes_what_users_notice_and_how_to_go_back() {
     let plan = Kup::new().run(&format!("plan {MINOR}")).exits(0);
-    plan.prints("\nduration: about ")
-        .prints("; workers about ")
-        .prints("\n  pods on 5 nodes are evicted and rescheduled on other nodes\n")
+    plan.prints("\nDuration  about ")
+        .prints("one at a time  about 3m")
+        .prints(" pods on 5 nodes are evicted and rescheduled on other nodes\n")
         .prints("the API server on 3 nodes may restart\n")
-        .prints("until `kubeadm upgrade apply` starts on cp1 (less than 1m into the run): kup rollback")
-        .says("preflight: ready with warnings: check etcd to=v1.34.2\n");
+        .prints("until `kubeadm upgrade apply` starts on cp1 (less than 1m into the run): `kup rollback`")
+        .prints("\nverdict: ready with warnings\n");
     let alone = Kup::new().run(&format!("plan {MINOR} 1+1@v1.33.4")).exits(0);
     alone.prints("it is the only one, so the API will be down during the restart");
 }
@@ -74,7 +74,7 @@ stage renew {
 "#;
     // Each node takes more than two minutes, so the third one does not fit into the first window.
     let plan = Kup::new().with("p.kup", text).run("plan p.kup --sim 3+1@v1.33.4").exits(0);
-    plan.prints("\nduration: about 7m (").prints("for its window and finishes Fri 2026-01-02 02:02 CET, ");
+    plan.prints("\nDuration  about 7m (").prints("for its window and finishes Fri 2026-01-02 02:02 CET, ");
     let request = Kup::new().with("p.kup", text).run("plan p.kup --sim 3+1@v1.33.4 --markdown");
     request
         .prints("| window | daily 02:00-02:03 Europe/Berlin for renew, opens Thu 2026-01-01 02:00 CET |\n");
@@ -130,13 +130,13 @@ fn a_plan_is_not_ready_if_a_check_fails_now_and_a_command_runs_before_it() {
     let kup = Kup::new().with("first.kup", book("")).with("later.kup", book(silence));
     let fault = "--sim 1+2@v1.33.4 --fault F26@w1";
     let first = kup.run(&format!("plan first.kup {fault}")).exits(4);
-    first.says("preflight: not ready: check disruption budgets\n");
+    first.prints("blocked by check disruption budgets;").prints("\nverdict: not ready\n");
     // The command could fix the problem, so the run may start.
     let later = kup.run(&format!("plan later.kup {fault} --steps")).exits(0);
     later
         .prints("? check disruption budgets  currently fails; checked again at this point\n")
-        .says("fails now: check disruption budgets: PDB default/stubborn-w1 allows 0 pods")
-        .says("preflight: not ready yet; checked again during the run: check disruption budgets\n");
+        .prints("! check disruption budgets: PDB default/stubborn-w1 allows 0 pods")
+        .prints("\nverdict: not ready yet; checked again during the run\n");
     let plan = kup.run(&format!("plan later.kup {fault} --json")).exits(0).json().remove(0);
     assert_eq!(plan["verdict"], "ready_with_warnings");
     assert_eq!(plan["fails_now"][0]["step"], "preflight/check-disruption-budgets");
@@ -198,6 +198,6 @@ fn the_point_of_no_return_is_the_first_of_the_steps_whose_order_only_the_run_dec
     ] {
         let kup = Kup::new().with("repair.kup", lanes(order, body)).with("a.sh", "true\n");
         let plan = kup.run("plan repair.kup --sim 3+1@v1.33.4").exits(0);
-        plan.prints(&format!("until {until} (less than 1m into the run): kup rollback"));
+        plan.prints(&format!("until {until} (less than 1m into the run): `kup rollback`"));
     }
 }

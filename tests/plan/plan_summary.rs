@@ -33,7 +33,7 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
     let kup = Kup::new().with(".git/HEAD", "");
     for sim in ["--sim", "--sim 3+5@v1.36.8"] {
         let plan = kup.run(&format!("upgrade v1.37 --dry-run {sim}")).exits(0).prints("verdict: ready\n");
-        assert!(!plan.stderr.contains("note: no node"), "{}", plan.stderr);
+        assert!(!plan.all().contains("no node matches"), "{}", plan.stderr);
     }
 
     let Some(terminal) = Terminal::open(&kup, (80, 24), "kup upgrade v1.37 --sim") else { return };
@@ -82,7 +82,7 @@ fn a_plan_lists_the_worst_workloads_and_counts_the_others() {
         let kup = Kup::new().with("shape.toml", shape(1, 12, workloads));
         let plan = "plan v1.37.4 --sim shape.toml --set emptydir=delete";
         let json = kup.run(&format!("{plan} --json")).json().remove(0);
-        assert!(json["workloads"].as_array().unwrap().len() >= workloads);
+        assert!(json["applications"].as_array().unwrap().len() >= workloads);
         [plan.to_string(), format!("{plan} --markdown")]
             .map(|line| kup.run(&line).prints("of them down; `--json` lists all").stdout.lines().count())
     };

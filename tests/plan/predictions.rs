@@ -67,7 +67,9 @@ fn a_verb_that_must_fail_blocks_the_plan_until_it_is_accepted() {
 #[test]
 fn a_command_that_may_install_kubeadm_leaves_a_doubt() {
     for line in ["/opt/site/prepare-node", "ln -sf /opt/k8s/kubeadm /usr/local/bin/kubeadm"] {
-        plan(&upgrade("install kubeadm", &command(line))).exits(0).says("but cannot tell what `run command ");
+        plan(&upgrade("install kubeadm", &command(line)))
+            .exits(0)
+            .prints("but cannot tell what `run command ");
     }
 }
 

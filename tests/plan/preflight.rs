@@ -14,10 +14,13 @@ const SMALL: &str = "--sim 1+2@v1.34.2 --set target=v1.34.4";
 #[track_caller]
 fn both_find(kup: &Kup, options: &str, verdict: &str, text: &str) {
     let code = if verdict == "not ready" { 4 } else { 0 };
-    for command in ["plan std/kubeadm-minor", "run std/preflight --yes"] {
-        let ran = kup.run(&format!("{command} {options}")).exits(code).says(&format!("preflight: {verdict}"));
-        let all = format!("{}{}", ran.stdout, ran.stderr);
-        assert!(all.contains(text), "{command} {options}: {all}");
+    for (command, label) in [("plan std/kubeadm-minor", "verdict"), ("run std/preflight --yes", "preflight")]
+    {
+        let all = kup.run(&format!("{command} {options}")).exits(code).all();
+        assert!(
+            all.contains(&format!("{label}: {verdict}")) && all.contains(text),
+            "{command} {options}: {all}"
+        );
     }
 }
 

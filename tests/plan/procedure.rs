@@ -47,7 +47,7 @@ fn planned(kup: &Kup, job: &str) -> Sequences {
 
 /// Reads the procedure from a plan or a change request.
 fn shown(text: &str) -> Sequences {
-    let lines = text.lines().skip_while(|line| !line.trim_start_matches('*').starts_with("1. "));
+    let lines = text.lines().skip_while(|line| !line.trim_start_matches(['*', ' ']).starts_with("1. "));
     let mut all = Sequences::new();
     for line in lines.take_while(|line| !line.starts_with('#')) {
         let Some(item) = line.trim_start().strip_prefix("- ") else { continue };

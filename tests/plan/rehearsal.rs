@@ -26,7 +26,7 @@ fn is_refused(text: &str, shape: &str, code: &str) {
 #[track_caller]
 fn is_accepted(text: &str, shape: &str) -> Ran {
     let ran = plan(text, shape);
-    assert!(ran.code == 0 && !ran.stderr.contains("unverified: "), "{text}{}", ran.stderr);
+    assert!(ran.code == 0 && !ran.all().contains("unverified: "), "{text}{}", ran.stderr);
     ran
 }
 
@@ -49,7 +49,7 @@ fn each_runbook_gets_its_verdict() {
         let kup = Kup::new();
         let check = kup.run(&format!("check {file}"));
         let plan = kup.run(&format!("plan {file} --sim {shape}"));
-        let said = format!("{}{}", check.stderr, plan.stderr);
+        let said = format!("{}{}", check.stderr, plan.all());
         let (verdict, wanted) =
             verdict.split(':').next().unwrap().split_once(" with ").unwrap_or((verdict, ""));
         let is_right = match verdict.starts_with("# must pass") {
@@ -102,7 +102,7 @@ fn commands_on_this_machine_are_judged_too() {
 #[test]
 fn a_kubelet_that_stays_stopped_is_a_warning() {
     let ran = is_accepted(&each("control_plane", "run command \"systemctl stop kubelet\""), "1+1@v1.33.4");
-    assert!(ran.stderr.contains("the kubelet on cp1 is not running"), "{}", ran.stderr);
+    assert!(ran.stdout.contains("the kubelet on cp1 is not running"), "{}", ran.stdout);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn safe_commands_of_the_user_are_accepted() {
         wait until "own-probe https://localhost:6443""#;
     is_accepted(&each("control_plane", waits), "3+1@v1.33.4");
     let ran = is_accepted(&each("workers", "run command \"echo reboot; own-tool reboot\""), "1+3@v1.33.4");
-    assert!(ran.stderr.contains("cannot simulate these commands: own-tool\n"), "{}", ran.stderr);
+    assert!(ran.stdout.contains("cannot simulate these commands: own-tool\n"), "{}", ran.stdout);
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn an_unknown_command_counts_only_for_the_claims_of_its_own_task() {
 fn a_few_workers_stand_for_a_large_cluster() {
     let stop = "run command \"systemctl stop kubelet\"\nsoak 1m\nrun command \"systemctl start kubelet\"";
     let ran = is_accepted(&each("workers batch=20", stop), "1+50@v1.33.4");
-    assert!(ran.stderr.contains("the plan was rehearsed with 3 of 50 workers"), "{}", ran.stderr);
+    assert!(ran.stdout.contains("the plan was rehearsed with 3 of 50 workers"), "{}", ran.stdout);
     is_refused(&each("workers batch=50", stop), "1+50@v1.33.4", "K0807");
     let one = each("workers", "run command \"date\"\nif node.name == \"w37\" { run command \"reboot\" }");
     assert!(plan(&one, "1+50@v1.33.4").exits(4).stderr.contains("w37 went down"));
@@ -178,7 +178,7 @@ fn a_rehearsal_runs_no_command_on_this_machine() {
             );
     let kup = crate::cli::with_playbook(Kup::new(), "my.kup", &text);
     let ran = kup.run("plan my.kup --sim 1+1@v1.33.4").exits(0);
-    assert!(ran.stderr.contains("own-tool") && !ran.stderr.contains("stopped"), "{}", ran.stderr);
+    assert!(ran.all().contains("own-tool") && !ran.all().contains("stopped"), "{}", ran.stderr);
     assert!(!kup.path("ran").exists() && !kup.path("read").exists());
 }
 
@@ -204,7 +204,7 @@ fn the_steps_after_one_that_fails_in_the_simulation_are_judged() {
         is_accepted(&(after(first, DRAINED) + rest), "1+2@v1.33.4");
     }
     let ran = is_accepted(&after("run command \"exit 3\" on=first(workers)", DRAINED), "1+2@v1.33.4");
-    assert!(ran.stderr.contains("note: the rehearsal assumes that `run command"), "{}", ran.stderr);
+    assert!(ran.stdout.contains("- the rehearsal assumes that `run command"), "{}", ran.stderr);
 }
 
 #[test]
@@ -282,7 +282,7 @@ fn a_command_is_judged_if_only_the_real_node_needs_it() {
 fn a_folder_of_patches_does_not_stop_the_rehearsal() {
     let plan = "plan std/kubeadm-minor --sim 1+1@v1.33.4 --fault F62@cp1 --set target=v1.34.2";
     let planned = Kup::new().run(&format!("{plan} --set patches=/etc/kubernetes/patches")).exits(0);
-    assert!(!planned.stderr.contains("the rehearsal stopped"), "{}", planned.stderr);
+    assert!(!planned.all().contains("the rehearsal stopped"), "{}", planned.stderr);
 }
 
 #[test]
@@ -292,7 +292,7 @@ fn steps_that_the_rehearsal_cannot_judge_must_be_accepted() {
     refused.says("w1 run command \"false && reboot\": unverified: ").says("--accept unjudged-steps --why");
     kup.run("run my.kup --sim 1+2@v1.33.4 --yes").exits(4);
     let accepted = kup.run("plan my.kup --sim 1+2@v1.33.4 --accept unjudged-steps --why checked").exits(0);
-    assert!(!accepted.says("unverified: ").stderr.contains("no check reports it"));
+    assert!(!accepted.prints("unverified: ").all().contains("no check reports it"));
 }
 
 #[test]
@@ -310,7 +310,7 @@ fn a_reboot_that_the_simulator_does_not_reach_needs_a_drain_or_an_acceptance() {
 fn the_rollback_of_a_playbook_without_undo_blocks_is_rehearsed() {
     for change in [r#"write file "/etc/a" text="new""#, r#"run command "touch /etc/a" keeps="/etc/a""#] {
         let text = each("workers", &format!("{change}\nwait until \"cat /etc/a\" {{ timeout 1m }}"));
-        is_accepted(&text, "1+1@v1.33.4").says("fails in the simulated rollback: this wait fails on w1");
+        is_accepted(&text, "1+1@v1.33.4").prints("fails in the simulated rollback: this wait fails on w1");
     }
 }
 
@@ -318,14 +318,14 @@ fn the_rollback_of_a_playbook_without_undo_blocks_is_rehearsed() {
 fn a_plan_is_rehearsed_past_an_object_that_the_model_lacks() {
     let field = r#"ensure field "data.a" "b" of="ConfigMap/app" namespace="default""#;
     let text = format!("playbook \"Field\"\nstage work {{\n{field}\n}}\n");
-    is_accepted(&text, "1+1@v1.33.4").says("note: the rehearsal assumes that `ensure field");
+    is_accepted(&text, "1+1@v1.33.4").prints("- the rehearsal assumes that `ensure field");
 }
 
 #[test]
 fn a_plan_with_only_verbs_of_kup_is_rehearsed_past_a_wait() {
     let text =
         after("wait rollout deployment \"api\" namespace=\"other\"", "drain\nreboot always=true\nuncordon");
-    is_accepted(&text, "1+2@v1.33.4").says("note: the rehearsal assumes that `wait rollout");
+    is_accepted(&text, "1+2@v1.33.4").prints("- the rehearsal assumes that `wait rollout");
 }
 
 #[test]
@@ -385,7 +385,7 @@ fn the_programs_of_a_command_decide_the_warning_of_an_outage() {
     let said = |step: &str| {
         let kup =
             Kup::new().with("my.kup", each("nodes batch=2", step)).with("up.sh", "#!/bin/sh\npkill app\n");
-        kup.run("plan my.kup --sim hosts:a,b,c").exits(0).stderr
+        kup.run("plan my.kup --sim hosts:a,b,c").exits(0).stdout
     };
     for step in [r#"run command "sh -c 'systemctl try-restart app'""#, r#"run script "./up.sh""#] {
         assert!(said(step).contains("on 2 of 3 nodes at the same time. If"), "{step}");

@@ -182,7 +182,7 @@ fn a_change_that_fails_in_the_rehearsal_is_marked() {
 #[test]
 fn a_plan_and_its_request_say_that_kup_stops_keepalived() {
     let kup = Kup::new().with("c.toml", SHAPE);
-    kup.run(&format!("plan {JOB}")).exits(0).prints("extras: kup stops keepalived, moves the etcd leader");
+    kup.run(&format!("plan {JOB}")).exits(0).prints("Extras    kup stops keepalived, moves the etcd leader");
     kup.run(&format!("plan {JOB} --steps")).exits(0).prints("kubeadm upgrade apply v1.37.4");
     let request = kup.run(&format!("plan {JOB} --markdown --steps")).exits(0).prints("kup stops keepalived");
     request.prints("$ systemctl stop keepalived");

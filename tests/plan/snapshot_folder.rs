@@ -13,7 +13,7 @@ fn a_plan_warns_only_of_a_folder_in_a_work_tree() {
     for (folder, warns) in [("ops/a/b", true), ("ops/../b", false), ("ops/link/b", false)] {
         let ran =
             kup.run(&format!("plan std/etcd-backup {OPTIONS} --set from=e1 --set into={folder}")).exits(0);
-        assert_eq!(ran.stderr.contains(WARNING), warns, "{folder}: {}", ran.stderr);
+        assert_eq!(ran.all().contains(WARNING), warns, "{folder}: {}", ran.stderr);
     }
 }
 
@@ -21,7 +21,7 @@ fn a_plan_warns_only_of_a_folder_in_a_work_tree() {
 fn a_simulated_run_writes_no_file_and_gets_no_warning() {
     let kup = Kup::new().env("CI", "true").with(".git/HEAD", "");
     let ran = kup.run("run std/etcd-backup --sim 1+1@v1.33.4 --yes").exits(0);
-    assert!(!ran.stderr.contains(WARNING), "{}", ran.stderr);
+    assert!(!ran.all().contains(WARNING), "{}", ran.stderr);
     assert!(!kup.path("snapshots").exists());
 }
 
@@ -32,5 +32,5 @@ fn the_job_of_a_fleet_warns_before_its_first_upgrade() {
     kup.run("fleet apply").exits(0).says(WARNING);
     let outside = tempfile::tempdir().unwrap();
     let ran = kup.env("KUP_PARAM_snapshots", outside.path()).run("fleet apply").exits(0);
-    assert!(!ran.stderr.contains(WARNING), "{}", ran.stderr);
+    assert!(!ran.all().contains(WARNING), "{}", ran.stderr);
 }

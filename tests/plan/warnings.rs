@@ -29,9 +29,9 @@ fn a_certain_pause_comes_first_and_chosen_losses_are_no_warning() {
 
     let job = format!("{JOB} --set emptydir=delete --accept disruption-budget@default/db --why test");
     let plan = kup.run(&format!("plan {job}")).stdout;
-    let verdict = plan.split("\n\n").find(|section| section.starts_with("checks:\nverdict: ")).unwrap();
-    let points: Vec<&str> = verdict.lines().filter(|line| line.starts_with("  - ")).collect();
-    assert!(points.len() == 1 && points[0].contains("the run will pause"), "{plan}");
+    let verdict = plan.split("\n\n").find(|section| section.starts_with("Checks")).unwrap();
+    let points: Vec<&str> = verdict.lines().filter(|line| line.trim_start().starts_with("! ")).collect();
+    assert!(points[0].contains("the run will pause") && !verdict.contains("emptyDir"), "{plan}");
     assert!(plan.contains("12 workloads will lose emptyDir data"), "{plan}");
 
     let plan = kup.run(&format!("plan {job} --json")).json().remove(0);

@@ -189,7 +189,7 @@ fn a_restore_refuses_the_snapshot_of_another_cluster() {
 #[test]
 fn a_snapshot_without_a_record_is_judged_by_its_data() {
     let kup = Kup::new().with("s.db", snapshot());
-    kup.run(&format!("plan {RESTORE}")).exits(0).says("cannot tell which cluster");
+    kup.run(&format!("plan {RESTORE}")).exits(0).prints("cannot tell which cluster");
 
     let mut data = format!("/registry/namespaces/kube-system\x10k8s {OTHER_UID}").into_bytes();
     data.resize(4096, 0);

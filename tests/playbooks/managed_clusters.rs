@@ -125,7 +125,7 @@ fn a_playbook_without_a_test_on_a_real_cluster_is_experimental() {
     let (provider, given, _) = PROVIDERS[0];
     let plan = format!("plan std/{provider} --sim 0+1@v1.33.4-{provider} {given}");
     let plan = Kup::new().run(&plan).exits(0).stdout;
-    assert!(plan.lines().nth(2).is_some_and(|line| line.starts_with("experimental. ")), "{plan}");
+    assert!(plan.lines().nth(2).is_some_and(|line| line.starts_with("status: experimental. ")), "{plan}");
     let list = Kup::new().run("doc playbooks").exits(0).stdout;
     let of = |name: &str| list.lines().find(|line| line.starts_with(name)).unwrap_or_default().to_string();
     assert!(of("std/eks ").ends_with("experimental") && !of("std/kubeadm-minor ").contains("experimental"));

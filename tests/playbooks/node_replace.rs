@@ -67,17 +67,18 @@ fn a_ready_node_that_is_called_gone_gets_a_warning() {
     for (old, what) in [("cp2", "it and its etcd member"), ("w1", "it")] {
         let plan = format!("plan std/node-replace --sim 3+2@v1.33.4 --set old={old}");
         let warned = kup.run(&format!("{plan} --set gone=true")).exits(0);
-        let warned = warned.says(&format!("{old} is Ready, but `gone=true` removes {what} without a drain"));
-        warned.says("run the same command without `--set gone=true`");
+        let warned =
+            warned.prints(&format!("{old} is Ready, but `gone=true` removes {what} without a drain"));
+        warned.prints("run the same command without `--set gone=true`");
 
         let drained = kup.run(&plan).exits(0);
-        assert!(!drained.stderr.contains("is Ready, but"), "{}", drained.stderr);
+        assert!(!drained.all().contains("is Ready, but"), "{}", drained.stderr);
     }
 
     kup.run("run std/node-replace --sim 3+2@v1.33.4 --set old=w1 --fault F56@w1 --yes").exits(3);
     let lost = format!("plan std/node-replace --set old=w1 --set gone=true --sim run:{}", run_id(&kup));
     let lost = kup.run(&lost).exits(0);
-    assert!(!lost.stderr.contains("is Ready, but"), "{}", lost.stderr);
+    assert!(!lost.all().contains("is Ready, but"), "{}", lost.stderr);
 }
 
 #[test]

@@ -178,10 +178,7 @@ stage s {
 #[test]
 fn a_pod_that_a_drain_refuses_blocks_the_plan() {
     let plan = |options: &str| Kup::new().run(&format!("plan std/os-patch --sim 1+2@v1.33.4 {options}"));
-    plan("--fault F28@w1")
-        .exits(4)
-        .says("preflight: not ready: check evictions")
-        .says("--set emptydir=delete");
+    plan("--fault F28@w1").exits(4).prints("blocked by check evictions").says("--set emptydir=delete");
     plan("--fault F28@w1 --set emptydir=delete --set unmanaged=delete").exits(0);
     // The playbook drains no control plane node.
     plan("--fault F28@cp1").exits(0);
@@ -238,10 +235,10 @@ fn a_skipped_control_plane_is_reported_with_the_command_that_patches_it() {
     let kup = Kup::new();
     let plan = "plan std/os-patch --sim 1+2@v1.36.8 --set first_workers=w2";
     let note = "this plan skips the control plane (cp1)";
-    kup.run(plan).exits(0).prints("verdict: ready\n").says(note);
+    kup.run(plan).exits(0).prints("verdict: ready\n").prints(note);
     kup.run(&format!("{plan} --markdown")).prints(note);
     for option in ["--only workers", "--set patch_control_plane=true"] {
-        assert!(!kup.run(&format!("{plan} {option}")).exits(0).stderr.contains(note));
+        assert!(!kup.run(&format!("{plan} {option}")).exits(0).all().contains(note));
     }
 
     for option in ["--yes", "--yes --set patch_control_plane=false"] {
@@ -251,7 +248,7 @@ fn a_skipped_control_plane_is_reported_with_the_command_that_patches_it() {
 
         let command = screen.split_once("to patch it, run `kup ").unwrap().1.split('`').next().unwrap();
         let patched = kup.enter(&format!("{command} --yes")).exits(0).prints("os upgrade");
-        assert!(!patched.stderr.contains("skipped the control plane"), "{}", patched.stderr);
+        assert!(!patched.all().contains("skipped the control plane"), "{}", patched.stderr);
     }
 }
 

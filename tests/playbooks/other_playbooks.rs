@@ -327,9 +327,15 @@ fn kubeadm_hops_upgrades_the_control_plane_through_every_minor_version() {
     let plan = kup.run("plan --steps std/kubeadm-hops --sim 3+3@v1.31.4 --set target=v1.34.2").exits(0);
     let plan =
         plan.prints("v1.31.4 -> v1.32.13").prints("v1.32.13 -> v1.33.13").prints("v1.33.13 -> v1.34.2");
-    assert!(!plan.stderr.contains("risk"), "{}", plan.stderr);
+    let json =
+        kup.run("plan --json std/kubeadm-hops --sim 3+3@v1.31.4 --set target=v1.34.2").json().remove(0);
+    assert!(
+        json["warnings"].as_array().unwrap().iter().all(|warning| warning["topic"] != "other"),
+        "{}",
+        plan.stdout
+    );
     // The checks between the upgrades expect versions that the cluster does not have yet.
-    assert!(!plan.stderr.contains("currently fails"), "{}", plan.stderr);
+    assert!(!plan.all().contains("currently fails"), "{}", plan.stderr);
     let three = "run std/kubeadm-hops --sim 3+3@v1.31.4 --yes --json --set target=v1.34.2";
     let ran = kup.run(three).exits(0);
     assert_eq!(

@@ -65,7 +65,7 @@ fn with_health_warn_a_batch_that_stops_a_workload_must_be_accepted() {
         .says("[batch-too-large@default/db]");
     let accept = "--accept batch-too-large@default/db,default/queue,default/search --why test";
     let accepted = kup(2, false).run(&format!("plan p.kup --set health=warn --sim c.toml {accept}")).exits(0);
-    assert!(!accepted.stderr.contains("no check reports it"), "{}", accepted.stderr);
+    assert!(!accepted.all().contains("no check reports it"), "{}", accepted.stderr);
     kup(3, false).run("plan p.kup --sim c.toml").exits(0);
     kup(1, false).run("plan p.kup --set health=warn --sim c.toml").exits(0);
     kup(3, true).run("plan p.kup --set health=warn --sim c.toml").exits(0);

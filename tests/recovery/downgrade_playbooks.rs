@@ -171,7 +171,7 @@ fn the_commands_for_going_back_have_the_extensions_that_fit() {
 
     let line =
         plan.stdout.lines().find_map(|line| Some(&line[line.find("run std/rollback-worker")?..])).unwrap();
-    let line = line.replace("RUN", &run_id(&kup));
+    let line = line.split('`').next().unwrap().replace("RUN", &run_id(&kup));
     kup.run("rollback --yes").exits(4).says(&line);
     kup.enter(&format!("{line} --yes")).exits(0).prints("leave w1").prints("join w1");
 }

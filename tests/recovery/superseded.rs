@@ -128,7 +128,9 @@ fn a_repair_leads_back_to_the_run_that_waits_for_it() {
     let (kup, run) = upgrade_after_its_canary();
     let reboot =
         kup.run(&format!("run std/node-reboot --set always=true --only w2 --sim run:{run} --yes")).exits(0);
-    reboot.says(&format!("run {run} (Upgrade ")).says(&format!("is not finished\nnext: kup approve {run}\n"));
+    reboot
+        .says(&format!("run {run} (kubeadm-minor to v"))
+        .says(&format!("is not finished\nnext: kup approve {run}\n"));
 }
 
 #[test]

@@ -157,7 +157,7 @@ fn a_short_or_common_value_garbles_nothing() {
             ran.json().iter().all(|event| event.as_object().unwrap().keys().all(|key| !key.contains('*')))
         );
     }
-    let plan = kup.run(&format!("plan p.kup {SIM} --set db_password=admin")).says("too short or common");
+    let plan = kup.run(&format!("plan p.kup {SIM} --set db_password=admin")).prints("too short or common");
     assert!(proposed(&plan).contains("$KUP_PARAM_db_password"));
 }
 

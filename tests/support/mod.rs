@@ -221,6 +221,11 @@ impl Ran {
         self
     }
 
+    /// Returns stdout and stderr, for a text that must be in neither.
+    pub(crate) fn all(&self) -> String {
+        format!("{}{}", self.stdout, self.stderr)
+    }
+
     /// Parses the lines of stdout as JSON.
     #[track_caller]
     pub(crate) fn json(&self) -> Vec<serde_json::Value> {

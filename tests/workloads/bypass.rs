@@ -80,7 +80,7 @@ fn a_plan_reports_a_typo_and_proposes_one_list_for_all_pdbs() {
         Kup::new().with("c.toml", cluster(2, &workloads, &[STRICT, r#"name = "web", min_available = 2"#]));
     let plan =
         kup.run("plan std/node-reboot --set always=true --sim c.toml --set bypass_pdbs=shop/dbb,shop/web");
-    let plan = plan.exits(4).says("did you mean `shop/db`?").says("bypass_pdbs=shop/db,shop/web");
+    let plan = plan.exits(4).prints("did you mean `shop/db`?").says("bypass_pdbs=shop/db,shop/web");
     kup.run(&proposal(&plan)).exits(0).prints("shop/web drops from 2 Ready pods to 1");
 }
 

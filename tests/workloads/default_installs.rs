@@ -213,7 +213,7 @@ fn a_webhook_may_cover_its_own_pods_and_an_object_may_have_a_generated_name() {
     let text =
         text.replace(r#"["kyverno","kube-system"]"#, r#"["kube-system"]"#).replace(r#""items":["#, job);
     let plan = kup.with("c.toml", text).run("plan v1.37.4 --sim c.toml --set emptydir=delete");
-    assert!(matches!(plan.code, 0 | 4) && !plan.stderr.contains("no ready endpoint"), "{}", plan.stderr);
+    assert!(matches!(plan.code, 0 | 4) && !plan.all().contains("no ready endpoint"), "{}", plan.stderr);
 }
 
 #[test]

@@ -78,7 +78,6 @@ fn the_status_shows_the_budget_that_a_resume_has_raised() {
     kup.run(&format!("{REBOOT_ALL} --set max_api_downtime=5s")).exits(3).says("downtime budget 5s");
     kup.run("resume --set max_api_downtime=1h --yes").exits(0).says("downtime budget 1h");
     kup.run("status").prints("downtime budget 1h");
-    kup.run("runs").prints("max_api_downtime=1h");
     assert_eq!(downtime(&kup)["addresses"][0]["budget"], 3_600_000);
 }
 

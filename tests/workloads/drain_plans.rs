@@ -14,7 +14,7 @@ fn a_plan_says_which_drain_a_budget_blocks_and_what_helps() {
         .says(&format!("{why} [disruption-budget@default/stubborn-w3]\nhint: `{fix}`"));
     // The drain stays blocked if a person accepts the budget.
     let accept = "--accept disruption-budget@default/stubborn-w3 --why test";
-    kup.run(&format!("{PLAN} --fault F26@w3 {accept}")).exits(0).says("warnings: drain of w3, ");
+    kup.run(&format!("{PLAN} --fault F26@w3 {accept}")).exits(0).prints("! drain of w3: ");
     let plan = kup.run(&format!("{PLAN} --fault F26@w3 --json")).json().remove(0);
     let drains = plan["drains"].as_array().unwrap();
     let nodes: Vec<&str> = drains.iter().map(|drain| drain["node"].as_str().unwrap()).collect();
@@ -37,7 +37,7 @@ fn a_plan_says_that_other_nodes_lack_room() {
     // Here the pods of the budget get the little room, because they leave first.
     let job = "std/kubeadm-minor --set target=v1.34.2 --sim 3+5@v1.33.4 --fault F31@w3";
     let ran = Kup::new().run(&format!("run {job} --yes")).exits(0);
-    assert!(!ran.stderr.contains("cannot finish"), "{}", ran.stderr);
+    assert!(!ran.all().contains("cannot finish"), "{}", ran.stderr);
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn pods_do_not_start_again_on_a_node_that_a_person_has_cordoned() {
     kup.run(&format!("plan {job}"))
         .exits(0)
         .prints("w1 was cordoned before the run and stays cordoned, so some pods will stay Pending: ")
-        .prints("\n    to do: `kubectl uncordon w1`\n");
+        .prints(" fix: `kubectl uncordon w1`\n");
     // The workloads have no other node, so the last step waits for them in vain.
     let ran = kup.run(&format!("run {job} --yes")).exits(3);
     ran.prints("w1 stays unschedulable until you run `kubectl uncordon w1`");
@@ -87,7 +87,7 @@ fn a_plan_says_when_the_run_pauses_because_a_drain_takes_too_long() {
         [[workload]]\nname = \"db\"\ngrace_period = \"20m\"\n";
     let kup = Kup::new().with("c.toml", shape);
     let plan = kup.run("plan std/workers-only --set target=v1.34.2 --sim c.toml").exits(0);
-    plan.prints("default/db: the run may pause, because its pods may take 20m to terminate, and the drain times out after 15m").prints("to do: add `--set drain_timeout=40m`");
+    plan.prints("default/db: the run may pause, because its pods may take 20m to terminate, and the drain times out after 15m").prints("fix: add `--set drain_timeout=40m`");
 }
 
 #[test]

@@ -190,7 +190,7 @@ fn a_new_run_keeps_it_unless_a_user_accepts_this_and_its_plan_says_so() {
     let job = format!("{job} --accept {FINDING} --why known");
     let plan = kup.run(&format!("plan {job}")).exits(0);
     assert!(
-        !plan.stdout.contains("will pause") && !plan.stderr.contains("no check reports"),
+        !plan.stdout.contains("will pause") && !plan.all().contains("no check reports"),
         "{}",
         plan.stdout
     );

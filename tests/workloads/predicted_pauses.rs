@@ -132,7 +132,7 @@ fn a_wait_for_pods_that_need_the_drained_node_must_follow_its_uncordon() {
     let of_web = r#"wait rollout deployment name="web" namespace="shop""#;
     with(&format!("{of_web}\nuncordon")).run(&format!("run {JOB} --yes")).exits(0);
     let mistyped = with(&format!("uncordon\n{}", of_web.replace("web", "wbe")));
-    mistyped.run(&format!("plan {JOB}")).exits(0).says("Deployment shop/wbe not found");
+    mistyped.run(&format!("plan {JOB}")).exits(0).prints("Deployment shop/wbe not found");
     with(&format!("{of_db}\nuncordon")).run(&format!("plan {JOB} --set health=warn")).exits(4);
     with("wait workloads\nuncordon").run(&format!("run {JOB} --set health=warn --yes")).exits(0);
     let conditional =
@@ -192,7 +192,7 @@ fn a_wait_for_a_workload_that_already_lacks_pods_says_so() {
     let kup = after(r#"wait rollout deployment name="web" namespace="shop""#, &cluster);
 
     let plan = kup.run(&format!("plan {JOB}")).exits(0);
-    plan.says("cannot simulate everything: Deployment shop/web: 2 of 3 updated pods are available");
+    plan.prints("cannot simulate everything: Deployment shop/web: 2 of 3 updated pods are available");
     kup.run(&format!("run {JOB} --yes")).exits(3);
 }
 
@@ -230,5 +230,5 @@ fn a_playbook_that_checks_the_pdb_later_may_start() {
     let steps =
         r#"run command "echo one" on=local } stage look { check disruption budgets"#.replace("} ", "}\n");
     let kup = after(&steps, &(shape(2, &[WEB]) + BUDGET));
-    kup.run(&format!("plan {JOB}")).exits(0).says("not ready yet; checked again during the run");
+    kup.run(&format!("plan {JOB}")).exits(0).prints("not ready yet; checked again during the run");
 }

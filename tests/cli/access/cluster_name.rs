@@ -38,7 +38,7 @@ async fn plans_reports_and_lists_name_the_context_and_the_address() {
     let name = format!("prod-eu1 ({url})");
     let line = format!("cluster: {name}, 2 nodes\n");
     let plan = kup.run("plan p.kup").exits(0);
-    assert!(plan.stdout.starts_with(&line), "{}", plan.stdout);
+    plan.prints(&format!("\n{name}: control plane "));
     kup.run("plan p.kup --context blue --markdown").prints(&format!("| cluster | blue ({url}), 2 nodes |\n"));
     kup.run("run p.kup --yes").exits(3).says(&line);
     kup.run("status").prints(&line);
@@ -74,7 +74,7 @@ fn a_simulated_cluster_is_marked() {
         "playbook \"Ask\"\nstage s {\n  approve \"now?\"\n  run command \"true\" on=local\n}\n",
     );
     let name = "1+1@v1.33.4 (simulated)";
-    kup.run("plan p.kup --sim 1+1@v1.33.4").prints(&format!("cluster: {name}, 2 nodes\n"));
+    kup.run("plan p.kup --sim 1+1@v1.33.4").prints(&format!("\n{name}: control plane "));
     kup.run("run p.kup --sim 1+1@v1.33.4 --yes").exits(3).says(name);
     for command in ["status", "runs", "report"] {
         kup.run(command).prints(name);

@@ -139,7 +139,7 @@ fn an_unreachable_host_can_be_excluded() {
     let away = format!("Host z\n HostName 127.0.0.1\n Port {CLOSED_PORT}\n");
     let kup = kup.with("ssh/config", away + &config);
     run(&kup, "touch.kup").exits(8).says("cannot reach z: ").says("`--without z` excludes a worker");
-    let plan = kup.run(&format!("plan touch.kup {OPTIONS} --without z")).exits(0).prints("left out: z");
+    let plan = kup.run(&format!("plan touch.kup {OPTIONS} --without z")).exits(0).prints("excluded: z");
     plan.says("next: kup run touch.kup --without z --hosts hosts.toml --ssh-config ssh/config --plan ");
     let ran = kup
         .run(&format!("run touch.kup --yes {OPTIONS} --without z"))

@@ -37,7 +37,7 @@ fn a_parameter_of_the_user_works_with_a_warning() {
     let options = format!("p.kup --sim hosts:a --set from={ADDRESS}");
     run(&kup, &format!("plan {options}"))
         .exits(0)
-        .says("declare it as a `secret`")
+        .prints("declare it as a `secret`")
         .prints("https://***@mirror");
     run(&kup, &format!("plan {options} --markdown")).exits(0);
     run(&kup, &format!("plan {options} --json")).exits(0).json();
@@ -81,8 +81,8 @@ fn a_password_in_a_command_or_a_query_is_masked_and_has_a_warning() {
     let upgrade = "upgrade v1.34.2 --sim 3+1@v1.33.4 --values v.toml";
     run(&kup, &format!("{upgrade} --dry-run --steps"))
         .exits(0)
-        .says("`api_leave` contains a password or token")
-        .says("`$TOKEN`");
+        .prints("`api_leave` contains a password or token")
+        .prints("`$TOKEN`");
     run(&kup, &format!("{upgrade} --markdown")).exits(0).prints("`url` contains a password or token");
     run(&kup, &format!("{upgrade} --dry-run --json")).exits(0).json();
     run(&kup, &format!("{upgrade} --yes")).exits(3).prints("ops:***");

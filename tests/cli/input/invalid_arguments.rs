@@ -134,5 +134,5 @@ fn a_missing_or_old_target_leads_to_the_newest_versions() {
         .exits(2)
         .says("available versions: v1.33.13, v1.34.13");
     let ran = kup.run("plan std/kubeadm-patch --sim 1+1@v1.33.4 --set target=v1.33.5").exits(0);
-    ran.says("v1.33 has a newer patch than v1.33.5: v1.33.13");
+    ran.prints("v1.33 has a newer patch than v1.33.5: v1.33.13");
 }

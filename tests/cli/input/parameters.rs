@@ -48,7 +48,7 @@ fn the_source_with_the_highest_priority_sets_a_value() {
     let set = "--values values.toml --set-file who=who.txt --set who=option";
     assert_eq!(given(&kup, set, "who"), pair("option", "--set"));
     let shown = kup.run(&format!("plan book.kup --sim 1+1@v1.33.4 {set}")).exits(0);
-    let shown = shown.prints("\n  who=option (--set)  times=3 (values.toml)\n");
+    let shown = shown.prints("\nSettings  who=option (--set)  times=3 (values.toml)\n");
     shown.says("--set who=option --set-file who=who.txt --values values.toml");
     let ran = kup.run(&format!("run book.kup --yes --sim 1+1@v1.33.4 {values}")).exits(0);
     ran.says("with who=variable ($KUP_PARAM_who)  times=3 (values.toml)");
@@ -239,7 +239,7 @@ fn common_mistakes_in_values_are_explained() {
     let plan =
         |options: &[&str]| kup.run_args(&[&["plan", "book.kup", "--sim", "1+2@v1.33.4"], options].concat());
     // A parameter that is an empty set is also reported.
-    plan(&[]).exits(0).says("no node matches `only`");
+    plan(&[]).exits(0).prints("no node matches `only`");
     kup.run("plan alone.kup --sim 1+2@v1.33.4")
         .exits(4)
         .says("no node matches, so the playbook has nothing to do");
@@ -267,14 +267,14 @@ fn an_empty_list_leads_to_a_plan_without_steps() {
 fn a_canary_that_covers_all_nodes_is_reported() {
     let book = "playbook \"Canaries\"\nstage one {\n  each node in workers canary=99 { run command \"date\" { allow undo-or-say-so \"x\" } }\n}\n";
     let kup = Kup::new().with("book.kup", book);
-    kup.run("plan book.kup --sim 1+5@v1.33.4").exits(0).says("`canary` covers all of `workers`");
+    kup.run("plan book.kup --sim 1+5@v1.33.4").exits(0).prints("`canary` covers all of `workers`");
 }
 
 #[test]
 fn a_batch_with_control_plane_nodes_is_reported() {
     let book = "playbook \"All\"\nstage one {\n  each node in nodes batch=5 { run command \"date\" { allow undo-or-say-so \"x\" } }\n}\n";
     let kup = Kup::new().with("book.kup", book);
-    kup.run("plan book.kup --sim 1+5@v1.33.4").exits(0).says("control plane nodes are among `nodes`");
+    kup.run("plan book.kup --sim 1+5@v1.33.4").exits(0).prints("control plane nodes are among `nodes`");
 }
 
 #[test]

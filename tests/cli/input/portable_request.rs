@@ -63,7 +63,7 @@ fn the_extensions_in_a_values_file_apply_where_they_fit() {
 
     let backup = |file: &str| kup.run(&format!("plan std/etcd-backup {SIM} --values {file}")).exits(0);
     backup("etc/all.toml").says("so it runs without them");
-    backup("built-in.toml").says("matches nothing in this playbook");
+    backup("built-in.toml").prints("matches nothing in this playbook");
     backup("without.toml");
     kup.run(&format!("plan v1.37.4 {SIM} --values typo.toml")).exits(4).says("matches no node");
 }

@@ -53,7 +53,7 @@ fn every_kubeadm_playbook_plans_with_the_file_from_the_manual() {
             _ => *job,
         };
         let ran = built_in("plan", &job, values).exits(0);
-        assert!(ran.stderr.matches(NOTE).count() <= 1, "{}", ran.stderr);
+        assert!(ran.all().matches(NOTE).count() <= 1, "{}", ran.stderr);
 
         // `etcd-servers` and `release` have no work on a clean cluster.
         let changes =
@@ -66,7 +66,7 @@ fn every_kubeadm_playbook_plans_with_the_file_from_the_manual() {
 #[test]
 fn the_unused_settings_of_a_file_get_no_note_and_keep_the_verdict_and_the_hash() {
     let ran = own("plan", OWN, "etcd_patch = [\"3.6.11\"]\nsoak = \"30m\"").exits(0);
-    assert!(!ran.stderr.contains(NOTE), "{}", ran.stderr);
+    assert!(!ran.all().contains(NOTE), "{}", ran.stderr);
     let plan = ran.json().remove(0);
     let twin = own("plan", OWN, "surge = false").exits(0).json().remove(0);
     assert_eq!((&plan["verdict"], &plan["hash"]), (&twin["verdict"], &twin["hash"]));

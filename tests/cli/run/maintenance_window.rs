@@ -47,7 +47,7 @@ fn nodes_start_only_in_their_window_but_always_finish() {
     let kup = Kup::new().with("app.kup", PLAYBOOK);
     let told = "the window daily 02:00-02:01 Europe/Berlin opens Thu 2026-01-01 02:00 CET, in simulated time: all changes wait";
     let plan = kup.run(&format!("plan --steps {LINE}")).exits(0);
-    plan.prints("each only in the window daily 02:00-02:01 Europe/Berlin").says(told);
+    plan.prints("each only in the window daily 02:00-02:01 Europe/Berlin").prints(told);
     let plan = kup.run(&format!("plan {LINE} --json")).exits(0).json();
     assert_eq!(plan[0]["windows"][2]["gate"], "reboot/w3");
     let ran = kup.run(&format!("run {LINE} --yes --json")).exits(0).says(told);
@@ -161,7 +161,7 @@ fn each_upgrade_playbook_lets_only_its_downloads_start_before_the_window() {
         ("aks --set group=rg --set cluster=sim --set target=v1.34.2", "0+2@v1.33.4-aks", false),
     ] {
         let end = if downloads { "; starts now: downloads\n" } else { ": all changes wait until then\n" };
-        in_window(&Kup::new(), &format!("plan std/{playbook} --sim {shape}"), NIGHT).exits(0).says(end);
+        in_window(&Kup::new(), &format!("plan std/{playbook} --sim {shape}"), NIGHT).exits(0).prints(end);
     }
 }
 
@@ -172,7 +172,7 @@ fn the_window_of_a_new_upgrade_playbook_holds_for_all_changes() {
     let text = std::fs::read_to_string(kup.path("up.kup")).unwrap();
     let kup = kup.with("up.kup", text.replace("# window \"", "window \""));
     let plan = kup.run("plan --steps up.kup --set target=v1.34.2 --sim 1+2@v1.33.4").exits(0);
-    plan.says("wait until then; starts now: downloads\n").prints("\nbackup\n  only in the window Sat");
+    plan.prints("wait until then; starts now: downloads\n").prints("\nbackup\n  only in the window Sat");
 }
 
 #[test]
@@ -184,8 +184,8 @@ fn the_note_names_the_stages_that_do_not_wait_and_the_age_of_the_snapshot() {
          stage tell {{ run command \"date\" on=local }}\n"
     );
     let plan = Kup::new().with("p.kup", text).run("plan p.kup --sim 1+2@v1.33.4").exits(0);
-    plan.says("; starts now: backup, control_plane; also ignores the window: tell\n")
-        .says("the etcd snapshot does not wait for the window, and will be about 21h00m old");
+    plan.prints("; starts now: backup, control_plane; also ignores the window: tell\n")
+        .prints("the etcd snapshot does not wait for the window, and will be about 21h00m old");
 }
 
 #[test]
@@ -193,18 +193,17 @@ fn work_that_does_not_fit_is_reported_with_a_batch_that_fits() {
     let kup = Kup::new();
     let line = format!("plan {UPGRADE} --sim 1+12@v1.33.4");
     let short = "Thu 22:00-22:06 UTC";
-    let plan =
-        in_window(&kup, &line, short).exits(0).says("preflight: does not fit: window Thu 22:00-22:06 UTC\n");
-    let (_, option) = plan.stderr.split_once("the run fits with `").expect("a batch");
+    let plan = in_window(&kup, &line, short).exits(0).prints("\nverdict: does not fit\n");
+    let (_, option) = plan.stdout.split_once("the run fits with `").expect("a batch");
     let (option, _) = option.split_once('`').unwrap();
     let other = in_window(&kup, &format!("{line} {option}"), short).exits(0);
-    assert!(!other.stderr.contains("does not fit"), "{}", other.stderr);
+    assert!(!other.all().contains("does not fit"), "{}", other.stderr);
     let plan = in_window(&kup, &format!("{line} --json"), "Thu 22:00-22:02 UTC").exits(0);
     assert_eq!(plan.says("the run needs a longer window").json()[0]["verdict"], "does_not_fit");
     // The window is open now, but only for two more minutes.
     in_window(&kup, &line, "Wed 20:00-00:02 UTC")
         .exits(0)
-        .says("the run fits if you start it after that time");
+        .prints("the run fits if you start it after that time");
 }
 
 #[test]

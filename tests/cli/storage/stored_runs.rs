@@ -39,7 +39,7 @@ fn a_terminal_gets_a_table_of_runs_and_a_pipe_gets_plain_rows() {
     let rows: Vec<Vec<&str>> = screen.lines().map(|row| row.split_whitespace().collect()).collect();
     assert_eq!(rows[0], ["RUN", "STATE", "CLUSTER", "PLAYBOOK", "FROM", "USER"]);
     assert!(rows[1].starts_with(&[run, "done"]) && rows[1].ends_with(&["v1.33.4", user]), "{screen}");
-    assert!(screen.contains("note=x") && screen.lines().all(|row| row.chars().count() <= 120), "{screen}");
+    assert!(!screen.contains("note=x") && screen.lines().all(|row| row.chars().count() <= 120), "{screen}");
 }
 
 #[test]

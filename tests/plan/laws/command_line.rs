@@ -49,8 +49,11 @@ fn a_plan_names_the_lines_that_kup_cannot_judge() {
     let text = "playbook \"p\"\n\nstage s {\n  each node in workers { run command \"date\" }\n}\n";
     let kup = Kup::new().with("my.kup", text);
     let ran = kup.run("plan my.kup --sim 1+2@v1.33.4").exits(0);
-    let lines: Vec<&str> =
-        ran.stdout.lines().filter(|line| line.starts_with("  - safety rules cannot verify")).collect();
+    let lines: Vec<&str> = ran
+        .stdout
+        .lines()
+        .filter(|line| line.trim_start().starts_with("- safety rules cannot verify"))
+        .collect();
     assert!(
         lines.len() == 1 && lines[0].contains(": my.kup:4; test them against faults with `kup rehearse`"),
         "{}",

@@ -34,7 +34,7 @@ fn certificates_block_only_if_they_expire_before_the_upgrade_renews_them() {
     for (from, to) in [("v1.36.8", "v1.37.3"), ("v1.29.4", "v1.29.14")] {
         let kup = cluster(from, ONE_WORKER, NO_WORKLOADS);
         let now = format!("plan {to} --sim c.toml --fault F38@cp1");
-        kup.run(&now).exits(0).says("the certificate admin.conf expires in");
+        kup.run(&now).exits(0).prints("the certificate admin.conf expires in");
 
         let later = format!("{now} --window 'Sat 22:00-02:00 UTC'");
         kup.enter(&later)

@@ -106,10 +106,9 @@ def start_builds(api: Api) -> None:
 
 def check_first_plan(ran: subprocess.CompletedProcess[str]) -> None:
     text = ran.stdout + ran.stderr
-    # The plan also lists its steps with dashes.
-    verdict = "\n".join(section for section in ran.stdout.split("\n\n") if section.startswith("checks:"))
+    verdict = "\n".join(section for section in ran.stdout.split("\n\n") if section.startswith("Checks"))
     expect(verdict, f"the plan has no verdict:\n{text}")
-    points = re.findall(r"^  - (?!blocked by).*", f"{verdict}\n{ran.stderr}", re.MULTILINE)
+    points = re.findall(r"^ +! .*", verdict, re.MULTILINE)
     points += re.findall(r"^(?:blocked|warning|risk|fails now): .*", text, re.MULTILINE)
     print(f"the first plan has {len(points)} points:", *points, sep="\n")
     expect(0 < len(points) <= 10, f"the first plan has {len(points)} points:\n{text}")
