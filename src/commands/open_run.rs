@@ -5,7 +5,7 @@ use operations::environment::same_machines::check_cluster;
 use operations::identity::whoami;
 use operations::options::RunOptions;
 use operations::plan::accept;
-use operations::plan::issue::PlanIssue;
+use operations::plan::issue::{Level, PlanIssue};
 use operations::plan::request::RunRequest;
 use operations::plan::review::PlanReview;
 use operations::record::run_location::RunLocation;
@@ -291,7 +291,7 @@ pub(super) fn is_blocked(review: &PlanReview) -> bool {
     let is_skew = |blocker: &PlanIssue| {
         !blocker.findings.is_empty() && blocker.findings.iter().all(|finding| VERSION_SKEW.is(finding))
     };
-    !review.issues.blockers().iter().all(is_skew)
+    !review.issues.0.iter().filter(|issue| issue.level == Level::Blocker).all(is_skew)
 }
 
 /// Ends a preview with the verdict on the remaining work.

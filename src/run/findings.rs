@@ -3,7 +3,7 @@
 use dsl::diagnostic::Diagnostic;
 use operations::advice::before_run::{CommandFix, way_out};
 use operations::options::RunOptions;
-use operations::plan::issue::{Level, NoteKind, PlanIssue, Topic};
+use operations::plan::issue::{Level, MOST_FINDINGS, NoteKind, PlanIssue, Topic};
 use operations::plan::laws;
 use operations::plan::other_upgrades::around_skew;
 use operations::plan::request::RunRequest;
@@ -163,13 +163,13 @@ fn print_broken_laws(console: Console, request: &RunRequest, review: &PlanReview
     console.diagnostics(&request.sources, &broken.collect::<Vec<Diagnostic>>());
 }
 
-/// Prints one command for all budgets that block drains, if there are several.
+/// Prints one command for all budgets that block drains, if there are a few.
 fn print_budget_changes(cli: &Cli, review: &PlanReview) {
     let console = cli.console;
     let commands = review.forecast.drains.commands().into_iter();
     let commands: Vec<String> =
         commands.map(|command| cli.context.global.complete_kubectl(command)).collect();
-    if commands.len() > 1 {
+    if (2..=MOST_FINDINGS).contains(&commands.len()) {
         // A note would wrap the command.
         console.say(&format!(
             "{YELLOW}note{RESET}: this command changes all PDBs that block drains: {}",
@@ -180,8 +180,9 @@ fn print_budget_changes(cli: &Cli, review: &PlanReview) {
 
 /// Prints the failed checks that block a run, each with its advice.
 fn print_blockers(console: Console, review: &PlanReview) {
-    let mut last = "";
-    for (_, blocker) in review.issues.failures(Level::Blocker) {
+    let mut last = String::new();
+    for (_, whole) in review.issues.failures(Level::Blocker) {
+        let (blocker, rest) = &whole.shortened();
         for finding in &blocker.findings {
             let name = match finding.never.as_str() {
                 "" => finding.name(),
@@ -195,8 +196,11 @@ fn print_blockers(console: Console, review: &PlanReview) {
             let sentence = sentence(blocker, &blocker.text);
             console.alarm(&wrapped(console, format!("{RED}blocked{RESET}: {sentence}")));
         }
-        details(console, &blocker.output, &blocker.fix, last);
-        last = &blocker.fix;
+        if let Some(rest) = rest {
+            console.alarm(&wrapped(console, format!("{RED}blocked{RESET}: {}", sentence(blocker, rest))));
+        }
+        details(console, &blocker.output, &blocker.fix, &last);
+        last = blocker.fix.to_string();
     }
 }
 

@@ -177,3 +177,18 @@ fn a_rollback_shows_what_it_undoes_before_it_asks() {
         "{screen}"
     );
 }
+
+#[test]
+fn many_blockers_are_counted() {
+    let budget = |number| {
+        format!("[[budget]]\nname = \"service-{number}\"\nnamespace = \"production\"\nmax_unavailable = 0\n")
+    };
+    let kup = Kup::new().with("shape.toml", shape(1, 6, 60) + &String::from_iter((0..60).map(budget)));
+    let plan = "plan v1.37.4 --sim shape.toml --set emptydir=delete";
+
+    let blocked = kup.run(plan).exits(4).says("and 50 more; `kup plan --json` lists all");
+    assert_eq!(blocked.stderr.matches("[disruption-budget@").count(), 10, "{}", blocked.stderr);
+    kup.run(&format!("{plan} --markdown")).prints("and 50 more");
+    let json = kup.run(&format!("{plan} --json")).json().remove(0);
+    assert_eq!(json["blockers"][0]["findings"].as_array().unwrap().len(), 60);
+}

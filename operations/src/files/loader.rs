@@ -92,6 +92,8 @@ fn text(name: &str, bytes: Vec<u8>, kind: &str) -> Result<String> {
 
 /// Parses a TOML file. The message for a mistake quotes nothing, because the file can contain a password.
 pub(crate) fn toml<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T> {
+    // Otherwise a string of several lines would keep the line ends of Windows.
+    let text = &text.replace("\r\n", "\n");
     toml::from_str(text).map_err(|e| {
         let mistake = syntax::toml_mistake(text, e.span(), e.message());
         Error::usage(format!("`{}`: {}", path.display(), in_plain_words(&mistake)))

@@ -1,7 +1,12 @@
 //! Names the protections that a command gives up, so that users see them before they copy a proposed command.
 
+use dsl::wording::first_of;
+
 use super::{RunOptions, split_setting};
 use crate::one_line;
+
+/// How many accepted findings a description names. The command after it has all of them.
+const MOST_FINDINGS: usize = 20;
 
 /// Stands for each value that lists something.
 const ANY: &str = "";
@@ -30,7 +35,7 @@ const SETTINGS: [(&str, &str, &str); 15] = [
 pub fn describe<'a>(set: impl IntoIterator<Item = (&'a str, &'a str)>, accept: &[String]) -> Option<String> {
     let mut parts = Vec::new();
     if !accept.is_empty() {
-        parts.push(format!("accept {}", accept.join(", ")));
+        parts.push(format!("accept {}", first_of(accept, MOST_FINDINGS)));
     }
 
     for (name, value) in set {

@@ -15,6 +15,9 @@ use crate::wording::first_of;
 /// How many entries an issue names if none of them stands out, or if it has only one line.
 const FEW_ENTRIES: usize = 3;
 
+/// How many findings of a blocker a user sees.
+pub const MOST_FINDINGS: usize = 10;
+
 /// What an issue means for the run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
@@ -167,6 +170,16 @@ impl PlanIssue {
         PlanIssue { entries, ..self }
     }
 
+    /// Returns a blocker with only its first findings and their advice, and the sentence that counts the others.
+    pub fn shortened(&self) -> (PlanIssue, Option<String>) {
+        let more = and_more(self.findings.len(), MOST_FINDINGS).filter(|_| self.level == Level::Blocker);
+        let Some(more) = more else { return (self.clone(), None) };
+
+        let rest = format!("{more}; `kup plan --json` lists all");
+        let Failure { message, hint, findings, .. } = Failure::of(self.findings[..MOST_FINDINGS].to_vec());
+        (PlanIssue { text: format!("{message}; {rest}"), fix: hint, findings, ..self.clone() }, Some(rest))
+    }
+
     /// Returns what it is about, its text, its first entries, and what to do.
     pub fn line(&self) -> String {
         let mut line = format!("{}: {}", self.about, self.text);
@@ -216,9 +229,10 @@ pub(super) fn grouped<'i>(issues: impl Iterator<Item = &'i PlanIssue>) -> Vec<Pl
 
     let mut all = Vec::with_capacity(alike.len());
     for (issue, subjects) in alike.into_values() {
+        let (issue, _) = issue.shortened();
         let later = if issue.topic == Topic::FailsNow { "; checked again during the run" } else { "" };
         let (about, text) = (first_of(&Vec::from_iter(subjects)), format!("{}{later}", issue.text));
-        all.push(PlanIssue { about, text, ..issue.clone() });
+        all.push(PlanIssue { about, text, ..issue });
     }
     all.sort_by_key(|issue| issue.topic);
     all

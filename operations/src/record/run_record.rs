@@ -346,11 +346,11 @@ impl RunRecord {
         let plan = self.scheduler.plan();
         let mut text = plan.title.clone();
         if let Some(target) = plan.target() {
-            // The title of an upgrade is a whole sentence.
+            // The title of an upgrade is a whole sentence. An unpacked run has no file.
             let file = self.run_options().and_then(|options| options.file);
             let name =
                 file.as_deref().and_then(Path::file_stem).map(|name| name.to_string_lossy().into_owned());
-            text = format!("{} to {target}", name.unwrap_or(text));
+            text = name.map_or_else(|| format!("target {target}"), |name| format!("{name} to {target}"));
         }
 
         for (name, value) in plan.params.iter().filter(|(name, _)| plan.is_set(name)) {

@@ -121,10 +121,10 @@ impl PlanView<'_> {
         lines
     }
 
-    /// Describes the accepted findings. A values file is for all playbooks, so its unused ones are left out.
+    /// Describes the accepted findings that a check reports. A note names the others, unless they come from a values file.
     fn accepted(&self) -> impl Iterator<Item = String> {
-        let all = self.review.plan.accepted.iter();
-        all.filter(|one| one.found || !self.request.file_accepts(one)).map(accepted)
+        let all = self.review.plan.accepted.iter().filter(|accepted| accepted.found);
+        all.map(|AcceptedFinding { finding, by, why, .. }| format!("accepted: {finding} by {by}: {why}"))
     }
 
     fn hooks(&self) -> Vec<String> {
@@ -166,11 +166,6 @@ impl PlanView<'_> {
             global: self.global,
         }
     }
-}
-
-/// Describes a finding that a person has accepted.
-fn accepted(AcceptedFinding { finding, by, why, found }: &AcceptedFinding) -> String {
-    format!("accepted: {finding} by {by}: {why}{}", if *found { "" } else { "; no check reports it now" })
 }
 
 /// Explains the values in the text of a step that come from earlier steps. A stored plan has them between `‹` and `›`.

@@ -60,7 +60,8 @@ impl PlanView<'_> {
     fn medium_risks(&self) -> Vec<String> {
         let PlanReview { plan, forecast: Forecast { drains, .. }, .. } = self.review;
         let accepted = drains.dangers.iter().filter(|danger| danger.accepted);
-        let accepted: Vec<String> = accepted.map(|danger| danger.workload.clone()).collect();
+        let mut accepted: Vec<String> = accepted.map(|danger| danger.workload.clone()).collect();
+        accepted.dedup();
 
         let mut risks = Vec::new();
         risks.extend(naming("accepted data loss in", &accepted));

@@ -354,3 +354,12 @@ fn the_hidden_files_of_macos_are_skipped_in_folders() {
         without(kup.run(&format!("{command} books")), "._").exits(0);
     }
 }
+
+#[test]
+fn a_value_of_several_lines_has_no_line_ends_of_windows() {
+    let playbook =
+        "playbook \"p\"\nparam text: string\nstage s { write file \"/tmp/x\" text=text on=first(nodes) }\n";
+    let kup = Kup::new().with("p.kup", playbook).with("v.toml", "text = \"\"\"a\r\nb\"\"\"\r\n");
+    let plan = kup.run("plan p.kup --values v.toml --sim 1+0@v1.36.8 --json").exits(0).json().remove(0);
+    assert_eq!(plan["params"]["text"], "a\nb");
+}

@@ -22,6 +22,9 @@ const NAMED: usize = 3;
 /// How many workloads a refusal describes.
 const DESCRIBED: usize = 8;
 
+/// How many findings a hint spells out. A blocked plan also prints the complete command.
+const ACCEPTED_IN_HINT: usize = 20;
+
 /// The losses of some drains.
 #[derive(Clone, Debug, Default)]
 pub struct DrainLosses {
@@ -347,7 +350,12 @@ impl DrainLosses {
             let names: Vec<&str> = data.iter().map(|loss| loss.workload.as_str()).collect();
             let names = if names.len() > NAMED { count(names.len(), "workload") } else { names.join(", ") };
             texts.push(format!("the emptyDir data of {names}"));
-            let accept = problem::accepting(&self.emptydir_findings());
+            let findings = self.emptydir_findings();
+            let accept = if findings.len() > ACCEPTED_IN_HINT {
+                "--accept data-loss@NAMESPACE/NAME,...".to_string()
+            } else {
+                problem::accepting(&findings)
+            };
             hints.push(allow_emptydir().reworded(format!(
                 "`{}` deletes only this data; `--set emptydir=delete` also covers every other workload",
                 accept.trim_start()
@@ -385,7 +393,7 @@ fn table(losses: &[&WorkloadLoss]) -> String {
         lines.push(format!("{}: {}", loss.workload, loss.details()));
     }
     if let Some(more) = and_more(standing_out, shown) {
-        lines.push(format!("{more} that may lose data; the plan's details list them all"));
+        lines.push(format!("{more} that may lose data; `kup plan --json` lists them all"));
     }
 
     let others = &losses[shown.max(standing_out)..];
