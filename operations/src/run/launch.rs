@@ -55,8 +55,14 @@ pub async fn start(
     let notify = read_notify(&cx.global, environment, &session.secrets).await?;
 
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let id = run_id(now, random(now));
     let store = cx.store()?;
+    // A fleet starts many runs within one second.
+    let mut seed = random(now);
+    while store.get(&run_id(now, seed)).is_some() {
+        seed = seed.wrapping_add(1);
+    }
+    let id = run_id(now, seed);
+
     // A killed process of the same key may still have the lock, although its run has not begun.
     let on_conflict = if key.is_some() { OnConflict::Wait } else { OnConflict::Fail };
     let cluster = &session.inventory.cluster;
