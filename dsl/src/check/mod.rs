@@ -12,6 +12,7 @@ mod expr;
 mod hidden_by_fact;
 mod hook;
 mod load;
+mod operators;
 mod playbook;
 mod playbook_test;
 mod policy;
