@@ -86,7 +86,7 @@ impl FailureRows<'_> {
             lines.push(self.rows.below(arrow, &format!("{color}{text}{RESET}")));
         }
 
-        // kup knows the decisive line of its own tools, but not that of a user's command.
+        // kup knows the decisive line of the tools that it runs, but not that of a user's command.
         let output: Vec<&str> =
             failed.failure.output.lines().filter(|line| !line.trim().is_empty()).collect();
         let is_custom = matches!(self.scheduler.plan().step(step).kind, VerbKind::Command | VerbKind::Query);

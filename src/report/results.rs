@@ -284,7 +284,7 @@ impl ResultReporter {
         self.result(plan, part)
     }
 
-    /// Returns the row of a part around other parts, if this step was the last one of its own work. Its scope ends much later.
+    /// Returns the row of a part around other parts, if this step was its last direct one. Its scope ends much later.
     fn own_work_ended(&self, plan: &Plan, step: StepId) -> Option<String> {
         let part = &self.parts.all[self.parts.of_step(step)];
         if !part.encloses || !is_own_work(plan.step(step)) || self.shows_steps {

@@ -18,7 +18,7 @@ const FEW_ENTRIES: usize = 3;
 /// How many findings of a blocker a user sees.
 pub const MOST_FINDINGS: usize = 10;
 
-/// What an issue means for the run.
+/// The severity of an issue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Level {
     /// It forbids the run.
@@ -84,7 +84,7 @@ pub enum Topic {
 /// Something that a review has found.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct PlanIssue {
-    /// What it means for the run.
+    /// Its severity.
     #[serde(skip)]
     pub level: Level,
     /// Where it comes from.
@@ -94,7 +94,7 @@ pub struct PlanIssue {
     pub topic: Topic,
     /// The step, the law or the message that it is about.
     pub about: String,
-    /// What was found.
+    /// The description.
     pub text: String,
     /// The advice. Empty if the text contains it, or if kup has none.
     #[serde(flatten, with = "engine::problem::as_fix")]
@@ -116,7 +116,7 @@ pub struct Affected {
     /// The namespace and the name of the workload.
     #[serde(rename = "application")]
     pub workload: String,
-    /// What is special about it.
+    /// The details for this workload.
     pub text: String,
     /// Whether a person should look at it before the decision.
     pub stands_out: bool,

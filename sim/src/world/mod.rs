@@ -103,7 +103,7 @@ pub struct World {
     pub gaps: Vec<SimulationGap>,
     /// The read-only lines that succeed after some time if the simulator does not know them. Others fail.
     pub trusted_probes: BTreeSet<String>,
-    /// Whether `sh -ec` goes on after a failed line. A rehearsal assumes that such a line only fails in its model.
+    /// Whether `sh -ec` continues after a failed line. A rehearsal assumes that such a line only fails in its model.
     pub ignores_failed_lines: bool,
     /// Whether a command of the user has saved etcd.
     pub has_own_snapshot: bool,

@@ -223,7 +223,7 @@ impl Repository {
         found.filter(|_| !is_off)
     }
 
-    /// Returns its releases, the newest first. Candidates have repositories of their own.
+    /// Returns its releases, the newest first. Candidates have separate repositories.
     pub(crate) fn releases(&self) -> Vec<Release> {
         match self.url.contains("/prerelease") {
             true => Vec::from_iter(Release::candidate_of(self.minor)),
