@@ -1,5 +1,6 @@
 //! The rollback that a plan expects: that of a run whose work has succeeded up to its point of no return.
 
+use std::cell::LazyCell;
 use std::collections::{HashMap, HashSet};
 
 use petgraph::algo::toposort;
@@ -14,12 +15,14 @@ use crate::plan::{ExpectedWork, Plan, ScopeId, ScopeKind, StepId, Undo, Vertex, 
 
 /// Returns the rollback of the whole run.
 pub fn expected_rollback(plan: &Plan, inventory: &Inventory) -> Vec<RollbackStep> {
-    rollback_after(plan, inventory, &undoable(plan), None)
+    rollback_after(plan, &RollbackAnalysis::of(plan), inventory, &undoable(plan), None)
 }
 
 /// Returns the rollback of each stage that has its own.
 pub fn expected_stage_rollbacks(plan: &Plan, inventory: &Inventory) -> Vec<(ScopeId, Vec<RollbackStep>)> {
-    let rollback = |stage| (stage, rollback_after(plan, inventory, &undoable_in(plan, stage), Some(stage)));
+    let analysis = LazyCell::new(|| RollbackAnalysis::of(plan));
+    let rollback =
+        |stage| (stage, rollback_after(plan, &analysis, inventory, &undoable_in(plan, stage), Some(stage)));
     stages_with_rollback(plan).map(rollback).collect()
 }
 
@@ -48,15 +51,20 @@ pub fn expected_worker_rollback(plan: &Plan, inventory: &Inventory) -> Vec<Rollb
         }
         let changes: Vec<StepId> = plan.steps_beside(id).filter(|id| plan.step(*id).changes()).collect();
         if !changes.iter().any(is_final) {
-            return rollback_after(plan, inventory, &changes, Some(lane));
+            return rollback_after(plan, &RollbackAnalysis::of(plan), inventory, &changes, Some(lane));
         }
     }
     Vec::new()
 }
 
 /// Returns the changes of a run in the order of its rollback. One that the rollback passes over comes before its predecessor's undo.
-pub(super) fn in_rollback_order(plan: &Plan, inventory: &Inventory, changes: &[StepId]) -> Vec<StepId> {
-    let steps = rollback_after(plan, inventory, changes, None).into_iter();
+pub(super) fn in_rollback_order(
+    plan: &Plan,
+    analysis: &RollbackAnalysis,
+    inventory: &Inventory,
+    changes: &[StepId],
+) -> Vec<StepId> {
+    let steps = rollback_after(plan, analysis, inventory, changes, None).into_iter();
     let undos: Vec<StepId> =
         steps.filter_map(RollbackStep::executed).filter(|id| plan.step(*id).can_change()).collect();
     let is_undone: HashSet<StepId> = undos.iter().copied().collect();
@@ -82,6 +90,7 @@ pub(super) fn in_rollback_order(plan: &Plan, inventory: &Inventory, changes: &[S
 
 fn rollback_after(
     plan: &Plan,
+    analysis: &RollbackAnalysis,
     inventory: &Inventory,
     changes: &[StepId],
     part: Option<ScopeId>,
@@ -103,8 +112,8 @@ fn rollback_after(
         }
     }
 
-    let (analysis, servers) = (RollbackAnalysis::of(plan), server_names(inventory));
-    RollbackPlanner { plan, analysis: &analysis, progress: &run, servers: &servers, part }
+    let servers = server_names(inventory);
+    RollbackPlanner { plan, analysis, progress: &run, servers: &servers, part }
         .steps(&undos, Replays::default())
 }
 

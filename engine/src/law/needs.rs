@@ -329,10 +329,12 @@ pub(super) fn breach(checker: &LawChecker<'_>, id: StepId, claim: &ClaimHistory)
     let mut ended: Vec<StepId> =
         claim.ended.iter().copied().filter(|end| *end != id && !order.is_before(id, *end)).collect();
     let steps = || claim.ensured.iter().chain(&ended).copied().collect();
+    // The previous one in the text usually decides.
+    let (earlier, later) = claim.ensured.split_at(claim.ensured.partition_point(|other| *other < id));
     let holds = order.always(&made, steps, &|made| {
         // Whether a step certainly ensures the claim before this step, and after `end`.
         let is_ensured = |end: Option<StepId>| {
-            claim.ensured.iter().any(|ensures| {
+            earlier.iter().rev().chain(later).any(|ensures| {
                 order.is_before(*ensures, id)
                     && end.is_none_or(|end| order.is_before(end, *ensures))
                     && order.runs(*ensures, made) == Some(true)

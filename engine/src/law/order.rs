@@ -21,8 +21,6 @@ pub(super) struct StepOrder<'p> {
 
 struct StepPositions {
     steps: Vec<StepPosition>,
-    /// By scope, the stages before a stage in the order of their ids. Computed on demand.
-    before: Vec<OnceCell<Vec<ScopeId>>>,
     /// The decisions with which the steps of each scope run. `None` if they never run.
     decisions: Vec<Option<Vec<ConditionDecision>>>,
     conditions: Conditions,
@@ -82,7 +80,7 @@ impl StepPositions {
             });
         }
         reverse(plan, &mut steps);
-        StepPositions { steps, before: vec![OnceCell::new(); plan.scopes.len()], decisions, conditions }
+        StepPositions { steps, decisions, conditions }
     }
 }
 
@@ -97,17 +95,12 @@ impl<'p> StepOrder<'p> {
 
     /// Returns whether one step is completed before another one starts, in every schedule.
     pub(super) fn is_before(&self, a: StepId, b: StepId) -> bool {
-        let StepPositions { steps, before, .. } = self.places();
+        let steps = &self.places().steps;
         let (first, second) = (&steps[a.0 as usize], &steps[b.0 as usize]);
         if first.stage == second.stage {
             return a < b && first.reverse < second.reverse;
         }
-        let before = before[second.stage.0 as usize].get_or_init(|| {
-            let mut stages: Vec<ScopeId> = self.plan.stages_before(second.stage).into_iter().collect();
-            stages.sort_unstable();
-            stages
-        });
-        before.binary_search(&first.stage).is_ok()
+        self.plan.is_stage_before(first.stage, second.stage)
     }
 
     /// Returns the decisions with which all these steps run, or `None` if no schedule contains all of them.

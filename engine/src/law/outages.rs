@@ -248,10 +248,12 @@ impl<'p> OutageSteps<'p> {
         counts: &dyn Fn(StepId) -> bool,
     ) -> bool {
         let Some(returns) = self.returns.get(&(outage.node, outage.absence)) else { return false };
+        // The next one in the text usually counts.
+        let (earlier, later) = returns.split_at(returns.partition_point(|id| *id < outage.step));
         let counts = |id: &StepId| self.order.is_before(outage.step, *id) && counts(*id);
         let steps = || returns.iter().copied().filter(counts).collect();
         self.order.always(made, steps, &|made| {
-            returns.iter().any(|id| self.order.runs(*id, made) == Some(true) && counts(id))
+            later.iter().chain(earlier).any(|id| self.order.runs(*id, made) == Some(true) && counts(id))
         })
     }
 

@@ -15,6 +15,7 @@ use super::{
 };
 use crate::claim::{Claim, ClaimName, LastingOutage};
 use crate::inventory::{Inventory, Node};
+use crate::plan::rollback::RollbackAnalysis;
 use crate::plan::service::{cordoned, kept_out, rejoined, stopped, taken_out};
 use crate::plan::{ExpectedWork, Lanes, Plan, Step, StepId, Undo, UndoClaims, UndoStep};
 use crate::version_skew::{ComponentKind, components};
@@ -24,15 +25,15 @@ pub(super) fn judge<'p>(checker: &mut LawChecker<'p>, versions: &ComponentVersio
     if !plan.steps.iter().any(|step| step.changes() && needs_judging(step, inventory)) {
         return;
     }
-    judge_rollback(checker, versions, &[], &undoable(plan));
+    let analysis = RollbackAnalysis::of(plan);
+    judge_rollback(checker, versions, &analysis, &[], &undoable(plan));
 
     for stage in stages_with_rollback(plan) {
-        let earlier = plan.stages_before(stage);
         let stays = |step: &Step| {
-            step.changes() && plan.stage_of(step.scope).is_some_and(|own| earlier.contains(&own))
+            step.changes() && plan.stage_of(step.scope).is_some_and(|own| plan.is_stage_before(own, stage))
         };
         let kept: Vec<StepId> = plan.ids().filter(|id| stays(plan.step(*id))).collect();
-        judge_rollback(checker, versions, &kept, &undoable_in(plan, stage));
+        judge_rollback(checker, versions, &analysis, &kept, &undoable_in(plan, stage));
     }
 }
 
@@ -40,12 +41,13 @@ pub(super) fn judge<'p>(checker: &mut LawChecker<'p>, versions: &ComponentVersio
 fn judge_rollback<'p>(
     checker: &mut LawChecker<'p>,
     versions: &ComponentVersions<'p>,
+    analysis: &RollbackAnalysis,
     kept: &[StepId],
     steps: &[StepId],
 ) {
     judge_needs(checker, versions, steps);
 
-    let undos = in_rollback_order(checker.plan, checker.inventory, steps);
+    let undos = in_rollback_order(checker.plan, analysis, checker.inventory, steps);
     let run = [kept, steps].concat();
     judge_outages(checker, &run, &undos);
     judge_departures(checker, &undos);

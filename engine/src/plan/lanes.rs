@@ -23,7 +23,7 @@ impl Plan {
 
     /// Returns all steps in the [`Plan::lane_or_stage`] of a step, in order.
     pub(crate) fn steps_beside(&self, id: StepId) -> impl DoubleEndedIterator<Item = StepId> + use<> {
-        self.steps_around(id, self.lane_or_stage(id))
+        self.steps_in(self.lane_or_stage(id))
     }
 
     /// Returns the scope that a rollback finishes in one go: the lane of a node, or else that of a list element, or else the stage.
@@ -34,20 +34,7 @@ impl Plan {
 
     /// Returns all steps in the [`Plan::rollback_unit`] of a step, in order.
     pub(crate) fn steps_in_unit(&self, id: StepId) -> impl DoubleEndedIterator<Item = StepId> + use<> {
-        self.steps_around(id, self.rollback_unit(id))
-    }
-
-    fn steps_around(&self, id: StepId, lane: ScopeId) -> impl DoubleEndedIterator<Item = StepId> + use<> {
-        let is_inside = |index: u32| self.is_in(self.step(StepId(index)).scope, lane);
-
-        let mut all = Range { start: id.0, end: id.0 + 1 };
-        while all.start > 0 && is_inside(all.start - 1) {
-            all.start -= 1;
-        }
-        while (all.end as usize) < self.steps.len() && is_inside(all.end) {
-            all.end += 1;
-        }
-        all.map(StepId)
+        self.steps_in(self.rollback_unit(id))
     }
 
     /// Returns the drain or the cordon in the same lane that keeps the node of a step out of service when the step begins.
@@ -55,9 +42,10 @@ impl Plan {
         let node = self.subject(id)?;
         let is_about_node = |other: &StepId| {
             let step = self.step(*other);
-            *other < id && service::kept_out(step).or(service::returned(step)) == Some(node)
+            service::kept_out(step).or(service::returned(step)) == Some(node)
         };
-        self.steps_beside(id)
+        (self.steps_beside(id).next()?.0..id.0)
+            .map(StepId)
             .rfind(is_about_node)
             .filter(|last| service::kept_out(self.step(*last)).is_some())
     }
@@ -79,7 +67,8 @@ impl Plan {
     /// Returns the steps between the `before` that contains a step and its `after`.
     pub(crate) fn attached_point(&self, id: StepId) -> Option<&Range<u32>> {
         let before = self.attached_block(self.step(id).scope)?;
-        let after = self.attached.iter().find(|after| after.before == Some(before.scope))?;
+        let later = &self.attached[self.attached.partition_point(|other| other.scope <= before.scope)..];
+        let after = later.iter().find(|after| after.before == Some(before.scope))?;
         Some(&after.point)
     }
 }

@@ -18,6 +18,7 @@ pub mod effects;
 mod expected_work;
 mod explicit_refusal;
 mod flowchart;
+mod index;
 mod lanes;
 mod new_settings;
 mod placeholders;
@@ -229,6 +230,9 @@ pub struct Plan {
     /// The checks that fail now, but run again after a change that could fix the problem. A stored plan has none.
     #[serde(skip)]
     pub fails_now: BTreeSet<StepId>,
+    /// A cache. A stored plan has none.
+    #[serde(skip)]
+    pub index: index::PlanIndex,
 }
 
 /// The usual duration of a verb according to its header, in milliseconds.
@@ -343,7 +347,8 @@ impl Plan {
     }
 
     fn stage_handler(&self, scope: ScopeId) -> Option<&(ScopeId, OnFailure)> {
-        self.stage_handlers.iter().find(|(stage, _)| self.is_in(scope, *stage))
+        let own = self.stage_of(scope)?;
+        self.stage_handlers.iter().find(|(stage, _)| *stage == own)
     }
 
     /// Returns who accepted a finding and why, or `None` if it was not accepted.
@@ -440,24 +445,9 @@ impl Plan {
         self.scope_ids().filter(move |id| self.is_in(*id, scope))
     }
 
-    /// Returns the steps within a scope, in order.
-    pub(crate) fn steps_in(&self, scope: ScopeId) -> impl Iterator<Item = StepId> + '_ {
-        self.ids().filter(move |id| self.is_in(self.step(*id).scope, scope))
-    }
-
     /// Returns all stages, in the order of the text.
     pub(crate) fn stages(&self) -> impl Iterator<Item = ScopeId> + '_ {
         self.scope_ids().filter(|id| matches!(self.scope(*id).kind, ScopeKind::Stage(_)))
-    }
-
-    /// Returns the stages that must end before a stage starts.
-    pub(crate) fn stages_before(&self, stage: ScopeId) -> HashSet<ScopeId> {
-        let mut before = HashSet::new();
-        let mut next = vec![stage];
-        while let Some(stage) = next.pop() {
-            next.extend(self.waits_for(stage).filter(|earlier| before.insert(*earlier)));
-        }
-        before
     }
 
     /// Returns the innermost lane that contains a scope. This can be the scope itself.
@@ -489,15 +479,6 @@ impl Plan {
             .as_deref()
             .into_iter()
             .chain(self.around(step.scope).filter_map(|scope| self.node_of(scope)))
-    }
-
-    /// Returns whether a step has always ended before another one starts.
-    pub(crate) fn is_before(&self, a: StepId, b: StepId) -> bool {
-        if self.common_scope(a, b).is_some_and(|scope| self.scope(scope).kind.keeps_order()) {
-            return a < b;
-        }
-        let stages = self.stage_of(self.step(a).scope).zip(self.stage_of(self.step(b).scope));
-        stages.is_some_and(|(first, second)| self.stages_before(second).contains(&first))
     }
 
     /// Returns the lanes of a scope, if it is an `each`.

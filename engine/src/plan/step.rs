@@ -57,7 +57,7 @@ pub struct Step {
     pub script_gate: Option<ScriptGate>,
     /// How to undo the step.
     pub undo: Undo,
-    /// For a restart, a reboot or a handler: the changes that it lets take effect. Its undo comes after theirs.
+    /// For a restart, a reboot or a handler: the changes that it lets take effect, in order. Its undo comes after theirs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub undo_after: Vec<StepId>,
     /// The facts that must hold before the step, for example `drained(w1)`.

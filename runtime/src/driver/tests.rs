@@ -235,6 +235,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
         reads_host_facts: false,
         notes: vec![],
         fails_now: Default::default(),
+        index: Default::default(),
     }
 }
 

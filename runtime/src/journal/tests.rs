@@ -154,6 +154,7 @@ pub(crate) fn plan() -> Plan {
         reads_host_facts: false,
         notes: vec![],
         fails_now: Default::default(),
+        index: Default::default(),
     }
 }
 

@@ -144,8 +144,9 @@ impl<'p> ChangeIndex<'p> {
         let restart = plan.step(id);
         let node = plan.owner(id);
         let temporary = self.temporary_changes(id);
+        let is_users_restart = is_users(plan, restart);
         let is_followed = |change: &StepId| {
-            let counts = is_users(plan, restart) || is_users(plan, plan.step(*change));
+            let counts = is_users_restart || is_users(plan, plan.step(*change));
             counts && !temporary.contains(change) && plan.is_before(*change, id)
         };
 
@@ -178,10 +179,13 @@ impl<'p> ChangeIndex<'p> {
     fn temporary_changes(&self, id: StepId) -> Vec<StepId> {
         let plan = self.plan;
         let restart = plan.step(id);
-        let others = self.restarts.get(&plan.owner(id)).into_iter().flatten().copied();
-        let last_twin = others.filter(|other| plan.step(*other).args == restart.args).max();
-
         let mut pairs = self.pairs.around(plan, id);
+        if pairs.is_empty() {
+            return Vec::new();
+        }
+
+        let mut others = self.restarts.get(&plan.owner(id)).into_iter().flatten().copied();
+        let last_twin = others.rfind(|other| plan.step(*other).args == restart.args);
         pairs.retain(|pair| last_twin < Some(pair.end));
         // A local command restarts pods, and these read objects.
         pairs.retain(|pair| restart.node.is_some() || plan.step(pair.start).kind != VerbKind::Object);
@@ -191,11 +195,9 @@ impl<'p> ChangeIndex<'p> {
 
 /// Returns whether a restart starts what one of kup's verbs has installed in its lane.
 fn completes_installation(plan: &Plan, id: StepId) -> bool {
-    let follows = &plan.step(id).follows;
-    let earlier = plan.steps_beside(id).filter(|other| *other < id);
-    earlier
-        .flat_map(|other| &plan.step(other).ensures)
-        .any(|claim| claim.name != ClaimName::Changed && follows.contains(claim))
+    let earlier = || plan.steps_beside(id).take_while(|other| *other < id);
+    let mut follows = plan.step(id).follows.iter().filter(|claim| claim.name != ClaimName::Changed);
+    follows.any(|claim| earlier().any(|other| plan.step(other).ensures.contains(claim)))
 }
 
 /// For a step that returns a node to service, returns the step that has taken it out, if the user changes the node between the two.

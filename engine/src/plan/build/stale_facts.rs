@@ -2,13 +2,13 @@
 //! made. If one of them reads a fact that an earlier step of the same plan changes, its result would be
 //! wrong.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use dsl::code;
 
 use super::{FactsRead, PlanDraft, plan_error};
 use crate::claim::ANY;
-use crate::plan::{Plan, ScopeId, StepId};
+use crate::plan::{Plan, StepId};
 
 /// Reports each condition or set that reads a fact of a node which an earlier step changes.
 pub(super) fn pass(draft: &mut PlanDraft<'_>) {
@@ -25,16 +25,13 @@ pub(super) fn pass(draft: &mut PlanDraft<'_>) {
         }
     }
 
-    let mut earlier_stages: HashMap<ScopeId, HashSet<ScopeId>> = HashMap::new();
     let mut findings = Vec::new();
     for read in &draft.facts_read {
-        let before: &HashSet<ScopeId> =
-            earlier_stages.entry(read.stage).or_insert_with(|| plan.stages_before(read.stage));
         // Find an earlier step that changes one of the facts, on this node or on any node.
         let changed = read.facts.iter().find_map(|(node, fact)| {
             let steps = [node.as_str(), ANY].into_iter();
             let mut steps = steps.filter_map(|node| changes.get(&(fact.as_str(), node))).flatten();
-            Some((node, fact, *steps.find(|id| is_earlier(plan, **id, read, before))?))
+            Some((node, fact, *steps.find(|id| is_earlier(plan, **id, read))?))
         });
         if let Some((node, fact, step)) = changed {
             let verb = &plan.step(step).action;
@@ -53,8 +50,8 @@ pub(super) fn pass(draft: &mut PlanDraft<'_>) {
     }
 }
 
-/// Returns whether a step comes before the place that reads facts. `before` has the stages before the one of this place.
-fn is_earlier(plan: &Plan, id: StepId, read: &FactsRead, before: &HashSet<ScopeId>) -> bool {
+/// Returns whether a step comes before the place that reads facts.
+fn is_earlier(plan: &Plan, id: StepId, read: &FactsRead) -> bool {
     let Some(stage) = plan.stage_of(plan.step(id).scope) else { return false };
-    if stage == read.stage { (id.0 as usize) < read.steps } else { before.contains(&stage) }
+    if stage == read.stage { (id.0 as usize) < read.steps } else { plan.is_stage_before(stage, read.stage) }
 }

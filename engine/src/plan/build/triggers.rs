@@ -63,17 +63,21 @@ pub(super) fn pass(plan: &mut Plan) {
 /// Returns the restarts for each change that only later stages apply to its node.
 fn later_restarts(plan: &Plan) -> HashMap<StepId, Vec<StepId>> {
     let mut all: HashMap<StepId, Vec<StepId>> = HashMap::new();
-    for (id, step) in plan.ids().zip(&plan.steps).filter(|(id, _)| plan.repeats_in_rollback(*id)) {
+    let mut is_applied_in_lane = vec![false; plan.steps.len()];
+    for id in plan.ids().filter(|id| plan.repeats_in_rollback(*id)) {
         let node = plan.subject(id);
-        for change in &step.undo_after {
-            if node.is_none() || node == plan.subject(*change) {
-                all.entry(*change).or_default().push(id);
+        for change in plan.step(id).undo_after.iter().copied() {
+            if is_applied_in_lane[change.0 as usize] || (node.is_some() && node != plan.subject(change)) {
+                continue;
+            }
+            if plan.lane_or_stage(id) == plan.lane_or_stage(change) {
+                is_applied_in_lane[change.0 as usize] = true;
+                all.remove(&change);
+            } else {
+                all.entry(change).or_default().push(id);
             }
         }
     }
-    all.retain(|change, restarts| {
-        restarts.iter().all(|id| plan.lane_or_stage(*id) != plan.lane_or_stage(*change))
-    });
     all
 }
 

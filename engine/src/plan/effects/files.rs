@@ -99,6 +99,10 @@ pub(super) fn of_unknown(words: &[String]) -> Vec<FileEdit> {
 /// `text` describes the edit, and `gone` has the names that it removes from the file.
 fn edits(path: &str, text: &str, gone: &[String], answer: Certainty) -> Vec<FileEdit> {
     let mut found = Vec::new();
+    // Most words of a command are not paths.
+    if !path.starts_with('/') {
+        return found;
+    }
     for (starts, when, change) in TABLE {
         if !starts.split(' ').any(|start| path.starts_with(start)) {
             continue;

@@ -39,6 +39,7 @@ use dsl::span::Span;
 use self::commands::CommandSteps;
 pub use self::omissions::Omission;
 pub(crate) use self::order::is_needless_restart;
+use self::order::twin_key;
 pub(crate) use self::replays::Replays;
 pub(super) use self::waits::follows_restart_outside_nodes;
 use super::{Plan, ScopeId, StepId, StepPair, StepPairs, service};
@@ -99,17 +100,25 @@ pub(crate) struct StepProgress {
 pub(crate) struct RollbackAnalysis {
     pairs: StepPairs,
     commands: CommandSteps,
-    /// The restarts and handlers by [`Plan::owner`]. Those without a node have the empty name.
+    /// The restarts and handlers, in order.
+    all_restarts: Vec<StepId>,
+    /// The same by their [`twin_key`].
     restarts: HashMap<String, Vec<StepId>>,
 }
 
 impl RollbackAnalysis {
     pub(crate) fn of(plan: &Plan) -> RollbackAnalysis {
         let mut restarts: HashMap<String, Vec<StepId>> = HashMap::new();
-        for id in plan.ids().filter(|id| !plan.step(*id).undo_after.is_empty()) {
-            restarts.entry(plan.owner(id).unwrap_or_default().to_string()).or_default().push(id);
+        let all_restarts = Vec::from_iter(plan.ids().filter(|id| !plan.step(*id).undo_after.is_empty()));
+        for id in &all_restarts {
+            restarts.entry(twin_key(plan, *id)).or_default().push(*id);
         }
-        RollbackAnalysis { pairs: StepPairs::of(plan), commands: CommandSteps::of(plan), restarts }
+        RollbackAnalysis {
+            pairs: StepPairs::of(plan),
+            commands: CommandSteps::of(plan),
+            all_restarts,
+            restarts,
+        }
     }
 }
 
@@ -202,6 +211,12 @@ impl RollbackPlanner<'_> {
             Some(node) => plan.node_of(plan.lane_or_stage(id)) == Some(node),
             None => plan.is_in(plan.step(id).scope, part),
         })
+    }
+
+    /// Returns the steps that the rollback covers, in order.
+    fn covered(&self) -> impl Iterator<Item = StepId> {
+        let stage = self.part.filter(|part| self.plan.node_of(*part).is_none());
+        self.plan.steps_in(stage.unwrap_or_default()).filter(|id| self.covers(*id))
     }
 
     fn pairs_around(&self, id: StepId) -> Vec<StepPair> {

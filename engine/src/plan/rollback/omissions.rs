@@ -1,6 +1,6 @@
 //! The steps that a rollback neither undoes nor repeats, and how an author can change that.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use dsl::law::Law;
 use dsl::program::VerbKind;
@@ -88,7 +88,7 @@ impl RollbackPlanner<'_> {
     pub(super) fn omitted_waits(&self, undos: &StepsToUndo) -> Vec<RollbackStep> {
         let plan = self.plan;
         let mut omitted = Vec::new();
-        for id in plan.ids().filter(|id| undos.open.contains(id) && plan.owner(*id).is_none()) {
+        for id in BTreeSet::from_iter(undos.open.iter().copied().filter(|id| plan.owner(*id).is_none())) {
             if !plan.needs_replay(id) || !plan.step(id).undo_after.is_empty() {
                 continue;
             }
@@ -109,7 +109,7 @@ impl RollbackPlanner<'_> {
         let plan = self.plan;
         let mut earlier: HashMap<Option<&str>, Vec<StepId>> = HashMap::new();
         let mut omitted = Vec::new();
-        for id in plan.ids().filter(|id| self.covers(*id)) {
+        for id in self.covered() {
             let step = plan.step(id);
             let progress = self.progress.of_step(id);
             if progress.lacks_result && !progress.is_undone {

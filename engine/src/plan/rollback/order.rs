@@ -1,11 +1,14 @@
 //! Orders the undos of a rollback: newest first, lane by lane. A restart or a handler comes after the undos of the changes that it
 //! applies. Where that would reorder undos that may depend on each other, a later round repeats it.
 
+use std::cell::LazyCell;
 use std::cmp::Reverse;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 
 use dsl::program::{ArgumentRole, VerbKind};
 use dsl::value::Value;
+use fixedbitset::FixedBitSet;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::{Replays, RollbackPlanner};
 use crate::claim::ClaimName;
@@ -19,7 +22,7 @@ type LaneVisit = Vec<StepId>;
 struct Restart {
     id: StepId,
     /// The changes and the earlier restarts that come first.
-    follows: HashSet<StepId>,
+    follows: FxHashSet<StepId>,
     /// The steps whose undo must come later, such as the drain.
     inside: HashSet<StepId>,
     /// Whether it is a handler whose undo may need other changes of its lane, such as a package. Its triggers then move instead.
@@ -61,12 +64,13 @@ impl RollbackPlanner<'_> {
         let mut visit_of = vec![None; plan.steps.len()];
         locate(&mut visit_of, &visits, 0);
 
-        let restarts: BTreeSet<StepId> = undos.iter().copied().filter(|id| is_restart(plan, *id)).collect();
-        let mut placed: HashMap<StepId, Vec<StepId>> = HashMap::new();
-        for id in restarts.iter().copied() {
+        let mut restarts: Vec<StepId> = undos.iter().copied().filter(|id| is_restart(plan, *id)).collect();
+        restarts.sort_unstable();
+        let mut placed: FxHashMap<StepId, FixedBitSet> = FxHashMap::default();
+        for (number, id) in restarts.iter().copied().enumerate() {
             let restart = self.restart(id, &restarts, &placed);
             for change in &plan.step(id).undo_after {
-                placed.entry(*change).or_default().push(id);
+                placed.entry(*change).or_default().grow_and_insert(number);
             }
 
             let Some(first) = visit_of[id.0 as usize] else { continue };
@@ -86,16 +90,12 @@ impl RollbackPlanner<'_> {
         visits.concat()
     }
 
-    /// Describes one of the `restarts` of a rollback. `placed` lists the earlier ones by the changes that they apply.
-    fn restart(
-        &self,
-        id: StepId,
-        restarts: &BTreeSet<StepId>,
-        placed: &HashMap<StepId, Vec<StepId>>,
-    ) -> Restart {
+    /// Describes one of the `restarts` of a rollback. `placed` has the positions of the earlier ones by the changes that they apply.
+    fn restart(&self, id: StepId, restarts: &[StepId], placed: &FxHashMap<StepId, FixedBitSet>) -> Restart {
         let plan = self.plan;
         // An equal restart takes care of the changes before it.
-        let twin = self.twins(id).into_iter().rfind(|other| *other < id && restarts.contains(other));
+        let twin =
+            self.twins(id).into_iter().rfind(|other| *other < id && restarts.binary_search(other).is_ok());
         let mut changes = plan.step(id).undo_after.clone();
         changes.retain(|change| Some(*change) > twin);
 
@@ -108,18 +108,16 @@ impl RollbackPlanner<'_> {
             changes.retain(|change| is_own(change) || !may_install(plan, *change));
         }
 
-        // Many changes share their restarts, so these are deduplicated first.
-        let mut groups: Vec<&Vec<StepId>> = changes.iter().filter_map(|change| placed.get(change)).collect();
-        groups.dedup_by(|a, b| a.len() == b.len() && a.last() == b.last() && a.first() == b.first());
-        let mut follows: HashSet<StepId> = groups.into_iter().flatten().copied().collect();
+        let mut sharing = FixedBitSet::new();
+        changes.iter().filter_map(|change| placed.get(change)).for_each(|others| sharing.union_with(others));
         let may_be_needed = |other: StepId| {
             other < id && !changes.contains(&other) && is_plain_change(plan, &self.analysis.pairs, other)
         };
         let stays = plan.handlers.contains(&id)
             && plan.steps_in_unit(id).any(may_be_needed)
             && changes.iter().all(|change| can_move(plan, *change, id));
-        follows.retain(|other| !stays && plan.is_before(*other, id));
-        follows.extend(changes);
+        let earlier = sharing.ones().map(|number| restarts[number]);
+        let follows = earlier.filter(|other| !stays && plan.is_before(*other, id)).chain(changes).collect();
 
         let inside = self.pairs_around(id).iter().map(|pair| pair.start).collect();
         Restart { id, follows, inside, stays }
@@ -132,7 +130,7 @@ impl RollbackPlanner<'_> {
             return vec![id];
         }
         let step = plan.step(id);
-        let all = self.analysis.restarts.get(plan.owner(id).unwrap_or_default()).into_iter().flatten();
+        let all = self.analysis.restarts.get(&twin_key(plan, id)).into_iter().flatten();
         all.copied()
             .filter(|other| plan.step(*other).node == step.node && plan.step(*other).undo == step.undo)
             .collect()
@@ -159,7 +157,7 @@ impl RollbackPlanner<'_> {
             && !visits[0].iter().any(|id| restart.inside.contains(id));
 
         let mut moved = Vec::new();
-        let mut overtaken: Vec<StepId> = Vec::new();
+        let mut overtaken = BTreeSet::new();
         for id in visits[1..].iter().flatten().copied().filter(|id| !restart.inside.contains(id)) {
             let is_whole = takes_whole_lanes && plan.owner(id) == node;
             let is_wanted = restart.follows.contains(&id)
@@ -168,17 +166,18 @@ impl RollbackPlanner<'_> {
 
             // A restart after the uncordon would drain its node again. If it comes too early, a later round repeats it.
             let follows_drain = is_whole && is_restart(plan, id) && plan.drain_around(id).is_some();
-            let is_free = || !overtaken.iter().any(|other| must_follow(plan, id, *other));
+            let is_free = || !must_follow_any(plan, id, &overtaken);
 
             if follows_drain || ((is_whole || is_wanted) && is_free()) {
                 moved.push(id);
             } else if !is_restart(plan, id) && !plan.takes_out(id) && !plan.brings_back(id) {
-                overtaken.push(id);
+                overtaken.insert(id);
             }
         }
 
+        let is_moved = FxHashSet::from_iter(moved.iter().copied());
         for visit in &mut visits[1..] {
-            visit.retain(|id| !moved.contains(id));
+            visit.retain(|id| !is_moved.contains(id));
         }
         visits[0].extend(moved);
     }
@@ -192,7 +191,7 @@ impl RollbackPlanner<'_> {
         let plan = self.plan;
         let mut steps = BTreeSet::new();
         let mut group = None;
-        for id in plan.ids().filter(|id| is_restart(plan, *id)) {
+        for id in self.analysis.all_restarts.iter().copied() {
             if repeated.contains(&id) || plan.nodes_of(id).any(|node| self.progress.is_gone(node)) {
                 continue;
             }
@@ -221,7 +220,8 @@ impl RollbackPlanner<'_> {
     fn missing_undos(&self, id: StepId, replays: &Replays) -> Vec<StepId> {
         let plan = self.plan;
         let is_undone = |step: StepId| replays.has_undone(step) || self.progress.of_step(step).is_undone;
-        let is_applied = |change: StepId| self.twins(id).iter().any(|twin| replays.is_newer(*twin, change));
+        let twins = LazyCell::new(|| self.twins(id));
+        let is_applied = |change: StepId| twins.iter().any(|twin| replays.is_newer(*twin, change));
         let is_outdated = plan
             .step(id)
             .undo_after
@@ -249,6 +249,12 @@ impl RollbackPlanner<'_> {
         }
         steps
     }
+}
+
+/// Returns a text that equal restarts share.
+pub(super) fn twin_key(plan: &Plan, id: StepId) -> String {
+    let undos = plan.step(id).undo.steps().iter().map(|undo| undo.text.as_str());
+    Vec::from_iter(plan.owner(id).into_iter().chain(undos)).join("\n")
 }
 
 fn is_restart(plan: &Plan, id: StepId) -> bool {
@@ -313,6 +319,13 @@ fn has_own_rollout(plan: &Plan, change: StepId) -> bool {
         step.is_wait() || plan.brings_back(id) || (is_restart(plan, id) && step.kind != VerbKind::Command)
     };
     plan.owner(change).is_some() && plan.steps_beside(change).filter(|id| *id > change).any(is_sign)
+}
+
+/// Does the same as [`must_follow`] for many steps.
+fn must_follow_any(plan: &Plan, id: StepId, others: &BTreeSet<StepId>) -> bool {
+    // A restart follows no step after its last change.
+    let last = plan.step(id).undo_after.last().copied().unwrap_or(StepId(u32::MAX));
+    others.range(..=last).any(|other| must_follow(plan, id, *other))
 }
 
 /// Returns whether the undo of a step must come after that of another one.

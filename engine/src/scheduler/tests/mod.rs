@@ -283,6 +283,7 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
             unmatched: vec![],
             notes: vec![],
             fails_now: Default::default(),
+            index: Default::default(),
         },
     };
     let root = builder.scope(ScopeKind::Playbook, String::new(), None);
