@@ -97,6 +97,8 @@ pub async fn review(
         cluster: ClusterName { simulated: !request.environment.is_real(), ..ClusterName::default() },
         issues: PlanIssues::default(),
         hash: OnceLock::new(),
+        rollback: OnceLock::new(),
+        stage_rollbacks: OnceLock::new(),
         plan,
         session,
         forecast,

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use engine::law::Violation;
-use engine::plan::{Plan, StepId, WrittenPaths};
+use engine::law::{Violation, expected_rollback, expected_stage_rollbacks};
+use engine::plan::rollback::RollbackStep;
+use engine::plan::{Plan, ScopeId, StepId, WrittenPaths};
 use engine::problem::Failure;
 use engine::sent_commands::SentCommand;
 use runtime::session::Session;
@@ -35,6 +36,8 @@ pub struct PlanReview {
     pub(crate) lost: Vec<UnreachableNode>,
     pub(crate) paths: WrittenPaths,
     pub(crate) hash: OnceLock<String>,
+    pub(crate) rollback: OnceLock<Vec<RollbackStep>>,
+    pub(crate) stage_rollbacks: OnceLock<Vec<(ScopeId, Vec<RollbackStep>)>>,
 }
 
 impl PlanReview {
@@ -46,6 +49,16 @@ impl PlanReview {
     /// Returns the hash of the plan. It is computed on demand, because only some commands need it.
     pub fn hash(&self) -> &str {
         self.hash.get_or_init(|| hash::of(&self.plan, &self.paths))
+    }
+
+    /// Returns the expected rollback of the whole run.
+    pub fn rollback(&self) -> &[RollbackStep] {
+        self.rollback.get_or_init(|| expected_rollback(&self.plan, &self.session.inventory))
+    }
+
+    /// Returns the expected rollback of each stage that has its own.
+    pub fn stage_rollbacks(&self) -> &[(ScopeId, Vec<RollbackStep>)] {
+        self.stage_rollbacks.get_or_init(|| expected_stage_rollbacks(&self.plan, &self.session.inventory))
     }
 
     /// Fails unless the hash of the plan begins with the digits of `--plan`.

@@ -1,7 +1,7 @@
 //! Prints the plan of a rollback: its steps in order, and the steps that it omits.
 
 use dsl::program::{OnFailure, VerbKind};
-use engine::law::{expected_rollback, expected_stage_rollbacks, expected_worker_rollback};
+use engine::law::expected_worker_rollback;
 use engine::plan::rollback::RollbackStep;
 use engine::plan::{Plan, StepId, Undo, names, service};
 use indexmap::IndexSet;
@@ -44,7 +44,7 @@ impl PlanView<'_> {
             |id: StepId| plan.step(id).undo_block().iter().any(|undo| undo.kind == VerbKind::Command);
         if !is_shipped(&self.request.sources) && plan.ids().any(|id| plan.needs_replay(id) || has_command(id))
         {
-            all = rows(plan, &expected_rollback(plan, inventory));
+            all = rows(plan, self.review.rollback());
         }
         if depth == PlanDepth::Summary && all.len() > SUMMARY_ROWS {
             all.truncate(SUMMARY_ROWS - 1);
@@ -59,13 +59,13 @@ impl PlanView<'_> {
                 lines.extend(worker.iter().map(|row| SectionLine::below(row)));
             }
         }
-        for (stage, steps) in expected_stage_rollbacks(plan, inventory) {
-            let name = &plan.scope(stage).key;
+        for (stage, steps) in self.review.stage_rollbacks() {
+            let name = &plan.scope(*stage).key;
             lines.push(SectionLine::of(&format!(
                 "a failure in stage `{name}` rolls back only that stage, and pauses"
             )));
             if depth > PlanDepth::Summary {
-                lines.extend(rows(plan, &steps).iter().map(|row| SectionLine::below(row)));
+                lines.extend(rows(plan, steps).iter().map(|row| SectionLine::below(row)));
             }
         }
         lines

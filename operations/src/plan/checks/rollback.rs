@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use dsl::program::OnFailure;
-use engine::law::{expected_rollback, expected_stage_rollbacks, expected_worker_rollback};
+use engine::law::expected_worker_rollback;
 use engine::plan::rollback::{Omission, RollbackStep};
 use engine::plan::{Plan, StepId};
 
@@ -16,13 +16,11 @@ pub(super) fn omissions(review: &PlanReview) -> Vec<PlanIssue> {
     if !plan.ids().any(|id| plan.step(id).changes() && plan.needs_replay(id)) {
         return Vec::new();
     }
-    let mut steps = expected_rollback(plan, &review.session.inventory);
+    let mut steps = review.rollback().to_vec();
     if plan.on_failure == OnFailure::Rollback {
         steps.extend(expected_worker_rollback(plan, &review.session.inventory));
     }
-    steps.extend(
-        expected_stage_rollbacks(plan, &review.session.inventory).into_iter().flat_map(|(_, steps)| steps),
-    );
+    steps.extend(review.stage_rollbacks().iter().flat_map(|(_, steps)| steps));
 
     let mut lines = HashSet::new();
     let mut warnings = Vec::new();
