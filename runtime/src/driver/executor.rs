@@ -26,6 +26,7 @@ use engine::problem::{Advice, Awaited, Failure, FailureClass, Reason, Remedy};
 use engine::scheduler::{ActionCall, CLEANUP_TIMEOUT, Input, Operation, Scheduler};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use tokio::sync::OnceCell;
 use tokio::sync::mpsc::UnboundedSender;
 use tracing::Instrument;
 
@@ -70,6 +71,8 @@ pub(super) struct Executor {
     result_uses: Arc<[ResultUse]>,
     /// The names of the records of the plan's own pending changes.
     pub(super) own_records: Arc<HashSet<String>>,
+    /// The names of the other records on each node, once a step has listed them.
+    pub(super) other_records: Arc<HashMap<String, OnceCell<Vec<String>>>>,
 }
 
 impl Executor {
@@ -90,6 +93,9 @@ impl Executor {
             has_backups: plan.steps.iter().any(may_back_up),
             result_uses: plan.result_uses().into(),
             own_records: Arc::new(plan.reachable_triggers().map(|trigger| trigger.record()).collect()),
+            other_records: Arc::new(
+                session.inventory.nodes.keys().map(|name| (name.clone(), OnceCell::new())).collect(),
+            ),
             plan,
             actions,
             nodes,

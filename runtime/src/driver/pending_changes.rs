@@ -52,14 +52,16 @@ impl Executor {
             return Ok(names);
         }
 
-        let list = || async move { records.list(session, host).await };
-        let found = Box::pin(retried(&session.ports, list)).await?;
-        for name in found {
-            if name != own && !self.own_records.contains(&name) {
-                let entries = self.read_record(id, &name).await?;
-                if self.plan.adopter(&host.name, &entries) == Some(id) {
-                    names.push(name);
-                }
+        // Only another run can add such a record, so one list for each host is enough.
+        let list = async {
+            let list = || async move { records.list(session, host).await };
+            let mut found = Box::pin(retried(&session.ports, list)).await?;
+            found.retain(|name| !self.own_records.contains(name));
+            Ok::<_, Failure>(found)
+        };
+        for name in self.other_records[&host.name].get_or_try_init(|| list).await? {
+            if *name != own && self.plan.adopter(&host.name, &self.read_record(id, name).await?) == Some(id) {
+                names.push(name.clone());
             }
         }
         Ok(names)
