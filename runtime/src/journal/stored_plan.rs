@@ -1,6 +1,7 @@
 //! The file `plan.json`, version 2: the plan of a run and the inventory that it was made from. With it, a
 //! later version of kup can finish a run that an older one started.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -49,6 +50,14 @@ pub struct StoredPlaybook {
     pub other_paths: BTreeMap<String, String>,
 }
 
+/// The fields that say what a file is.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct FileType {
+    kup: serde_json::Value,
+    v: serde_json::Value,
+}
+
 impl StoredPlan {
     /// Returns the content of `plan.json`.
     pub fn to_json(&self) -> Result<String, JournalError> {
@@ -57,11 +66,11 @@ impl StoredPlan {
 
     /// Reads the content of `plan.json`.
     pub fn from_json(text: &str) -> Result<StoredPlan, JournalError> {
-        let mut any: serde_json::Value = serde_json::from_str(text).map_err(JournalError::content)?;
-        if any["kup"] != "plan" {
+        let FileType { kup, v } = serde_json::from_str(text).map_err(JournalError::content)?;
+        if kup != "plan" {
             return Err(JournalError::content("it is not a kup plan"));
         }
-        let version = any["v"].as_u64().unwrap_or_default();
+        let version = v.as_u64().unwrap_or_default();
         if !(1..=u64::from(VERSION)).contains(&version) {
             return Err(JournalError::Version(version));
         }
@@ -70,10 +79,14 @@ impl StoredPlan {
             let reason = "it does not match its checksum; restore it from a copy, or start a new run";
             return Err(JournalError::content(reason));
         }
+
+        let mut text = Cow::Borrowed(text);
         if version == 1 {
+            let mut any = serde_json::from_str(&text).map_err(JournalError::content)?;
             migration::convert_plan(&mut any);
+            text = any.to_string().into();
         }
-        let stored: StoredPlan = serde_json::from_value(any).map_err(JournalError::content)?;
+        let stored: StoredPlan = serde_json::from_str(&text).map_err(JournalError::content)?;
         if !stored.plan.is_consistent() {
             let reason = "it refers to a step, scope or vertex that does not exist";
             return Err(JournalError::content(reason));
