@@ -4,12 +4,14 @@
 use std::path::Path;
 
 use dsl::value::Version;
+use engine::event::Outcome;
+use engine::scheduler::RunMode;
 use operations::advice::next_command;
 use operations::environment::simulation;
 use operations::record::cluster_name::ClusterName;
+use operations::record::listing::{self, ListedRun};
 use operations::record::run_record::RunRecord;
 use operations::record::selection::narrow_to_cluster;
-use operations::record::superseded::LaterRuns;
 use operations::record::{key, remote_runs};
 use operations::run::pack_and_prune;
 use operations::wording::count;
@@ -57,20 +59,24 @@ fn list(cli: &Cli) -> Result<Exit> {
             .note(&format!("`{option}` hides {hidden}; to list all, run `{}`", global.complete("kup runs")));
     }
 
+    let folders = Vec::from_iter(runs.iter().filter_map(|run| store.get(run)));
     let mut rows = Vec::new();
-    for run in runs {
-        let key = store.open(Some(&run)).ok().and_then(|folder| key::key_of(&folder)).unwrap_or_default();
-        let saved = RunRecord::open(&cli.context, Some(&run));
-        let except = saved.as_ref().map(RunRecord::exceptions).unwrap_or_default();
-        let is_partial = saved.as_ref().is_ok_and(RunRecord::is_done_with_exceptions);
-        let header = saved.as_ref().ok().map(|saved| saved.recorded.header.clone());
-        let (user, started) = header.map(|header| (header.user, header.started)).unzip();
-        let from =
-            saved.iter().flat_map(|saved| &saved.stored.inventory.version).map(Version::to_string).next();
-        let (state, cluster, description, title) = match saved {
-            Ok(saved) => {
-                (state(cli, &saved), Some(saved.cluster()), saved.description(), saved.stored.plan.title)
-            }
+    for (folder, listed) in folders.iter().zip(listing::list(&cli.context, &folders)) {
+        let run = folder.run().to_string();
+        let key = key::key_of(folder).unwrap_or_default();
+        let facts = listed.as_ref().ok().map(|listed| &listed.listing);
+        let except = facts.map(|facts| facts.exceptions.clone()).unwrap_or_default();
+        let is_partial =
+            facts.is_some_and(|facts| facts.outcome == Some(Outcome::Done)) && !except.is_empty();
+        let (user, started) = facts.map(|facts| (facts.user.clone(), facts.started.clone())).unzip();
+        let from = facts.and_then(|facts| facts.from.as_ref()).map(Version::to_string);
+        let (state, cluster, description, title) = match listed {
+            Ok(listed) => (
+                state(&listed),
+                Some(listed.listing.cluster),
+                listed.listing.description,
+                listed.listing.title,
+            ),
             // An unreadable run must not prevent the others from being listed.
             Err(error) => ("unreadable", None, one_line(&error.message), error.message),
         };
@@ -143,13 +149,11 @@ fn print_rows(cli: &Cli, rows: &[RunRow]) {
     }
 }
 
-fn state(cli: &Cli, saved: &RunRecord) -> &'static str {
-    match saved.outcome() {
-        _ if !saved.is_over() && !saved.is_alive() && LaterRuns::of(&cli.context, saved).is_closed() => {
-            "closed"
-        }
-        Some(_) => mode_word(saved.state().mode),
-        None if saved.is_alive() => "running",
+fn state(run: &ListedRun) -> &'static str {
+    match run.listing.outcome {
+        _ if run.is_closed => "closed",
+        Some(outcome) => mode_word(RunMode::Finished(outcome)),
+        None if run.is_alive => "running",
         None => "interrupted",
     }
 }

@@ -25,6 +25,7 @@ mod rehearse;
 mod report;
 mod reuse;
 pub(crate) mod run;
+mod runs_list;
 mod status;
 mod storage;
 mod test;

@@ -6,6 +6,7 @@ pub mod cluster_summary;
 pub mod control_socket;
 pub(crate) mod in_secrets;
 pub mod key;
+pub mod listing;
 pub(crate) mod new_settings;
 pub mod node_progress;
 pub mod open_runs;

@@ -83,8 +83,13 @@ impl RunRecord {
         if let RunLocation::Elsewhere(elsewhere) = &self.place {
             return elsewhere.is_alive;
         }
-        is_locked(&self.folder.journal()) || key::has_process(&self.folder)
+        has_local_process(&self.folder)
     }
+}
+
+/// Returns whether a process on this machine works on a run.
+pub(crate) fn has_local_process(folder: &RunDir) -> bool {
+    is_locked(&folder.journal()) || key::has_process(folder)
 }
 
 /// Returns whether another process has locked a file.

@@ -63,9 +63,15 @@ const CLOSED_FILE: &str = "closed.json";
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Closed {
-    continued_by: Option<RunOwner>,
-    finished_by: Option<ChangingRun>,
+pub(super) struct Closed {
+    pub(super) continued_by: Option<RunOwner>,
+    pub(super) finished_by: Option<ChangingRun>,
+}
+
+impl Closed {
+    pub(super) fn read(folder: &RunDir) -> Closed {
+        folder.read_json(CLOSED_FILE).unwrap_or_default()
+    }
 }
 
 impl RunRecord {
@@ -91,7 +97,7 @@ impl RunRecord {
             options.context = Some(recorded.header.cluster_name.clone());
         }
         let (scheduler, summary, spent) = replay(&stored.plan, &mut recorded, &options);
-        let Closed { continued_by, finished_by } = folder.read_json(CLOSED_FILE).unwrap_or_default();
+        let Closed { continued_by, finished_by } = Closed::read(&folder);
         let notes_on_cluster = Vec::from_iter(finished_by);
         RunRecord {
             folder,

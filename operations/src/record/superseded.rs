@@ -23,6 +23,7 @@ use stdlib::playbook_id::PlaybookId;
 
 use crate::options::sim::first_run;
 use crate::options::stored::has_playbook_of;
+use crate::record::listing::RunListing;
 use crate::record::proposal::Proposal;
 use crate::record::root_causes::{downgraded_worker, replaced_node};
 use crate::record::run_record::RunRecord;
@@ -154,6 +155,66 @@ impl ChangingRun {
     }
 }
 
+/// Where and when a run has started.
+#[derive(Serialize, Deserialize)]
+pub(super) struct RunOrigin {
+    id: String,
+    /// The name by which an adoption refers to the run.
+    name: String,
+    /// The UID of its cluster. Empty for plain hosts.
+    cluster: String,
+    /// The first run on its simulated cluster.
+    simulation: Option<String>,
+    /// In milliseconds since the Unix epoch.
+    start: u64,
+}
+
+impl RunOrigin {
+    pub(super) fn of(saved: &RunRecord) -> RunOrigin {
+        RunOrigin {
+            id: saved.id().to_string(),
+            name: saved.name_on_nodes(),
+            cluster: saved.stored.inventory.cluster.clone(),
+            simulation: first_run(&saved.folder),
+            start: start_time(saved),
+        }
+    }
+
+    /// Returns the runs that have changed the cluster since, the last one first. `notes` come from the cluster. Each
+    /// simulated run has its own clock, so `others` must not have earlier ones.
+    pub(super) fn later_changes<'a>(
+        &self,
+        notes: &[ChangingRun],
+        others: impl IntoIterator<Item = &'a RunListing>,
+    ) -> Vec<ChangingRun> {
+        // Hosts without a cluster have no identity, so only an adoption shows that another run means the same ones.
+        let is_on_same = |other: &&RunListing| {
+            let RunOrigin { id, cluster, simulation, .. } = &other.origin;
+            (*id != self.id && *simulation == self.simulation && *cluster == self.cluster)
+                && (!cluster.is_empty() || other.adopted_from.contains(&self.name))
+        };
+
+        let mut noted = notes.to_vec();
+        noted.retain(|note| note.run != self.id && note.time > self.start);
+        let mut stored = Vec::new();
+        for other in others.into_iter().filter(is_on_same) {
+            // The note of a killed process also has its planned changes. But a copy of a journal can be older than the note.
+            noted.retain(|note| note.run != other.origin.id || note.time > other.last_event);
+            if let Some(changes) = &other.changes
+                && (self.simulation.is_some() || changes.time > self.start)
+                && noted.iter().all(|note| note.run != other.origin.id)
+            {
+                stored.push(changes.clone());
+            }
+        }
+
+        let mut all = [noted, stored].concat();
+        all.sort_by_key(|other| other.time);
+        all.reverse();
+        all
+    }
+}
+
 /// The runs that have changed the cluster of a run since its start.
 pub struct LaterRuns<'r> {
     saved: &'r RunRecord,
@@ -166,23 +227,9 @@ pub struct LaterRuns<'r> {
 impl<'r> LaterRuns<'r> {
     /// Finds them in the journals on this machine, and in the notes that kup has read from the cluster.
     pub fn of(cx: &Context, saved: &'r RunRecord) -> LaterRuns<'r> {
-        let start = start_time(saved);
-        let mut all = saved.notes_on_cluster.clone();
-        all.retain(|other| other.run != saved.id() && other.time > start);
-
-        for other in stored_runs(cx, saved) {
-            // The note of a killed process also has its planned changes. But a copy of a journal can be older than the note.
-            let last_event = other.recorded.times.last().copied().unwrap_or_default();
-            all.retain(|noted| noted.run != other.id() || noted.time > last_event);
-            let is_noted = all.iter().any(|noted| noted.run == other.id());
-            // Each simulated run has its own clock.
-            let is_later = |changing: &ChangingRun| saved.is_simulated() || changing.time > start;
-            all.extend(ChangingRun::so_far(&other).filter(|changing| !is_noted && is_later(changing)));
-        }
-
-        all.sort_by_key(|other| other.time);
-        all.reverse();
-        LaterRuns { saved, name: saved.name_on_nodes(), all }
+        let origin = RunOrigin::of(saved);
+        let all = origin.later_changes(&saved.notes_on_cluster, &stored_runs(cx, &origin));
+        LaterRuns { saved, name: origin.name, all }
     }
 
     /// Returns the last run that has superseded this one, for a command that moves it in a direction.
@@ -238,8 +285,7 @@ impl<'r> LaterRuns<'r> {
 
     /// Returns the later run that has finished the upgrade of this one. This one is then closed.
     pub fn finished_by(&self) -> Option<&ChangingRun> {
-        let target = self.saved.target()?;
-        self.all.iter().find(|later| later.reached.as_ref().is_some_and(|reached| reached >= target))
+        finisher(&self.all, self.saved.target())
     }
 
     /// Returns the successor that has done this run's remaining work. A resume would repeat that work, without the
@@ -461,38 +507,34 @@ pub(crate) fn successor(cx: &Context, saved: &RunRecord) -> Option<RunRecord> {
     None
 }
 
-/// Returns the other runs on this machine that may have worked on the same cluster since a run has started.
-fn stored_runs(cx: &Context, saved: &RunRecord) -> Vec<RunRecord> {
-    let cluster = &saved.stored.inventory.cluster;
+/// Returns the other runs on this machine that may have worked since a run has started.
+fn stored_runs(cx: &Context, origin: &RunOrigin) -> Vec<RunListing> {
     let Ok(store) = cx.store() else { return Vec::new() };
-    // Hosts without a cluster have no identity, so only an adoption shows that another run means the same ones.
-    let is_on_same = |other: &RunRecord| {
-        other.stored.inventory.cluster == *cluster
-            && (!cluster.is_empty() || adoptions(other).contains_key(&saved.name_on_nodes()))
-    };
-    let simulation = first_run(&saved.folder);
-
     let mut found = Vec::new();
     let mut has_begun_later = false;
     for run in store.begun().unwrap_or_default() {
-        if run == saved.id() {
+        if run == origin.id {
             has_begun_later = true;
             continue;
         }
         let Some(folder) = store.get(&run) else { continue };
-        // Reading a journal takes much longer than these comparisons.
-        let may_be_later = match simulation {
+        // Without a cached listing, a run takes much longer to read than these comparisons.
+        let may_be_later = match origin.simulation {
             Some(_) => has_begun_later,
-            None => last_write(&folder).is_none_or(|time| time > start_time(saved)),
+            None => last_write(&folder).is_none_or(|time| time > origin.start),
         };
-        if may_be_later && first_run(&folder) == simulation {
-            let other = RunRecord::load(cx, folder)
-                .inspect_err(|error| tracing::warn!(run, ?error, "unreadable run"))
-                .ok();
-            found.extend(other.filter(is_on_same));
+        if may_be_later && first_run(&folder) == origin.simulation {
+            let other = RunListing::read(cx, &folder);
+            found.extend(other.inspect_err(|error| tracing::warn!(run, ?error, "unreadable run")));
         }
     }
     found
+}
+
+/// Returns the last of some later runs that has brought the cluster to the target of a run.
+pub(super) fn finisher<'a>(later: &'a [ChangingRun], target: Option<&Version>) -> Option<&'a ChangingRun> {
+    let target = target?;
+    later.iter().find(|later| later.reached.as_ref().is_some_and(|reached| reached >= target))
 }
 
 fn last_write(folder: &RunDir) -> Option<u64> {
@@ -541,7 +583,7 @@ fn counts_in(saved: &RunRecord, id: StepId) -> bool {
 }
 
 /// Returns the changes of other runs that a run has adopted. Its rollback gives them up, because it may need those runs' undos.
-fn adoptions(saved: &RunRecord) -> BTreeMap<String, BTreeSet<u32>> {
+pub(super) fn adoptions(saved: &RunRecord) -> BTreeMap<String, BTreeSet<u32>> {
     let mut all: BTreeMap<String, BTreeSet<u32>> = BTreeMap::new();
     let state = saved.state();
     for id in saved.plan().ids().filter(|id| !state.rollback_started && has_changed(saved, *id)) {

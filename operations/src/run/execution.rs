@@ -22,6 +22,7 @@ use crate::advice::release;
 use crate::environment::Environment;
 use crate::environment::simulation::Simulation;
 use crate::record::control_socket::{self, ControlSocket};
+use crate::record::listing::RunListing;
 use crate::record::run_location::RunLocation;
 use crate::record::run_record::RunRecord;
 use crate::record::superseded::{ChangingRun, LaterRuns};
@@ -160,6 +161,10 @@ impl Execution<'_> {
         readers.followers.finish().await;
         if let Some(control) = control {
             control.close().await;
+        }
+        // The first `kup runs` is then as fast as the next.
+        if let Err(error) = RunListing::read(self.cx, &self.saved.folder) {
+            tracing::debug!(?error, "the run's listing was not cached");
         }
         ended
     }

@@ -12,6 +12,8 @@ use runtime::journal::{self, RunDir};
 
 use crate::environment::simulation::runs_on_cluster;
 use crate::files::atomic_write;
+use crate::record::listing::RunListing;
+use crate::record::run_location::has_local_process;
 use crate::record::run_record::RunRecord;
 use crate::{Context, Error, Exit, Notice, Result, one_line};
 
@@ -23,8 +25,8 @@ pub fn prune(cx: &Context, keep: usize) -> Result<Vec<(RunDir, String)>> {
     let mut unused = Vec::new();
     for run in store.list()? {
         // This run never started. Remove it, unless it was created just now and may still start.
+        let folder = store.open(Some(&run))?;
         if !store.has_begun(&run) {
-            let folder = store.open(Some(&run))?;
             if is_old(folder.path()) {
                 unused.push(folder);
             }
@@ -32,12 +34,12 @@ pub fn prune(cx: &Context, keep: usize) -> Result<Vec<(RunDir, String)>> {
         }
 
         // Keep runs that are unreadable or that can still be resumed or rolled back.
-        let Ok(saved) = RunRecord::open(cx, Some(&run)) else {
+        let Ok(listing) = RunListing::read(cx, &folder) else {
             cx.report(Notice::UnreadableRunKept { run: &run });
             continue;
         };
-        if saved.is_over() && !saved.is_alive() {
-            over.push((saved.folder, one_line(&saved.stored.plan.title)));
+        if listing.is_over() && !has_local_process(&folder) {
+            over.push((folder, one_line(&listing.title)));
         }
     }
     over.truncate(over.len().saturating_sub(keep));

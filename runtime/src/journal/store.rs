@@ -194,6 +194,13 @@ impl RunDir {
         self.path.join(JOURNAL)
     }
 
+    /// Returns a text that changes whenever the plan or the journal does.
+    pub fn revision(&self) -> io::Result<String> {
+        let [plan, journal] = [PLAN, JOURNAL].map(|file| fs::metadata(self.path.join(file)));
+        let (plan, journal) = (plan?, journal?);
+        Ok(format!("{} {:?} {} {:?}", plan.len(), plan.modified()?, journal.len(), journal.modified()?))
+    }
+
     /// Reads only the first line of the journal.
     pub fn header(&self) -> Result<JournalHeader, JournalError> {
         let path = self.journal();
