@@ -51,6 +51,8 @@ pub enum Notice<'a> {
     RequestIgnored { why: &'a str },
     /// A request stays in the Secrets for the next process of the run.
     RequestKept,
+    /// A plan takes long. The text names the checks and the hosts for which it waits.
+    SlowChecks(&'a str),
     /// A connection to a node works, but has a problem.
     SshWarning { text: &'a str },
     /// sudo needs a password on these nodes, so kup asks the caller for it.

@@ -1,10 +1,13 @@
 //! The way from a request to a reviewed plan: connects, plans and reviews.
 
+use std::time::Duration;
+
 use runtime::download::Download;
 use runtime::driver;
 use runtime::failed_read::OrLog;
 use runtime::lock::LockView;
 use runtime::port::Ports;
+use runtime::waits;
 use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::{Environment, sudo};
@@ -17,6 +20,9 @@ use crate::plan::review::PlanReview;
 use crate::record::cluster_name::ClusterName;
 use crate::review::review;
 use crate::{Context, Error, Notice, Result, library, one_line};
+
+/// After this time, a plan names the checks and the hosts for which it waits.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Opens the connection of a command. The choice of a version and the plan share it, so that kup logs in and prompts only once.
 pub struct Connector {
@@ -103,7 +109,12 @@ impl Connection {
     #[runtime::boxed(?Send)]
     async fn plan(&mut self, request: &RunRequest, given: &GivenValues) -> Result<ProbedPlan> {
         loop {
-            let refusal = match request.plan_with(&self.ports, given).await {
+            let planning = request.plan_with(&self.ports, given);
+            let report = |text: &str| self.context.report(Notice::SlowChecks(text));
+            let is_real = request.environment.is_real();
+            let planned =
+                if is_real { waits::reporting(PATIENCE, report, planning).await } else { planning.await };
+            let refusal = match planned {
                 Ok(planned) => return Ok(planned),
                 Err(refusal) => refusal,
             };

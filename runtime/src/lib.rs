@@ -38,6 +38,7 @@ pub mod step_warnings;
 pub mod syntax;
 pub mod throttling;
 pub mod tls;
+pub mod waits;
 pub mod workloads;
 pub mod yaml;
 

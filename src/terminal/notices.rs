@@ -61,6 +61,7 @@ impl NoticeListener for Console {
                 self.say("no kup process is executing this run; the next `kup run --key` will apply this request")
             }
 
+            Notice::SlowChecks(text) => self.waiting(&format!("checking the cluster: {}", one_line(text))),
             Notice::SshWarning { text } => self.warn(text),
             Notice::PasswordNeeded { nodes } => self.alarm(&self.layout().wrap(
                 "",

@@ -37,9 +37,13 @@ use crate::logs::{CommandLog, LogOrigin};
 use crate::node_tests::{CheckpointMoment, NodeTests};
 use crate::session::Session;
 use crate::step_warnings::StepWarnings;
+use crate::waits;
 use crate::workloads::WorkloadWatcher;
 
 pub(super) use self::job::ActionJob;
+
+/// After this time, a step names the host that has not answered its poll.
+const SLOW_RESPONSE: Duration = Duration::from_secs(10);
 
 /// The call of the step of an operation, or those of the steps that undo it. See [`Scheduler::calls`].
 pub(super) type OperationCalls = Result<Vec<ActionCall>, Failure>;
@@ -699,7 +703,19 @@ impl Executor {
         let mut lasting_problem = LastingProblem::default();
 
         loop {
-            match guarded(action.poll(cx, &handle)).await? {
+            let polled = guarded(action.poll(cx, &handle));
+            // Otherwise a lost connection would show the last reason until ssh gives up. A simulation has no ssh.
+            let progress = if cx.ports.http.is_some() {
+                let report = |text: &str| {
+                    last_reason = format!("{text} to respond").into();
+                    waiting(last_reason.clone(), Duration::ZERO);
+                };
+                Box::pin(waits::reporting(SLOW_RESPONSE, report, polled)).await
+            } else {
+                polled.await
+            };
+
+            match progress? {
                 Progress::Done(value) => return Ok(value.into()),
                 Progress::Noted(note) => return Ok(note.into()),
                 Progress::Pending { handle: next_handle, reason, again } => {

@@ -18,6 +18,7 @@ use super::{script_action, within};
 use crate::action::{Actions, Check};
 use crate::local_files;
 use crate::session::Session;
+use crate::waits::NamedWait;
 
 /// The maximum number of concurrent probes.
 const MAX_PROBES: usize = 64;
@@ -147,6 +148,7 @@ async fn probe_step(
     };
     let _overall_permit = permits.overall.acquire().await.ok();
 
+    let _wait = NamedWait::begin(|| format!("`{}`", step.action));
     let clock = &*session.ports.clock;
     let answer = within(clock, step.timeout.min(limit), probe_with_retries(executor, id)).await;
     answer

@@ -38,6 +38,7 @@ use super::local::{LocalHost, PartialFile};
 use crate::address::Address;
 use crate::port::{Command, Encryption, OnceOutput, Output, Shell, ShellError, Shells, SshFault};
 use crate::secret;
+use crate::waits::NamedWait;
 
 pub use self::sudo::SudoPasswords;
 
@@ -339,6 +340,7 @@ impl SshShell {
         command: &Command,
         invocation: impl Fn(bool) -> Result<Invocation, ShellError>,
     ) -> Result<RawOutput, ShellError> {
+        let _wait = NamedWait::begin(|| self.name.clone());
         let _channel = self.channels.acquire().await.map_err(|e| self.unreachable(e.to_string()))?;
         // Files that all users can read have the same content for each login, and reading them is fast.
         let first = Some(invocation(true)?).filter(|first| !command.root && first.is_cat());
