@@ -220,6 +220,7 @@ async fn with_a_journal(plan: &Arc<Plan>, waits: bool, sync: bool) {
                 http: None,
                 context: String::new(),
                 http_mock: None,
+                recent_passes: Arc::default(),
             },
             inventory: Arc::default(),
             secrets: Arc::new(Secrets::closed()),

@@ -28,6 +28,7 @@ pub mod port;
 pub mod preview;
 pub mod readonly;
 pub mod real;
+pub mod recent_passes;
 pub mod script;
 pub mod secret;
 pub mod session;

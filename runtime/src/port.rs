@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use thiserror::Error;
 
 use crate::file;
+use crate::recent_passes::RecentPasses;
 use crate::script::ScriptAnswer;
 
 pub use crate::ssh_errors::{SshFault, advice};
@@ -36,6 +37,8 @@ pub struct Ports {
     pub http: Option<Arc<dyn HttpClient>>,
     /// Answers these requests in a simulation.
     pub http_mock: Option<Arc<dyn HttpMock>>,
+    /// What a plan has just learned through these ports, for its run.
+    pub recent_passes: Arc<RecentPasses>,
 }
 
 /// The HTTP responses that a test supplies.

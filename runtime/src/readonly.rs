@@ -151,6 +151,7 @@ mod tests {
                 http: None,
                 context: String::new(),
                 http_mock: None,
+                recent_passes: Arc::default(),
             }),
             sent,
         )

@@ -46,6 +46,7 @@ impl ChangeLimit {
             clock: ports.clock.clone(),
             http: ports.http.clone(),
             http_mock: ports.http_mock.clone(),
+            recent_passes: Arc::default(),
         }
     }
 

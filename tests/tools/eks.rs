@@ -289,6 +289,7 @@ fn step(machine: Machine, args: &[(&str, &str)]) -> Context {
         http: None,
         context: String::new(),
         http_mock: None,
+        recent_passes: Arc::default(),
     };
     // Each step has a different key. The request token is derived from it.
     let key = args.iter().map(|(_, value)| *value).collect::<Vec<_>>().join("/");

@@ -158,6 +158,7 @@ async fn the_lock_is_kept_while_the_credentials_expire_and_are_renewed() {
             http: None,
             context: String::new(),
             http_mock: None,
+            recent_passes: Arc::default(),
         };
         let who = LockOwner { host: "a".into(), user: "ann".into() };
         let lock = Lock::acquire(&ports, &kup.path("state"), "u-1", "one", &who).await.unwrap();

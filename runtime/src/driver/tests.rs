@@ -251,6 +251,7 @@ fn session(clock: Arc<dyn Clock>) -> Session {
             http: None,
             context: String::new(),
             http_mock: None,
+            recent_passes: Arc::default(),
         },
         inventory: Arc::default(),
         secrets: Arc::new(Secrets::closed()),

@@ -122,6 +122,7 @@ impl Cluster {
             http: None,
             context: String::new(),
             http_mock: None,
+            recent_passes: Arc::default(),
         })
     }
 

@@ -35,6 +35,7 @@ pub fn ports(cluster: Option<ClusterClient>, ssh: SshOptions) -> Ports {
         clock: Arc::new(SystemClock::default()),
         http: Some(http_client()),
         http_mock: None,
+        recent_passes: Arc::default(),
     })
 }
 

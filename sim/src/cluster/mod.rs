@@ -92,6 +92,7 @@ impl Cluster {
             http: None,
             context: String::new(),
             http_mock: Some(Arc::new(self.clone())),
+            recent_passes: Arc::default(),
         }
     }
 

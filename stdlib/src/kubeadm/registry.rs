@@ -4,7 +4,7 @@
 use dsl::value::Version;
 use runtime::download::Download;
 use runtime::failed_read::if_available;
-use runtime::port::Command;
+use runtime::port::{Command, Ports};
 use serde_json::Value as Json;
 
 use crate::host::{Host, try_together};
@@ -122,8 +122,9 @@ pub(crate) struct RegistryAnswers {
     pub(crate) note: Option<String>,
 }
 
-/// Asks for the images that kubeadm pulls for some versions.
+/// Asks for the images that kubeadm pulls for some versions, unless the plan has just found none missing.
 pub(crate) async fn ask_for_upgrade(
+    ports: &Ports,
     host: &Host,
     cluster: &Json,
     versions: &[Version],
@@ -136,7 +137,16 @@ pub(crate) async fn ask_for_upgrade(
             }
         }
     }
-    ask_all(host, &all).await
+
+    let question = format!("{} can pull {all:?}", host.name);
+    if let Some(note) = ports.recent_passes.get(&question, ports.clock.wall()) {
+        return Ok(RegistryAnswers { missing: Vec::new(), note: Some(note).filter(|note| !note.is_empty()) });
+    }
+    let answers = ask_all(host, &all).await?;
+    if answers.missing.is_empty() {
+        ports.recent_passes.add(question, ports.clock.wall(), answers.note.clone().unwrap_or_default());
+    }
+    Ok(answers)
 }
 
 /// Asks for images by their names with tags.

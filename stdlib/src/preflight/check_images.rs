@@ -59,7 +59,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         && let Ok(to) = args::version(cx, "to")
     {
         let versions = release::stops(&cx.inventory.stops, cx.inventory.version.as_ref().unwrap_or(&to), &to);
-        let answer = registry::ask_for_upgrade(&Host::named(cx, node), &kept, &versions).await?;
+        let answer = registry::ask_for_upgrade(&cx.ports, &Host::named(cx, node), &kept, &versions).await?;
         findings.notes.extend(answer.note);
         findings.against.extend(answer.missing.into_iter().map(|image| match image.ends_with("/coredns") {
             true => format!("image {image} not found: mirrors of {DEFAULT} have it one level deeper; set dns.imageRepository to that path"),
@@ -127,10 +127,17 @@ fn sandbox(kubelet: &KubeletSettings) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use dsl::value::Value;
     use serde_json::json;
 
+    use super::{Host, registry};
     use crate::testing::fixture::Fixture;
+
+    const CURL: &str = "curl --silent --location --connect-timeout 3 --max-time 10 --output /dev/null --write-out %{http_code} --header Accept: \
+        application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
+        application/vnd.docker.distribution.manifest.v2+json, application/vnd.oci.image.manifest.v1+json https://m.example/v2/k";
 
     async fn check(configuration: &str, machine: &str, registry: Option<&str>) -> Result<String, String> {
         let to = Value::Minor("v1.34".parse().unwrap());
@@ -199,9 +206,6 @@ mod tests {
 
     #[tokio::test]
     async fn reports_images_that_a_mirror_lacks() {
-        const CURL: &str = "curl --silent --location --connect-timeout 3 --max-time 10 --output /dev/null --write-out %{http_code} --header Accept: \
-            application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
-            application/vnd.docker.distribution.manifest.v2+json, application/vnd.oci.image.manifest.v1+json https://m.example/v2/k";
         let tag = crate::release::RELEASES.of("v1.34".parse().unwrap()).unwrap().coredns.clone();
         let fixture = Fixture::default()
             .says(&format!("{CURL}/kube-proxy/manifests/v1.34.2"), "404")
@@ -236,6 +240,28 @@ mod tests {
                 ),
                 "{text}"
             );
+        }
+    }
+
+    #[tokio::test]
+    async fn a_registry_is_asked_again_only_after_a_failure_or_a_while() {
+        for (status, minutes, asks_again) in
+            [("200", 1, false), ("000", 1, false), ("200", 3, true), ("404", 1, true)]
+        {
+            let fixture = Fixture::default().says(&format!("{CURL}/kube-proxy/manifests/v1.34.2"), status);
+            let cx = fixture.step(&[]);
+            let (host, cluster) = (Host::of(&cx).unwrap(), json!({ "imageRepository": "m.example/k" }));
+            let versions = ["v1.34.2".parse().unwrap()];
+            let ask =
+                async || registry::ask_for_upgrade(&cx.ports, &host, &cluster, &versions).await.unwrap();
+
+            let first = ask().await;
+            assert!(fixture.sent().contains("kube-proxy"));
+            cx.ports.clock.sleep(Duration::from_mins(minutes)).await;
+            let second = ask().await;
+
+            assert_eq!(fixture.sent().contains("kube-proxy"), asks_again, "{status} after {minutes}m");
+            assert_eq!((first.missing, first.note), (second.missing, second.note));
         }
     }
 }

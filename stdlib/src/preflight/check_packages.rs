@@ -9,6 +9,7 @@ use engine::inventory::{Inventory, Node, PackageManager};
 use engine::problem::{Advice, Failure, FailureClass, Finding, Note, Remedy};
 use runtime::action::Context;
 use runtime::failed_read::if_available;
+use runtime::port::Ports;
 
 use crate::args;
 use crate::checks::Findings;
@@ -154,20 +155,19 @@ async fn of_repository(
     let packages = NodePackages::of(host).await?;
     let found = RepositoryFile::find(&packages).await?;
     let repository = found.as_ref().ok();
-    let offered =
-        InstallablePackages::read(&packages, repository, version.minor(), base, Some(version)).await;
-
     let used = base.or(repository.and_then(RepositoryFile::address).map(|(own, _)| own));
+    let lacking = lacking(cx, &packages, repository, version, base).await;
+
     let channel_hint = used.and_then(|used| other_channel(used, version)).map(|_| {
         let channel = if version.is_prerelease() { "prerelease" } else { "stable" };
         let mirror = Remedy::set("mirror", format!("https://pkgs.k8s.io/core:/{channel}:"));
         Advice::new("use the repository for this version, or your mirror of it: ", mirror, "")
     });
-    let offered = offered.map_err(|failure| match &channel_hint {
+    let lacking = lacking.map_err(|failure| match &channel_hint {
         Some(hint) => failure.with_hint(hint),
         None => failure,
     })?;
-    match (offered.lacks(version), &found) {
+    match (lacking, &found) {
         (Some(why), Err(other)) if base.is_none() => {
             let text = format!("{why}; it {}", other.message.trim_start_matches(&format!("{} ", host.name)));
             // A plan cannot update the index of apt, but a run does.
@@ -189,6 +189,30 @@ async fn of_repository(
         (None, Ok(repository)) => key(cx, &packages, &repository.pointed_at(version.minor(), base)).await,
         (None, Err(_)) => Ok(None),
     }
+}
+
+/// Returns why a node cannot install a version. It does not download the index again if the plan has just found the version there.
+async fn lacking(
+    cx: &Context,
+    packages: &NodePackages<'_>,
+    repository: Option<&RepositoryFile>,
+    version: &Version,
+    base: Option<&str>,
+) -> Result<Option<String>> {
+    let Ports { recent_passes, clock, .. } = &cx.ports;
+    let address = repository.and_then(RepositoryFile::address);
+    let question = format!("{} can install {version} from {base:?} {address:?}", packages.host.name);
+    if recent_passes.get(&question, clock.wall()).is_some() {
+        return Ok(None);
+    }
+
+    let offered =
+        InstallablePackages::read(packages, repository, version.minor(), base, Some(version)).await?;
+    let lacking = offered.lacks(version);
+    if lacking.is_none() {
+        recent_passes.add(question, clock.wall(), String::new());
+    }
+    Ok(lacking)
 }
 
 /// Checks when the signing keys of the repository expire. Ignores a keyring that cannot be read.
@@ -539,5 +563,33 @@ mod tests {
         assert_eq!(read("1.34.4-1.1"), "v1.34.4");
         assert_eq!(read("1.34.4-150500.1.1"), "v1.34.4");
         assert_eq!(read("1.35.0~rc.1-1.1"), "v1.35.0-rc.1");
+    }
+
+    #[tokio::test]
+    async fn the_index_is_downloaded_again_only_if_it_lacked_the_version() {
+        for (version, downloads_again) in [("v1.34.4", false), ("v1.34.9", true)] {
+            let fixture = apt("");
+            let node = Node {
+                name: "n1".into(),
+                ssh: "n1".into(),
+                packages: Some(PackageManager::Apt),
+                ..Node::default()
+            };
+            let inventory = Inventory { nodes: [("n1".to_string(), node)].into(), ..Inventory::default() };
+            let cx = with(
+                fixture.ports(None),
+                inventory,
+                "",
+                &[("version", Value::Version(version.parse().unwrap()))],
+            );
+
+            let first = super::check(&cx).await;
+            assert!(fixture.sent().contains(HELPER));
+            assert_eq!(super::check(&cx).await, first);
+
+            let sent = fixture.sent();
+            assert_eq!(sent.contains(HELPER), downloads_again, "{version}");
+            assert!(sent.contains("dpkg-query"), "the node itself is checked again: {sent}");
+        }
     }
 }

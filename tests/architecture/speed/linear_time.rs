@@ -203,6 +203,7 @@ fn reading_many_hosts_takes_linear_time() {
             http: None,
             context: String::new(),
             http_mock: None,
+            recent_passes: Arc::default(),
         };
         work(|| {
             let read = async { stdlib::inventory::read(&ports, Some(&hosts(n)), &[]).await.unwrap() };
