@@ -9,14 +9,17 @@ use async_trait::async_trait;
 use dsl::value::Value;
 use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
+use runtime::failed_read::OrLog;
+use runtime::port::Command;
 use runtime::step_warnings::warn_in_step;
 
-use crate::args;
+use crate::components::component::SERVER;
 use crate::components::etcd::member::{self, MANIFESTS, STOPPED};
 use crate::etcd::restore;
 use crate::host::containers::container;
-use crate::host::{Host, failure};
+use crate::host::{Host, failure, flags};
 use crate::verb::{Result, done, needs_with, pending, read_texts, texts};
+use crate::{args, document};
 
 /// The component that may be a systemd service instead of a static pod.
 const ETCD: &str = "etcd";
@@ -83,6 +86,9 @@ impl Action for ToggleStaticPods {
         let Some(pod) = self.late(&host, &pods).await? else {
             return Ok(Progress::Done(Value::Text(self.done(&pods))));
         };
+        if *self == ToggleStaticPods::Stop && pod == SERVER {
+            end_server_without_etcd(&host, &pods).await.or_log();
+        }
         let reason = format!("waiting for {pod} on {} to {}", host.name, self.choose("stop", "start"));
         Ok(pending(&Value::None, reason, POLL_INTERVAL))
     }
@@ -155,6 +161,22 @@ impl ToggleStaticPods {
     fn done(self, pods: &[String]) -> String {
         format!("{} {}", pods.join(", "), self.choose("stopped", "running"))
     }
+}
+
+/// Kills an API server whose only etcd member has stopped in the same step. It can serve nothing, but would take its whole
+/// grace period of 30 seconds.
+async fn end_server_without_etcd(host: &Host, pods: &[String]) -> Result<()> {
+    if !pods.iter().any(|pod| pod == ETCD) || runs(host, ETCD).await? {
+        return Ok(());
+    }
+    let pod = document::shared_object(&manifest(host, SERVER).await?.unwrap_or_default()).unwrap_or_default();
+    let flags = flags::of_container(&pod["spec"]["containers"][0]);
+    if flags.get("etcd-servers").is_some_and(|servers| !servers.contains(','))
+        && let Some(server) = container(host, SERVER).await?
+    {
+        host.ask(Command::change(server.kill())).await?;
+    }
+    Ok(())
 }
 
 /// Returns whether `stop static pods` has put a file into [`STOPPED`].
@@ -261,5 +283,25 @@ mod tests {
         let nowhere = Fixture::default().says(LS, "").says(LS_STOPPED, "").says(PS, "");
         let failure = perform(&ToggleStaticPods::Stop, &nowhere.step(&[pods()])).await.unwrap_err();
         assert_eq!(failure.message, "n1 has no etcd manifest");
+    }
+
+    #[tokio::test]
+    async fn kills_only_an_api_server_that_has_lost_all_of_etcd() {
+        for (etcd, servers, is_killed) in
+            [("", "https://a", true), ("abc\n", "https://a", false), ("", "https://a,https://b", false)]
+        {
+            let manifest =
+                format!("spec:\n  containers:\n  - command: [kube-apiserver, '--etcd-servers={servers}']\n");
+            let fixture = Fixture::default()
+                .file("/etc/kubernetes/kup-stopped/kube-apiserver.yaml", &manifest)
+                .says(PS, etcd)
+                .says(&PS.replace("etcd", SERVER), "server1\n")
+                .says("crictl stop -t 0 server1", "");
+            let both = ("pods", Value::List([SERVER, ETCD].map(|pod| Value::Word(pod.into())).into()));
+
+            ToggleStaticPods::Stop.poll(&fixture.step(&[both]), &Value::None).await.unwrap();
+
+            assert_eq!(fixture.sent().contains("crictl stop"), is_killed, "{etcd} {servers}");
+        }
     }
 }
