@@ -49,6 +49,8 @@ struct Handle {
     at: usize,
     /// The ID of its old container.
     was: Option<String>,
+    /// The containers that ran when the files were renewed. Empty in the handle of an older kup.
+    outdated: Vec<String>,
     /// The remaining polls of the wait for a renewed kubelet.
     polls_for_kubelet: Option<u32>,
 }
@@ -97,7 +99,11 @@ impl Action for CertsRenew {
         let has_new_kubelet = pki.renew_kubelet(cx).await?;
 
         let progress = if restarts(cx) {
-            restart(cx, &host, 0).await?
+            let mut outdated = Vec::new();
+            for component in COMPONENTS {
+                outdated.extend(container(cx, &host, component).await?.map(|container| container.id));
+            }
+            restart(cx, &host, 0, outdated).await?
         } else {
             await_kubelet(cx, &host, if has_new_kubelet { POLLS_FOR_KUBELET } else { 0 }).await?
         };
@@ -106,7 +112,7 @@ impl Action for CertsRenew {
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let Handle { at, was, polls_for_kubelet } = handle::read(handle)?;
+        let Handle { at, was, outdated, polls_for_kubelet } = handle::read(handle)?;
         if let Some(polls) = polls_for_kubelet {
             return await_kubelet(cx, &host, polls).await;
         }
@@ -130,7 +136,7 @@ impl Action for CertsRenew {
                 return Ok(pending(handle, reason, POLL_INTERVAL));
             }
         }
-        restart(cx, &host, at + 1).await
+        restart(cx, &host, at + 1, outdated).await
     }
 }
 
@@ -294,12 +300,18 @@ async fn container(cx: &Context, host: &Host, component: &str) -> Result<Option<
 }
 
 /// Restarts the next component that runs on this node, starting with the index `from`.
-async fn restart(cx: &Context, host: &Host, from: usize) -> Result<Progress> {
+async fn restart(cx: &Context, host: &Host, from: usize, outdated: Vec<String>) -> Result<Progress> {
     for (at, component) in COMPONENTS.into_iter().enumerate().skip(from) {
         // With an external etcd, this node runs no etcd container.
         let Some(container) = container(cx, host, component).await? else { continue };
+        // The scheduler and the controller manager exit when they lose their only API server. They then have the new
+        // certificates, and the kubelet would delay another restart.
+        if !outdated.is_empty() && !outdated.contains(&container.id) {
+            continue;
+        }
         host.ask(Command::change(container.stop(GRACE))).await?;
-        let handle = handle::write(&Handle { at, was: Some(container.id), polls_for_kubelet: None });
+        let handle =
+            handle::write(&Handle { at, was: Some(container.id), outdated, polls_for_kubelet: None });
         return Ok(pending(&handle, format!("{component} is restarting"), POLL_INTERVAL));
     }
     host.change(&["rm", "-f", STARTED_MARK]).await?;
@@ -330,6 +342,11 @@ mod tests {
     }
 
     fn fixture(days: &[i64]) -> Fixture {
+        with_early_restart(days, "")
+    }
+
+    /// The container of the component `early` is replaced right after the renewal.
+    fn with_early_restart(days: &[i64], early: &str) -> Fixture {
         let fixture = Fixture::default().says("kubeadm certs renew all", "Done renewing certificates.\n");
         let fixture = days.iter().fold(fixture, |fixture, days| fixture.says(ASK, &said(*days)));
         let keep =
@@ -341,9 +358,9 @@ mod tests {
                 format!("crictl ps --name ^{component}$ --label io.kubernetes.pod.namespace=kube-system -q");
             let id = format!("{}1", component.replace('-', ""));
             let next = format!("{}2", component.replace('-', ""));
-            fixture
-                .says(&ps, &id)
-                .says(&ps, &id)
+            let old_answers = if component == early { 1 } else { 3 };
+            (0..old_answers)
+                .fold(fixture, |fixture, _| fixture.says(&ps, &id))
                 .says(&ps, &next)
                 .says(&format!("crictl stop -t 30 {id}"), &id)
         })
@@ -373,6 +390,16 @@ mod tests {
             ]
         );
         assert!(sent.contains("rm -f /var/lib/kup/certs-renew\n"));
+    }
+
+    #[tokio::test]
+    async fn a_pod_that_has_restarted_since_the_renewal_keeps_running() {
+        let fixture = with_early_restart(&[20, 20, 365], "kube-controller-manager");
+        perform(&CertsRenew, &step(&fixture)).await.unwrap();
+
+        let sent = fixture.sent();
+        let stopped = Vec::from_iter(sent.lines().filter_map(|line| line.strip_prefix("crictl stop -t 30 ")));
+        assert_eq!(stopped, ["etcd1", "kubeapiserver1", "kubescheduler1"]);
     }
 
     #[tokio::test]
