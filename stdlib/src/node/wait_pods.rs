@@ -19,15 +19,18 @@ use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{is_running, not_ready_anywhere};
 use crate::health::unready_pod;
 use crate::verb::{
-    HealthProblem, Result, count, done, ending_with, is_last_check, needs, number, pending, record,
-    rest_in_parens, steady, texts,
+    HealthProblem, Result, count, done, ending_with, is_last_check, needs, next_poll, number, pending,
+    record, rest_in_parens, steady, texts,
 };
 use crate::workloads::WorkloadWatch;
 use crate::workloads::recovery::owners::judge_owners;
 use crate::workloads::wait::WaitOutcome;
 
-/// How often the pods are polled.
+/// How often the pods are listed.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How often the watch is asked, which needs no list.
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Implements `record pods`.
 pub(crate) struct RecordPods;
@@ -88,7 +91,7 @@ impl Action for WaitPods {
 
     async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress> {
         let owners = owners(cx)?;
-        let missing = missing_pods(cx, &owners).await?;
+        let (missing, again) = missing_pods(cx, &owners).await?;
         let is_awaited = |pod: &Pod| owner(pod).is_some_and(|owner| owners.contains(&owner));
         let missing = match missing {
             None if is_last_check(passes) => stale_pod(cx, is_awaited).await,
@@ -96,24 +99,25 @@ impl Action for WaitPods {
         };
         // When a controller replaces a pod, there is a moment without either, so one check is not enough.
         let ready = ready(owners.len());
-        Ok(steady(passes, missing, &ready, &ready, POLL_INTERVAL))
+        Ok(steady(passes, missing, &ready, &ready, next_poll(cx, again)))
     }
 }
 
-/// Returns what the step waits for. It lists the pods if the watch does not know them.
-async fn missing_pods(cx: &Context, owners: &BTreeSet<PodOwner>) -> Result<HealthProblem> {
+/// Returns what the step waits for, and when to look again. It lists the pods if the watch does not know them.
+async fn missing_pods(cx: &Context, owners: &BTreeSet<PodOwner>) -> Result<(HealthProblem, Duration)> {
     if let Some(watch) = WorkloadWatch::of(cx) {
         match judge_owners(watch, cx, &args::words(cx, "owners")?).await? {
-            Some(WaitOutcome::Waits(reason)) => return Ok(Some(reason)),
-            Some(WaitOutcome::Passes(_)) => return Ok(None),
+            Some(WaitOutcome::Waits(reason)) => return Ok((Some(reason), WATCH_INTERVAL)),
+            Some(WaitOutcome::Passes(_)) => return Ok((None, WATCH_INTERVAL)),
             None => {}
         }
     }
-    Ok(match of_namespaces(&api::client(&cx.ports)?, owners).await {
+    let missing = match of_namespaces(&api::client(&cx.ports)?, owners).await {
         Ok(all) => reason(cx, &all, owners).await,
         // If the API does not answer for a moment, this is not a failure.
         Err(failure) => Some(failure.reason()),
-    })
+    };
+    Ok((missing, POLL_INTERVAL))
 }
 
 fn ready(workloads: usize) -> String {

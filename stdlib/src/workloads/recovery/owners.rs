@@ -62,10 +62,11 @@ pub(crate) async fn judge_owners(
 }
 
 /// Returns whether a workload lacks pods that it had, or has further ones that are not Ready yet. The playbook may have created them.
+/// The pods that other drains have taken do not count, or this wait would last until the last drain of the run.
 fn lacks_pods(state: &WatchState, index: WorkloadId, node: &str, now: Duration) -> bool {
     let mut evidence = WorkloadEvidence { unawaited_on: None, ..watched_evidence(state, index, now) };
     let existing = if evidence.accepted.is_some() { 0 } else { state.pods.workloads[index].living };
-    let needed = evidence.had().saturating_sub(state.taken_by_others(index, node, 0)).max(existing);
+    let needed = evidence.had().max(existing).saturating_sub(state.taken_by_others(index, node, 0));
 
     evidence.before.ready = needed;
     evidence.now.wanted = evidence.now.wanted.max(needed);
