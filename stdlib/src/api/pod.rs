@@ -311,6 +311,12 @@ impl<'a> Status<'a> {
         self.conditions.iter().flatten().find(|condition| condition.kind == kind)
     }
 
+    /// Returns how long a ready pod needed on its node until it last became Ready.
+    pub(crate) fn start_time(&self) -> Option<Duration> {
+        let since = |kind| self.condition(kind)?.since();
+        since("Ready")?.duration_since(since("PodScheduled")?).try_into().ok()
+    }
+
     /// Returns whether a container lacks its image, a Secret or a ConfigMap.
     pub(crate) fn cannot_start(&self) -> bool {
         let lists = [self.init_container_statuses, self.container_statuses];
@@ -347,9 +353,13 @@ pub(crate) struct Condition<'a> {
 impl Condition<'_> {
     /// Returns how long the condition has had its status.
     pub(crate) fn age(&self, wall: Duration) -> Duration {
-        let text = self.last_transition_time.0.map(|time| time.get().trim_matches('"'));
-        let since = text.and_then(|text| text.parse::<Timestamp>().ok());
-        wall.saturating_sub(Duration::from_secs(since.map_or(0, |since| since.as_second().unsigned_abs())))
+        wall.saturating_sub(Duration::from_secs(
+            self.since().map_or(0, |since| since.as_second().unsigned_abs()),
+        ))
+    }
+
+    fn since(&self) -> Option<Timestamp> {
+        self.last_transition_time.0?.get().trim_matches('"').parse().ok()
     }
 }
 

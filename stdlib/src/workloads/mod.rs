@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! rules.rs              the decisions as pure functions, shared with the forecast
+//! urgency.rs            which nodes should start early, also shared
 //! watch/                the pod cache, the model of the nodes' room, each node's state before its drain, and the run's outages
 //! admission/            dry runs of replacement pods
 //! wait/                 the loop that waits, explains and gives up
@@ -48,6 +49,7 @@ pub(crate) mod recovery;
 mod room;
 pub(crate) mod rules;
 pub mod snapshot;
+pub(crate) mod urgency;
 pub(crate) mod wait;
 mod watch;
 

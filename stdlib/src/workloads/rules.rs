@@ -4,6 +4,7 @@
 //! | question | function |
 //! | --- | --- |
 //! | May this node be cordoned now? | [`WorkloadCounts::cordon`] |
+//! | Is another node a better choice? | [`WorkloadCounts::delays_drain`] |
 //! | May this pod be evicted now? | [`WorkloadCounts::eviction`] |
 //! | Does a pod without a place stay? | [`WorkloadCounts::waits_for_room`] |
 //! | Which pods leave first? | [`WorkloadCounts::goes_first`] |
@@ -215,6 +216,12 @@ impl WorkloadCounts {
         self.need.saturating_sub(spare).max(1)
     }
 
+    /// Returns how many of its pods can move at the same time, or `None` if kup knows no limit.
+    pub(crate) fn pods_at_once(&self) -> Option<u32> {
+        let pods = if self.has_budget { self.spare? } else { self.need.saturating_sub(self.floor()) };
+        (self.need > 0).then_some(pods.max(1))
+    }
+
     /// Decides whether the drain of a node can begin. `is_awaited` says whether the run waits for the workload after another drain.
     pub(crate) fn cordon(
         &self,
@@ -241,6 +248,13 @@ impl WorkloadCounts {
         let lacks_only_own = others.reserved == 0 && self.steady + own.gone >= self.need;
         let has_enough = self.steady >= self.floor() + others.reserved + own.steady;
         if lacks_only_own || has_enough { CordonDecision::Proceed } else { CordonDecision::TooFewReady }
+    }
+
+    /// Returns whether its PDB would hold the first eviction from a node that may be cordoned. That node would only wait, and
+    /// keep its place in the batch.
+    pub(crate) fn delays_drain(&self, own: OwnPods, others: OtherDrains) -> bool {
+        let missing = self.need.saturating_sub(self.available) + others.reserved;
+        self.has_budget && own.ready > 0 && self.spare.is_some_and(|spare| missing >= spare.max(1))
     }
 
     /// Returns whether it would have fewer ready pods than the plan has announced, if these pods stayed Pending.

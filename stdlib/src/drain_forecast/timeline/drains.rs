@@ -13,6 +13,7 @@ use crate::node::drain::pods::VmMigration;
 use crate::workloads::rules::{
     CordonDecision, EvictionDecision, MissingPodState, OtherDrains, OwnPods, PodFacts, WorkloadCounts,
 };
+use crate::workloads::urgency::most_urgent_first;
 
 /// What a drain does next.
 enum NextAction {
@@ -33,12 +34,24 @@ enum EvictionAttempt {
 }
 
 impl Timeline {
-    /// Returns the place of the first node for which the fewest workloads would have to wait, if possible one without Jobs.
+    /// Returns the place of the most urgent node for which the fewest workloads would have to wait, if possible one without Jobs.
     pub fn choose(&self, nodes: &[&str]) -> usize {
+        let ids = Vec::from_iter(nodes.iter().map(|name| self.cluster.placement.node(name)));
+        let moving = |node: &Option<NodeId>| {
+            node.iter()
+                .flat_map(|node| self.pods_on(*node))
+                .map(|pod| self.cluster.pods[pod].workload)
+                .collect()
+        };
+        let places = most_urgent_first(&Vec::from_iter(ids.iter().map(moving)), |index| {
+            let workload = &self.cluster.workloads[index];
+            (self.counts(index), Duration::from_millis(workload.start_ms() + workload.settle()))
+        });
+
         let mut best = (usize::MAX, true, 0);
-        for (place, name) in nodes.iter().enumerate() {
-            let node = self.cluster.placement.node(name);
-            let has_job = self.cluster.awaited_pods.contains_key(*name);
+        for place in places {
+            let node = ids[place];
+            let has_job = self.cluster.awaited_pods.contains_key(nodes[place]);
             // The count ends when the node cannot win any more.
             let limit = best.0.saturating_add(usize::from(best.1 && !has_job));
             let obstacles = node.map_or(0, |node| self.obstacles_to_turn(node, true).take(limit).count());
@@ -129,8 +142,8 @@ impl Timeline {
         self.workloads[workload].starting > 0 || self.cluster.workloads[workload].broken > 0
     }
 
-    /// Returns the workloads that cannot spare their pods on a node. With `is_last`, all open lanes drain before it.
-    fn obstacles_to_turn(&self, node: NodeId, is_last: bool) -> impl Iterator<Item = WorkloadIndex> {
+    /// Returns the workloads that cannot spare their pods on a node. For the choice of a lane, all open lanes drain before it.
+    fn obstacles_to_turn(&self, node: NodeId, is_choice: bool) -> impl Iterator<Item = WorkloadIndex> {
         // This runs for each candidate of each turn. Sorting a short list is much faster than filling a map.
         let mut pods: Vec<(WorkloadIndex, PodId)> =
             self.pods_on(node).map(|id| (self.cluster.pods[id].workload, id)).collect();
@@ -152,11 +165,13 @@ impl Timeline {
         // Ask the rules. A task without a drain waits for the recovery of its node.
         let must_wait = move |(workload, own): &(WorkloadIndex, OwnPods)| {
             let state = &self.workloads[*workload];
-            let reserved = state.reserved + if is_last { state.expected } else { 0 };
+            let reserved = state.reserved + if is_choice { state.expected } else { 0 };
             let is_recovering = |node: &NodeId| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
             let others = OtherDrains { reserved: reserved as u32 };
             let is_awaited = || state.taken.keys().any(is_recovering);
-            self.counts(*workload).cordon(*own, others, is_awaited) != CordonDecision::Proceed
+            let counts = self.counts(*workload);
+            (is_choice && counts.delays_drain(*own, others))
+                || counts.cordon(*own, others, is_awaited) != CordonDecision::Proceed
         };
         all.into_iter().filter(must_wait).map(|(workload, _)| workload)
     }
@@ -177,8 +192,8 @@ impl Timeline {
         }
 
         if !drain.is_cordoned {
-            let is_last = false;
-            let obstacle = self.obstacles_to_turn(node, is_last).next();
+            let is_choice = false;
+            let obstacle = self.obstacles_to_turn(node, is_choice).next();
             if let Some(workload) = obstacle {
                 drain.wait = Some(DrainWait::Workloads { since: self.now });
                 self.records[drain.record].awaited = Some(workload);

@@ -12,6 +12,7 @@ use crate::pod_owner::is_known_to_end;
 use crate::workloads::controller::{parts, title};
 use crate::workloads::health::evidence::counts;
 use crate::workloads::rules::{CordonDecision, OtherDrains, OwnPods, WorkloadCounts};
+use crate::workloads::urgency::most_urgent_first;
 use crate::workloads::wait::obstacle::{WaitObstacle, shortage};
 use crate::workloads::watch::pod_cache::{DrainRole, WorkloadId};
 use crate::workloads::watch::state::WatchState;
@@ -58,8 +59,8 @@ pub(crate) fn blocking_workload(state: &mut WatchState, node: &str, now: Duratio
     Some(WaitObstacle { reason: reason.into(), ..obstacle })
 }
 
-/// Returns the place of the first node for which the fewest workloads would have to wait. Among those, it prefers one without
-/// Jobs, which may finish in the meantime.
+/// Returns the place of the most urgent node for which the fewest workloads would have to wait. Among those, it prefers one
+/// without Jobs, which may finish in the meantime.
 pub(crate) fn least_blocked(state: &WatchState, nodes: &[&str], now: Duration) -> usize {
     // The ready pods that each workload has on the nodes whose drain begins soon.
     let mut soon = vec![0; state.pods.workloads.len()];
@@ -69,14 +70,25 @@ pub(crate) fn least_blocked(state: &WatchState, nodes: &[&str], now: Duration) -
         }
     }
 
+    let moving = |node: &&str| {
+        let workloads = state.pods.present_on(node).iter().map(|pod| pod.workload);
+        workloads.filter(|index| state.pods.workloads[*index].role == DrainRole::Moves).collect()
+    };
+    let places = most_urgent_first(&Vec::from_iter(nodes.iter().map(moving)), |index| {
+        let workload = &state.pods.workloads[index];
+        (counts(state, index, now), workload.start.unwrap_or_default() + workload.settle())
+    });
+
     // Many nodes have the same workloads, so each is counted only once.
     let mut counted: FxHashMap<WorkloadId, WorkloadCounts> = FxHashMap::default();
     let mut best = (usize::MAX, true, 0);
-    for (place, node) in nodes.iter().enumerate() {
+    for (rank, node) in places.iter().map(|place| nodes[*place]).enumerate() {
         let mut blocking = 0;
         for (index, own) in state.workloads_on(node, now) {
             let counts = *counted.entry(index).or_insert_with(|| counts(state, index, now));
-            if !can_spare(state, index, node, own, soon[index.place()], counts) {
+            let soon = soon[index.place()];
+            let others = OtherDrains { reserved: soon + state.pods.workloads[index].reserved };
+            if counts.delays_drain(own, others) || !can_spare(state, index, node, own, soon, counts) {
                 blocking += 1;
             }
             // A node with more obstacles than the best one cannot win, and one with as many only against Jobs.
@@ -85,12 +97,12 @@ pub(crate) fn least_blocked(state: &WatchState, nodes: &[&str], now: Duration) -
             }
         }
 
-        best = best.min((blocking, blocking > best.0 || has_job(state, node), place));
+        best = best.min((blocking, blocking > best.0 || has_job(state, node), rank));
         if best.0 == 0 && !best.1 {
             break;
         }
     }
-    best.2
+    places.get(best.2).copied().unwrap_or_default()
 }
 
 fn has_job(state: &WatchState, node: &str) -> bool {
@@ -172,6 +184,21 @@ mod tests {
 
             assert_eq!(reason.is_some(), expected.is_some(), "{pods}: {reason:?}");
             assert!(reason.unwrap_or_default().contains(expected.unwrap_or_default()), "{pods}");
+        }
+    }
+
+    #[test]
+    fn a_node_whose_pdb_is_used_up_is_chosen_last() {
+        for (pods, spare, chosen) in
+            [("a@w1 b@w2 c@w3", 1, 0), ("a@w1 b@w2:starting c@w3", 1, 1), ("a@w1 b@w2:starting c@w3", 2, 0)]
+        {
+            let mut state = state_with(pods);
+            web(&mut state, 3);
+            for workload in state.pods.workloads.values_mut() {
+                (workload.budgets, workload.spare) = (vec!["shop/web".into()], Some(spare));
+            }
+
+            assert_eq!(least_blocked(&state, &["w1", "w4"], NOW), chosen, "{pods} {spare}");
         }
     }
 }

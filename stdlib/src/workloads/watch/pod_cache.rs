@@ -216,6 +216,8 @@ pub(crate) struct CachedWorkload {
     pub(crate) needs_neighbours: bool,
     /// How long its startup probes let a pod start, and the time until it counts. This limit still applies when the pod is Ready.
     pub(crate) start_allowed: Duration,
+    /// How long its fastest pod needed on its node until it was Ready.
+    pub(crate) start: Option<Duration>,
     /// Its controller, and when kup read it.
     pub(crate) controller: Option<(Controller, Duration)>,
     /// Whether it has got more pods than the controller wanted when kup read it.
@@ -580,7 +582,9 @@ impl PodCache {
             has_been_ready: ready_since.is_some() || old.is_some_and(|old| old.has_been_ready),
         };
         if let Some(since) = ready_since.filter(|_| old.is_none_or(|old| !old.has_been_ready)) {
-            self.workloads[workload].gained_at = since.max(self.workloads[workload].gained_at);
+            let workload = &mut self.workloads[workload];
+            workload.gained_at = since.max(workload.gained_at);
+            workload.start = workload.start.into_iter().chain(status.start_time()).min();
         }
 
         // A pod that never becomes Ready is simply missing.
