@@ -87,6 +87,40 @@ fn the_plan_names_the_pdb_that_sets_the_pace() {
     assert!(!said(&strict(4, "1m"), "").contains("the pace"));
 }
 
+#[test]
+fn the_plan_names_the_workload_that_loses_one_pod_at_a_time() {
+    const NOTE: &str = "a workload without a PDB sets the pace, one pod at a time: shop/cache; a PDB with `maxUnavailable: 25%` would save";
+    let said = |kind: &str, replicas: usize, rest: &str| {
+        let cache = format!(
+            "workload = [{{ name = 'cache', namespace = 'shop', kind = '{kind}', replicas = {replicas}, startup = '1m' }}]\n{rest}"
+        );
+        cluster(20, "", &cache).enter(&format!("{PLAN} --set batch=5")).all()
+    };
+    assert!(said("StatefulSet", 40, "").contains(NOTE));
+
+    let budget = "budget = [{ name = 'cache', namespace = 'shop', max_unavailable = '25%' }]";
+    for other in [said("StatefulSet", 40, budget), said("StatefulSet", 3, ""), said("Deployment", 40, "")] {
+        assert!(!other.contains("the pace"), "{other}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gpu_node_does_not_wait_for_the_pods_of_later_drains() {
+    let cluster = "version = 'v1.33.4'\ncontrol_plane = 1\npool = [{ name = 'g', count = 7, gpu = 1 }]\n\
+        workload = [{ name = 'model', namespace = 'shop', replicas = 7, gpu = 1, startup = '7m' }]\n\
+        budget = [{ name = 'model', namespace = 'shop', max_unavailable = 2 }]";
+    let trial = Trial::prepared(cluster, &[("batch", "2")], |_| ()).await;
+    let lowest = trial.lowest("model");
+    let missing = trial.follow(|world| 7 - ready(world, "model"));
+    let began = tokio::time::Instant::now();
+
+    trial.expect(trial.begin().await, Outcome::Done);
+
+    // The canary and three pairs need four rounds of eight minutes.
+    assert!(began.elapsed() < Duration::from_mins(42), "{:?}", began.elapsed());
+    assert_eq!((lowest(), lock(&missing).last()), (5, Some(&0)));
+}
+
 fn with_priority(priority: i32, cpu: &str) -> String {
     format!(
         "version = 'v1.33.4'\ncontrol_plane = 1\nobjects = \'\'\'\n\

@@ -22,8 +22,8 @@ pub struct Forecast {
     pub drains: PlanForecast,
     /// Its times. `None` if it changes nothing.
     pub times: Option<Timetable>,
-    /// The PDBs that set its pace, and the time that relaxing them would save.
-    pub(crate) slow_budgets: Option<String>,
+    /// The PDBs or workloads that set its pace, and the time that a loose PDB would save.
+    pub(crate) bottleneck: Option<String>,
     /// The durations of its steps.
     pub(crate) durations: StepDurations,
 }
@@ -32,7 +32,7 @@ impl Forecast {
     /// Reads the pods, and plays the run through.
     pub(crate) async fn of(planned: &ProbedPlan, durations: StepDurations) -> Forecast {
         let mut forecast =
-            Forecast { drains: drains_of(planned).await, times: None, slow_budgets: None, durations };
+            Forecast { drains: drains_of(planned).await, times: None, bottleneck: None, durations };
         if planned.plan.has_work() {
             forecast.play_through(planned);
         }
@@ -72,7 +72,7 @@ impl Forecast {
             [&usual].into_iter().chain(&others).filter_map(|one| one.seen.as_ref()).collect();
         self.drains.conclude(plan, inventory, &planned.session.playbook_dir, &seen);
 
-        self.slow_budgets = self.slow_budgets(planned, &usual);
+        self.bottleneck = self.bottleneck(planned, &usual);
 
         // Keep the waits for pods, for later estimates that have no timeline.
         self.durations.delays =
@@ -80,21 +80,36 @@ impl Forecast {
         self.times = Some(Timetable::new(planned, self, &usual, &others));
     }
 
-    fn slow_budgets(&self, planned: &ProbedPlan, usual: &Estimate) -> Option<String> {
+    fn bottleneck(&self, planned: &ProbedPlan, usual: &Estimate) -> Option<String> {
         const WORTH_SAYING: u64 = 10 * 60_000;
 
-        let (names, timeline) = self.drains.with_relaxed_budgets(usual.work.max(2 * WORTH_SAYING) / 2)?;
-        let relaxed = self.durations.estimate(
-            &planned.plan,
-            &planned.session.inventory,
-            Some(timeline),
-            Pace::Usual,
-            None,
-        )?;
-        let saved =
-            usual.end.checked_sub(relaxed.end).filter(|saved| *saved >= WORTH_SAYING.max(usual.work / 10))?;
-        let (subject, names) = (if names.len() == 1 { "a PDB sets" } else { "PDBs set" }, first_of(&names));
-        Some(format!("{subject} the pace: {names}; `maxUnavailable: 25%` would save {}", about(saved)))
+        let time = usual.work.max(2 * WORTH_SAYING) / 2;
+        let saved_by = |timeline| {
+            let inventory = &planned.session.inventory;
+            let relaxed =
+                self.durations.estimate(&planned.plan, inventory, Some(timeline), Pace::Usual, None)?;
+            let saved = usual.end.checked_sub(relaxed.end)?;
+            (saved >= WORTH_SAYING.max(usual.work / 10)).then(|| about(saved))
+        };
+
+        if let Some((names, timeline)) = self.drains.with_relaxed_budgets(time)
+            && let Some(saved) = saved_by(timeline)
+        {
+            let subject = if names.len() == 1 { "a PDB sets" } else { "PDBs set" };
+            return Some(format!(
+                "{subject} the pace: {}; `maxUnavailable: 25%` would save {saved}",
+                first_of(&names)
+            ));
+        }
+        let (names, timeline) = self.drains.with_added_budgets(time)?;
+        let (subject, saved) = (
+            if names.len() == 1 { "a workload without a PDB sets" } else { "workloads without a PDB set" },
+            saved_by(timeline)?,
+        );
+        Some(format!(
+            "{subject} the pace, one pod at a time: {}; a PDB with `maxUnavailable: 25%` would save {saved}",
+            first_of(&names)
+        ))
     }
 }
 

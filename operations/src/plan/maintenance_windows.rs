@@ -127,8 +127,8 @@ pub(super) fn overrun(program: &Program, review: &PlanReview) -> Option<WindowOv
         "the run fits if you start it after that time".to_string()
     } else if let Some(batch) = review.batch_that_fits(program, now) {
         format!("the run fits with `--set batch={batch}`")
-    } else if let Some(budgets) = &review.forecast.slow_budgets {
-        format!("the run needs a longer window, and {budgets}")
+    } else if let Some(bottleneck) = &review.forecast.bottleneck {
+        format!("the run needs a longer window, and {bottleneck}")
     } else {
         "the run needs a longer window".to_string()
     };

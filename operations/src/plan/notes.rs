@@ -50,7 +50,7 @@ pub(super) fn all(request: &RunRequest, review: &PlanReview) -> Vec<PlanIssue> {
 fn general(request: &RunRequest, review: &PlanReview) -> Vec<String> {
     let plan = &review.plan;
     let mut all = maintenance_windows::notes(review, request.environment.is_real());
-    all.extend(review.forecast.slow_budgets.clone());
+    all.extend(review.forecast.bottleneck.clone());
     all.extend(unpatched::note(plan, &review.session.inventory));
     for AcceptedFinding { finding, .. } in
         plan.accepted.iter().filter(|accepted| !accepted.found && !request.file_accepts(accepted))

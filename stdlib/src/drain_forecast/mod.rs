@@ -57,6 +57,8 @@ use serde_json::Value as Json;
 use self::cluster::ForecastObjects;
 use self::data_loss::PlannedLosses;
 use self::ids::{DrainId, WorkloadIndex, index};
+use self::pdb::BudgetState;
+use self::workload::ForecastWorkload;
 use crate::api;
 use crate::args::{DrainArgs, EvictionPermission};
 use crate::node::drain::pods::{DrainedPod, WholePod};
@@ -201,24 +203,46 @@ impl PlanForecast {
 
     /// Returns the PDBs whose pods alone need at least half of a time to move, and a timeline in which they are relaxed.
     pub fn with_relaxed_budgets(&self, time: u64) -> Option<(Vec<String>, Timeline)> {
-        let mut cluster =
-            ForecastCluster::clone(self.cluster.as_ref().filter(|_| self.replacement.is_none())?);
-        let mut names = Vec::new();
-        for budget in cluster.budgets.iter_mut().filter(|budget| budget.spare() > 0 && !budget.is_listed()) {
-            let workloads = budget
-                .workloads
-                .iter()
-                .map(|workload| &cluster.workloads[*workload])
-                .filter(|workload| workload.moves);
+        let cluster = self.cluster.as_ref().filter(|_| self.replacement.is_none())?;
+        let is_slow = |budget: &BudgetState| {
+            let workloads = budget.workloads.iter().map(|workload| &cluster.workloads[*workload]);
             let moves: u64 = workloads
+                .filter(|workload| workload.moves)
                 .map(|workload| workload.pods as u64 * Pace::Usual.of_start(workload.start_ms()))
                 .sum();
-            if 2 * moves / u64::from(budget.spare()) >= time {
-                names.push(budget.to_string());
-                budget.relax();
-            }
+            budget.spare() > 0 && !budget.is_listed() && 2 * moves / u64::from(budget.spare()) >= time
+        };
+        let names =
+            Vec::from_iter(cluster.budgets.iter().filter(|budget| is_slow(budget)).map(ToString::to_string));
+        if names.is_empty() {
+            return None;
         }
-        (!names.is_empty()).then(|| (names, Timeline::new(cluster, Pace::Usual)))
+
+        let mut relaxed = ForecastCluster::clone(cluster);
+        relaxed.budgets.iter_mut().filter(|budget| is_slow(budget)).for_each(BudgetState::relax);
+        Some((names, Timeline::new(relaxed, Pace::Usual)))
+    }
+
+    /// Does the same for the workloads without a PDB of which kup evicts one pod at a time.
+    pub fn with_added_budgets(&self, time: u64) -> Option<(Vec<String>, Timeline)> {
+        let cluster = self.cluster.as_ref().filter(|_| self.replacement.is_none())?;
+        let is_slow = |workload: &ForecastWorkload| {
+            let one_move = Pace::Usual.of_start(workload.start_ms()) + workload.settle();
+            let is_serial = workload.is_stateful && workload.is_awaited && !workload.has_budget;
+            workload.moves && is_serial && 2 * workload.pods as u64 * one_move >= time
+        };
+        let slow = Vec::from_iter(cluster.all_workloads().filter(|(_, workload)| is_slow(workload)));
+        if slow.is_empty() {
+            return None;
+        }
+
+        // A Deployment loses a quarter of its pods at a time, like a workload with such a PDB.
+        let mut relaxed = ForecastCluster::clone(cluster);
+        for (index, _) in &slow {
+            relaxed.workloads[*index].is_stateful = false;
+        }
+        let names = slow.iter().map(|(_, workload)| workload.name.clone()).collect();
+        Some((names, Timeline::new(relaxed, Pace::Usual)))
     }
 
     /// Adds the drains, the workloads and the dangers. `all` has a timeline for each pace, the usual one first.
