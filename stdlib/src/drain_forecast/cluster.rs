@@ -283,16 +283,18 @@ impl ForecastCluster {
     ) -> (Labels, Vec<BudgetId>) {
         let none = BTreeMap::new();
         let labels = metadata.labels.as_ref().unwrap_or(&none);
-        let last = &mut self.workloads[workload].selected;
-        last.take_if(|(known, _)| **known != *labels);
+        if let Some(last) = self.workloads[workload].selected.as_ref().filter(|(known, _)| **known == *labels)
+        {
+            return last.clone();
+        }
+        let selected = (Arc::new(labels.clone()), self.selecting(namespace, labels));
+        self.workloads[workload].selected.insert(selected).clone()
+    }
 
-        let select = || {
-            let candidates = self.budget_index.candidates(namespace, Some(labels));
-            let mut budgets: Vec<BudgetId> = candidates.into_iter().map(BudgetId).collect();
-            budgets.retain(|budget| self.budgets[*budget].selects(labels));
-            (Arc::new(labels.clone()), budgets)
-        };
-        last.get_or_insert_with(select).clone()
+    /// Returns the budgets that select a pod.
+    pub(super) fn selecting(&self, namespace: &str, labels: &BTreeMap<String, String>) -> Vec<BudgetId> {
+        let candidates = self.budget_index.candidates(namespace, Some(labels)).into_iter().map(BudgetId);
+        candidates.filter(|budget| self.budgets[*budget].selects(labels)).collect()
     }
 
     /// Marks the workloads whose pods one of these Services selects.

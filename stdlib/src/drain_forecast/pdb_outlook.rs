@@ -11,10 +11,11 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 use runtime::port::Ports;
+use serde_json::value::RawValue;
 
 use super::cluster::{ForecastCluster, ForecastObjects, PodState};
 use super::ids::{BudgetId, NodeId};
-use crate::api;
+use crate::api::{self, PodObject};
 use crate::node::drain::pods::WholePod;
 use crate::verb::{Result, count};
 use crate::workloads::rules::PdbVerdict;
@@ -81,17 +82,36 @@ pub(crate) async fn read_budgets<'b>(
 }
 
 async fn add_namespace(kube: &kube::Client, namespace: &str, cluster: &Mutex<ForecastCluster>) -> Result<()> {
-    let add = |WholePod(pod, drained): WholePod| {
-        // Without the list of DaemonSets, the model would take their pods for orphans.
-        if !api::is_owned_by(&pod, "DaemonSet") {
-            cluster.lock().unwrap_or_else(PoisonError::into_inner).add(&pod, &drained);
+    let what = format!("list the pods of {namespace}");
+    let mut added = Ok(());
+    let add = |text: Box<RawValue>| {
+        if added.is_ok() {
+            added = cluster.lock().unwrap_or_else(PoisonError::into_inner).add_if_selected(text.get());
         }
     };
-    let pods = Api::<Pod>::namespaced(kube.clone(), namespace);
-    api::pages(&format!("list the pods of {namespace}"), &pods, ListParams::default(), add).await
+    api::pages(&what, &Api::<Pod>::namespaced(kube.clone(), namespace), ListParams::default(), add).await?;
+    added.map_err(|error| api::unreadable(&what, error))
 }
 
 impl ForecastCluster {
+    /// Adds a pod, unless it cannot matter to a PDB. It is slow to parse all fields, and most pods have no PDB.
+    fn add_if_selected(&mut self, text: &str) -> serde_json::Result<()> {
+        let PodObject { metadata, .. } = serde_json::from_str(text)?;
+        let owner = metadata.owner_references.iter().flatten().find(|owner| api::is_controller(owner));
+        let matters = match owner.map(|owner| owner.kind.as_str()) {
+            // Without the list of DaemonSets, the model would take their pods for orphans.
+            Some("DaemonSet") => false,
+            // Other controllers can label their pods differently, as for the primary of a database.
+            Some("ReplicaSet") => !self.selecting(&metadata.namespace, &metadata.labels.parse()?).is_empty(),
+            _ => true,
+        };
+        if matters {
+            let WholePod(pod, drained) = serde_json::from_str(text)?;
+            self.add(&pod, &drained);
+        }
+        Ok(())
+    }
+
     /// Returns the outlook of a budget. `pods` are those of its pods that a drain can evict.
     fn outlook<'b>(
         &self,
