@@ -1,10 +1,12 @@
-//! Parses the `objects` of a shape.
+//! Parses the `objects` of a shape, and counts the pods that a shape asks for.
+
+use std::collections::HashMap;
 
 use runtime::yaml::{self, YamlDialect};
 use serde_json::Value;
 
 use super::validation::invalid;
-use super::{Shape, ShapeError};
+use super::{Pool, Shape, ShapeError, WorkloadKind};
 use crate::object;
 
 /// Returns the objects, also those in a `List` as kubectl prints it.
@@ -43,4 +45,78 @@ pub(crate) fn parse(shape: &Shape) -> Result<Vec<Value>, ShapeError> {
         }
     }
     Ok(objects)
+}
+
+impl Shape {
+    /// Returns how many pods the workloads and the objects of a valid shape ask for.
+    pub fn pod_count(&self) -> usize {
+        let nodes_in = |is_used: &dyn Fn(&Pool) -> bool| {
+            self.pools.iter().filter(|pool| is_used(pool)).map(|pool| pool.count).sum()
+        };
+
+        // By kind, namespace and name, because an object can patch a workload.
+        let mut pods: HashMap<[&str; 3], usize> = HashMap::new();
+        for workload in self.workloads.iter().flatten() {
+            let (kind, count) = match workload.kind {
+                WorkloadKind::Deployment => ("Deployment", workload.replicas),
+                WorkloadKind::StatefulSet => ("StatefulSet", workload.replicas),
+                WorkloadKind::Pod => ("Pod", 1),
+                WorkloadKind::DaemonSet => (
+                    "DaemonSet",
+                    nodes_in(&|pool| workload.pools.is_empty() || workload.pools.contains(&pool.name)),
+                ),
+            };
+            pods.insert([kind, &workload.namespace, &workload.name], count);
+        }
+
+        let objects = parse(self).unwrap_or_default();
+        for one in objects.iter().filter(|one| object::controller(one).is_none()) {
+            let namespace = Some(object::namespace(one)).filter(|name| !name.is_empty()).unwrap_or("default");
+            let key = [object::text(one, "kind"), namespace, object::name(one)];
+            let count = match key[0] {
+                "Deployment" | "ReplicaSet" | "StatefulSet" => match one["spec"]["replicas"].as_u64() {
+                    Some(replicas) => usize::try_from(replicas).unwrap_or(usize::MAX),
+                    None => pods.get(&key).copied().unwrap_or(1),
+                },
+                "DaemonSet" => {
+                    pods.get(&key).copied().unwrap_or_else(|| nodes_in(&|pool| may_select(one, pool)))
+                }
+                "Pod" => 1,
+                _ => continue,
+            };
+            pods.insert(key, count);
+        }
+        pods.into_values().fold(0, usize::saturating_add)
+    }
+}
+
+/// Returns whether the `nodeSelector` of a DaemonSet may match a pool. A pool does not list the labels that the kubelet sets.
+fn may_select(daemon_set: &Value, pool: &Pool) -> bool {
+    object::fields(&daemon_set["spec"]["template"]["spec"]["nodeSelector"]).all(|(key, value)| {
+        key.starts_with("kubernetes.io/") || pool.labels.get(key).is_some_and(|own| value == own)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_adds_pods_unless_it_patches_a_workload() {
+        for (kind, name, spec, pods) in [
+            ("Deployment", "web", "replicas: 2", 2),
+            ("Deployment", "web", "paused: true", 5),
+            ("Deployment", "other", "paused: true", 6),
+            ("StatefulSet", "web", "replicas: 2", 7),
+            ("DaemonSet", "logs", "template: { spec: { nodeSelector: { kubernetes.io/os: linux } } }", 15),
+            ("DaemonSet", "driver", "template: { spec: { nodeSelector: { gpu: a100 } } }", 5),
+        ] {
+            let text = format!(
+                "version = 'v1.33.4'\ncontrol_plane = 1\n\
+                 objects = '{{ apiVersion: apps/v1, kind: {kind}, metadata: {{ name: {name} }}, spec: {{ {spec} }} }}'\n\
+                 pool = [{{ name = 'w', count = 10 }}]\nworkload = [{{ name = 'web', replicas = 5 }}]"
+            );
+            assert_eq!(Shape::from_toml(&text).unwrap().pod_count(), pods, "{kind} {name} {spec}");
+        }
+    }
 }

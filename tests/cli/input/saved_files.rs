@@ -232,6 +232,11 @@ fn a_commit_that_looks_like_a_huge_number_is_a_text() {
 fn a_shape_that_is_too_large_is_refused_at_once() {
     let names: Vec<String> = (0..100_000).map(|i| format!("h{i}")).collect();
     let cluster = |more: &str| format!("version = \"v1.33.4\"\ncontrol_plane = {more}\n");
+    let object = |kind: &str, spec: &str| {
+        format!(
+            "objects = '{{ apiVersion: apps/v1, kind: {kind}, metadata: {{ name: a }}, spec: {{ {spec} }} }}'"
+        )
+    };
     for (shape, message) in [
         (cluster("9223372036854775807\nunlabelled = [\"cp2\"]"), "nodes (9223372036854775807)"),
         (
@@ -241,6 +246,12 @@ fn a_shape_that_is_too_large_is_refused_at_once() {
         (cluster("1\netcd = { hosts = 4000 }"), "etcd hosts (4000)"),
         (cluster("4000"), "control plane nodes (4000)"),
         (cluster("1\n[[workload]]\nname = \"a\"\nreplicas = 100000"), "pods (100000)"),
+        (cluster(&format!("1\n{}", object("Deployment", "replicas: 5000000"))), "pods (5000000)"),
+        (
+            cluster(&format!("1\n{}\n[[workload]]\nname = 'a'", object("Deployment", "replicas: 9000"))),
+            "pods (9000)",
+        ),
+        (cluster(&format!("1\n{}", object("StatefulSet", "replicas: 9000"))), "pods (9000)"),
         (format!("hosts = {names:?}"), "nodes (100000)"),
     ] {
         let kup = Kup::new().with("s.toml", shape);

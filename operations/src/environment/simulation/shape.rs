@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use sim::{Fault, Pool, Shape, WorkloadKind};
+use sim::{Fault, Pool, Shape};
 
 use crate::files::loader;
 use crate::options::sim::{DEFAULT_NODES, EXAMPLE_ETCD, EXAMPLE_VERSION, is_shape_file};
@@ -56,13 +56,7 @@ fn exceeded_limit(shape: &Shape) -> Option<(usize, &'static str, String)> {
             return Some((count, what, format!("kup simulates at most {MAX_MEMBERS}")));
         }
     }
-    let pods = sum(&mut shape.workloads.iter().flatten().map(|workload| match workload.kind {
-        WorkloadKind::DaemonSet => {
-            let is_used = |pool: &&Pool| workload.pools.is_empty() || workload.pools.contains(&pool.name);
-            shape.pools.iter().filter(is_used).map(|pool| pool.count).sum()
-        }
-        WorkloadKind::Deployment | WorkloadKind::StatefulSet | WorkloadKind::Pod => workload.replicas,
-    }));
+    let pods = shape.pod_count();
     let room = |pool: &Pool| pool.count.saturating_mul(pool.pods.map_or(PODS_PER_NODE, |pods| pods as usize));
     let most =
         sum(&mut shape.pools.iter().map(room).chain([shape.control_plane * PODS_PER_NODE, MAX_PENDING]))
