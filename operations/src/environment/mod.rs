@@ -88,6 +88,15 @@ impl Environment {
         Ok(Environment::Real { passwords: passwords.collect(), api, hosts })
     }
 
+    /// Does the same for questions about the nodes only. A simulated cluster starts anew for each of them.
+    pub fn of_nodes(cx: &Context, args: &RunOptions) -> Result<Environment> {
+        let mut environment = Environment::new(cx, args)?;
+        if let Environment::Simulated(simulation) = &mut environment {
+            simulation.remove_applications();
+        }
+        Ok(environment)
+    }
+
     /// Returns the environment of a saved run.
     pub(crate) fn of(saved: &RunRecord) -> Result<Environment> {
         if saved.is_simulated() {

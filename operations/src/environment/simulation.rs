@@ -147,6 +147,13 @@ impl Simulation {
         }
     }
 
+    /// Leaves the applications out of a new cluster. Earlier runs and faults may depend on them.
+    pub(super) fn remove_applications(&mut self) {
+        if self.history.get().is_none() && self.faults.is_empty() {
+            self.shape.remove_applications();
+        }
+    }
+
     /// Starts the cluster. This must be called inside the runtime of a simulation.
     pub fn start(&self) -> Cluster {
         let cluster = self.cluster(self.seed, self.faults.clone());

@@ -51,7 +51,7 @@ impl KnownCluster {
     pub fn read(cx: &Context, args: &RunOptions) -> Result<KnownCluster> {
         let global = GlobalOptions { ask_sudo_password: false, sudo_password: None, ..cx.global.clone() };
         let cx = cx.with_options(global);
-        let environment = Environment::new(&cx, &RunOptions { hosts: None, ..args.clone() })?;
+        let environment = Environment::of_nodes(&cx, &RunOptions { hosts: None, ..args.clone() })?;
         let (inventory, name) = environment.block_on(async {
             let (ports, name) = environment.connect_named(&cx).await?;
             let kube = ports.kube.ok_or_else(|| {

@@ -64,7 +64,7 @@ impl KnownCluster {
         } else {
             cx.clone()
         };
-        let environment = Environment::new(cx, args)?;
+        let environment = Environment::of_nodes(cx, args)?;
 
         let not_asked = CommonPatches::Unknown("kup could not ask the nodes".to_string());
         self.offered = minors.iter().map(|minor| (*minor, not_asked.clone())).collect();

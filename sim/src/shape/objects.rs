@@ -48,6 +48,15 @@ pub(crate) fn parse(shape: &Shape) -> Result<Vec<Value>, ShapeError> {
 }
 
 impl Shape {
+    /// Removes the workloads that no object refers to, and all PDBs. A large cluster then starts much faster.
+    pub fn remove_applications(&mut self) {
+        if let Some(workloads) = &mut self.workloads {
+            workloads.retain(|one| one.namespace == "kube-system" || self.objects.contains(&one.name));
+            workloads.iter_mut().for_each(|one| one.needs = None);
+            self.budgets.clear();
+        }
+    }
+
     /// Returns how many pods the workloads and the objects of a valid shape ask for.
     pub fn pod_count(&self) -> usize {
         let nodes_in = |is_used: &dyn Fn(&Pool) -> bool| {
