@@ -20,7 +20,17 @@ const CRATES: [&str; 8] =
     ["dsl", "engine", "runtime", "sim", "stdlib", "stdlib/providers", "operations", "src"];
 
 /// The only dependencies of the scheduler and the plan. None of them needs an async runtime, a network or a clock.
-const ENGINE: [&str; 7] = ["dsl", "indexmap", "minijinja", "minijinja-contrib", "petgraph", "ring", "serde"];
+const ENGINE: [&str; 9] = [
+    "dsl",
+    "fixedbitset",
+    "indexmap",
+    "minijinja",
+    "minijinja-contrib",
+    "petgraph",
+    "ring",
+    "rustc-hash",
+    "serde",
+];
 
 /// A file or folder, and the names that its code must not use. A path that ends in `/` is a folder.
 const FORBIDDEN: &[(&str, &[&str])] = &[
