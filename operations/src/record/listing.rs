@@ -1,6 +1,8 @@
 //! What commands need to know about the many runs that they do not act on. A replay of each journal would be slow, so a run
 //! caches these facts in a file. Any change to its plan, its journal or kup's version makes that file outdated.
 
+use std::io;
+
 use dsl::value::Version;
 use engine::event::Outcome;
 use engine::excluded_nodes::NodeExceptions;
@@ -50,20 +52,24 @@ impl RunListing {
     /// Reads the cached facts of a run, or renews them.
     pub(crate) fn read(cx: &Context, folder: &RunDir) -> Result<RunListing> {
         // This comes before the journal is read, so that a concurrent write makes the result outdated.
-        let source = folder
-            .revision()
-            .map(|files| format!("{} {} {files}", env!("CARGO_PKG_VERSION"), folder.run()))
-            .ok();
+        let source = source_of(folder);
         if let Ok(cached) = folder.read_json::<RunListing>(FILE)
-            && source.as_ref() == Some(&cached.source)
+            && source.as_ref().is_ok_and(|source| *source == cached.source)
         {
             return Ok(cached);
         }
+        Ok(RunListing::cache(&RunRecord::load(cx, folder.clone())?, source.unwrap_or_default()))
+    }
 
-        let saved = RunRecord::load(cx, folder.clone())?;
-        let listing = RunListing { source: source.unwrap_or_default(), ..RunListing::of(&saved) };
-        folder.write_json(FILE, &listing).or_log();
-        Ok(listing)
+    /// Caches the facts of a run whose journal this process has locked, and whose record has all events.
+    pub(crate) fn save(saved: &RunRecord) {
+        RunListing::cache(saved, source_of(&saved.folder).unwrap_or_default());
+    }
+
+    fn cache(saved: &RunRecord, source: String) -> RunListing {
+        let listing = RunListing { source, ..RunListing::of(saved) };
+        saved.folder.write_json(FILE, &listing).or_log();
+        listing
     }
 
     fn of(saved: &RunRecord) -> RunListing {
@@ -89,6 +95,10 @@ impl RunListing {
     pub(crate) fn is_over(&self) -> bool {
         matches!(self.outcome, Some(Outcome::Done | Outcome::Compensated))
     }
+}
+
+fn source_of(folder: &RunDir) -> io::Result<String> {
+    Ok(format!("{} {} {}", env!("CARGO_PKG_VERSION"), folder.run(), folder.revision()?))
 }
 
 /// A run in `kup runs`.

@@ -104,6 +104,9 @@ impl Execution<'_> {
         readers.attendance.stopped(exit);
         self.leave_note(&self.session.ports, &lock, ChangingRun::so_far).await;
         lock.release().await;
+        if outcome.is_ok() {
+            RunListing::save(&self.saved);
+        }
         if let Some(why) = readers.command_log.problem().or_else(logs::debug::problem) {
             self.cx.report(Notice::LogsIncomplete { why: &why });
         }
@@ -161,10 +164,6 @@ impl Execution<'_> {
         readers.followers.finish().await;
         if let Some(control) = control {
             control.close().await;
-        }
-        // The first `kup runs` is then as fast as the next.
-        if let Err(error) = RunListing::read(self.cx, &self.saved.folder) {
-            tracing::debug!(?error, "the run's listing was not cached");
         }
         ended
     }
