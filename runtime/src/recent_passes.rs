@@ -6,6 +6,8 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use crate::session::Session;
+
 /// How long a pass counts.
 const MAX_AGE: Duration = Duration::from_secs(2 * 60);
 
@@ -13,17 +15,20 @@ const MAX_AGE: Duration = Duration::from_secs(2 * 60);
 #[derive(Default)]
 pub struct RecentPasses(Mutex<HashMap<String, (Duration, String)>>);
 
-impl RecentPasses {
-    /// Returns the note of a question that has just passed. `now` is the time since the Unix epoch, which also passes while a
-    /// laptop sleeps.
-    pub fn get(&self, question: &str, now: Duration) -> Option<String> {
-        let passes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (at, note) = passes.get(question)?;
-        (now.abs_diff(*at) < MAX_AGE).then(|| note.clone())
+impl Session {
+    /// Returns the note of a question that has just passed in the plan of this run. Each plan asks for itself.
+    pub fn recent_pass(&self, question: &str) -> Option<String> {
+        let passes = self.ports.recent_passes.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (at, note) = passes.get(question).filter(|_| !self.is_plan())?;
+        // Unlike the monotonic clock, this one also runs while a laptop sleeps.
+        (self.ports.clock.wall().abs_diff(*at) < MAX_AGE).then(|| note.clone())
     }
 
-    /// Records that a question has passed. The note can be empty.
-    pub fn add(&self, question: String, now: Duration, note: String) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(question, (now, note));
+    /// Records that a question has passed, if this is a plan. The note can be empty.
+    pub fn remember_pass(&self, question: String, note: String) {
+        if self.is_plan() {
+            let mut passes = self.ports.recent_passes.0.lock().unwrap_or_else(PoisonError::into_inner);
+            passes.insert(question, (self.ports.clock.wall(), note));
+        }
     }
 }

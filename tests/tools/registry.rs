@@ -210,6 +210,8 @@ async fn upgrade(registry: &Registry, cluster: &Cluster) -> (Option<Outcome>, Ve
     let store = RunStore::new(root.path());
     let mut run = SimulatedRun::on(cluster.clone(), &JOB, &shipped(JOB.playbook, "")).await;
     run.ports = registry.connect(&run.ports);
+    // Only the answers of a plan that has just been made count for its run.
+    tokio::time::sleep(std::time::Duration::from_mins(2)).await;
     (run.begin(&store, None).await, run.changed(&store))
 }
 

@@ -4,7 +4,8 @@
 use dsl::value::Version;
 use runtime::download::Download;
 use runtime::failed_read::if_available;
-use runtime::port::{Command, Ports};
+use runtime::port::Command;
+use runtime::session::Session;
 use serde_json::Value as Json;
 
 use crate::host::{Host, try_together};
@@ -124,7 +125,7 @@ pub(crate) struct RegistryAnswers {
 
 /// Asks for the images that kubeadm pulls for some versions, unless the plan has just found none missing.
 pub(crate) async fn ask_for_upgrade(
-    ports: &Ports,
+    session: &Session,
     host: &Host,
     cluster: &Json,
     versions: &[Version],
@@ -139,12 +140,12 @@ pub(crate) async fn ask_for_upgrade(
     }
 
     let question = format!("{} can pull {all:?}", host.name);
-    if let Some(note) = ports.recent_passes.get(&question, ports.clock.wall()) {
+    if let Some(note) = session.recent_pass(&question) {
         return Ok(RegistryAnswers { missing: Vec::new(), note: Some(note).filter(|note| !note.is_empty()) });
     }
     let answers = ask_all(host, &all).await?;
     if answers.missing.is_empty() {
-        ports.recent_passes.add(question, ports.clock.wall(), answers.note.clone().unwrap_or_default());
+        session.remember_pass(question, answers.note.clone().unwrap_or_default());
     }
     Ok(answers)
 }

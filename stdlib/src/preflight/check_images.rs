@@ -59,7 +59,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         && let Ok(to) = args::version(cx, "to")
     {
         let versions = release::stops(&cx.inventory.stops, cx.inventory.version.as_ref().unwrap_or(&to), &to);
-        let answer = registry::ask_for_upgrade(&cx.ports, &Host::named(cx, node), &kept, &versions).await?;
+        let answer = registry::ask_for_upgrade(cx, &Host::named(cx, node), &kept, &versions).await?;
         findings.notes.extend(answer.note);
         findings.against.extend(answer.missing.into_iter().map(|image| match image.ends_with("/coredns") {
             true => format!("image {image} not found: mirrors of {DEFAULT} have it one level deeper; set dns.imageRepository to that path"),
@@ -251,17 +251,20 @@ mod tests {
             let fixture = Fixture::default().says(&format!("{CURL}/kube-proxy/manifests/v1.34.2"), status);
             let cx = fixture.step(&[]);
             let (host, cluster) = (Host::of(&cx).unwrap(), json!({ "imageRepository": "m.example/k" }));
+            let plan = cx.for_probes();
             let versions = ["v1.34.2".parse().unwrap()];
             let ask =
-                async || registry::ask_for_upgrade(&cx.ports, &host, &cluster, &versions).await.unwrap();
+                async |session| registry::ask_for_upgrade(session, &host, &cluster, &versions).await.unwrap();
 
-            let first = ask().await;
+            let first = ask(&plan).await;
             assert!(fixture.sent().contains("kube-proxy"));
             cx.ports.clock.sleep(Duration::from_mins(minutes)).await;
-            let second = ask().await;
+            let second = ask(&cx.session).await;
 
             assert_eq!(fixture.sent().contains("kube-proxy"), asks_again, "{status} after {minutes}m");
             assert_eq!((first.missing, first.note), (second.missing, second.note));
+            ask(&plan).await;
+            assert!(fixture.sent().contains("kube-proxy"), "another plan asks again");
         }
     }
 }

@@ -9,7 +9,6 @@ use engine::inventory::{Inventory, Node, PackageManager};
 use engine::problem::{Advice, Failure, FailureClass, Finding, Note, Remedy};
 use runtime::action::Context;
 use runtime::failed_read::if_available;
-use runtime::port::Ports;
 
 use crate::args;
 use crate::checks::Findings;
@@ -199,10 +198,9 @@ async fn lacking(
     version: &Version,
     base: Option<&str>,
 ) -> Result<Option<String>> {
-    let Ports { recent_passes, clock, .. } = &cx.ports;
     let address = repository.and_then(RepositoryFile::address);
     let question = format!("{} can install {version} from {base:?} {address:?}", packages.host.name);
-    if recent_passes.get(&question, clock.wall()).is_some() {
+    if cx.recent_pass(&question).is_some() {
         return Ok(None);
     }
 
@@ -210,7 +208,7 @@ async fn lacking(
         InstallablePackages::read(packages, repository, version.minor(), base, Some(version)).await?;
     let lacking = offered.lacks(version);
     if lacking.is_none() {
-        recent_passes.add(question, clock.wall(), String::new());
+        cx.remember_pass(question, String::new());
     }
     Ok(lacking)
 }
@@ -583,7 +581,8 @@ mod tests {
                 &[("version", Value::Version(version.parse().unwrap()))],
             );
 
-            let first = super::check(&cx).await;
+            let plan = Context { session: cx.for_probes().into(), ..cx.clone() };
+            let first = super::check(&plan).await;
             assert!(fixture.sent().contains(HELPER));
             assert_eq!(super::check(&cx).await, first);
 
