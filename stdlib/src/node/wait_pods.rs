@@ -93,10 +93,14 @@ impl Action for WaitPods {
         let owners = owners(cx)?;
         let (missing, again) = missing_pods(cx, &owners).await?;
         let is_awaited = |pod: &Pod| owner(pod).is_some_and(|owner| owners.contains(&owner));
-        let missing = match missing {
-            None if is_last_check(passes) => stale_pod(cx, is_awaited).await,
-            missing => missing,
-        };
+        // The next poll repeats this search, so the step does not look healthy in between.
+        if missing.is_none()
+            && is_last_check(passes)
+            && let Some(stale) = stale_pod(cx, is_awaited).await
+        {
+            return Ok(pending(passes, stale, next_poll(cx, again)));
+        }
+
         // When a controller replaces a pod, there is a moment without either, so one check is not enough.
         let ready = ready(owners.len());
         Ok(steady(passes, missing, &ready, &ready, next_poll(cx, again)))

@@ -109,8 +109,7 @@ fn no_node_is_drained_while_another_one_without_power_looks_ready() {
 fn a_wait_for_a_workload_does_not_believe_the_pods_of_a_node_without_power() {
     let waits = [
         ("soak 16s", "wait rollout daemonset \"kube-proxy\" namespace=\"kube-system\" { timeout 30s }"),
-        // Its first look only starts the watch.
-        ("soak 6s", "wait pods [\"kube-system/DaemonSet/kube-proxy\"] { timeout 42s }"),
+        ("soak 6s", "wait pods [\"kube-system/DaemonSet/kube-proxy\"] { timeout 30s }"),
     ];
     for (soak, wait) in waits {
         let ran = run(STACKED, "F68@w2", "w1", &["run command \"true\" on=local", soak, wait]);
