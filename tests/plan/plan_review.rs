@@ -20,7 +20,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
 
           backup         etcd snapshot into ./snapshots
           control plane  cp1, cp2, cp3: one at a time                                 about 8m
-          workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 47m
+          workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 48m
           the canary will be nearly empty (move pods back: `--set canary_pods=true`)
 
         Settings  target=v1.36.8 (--set)  soak=10m (--set)
@@ -33,20 +33,20 @@ fn the_details_for_43_nodes_fit_on_one_page() {
         Impact    1 workload will be down for up to 2m: shop/billing
                   5 others will be temporarily degraded
                   workload             min ready pods             total time    first at
-                  shop/billing         0 of 1: down               about 2m      app11, after 21m
+                  shop/billing         0 of 1: down               about 2m      app11, after 22m
                   kube-system/coredns  1 of 2                     less than 1m  app1, after 9m
-                  db/kafka             2 of 3                     about 7m      data1, after 20m
-                  db/postgres          2 of 3                     about 7m      data4, after 25m
-                  ml/train             3 of 4                     about 26m     gpu1, after 30m
-                  shop/web             18 to 23 of 24, likely 19  less than 1m  app13, after 21m
-                  pods on 37 nodes are evicted and rescheduled on other nodes
+                  db/postgres          2 of 3                     about 11m     data4, after 20m
+                  db/kafka             2 of 3                     about 5m      data1, after 22m
+                  ml/train             3 of 4                     about 26m     gpu1, after 31m
+                  shop/web             18 to 23 of 24, likely 18  less than 1m  app18, after 21m
+                  pods on 40 nodes are evicted and rescheduled on other nodes
                   the API server on 3 nodes may restart
 
         Extras    kup moves the etcd leader, patches `--etcd-servers`, stops static pods before kubelet upgrades, stops old API servers, starts test pods
                   these steps are not part of the upstream procedure; see `kup doc how-it-works`
 
-        Duration  about 56m (44m to 3h20m)
-                  46m of work (26m of it waiting for pods), 10m of soak time
+        Duration  about 57m (45m to 3h25m)
+                  47m of work (27m of it waiting for pods), 10m of soak time
 
         Rollback  `kup rollback` works until `kubeadm upgrade apply` starts on cp1
                   until `kubeadm upgrade apply` starts on cp1 (less than 1m into the run): `kup rollback`

@@ -121,6 +121,23 @@ async fn a_gpu_node_does_not_wait_for_the_pods_of_later_drains() {
     assert_eq!((lowest(), lock(&missing).last()), (5, Some(&0)));
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_nodes_of_a_slow_database_start_early_but_after_first_workers() {
+    let database = r#"name = "db", kind = "StatefulSet", replicas = 3, startup = "2m", local_volumes = ["w6", "w7", "w8"]"#;
+    let cases: [(Given, &str); 2] =
+        [(&[("batch", "2")], "w1 w2 w6"), (&[("batch", "2"), ("first_workers", "w1,w4,w3")], "w1 w3 w4")];
+    for (given, expected) in cases {
+        let playbook = REBOOT.replace("batch=batch", "batch=batch canary=1");
+        let trial = Trial::of(&playbook, &shape(8, &[database]), given, |_| ()).await;
+        trial.expect(trial.begin().await, Outcome::Done);
+
+        let mut drained = trial.drained();
+        drained.retain(|node| node.starts_with('w'));
+        drained[..3].sort();
+        assert_eq!(drained[..3].join(" "), expected, "{drained:?}");
+    }
+}
+
 fn with_priority(priority: i32, cpu: &str) -> String {
     format!(
         "version = 'v1.33.4'\ncontrol_plane = 1\nobjects = \'\'\'\n\

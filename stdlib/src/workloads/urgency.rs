@@ -9,6 +9,9 @@ use rustc_hash::FxHashMap;
 
 use super::rules::WorkloadCounts;
 
+/// A shorter wait, in seconds, is no reason to depart from the order of the playbook.
+const SHORTEST_WAIT: u64 = 60;
+
 /// Returns the places of some nodes, the most urgent first. Equal ones keep their order. Each node has the workloads of its
 /// pods. `describe` returns the numbers of a workload, and how long a new pod needs until it counts.
 pub(crate) fn most_urgent_first<W: Copy + Eq + Hash>(
@@ -23,7 +26,8 @@ pub(crate) fn most_urgent_first<W: Copy + Eq + Hash>(
     // How long the last of these pods would wait for the others, in seconds.
     let wait = |(workload, pods): (W, u32)| {
         let (counts, start) = describe(workload);
-        Some((workload, u64::from((pods - 1) / counts.pods_at_once()?) * start.as_secs()))
+        let wait = u64::from((pods - 1) / counts.pods_at_once()?) * start.as_secs();
+        (wait >= SHORTEST_WAIT).then_some((workload, wait))
     };
     let waits: FxHashMap<W, u64> = pods.into_iter().filter(|(_, pods)| *pods > 1).filter_map(wait).collect();
 
@@ -47,12 +51,13 @@ mod tests {
             let spare = Some(if workload == 'c' { 4 } else { 1 });
             let need = if workload == 'd' { 0 } else { 4 };
             let counts = WorkloadCounts { need, has_budget: true, spare, ..WorkloadCounts::default() };
-            (counts, Duration::from_secs(if workload == 'b' { 90 } else { 10 }))
+            (counts, Duration::from_secs(if workload == 'b' { 90 } else { 40 }))
         };
         for (nodes, expected) in [
             ("a b c d", [0, 1, 2, 3]),
+            ("c d a a", [0, 1, 2, 3]),
             ("c a a a", [1, 2, 3, 0]),
-            ("a a b b", [2, 3, 0, 1]),
+            ("a a ab b", [2, 3, 0, 1]),
             ("a c c c", [0, 1, 2, 3]),
             ("a d d d", [0, 1, 2, 3]),
         ] {

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use dsl::program::Effect;
+use dsl::program::{Effect, FIRST_WORKERS};
+use dsl::value::Value;
 
 use super::lifecycle::AfterStop;
 use crate::event::Event;
@@ -134,7 +135,8 @@ impl Scheduler {
         }
 
         let record = self.state.scope(each);
-        let has_choice = self.kept_places(each) > 0 && record.missing_canaries(lanes) == 0;
+        let has_choice =
+            self.kept_places(each) > 0 && record.missing_canaries(lanes) == 0 && !self.is_first_worker(first);
         let candidates = if has_choice { self.equal_lanes(each, lanes, first) } else { Vec::new() };
 
         match self.run.choices.get(&each).copied() {
@@ -150,6 +152,18 @@ impl Scheduler {
                 self.operations.push_back(Operation::ChooseLane(candidates));
                 None
             }
+        }
+    }
+
+    /// Returns whether the setting `first_workers` names the node of a lane. No other lane passes it.
+    fn is_first_worker(&self, lane: ScopeId) -> bool {
+        let is_own = |node: &String| Some(node.as_str()) == self.plan.node_of(lane);
+        match self.plan.params.get(FIRST_WORKERS) {
+            Some(Value::Nodes(named)) => named.iter().any(is_own),
+            Some(Value::List(named)) => {
+                named.iter().any(|one| matches!(one, Value::Node(node) if is_own(node)))
+            }
+            _ => false,
         }
     }
 
