@@ -1,12 +1,13 @@
 #!/usr/bin/env python3
-"""benches/large_clusters.py KUP [WORKERS...]: upgrades simulated clusters with 375 workloads: with loose PDBs, with strict
-ones, and with loose ones and priority classes.
+"""benches/large_clusters.py KUP [WORKERS...] [SHAPE...]: upgrades simulated clusters of the shapes in `SHAPES`.
 
 It prints the simulated time beside a lower bound, and the number of pauses. The bound is the time before the workers' stage, plus
 the longer one of two times that no order of the drains can beat:
 
 - Each pod of a PDB must start once more, and only `maxUnavailable` of them at a time.
-- Each worker holds its place in the batch for its own steps, and until its slowest pod runs elsewhere.
+- Each worker holds its place in the batch for its own steps, and until its slowest pod runs again.
+
+A pod with a local volume, or in a full pool, can only start once its node is back.
 
 The times of kup's own steps come from the same cluster without workloads.
 
@@ -22,6 +23,7 @@ import subprocess
 import sys
 import tempfile
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -31,6 +33,7 @@ WORKLOADS = 375
 BATCH = 0.1
 CONTROL_PLANE = 3
 INGRESS_NODES = 3
+GPU_NODES = 24
 
 # The budget of lists, which must not grow with the cluster.
 MOST_LISTS = {"pods": 5, "nodes": 40}
@@ -55,40 +58,76 @@ class Workload:
     replicas: int
     startup: int
     max_unavailable: int | None
+    # Further lines of its table.
+    fields: str = ""
+    needs_its_node: bool = False
 
 
-def workloads(workers: int, is_strict: bool) -> list[Workload]:
+@dataclass
+class Shape:
+    workloads: list[Workload]
+    objects: str = ""
+    # The tables of further pools and their workloads, and the number of their nodes.
+    others: str = ""
+    other_nodes: int = 0
+
+    def spec(self, workers: int) -> str:
+        text = f'version = "v1.33.4"\ncontrol_plane = {CONTROL_PLANE}\n{self.objects}'
+        if not self.workloads:
+            text += "workload = []\n"
+        text += f'[[pool]]\nname = "w"\ncount = {workers}\n{self.others}'
+        for one in self.workloads:
+            text += f'[[workload]]\nname = "{one.name}"\nreplicas = {one.replicas}\nstartup = "{one.startup}s"\n{one.fields}'
+            if one.max_unavailable:
+                text += f'[[budget]]\nname = "{one.name}"\nmax_unavailable = {one.max_unavailable}\n'
+        return text
+
+
+def services(workers: int, is_strict: bool) -> Shape:
     large = 1 if is_strict else math.ceil(workers / 4)
     found = [Workload("front", workers, 20, large), Workload("orders", workers, 60, large)]
     for number in range(WORKLOADS - len(found)):
         replicas, startup = [2, 2, 3, 3, 4, 6, 2][number % 7], [5, 10, 20, 30, 60, 90][number % 6]
         found.append(Workload(f"service{number}", replicas, startup, 1 if is_strict or number % 5 == 0 else None))
-    return found
+    return Shape(found)
 
 
-def priorities(all_workloads: list[Workload]) -> str:
+def priorities(workers: int) -> Shape:
     """Gives a priority to a tenth of the workloads, and to the ingress pods, which fit on no other node."""
+    workloads = services(workers, is_strict=False).workloads
     spec = {"template": {"spec": {"priority": 1000}}}
-    names = ["ingress"] + [one.name for one in all_workloads[::10]]
+    names = ["ingress"] + [one.name for one in workloads[::10]]
     objects = [{"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec} for name in names]
-    return "objects = '''\n" + "\n---\n".join(map(json.dumps, objects)) + "\n'''\n"
+
+    edge = f'[[pool]]\nname = "edge"\ncount = {INGRESS_NODES}\ntaints = ["dedicated=edge:NoSchedule"]\n'
+    edge += f'[[workload]]\nname = "ingress"\nreplicas = {INGRESS_NODES}\none_per_node = true\npools = ["edge"]\n'
+    return Shape(workloads, "objects = '''\n" + "\n---\n".join(map(json.dumps, objects)) + "\n'''\n", edge, INGRESS_NODES)
 
 
-def shape(workers: int, all_workloads: list[Workload], has_priorities: bool = False) -> str:
-    text = f'version = "v1.33.4"\ncontrol_plane = {CONTROL_PLANE}\n'
-    if not all_workloads:
-        text += "workload = []\n"
-    if has_priorities:
-        text += priorities(all_workloads)
-    text += f'[[pool]]\nname = "w"\ncount = {workers}\n'
-    if has_priorities:
-        text += f'[[pool]]\nname = "edge"\ncount = {INGRESS_NODES}\ntaints = ["dedicated=edge:NoSchedule"]\n'
-        text += f'[[workload]]\nname = "ingress"\nreplicas = {INGRESS_NODES}\none_per_node = true\npools = ["edge"]\n'
-    for one in all_workloads:
-        text += f'[[workload]]\nname = "{one.name}"\nreplicas = {one.replicas}\nstartup = "{one.startup}s"\n'
-        if one.max_unavailable:
-            text += f'[[budget]]\nname = "{one.name}"\nmax_unavailable = {one.max_unavailable}\n'
-    return text
+def gpus(replicas: int) -> Shape:
+    """Each pod needs a whole GPU node, and seven minutes to load its model."""
+    model = Workload("model", replicas, 420, replicas // 12, 'gpu = 1\npools = ["gpu"]\n', needs_its_node=replicas == GPU_NODES)
+    pool = f'[[pool]]\nname = "gpu"\ncount = {GPU_NODES}\ngpu = 1\ntaints = ["nvidia.com/gpu=present:NoSchedule"]\n'
+    return Shape([model], others=pool, other_nodes=GPU_NODES)
+
+
+def databases(workers: int) -> Shape:
+    found = []
+    for number in range(workers // 2):
+        nodes = [f"w{(3 * number + member) % workers + 1}" for member in range(3)]
+        fields = f'kind = "StatefulSet"\nlocal_volumes = {json.dumps(nodes)}\n'
+        found.append(Workload(f"db{number}", 3, 60, 1, fields, needs_its_node=True))
+    return Shape(found)
+
+
+SHAPES: dict[str, Callable[[int], Shape]] = {
+    "loose": lambda workers: services(workers, is_strict=False),
+    "strict": lambda workers: services(workers, is_strict=True),
+    "priorities": priorities,
+    "spare-gpus": lambda _: gpus(GPU_NODES // 2),
+    "full-gpus": lambda _: gpus(GPU_NODES),
+    "databases": databases,
+}
 
 
 @dataclass
@@ -172,13 +211,16 @@ def own_times(events: list[dict[str, Any]]) -> OwnTimes:
     return OwnTimes(seconds(events), min(map(min, lanes.values())), statistics.median(before_drain), lane)
 
 
-def lower_bound(workers: int, all_workloads: list[Workload], own: OwnTimes) -> float:
-    by_pdb = max(math.ceil(one.replicas / one.max_unavailable) * one.startup for one in all_workloads if one.max_unavailable)
+def lower_bound(workers: int, shape: Shape, own: OwnTimes) -> float:
+    def outage(one: Workload) -> float:
+        return one.startup + (own.lane - own.before_drain if one.needs_its_node else 0)
+
+    by_pdb = max(math.ceil(one.replicas / one.max_unavailable) * outage(one) for one in shape.workloads if one.max_unavailable)
 
     # The scheduler spreads the pods evenly.
-    startups = [one.startup for one in all_workloads for _ in range(one.replicas)]
-    held = [max(own.lane, own.before_drain + max(startups[node::workers])) for node in range(workers)]
-    by_batch = held[0] + sum(held[1:]) / max(1, int(workers * BATCH))
+    outages = [outage(one) for one in shape.workloads for _ in range(one.replicas)]
+    held = [max(own.lane, own.before_drain + max(outages[node::workers], default=0)) for node in range(workers)]
+    by_batch = held[0] + sum(held[1:]) / max(1, int((workers + shape.other_nodes) * BATCH))
     return max(own.whole_run, own.before_workers + max(by_pdb, by_batch))
 
 
@@ -188,14 +230,14 @@ def main() -> None:
     kup = str(Path(sys.argv[1]).resolve())
     print("workers  cluster     minutes  bound  ratio  pauses  requests/node  lists")
     over_budget = []
-    for workers in [int(text) for text in sys.argv[2:]] or [50, 200]:
-        own = own_times(upgrade(kup, shape(workers, [])).events)
-        for name in ("loose", "strict", "priorities"):
-            all_workloads = workloads(workers, name == "strict")
-            run = upgrade(kup, shape(workers, all_workloads, name == "priorities"))
-            time, bound = seconds(run.events), lower_bound(workers, all_workloads, own)
+    for workers in [int(text) for text in sys.argv[2:] if text.isdigit()] or [50, 200]:
+        own = own_times(upgrade(kup, Shape([]).spec(workers)).events)
+        for name in [text for text in sys.argv[2:] if not text.isdigit()] or SHAPES:
+            shape = SHAPES[name](workers)
+            run = upgrade(kup, shape.spec(workers))
+            time, bound = seconds(run.events), lower_bound(workers, shape, own)
             pauses = sum(event["type"] == "run_finished" and event["outcome"] == "paused" for event in run.events)
-            nodes = CONTROL_PLANE + workers + (INGRESS_NODES if name == "priorities" else 0)
+            nodes = CONTROL_PLANE + workers + shape.other_nodes
             lists = ", ".join(f"{run.lists[resource]} {resource}" for resource in ("pods", "nodes", "deployments"))
 
             times = f"{time / 60:7.1f}  {bound / 60:5.1f}  {time / bound:5.2f}"
