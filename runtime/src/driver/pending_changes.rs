@@ -10,7 +10,7 @@ use dsl::program::Effect;
 use dsl::value::Value;
 use engine::check::{self, UnfinishedChange};
 use engine::event::Event;
-use engine::plan::{Plan, StepId, Trigger, Undo};
+use engine::plan::{Plan, ScopeKind, StepId, Trigger, Undo};
 use engine::problem::Failure;
 use engine::scheduler::{CLEANUP_TIMEOUT, Scheduler};
 use tokio::task::JoinSet;
@@ -251,7 +251,11 @@ fn has_list(state: &Value) -> bool {
 }
 
 /// The steps of a run whose change is recorded as pending.
-pub(super) struct PendingSteps(Vec<StepId>);
+pub(super) struct PendingSteps {
+    sources: Vec<StepId>,
+    /// Whether one of them may have settled since the last look. A long lane has many, and ends only once.
+    is_due: bool,
+}
 
 impl PendingSteps {
     /// Finds the records that a previous process may have left. Its journal ends at the time `end`.
@@ -264,22 +268,31 @@ impl PendingSteps {
                 sources.push(trigger.source);
             }
         }
-        PendingSteps(sources)
+        PendingSteps { sources, is_due: true }
     }
 
     pub(super) fn note(&mut self, plan: &Plan, event: &Event) {
         if let Event::StepDone { step, changed: true, .. } = event
             && plan.trigger(*step).is_some()
         {
-            self.0.push(*step);
+            self.sources.push(*step);
         }
+        self.is_due |= match event {
+            Event::ScopeClosed { scope } => {
+                !matches!(plan.scope(*scope).kind, ScopeKind::Task(_) | ScopeKind::When(_))
+            }
+            _ => matches!(event, Event::RunPaused { .. } | Event::RunFinished { .. }),
+        };
     }
 
     /// Starts to remove the records of the changes whose lanes have succeeded.
     pub(super) fn clear(&mut self, scheduler: &Scheduler, executor: &Arc<Executor>, tasks: &mut JoinSet<()>) {
-        for source in std::mem::take(&mut self.0) {
+        if !std::mem::take(&mut self.is_due) {
+            return;
+        }
+        for source in std::mem::take(&mut self.sources) {
             if scheduler.settled_at(source).is_none() {
-                self.0.push(source);
+                self.sources.push(source);
                 continue;
             }
 
