@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use fixedbitset::FixedBitSet;
 
-use super::{Plan, ScopeId, StepId};
+use super::{Plan, ScopeId, StepId, service};
 
 /// The answers so far. Most are by scope.
 #[derive(Clone, Debug, Default)]
@@ -15,6 +15,7 @@ pub struct PlanIndex {
     steps: OnceLock<Vec<Range<u32>>>,
     /// By step.
     stages: OnceLock<Vec<Option<ScopeId>>>,
+    cordon_steps: OnceLock<Vec<StepId>>,
 }
 
 impl Plan {
@@ -25,6 +26,13 @@ impl Plan {
 
     fn range_of(&self, scope: ScopeId) -> &Range<u32> {
         &self.index.steps.get_or_init(|| self.step_ranges())[scope.0 as usize]
+    }
+
+    /// Returns the steps that cordon, drain or uncordon a node, in order.
+    pub(super) fn cordon_steps(&self) -> &[StepId] {
+        let counts =
+            |id: &StepId| service::kept_out(self.step(*id)).or(service::returned(self.step(*id))).is_some();
+        self.index.cordon_steps.get_or_init(|| self.ids().filter(counts).collect())
     }
 
     /// Returns whether a step has always ended before another one starts.

@@ -44,9 +44,11 @@ impl Plan {
             let step = self.step(*other);
             service::kept_out(step).or(service::returned(step)) == Some(node)
         };
-        (self.steps_beside(id).next()?.0..id.0)
-            .map(StepId)
-            .rfind(is_about_node)
+        let (first, all) = (self.steps_beside(id).next()?, self.cordon_steps());
+        let earlier = all[..all.partition_point(|other| *other < id)].iter().rev().copied();
+        earlier
+            .take_while(|other| *other >= first)
+            .find(is_about_node)
             .filter(|last| service::kept_out(self.step(*last)).is_some())
     }
 
