@@ -138,6 +138,21 @@ async fn the_nodes_of_a_slow_database_start_early_but_after_first_workers() {
     }
 }
 
+#[test]
+fn a_plan_does_not_propose_the_first_workers_that_it_has() {
+    let spec = "version = 'v1.33.4'\ncontrol_plane = 1\n\
+        pool = [{ name = 'web', count = 40 }, { name = 'db', count = 6, taints = ['db=1:NoSchedule'] }, \
+            { name = 'gpu', count = 10, gpu = 2, taints = ['nvidia.com/gpu=present:NoSchedule'] }]\n\
+        workload = [{ name = 'front', replicas = 80, startup = '20s' }, \
+            { name = 'llm', replicas = 8, pools = ['gpu'], gpu = 2, startup = '6m' }, \
+            { name = 'pg', kind = 'StatefulSet', replicas = 6, pools = ['db'], startup = '2m', \
+              local_volumes = ['db1', 'db2', 'db3', 'db4', 'db5', 'db6'] }]\n\
+        budget = [{ name = 'pg', max_unavailable = 1 }, { name = 'llm', max_unavailable = 2 }]";
+    let kup = Kup::new().with("c.toml", spec);
+    let said = kup.run(&format!("{PLAN} --set batch=8 --set first_workers=gpu3,gpu4")).exits(0).all();
+    assert!(!said.contains("gpu3,gpu4` gives a better node order"), "{said}");
+}
+
 fn with_priority(priority: i32, cpu: &str) -> String {
     format!(
         "version = 'v1.33.4'\ncontrol_plane = 1\nobjects = \'\'\'\n\

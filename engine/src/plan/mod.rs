@@ -318,6 +318,20 @@ impl Plan {
         self.steps.iter().flat_map(|step| &step.ensures).any(|ensured| *ensured == fact)
     }
 
+    /// Returns the nodes in the setting `first_workers`, or `None` if the plan has no such setting.
+    pub fn first_workers(&self) -> Option<Vec<&str>> {
+        match self.params.get(program::FIRST_WORKERS)? {
+            Value::Nodes(nodes) => Some(nodes.iter().map(String::as_str).collect()),
+            Value::List(nodes) => {
+                let names = nodes
+                    .iter()
+                    .filter_map(|node| if let Value::Node(name) = node { Some(name) } else { None });
+                Some(names.map(String::as_str).collect())
+            }
+            _ => None,
+        }
+    }
+
     /// Returns the version in the parameter `target`.
     pub fn target(&self) -> Option<&Version> {
         if let Some(Value::Version(target)) = self.params.get(TARGET) { Some(target) } else { None }

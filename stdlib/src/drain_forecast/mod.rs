@@ -38,8 +38,7 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use dsl::program::{self, VerbKind};
-use dsl::value::Value;
+use dsl::program::VerbKind;
 use engine::claim::ClaimName;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Step, StepId};
@@ -282,10 +281,10 @@ impl PlanForecast {
             }
         }
         // The proposal assumes the order of `upgrade workers`.
-        let first = plan.params.get(program::FIRST_WORKERS).filter(|_| !plan.implies_first_workers);
-        let can_choose = matches!(first, Some(Value::Nodes(_) | Value::List(_)));
-        if can_choose && self.drains.len() <= order::MOST_DRAINS {
-            self.order = order::better(cluster, inventory, &usual.availability_changes, &self.drains);
+        if let Some(first) = plan.first_workers().filter(|_| !plan.implies_first_workers)
+            && self.drains.len() <= order::MOST_DRAINS
+        {
+            self.order = order::better(cluster, inventory, &first, &usual.availability_changes, &self.drains);
         }
 
         self.workloads = impact::of_all(cluster, all);

@@ -48,10 +48,12 @@ fn lasting_shortages(drain: &DrainForecast) -> usize {
     drain.short.iter().filter(|short| !short.why.is_empty()).count()
 }
 
-/// Returns a better order than that of `availability_changes`, if there is one. `planned` is their forecast for this cluster.
+/// Returns a better order than that of `availability_changes`, if there is one. `planned` is their forecast for this cluster, and
+/// `named` has the current `first_workers`.
 pub(super) fn better(
     cluster: &ForecastCluster,
     inventory: &Inventory,
+    named: &[&str],
     availability_changes: &[AvailabilityChange],
     planned: &[DrainForecast],
 ) -> Option<BetterOrder> {
@@ -77,24 +79,28 @@ pub(super) fn better(
     while first.split_last().is_some_and(|(_, fewer)| order_with(fewer, &workers, inventory) == order) {
         first.pop();
     }
-    if first.is_empty() || order == workers {
+    // With a batch, the run departs from the order of the current setting. It would do so with the new one too.
+    let named = Vec::from_iter(named.iter().copied().filter(|name| workers.contains(name)));
+    let current = order_with(&named, &workers, inventory);
+    if first.is_empty() || order == workers || order == current {
         return None;
     }
 
-    // Give the turn of each worker to the one that has its place in the new order.
-    let replacements: HashMap<&str, &str> = workers.iter().copied().zip(order).collect();
-    let moved = availability_changes.iter().map(|availability_change| {
-        let node = replacements
-            .get(availability_change.node.as_str())
-            .map_or(availability_change.node.clone(), |other| other.to_string());
-        AvailabilityChange { node, ..availability_change.clone() }
-    });
+    // Give the turn of each worker to the one that has its place in an order.
+    let disruption = |order: &[&str]| {
+        let replacements: HashMap<&str, &str> = workers.iter().copied().zip(order.iter().copied()).collect();
+        let moved = availability_changes.iter().map(|change| {
+            let node = replacements.get(change.node.as_str()).copied().unwrap_or(&change.node).to_string();
+            AvailabilityChange { node, ..change.clone() }
+        });
+        Disruption::of(&cluster.play(&Vec::from_iter(moved)).drains)
+    };
 
-    // Both orders are played in the same way, so that only the order makes a difference.
-    let before = Disruption::of(&cluster.play(availability_changes).drains);
-    let then = Disruption::of(&cluster.play(&moved.collect::<Vec<AvailabilityChange>>()).drains);
+    // All orders are played in the same way, so that only the order makes a difference.
+    let (before, then) = (disruption(&workers), disruption(&order));
+    let helps = then < before && (current == workers || then < disruption(&current));
     let first = first.into_iter().map(str::to_string).collect();
-    (then < before).then_some(BetterOrder { first, planned: before, then })
+    helps.then_some(BetterOrder { first, planned: before, then })
 }
 
 /// Returns the workers as the playbooks order them: `first`, then the others, but GPUs later and Windows last.

@@ -616,6 +616,7 @@ fn better_order(table: &Table) -> Option<BetterOrder> {
     order::better(
         &table.cluster(),
         &inventory,
+        &[],
         &availability_changes,
         &table.cluster().forecast(&availability_changes),
     )

@@ -3,8 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use dsl::program::{Effect, FIRST_WORKERS};
-use dsl::value::Value;
+use dsl::program::Effect;
 
 use super::lifecycle::AfterStop;
 use crate::event::Event;
@@ -157,14 +156,10 @@ impl Scheduler {
 
     /// Returns whether the setting `first_workers` names the node of a lane. No other lane passes it.
     fn is_first_worker(&self, lane: ScopeId) -> bool {
-        let is_own = |node: &String| Some(node.as_str()) == self.plan.node_of(lane);
-        match self.plan.params.get(FIRST_WORKERS) {
-            Some(Value::Nodes(named)) => named.iter().any(is_own),
-            Some(Value::List(named)) => {
-                named.iter().any(|one| matches!(one, Value::Node(node) if is_own(node)))
-            }
-            _ => false,
-        }
+        self.plan
+            .first_workers()
+            .zip(self.plan.node_of(lane))
+            .is_some_and(|(named, node)| named.contains(&node))
     }
 
     /// Handles the choice of a lane.
